@@ -2,12 +2,13 @@
 
 use anyhow::Context as _;
 use clap::Args;
-use ordered_outbox::Store;
 use ordered_outbox::migrate::RolePrefix;
 use serde_json::json;
 
 use crate::options::database::DatabaseArgs;
 use crate::output::Output;
+
+mod consumer;
 
 /// What to do beside the tables.
 #[derive(Args, Debug)]
@@ -40,7 +41,7 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
     }
     store.check_writable().await?;
     if args.consumer {
-        return consumer(&store, args.another, output).await;
+        return consumer::execute(&store, args.another, output).await;
     }
     let surroundings = store.surroundings().await?;
     if surroundings.has_foreign_table {
@@ -77,24 +78,4 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
         document["roles"] = json!(roles);
     }
     output.write(&document, || text)
-}
-
-/// Creates what is a consumer's. Marks elsewhere are not left behind unnoticed: without them, every duplicate is new.
-async fn consumer(store: &Store, another: bool, output: Output) -> anyhow::Result<()> {
-    let marks = store.marks().await?;
-    if !marks.are_here
-        && !another
-        && let [other, ..] = &marks.others[..]
-    {
-        anyhow::bail!(
-            "schema {other} of database {} has the marks of a consumer already: use --schema={other:?} to add the function there, or \
-             --another for one more consumer here",
-            marks.database
-        );
-    }
-    store.migrate_consumer().await.context("create what a consumer needs")?;
-    output.write(&json!({ "consumer": true }), || {
-        "outbox_consumed and outbox_consume are there: GRANT EXECUTE ON FUNCTION outbox_consume to who consumes"
-            .to_owned()
-    })
 }

@@ -1,0 +1,27 @@
+//! `outbox migrate --consumer`
+
+use anyhow::Context as _;
+use ordered_outbox::Store;
+use serde_json::json;
+
+use crate::output::Output;
+
+/// Creates what is a consumer's. Marks elsewhere are not left behind unnoticed: without them, every duplicate is new.
+pub(super) async fn execute(store: &Store, another: bool, output: Output) -> anyhow::Result<()> {
+    let marks = store.marks().await?;
+    if !marks.are_here
+        && !another
+        && let [other, ..] = &marks.others[..]
+    {
+        anyhow::bail!(
+            "schema {other} of database {} has the marks of a consumer already: use --schema={other:?} to add the function there, or \
+             --another for one more consumer here",
+            marks.database
+        );
+    }
+    store.migrate_consumer().await.context("create what a consumer needs")?;
+    output.write(&json!({ "consumer": true }), || {
+        "outbox_consumed and outbox_consume are there: GRANT EXECUTE ON FUNCTION outbox_consume to who consumes"
+            .to_owned()
+    })
+}
