@@ -45,7 +45,7 @@ pub enum MigrateError {
         /// The server's major version.
         found: i32,
     },
-    /// A newer release migrated this database.
+    /// The schema is newer, and does not allow this program.
     #[error(
         "the database has schema version {found}, this program knows up to {known}: use the newer program, \
          migrations only go forward"
@@ -78,7 +78,7 @@ pub enum SchemaError {
         /// Version this program was built with.
         known: i64,
     },
-    /// A newer release migrated this database.
+    /// The schema is newer, and does not allow this program.
     #[error("the database has schema version {found}, this program knows up to {known}: use the newer program")]
     Newer {
         /// Version in the database.
@@ -115,19 +115,22 @@ pub fn known_version() -> i64 {
 }
 
 /// Applies what is missing; several callers at once wait for each other. Waits for long transactions, without making others
-/// wait behind it for more than 2 s at a time.
+/// wait behind it for more than 2 s at a time. A newer schema that allows this program is left as it is.
 ///
 /// # Errors
-/// The server is too old, the schema is newer than this program, or a statement failed.
+/// The server is too old, the schema requires a newer program, or a statement failed.
 pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
     let found = sqlx::query_file_scalar!("src/store/sql/server_version.sql").fetch_one(pool).await?;
     if found < *POSTGRES_VERSIONS.start() {
         return Err(MigrateError::ServerTooOld { found });
     }
     let known = known_version();
-    let from = version(pool).await?.unwrap_or(0);
-    if from > known {
+    let Installed { version: from, oldest_program } = installed(pool).await?.unwrap_or_default();
+    if oldest_program > known {
         return Err(MigrateError::Newer { found: from, known });
+    }
+    if from > known {
+        return Ok(Migrated { from, to: from });
     }
     while let Err(error) = apply(pool).await {
         if !is_locked_out(&error) {
@@ -181,23 +184,35 @@ fn is_lock_timeout(error: &sqlx::Error) -> bool {
     error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some(LOCK_NOT_AVAILABLE)
 }
 
-/// Whether the database has exactly the schema this program needs.
+/// Checks that this program can use the schema: its own, or a newer one that allows it.
 ///
 /// # Errors
-/// It has none, an older or a newer one, or it did not answer.
+/// The schema is missing, older, or requires a newer program; or the query failed.
 pub async fn check(database: impl PgExecutor<'_>) -> Result<(), SchemaError> {
     let known = known_version();
-    match version(database).await? {
+    match installed(database).await? {
         None => Err(SchemaError::Unmigrated),
-        Some(found) if found < known => Err(SchemaError::Older { found, known }),
-        Some(found) if found > known => Err(SchemaError::Newer { found, known }),
+        Some(Installed { version: found, .. }) if found < known => Err(SchemaError::Older { found, known }),
+        Some(schema) if schema.oldest_program > known => Err(SchemaError::Newer { found: schema.version, known }),
         Some(_) => Ok(()),
     }
 }
 
-async fn version(database: impl PgExecutor<'_>) -> Result<Option<i64>, sqlx::Error> {
-    match sqlx::query_file_scalar!("src/store/sql/schema_version.sql").fetch_one(database).await {
-        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(UNDEFINED_TABLE) => Ok(None),
-        other => other,
-    }
+/// The schema that a database has.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Installed {
+    pub(crate) version: i64,
+    /// The lowest [`known_version`] of a program that may use it.
+    oldest_program: i64,
+}
+
+/// `None`: the database is not migrated.
+pub(crate) async fn installed(database: impl PgExecutor<'_>) -> Result<Option<Installed>, sqlx::Error> {
+    let row = match sqlx::query_file!("src/store/sql/schema_version.sql").fetch_one(database).await {
+        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(UNDEFINED_TABLE) => return Ok(None),
+        other => other?,
+    };
+    // a schema always allows the program that made it
+    let oldest = |version: i64| row.oldest_program.map_or(version, |oldest| oldest.min(version));
+    Ok(row.version.map(|version| Installed { version, oldest_program: oldest(version) }))
 }

@@ -69,6 +69,7 @@ pub use recover::{Recovered, Untried};
 pub use sample::Sample;
 pub use session::Session;
 pub use show::{Contents, Head, HeldBy, Row};
+pub use source::{NewSource, SourceError};
 pub use stats::{AttemptsCount, Stats, StatusCount};
 pub use surroundings::Surroundings;
 pub use verify::{Finding, Found, FoundOfAKind, Verified};

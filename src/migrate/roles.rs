@@ -131,6 +131,11 @@ mod tests {
     }
 
     #[test]
+    fn privileges_are_revoked_up_to_the_current_schema() {
+        assert!(GRANTS.contains(&format!("<= {} THEN", crate::migrate::known_version())));
+    }
+
+    #[test]
     fn only_the_names_of_roles_get_the_prefix() {
         let sql = with_prefix(&RolePrefix("orders".to_owned()));
         assert!(sql.contains("ON outbox_sample TO orders_dispatcher;"), "{sql}");

@@ -8,18 +8,28 @@
 -- One at a time: catalog rows that two change at once are an error.
 LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 
-REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold, outbox_new_message, outbox_migrations,
-              outbox_replaced, outbox_sample
-    FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
-REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
-    FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
+-- On a newer schema this only grants: a rollback must not revoke what newer programs need.
+DO $$
+BEGIN
+    IF (SELECT max(version) FROM outbox_migrations) <= 18 THEN
+        REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
+                      outbox_identity, outbox_new_message, outbox_migrations, outbox_replaced,
+                      outbox_sample
+            FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
+        REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
+            FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
+    END IF;
+END
+$$;
 
 -- PostgreSQL lets everybody call a new function.
 REVOKE ALL ON FUNCTION outbox_audit_is_kept, outbox_guard_in_time, outbox_guard_insert, outbox_new_message_insert, outbox_other_server,
-    outbox_recover, outbox_refusal, outbox_truncate, outbox_unordered, outbox_wake FROM PUBLIC;
+    outbox_recover, outbox_refusal, outbox_truncate, outbox_unordered, outbox_wake,
+    outbox_advance_ids, outbox_server_key FROM PUBLIC;
 
 -- Every insert reads these, whoever writes it. A dump that was restored without rights has lost that.
 GRANT SELECT ON SEQUENCE outbox_server, outbox_sleep TO PUBLIC;
+GRANT SELECT ON outbox_identity TO PUBLIC;
 
 -- Every command checks the schema version first.
 GRANT SELECT (version, success) ON outbox_migrations

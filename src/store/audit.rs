@@ -18,7 +18,7 @@ pub struct Answered {
     pub answered_by: String,
     /// The role that was logged in to PostgreSQL; `None` for answers from before this was kept.
     pub login: Option<String>,
-    /// `retry`, `replace`, `skip`, `hold`, `unhold` or `recover`.
+    /// `retry`, `replace`, `skip`, `hold`, `unhold`, `recover` or `source`.
     pub action: String,
     /// What was answered: `message`, `aggregate`, `aggregate_type`, `queue` or `outbox`.
     pub kind: String,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ordered_outbox::{MessageId, Store, enqueue, enqueue_many};
 use sqlx::{Connection as _, Executor as _, PgConnection};
 
-use test_support::{Database, Postgres, execute, insert, message, seed};
+use test_support::{Database, Postgres, eventually, execute, insert, message, seed};
 
 /// The first number that programs in JavaScript may mistake for another one.
 const TOO_LARGE: MessageId = 1 << 53;
@@ -181,4 +181,82 @@ async fn an_outbox_of_schema_version_11_is_upgraded_with_its_messages_and_contin
         assert!(seed(&store, &[("a", "e")]).await[0] > after);
         assert!(store.recover("ann", None).await.unwrap().next_id > TOO_LARGE / 100);
     }
+}
+
+#[tokio::test]
+async fn a_new_outbox_starts_from_the_clock() {
+    for (postgres, _) in Postgres::all() {
+        let database = Database::unmigrated(postgres).await;
+        let store = database.store().await;
+        let before = now(&store).await;
+        store.migrate().await.unwrap();
+        let first = seed(&store, &[("a", "e")]).await[0];
+        assert!((before..now(&store).await).contains(&first), "{before} {first}");
+    }
+}
+
+/// It has the source of its original, so SQS would drop a message with an equal id.
+#[tokio::test]
+async fn a_clone_on_the_same_server_does_not_reuse_the_ids_of_its_original() {
+    let original = Database::new().await;
+    let copy = original.copy().await;
+    let store = copy.store().await;
+    let before = now(&store).await;
+    assert_eq!(seed(&original.store().await, &[("a", "e")]).await, [1]);
+    assert!(seed(&store, &[("a", "e")]).await[0] > before);
+}
+
+/// As after a restore with `--no-acl`.
+#[tokio::test]
+async fn ids_do_not_jump_for_a_producer_that_may_not_read_the_sequence() {
+    let database = Database::new().await;
+    let mut producer = PgConnection::connect(database.url()).await.unwrap();
+    let restored = "REVOKE ALL ON SEQUENCE outbox_server FROM PUBLIC; \
+                    GRANT INSERT, SELECT ON outbox TO pg_monitor; SET ROLE pg_monitor";
+    producer.execute(restored).await.unwrap();
+    assert_eq!([insert(&mut producer, "a").await, insert(&mut producer, "a").await], [1, 2]);
+}
+
+#[tokio::test]
+async fn producers_that_wait_for_one_jump_make_no_second_one() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    arrive_on_another_server(&store).await;
+    let mut barrier = store.pool().begin().await.unwrap();
+    barrier.execute("SELECT pg_advisory_xact_lock(hashtextextended('outbox recover', 0))").await.unwrap();
+    let producers = futures::future::join_all([[("a", "e")], [("b", "e")]].iter().map(|one| seed(&store, one)));
+    let (ids, ()) = tokio::join!(producers, async {
+        wait_for_blocked(&store, 2).await;
+        barrier.rollback().await.unwrap();
+    });
+    assert_eq!(ids[0][0].abs_diff(ids[1][0]), 1);
+}
+
+/// `setval` is replaced by one that stalls, while running statements draw ids past the clock.
+#[tokio::test]
+async fn a_stalled_recovery_does_not_move_ids_backward() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    let stalling = "
+        CREATE FUNCTION public.setval(s regclass, v bigint) RETURNS bigint LANGUAGE sql AS $$
+            SELECT pg_advisory_xact_lock(7) WHERE s = 'outbox_id_seq'::regclass;
+            SELECT pg_catalog.setval(s, v) $$;
+        ALTER FUNCTION outbox_advance_ids SET search_path = public, pg_catalog";
+    store.pool().execute(stalling).await.unwrap();
+    store.recover("ann", None).await.unwrap();
+    let mut barrier = store.pool().begin().await.unwrap();
+    barrier.execute("SELECT pg_advisory_xact_lock(7)").await.unwrap();
+    let (recovered, drawn) = tokio::join!(store.recover("ann", None), async {
+        wait_for_blocked(&store, 1).await;
+        let draw = sqlx::query_scalar("SELECT max(nextval('outbox_id_seq')) FROM generate_series(1, 500000)");
+        let drawn: MessageId = draw.fetch_one(store.pool()).await.unwrap();
+        barrier.rollback().await.unwrap();
+        drawn
+    });
+    assert!(recovered.unwrap().next_id > drawn);
+}
+
+async fn wait_for_blocked(store: &Store, sessions: u64) {
+    let blocked = "SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'";
+    eventually("sessions wait for the lock", || async { execute(store, blocked).await == sessions }).await;
 }

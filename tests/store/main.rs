@@ -20,4 +20,5 @@ mod restore;
 mod retention;
 mod sample;
 mod session;
+mod source;
 mod verify;

@@ -10,7 +10,7 @@ use ordered_outbox::store::{Finalize, Finalized, GateFilter, GateOrder};
 use ordered_outbox::{State, Store};
 use sqlx::{Column as _, Executor as _, Row as _, SqlSafeStr as _, TypeInfo as _};
 
-use test_support::{Database, Postgres, eventually, execute, ids, insert, request, seed};
+use test_support::{Database, Postgres, eventually, execute, ids, insert, migrate_to_9999, request, seed};
 
 #[tokio::test]
 async fn an_empty_database_is_migrated_on_postgresql_15_and_18_and_a_second_time_changes_nothing() {
@@ -111,18 +111,44 @@ async fn who_could_dispatch_or_read_before_an_upgrade_can_do_so_afterwards() {
 }
 
 #[tokio::test]
-async fn a_schema_from_a_newer_release_is_refused_and_left_alone() {
+async fn a_newer_schema_that_allows_this_program_is_used_and_left_alone() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    migrate_to_9999(&store, migrate::known_version()).await;
+    store.check_schema().await.unwrap();
+    assert_eq!(store.migrate().await.unwrap(), Migrated { from: 9999, to: 9999 });
+}
+
+#[tokio::test]
+async fn a_schema_that_requires_a_newer_program_is_rejected() {
     let database = Database::new().await;
     let store = database.store().await;
     let known = migrate::known_version();
-    execute(
-        &store,
-        "INSERT INTO outbox_migrations (version, description, success, checksum, execution_time) \
-         VALUES (9999, 'from the future', true, '\\x00', 0)",
-    )
-    .await;
+    migrate_to_9999(&store, known + 1).await;
     assert!(matches!(store.check_schema().await, Err(SchemaError::Newer { found: 9999, known: k }) if k == known));
     assert!(matches!(store.migrate().await, Err(MigrateError::Newer { found: 9999, .. })));
+}
+
+#[tokio::test]
+async fn a_newer_schema_that_names_no_oldest_program_is_rejected() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    migrate_to_9999(&store, migrate::known_version()).await;
+    execute(&store, "DROP FUNCTION outbox_oldest_program").await;
+    assert!(matches!(store.check_schema().await, Err(SchemaError::Newer { .. })));
+}
+
+#[tokio::test]
+async fn granting_roles_on_a_newer_schema_revokes_nothing() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    let prefix = "rolled_back".parse().unwrap();
+    store.grant_roles(&prefix).await.unwrap();
+    migrate_to_9999(&store, migrate::known_version()).await;
+    execute(&store, "GRANT UPDATE (from_the_future) ON outbox TO rolled_back_dispatcher").await;
+    store.grant_roles(&prefix).await.unwrap();
+    let kept = "SELECT WHERE has_column_privilege('rolled_back_dispatcher', 'outbox', 'from_the_future', 'UPDATE')";
+    assert_eq!(execute(&store, kept).await, 1);
 }
 
 #[tokio::test]

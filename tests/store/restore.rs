@@ -89,6 +89,17 @@ async fn a_database_that_was_restored_from_a_dump_gives_new_messages_ids_far_ahe
     }
 }
 
+#[tokio::test]
+async fn a_restored_dump_keeps_its_source() {
+    for (postgres, major) in Postgres::all() {
+        let from = Database::on(postgres).await;
+        let Some(pg_dump) = pg_dump(&from.store().await, major).await else { continue };
+        let to = Database::unmigrated(postgres).await;
+        restore(&pg_dump, &[], &from, &to);
+        assert_eq!(to.store().await.source().await.unwrap(), from.store().await.source().await.unwrap());
+    }
+}
+
 /// By hand, in a session that has written messages itself.
 #[tokio::test]
 async fn a_given_id_is_kept_and_an_id_that_was_drawn_is_drawn_under_the_guard_also_of_several_rows_at_once() {

@@ -7,6 +7,10 @@ use tokio::sync::OnceCell;
 
 use super::containers::Service;
 
+/// Gives a clone a source of its own, and ids from 1, which are easier to read in assertions.
+const AS_NEW: &str = "UPDATE outbox_identity SET source = DEFAULT, location = DEFAULT; \
+                      SELECT setval('outbox_server', outbox_server_key()), setval('outbox_id_seq', 1, false)";
+
 /// Which server to test on.
 #[derive(Clone, Copy, Debug)]
 pub enum Postgres {
@@ -54,7 +58,16 @@ impl Database {
         let admin_url = postgres.url();
         let template = TEMPLATES[postgres as usize].get_or_init(|| template(&admin_url)).await;
         // the usual strategy writes the whole template to the log, which takes longer
-        Self::create(admin_url, &format!("TEMPLATE {template} STRATEGY file_copy")).await
+        let database = Self::create(admin_url, &format!("TEMPLATE {template} STRATEGY file_copy")).await;
+        let mut connection = PgConnection::connect(database.url()).await.unwrap();
+        execute(&mut connection, AS_NEW.to_owned()).await;
+        connection.close().await.unwrap();
+        database
+    }
+
+    /// A clone on the same server. Nobody may be connected to the original.
+    pub async fn copy(&self) -> Self {
+        Self::create(self.admin_url.clone(), &format!("TEMPLATE {}", self.name)).await
     }
 
     /// A database in which nothing was ever migrated.
@@ -103,15 +116,12 @@ impl Drop for Database {
     }
 }
 
-/// The name of the migrated template; makes it if it is not there. A server that was started anew gets another one: ids would jump
-/// ahead in what is cloned from the old one.
+/// The name of the migrated template; makes it if it is not there.
 async fn template(admin_url: &str) -> String {
     let mut admin = PgConnection::connect(admin_url).await.unwrap();
-    let started: String =
-        sqlx::query_scalar("SELECT pg_postmaster_start_time()::text").fetch_one(&mut admin).await.unwrap();
     let checksums =
         sqlx::migrate!("../../migrations").iter().flat_map(|migration| migration.checksum.to_vec()).collect::<Vec<_>>();
-    let key = u128::from_be_bytes(Md5::digest([&checksums, started.as_bytes()].concat()).into());
+    let key = u128::from_be_bytes(Md5::digest(checksums).into());
     let name = format!("outbox_template_{key:032x}");
     // tests run in parallel, in several processes: one of them makes the template, the others wait here
     execute(&mut admin, "SELECT pg_advisory_lock(hashtext('outbox_template'))".to_owned()).await;

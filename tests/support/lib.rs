@@ -118,3 +118,21 @@ pub async fn eventually_within<F: Future<Output = bool>>(limit: Duration, what: 
 pub fn untried(id: MessageId, lease_version: i64) -> Release {
     Release { id, lease_version, is_first_try: true }
 }
+
+/// Migrates as an earlier release did.
+pub async fn migrate_to(store: &Store, version: i64) {
+    let mut earlier_release = sqlx::migrate!("../../migrations");
+    earlier_release.dangerous_set_table_name("outbox_migrations");
+    earlier_release.run_to(version, store.pool()).await.unwrap();
+}
+
+/// Applies an additive migration of a future release, which allows programs from `oldest_program` on.
+pub async fn migrate_to_9999(store: &Store, oldest_program: i64) {
+    let migration = format!(
+        "ALTER TABLE outbox ADD COLUMN from_the_future text;
+         CREATE OR REPLACE FUNCTION outbox_oldest_program() RETURNS integer LANGUAGE sql AS 'SELECT {oldest_program}';
+         INSERT INTO outbox_migrations (version, description, success, checksum, execution_time)
+         VALUES (9999, 'from the future', true, '', 0)"
+    );
+    sqlx::raw_sql(sqlx::AssertSqlSafe(migration)).execute(store.pool()).await.unwrap();
+}

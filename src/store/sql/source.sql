@@ -1,6 +1,7 @@
--- Called by Store::source. A name for this very outbox: cluster, database and table.
+-- Called by Store::identity. The stored source, and whether the outbox has moved since it was set.
 -- Locks nothing.
--- Never zero rows: always one.
-SELECT left(md5(concat_ws('/', (SELECT c.system_identifier FROM pg_control_system() AS c),
-                               (SELECT d.oid FROM pg_database AS d WHERE d.datname = current_database()),
-                               'outbox'::regclass::oid)), 12) AS "source!"
+-- Never zero rows: always one. Without a stored row, the source that `migrate` would store.
+SELECT coalesce(i.source, here.location) AS "source!",
+       coalesce(i.location <> here.location, false) AS "has_moved!"
+FROM outbox_location() AS here (location)
+LEFT JOIN outbox_identity AS i ON i.one
