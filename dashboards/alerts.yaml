@@ -168,6 +168,18 @@ groups:
           description: A dispatcher was started without a --route for them, or a producer writes a wrong type. `outbox status` names them.
           runbook_url: docs/runbook.md#outboxnoroute
 
+      # Expected while a new route is rolled out; 10 minutes let that finish. A ticket, because the other
+      # dispatcher keeps sending. The maximum drops `instance`, so a replaced pod does not reset `for`.
+      - alert: OutboxRouteConflict
+        expr: max(outbox_route_conflicts{job="outbox"}) > 0
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Routes on which dispatchers have disagreed for 10 minutes: {{ $value }}."
+          description: Running dispatchers route one aggregate type to different destinations. Give all the same routes.
+          runbook_url: docs/runbook.md#outboxrouteconflict
+
       # A queue takes nothing from anybody. Above 0, and not 2: between two probes the state is 1, which is no recovery. But 1
       # also stays where nothing is left to probe with, so it takes fresh trouble (a probe fails every 40 s at the latest) and
       # no acceptance. Restarted dispatchers begin at 0, and open again within a request; the minute bridges that.

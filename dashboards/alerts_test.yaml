@@ -949,3 +949,21 @@ tests:
       - {eval_time: 155m, alertname: OutboxUnclassified}
       - {eval_time: 155m, alertname: OutboxOrderGap}
       - {eval_time: 155m, alertname: OutboxOrderInversion}
+
+  - name: a route conflict fires after 10 minutes, and ends with the conflict
+    interval: 15s
+    input_series:
+      - {series: 'outbox_route_conflicts{job="outbox", instance="a"}', values: '0x60'}
+      - {series: 'outbox_route_conflicts{job="outbox", instance="b"}', values: '0x3 2x44 0x12'}
+      - {series: 'outbox_route_conflicts{job="other", instance="a"}', values: '5x60'}
+    alert_rule_test:
+      - {eval_time: 10m45s, alertname: OutboxRouteConflict}
+      - eval_time: 11m
+        alertname: OutboxRouteConflict
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: "Routes on which dispatchers have disagreed for 10 minutes: 2."
+              description: Running dispatchers route one aggregate type to different destinations. Give all the same routes.
+              runbook_url: docs/runbook.md#outboxrouteconflict
+      - {eval_time: 13m, alertname: OutboxRouteConflict}

@@ -234,6 +234,12 @@ pub(crate) const DESTINATION_TROUBLE: Metric = own(
     &[QUEUE, TROUBLE],
     "Requests that a queue did not take; throttled ones are among them",
 );
+pub(crate) const ROUTE_CONFLICTS: Metric = own(
+    "outbox_route_conflicts",
+    Kind::Gauge,
+    &[],
+    "Routes not in use because a running dispatcher sends the same aggregate type to another destination",
+);
 pub(crate) const WAKEUPS: Metric = own(
     "outbox_wakeups_total",
     Kind::Counter,
@@ -316,7 +322,7 @@ pub(crate) const SAMPLED_AT: Metric = of_table(
 pub(crate) const SAMPLE_DURATION: Metric = of_table("outbox_sample_duration_seconds", &[], "How long that took");
 
 /// Every metric there is.
-pub const ALL: [Metric; 48] = [
+pub const ALL: [Metric; 49] = [
     BUILD_INFO,
     MAX_ATTEMPTS,
     CLAIMS,
@@ -346,6 +352,7 @@ pub const ALL: [Metric; 48] = [
     BREAKER_STATE,
     BREAKER_OPENINGS,
     DESTINATION_TROUBLE,
+    ROUTE_CONFLICTS,
     WAKEUPS,
     CONNECTIONS,
     CONNECTIONS_MAX,

@@ -9,7 +9,7 @@ use super::{
     CONCURRENCY, CONNECTIONS, CONNECTIONS_MAX, DEDUP_WINDOW_EXCEEDED, DESTINATION_TROUBLE, END_TO_END,
     FINALIZE_DURATION, FINALIZE_ROWS, HELD, IN_FLIGHT, Kind, LAST_PUBLISH, LEASE_LOST, MAX_ATTEMPTS, MESSAGE_ATTEMPTS,
     Metric, ORDER_GAPS, ORDER_INVERSIONS, OUTCOMES, PARKED, PUBLISH_DURATION, REAPED, RELEASED, REQUEST_BYTES,
-    REQUEST_ENTRIES, STRANDED_HEADS, Values, WAKEUPS,
+    REQUEST_ENTRIES, ROUTE_CONFLICTS, STRANDED_HEADS, Values, WAKEUPS,
 };
 use crate::outcome::Trouble;
 
@@ -20,6 +20,7 @@ pub(crate) fn start(max_attempts: u32) {
     }
     gauge!(BUILD_INFO.name, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     gauge!(MAX_ATTEMPTS.name).set(f64::from(max_attempts));
+    route_conflicts(0);
 }
 
 /// Every series of this queue, at zero.
@@ -200,6 +201,11 @@ pub(crate) fn destination_trouble(queue: &str, trouble: Trouble) {
 
 pub(crate) fn dedup_window_exceeded(messages: usize) {
     counter!(DEDUP_WINDOW_EXCEEDED.name).increment(messages as u64);
+}
+
+/// Routes that this dispatcher does not use, because a running one disagrees with them.
+pub(crate) fn route_conflicts(routes: usize) {
+    gauge!(ROUTE_CONFLICTS.name).set(routes as f64);
 }
 
 /// Why a wait of the claimer's ended.
