@@ -72,7 +72,7 @@ pub use show::{Contents, Head, HeldBy, Row};
 pub use source::{NewSource, SourceError};
 pub use stats::{AttemptsCount, Stats, StatusCount};
 pub use surroundings::Surroundings;
-pub use verify::{Finding, Found, FoundOfAKind, Verified};
+pub use verify::{Finding, Found, FoundOfAKind, QueueChange, QueueChanges, Verification, Verified};
 
 /// What a connection of a dispatcher is set to.
 ///

@@ -1,6 +1,7 @@
 //! Verify: what the table has on record about order, and whether anything is left that nobody will ever scan.
 
 use std::collections::HashSet;
+use std::num::NonZeroI32;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -11,8 +12,8 @@ use crate::message::MessageId;
 mod found;
 mod walk;
 
-pub use found::{Finding, Found, FoundOfAKind, Verified};
-use walk::{Passing, Suspects, Walk};
+pub use found::{Finding, Found, FoundOfAKind, QueueChange, QueueChanges, Verification, Verified};
+use walk::{Candidates, Passing, Suspects, Walk};
 
 /// Ids of one statement: a few milliseconds.
 const STEP: i64 = 2_000;
@@ -46,25 +47,38 @@ impl Store {
         &self,
         listed: usize,
         patience: Duration,
-        mut progress: impl FnMut(u64, u64),
+        progress: impl FnMut(u64, u64),
     ) -> Result<Verified, StoreError> {
-        let mut verified = Verified::default();
+        Ok(self.verification(listed, patience, progress).await?.verified)
+    }
+
+    /// As [`verify`](Self::verify), and also names the aggregates that went to more than one queue.
+    ///
+    /// # Errors
+    /// A statement failed.
+    pub async fn verification(
+        &self,
+        listed: usize,
+        patience: Duration,
+        mut progress: impl FnMut(u64, u64),
+    ) -> Result<Verification, StoreError> {
+        let mut report = Verification::default();
         let began = Instant::now();
         let stuck = self.stuck().await?;
-        self.verify_order(&mut verified, listed, &mut progress).await?;
+        self.verify_order(&mut report, listed, &mut progress).await?;
         if !stuck.is_empty() {
             tokio::time::sleep_until(began + patience).await;
             let still: HashSet<_> = self.stuck().await?.into_iter().collect();
             for Stuck { finding, id, aggregate_id, .. } in stuck.into_iter().filter(|stuck| still.contains(stuck)) {
-                verified.add(finding, Found { id, aggregate_id, later_id: None }, listed);
+                report.verified.add(finding, Found { id, aggregate_id, later_id: None }, listed);
             }
         }
-        Ok(verified)
+        Ok(report)
     }
 
     async fn verify_order(
         &self,
-        verified: &mut Verified,
+        report: &mut Verification,
         listed: usize,
         progress: &mut impl FnMut(u64, u64),
     ) -> Result<(), StoreError> {
@@ -76,14 +90,14 @@ impl Store {
         let ids = (last - first + 1) as u64;
         let mut walk = Walk::new();
         loop {
-            let mut after = first - 1;
+            let mut up_to = last;
             // what is written from now on is for the next run: it could continue for ever
-            while after < last
-                && let Some(reached) = self.verify_step(&mut walk, after, verified, listed).await?
+            while up_to >= first
+                && let Some(reached) = self.verify_step(&mut walk, up_to, report, listed).await?
             {
-                after = reached;
+                up_to = reached - 1;
                 let (parts, part) = walk.parts();
-                let of_this_part = ids.min((after - first + 1) as u64);
+                let of_this_part = ids.min((last - up_to) as u64);
                 progress(ids.saturating_mul(part).saturating_add(of_this_part), ids.saturating_mul(parts));
             }
             if !walk.again() {
@@ -92,20 +106,21 @@ impl Store {
         }
     }
 
-    /// The next messages after an id. Returns the last of them, or `None` if there are no more.
+    /// The next messages from an id downward. Returns the oldest of them, or `None` if there are no more.
     async fn verify_step(
         &self,
         walk: &mut Walk,
-        after: MessageId,
-        verified: &mut Verified,
+        up_to: MessageId,
+        report: &mut Verification,
         listed: usize,
     ) -> Result<Option<MessageId>, StoreError> {
-        let rows = sqlx::query_file!("src/store/sql/verify_rows.sql", after, STEP)
+        let rows = sqlx::query_file!("src/store/sql/verify_rows.sql", up_to, STEP)
             .fetch_all(self.line())
             .await
             .map_err(failed("read messages"))?;
         let is_first_part = walk.parts().1 == 0;
-        let mut suspects = Vec::new();
+        let Verification { verified, queue_changes } = report;
+        let mut found = Candidates::default();
         for row in &rows {
             let sequence = row.broker_sequence.as_ref().and_then(|sequence| sequence.parse().ok());
             if is_first_part {
@@ -113,10 +128,18 @@ impl Store {
                 verified.without_sequence += u64::from(row.is_sent && sequence.is_none());
             }
             let (id, aggregate, is_sent, is_waiting) = (row.id, row.aggregate, row.is_sent, row.is_waiting);
-            walk.pass(Passing { id, aggregate, is_sent, is_waiting, sequence }, &mut suspects);
+            let (queue, first_tried) = (row.queue.and_then(NonZeroI32::new), row.first_tried);
+            walk.pass(Passing { id, aggregate, is_sent, is_waiting, sequence, queue, first_tried }, &mut found);
         }
-        for suspects in suspects.chunks(FEW) {
+        for suspects in found.suspects.chunks(FEW) {
             self.verify_suspects(suspects, verified, listed).await?;
+        }
+        for pairs in found.queue_changes.chunks(FEW) {
+            let (earlier, later): (Vec<_>, Vec<_>) = pairs.iter().copied().unzip();
+            let query = sqlx::query_file_as!(QueueChange, "src/store/sql/verify_queues.sql", &earlier, &later);
+            for change in query.fetch_all(self.line()).await.map_err(failed("compare queues"))? {
+                queue_changes.add(change, listed);
+            }
         }
         Ok(rows.last().map(|row| row.id))
     }

@@ -55,7 +55,7 @@ async fn every_kind_of_finding_is_named_with_its_rows_and_what_to_do_and_a_viola
         12 messages verified, 1 of them sent without a sequence number to compare
         stderr: outbox: 4 violations: do what the report says
         exit 1
-        {"ok":false,"dead":0,"messages":12,"without_sequence":1,"findings":{"out_of_order":{"total":1,"first":[{"id":1,"aggregate_id":"order-1","later_id":2}]},"overtaken":{"total":1,"first":[{"id":3,"aggregate_id":"order-2","later_id":4}]},"orphan_lease":{"total":1,"first":[{"id":5,"aggregate_id":"order-3","later_id":null}]},"stranded_head":{"total":1,"first":[{"id":6,"aggregate_id":"order-4","later_id":null}]},"late":{"total":1,"first":[{"id":9,"aggregate_id":"order-7","later_id":10}]},"sent_again":{"total":1,"first":[{"id":11,"aggregate_id":"order-8","later_id":12}]}}}
+        {"ok":false,"dead":0,"messages":12,"without_sequence":1,"findings":{"out_of_order":{"total":1,"first":[{"id":1,"aggregate_id":"order-1","later_id":2}]},"overtaken":{"total":1,"first":[{"id":3,"aggregate_id":"order-2","later_id":4}]},"orphan_lease":{"total":1,"first":[{"id":5,"aggregate_id":"order-3","later_id":null}]},"stranded_head":{"total":1,"first":[{"id":6,"aggregate_id":"order-4","later_id":null}]},"late":{"total":1,"first":[{"id":9,"aggregate_id":"order-7","later_id":10}]},"sent_again":{"total":1,"first":[{"id":11,"aggregate_id":"order-8","later_id":12}]}},"queue_changes":{"total":0,"first":[]}}
         stderr: {"error":"4 violations: do what the report says"}
         exit 1
         "#
@@ -75,7 +75,7 @@ async fn an_outbox_in_order_passes_and_so_does_an_empty_one() {
     exit 0
     3 messages verified: no violation
     exit 0
-    {"ok":true,"dead":0,"messages":3,"without_sequence":0,"findings":{}}
+    {"ok":true,"dead":0,"messages":3,"without_sequence":0,"findings":{},"queue_changes":{"total":0,"first":[]}}
     exit 0
     "#);
 }

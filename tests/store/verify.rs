@@ -317,6 +317,37 @@ async fn nothing_is_spilled_to_disk_however_little_memory_there_is() {
     let totals: Vec<_> = verified.findings.iter().map(|(finding, of_a_kind)| (*finding, of_a_kind.total)).collect();
     assert_eq!(
         (verified.messages, totals),
-        (55_000, vec![(Finding::OutOfOrder, 7_000), (Finding::StrandedHead, 5_000)])
+        (55_000, vec![(Finding::OutOfOrder, 43_000), (Finding::StrandedHead, 5_000)])
     );
+}
+
+#[tokio::test]
+async fn every_message_that_commits_behind_a_sent_one_is_listed() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    let mut slow = store.pool().begin().await.unwrap();
+    for _ in 0..3 {
+        insert(&mut slow, "order-1").await;
+    }
+    seed(&store, &[("order-1", "e")]).await;
+    sent(&store, &claim(&store, "w").await[0], 1).await;
+    slow.commit().await.unwrap();
+    let all = [1, 2, 3].map(|id| (Finding::Late, id, Some(4)));
+    assert_eq!(found(&store).await, all, "while they wait");
+    for (message, sequence) in claim(&store, "w").await.iter().zip(2..) {
+        sent(&store, message, sequence).await;
+    }
+    assert_eq!(found(&store).await, all, "when they are sent");
+    execute(&store, "UPDATE outbox SET broker_sequence = NULL").await;
+    assert_eq!(found(&store).await, all, "to a destination without sequence numbers");
+}
+
+#[tokio::test]
+async fn an_aggregate_that_went_to_two_queues_in_turn_is_named_once() {
+    let (_database, store) = three_sent(Postgres::Latest).await;
+    execute(&store, "UPDATE outbox SET queue = CASE id WHEN 2 THEN 'b' ELSE 'a' END").await;
+    let changes = store.verification(100, Duration::ZERO, |_, _| {}).await.unwrap().queue_changes;
+    let change = &changes.first[0];
+    assert_eq!((changes.total, change.id, change.later_id), (1, 2, 3));
+    assert_eq!([&change.aggregate_id, &change.queue, &change.later_queue], ["order-1", "b", "a"]);
 }

@@ -25,13 +25,14 @@ SELECT earlier.id AS "id!",
                       AND a.answered_at <= later.first_tried_at)) AS "is_repeated!"
 FROM unnest($1::bigint[], $2::bigint[], $3::boolean[]) AS pair (id, later_id, is_lower)
 CROSS JOIN LATERAL (
-    SELECT o.id, o.aggregate_id, o.status, o.skip_reason, o.created_at, o.first_tried_at, o.lease_version, o.queue
+    SELECT o.id, o.aggregate_id, o.status, o.skip_reason, o.created_at, o.first_tried_at, o.lease_version, o.queue,
+           o.broker_sequence
     FROM outbox AS o
     WHERE o.id = pair.id
     LIMIT 1
 ) AS earlier
 CROSS JOIN LATERAL (
-    SELECT o.id, o.aggregate_id, o.status, o.skip_reason, o.created_at, o.first_tried_at, o.queue
+    SELECT o.id, o.aggregate_id, o.status, o.skip_reason, o.created_at, o.first_tried_at, o.queue, o.broker_sequence
     FROM outbox AS o
     WHERE o.id = pair.later_id
     LIMIT 1
@@ -40,6 +41,9 @@ WHERE earlier.aggregate_id = later.aggregate_id
   AND later.status = 'done'
   AND later.skip_reason IS NULL
   AND (earlier.status IN ('pending', 'dead')
-       OR earlier.status = 'done' AND earlier.skip_reason IS NULL AND pair.is_lower
-           AND coalesce(earlier.queue = later.queue, later.queue NOT LIKE 'sns:%', true))
+       OR earlier.status = 'done' AND earlier.skip_reason IS NULL AND CASE
+           WHEN coalesce(earlier.queue = later.queue, later.queue NOT LIKE 'sns:%', true)
+                AND earlier.broker_sequence || later.broker_sequence ~ '^[0-9]+$' THEN pair.is_lower
+           -- without comparable sequence numbers, only a late commit can be seen
+           ELSE earlier.first_tried_at > later.first_tried_at AND earlier.created_at <> later.created_at END)
 ORDER BY earlier.id, later.id

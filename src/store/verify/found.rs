@@ -87,8 +87,56 @@ impl Verified {
     pub(super) fn add(&mut self, finding: Finding, found: Found, listed: usize) {
         let of_a_kind = self.findings.entry(finding).or_default();
         of_a_kind.total += 1;
-        if of_a_kind.first.len() < listed {
-            of_a_kind.first.push(found);
-        }
+        keep_lowest(&mut of_a_kind.first, found, listed, |found| found.id);
     }
+}
+
+/// The last change of queue of an aggregate. There is no order between two queues.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct QueueChange {
+    /// The aggregate.
+    pub aggregate_id: String,
+    /// Its last message before the change.
+    pub id: MessageId,
+    /// The queue of that message.
+    pub queue: String,
+    /// Its first message after the change.
+    pub later_id: MessageId,
+    /// The queue of that message.
+    pub later_queue: String,
+}
+
+/// The aggregates that went to more than one queue. No violation: a planned move looks the same.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct QueueChanges {
+    /// The number of aggregates.
+    pub total: u64,
+    /// The first of them.
+    pub first: Vec<QueueChange>,
+}
+
+impl QueueChanges {
+    pub(super) fn add(&mut self, change: QueueChange, listed: usize) {
+        self.total += 1;
+        keep_lowest(&mut self.first, change, listed, |change| change.id);
+    }
+}
+
+/// Everything that a verification found.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Verification {
+    /// Findings about messages.
+    #[serde(flatten)]
+    pub verified: Verified,
+    /// Findings about aggregates.
+    pub queue_changes: QueueChanges,
+}
+
+/// Keeps the `listed` items with the lowest ids, sorted.
+fn keep_lowest<T>(items: &mut Vec<T>, item: T, listed: usize, id: impl Fn(&T) -> MessageId) {
+    items.insert(items.partition_point(|other| id(other) <= id(&item)), item);
+    items.truncate(listed);
 }

@@ -1,10 +1,12 @@
-//! The walk: messages go by in id order, and of each aggregate no more is remembered than what the next one is compared with.
+//! The walk: messages pass from the newest to the oldest. Each is compared with the later message
+//! of its aggregate that was sent first, so every overtaken message is found exactly once.
 
 use std::collections::HashMap;
+use std::num::NonZeroI32;
 
 use crate::message::MessageId;
 
-/// Most aggregates that are remembered at once, in about 50 MB. If there are more, the table is read in several parts.
+/// Most aggregates that are remembered at once, in about 70 MB. If there are more, the table is read in several parts.
 const MOST_AGGREGATES: usize = 900_000;
 
 /// A message, as far as order is concerned.
@@ -19,6 +21,10 @@ pub(super) struct Passing {
     pub(super) is_waiting: bool,
     /// The broker's sequence number, if it is a number.
     pub(super) sequence: Option<u128>,
+    /// Stands for the queue, if that is recorded.
+    pub(super) queue: Option<NonZeroI32>,
+    /// The time of its first claim, in microseconds.
+    pub(super) first_tried: Option<i64>,
 }
 
 /// Two messages of one aggregate that seem out of order.
@@ -26,25 +32,79 @@ pub(super) struct Passing {
 pub(super) struct Suspects {
     pub(super) earlier: MessageId,
     pub(super) later: MessageId,
-    /// Both were sent, and the later one has the lower sequence number. Otherwise the earlier one waits.
+    /// Both were sent, and the later one has the lower sequence number.
     pub(super) is_lower: bool,
 }
 
-/// The last messages of an aggregate that went by. Ids begin at 1: 0 is none, and takes no room of its own.
+/// What has to be confirmed in the database.
 #[derive(Debug, Default)]
-struct Last {
-    waiting: MessageId,
-    sent: MessageId,
+pub(super) struct Candidates {
+    pub(super) suspects: Vec<Suspects>,
+    /// For each aggregate, the two messages around its last change of queue.
+    pub(super) queue_changes: Vec<(MessageId, MessageId)>,
+}
+
+/// The sent messages of an aggregate that have passed. An id of 0 is none.
+#[derive(Clone, Copy, Debug, Default)]
+#[repr(Rust, packed(8))] // the alignment of u128 would add a quarter to the map
+struct Later {
+    /// The lowest sequence number in the current queue.
     sequence: u128,
+    sequence_id: MessageId,
+    /// The earliest first claim.
+    first_tried: i64,
+    first_tried_id: MessageId,
+    /// The queue of the nearest message.
+    queue: Option<NonZeroI32>,
+    queue_id: MessageId,
+    has_changed_queue: bool,
+}
+
+impl Later {
+    fn compare(&mut self, message: Passing, found: &mut Candidates) {
+        let Passing { id, is_waiting, sequence, queue, first_tried, .. } = message;
+        if is_waiting {
+            if self.first_tried_id > 0 {
+                found.suspects.push(Suspects { earlier: id, later: self.first_tried_id, is_lower: false });
+            }
+            return;
+        }
+        if queue.is_some() {
+            if self.queue.is_some() && self.queue != queue {
+                if !self.has_changed_queue {
+                    found.queue_changes.push((id, self.queue_id));
+                }
+                (self.has_changed_queue, self.sequence_id) = (true, 0);
+            }
+            (self.queue, self.queue_id) = (queue, id);
+        }
+        let is_lower = self.sequence_id > 0 && sequence > Some(self.sequence);
+        if is_lower {
+            found.suspects.push(Suspects { earlier: id, later: self.sequence_id, is_lower });
+        } else if self.first_tried_id > 0 && first_tried > Some(self.first_tried) {
+            found.suspects.push(Suspects { earlier: id, later: self.first_tried_id, is_lower });
+        }
+        // where a recorded queue ends, the sequence numbers may be those of another destination
+        let is_boundary = queue.is_none() && self.queue.take().is_some();
+        if let Some(sequence) = sequence.filter(|_| !is_lower || is_boundary) {
+            (self.sequence, self.sequence_id) = (sequence, id);
+        }
+        let first_tried = first_tried.unwrap_or(i64::MAX);
+        if self.first_tried_id == 0 || first_tried <= self.first_tried {
+            (self.first_tried, self.first_tried_id) = (first_tried, id);
+        }
+    }
 }
 
 #[derive(Debug)]
 pub(super) struct Walk {
     most: usize,
-    aggregates: HashMap<i64, Last>,
+    aggregates: HashMap<i64, Later>,
     /// Aggregates are dealt out to so many parts, each of which takes a walk of its own.
     parts: u64,
     part: u64,
+    /// The message at which the number of parts was doubled, for each time.
+    doubled_at: Vec<MessageId>,
 }
 
 impl Walk {
@@ -53,7 +113,7 @@ impl Walk {
     }
 
     fn with_at_most(most: usize) -> Self {
-        Self { most, aggregates: HashMap::new(), parts: 1, part: 0 }
+        Self { most, aggregates: HashMap::new(), parts: 1, part: 0, doubled_at: Vec::new() }
     }
 
     /// How many parts there are, and how many were walked before this one.
@@ -61,38 +121,27 @@ impl Walk {
         (self.parts, self.part)
     }
 
-    /// Begins at the first message again, with the aggregates of the next part; `false` if there is none.
+    /// Begins at the newest message again, with the aggregates of the next part; `false` if there is none.
     pub(super) fn again(&mut self) -> bool {
         self.aggregates.clear();
         self.part += 1;
         self.part < self.parts
     }
 
-    /// Compares a message with those of its aggregate that went by. What is found is not searched for again: one message that
-    /// is out of place is found once, and not once for each message behind it.
-    pub(super) fn pass(&mut self, message: Passing, suspects: &mut Vec<Suspects>) {
-        let Passing { id, aggregate, is_sent, is_waiting, sequence } = message;
+    /// Compares a message with the later ones of its aggregate.
+    pub(super) fn pass(&mut self, message: Passing, found: &mut Candidates) {
+        let Passing { id, aggregate, is_sent, is_waiting, .. } = message;
         if !(is_sent || is_waiting) || !self.is_of_this_part(aggregate) {
             return;
         }
-        let last = self.aggregates.entry(aggregate).or_default();
-        if is_waiting {
-            last.waiting = id;
-        } else {
-            let waiting = std::mem::take(&mut last.waiting);
-            if waiting > 0 {
-                suspects.push(Suspects { earlier: waiting, later: id, is_lower: false });
-            }
-            if let Some(sequence) = sequence {
-                if last.sequence > sequence {
-                    suspects.push(Suspects { earlier: last.sent, later: id, is_lower: true });
-                }
-                (last.sent, last.sequence) = (id, sequence);
-            }
-        }
+        // Until this part was split off, its aggregates were compared in the first one.
+        let is_reported = self.doubled_at.get(self.part.trailing_zeros() as usize).is_some_and(|at| id >= *at);
+        let reported = &mut Candidates::default();
+        self.aggregates.entry(aggregate).or_default().compare(message, if is_reported { reported } else { found });
         // Only the first part finds out how many there have to be: the others are as large.
         while self.part == 0 && self.aggregates.len() > self.most {
             self.parts *= 2;
+            self.doubled_at.push(id);
             let parts = self.parts;
             self.aggregates.retain(|aggregate, _| part_of(*aggregate, parts) == 0);
         }
@@ -112,23 +161,31 @@ mod tests {
     use super::*;
 
     fn sent(id: MessageId, aggregate: i64, sequence: u128) -> Passing {
-        Passing { id, aggregate, is_sent: true, is_waiting: false, sequence: Some(sequence) }
+        Passing {
+            id,
+            aggregate,
+            is_sent: true,
+            is_waiting: false,
+            sequence: Some(sequence),
+            queue: None,
+            first_tried: None,
+        }
     }
 
     fn waiting(id: MessageId, aggregate: i64) -> Passing {
-        Passing { id, aggregate, is_sent: false, is_waiting: true, sequence: None }
+        Passing { is_sent: false, is_waiting: true, sequence: None, ..sent(id, aggregate, 0) }
     }
 
     /// All parts, one after the other.
     fn walk(mut walk: Walk, messages: &[Passing]) -> (u64, Vec<(MessageId, MessageId, bool)>) {
-        let mut suspects = Vec::new();
+        let mut found = Candidates::default();
         loop {
-            for message in messages {
-                walk.pass(*message, &mut suspects);
+            for message in messages.iter().rev() {
+                walk.pass(*message, &mut found);
                 assert!(walk.aggregates.len() <= walk.most);
             }
             if !walk.again() {
-                let pairs = suspects.iter().map(|found| (found.earlier, found.later, found.is_lower));
+                let pairs = found.suspects.iter().rev().map(|found| (found.earlier, found.later, found.is_lower));
                 return (walk.parts().0, pairs.collect());
             }
         }
@@ -152,15 +209,33 @@ mod tests {
         assert_eq!(walk(Walk::new(), &high).1, [(2, 3, true)]);
     }
 
+    proptest::proptest! {
+        #[test]
+        fn exactly_the_overtaken_messages_are_found_in_any_number_of_parts(
+            drawn in proptest::collection::vec((0..8_i64, 0..20_u128), 0..40),
+            most in proptest::sample::select(vec![1, 2, 4, 8]),
+        ) {
+            // the walk expects parts of equal size
+            let all = (0..8).map(|aggregate| (aggregate, 0)).chain(drawn);
+            let messages: Vec<_> = all.zip(1..).map(|((aggregate, sequence), id)| sent(id, aggregate, sequence)).collect();
+            let overtaken = messages.iter().filter(|it| {
+                messages.iter().any(|later| later.aggregate == it.aggregate && later.id > it.id && later.sequence < it.sequence)
+            });
+            let mut found: Vec<_> = walk(Walk::with_at_most(most), &messages).1.iter().map(|pair| pair.0).collect();
+            found.sort_unstable();
+            assert_eq!(found, overtaken.map(|it| it.id).collect::<Vec<_>>());
+        }
+    }
+
     #[test]
     fn equal_numbers_say_nothing_about_order() {
         assert_eq!(walk(Walk::new(), &[sent(1, 7, 1), sent(2, 7, 1)]).1, []);
     }
 
     #[test]
-    fn a_message_that_waits_in_front_of_a_sent_one_is_found_once() {
+    fn every_message_that_waits_in_front_of_a_sent_one_is_found_once() {
         let messages = [waiting(1, 7), waiting(2, 7), sent(3, 7, 1), sent(4, 7, 2), waiting(5, 7), waiting(6, 8)];
-        assert_eq!(walk(Walk::new(), &messages).1, [(2, 3, false)]);
+        assert_eq!(walk(Walk::new(), &messages).1, [(1, 3, false), (2, 3, false)]);
     }
 
     #[test]

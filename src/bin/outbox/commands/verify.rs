@@ -1,7 +1,7 @@
 //! `outbox verify`
 
 use clap::Args;
-use ordered_outbox::store::{Finding, Verified};
+use ordered_outbox::store::{Finding, QueueChanges, Verification};
 use serde::Serialize;
 
 use crate::options::database::DatabaseArgs;
@@ -25,22 +25,22 @@ struct Document<'a> {
     /// Up to 10,000.
     dead: i64,
     #[serde(flatten)]
-    verified: &'a Verified,
+    report: &'a Verification,
 }
 
 /// Reports what it found; fails on a violation.
 pub(crate) async fn execute(args: VerifyArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open().await?;
     let bar = progress::bar(0, "ids verified");
-    let verified = store.verify(args.limit as usize, args.patience.0, |reached, of| {
+    let report = store.verification(args.limit as usize, args.patience.0, |reached, of| {
         bar.set_length(of);
         bar.set_position(reached);
     });
-    let verified = verified.await?;
+    let report = report.await?;
     bar.finish_and_clear();
-    let violations = verified.violations();
+    let violations = report.verified.violations();
     let dead = store.left().await?.dead;
-    output.write(&Document { ok: violations == 0, dead, verified: &verified }, || text(&verified, dead))?;
+    output.write(&Document { ok: violations == 0, dead, report: &report }, || text(&report, dead))?;
     match violations {
         0 => Ok(()),
         1 => Err(anyhow::anyhow!("1 violation: do what the report says")),
@@ -48,7 +48,7 @@ pub(crate) async fn execute(args: VerifyArgs, database: &DatabaseArgs, output: O
     }
 }
 
-fn text(verified: &Verified, dead: i64) -> String {
+fn text(Verification { verified, queue_changes, .. }: &Verification, dead: i64) -> String {
     let mut parts = Vec::new();
     if !verified.findings.is_empty() {
         let rows = verified.findings.iter().flat_map(|(finding, of_a_kind)| {
@@ -59,11 +59,13 @@ fn text(verified: &Verified, dead: i64) -> String {
         });
         parts.push(output::table(["finding", "message", "aggregate", "behind"], rows));
         let kinds = verified.findings.iter().map(|(finding, of_a_kind)| {
-            let listed = of_a_kind.first.len() as u64;
-            let some = if listed < of_a_kind.total { format!(", {listed} listed") } else { String::new() };
+            let some = listed(of_a_kind.first.len(), of_a_kind.total);
             format!("{} {finding}{some}: {}", of_a_kind.total, remedy(*finding))
         });
         parts.push(kinds.collect::<Vec<_>>().join("\n"));
+    }
+    if queue_changes.total > 0 {
+        parts.push(changes(queue_changes));
     }
     let uncompared = match verified.without_sequence {
         0 => String::new(),
@@ -74,7 +76,24 @@ fn text(verified: &Verified, dead: i64) -> String {
     parts.join("\n\n")
 }
 
-/// What it means, and what to do.
+fn listed(listed: usize, total: u64) -> String {
+    if (listed as u64) < total { format!(", {listed} listed") } else { String::new() }
+}
+
+fn changes(QueueChanges { total, first, .. }: &QueueChanges) -> String {
+    let rows = first.iter().map(|change| {
+        let [aggregate, from, to] =
+            [&change.aggregate_id, &change.queue, &change.later_queue].map(|name| one_line(name));
+        [aggregate, change.id.to_string(), from, change.later_id.to_string(), to]
+    });
+    format!(
+        "{}\n\n{total} sent to more than one queue{}: there is no order between queues; unless the first was empty \
+         before the change, look for late messages at the consumers",
+        output::table(["aggregate", "message", "queue", "next message", "next queue"], rows),
+        listed(first.len(), *total)
+    )
+}
+
 /// In order is not the same as sent.
 fn unsent(dead: i64) -> String {
     match dead {
@@ -83,6 +102,7 @@ fn unsent(dead: i64) -> String {
     }
 }
 
+/// What it means, and what to do.
 const fn remedy(finding: Finding) -> &'static str {
     match finding {
         Finding::OutOfOrder => {
