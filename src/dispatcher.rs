@@ -29,6 +29,7 @@ mod finalizer;
 mod lane;
 mod pause;
 mod publish;
+mod routes;
 mod summary;
 mod upkeep;
 mod wakeup;
@@ -40,10 +41,12 @@ use claim::{Claimer, listener};
 use destinations::Breakers;
 use finalizer::Finalizer;
 use publish::PublishStage;
+use routes::RouteKeeper;
 use upkeep::reporter::Reporter;
 use upkeep::{inversions, purger, reaper, sampler};
 use wakeup::Wakeup;
 
+pub use routes::check_route_conflicts;
 pub use summary::Summary;
 
 /// Claims whose messages wait to be checked for inversions. More are not checked: nothing waits for that.
@@ -119,7 +122,7 @@ impl<P: Publisher> Dispatcher<P> {
     /// Dispatches until nothing due is left, or until `stop` is cancelled, which ends it as [`run`](Self::run) does.
     ///
     /// Rows that are not due yet, wait behind a gate, or are held by another dispatcher are not waited for. Due rows whose
-    /// destination is down are.
+    /// destination is down are, and so is the end of a route conflict: see [`Health::blocked`].
     ///
     /// # Errors
     /// As [`run`](Self::run).
@@ -165,7 +168,13 @@ impl<P: Publisher> Dispatcher<P> {
         for destination in publisher.destinations() {
             breakers.know(&destination, &publisher);
         }
-        let queues = queues(&publisher);
+        let routes = routes_of(&publisher);
+        let queues: Vec<_> = routes
+            .iter()
+            .map(|(name, to)| QueueOf { aggregate_type: name.clone(), queue: to.label().to_owned() })
+            .collect();
+        let routes = Arc::new(RouteKeeper::new(store.clone(), &config, routes, Arc::clone(&wakeup)));
+        maintenance.spawn(Arc::clone(&routes).run(health.enter("route keeper")));
         let reporter = Arc::new(Reporter::new(store.clone(), &config, Arc::clone(&breakers), &queues));
         maintenance.spawn(Arc::clone(&reporter).run(maintenance_stop));
         let capacity = Capacity::new(config.batch_size, config.batch_bytes);
@@ -183,6 +192,7 @@ impl<P: Publisher> Dispatcher<P> {
             lanes: lane_sender,
             tried: tried_sender,
             queues,
+            routes: Arc::clone(&routes),
             drain,
         };
         let publish = PublishStage::new(publisher, config.clone(), finish_sender, breakers, Arc::clone(&wakeup));
@@ -199,7 +209,7 @@ impl<P: Publisher> Dispatcher<P> {
                 return Err(DispatcherError::GraceExceeded { grace: config.shutdown_grace, held: held.count() });
             }
         };
-        reporter.end().await;
+        tokio::join!(reporter.end(), routes.release());
         // whoever continues from here may close the database
         maintenance.shutdown().await;
         if stop.is_cancelled() {
@@ -230,13 +240,11 @@ async fn grace(stop: &CancellationToken, health: &Health, grace: Duration) {
     tokio::time::sleep(grace).await;
 }
 
-/// Which queue each aggregate type goes to, as far as the publisher knows beforehand.
-fn queues(publisher: &impl Publisher) -> Vec<QueueOf> {
-    let of = |queue: &Destination, aggregate_type| QueueOf { aggregate_type, queue: queue.label().to_owned() };
-    let queues = publisher.destinations().into_iter();
-    let queues = queues.flat_map(|queue| match publisher.aggregate_types(&queue) {
-        None => vec![of(&queue, None)],
-        Some(types) => types.into_iter().map(|aggregate_type| of(&queue, Some(aggregate_type))).collect(),
+/// The destination of each aggregate type (`None`: of all), as far as the publisher knows in advance.
+fn routes_of(publisher: &impl Publisher) -> Vec<(Option<String>, Destination)> {
+    let routes = publisher.destinations().into_iter().flat_map(|to| match publisher.aggregate_types(&to) {
+        None => vec![(None, to)],
+        Some(types) => types.into_iter().map(|aggregate_type| (Some(aggregate_type), to.clone())).collect(),
     });
-    queues.collect()
+    routes.collect()
 }

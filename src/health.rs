@@ -1,5 +1,6 @@
 //! Health: whether the loops of a dispatcher turn. For liveness probes, and for people who ask why nothing moves.
 
+use std::mem::discriminant;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -27,6 +28,19 @@ struct Loop {
     name: &'static str,
     busy_since: Option<Instant>,
     has_ended: bool,
+    /// With the time since when it has had one of this kind.
+    obstacle: Option<(Obstacle, Instant)>,
+}
+
+/// Why a loop makes no progress.
+#[derive(Debug)]
+pub(crate) enum Obstacle {
+    /// Its last statement failed for a transient reason.
+    Outage,
+    /// PostgreSQL rejects its statement until somebody changes the schema, privileges or data.
+    Rejected(String),
+    /// Another dispatcher holds a route.
+    RouteConflict(String),
 }
 
 impl Health {
@@ -42,6 +56,27 @@ impl Health {
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
         self.trouble_at(Instant::now())
+    }
+
+    /// What has blocked it for at least this long, and needs an operator: a statement that
+    /// PostgreSQL keeps rejecting, or a route conflict. An outage does not count.
+    #[must_use]
+    pub fn blocked(&self, at_least: Duration) -> Option<String> {
+        self.lock().loops.iter().find_map(|a_loop| match a_loop.obstacle.as_ref()? {
+            (Obstacle::Rejected(why) | Obstacle::RouteConflict(why), since) => {
+                (since.elapsed() >= at_least).then(|| why.clone())
+            }
+            (Obstacle::Outage, _) => None,
+        })
+    }
+
+    /// The loop whose last statement failed. A route conflict is no failure: a rolling deployment
+    /// stops the old dispatchers only when the new ones are ready.
+    #[cfg(feature = "monitoring")]
+    pub(crate) fn failing(&self) -> Option<&'static str> {
+        let is_failing =
+            |a_loop: &&Loop| matches!(a_loop.obstacle, Some((Obstacle::Outage | Obstacle::Rejected(_), _)));
+        self.lock().loops.iter().find(is_failing).map(|a_loop| a_loop.name)
     }
 
     fn trouble_at(&self, now: Instant) -> Option<String> {
@@ -75,7 +110,7 @@ impl Health {
     /// A loop begins. It has ended when what is returned is dropped.
     pub(crate) fn enter(&self, name: &'static str) -> Pulse {
         let mut state = self.lock();
-        state.loops.push(Loop { name, busy_since: None, has_ended: false });
+        state.loops.push(Loop { name, busy_since: None, has_ended: false, obstacle: None });
         Pulse { health: self.clone(), at: state.loops.len() - 1 }
     }
 
@@ -93,6 +128,15 @@ pub(crate) struct Pulse {
 }
 
 impl Pulse {
+    /// Records what blocks this loop; `None`: it makes progress.
+    pub(crate) fn report(&self, obstacle: Option<Obstacle>) {
+        let own = &mut self.health.lock().loops[self.at].obstacle;
+        *own = obstacle.map(|new| match own {
+            Some((old, since)) if discriminant(old) == discriminant(&new) => (new, *since),
+            _ => (new, Instant::now()),
+        });
+    }
+
     /// Waits for something that has to come back before long: an answer of the database.
     pub(crate) async fn during<T>(&self, answer: impl Future<Output = T>) -> T {
         self.health.lock().loops[self.at].busy_since = Some(Instant::now());

@@ -134,7 +134,11 @@ impl Monitor {
             if is_writable { Ok(()) } else { Err(ONLY_READS.to_owned()) }
         };
         let answered = tokio::time::timeout(DATABASE_TIMEOUT, asked).await;
-        answered.unwrap_or_else(|_elapsed| Err("the database does not answer".into()))
+        answered.unwrap_or_else(|_elapsed| Err("the database does not answer".into()))?;
+        // the error itself can quote a row, and this endpoint has no authentication
+        health.failing().map_or(Ok(()), |name| {
+            Err(format!("the statements of the {name} fail: see the log, or run `outbox check`"))
+        })
     }
 }
 

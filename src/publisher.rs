@@ -71,6 +71,18 @@ impl Destination {
     pub fn label(&self) -> &str {
         &self.0.label
     }
+
+    /// What dispatchers compare to agree on a route. It is the same for one queue behind any
+    /// endpoint, and differs between regions and accounts.
+    pub(crate) fn identity(&self) -> String {
+        #[cfg(feature = "sqs")]
+        if let Ok(url) = queue_url::QueueUrl::parse(self.as_str()) {
+            let region = url.region().filter(|_| url.is_at_aws());
+            let parts = [region, self.as_str().rsplit('/').nth(1), Some(self.label())];
+            return parts.into_iter().flatten().collect::<Vec<_>>().join("/");
+        }
+        if self.as_str().starts_with("arn:") { self.as_str() } else { self.label() }.to_owned()
+    }
 }
 
 impl fmt::Display for Destination {
@@ -128,4 +140,17 @@ pub trait Publisher: Send + Sync + 'static {
     /// counts as [`Unclassified`](Outcome::Unclassified) for every message of the request. The future is dropped when
     /// the publish timeout ends.
     fn publish(&self, destination: &Destination, messages: &[Message]) -> impl Future<Output = Vec<Outcome>> + Send;
+}
+
+#[cfg(all(test, feature = "sqs"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_queue_is_identified_by_region_account_and_name() {
+        for host in ["sqs.eu-west-1.amazonaws.com", "vpce-1.sqs.eu-west-1.vpce.amazonaws.com"] {
+            let queue = Destination::new(&format!("https://{host}/123/orders.fifo"));
+            assert_eq!(queue.identity(), "eu-west-1/123/orders.fifo");
+        }
+    }
 }

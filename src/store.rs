@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sqlx::pool::PoolConnection;
-use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
+use sqlx::postgres::{PgConnectOptions, PgDatabaseError, PgPoolOptions};
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection, PgExecutor, PgPool, Postgres, Transaction};
 
 use line::{Begin, Line, To};
 use login::Renewal;
 
 use crate::check::ONLY_READS;
+use crate::health::Obstacle;
 use crate::migrate::{self, MigrateError, Migrated, RolePrefix, RolesError, SchemaError};
 
 mod answer;
@@ -38,6 +39,7 @@ mod position;
 mod purge;
 mod reap;
 mod recover;
+mod route_lease;
 mod sample;
 mod session;
 mod show;
@@ -66,6 +68,8 @@ pub use park::{Parked, Swept};
 pub use position::Position;
 pub use purge::Purged;
 pub use recover::{Recovered, Untried};
+pub use route_lease::RouteConflict;
+pub(crate) use route_lease::{RouteLease, RouteTable};
 pub use sample::Sample;
 pub use session::Session;
 pub use show::{Contents, Head, HeldBy, Row};
@@ -127,7 +131,7 @@ pub enum StoreError {
         source: sqlx::Error,
     },
     /// A statement failed.
-    #[error("{step}: {source}{}", remedy_of_statement(.source))]
+    #[error("{step}: {source}{}{}", detail(.source), remedy_of_statement(.source))]
     Query {
         /// The store operation.
         step: &'static str,
@@ -154,9 +158,31 @@ impl StoreError {
     /// what somebody's trigger raises (SQLSTATE classes 22, 23 and P0). Repeating the statement would fail again.
     #[must_use]
     pub fn is_of_a_row(&self) -> bool {
-        let Self::Query { source: sqlx::Error::Database(error), .. } = self else { return false };
-        error.code().is_some_and(|code| ["22", "23", "P0"].iter().any(|class| code.starts_with(class)))
+        matches!(self, Self::Query { source, .. } if has_sqlstate(source, &["22", "23", "P0"]))
     }
+}
+
+impl From<&StoreError> for Obstacle {
+    fn from(error: &StoreError) -> Self {
+        let is_of_the_schema = matches!(error, StoreError::Query { source, .. } if has_sqlstate(source, OF_THE_SCHEMA));
+        if is_of_the_schema || error.is_of_a_row() { Self::Rejected(error.to_string()) } else { Self::Outage }
+    }
+}
+
+/// SQLSTATEs for an unsupported feature, a missing object or privilege, and an object in the wrong state.
+const OF_THE_SCHEMA: &[&str] = &["0A", "42", "55000"];
+
+fn has_sqlstate(error: &sqlx::Error, prefixes: &[&str]) -> bool {
+    let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
+    code.is_some_and(|code| prefixes.iter().any(|prefix| code.starts_with(prefix)))
+}
+
+/// PostgreSQL's DETAIL and HINT, for errors about the schema. Those of other errors can quote a payload.
+fn detail(error: &sqlx::Error) -> String {
+    let server = error.as_database_error().and_then(|error| error.try_downcast_ref::<PgDatabaseError>());
+    let Some(server) = server.filter(|_| has_sqlstate(error, OF_THE_SCHEMA)) else { return String::new() };
+    let parts: Vec<_> = server.detail().into_iter().chain(server.hint()).collect();
+    if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(" ")) }
 }
 
 /// What to do about a connection that could not be opened.

@@ -16,13 +16,14 @@ use super::capacity::{Capacity, Room};
 use super::destinations::{Admission, Breakers, PROBE_ROWS};
 use super::lane::Lane;
 use super::pause::DATABASE_BACKOFF;
+use super::routes::RouteKeeper;
 use super::wakeup::{Reason, Wakeup};
 use crate::config::DispatcherConfig;
 use crate::health::{Health, Pulse};
 use crate::message::{Message, MessageId};
 use crate::metrics;
 use crate::repeated::{Repeated, repeated};
-use crate::store::{Claim, ClaimRequest, Look, QueueOf, Session, Window};
+use crate::store::{Claim, ClaimRequest, Look, QueueOf, Session, StoreError, Window};
 
 mod aside;
 mod cursor;
@@ -51,6 +52,7 @@ pub(super) struct Claimer {
     pub(super) tried: mpsc::Sender<Vec<MessageId>>,
     /// So that a queue can be held.
     pub(super) queues: Vec<QueueOf>,
+    pub(super) routes: Arc<RouteKeeper>,
     pub(super) drain: bool,
 }
 
@@ -77,7 +79,24 @@ impl Claimer {
         let mut scans = Scans::new(self.drain);
         let mut cursor = Cursor::new(self.config.batch_size, Instant::now());
         while let Some(room) = self.room(&stop).await {
-            let admission = match self.breakers.admission(Instant::now()) {
+            let asked = Instant::now();
+            let permit = match self.routes.permit().await {
+                Ok(permit) => permit,
+                Err(error) => {
+                    drop(room);
+                    failures += 1;
+                    self.back_off(&error, asked, failures, &failed, &stop).await;
+                    continue;
+                }
+            };
+            let Some(in_conflict) = &permit.except else {
+                drop(room);
+                self.pulse.report(None);
+                self.session.rest();
+                self.wait(&stop, self.wakeup.wait_until(permit.until)).await;
+                continue;
+            };
+            let mut admission = match self.breakers.admission(Instant::now()) {
                 Ok(admission) => admission,
                 Err(until) => {
                     drop(room);
@@ -85,6 +104,7 @@ impl Claimer {
                     continue;
                 }
             };
+            admission.except.extend_from_slice(in_conflict);
             if scans.except(&admission.except) || admission.probes {
                 // what was passed over is behind the position
                 cursor.rewind();
@@ -101,15 +121,13 @@ impl Claimer {
                     drop(room);
                     self.lost.add(request.owner);
                     failures += 1;
-                    metrics::claim("failed", sent.elapsed(), 0);
-                    repeated!(failed, warn, %error, failures, "claim failed; trying again");
-                    let pause = tokio::time::sleep(DATABASE_BACKOFF.full_jitter(failures));
-                    self.wait(&stop, pause.map(|()| Reason::Poll)).await;
+                    self.back_off(&error, sent, failures, &failed, &stop).await;
                     continue;
                 }
             };
             if failures > 0 {
                 tracing::info!(failures, "claims succeed again");
+                self.pulse.report(None);
                 failures = 0;
             }
             claimed += messages.len() as u64;
@@ -124,7 +142,9 @@ impl Claimer {
                 // a full channel: nobody waits for this
                 let _looked_at = self.tried.try_send(first_tries(&messages));
             }
-            if !self.hand_on(messages, room, sent).await {
+            // a claim that outlasted the route lease is released untried
+            let start_by = if self.routes.covers(&permit) { sent + self.config.start_within() } else { sent };
+            if !self.hand_on(messages, room, sent, start_by).await {
                 return claimed;
             }
             match scans.next(seen) {
@@ -153,11 +173,27 @@ impl Claimer {
         claimed
     }
 
+    /// Reports a failed claim, and waits before the next one.
+    async fn back_off(
+        &self,
+        error: &StoreError,
+        sent: Instant,
+        failures: u32,
+        log: &Repeated,
+        stop: &CancellationToken,
+    ) {
+        metrics::claim("failed", sent.elapsed(), 0);
+        self.pulse.report(Some(error.into()));
+        repeated!(log, warn, %error, failures, "claim failed; trying again");
+        let pause = tokio::time::sleep(DATABASE_BACKOFF.full_jitter(failures));
+        self.wait(stop, pause.map(|()| Reason::Poll)).await;
+    }
+
     /// Gives what was claimed to the next stage; `false` if that has ended.
-    async fn hand_on(&self, messages: Vec<Message>, room: Room, sent: Instant) -> bool {
+    async fn hand_on(&self, messages: Vec<Message>, room: Room, sent: Instant, start_by: Instant) -> bool {
         self.breakers.claimed(&messages, sent + self.config.lease);
         // all at once, so that requests fill up instead of leaving with the first of them
-        let lanes = Lane::split(room.hold(messages), sent + self.config.start_within());
+        let lanes = Lane::split(room.hold(messages), start_by);
         lanes.is_empty() || self.lanes.send(lanes).await.is_ok()
     }
 

@@ -14,7 +14,7 @@ use self::unsure::Unsure;
 use super::capacity::Permit;
 use super::pause::DATABASE_BACKOFF;
 use super::wakeup::{Reason, Wakeup};
-use crate::health::Pulse;
+use crate::health::{Obstacle, Pulse};
 use crate::message::{Message, MessageId};
 use crate::metrics;
 use crate::repeated::{Repeated, repeated};
@@ -246,7 +246,9 @@ impl Finalizer {
         let mut failures = 0;
         loop {
             let started = Instant::now();
-            match self.pulse.during(self.session.record(verdicts)).await {
+            let written = self.pulse.during(self.session.record(verdicts)).await;
+            self.pulse.report(obstacle(&written));
+            match written {
                 Ok(answers) => {
                     report_success(failures);
                     metrics::wrote("finalize", verdicts.len(), started.elapsed());
@@ -279,7 +281,9 @@ impl Finalizer {
         let mut failures = 0;
         loop {
             let started = Instant::now();
-            match self.pulse.during(self.session.release(untried)).await {
+            let written = self.pulse.during(self.session.release(untried)).await;
+            self.pulse.report(obstacle(&written));
+            match written {
                 Ok(answers) => {
                     report_success(failures);
                     metrics::wrote("release", untried.len(), started.elapsed());
@@ -300,6 +304,11 @@ impl Finalizer {
         repeated!(self.failed, warn, %error, failures, "write failed; trying again");
         tokio::time::sleep(DATABASE_BACKOFF.full_jitter(*failures)).await;
     }
+}
+
+/// A row that the table rejects is left to its lease, and blocks no other.
+fn obstacle<T>(written: &Result<T, StoreError>) -> Option<Obstacle> {
+    written.as_ref().err().filter(|error| !error.is_of_a_row()).map(Obstacle::from)
 }
 
 /// A write went through.

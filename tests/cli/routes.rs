@@ -1,10 +1,12 @@
-//! Messages whose aggregate type has no route.
+//! Routes that are missing, conflict, or change.
 
 use serde_json::Value;
 
 use crate::outbox::{Outbox, filtered};
+use test_support::queue::{Queue, Received};
+use test_support::running::Running;
 use test_support::sqs::Sqs;
-use test_support::{Database, execute, rows, seed};
+use test_support::{Database, eventually, execute, rows, seed};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_messages_can_be_skipped() {
@@ -84,4 +86,60 @@ async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_mes
     assert_eq!(outbox.env("OUTBOX_ROUTES", &routes).run(&["run", "--drain"]).code, 0);
     let troubles = store.troubles().await.unwrap();
     assert_eq!(troubles.iter().map(|known| &known.name).collect::<Vec<_>>(), ["refund"]);
+}
+
+const SHORT_DRAIN: [&str; 4] = ["run", "--drain", "--lease=2s", "--publish-timeout=1s"];
+
+/// The steps of "Move to another queue" in the manual.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_aggregate_moves_to_another_queue_in_order() {
+    let (database, old_queue, new_queue) = (Database::new().await, Queue::fifo().await, Queue::fifo().await);
+    let store = database.store().await;
+    let run = |args: &[&str]| {
+        let ran = Outbox::on(&database).run(args);
+        assert_eq!(ran.code, 0, "{ran}");
+        ran
+    };
+    let all_done = || async { rows(&store).await.iter().all(|row| row.1 == "done") };
+    let received = async |queue: &Queue| queue.receive_all().await.iter().map(Received::outbox_id).collect::<Vec<_>>();
+    let old = Running::start(&database, old_queue.url()).await;
+    let before = seed(&store, &[("order-1", "e"); 20]).await;
+    eventually("the first half is sent", all_done).await;
+
+    run(&["hold", "--aggregate-type", "order", "--reason", "moving"]);
+    let after = seed(&store, &[("order-1", "e"); 20]).await;
+    let new = Running::start(&database, new_queue.url()).await;
+    eventually("the new one waits", || async { new.metrics().await.contains("outbox_route_conflicts 1") }).await;
+    assert!(run(&["status"]).stdout.contains("route conflict"));
+    std::process::Command::new("kill").arg(old.id().to_string()).status().unwrap();
+    eventually("the conflict has ended", || async { !run(&["status"]).stdout.contains("route conflict") }).await;
+    assert_eq!(received(&old_queue).await, before);
+    run(&["unhold", "--aggregate-type", "order"]);
+    eventually("the second half is sent", all_done).await;
+    assert_eq!(received(&new_queue).await, after);
+
+    let changes = &run(&["verify", "--json"]).json()["queue_changes"];
+    let change = serde_json::json!({
+        "aggregate_id": "order-1", "id": 20, "queue": old_queue.name(), "later_id": 21, "later_queue": new_queue.name()
+    });
+    assert_eq!(*changes, serde_json::json!({ "total": 1, "first": [change] }));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_fails_on_a_lasting_route_conflict() {
+    let (database, queue) = (Database::new().await, Queue::fifo().await);
+    let _running = Running::start(&database, queue.url()).await;
+    let ran = Outbox::on(&database).run(&[&SHORT_DRAIN[..], &["--to=stdout"]].concat());
+    assert!(ran.code == 1 && ran.stderr.contains("the drain cannot finish: dispatcher "), "{ran}");
+}
+
+/// No check at the start finds this: the claim fails only when it matches a row.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_fails_when_its_claims_keep_being_rejected() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    seed(&store, &[("a", "e")]).await;
+    execute(&store, "UPDATE outbox SET lease_version = 9223372036854775807").await;
+    let ran = Outbox::on(&database).run(&[&SHORT_DRAIN[..], &["--to=stdout"]].concat());
+    assert!(ran.code == 1 && ran.stderr.contains("the drain cannot finish: claim: bigint out of range"), "{ran}");
 }

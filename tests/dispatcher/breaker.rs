@@ -286,14 +286,15 @@ async fn what_a_dispatcher_reported_that_died_since_counts_for_a_while_only() {
     eventually("it is told", || async { !store.troubles().await.unwrap().is_empty() }).await;
     running.abort();
     drop(stop);
-    let lasts: f64 =
-        sqlx::query_scalar("SELECT extract(epoch FROM ends_at - reported_at)::float8 FROM outbox_destination")
-            .fetch_one(store.pool())
-            .await
-            .unwrap();
+    let lasts: f64 = sqlx::query_scalar(
+        "SELECT extract(epoch FROM ends_at - reported_at)::float8 FROM outbox_destination WHERE kind = 'queue'",
+    )
+    .fetch_one(store.pool())
+    .await
+    .unwrap();
     assert!((60.0..120.0).contains(&lasts), "{lasts}");
     // as if that time had passed
-    execute(&store, "UPDATE outbox_destination SET ends_at = now()").await;
+    execute(&store, "UPDATE outbox_destination SET ends_at = now() WHERE kind = 'queue'").await;
     assert_eq!(store.troubles().await.unwrap(), []);
 }
 

@@ -5,4 +5,6 @@ mod group_batching;
 mod leases;
 mod outage;
 mod pipeline;
+mod readiness;
+mod routes;
 mod wakeup;

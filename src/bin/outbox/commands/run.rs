@@ -1,11 +1,13 @@
 //! `outbox run`
 
+use std::time::Duration;
+
 use anyhow::bail;
 use clap::Args;
 use humantime::format_duration;
 use ordered_outbox::publisher::sqs::Routes;
 use ordered_outbox::store::{HoldKind, Left};
-use ordered_outbox::{Dispatcher, DispatcherConfig, Publisher as _, Store, Summary};
+use ordered_outbox::{Dispatcher, DispatcherConfig, Health, Publisher as _, Store, Summary};
 use tracing::{info, warn};
 
 use crate::options::database::DatabaseArgs;
@@ -74,17 +76,23 @@ pub(crate) async fn execute(args: RunArgs, database: &DatabaseArgs, output: Outp
     if let Some(Way::Lines(_)) = asked.way {
         warn_of_queues(&store, &publisher).await;
     }
+    let lease = config.lease;
     let dispatcher = Dispatcher::new(store.clone(), publisher.clone(), config)?;
+    let health = dispatcher.health();
     if let Some(monitor) = monitor {
-        monitor.watch(dispatcher.health(), store.clone());
+        monitor.watch(health.clone(), store.clone());
     }
     let ending = stop.child_token();
     let dispatching = async {
         let stop = ending.clone();
         if drain { dispatcher.drain(stop).await } else { dispatcher.run(stop).await }
     };
-    let unread = async {
-        publisher.unread().await;
+    let mut obstacle = None;
+    let giving_up = async {
+        tokio::select! {
+            () = publisher.unread() => {}
+            why = blocked(&health, lease), if drain => obstacle = Some(why),
+        }
         ending.cancel();
         std::future::pending().await
     };
@@ -97,10 +105,13 @@ pub(crate) async fn execute(args: RunArgs, database: &DatabaseArgs, output: Outp
     let ended = tokio::select! {
         ended = dispatching => ended,
         never = reaching => never,
-        never = unread => never,
+        never = giving_up => never,
     };
     let left = if args.fail_if_left && ended.is_ok() { store.left().await } else { Ok(Left::default()) };
     store.close().await;
+    if let Some(obstacle) = obstacle {
+        bail!("the drain cannot finish: {obstacle}");
+    }
     let summary = ended?;
     report(&summary)?;
     if publisher.is_unread() {
@@ -111,6 +122,16 @@ pub(crate) async fn execute(args: RunArgs, database: &DatabaseArgs, output: Outp
         Left { dead, tried } => bail!(
             "not everything is sent: {dead} dead, {tried} to be tried again; see `outbox gates` and `outbox status`"
         ),
+    }
+}
+
+/// Ends when waiting no longer helps. The route lease of a killed dispatcher has expired by then.
+async fn blocked(health: &Health, lease: Duration) -> String {
+    loop {
+        if let Some(obstacle) = health.blocked(lease + Duration::from_secs(2)) {
+            return obstacle;
+        }
+        tokio::time::sleep(Duration::from_millis(250)).await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! `outbox status`
 
-use ordered_outbox::store::{HoldKind, InTrouble, Stats, WaitsForRoute};
+use ordered_outbox::store::{HoldKind, InTrouble, RouteConflict, Stats, WaitsForRoute};
 use serde::Serialize;
 
 use crate::options::database::DatabaseArgs;
@@ -14,6 +14,8 @@ struct Document {
     troubles: Vec<InTrouble>,
     /// Who waits for a route that is missing.
     waiting_for_route: Vec<WaitsForRoute>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    route_conflicts: Vec<RouteConflict>,
 }
 
 /// Prints the state of the outbox.
@@ -23,11 +25,12 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
     let unrouted = troubles.iter().filter(|known| known.kind == HoldKind::AggregateType);
     let unrouted: Vec<_> = unrouted.map(|known| known.name.clone()).collect();
     let waiting_for_route = if unrouted.is_empty() { Vec::new() } else { store.waiting_for_route(&unrouted).await? };
-    let document = Document { troubles, waiting_for_route, stats: store.stats().await? };
+    let route_conflicts = store.route_conflicts().await?;
+    let document = Document { troubles, waiting_for_route, route_conflicts, stats: store.stats().await? };
     output.write(&document, || text(&document))
 }
 
-fn text(Document { stats, troubles, waiting_for_route }: &Document) -> String {
+fn text(Document { stats, troubles, waiting_for_route, route_conflicts }: &Document) -> String {
     let depth = stats.depth.iter().map(|depth| [depth.status.clone(), depth.count.to_string()]);
     let waiting = [
         ("oldest undelivered", stats.oldest_undelivered_seconds.map_or_else(|| "none".to_owned(), age)),
@@ -46,6 +49,9 @@ fn text(Document { stats, troubles, waiting_for_route }: &Document) -> String {
         parts.push(in_trouble(troubles));
     }
     parts.extend(waiting_for_route.iter().map(without_route));
+    parts.extend(route_conflicts.iter().map(|RouteConflict { dispatcher, reason, .. }| {
+        one_line(&format!("route conflict, {dispatcher} waits: {reason}"))
+    }));
     parts.join("\n\n")
 }
 

@@ -1,0 +1,9 @@
+-- Called by Store::route_leases. The routes of every running dispatcher, and its conflict.
+-- Locks nothing.
+-- Zero rows: no dispatcher is running.
+SELECT d.name AS "key!", d.reported_by AS "dispatcher!", d.routes AS "routes!: Json<RouteTable>",
+       d.error AS conflict
+FROM outbox_destination AS d
+WHERE d.kind = 'dispatcher'
+  AND d.routes_until > now()
+ORDER BY d.name
