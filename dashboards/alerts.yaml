@@ -391,3 +391,39 @@ groups:
           summary: 'Messages committed after a later one of their aggregate was sent, within an hour: {{ $value | printf "%.0f" }}.'
           description: A consumer with a strict high-water mark drops such a message. Its producer writes without the order guard.
           runbook_url: docs/runbook.md#outboxorderinversion
+
+      # The message is done, and a subscriber probably never got it: a page at the first one. A series
+      # that is less than an hour old counts in full, since `increase` misses what a dispatcher sends
+      # before its first scrape.
+      - alert: OutboxUnsafeAttributes
+        expr: |
+          sum by (queue) (
+            (
+              outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}
+              unless last_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}[1d] offset 1h)
+            ) > 0
+            or increase(outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}[1h])
+          ) > 0
+        labels:
+          severity: page
+        annotations:
+          summary: "Subscribers of {{ $labels.queue }} may have missed messages within the last hour."
+          description: SNS accepted unsafe attribute values, and a subscription filters on attributes.
+          runbook_url: docs/runbook.md#outboxunsafeattributes
+
+      # A loss cannot be ruled out here, but nothing indicates one.
+      - alert: OutboxUnsafeAttributes
+        expr: |
+          sum by (queue) (
+            (
+              outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}
+              unless last_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}[1d] offset 1h)
+            ) > 0
+            or increase(outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}[1h])
+          ) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Subscribers of {{ $labels.queue }} may have missed messages within the last hour."
+          description: SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
+          runbook_url: docs/runbook.md#outboxunsafeattributes

@@ -967,3 +967,68 @@ tests:
               description: Running dispatchers route one aggregate type to different destinations. Give all the same routes.
               runbook_url: docs/runbook.md#outboxrouteconflict
       - {eval_time: 13m, alertname: OutboxRouteConflict}
+
+  - name: one unsafe message behind an attribute filter pages for an hour
+    interval: 1m
+    input_series:
+      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}'
+        values: '0x64 1x65'
+    alert_rule_test:
+      - {eval_time: 64m, alertname: OutboxUnsafeAttributes}
+      - eval_time: 65m
+        alertname: OutboxUnsafeAttributes
+        exp_alerts:
+          - exp_labels: {severity: page, queue: "sns:a"}
+            exp_annotations:
+              summary: "Subscribers of sns:a may have missed messages within the last hour."
+              description: SNS accepted unsafe attribute values, and a subscription filters on attributes.
+              runbook_url: docs/runbook.md#outboxunsafeattributes
+      - {eval_time: 126m, alertname: OutboxUnsafeAttributes}
+
+  - name: an unsafe message before the first scrape pages
+    interval: 1m
+    input_series:
+      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="attributes"}'
+        values: '1x65'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: OutboxUnsafeAttributes
+        exp_alerts:
+          - exp_labels: {severity: page, queue: "sns:a"}
+            exp_annotations:
+              summary: "Subscribers of sns:a may have missed messages within the last hour."
+              description: SNS accepted unsafe attribute values, and a subscription filters on attributes.
+              runbook_url: docs/runbook.md#outboxunsafeattributes
+      - {eval_time: 61m, alertname: OutboxUnsafeAttributes}
+
+  - name: an unsafe message behind an unknown or a body filter is a ticket
+    interval: 1m
+    input_series:
+      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="unknown"}'
+        values: '0 1x3'
+      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:b", filter="body"}'
+        values: '0 1x3'
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: OutboxUnsafeAttributes
+        exp_alerts:
+          - exp_labels: {severity: ticket, queue: "sns:a"}
+            exp_annotations:
+              summary: "Subscribers of sns:a may have missed messages within the last hour."
+              description: SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
+              runbook_url: docs/runbook.md#outboxunsafeattributes
+          - exp_labels: {severity: ticket, queue: "sns:b"}
+            exp_annotations:
+              summary: "Subscribers of sns:b may have missed messages within the last hour."
+              description: SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
+              runbook_url: docs/runbook.md#outboxunsafeattributes
+
+  - name: unsafe messages without a filter, or of another job, are no alert
+    interval: 1m
+    input_series:
+      - series: 'outbox_unsafe_attribute_messages_total{job="outbox", instance="a", queue="sns:a", filter="none"}'
+        values: '0+5x3'
+      - series: 'outbox_unsafe_attribute_messages_total{job="other", instance="a", queue="sns:a", filter="attributes"}'
+        values: '0+5x3'
+    alert_rule_test:
+      - {eval_time: 3m, alertname: OutboxUnsafeAttributes}

@@ -224,6 +224,12 @@ pub(crate) const DEDUP_WINDOW_EXCEEDED: Metric = own(
     &[],
     "Messages sent again later than 5 minutes after their first try: a consumer may see these twice",
 );
+pub(crate) const UNSAFE_ATTRIBUTES: Metric = own(
+    "outbox_unsafe_attribute_messages_total",
+    Kind::Counter,
+    &[QUEUE, Label { name: "filter", values: Values::Known(&["attributes", "body", "unknown", "none"]) }],
+    "Messages that SNS accepted with an attribute value for which a filter policy may drop them",
+);
 pub(crate) const BREAKER_STATE: Metric =
     own("outbox_breaker_state", Kind::Gauge, &[QUEUE], "0 closed, 1 half open, 2 open");
 pub(crate) const BREAKER_OPENINGS: Metric =
@@ -322,7 +328,7 @@ pub(crate) const SAMPLED_AT: Metric = of_table(
 pub(crate) const SAMPLE_DURATION: Metric = of_table("outbox_sample_duration_seconds", &[], "How long that took");
 
 /// Every metric there is.
-pub const ALL: [Metric; 49] = [
+pub const ALL: [Metric; 50] = [
     BUILD_INFO,
     MAX_ATTEMPTS,
     CLAIMS,
@@ -349,6 +355,7 @@ pub const ALL: [Metric; 49] = [
     ORDER_GAPS,
     ORDER_INVERSIONS,
     DEDUP_WINDOW_EXCEEDED,
+    UNSAFE_ATTRIBUTES,
     BREAKER_STATE,
     BREAKER_OPENINGS,
     DESTINATION_TROUBLE,

@@ -203,6 +203,12 @@ pub(crate) fn dedup_window_exceeded(messages: usize) {
     counter!(DEDUP_WINDOW_EXCEEDED.name).increment(messages as u64);
 }
 
+/// SNS accepted a message that a filter policy may drop.
+#[cfg(feature = "sns")]
+pub(crate) fn unsafe_attributes(topic: &str, filter: &'static str) {
+    counter!(super::UNSAFE_ATTRIBUTES.name, "queue" => topic.to_owned(), "filter" => filter).increment(1);
+}
+
 /// Routes that this dispatcher does not use, because a running one disagrees with them.
 pub(crate) fn route_conflicts(routes: usize) {
     gauge!(ROUTE_CONFLICTS.name).set(routes as f64);

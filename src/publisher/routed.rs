@@ -66,6 +66,12 @@ impl RoutedPublisher {
         Ok(Self { queues, topics })
     }
 
+    /// See [`SnsPublisher::with_safe_attributes`]. Messages to queues are not affected.
+    #[must_use]
+    pub fn with_safe_attributes(self) -> Self {
+        Self { topics: self.topics.map(SnsPublisher::with_safe_attributes), ..self }
+    }
+
     /// Asks for every queue and topic that has not answered yet. Returns those that cannot be used now, with the reason; none: each has
     /// answered at least once. Over within 15 s.
     pub async fn reach(&self) -> Vec<(Destination, RouteError)> {

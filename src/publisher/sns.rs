@@ -1,5 +1,6 @@
 //! The publisher for Amazon SNS FIFO topics, which pass each message on to the FIFO queues that are subscribed.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,12 +22,16 @@ mod check;
 mod client;
 mod connect;
 mod error;
+mod exposure;
 mod filter;
+mod subscription;
 mod subscriptions;
 mod topic;
+mod values;
 
 use attributes::DEFAULT_BYTES;
 pub use error::SnsError;
+use exposure::Exposure;
 use topic::Topics;
 
 /// Sends to SNS FIFO topics. Clones share one client.
@@ -36,20 +41,20 @@ use topic::Topics;
 #[derive(Clone)]
 pub struct SnsPublisher {
     shared: Arc<Shared>,
+    batches: Arc<Batches<Topics>>,
 }
 
 struct Shared {
     targets: Targets,
-    batches: Batches<Topics>,
+    exposures: BTreeMap<Destination, Exposure>,
 }
 
 /// The client is left out: it knows credentials.
 impl fmt::Debug for SnsPublisher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Shared { targets, batches } = &*self.shared;
         f.debug_struct("SnsPublisher")
-            .field("source", &batches.source)
-            .field("targets", targets)
+            .field("source", &self.batches.source)
+            .field("targets", &self.shared.targets)
             .finish_non_exhaustive()
     }
 }
@@ -104,16 +109,28 @@ impl SnsPublisher {
         connect::connect_lazy(Some(endpoint), &routes, source, publish_timeout).await
     }
 
+    /// Sends attributes in a form that subscriptions with a filter policy do not drop.
+    ///
+    /// A value with a double quote, a backslash, a control character or a character above U+FFFF
+    /// is sent as `Binary`, in UTF-8. A policy cannot match such an attribute. `outbox-id` is sent
+    /// as a `String`, because SNS documents numbers only up to 10^9.
+    #[must_use]
+    pub fn with_safe_attributes(self) -> Self {
+        let topics = Topics { safe_attributes: true, ..self.batches.service.clone() };
+        Self { batches: Arc::new(Batches::new(topics, &self.batches.source)), ..self }
+    }
+
     /// Asks for every topic that has not answered yet, side by side. Returns those that cannot be used now, with the reason; none: each has
     /// answered at least once. Over within 15 s.
     pub async fn reach(&self) -> Vec<(Destination, SnsError)> {
-        let asked = self.shared.batches.service.topics.iter().map(|(destination, topic)| async {
+        let asked = self.batches.service.limits.iter().map(|(destination, topic)| async {
             topic.max_bytes().await.err().map(|unusable| (destination.clone(), unusable.error))
         });
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Checks credentials, every topic and who is subscribed to it; sends nothing. Over within 60 s.
+    /// Checks credentials, every topic, its subscriptions and their queues; sends nothing. Over within 80 s.
+    /// The warning `unsafe attributes` does not apply [`with_safe_attributes`](Self::with_safe_attributes).
     ///
     /// Whether a message may be sent is asked by a request that SNS has to refuse after it has let the caller in: one without a group id.
     /// `expected_rate` is that of the busiest topic, in messages a second.
@@ -147,7 +164,7 @@ impl Publisher for SnsPublisher {
 
     /// What a topic takes in a message, all messages of a request may have together.
     fn limits(&self, destination: &Destination) -> Limits {
-        let topic = self.shared.batches.service.topics.get(destination);
+        let topic = self.batches.service.limits.get(destination);
         Limits { entries: MAX_ENTRIES, bytes: topic.and_then(super::aws::asked::Asked::known).unwrap_or(DEFAULT_BYTES) }
     }
 
@@ -160,6 +177,22 @@ impl Publisher for SnsPublisher {
     }
 
     async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
-        self.shared.batches.publish(destination, messages).await
+        let topics = &self.batches.service;
+        let unsafe_names: Vec<_> = messages.iter().map(values::unsafe_attributes).collect();
+        let lookup = async {
+            let is_exposed = unsafe_names.iter().any(|names| !names.is_empty());
+            let exposure = self.shared.exposures.get(destination).filter(|_| is_exposed)?;
+            Some((exposure, exposure.filters(&topics.client).await))
+        };
+        let (outcomes, exposed) = futures::join!(self.batches.publish(destination, messages), lookup);
+        let Some((exposure, filters)) = exposed else { return outcomes };
+        for ((message, names), outcome) in messages.iter().zip(&unsafe_names).zip(&outcomes) {
+            let risk =
+                if topics.safe_attributes { filters.risk_as_binary(names) } else { Some(filters.risk_as_string()) };
+            if let Some(filter) = risk.filter(|_| outcome.is_published() && !names.is_empty()) {
+                exposure.report(message.id, names, filter);
+            }
+        }
+        outcomes
     }
 }

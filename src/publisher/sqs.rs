@@ -23,9 +23,12 @@ mod attributes;
 mod check;
 mod client;
 mod connect;
+mod durability;
 mod endpoint;
 mod error;
 mod queue;
+#[cfg(feature = "sns")]
+pub(super) mod subscribed;
 
 #[cfg(feature = "sns")]
 pub(super) use connect::check_source;

@@ -4,7 +4,9 @@ use serde_json::json;
 
 use crate::outbox::Outbox;
 use test_support::queue::{Queue, Received};
-use test_support::{Database, rows, seed};
+use test_support::running::Running;
+use test_support::topic::Topic;
+use test_support::{Database, eventually, execute, rows, seed};
 
 /// Two messages of one aggregate and one of another.
 async fn seeded() -> Database {
@@ -56,4 +58,69 @@ async fn a_drain_sends_what_is_due_and_sums_up_as_json() {
     let mut sent: Vec<_> = queue.receive_all().await.iter().map(Received::outbox_id).collect();
     sent.sort_unstable();
     assert_eq!(sent, [1, 2, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_retention_does_not_refuse_a_start() {
+    let (database, queue) = (seeded().await, Queue::fifo().await);
+    queue.set("MessageRetentionPeriod", "60").await;
+    let ran = Outbox::on(&database).with_aws().run(&["run", "--drain", "--json", "--queue-url", queue.url()]);
+    assert_eq!((ran.code, &ran.json()["published"]), (0, &json!(3)), "{ran}");
+    assert!(ran.stderr.contains("queue retention"), "{ran}");
+}
+
+async fn filtered_topic() -> Topic {
+    let mut topic = Topic::alone().await;
+    topic.subscribe(Queue::fifo().await, &[("FilterPolicy", r#"{"event-type": ["paid"]}"#)]).await;
+    topic
+}
+
+async fn enqueue_unsafe_header(database: &Database) {
+    let enqueue = r#"SELECT outbox_enqueue('order', 'order-1', 'paid', '{}', '{"note": "\"hunter2\""}')"#;
+    execute(&database.store().await, enqueue).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unsafe_attribute_is_logged_without_its_value() {
+    let (database, topic) = (Database::new().await, filtered_topic().await);
+    enqueue_unsafe_header(&database).await;
+    let outbox = Outbox::on(&database).with_aws().env("OUTBOX_LOG", "info,ordered_outbox=trace");
+    let ran = outbox.run(&["run", "--drain", "--json", "--topic-arn", topic.arn()]);
+    let line = ran.stderr.lines().find(|line| line.contains("unsafe attribute value"));
+    let line: serde_json::Value = serde_json::from_str(line.unwrap_or_else(|| panic!("{ran}"))).unwrap();
+    assert_eq!([&line["level"], &line["attributes"], &line["filter"]], ["WARN", "note", "attributes"]);
+    assert_eq!(line["message.id"], topic.receive(1).await[0].outbox_id());
+    assert!(!ran.stderr.contains("hunter2"), "{ran}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_unsafe_attribute_counter_rises_from_zero() {
+    let (database, topic) = (Database::new().await, filtered_topic().await);
+    let running = Running::start(&database, topic.arn()).await;
+    let name = topic.arn().rsplit(':').next().unwrap();
+    let series = format!(r#"outbox_unsafe_attribute_messages_total{{queue="sns:{name}",filter="attributes"}}"#);
+    assert!(running.metrics().await.contains(&format!("{series} 0\n")));
+    enqueue_unsafe_header(&database).await;
+    eventually("it is counted", || async { running.metrics().await.contains(&format!("{series} 1\n")) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn safe_attributes_are_sent_without_a_warning() {
+    let (database, topic) = (Database::new().await, filtered_topic().await);
+    enqueue_unsafe_header(&database).await;
+    let outbox = Outbox::on(&database).with_aws().env("OUTBOX_SNS_SAFE_ATTRIBUTES", "yes");
+    let ran = outbox.run(&["run", "--drain", "--topic-arn", topic.arn()]);
+    assert!(ran.code == 0 && !ran.stderr.contains("unsafe"), "{ran}");
+    assert_eq!(topic.receive(1).await[0].attributes["note"], ("Binary".into(), "\"hunter2\"".into()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_documented_query_lists_unsafe_messages() {
+    let (database, topic) = (seeded().await, filtered_topic().await);
+    enqueue_unsafe_header(&database).await;
+    Outbox::on(&database).with_aws().run(&["run", "--drain", "--topic-arn", topic.arn()]);
+    let (_, section) = include_str!("../../docs/topics.md").split_once("### Find affected messages").unwrap();
+    let query = section.split("```").nth(1).unwrap().strip_prefix("sql").unwrap();
+    let listed: Vec<i64> = sqlx::query_scalar(query).fetch_all(database.store().await.pool()).await.unwrap();
+    assert_eq!(listed, [topic.receive(1).await[0].outbox_id()]);
 }

@@ -3,7 +3,9 @@
 mod checking;
 mod connecting;
 mod contract;
+mod durability;
 mod faults;
+mod filters;
 mod preflight;
 mod queues;
 mod reaching;

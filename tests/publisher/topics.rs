@@ -236,6 +236,7 @@ async fn troubles(endpoint: &str, arn: &str, queues: &[&Queue]) -> String {
 async fn a_topic_as_it_has_to_be_passes_every_check_and_gets_no_message() {
     let mut topic = Topic::alone().await;
     let (queue, dead) = (Queue::fifo().await, Queue::fifo().await);
+    test_support::topic::admit_sns(&dead).await;
     let redrive = format!(r#"{{"deadLetterTargetArn": "{}"}}"#, test_support::topic::arn_of(&dead));
     topic.subscribe(queue, &[("RedrivePolicy", &redrive)]).await;
     let checks = checks(topic.endpoint(), topic.arn()).await;
@@ -276,6 +277,7 @@ async fn what_would_go_wrong_behind_a_topic_is_a_warning_with_its_remedy() {
         warning: order behind the topic: QUEUE is a standard queue, which keeps no order: subscribe a FIFO queue
         warning: undeliverable messages: what SNS cannot deliver to QUEUE is lost, as when the queue is deleted or does not let SNS in: set a RedrivePolicy that names another FIFO queue
         warning: filter: QUEUE may get nothing, since its FilterPolicy asks for values of aggregate-type that no message has; this topic gets order: correct the policy
+        warning: unsafe attributes: QUEUE has a FilterPolicy, which may drop a message with a quote, backslash or control character in any attribute, or with an outbox-id above 10^9: use --sns-safe-attributes
         ");
 }
 

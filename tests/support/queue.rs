@@ -147,6 +147,11 @@ impl Queue {
         assert_eq!(url, self.url);
     }
 
+    /// Changes an attribute of a queue on LocalStack.
+    pub async fn set(&self, name: &str, value: &str) {
+        self.client.set_queue_attributes().queue_url(&self.url).attributes(name.into(), value).send().await.unwrap();
+    }
+
     /// Receives and deletes until the queue is empty; the messages in the order received.
     pub async fn receive_all(&self) -> Vec<Received> {
         let mut received = Vec::new();
@@ -218,13 +223,16 @@ async fn create(client: &Client, name: &str, attributes: &[(QueueAttributeName, 
 fn read(message: aws_sdk_sqs::types::Message) -> Received {
     let system = message.attributes.unwrap();
     let system = |name| system.get(&name).cloned().unwrap_or_default();
-    let attributes = message.message_attributes.unwrap_or_default().into_iter();
+    let attributes = message.message_attributes.unwrap_or_default().into_iter().map(|(name, attribute)| {
+        let binary = attribute.binary_value.map(|bytes| String::from_utf8(bytes.into_inner()).unwrap());
+        (name, (attribute.data_type, attribute.string_value.or(binary).unwrap()))
+    });
     Received {
         body: message.body.unwrap(),
         group: system(MessageSystemAttributeName::MessageGroupId),
         deduplication_id: system(MessageSystemAttributeName::MessageDeduplicationId),
         message_id: message.message_id.unwrap(),
         sequence: system(MessageSystemAttributeName::SequenceNumber),
-        attributes: attributes.map(|(name, a)| (name, (a.data_type, a.string_value.unwrap()))).collect(),
+        attributes: attributes.collect(),
     }
 }

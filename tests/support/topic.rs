@@ -24,6 +24,17 @@ pub fn arn_of(queue: &Queue) -> String {
     format!("arn:aws:sqs:us-east-1:000000000000:{}", queue.name())
 }
 
+/// Gives a queue the policy without which SNS cannot deliver to it on AWS.
+pub async fn admit_sns(queue: &Queue) {
+    let policy = serde_json::json!({"Statement": [{
+        "Effect": "Allow",
+        "Principal": {"Service": "sns.amazonaws.com"},
+        "Action": "sqs:SendMessage",
+        "Resource": arn_of(queue),
+    }]});
+    queue.set("Policy", &policy.to_string()).await;
+}
+
 impl Topic {
     /// A topic with one queue behind it.
     pub async fn fifo_on(server: Server) -> Self {
@@ -47,6 +58,7 @@ impl Topic {
 
     /// Subscribes a queue, with raw delivery unless these attributes say otherwise; returns the ARN of the subscription.
     pub async fn subscribe(&mut self, queue: Queue, attributes: &[(&str, &str)]) -> String {
+        admit_sns(&queue).await;
         let request = client(&self.endpoint).await.subscribe().topic_arn(&self.arn).protocol("sqs");
         let attributes = [("RawMessageDelivery", "true")].iter().chain(attributes);
         let request = attributes.fold(request, |request, (name, value)| request.attributes(*name, *value));

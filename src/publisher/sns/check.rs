@@ -11,6 +11,7 @@ use humantime::format_duration;
 use super::attributes::Attributes;
 use super::client::{client, patient_client};
 use super::connect::{check_region, parse_arn};
+use super::subscription::Subscription;
 use super::topic::of_topic_if_it_is;
 use super::{SnsError, subscriptions};
 use crate::check::{Check, PATIENCE, State};
@@ -116,8 +117,13 @@ async fn topic(
         archive(&attributes),
         permission(client, arn).await,
     ];
-    let subscriptions = tokio::time::timeout(2 * PATIENCE, subscriptions::checks(client, arn, aggregate_types)).await;
-    found.extend(subscriptions.unwrap_or_else(|_| vec![Check::new("subscriptions", State::Unknown, late())]));
+    match tokio::time::timeout(2 * PATIENCE, Subscription::list(client, arn)).await {
+        Ok(Ok(listed)) => {
+            found.extend(subscriptions::checks(config, &listed, aggregate_types, attributes.max_bytes()).await);
+        }
+        Ok(Err(failed)) => found.push(subscriptions::unread(&failed)),
+        Err(_) => found.push(Check::new("subscriptions", State::Unknown, late())),
+    }
     found
 }
 

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::client::client;
+use super::exposure::Exposure;
 use super::topic::Topics;
 use super::{Shared, SnsError, SnsPublisher};
+use crate::publisher::Destination;
 use crate::publisher::aws::batches::Batches;
 use crate::publisher::aws::client::{has_authorities, load};
 use crate::publisher::aws::renewing::Renewing;
@@ -33,7 +35,12 @@ pub(super) async fn connect_lazy(
     }
     let client = Renewing::new(config, move |config| client(config, publish_timeout));
     let batches = Batches::new(Topics::new(client, &arns), source);
-    Ok(SnsPublisher { shared: Arc::new(Shared { targets: Targets::of(routes), batches }) })
+    let destinations = arns.iter().copied().map(Destination::new);
+    let exposures = destinations.map(|topic| (topic.clone(), Exposure::new(topic, publish_timeout))).collect();
+    Ok(SnsPublisher {
+        shared: Arc::new(Shared { targets: Targets::of(routes), exposures }),
+        batches: Arc::new(batches),
+    })
 }
 
 /// Refuses what does not work now as well.

@@ -44,6 +44,18 @@ pub(super) fn obstacle(policy: &str, aggregate_types: Option<&[String]>) -> Opti
     })
 }
 
+/// The attributes that a filter policy refers to.
+pub(super) fn attribute_names(policy: &str) -> Vec<String> {
+    let policy: Map<String, Value> = serde_json::from_str(policy).unwrap_or_default();
+    let names = policy.into_iter().flat_map(|(name, wanted)| match wanted {
+        Value::Array(branches) if name == "$or" => {
+            branches.iter().flat_map(|branch| attribute_names(&branch.to_string())).collect()
+        }
+        _ => vec![name],
+    });
+    names.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

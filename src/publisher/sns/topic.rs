@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use aws_sdk_sns::Client;
 use aws_sdk_sns::error::BuildError;
+use aws_sdk_sns::primitives::Blob;
 use aws_sdk_sns::types::{MessageAttributeValue, PublishBatchRequestEntry};
 
 use super::SnsError;
 use super::attributes::Attributes;
+use super::values::is_unsafe;
 use crate::check::PATIENCE;
 use crate::outcome::Trouble;
 use crate::publisher::Destination;
@@ -20,9 +22,12 @@ use crate::publisher::aws::failure::Failed;
 use crate::publisher::aws::renewing::Renewing;
 use crate::publisher::aws::reply::Word;
 
+#[derive(Clone)]
 pub(super) struct Topics {
     pub(super) client: Arc<Renewing<Client>>,
-    pub(super) topics: BTreeMap<Destination, Asked<SnsError>>,
+    pub(super) limits: Arc<BTreeMap<Destination, Asked<SnsError>>>,
+    /// See [`SnsPublisher::with_safe_attributes`](super::SnsPublisher::with_safe_attributes).
+    pub(super) safe_attributes: bool,
 }
 
 impl Topics {
@@ -34,8 +39,8 @@ impl Topics {
             let (client, of) = (Arc::clone(&client), (*arn).to_owned());
             (Destination::new(arn), Asked::new(move || ask(Arc::clone(&client), of.clone())))
         });
-        let topics = topics.collect();
-        Self { client, topics }
+        let limits = Arc::new(topics.collect());
+        Self { client, limits, safe_attributes: false }
     }
 }
 
@@ -61,12 +66,12 @@ impl Service for Topics {
     const PLACE: &'static str = "topic";
 
     fn place(&self, destination: &Destination) -> Option<&Asked<SnsError>> {
-        self.topics.get(destination)
+        self.limits.get(destination)
     }
 
     async fn send(&self, destination: &Destination, entries: Vec<Entry>) -> Result<Vec<(String, Word)>, Failed> {
         const STEP: &str = "PublishBatch";
-        let entries = entries.into_iter().map(of_sns).collect::<Result<_, _>>();
+        let entries = entries.into_iter().map(|entry| of_sns(entry, self.safe_attributes)).collect::<Result<_, _>>();
         let entries = entries.map_err(|error| Failed::not_built(STEP, &error))?;
         let client = self.client.get().await;
         let request = client.publish_batch().topic_arn(destination.as_str());
@@ -99,10 +104,18 @@ pub(super) fn of_topic_if_it_is(failed: Failed) -> Failed {
     }
 }
 
-fn of_sns(entry: Entry) -> Result<PublishBatchRequestEntry, BuildError> {
+fn of_sns(entry: Entry, safe_attributes: bool) -> Result<PublishBatchRequestEntry, BuildError> {
     let attributes = entry.attributes.into_iter().map(|attribute| {
-        let value = MessageAttributeValue::builder().data_type(attribute.kind).string_value(attribute.value).build()?;
-        Ok((attribute.name, value))
+        let value = MessageAttributeValue::builder();
+        // the three type names are equally long, so the size that was checked still holds
+        let value = if !safe_attributes {
+            value.data_type(attribute.kind).string_value(attribute.value)
+        } else if is_unsafe(&attribute.value) {
+            value.data_type("Binary").binary_value(Blob::new(attribute.value))
+        } else {
+            value.data_type("String").string_value(attribute.value)
+        };
+        Ok((attribute.name, value.build()?))
     });
     PublishBatchRequestEntry::builder()
         .id(entry.id)

@@ -28,6 +28,10 @@ impl Attributes {
         self.0.get(name).map(String::as_str)
     }
 
+    pub(super) fn number(&self, name: &QueueAttributeName) -> Option<u64> {
+        self.get(name)?.parse().ok()
+    }
+
     pub(super) fn is_fifo(&self) -> bool {
         self.get(&QueueAttributeName::FifoQueue) == Some("true")
     }

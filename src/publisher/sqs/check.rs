@@ -11,6 +11,7 @@ use humantime::format_duration;
 use super::attributes::Attributes;
 use super::client::{client, question_at};
 use super::connect::{check_authorities, check_region, check_source, parse_url, region_of};
+use super::durability::Account;
 use super::endpoint::Endpoints;
 use super::{Routes, SqsError};
 use crate::check::{Check, PATIENCE, State};
@@ -80,7 +81,7 @@ pub(super) async fn waiting(url: &str) -> Result<u64, SqsError> {
     let asked = tokio::time::timeout(PATIENCE, Attributes::read(&client, url, question_at(endpoint.as_deref()))).await;
     let unreachable = |_| SqsError::Unreachable { url: url.to_owned(), problem: "no answer".to_owned() };
     let attributes = asked.map_err(unreachable)?.map_err(|failed| SqsError::of_queue(failed, url))?;
-    let count = |name: &QueueAttributeName| attributes.get(name).and_then(|text| text.parse::<u64>().ok()).unwrap_or(0);
+    let count = |name: &QueueAttributeName| attributes.number(name).unwrap_or(0);
     Ok([
         QueueAttributeName::ApproximateNumberOfMessages,
         QueueAttributeName::ApproximateNumberOfMessagesNotVisible,
@@ -130,15 +131,21 @@ async fn queue(
         // nor is it asked to refuse a message: without a group id it would take it
         return vec![region, exists, Check::problem(FIFO, &SqsError::StandardQueue(url.to_owned()))];
     }
-    vec![
+    let (account, name) = url.rsplit_once('/').unwrap_or_default();
+    let account = Account { client: client.clone(), endpoint: endpoint.map(str::to_owned), url: account.to_owned() };
+    let (permission, warnings) =
+        futures::join!(permission(client, url, endpoint), account.check_queue(name, &attributes));
+    let mut found = vec![
         region,
         exists,
         Check::ok(FIFO, "keeps order"),
         deduplication(&attributes),
         throughput(&attributes, expected_rate),
         encryption(&attributes),
-        permission(client, url, endpoint).await,
-    ]
+        permission,
+    ];
+    found.extend(warnings);
+    found
 }
 
 const fn is_about_fifo(error: &SqsError) -> bool {

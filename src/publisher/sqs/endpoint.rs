@@ -44,6 +44,12 @@ impl Endpoints {
         self.configured.is_some()
     }
 
+    /// The endpoint for a queue whose URL is not known.
+    #[cfg(feature = "sns")]
+    pub(super) fn into_default(self) -> Option<String> {
+        self.configured.or(self.of_region)
+    }
+
     /// The endpoint for this queue. `None`: the SDK knows none, and says why when it is asked to send.
     pub(super) fn of_queue(&self, queue: QueueUrl<'_>) -> Option<String> {
         self.configured.clone().or_else(|| queue.endpoint().map(str::to_owned)).or_else(|| self.of_region.clone())

@@ -238,7 +238,7 @@ fn check_attributes(attributes: &Map<String, Value>) -> Result<(), Refusal> {
     for (name, value) in attributes {
         let is_name = (1..=256).contains(&name.len())
             && name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.'));
-        if !is_name || value["StringValue"].as_str().is_none_or(str::is_empty) {
+        if !is_name || value["StringValue"].as_str().or(value["BinaryValue"].as_str()).is_none_or(str::is_empty) {
             return Err(refusal("InvalidParameterValue", format!("The attribute '{name}' is illegal.")));
         }
     }

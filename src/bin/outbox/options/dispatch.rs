@@ -29,6 +29,11 @@ pub(crate) struct DispatchArgs {
     /// Messages a second that the busiest queue or topic is expected to get, to be checked against its throughput limit
     #[arg(long, env = "OUTBOX_EXPECTED_RATE", hide_env_values = true, value_name = "MESSAGES", value_parser = number)]
     expected_rate: Option<u32>,
+    /// Send attributes to topics in a form that filter policies do not drop: values with quotes, backslashes,
+    /// control characters or emoji as Binary, and outbox-id as a String
+    #[arg(long, env = "OUTBOX_SNS_SAFE_ATTRIBUTES", hide_env_values = true)]
+    #[arg(action = clap::ArgAction::SetTrue, value_parser = boolean)]
+    sns_safe_attributes: bool,
     #[command(flatten)]
     routing: RoutingArgs,
     #[command(flatten)]
@@ -65,6 +70,7 @@ pub(crate) struct Asked {
     pub(crate) source: Option<String>,
     database_connections: u32,
     expected_rate: Option<u32>,
+    pub(crate) sns_safe_attributes: bool,
 }
 
 impl DispatchArgs {
@@ -79,8 +85,8 @@ impl DispatchArgs {
         }
         let login = database.login().map_err(|error| checks.push(problem("database URL", error))).ok();
         let login = login.map(|login| if self.pgbouncer { login.through_pooler() } else { login });
-        let Self { source, database_connections, expected_rate, .. } = self;
-        Asked { checks, config, way, login, source, database_connections, expected_rate }
+        let Self { source, database_connections, expected_rate, sns_safe_attributes, .. } = self;
+        Asked { checks, config, way, login, source, database_connections, expected_rate, sns_safe_attributes }
     }
 }
 
@@ -126,7 +132,12 @@ impl Asked {
 
     /// Checks credentials, queues and topics.
     pub(crate) async fn check_queues(&self, routes: &Routes) -> Vec<Check> {
-        RoutedPublisher::checks(routes, self.config.publish_timeout, self.expected_rate).await
+        let mut checks = RoutedPublisher::checks(routes, self.config.publish_timeout, self.expected_rate).await;
+        for check in checks.iter_mut().filter(|check| self.sns_safe_attributes && check.name == "unsafe attributes") {
+            check.state = State::Ok;
+            check.finding = "sent in a form that a FilterPolicy on other attributes does not drop".into();
+        }
+        checks
     }
 
     /// Opens the database and checks it.

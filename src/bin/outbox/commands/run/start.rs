@@ -30,7 +30,7 @@ pub(super) struct Started {
 
 /// With everything in place, or not at all: for one piece of work that somebody waits for.
 pub(super) async fn at_once(asked: Asked) -> anyhow::Result<Started> {
-    let checked = asked.check().await;
+    let checked = asked.clone().check().await;
     let problems = problems(&checked.checks);
     let config = checked.config;
     let Some(Ready { store, way, source }) = checked.ready.filter(|_| problems.is_empty()) else {
@@ -39,7 +39,7 @@ pub(super) async fn at_once(asked: Asked) -> anyhow::Result<Started> {
     };
     warn_of(&checked.checks);
     // the check has asked every queue
-    let publisher = Target::open(way, &source, config.publish_timeout).await?;
+    let publisher = Target::open(way, &source, &asked).await?;
     Ok(Started { store, source, publisher, config })
 }
 
@@ -49,7 +49,7 @@ pub(super) async fn patiently(asked: &Asked, waiting: &mut Waiting<'_>) -> anyho
     let mut config = asked.config.clone();
     // what no waiting heals is refused first; the name in front of deduplication ids may have to come from the database
     let name = asked.source.as_deref().unwrap_or("outbox");
-    Target::open(way()?, name, config.publish_timeout).await?;
+    Target::open(way()?, name, asked).await?;
     let mut tries = 0;
     let (store, source) = loop {
         let outbox = asked.check_outbox().await;
@@ -76,7 +76,7 @@ pub(super) async fn patiently(asked: &Asked, waiting: &mut Waiting<'_>) -> anyho
     waiting.on(None);
     // until each was there once
     waiting.set_monitor(Some("the queues have not answered yet".into()));
-    let publisher = Target::open(way()?, &source, config.publish_timeout).await?;
+    let publisher = Target::open(way()?, &source, asked).await?;
     Ok(Started { store, source, publisher, config })
 }
 

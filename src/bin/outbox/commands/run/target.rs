@@ -1,12 +1,11 @@
 //! Where `run` sends messages: to queues and topics, or as lines to standard output or a file.
 
-use std::time::Duration;
-
 use ordered_outbox::publisher::routed::RouteError;
 use ordered_outbox::publisher::{Destination, Limits, LinePublisher, RoutedPublisher};
 use ordered_outbox::{Message, Outcome, Publisher};
 
 use crate::errors::failure::BadUsage;
+use crate::options::dispatch::Asked;
 use crate::options::routing::{To, Way};
 
 /// A publisher of either kind.
@@ -18,10 +17,15 @@ pub(super) enum Target {
 
 impl Target {
     /// Refuses what can never work; no queue or topic is asked.
-    pub(super) async fn open(way: Way, source: &str, publish_timeout: Duration) -> anyhow::Result<Self> {
+    pub(super) async fn open(way: Way, source: &str, asked: &Asked) -> anyhow::Result<Self> {
         let lines = match way {
             Way::Routes(routes) => {
-                return Ok(Self::Routed(RoutedPublisher::connect_lazy(&routes, source, publish_timeout).await?));
+                let publisher = RoutedPublisher::connect_lazy(&routes, source, asked.config.publish_timeout).await?;
+                return Ok(Self::Routed(if asked.sns_safe_attributes {
+                    publisher.with_safe_attributes()
+                } else {
+                    publisher
+                }));
             }
             Way::Lines(To::Stdout) => LinePublisher::to_stdout(),
             Way::Lines(To::File(path)) => LinePublisher::to_file(&path).map_err(|error| {

@@ -1,0 +1,203 @@
+//! Attribute values for which a filter policy may drop a message that SNS has accepted.
+//!
+//! LocalStack delivers such messages, so these tests show what is sent and what is reported.
+
+use std::time::Duration;
+
+use metrics_util::debugging::{DebugValue, DebuggingRecorder};
+use ordered_outbox::Message;
+use ordered_outbox::publisher::sns::{Routes, SnsPublisher};
+use serde_json::{Value, json};
+
+use crate::contract::{PUBLISH_TIMEOUT, claimed, classes, publish};
+use test_support::queue::{Queue, Server};
+use test_support::sqs::{Fault, Sqs};
+use test_support::topic::Topic;
+
+const BY_EVENT: (&str, &str) = ("FilterPolicy", r#"{"event-type": [{"prefix": "Order"}]}"#);
+const LARGE_ID: i64 = 1_798_163_348_000_001;
+const NOTHING: [&str; 0] = [];
+
+async fn connect(topic: &Topic, timeout: Duration) -> SnsPublisher {
+    SnsPublisher::connect_at(topic.endpoint(), Routes::All(topic.arn().into()), "test", timeout).await.unwrap()
+}
+
+async fn subscribed(attributes: &[(&str, &str)]) -> (Topic, SnsPublisher) {
+    let mut topic = Topic::alone().await;
+    topic.subscribe(Queue::fifo().await, attributes).await;
+    let publisher = connect(&topic, PUBLISH_TIMEOUT).await;
+    (topic, publisher)
+}
+
+fn mock(topic: &Topic) -> &Sqs {
+    topic.queues[0].sqs().unwrap()
+}
+
+async fn failing(operation: &'static str, fault: Fault) -> Topic {
+    let topic = Topic::fifo_on(Server::Breakable).await;
+    mock(&topic).script(move |request| (request.operation == operation).then(|| fault.clone()));
+    topic
+}
+
+fn with_note(note: impl Into<Value>) -> Message {
+    Message { headers_json: json!({"note": note.into()}).to_string(), ..claimed(LARGE_ID, "order-1", "{}") }
+}
+
+/// Publishes a message with this outcome, and returns the `filter` labels under which it was counted.
+async fn counted_as(outcome: &str, publisher: &SnsPublisher, message: Message) -> Vec<String> {
+    let recorder = DebuggingRecorder::new();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    assert_eq!(classes(&publish(publisher, &[message]).await), [outcome]);
+    let series = recorder.snapshotter().snapshot().into_vec().into_iter().map(|(key, _, _, value)| {
+        assert_eq!((key.key().name(), value), ("outbox_unsafe_attribute_messages_total", DebugValue::Counter(1)));
+        key.key().labels().find(|label| label.key() == "filter").unwrap().value().to_owned()
+    });
+    series.collect()
+}
+
+async fn counted(publisher: &SnsPublisher, message: Message) -> Vec<String> {
+    counted_as("published", publisher, message).await
+}
+
+async fn expire_cache() {
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(10)).await;
+    tokio::time::resume();
+}
+
+/// Type and value of these attributes of the next message.
+async fn received<const N: usize>(topic: &Topic, names: [&str; N]) -> [String; N] {
+    let attributes = topic.receive(1).await.remove(0).attributes;
+    names.map(|name| format!("{} {}", attributes[name].0, attributes[name].1))
+}
+
+#[tokio::test]
+async fn unsafe_headers_are_counted() {
+    let (_topic, publisher) = subscribed(&[BY_EVENT]).await;
+    for note in json!(["a\tb", "a\"b", "a\\b", "a\nb", "a\rb", "🙂", {"a": 1}, ["a"]]).as_array().unwrap() {
+        assert_eq!(counted(&publisher, with_note(note.clone())).await, ["attributes"], "{note}");
+    }
+}
+
+#[tokio::test]
+async fn unsafe_event_and_aggregate_types_are_counted() {
+    let (_topic, publisher) = subscribed(&[BY_EVENT]).await;
+    let event = Message { event_type: "App\\OrderPaid".into(), ..with_note("a") };
+    let aggregate = Message { aggregate_type: "\"order\"".into(), ..with_note("a") };
+    for message in [event, aggregate] {
+        assert_eq!(counted(&publisher, message).await, ["attributes"]);
+    }
+}
+
+#[tokio::test]
+async fn ordinary_values_are_not_counted() {
+    let (_topic, publisher) = subscribed(&[BY_EVENT]).await;
+    for note in json!(["it's a=b&c", "größe 注文", 5, true, [1, 2]]).as_array().unwrap() {
+        assert_eq!(counted(&publisher, with_note(note.clone())).await, NOTHING, "{note}");
+    }
+}
+
+#[tokio::test]
+async fn a_body_filter_has_its_own_label() {
+    let (_topic, publisher) = subscribed(&[BY_EVENT, ("FilterPolicyScope", "MessageBody")]).await;
+    assert_eq!(counted(&publisher, with_note("\t")).await, ["body"]);
+}
+
+#[tokio::test]
+async fn a_filter_added_after_the_start_is_noticed() {
+    let (mut topic, publisher) = subscribed(&[]).await;
+    assert_eq!(counted(&publisher, with_note("\t")).await, ["none"]);
+    topic.subscribe(Queue::fifo().await, &[BY_EVENT]).await;
+    expire_cache().await;
+    assert_eq!(counted(&publisher, with_note("\t")).await, ["attributes"]);
+}
+
+#[tokio::test]
+async fn without_privileges_the_filter_is_unknown() {
+    for denied in ["ListSubscriptionsByTopic", "GetSubscriptionAttributes"] {
+        let topic = Topic::fifo_on(Server::Breakable).await;
+        script_filter(&topic, Some(denied));
+        assert_eq!(counted(&connect(&topic, PUBLISH_TIMEOUT).await, with_note("\t")).await, ["unknown"], "{denied}");
+    }
+}
+
+/// Lets the mock report one subscription with a filter.
+fn script_filter(topic: &Topic, denied: Option<&'static str>) {
+    let listed = json!({"Subscriptions": [{"SubscriptionArn": format!("{}:1", topic.arn())}]});
+    mock(topic).script(move |request| match request.operation.as_str() {
+        operation if Some(operation) == denied => Some(Fault::Refused(403, "AuthorizationError")),
+        "ListSubscriptionsByTopic" => Some(Fault::says(&listed)),
+        "GetSubscriptionAttributes" => Some(Fault::says(&json!({"Attributes": {"FilterPolicy": BY_EVENT.1}}))),
+        _ => None,
+    });
+}
+
+#[tokio::test]
+async fn a_known_filter_survives_a_failed_lookup() {
+    let topic = Topic::fifo_on(Server::Breakable).await;
+    let publisher = connect(&topic, PUBLISH_TIMEOUT).await;
+    for denied in [None, Some("ListSubscriptionsByTopic")] {
+        script_filter(&topic, denied);
+        assert_eq!(counted(&publisher, with_note("\t")).await, ["attributes"]);
+        expire_cache().await;
+    }
+}
+
+#[tokio::test]
+async fn only_the_first_unsafe_value_costs_a_lookup() {
+    let topic = Topic::fifo_on(Server::Breakable).await;
+    let publisher = connect(&topic, PUBLISH_TIMEOUT).await;
+    let (seen, operations) = std::sync::mpsc::channel();
+    mock(&topic).script(move |request| {
+        seen.send(request.operation.clone()).unwrap();
+        None
+    });
+    for (note, requests) in [("a", 1), ("\t", 2), ("\t", 1)] {
+        counted(&publisher, with_note(note)).await;
+        assert_eq!(operations.try_iter().count(), requests);
+    }
+}
+
+#[tokio::test]
+async fn a_lookup_that_hangs_ends_within_the_publish_timeout() {
+    let topic = failing("ListSubscriptionsByTopic", Fault::Hang).await;
+    let publisher = connect(&topic, Duration::from_secs(8)).await;
+    let counting = tokio::time::timeout(Duration::from_secs(6), counted(&publisher, with_note("\t")));
+    assert_eq!(counting.await.unwrap(), ["unknown"]);
+}
+
+#[tokio::test]
+async fn a_rejected_value_is_dead_and_not_counted() {
+    let topic = failing("PublishBatch", Fault::Refused(400, "ParameterValueInvalid")).await;
+    assert_eq!(counted_as("permanent", &connect(&topic, PUBLISH_TIMEOUT).await, with_note("🙂")).await, NOTHING);
+}
+
+#[tokio::test]
+async fn by_default_values_are_sent_unchanged() {
+    let (topic, publisher) = subscribed(&[BY_EVENT]).await;
+    counted(&publisher, with_note("a\t\"b\"")).await;
+    assert_eq!(received(&topic, ["note", "outbox-id"]).await, ["String a\t\"b\"", "Number 1798163348000001"]);
+}
+
+#[tokio::test]
+async fn safe_attributes_pass_a_filter_intact() {
+    let (topic, publisher) = subscribed(&[BY_EVENT]).await;
+    assert_eq!(counted(&publisher.with_safe_attributes(), with_note("a\t\"🙂\"")).await, NOTHING);
+    let expected = ["Binary a\t\"🙂\"", "String 1798163348000001", "String OrderPlaced"];
+    assert_eq!(received(&topic, ["note", "outbox-id", "event-type"]).await, expected);
+}
+
+#[tokio::test]
+async fn a_filter_on_a_binary_attribute_is_still_counted() {
+    let policy = r#"{"$or": [{"note": [{"prefix": "a"}]}, {"event-type": ["OrderPaid"]}]}"#;
+    let (_topic, publisher) = subscribed(&[("FilterPolicy", policy)]).await;
+    assert_eq!(counted(&publisher.with_safe_attributes(), with_note("a\tb")).await, ["attributes"]);
+}
+
+#[tokio::test]
+async fn an_unknown_filter_is_assumed_to_use_no_binary_header() {
+    let topic = failing("ListSubscriptionsByTopic", Fault::Refused(403, "AuthorizationError")).await;
+    let publisher = connect(&topic, PUBLISH_TIMEOUT).await.with_safe_attributes();
+    assert_eq!(counted(&publisher, with_note("\t")).await, NOTHING);
+    assert_eq!(counted(&publisher, Message { event_type: "App\\Paid".into(), ..with_note("a") }).await, ["unknown"]);
+}
