@@ -1,26 +1,35 @@
 //! The consumer's side: applies each message once, in order, although messages may arrive again.
 //!
-//! Ids rise within an aggregate. So a consumer has to remember one id per aggregate, the highest it has applied, and not every
-//! message: its *high-water mark*. It is written in the transaction of the consumer's own change, so both are there or neither is.
-//!
-//! What arrives with a lower id is a duplicate, and is dropped. That rests on order, so it fits messages that were written under the order
-//! guard ([`enqueue`](fn@crate::enqueue)) and sent without group batching. See "Advice for consumers" in the README.
+//! Install [`SCHEMA`], pass each [`Delivery`] to [`deduplicate()`], and poll [`admitted`]. The record is written in the
+//! transaction of the consumer's own change. A message that arrives behind a later one is stored for an operator.
+//! See `docs/consuming.md`.
 
-use std::collections::BTreeMap;
-
-use serde::Deserialize;
 use sqlx::{Postgres, Transaction};
 
 use crate::message::MessageId;
 
-/// Creates the table of the marks, to be put into the migrations of the consumer's database.
+mod deduplicate;
+mod delivery;
+mod envelope;
+#[cfg(feature = "dispatcher")]
+mod operator;
+
+pub use deduplicate::{Arrival, admitted, deduplicate};
+pub use delivery::{Delivery, InvalidDelivery};
+pub use envelope::Envelope;
+#[cfg(feature = "dispatcher")]
+pub use operator::{Assignment, AuditRecord, LateMessage, Refusal, Resolution};
+
+/// Creates only the table of legacy marks, which is enough for [`is_new`].
 pub const TABLE: &str = include_str!("consumer/table.sql");
 
-/// Creates the same table, and the function `outbox_consume(aggregate_id, id)`, which does what [`is_new`] does, for consumers in any
-/// language. Safe to repeat, and takes over what [`TABLE`] made.
+/// Creates all tables and functions of a consumer, as `outbox migrate --consumer` does. Safe to repeat, and keeps
+/// what [`TABLE`] or an earlier version made.
 pub const SCHEMA: &str = include_str!("consumer/schema.sql");
 
-/// Whether this message is to be applied: `true` once, for each message of an aggregate in order; `false` for a duplicate.
+/// The legacy form of [`deduplicate()`]: `true` if the id is the highest of its aggregate so far.
+///
+/// It fits one consumer of one outbox, and takes a late message for a duplicate without a warning.
 ///
 /// Do the work of the message in the same transaction, after this call, and delete the message from the queue when the
 /// transaction has committed. The message group id is the `aggregate_id`, the attribute `outbox-id` the `id`.
@@ -34,45 +43,6 @@ pub async fn is_new(
 ) -> Result<bool, sqlx::Error> {
     let raised = sqlx::query_file!("src/consumer/consume.sql", aggregate_id, id).fetch_optional(&mut **tx).await?;
     Ok(raised.is_some())
-}
-
-/// A message as a queue behind an SNS topic gets it if its subscription has no raw delivery: its body is an envelope, with the attributes
-/// inside. The message group id is outside, as ever.
-///
-/// Only a message without the attribute `outbox-id` is in one: a payload may look like an envelope.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Envelope {
-    /// The payload.
-    pub payload: String,
-    /// Values by name: `outbox-id`, `event-type` and so on.
-    pub attributes: BTreeMap<String, String>,
-}
-
-/// As SNS writes it.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Notification {
-    message: String,
-    #[serde(default)]
-    message_attributes: BTreeMap<String, Attribute>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Attribute {
-    value: String,
-}
-
-impl Envelope {
-    /// Opens the body of a message.
-    ///
-    /// # Errors
-    /// The body is none of SNS.
-    pub fn open(body: &str) -> Result<Self, serde_json::Error> {
-        let Notification { message, message_attributes } = serde_json::from_str(body)?;
-        let attributes = message_attributes.into_iter().map(|(name, attribute)| (name, attribute.value));
-        Ok(Self { payload: message, attributes: attributes.collect() })
-    }
 }
 
 /// What became of the messages of one receive.
@@ -109,6 +79,8 @@ pub async fn in_order<M, E>(
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     #[test]

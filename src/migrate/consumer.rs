@@ -4,7 +4,7 @@ use sqlx::{Executor as _, PgPool};
 
 use crate::consumer::SCHEMA;
 
-/// Creates the table of a consumer's marks and the function `outbox_consume`, with or without an outbox beside them. Safe to repeat.
+/// Creates a consumer's tables and functions, with or without an outbox beside them. Safe to repeat.
 ///
 /// # Errors
 /// This role may not create them, does not own those that are there, or the database did not answer.

@@ -2,6 +2,9 @@
 
 use super::{Store, StoreError, failed};
 
+mod late;
+mod settings;
+
 /// Where the marks of consumers are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Marks {
@@ -14,6 +17,15 @@ pub struct Marks {
 }
 
 impl Store {
+    /// Whether [`migrate_consumer`](Self::migrate_consumer) has created the record of late messages in this schema.
+    ///
+    /// # Errors
+    /// The statement failed.
+    pub async fn has_consumer_schema(&self) -> Result<bool, StoreError> {
+        let found = sqlx::query_file_scalar!("src/store/marks/sql/installed.sql").fetch_one(self.line()).await;
+        found.map_err(failed("search for the tables of consumers"))
+    }
+
     /// Searches for the marks of consumers.
     ///
     /// # Errors

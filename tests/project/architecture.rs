@@ -27,6 +27,7 @@ fn sql_is_spoken_only_by_the_store_the_sides_of_producer_and_consumer_and_the_mi
         "src/store",
         "src/enqueue.rs",
         "src/consumer.rs",
+        "src/consumer",
         "src/migrate.rs",
         "src/migrate",
         "src/bin/outbox/logging.rs",

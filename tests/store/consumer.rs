@@ -1,9 +1,16 @@
-//! The consumer's high-water mark, in a database of the consumer's own.
+//! The consumer's record, in a database of its own. This file tests the legacy form by itself.
 
 use ordered_outbox::consumer;
 use sqlx::{AssertSqlSafe, Executor as _, PgConnection, PgPool};
 
 use test_support::{self, Database, Postgres};
+
+mod fixture;
+mod identity;
+mod late;
+mod random;
+mod redrive;
+mod upgrade;
 
 async fn consumers_own(postgres: Postgres) -> (Database, PgPool) {
     let database = Database::unmigrated(postgres).await;
