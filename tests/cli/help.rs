@@ -17,6 +17,15 @@ fn the_help_of_every_subcommand_is_as_recorded() {
 }
 
 #[test]
+fn the_help_of_the_consumer_commands_is_as_recorded() {
+    let helps = ["--help", "late", "admit", "dismiss", "assign", "retention", "audit"].map(|command| {
+        let help = Outbox::new().run(&["consumer", command, "--help"]).stdout;
+        help.split_once("Global options").unwrap().0.to_owned()
+    });
+    insta::assert_snapshot!("help_consumer", helps.concat());
+}
+
+#[test]
 fn the_values_of_the_environment_are_not_shown() {
     let ran = Outbox::new().env("OUTBOX_OWNER", "hunter2").env("DATABASE_URL_FILE", "hunter2").run(&["run", "--help"]);
     assert!(!ran.stdout.contains("hunter2"), "{ran}");
@@ -34,7 +43,7 @@ fn a_command_line_that_is_not_understood_is_bad_usage() {
     insta::assert_snapshot!(
         [refused(&[]), refused(&["stauts"]), refused(&["status", "--jsno"]), refused(&["skip", "7", "--json"])].join("\n"),
         @r#"
-        stderr: outbox: 'outbox' requires a subcommand but one was not provided [subcommands: migrate, adopt, check, run, enqueue, status, gates, show, history, retry, replace, skip, hold, unhold, holds, audit, verify, purge, recover, help]; see `outbox --help`
+        stderr: outbox: 'outbox' requires a subcommand but one was not provided [subcommands: migrate, adopt, check, run, enqueue, status, gates, show, history, retry, replace, skip, hold, unhold, holds, audit, verify, purge, recover, consumer, help]; see `outbox --help`
         exit 2
         stderr: outbox: unrecognized subcommand 'stauts'; some similar subcommands exist: 'audit', 'status'; see `outbox --help`
         exit 2

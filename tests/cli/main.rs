@@ -6,6 +6,7 @@ mod aws_credentials;
 mod bulk;
 mod check;
 mod connection;
+mod consumer;
 mod enqueue;
 mod environment;
 mod examples;

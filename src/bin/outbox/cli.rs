@@ -6,8 +6,8 @@ use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::commands::{
-    adopt, audit, check, enqueue, gates, history, hold, holds, migrate, purge, recover, replace, retry, run, show,
-    skip, unhold, verify,
+    adopt, audit, check, consumer, enqueue, gates, history, hold, holds, migrate, purge, recover, replace, retry, run,
+    show, skip, unhold, verify,
 };
 use crate::options::database::DatabaseArgs;
 use crate::options::values::bare;
@@ -107,12 +107,15 @@ pub(crate) enum Command {
     Purge(purge::PurgeArgs),
     /// After a restore: make message ids jump ahead of all that were ever used; safe to repeat
     Recover(recover::RecoverArgs),
+    /// In a consumer's database: list, admit or dismiss late messages, and assign legacy marks
+    #[command(arg_required_else_help = false)]
+    Consumer(consumer::ConsumerArgs),
 }
 
 /// Reads the command line and the environment.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let args: Vec<_> = args.into_iter().collect();
-    let command = Cli::command().after_help(AFTER_HELP).mut_subcommands(|command| command.after_help(AFTER_HELP));
+    let command = recursively(Cli::command(), |command| command.after_help(AFTER_HELP));
     // an option goes before a variable, also before that of another option which it takes the place of
     let is_to = |arg: &OsString| arg.to_str().is_some_and(|arg| arg == "--to" || arg.starts_with("--to="));
     let has_to = args.iter().any(is_to);
@@ -125,7 +128,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, cla
     };
     let without_empty =
         move |command: clap::Command| command.mut_args(without_empty_variable).mut_args(without_replaced);
-    let reading = without_empty(command.clone()).mut_subcommands(without_empty);
+    let reading = recursively(command.clone(), without_empty);
     match reading.try_get_matches_from(&args) {
         // help names every variable, whatever it is set to
         Err(error) if error.kind() == ErrorKind::DisplayHelp => {
@@ -133,6 +136,11 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, cla
         }
         matches => Cli::from_arg_matches(&matches?),
     }
+}
+
+/// Changes a command and its subcommands at every depth.
+fn recursively(command: clap::Command, change: impl Fn(clap::Command) -> clap::Command + Copy) -> clap::Command {
+    change(command).mut_subcommands(|command| recursively(command, change))
 }
 
 /// A variable that is set to nothing is how a compose file says "not set".

@@ -3,6 +3,7 @@
 pub(crate) mod adopt;
 pub(crate) mod audit;
 pub(crate) mod check;
+pub(crate) mod consumer;
 pub(crate) mod enqueue;
 pub(crate) mod gates;
 pub(crate) mod history;

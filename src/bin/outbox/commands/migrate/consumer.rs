@@ -21,7 +21,7 @@ pub(super) async fn execute(store: &Store, another: bool, output: Output) -> any
     }
     store.migrate_consumer().await.context("create what a consumer needs")?;
     output.write(&json!({ "consumer": true }), || {
-        "outbox_consumed and outbox_consume are there: GRANT EXECUTE ON FUNCTION outbox_consume to who consumes"
+        "the consumer schema is up to date: GRANT EXECUTE ON FUNCTION outbox_deduplicate, outbox_admitted to its role"
             .to_owned()
     })
 }

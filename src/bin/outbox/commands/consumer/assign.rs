@@ -1,0 +1,42 @@
+//! `outbox consumer assign`
+
+use clap::Args;
+use ordered_outbox::Store;
+use ordered_outbox::consumer::Assignment;
+use serde_json::json;
+
+use crate::options::by::By;
+use crate::options::values::{name, not_blank};
+use crate::output::{Output, one_line};
+
+#[derive(Args, Debug)]
+pub(super) struct AssignArgs {
+    /// The name that the consumer passes to `outbox_deduplicate`
+    #[arg(value_parser = not_blank)]
+    consumer: String,
+    /// The producer's source: a deduplication id without its last hyphen and number
+    #[arg(long, value_name = "NAME", value_parser = name, required_unless_present = "none")]
+    source: Option<String>,
+    /// Assign no marks: the consumer is new, or with --source, that source is new to it
+    #[arg(long)]
+    none: bool,
+    /// Why, for the audit trail
+    #[arg(long, value_name = "TEXT", value_parser = not_blank)]
+    reason: String,
+    #[command(flatten)]
+    by: By,
+}
+
+pub(super) async fn execute(args: AssignArgs, store: &Store, output: Output) -> anyhow::Result<()> {
+    let AssignArgs { consumer, source, none, reason, by } = args;
+    let (assignment, effect) = match source.as_deref() {
+        Some(source) if none => {
+            (Assignment::NotSource(source), format!("ignores the legacy marks for source {source}"))
+        }
+        Some(source) => (Assignment::Source(source), format!("shares the legacy marks for source {source}")),
+        None => (Assignment::Nothing, "ignores the legacy marks, except for sources assigned to it".to_owned()),
+    };
+    store.assign_marks(&consumer, assignment, &by.name(), &reason).await?;
+    let document = json!({ "consumer": consumer, "source": source, "has_marks": !none });
+    output.write(&document, || one_line(&format!("{consumer} {effect}")))
+}

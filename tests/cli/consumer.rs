@@ -1,0 +1,106 @@
+//! `outbox consumer`, in a database without an outbox.
+
+use std::process::Command;
+
+use ordered_outbox::consumer::Delivery;
+
+use crate::outbox::{Outbox, filtered};
+use test_support::queue::Queue;
+use test_support::topic::{Topic, receive};
+use test_support::{Database, Postgres, seed};
+
+/// Message 3 is applied; 1 and 2 are late.
+const LATE: &str = "SELECT outbox_deduplicate('billing', 'shop-' || id, 'order', 'order-42', id, 'secret')
+                    FROM unnest(ARRAY[3, 1, 2]) AS id";
+
+async fn migrated() -> Database {
+    let database = Database::unmigrated(Postgres::Latest).await;
+    assert_eq!(Outbox::on(&database).run(&["migrate", "--consumer"]).code, 0);
+    database
+}
+
+/// Runs the statement, and returns its warnings.
+fn psql(database: &Database, sql: &str) -> String {
+    let ran = Command::new("psql").args(["-X", "--command", sql, database.url()]).output().unwrap();
+    assert!(ran.status.success(), "{ran:?}");
+    String::from_utf8(ran.stderr).unwrap()
+}
+
+fn transcript(database: &Database, lines: &[&str]) -> String {
+    let run = |line: &&str| {
+        let args: Vec<_> = ["consumer"].into_iter().chain(line.split_whitespace()).collect();
+        // an empty variable counts as unset
+        format!("$ {line}\n{}", Outbox::on(database).env("OUTBOX_BY", "").run(&args))
+    };
+    lines.iter().map(run).collect::<Vec<_>>().join("\n")
+}
+
+#[tokio::test]
+async fn both_functions_warn_of_a_late_message() {
+    let database = migrated().await;
+    let legacy = "SELECT outbox_consume('order-7', id) FROM unnest(ARRAY[1, 3, 1, 2]) AS id";
+    insta::assert_snapshot!("warnings", psql(&database, LATE) + &psql(&database, legacy));
+}
+
+#[tokio::test]
+async fn an_operator_resolves_late_messages() {
+    let database = migrated().await;
+    psql(&database, LATE);
+    let lines = [
+        "late --limit=1",
+        "late --after=1 --json",
+        "admit 1 9 --reason=typo",
+        "admit 1 --reason=commutes --by=ann",
+        "dismiss 2 --reason=obsolete --by=bob --json",
+        "late",
+    ];
+    let resolved = transcript(&database, &lines);
+    psql(&database, LATE);
+    filtered(|| insta::assert_snapshot!("resolve", [resolved, transcript(&database, &["late", "audit"])].join("\n")));
+}
+
+#[tokio::test]
+async fn settings_are_audited() {
+    let lines = [
+        "assign billing --reason=upgrade",
+        "assign billing --source=shop --reason=upgrade --by=ann",
+        "assign shipping --none --reason=new --by=ann --json",
+        "retention",
+        "retention 7d",
+        "retention 7d --reason=disk --by=ann --json",
+        "audit --limit=2",
+        "audit --before=2 --json",
+    ];
+    let transcript = transcript(&migrated().await, &lines);
+    filtered(|| insta::assert_snapshot!("settings", transcript));
+}
+
+#[tokio::test]
+async fn missing_tables_are_not_taken_for_no_late_messages() {
+    let database = Database::unmigrated(Postgres::Latest).await;
+    for remedy in ["outbox migrate --consumer", "--schema=\"messages\""] {
+        let ran = Outbox::on(&database).run(&["consumer", "late"]);
+        assert!(ran.code == 1 && ran.stderr.contains(remedy), "{ran}");
+        Outbox::on(&database).run(&["migrate", "--consumer", "--schema=messages"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_source_arrives_through_a_topic_raw_or_enveloped() {
+    let (database, mut topic) = (Database::new().await, Topic::alone().await);
+    for raw in ["true", "false"] {
+        topic.subscribe(Queue::fifo().await, &[("RawMessageDelivery", raw)]).await;
+    }
+    let store = database.store().await;
+    let id = seed(&store, &[("order-1", "Placed")]).await[0];
+    let ran = Outbox::on(&database).with_aws().run(&["run", "--drain", "--route", &format!("order={}", topic.arn())]);
+    assert_eq!(ran.code, 0, "{ran}");
+    let mut deliveries = Vec::new();
+    for queue in &topic.queues {
+        let message = &receive(queue, 1).await[0];
+        let attributes = message.attributes.iter().map(|(name, (_, value))| (name.as_str(), value.as_str()));
+        deliveries.push(Delivery::new(&message.group, &message.deduplication_id, attributes, &message.body).unwrap());
+    }
+    assert_eq!(deliveries[0], deliveries[1]);
+    assert_eq!(deliveries[0].deduplication_id, format!("{}-{id}", store.source().await.unwrap()));
+}
