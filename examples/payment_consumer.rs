@@ -7,8 +7,9 @@
 //!
 //! What a FIFO queue needs, and how it is done here:
 //!
-//! * A message is deleted after its transaction has committed. If that takes longer than the visibility timeout, it comes again, and the
-//!   high-water mark drops it.
+//! * A message is deleted after its transaction has committed. If that takes longer than the visibility timeout, it comes again, and is
+//!   dropped as a duplicate.
+//! * A message that arrives behind a later one is stored. It is applied after `outbox consumer admit`.
 //! * Behind a message that failed, nothing of its group is applied or deleted. All of it is handed back, the last one first: the group
 //!   is given out again only when nothing of it is in flight, and then in order.
 //! * The queue has no dead-letter queue: it would take a message out of the middle of its order, and let the rest continue. See
@@ -20,8 +21,11 @@ use aws_sdk_sqs::types::{Message, MessageSystemAttributeName};
 use aws_smithy_http_client::Builder;
 use aws_smithy_http_client::tls::Provider;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
-use ordered_outbox::consumer;
+use ordered_outbox::consumer::{self, Arrival, Delivery};
 use sqlx::PgPool;
+
+/// The same for all replicas, and never changed: the record of applied messages is kept under it.
+const NAME: &str = "payments";
 
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS ledger (
     aggregate_id text PRIMARY KEY, placed_cents bigint NOT NULL, captured_cents bigint NOT NULL DEFAULT 0)";
@@ -35,13 +39,19 @@ const RETRY_SECONDS: i32 = 5;
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let pool = PgPool::connect(&std::env::var("DATABASE_URL").context("DATABASE_URL is not set")?).await?;
-    sqlx::raw_sql(consumer::TABLE).execute(&pool).await?;
+    sqlx::raw_sql(consumer::SCHEMA).execute(&pool).await?;
     sqlx::query(TABLE).execute(&pool).await?;
     let queue_url = std::env::var("QUEUE_URL").context("QUEUE_URL is not set")?;
     // aws-config has a client of its own in its default features; here it is built without them
     let http = Builder::new().tls_provider(Provider::Rustls(CryptoMode::Ring)).build_https();
     let client = Client::new(&aws_config::from_env().http_client(http).load().await);
     loop {
+        for delivery in consumer::admitted(&pool, NAME).await? {
+            // it stays listed, and must not stop the queue
+            if let Err(error) = apply(&pool, &delivery).await {
+                eprintln!("{}: {error:#}", delivery.aggregate_id);
+            }
+        }
         receive(&client, &queue_url, &pool).await?;
     }
 }
@@ -54,11 +64,11 @@ async fn receive(client: &Client, queue_url: &str, pool: &PgPool) -> anyhow::Res
         .wait_time_seconds(20)
         .visibility_timeout(VISIBILITY_SECONDS)
         .message_attribute_names("All")
-        .message_system_attribute_names(MessageSystemAttributeName::MessageGroupId)
+        .message_system_attribute_names(MessageSystemAttributeName::All)
         .send()
         .await?;
     let messages = reply.messages.unwrap_or_default();
-    let handled = consumer::in_order(messages, group, async |message| apply(pool, message).await).await;
+    let handled = consumer::in_order(messages, group, async |message| apply(pool, &delivery(message)?).await).await;
     for message in handled.done {
         client.delete_message().queue_url(queue_url).set_receipt_handle(message.receipt_handle).send().await?;
     }
@@ -72,16 +82,18 @@ async fn receive(client: &Client, queue_url: &str, pool: &PgPool) -> anyhow::Res
     Ok(())
 }
 
-async fn apply(pool: &PgPool, message: &Message) -> anyhow::Result<()> {
-    let (aggregate, id) = (group(message), attribute(message, "outbox-id")?.parse()?);
-    let mut tx = pool.begin().await?;
-    if !consumer::is_new(&mut tx, aggregate, id).await? {
-        println!("{aggregate}: message {id} is a copy");
-        return Ok(());
-    }
-    let body: serde_json::Value = serde_json::from_str(message.body().context("no body")?)?;
+async fn apply(pool: &PgPool, delivery: &Delivery) -> anyhow::Result<()> {
+    let (aggregate, id) = (&delivery.aggregate_id, delivery.id);
+    let mut tx = match consumer::deduplicate(pool.begin().await?, NAME, delivery).await? {
+        Arrival::New(tx) => tx,
+        other => {
+            println!("{aggregate}: message {id} is not applied: {other:?}");
+            return Ok(());
+        }
+    };
+    let body: serde_json::Value = serde_json::from_str(&delivery.payload)?;
     let cents = body["total_cents"].as_i64().context("no total_cents")?;
-    let event = attribute(message, "event-type")?;
+    let event = delivery.attributes.get("event-type").context("no event-type")?.as_str();
     let change = match event {
         "OrderPlaced" => "INSERT INTO ledger (aggregate_id, placed_cents) VALUES ($1, $2)",
         // there is a row to update only because OrderPlaced always comes first
@@ -101,7 +113,13 @@ fn group(message: &Message) -> &str {
     system.map_or("", String::as_str)
 }
 
-fn attribute<'m>(message: &'m Message, name: &str) -> anyhow::Result<&'m str> {
-    let value = message.message_attributes().and_then(|all| all.get(name)?.string_value());
-    value.with_context(|| format!("no attribute {name}"))
+fn delivery(message: &Message) -> anyhow::Result<Delivery> {
+    let system = |name| message.attributes().and_then(|all| all.get(&name)).with_context(|| format!("no {name}"));
+    let attributes = message.message_attributes().into_iter().flatten();
+    Ok(Delivery::new(
+        system(MessageSystemAttributeName::MessageGroupId)?,
+        system(MessageSystemAttributeName::MessageDeduplicationId)?,
+        attributes.filter_map(|(name, value)| Some((name.as_str(), value.string_value()?))),
+        message.body().context("no body")?,
+    )?)
 }

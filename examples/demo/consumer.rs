@@ -1,4 +1,4 @@
-//! An independent consumer: receives, checks, deletes. It knows the queues and the message attributes, not the crate.
+//! An independent consumer: receives, applies, deletes. It knows the queues and one SQL function, not the crate.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use aws_sdk_sqs::types::{DeleteMessageBatchRequestEntry, Message, MessageSystemAttributeName};
 use serde::Deserialize;
+use sqlx::PgPool;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -22,13 +23,23 @@ const PAYMENT_LOOPS: usize = 1;
 const VISIBILITY_SECONDS: i32 = 20;
 const WAIT_SECONDS: i32 = 1;
 
+/// One statement, so the effect and its record commit together. A late message fails the demo, so none is ever admitted.
+const APPLY: &str = "INSERT INTO applied SELECT $4 WHERE outbox_deduplicate('demo', $1, $2, $3, $4, $5) = 'new'";
+
 /// The receive loops; they end when `stop` is cancelled, or with the first error.
-pub(crate) fn start(queues: &Queues, run: &str, board: &Arc<Board>, stop: &CancellationToken) -> JoinSet<Result<()>> {
+pub(crate) fn start(
+    queues: &Queues,
+    pool: &PgPool,
+    run: &str,
+    board: &Arc<Board>,
+    stop: &CancellationToken,
+) -> JoinSet<Result<()>> {
     let mut loops: JoinSet<Result<()>> = JoinSet::new();
     for (url, count) in [(&queues.orders, ORDER_LOOPS), (&queues.payments, PAYMENT_LOOPS)] {
         for _ in 0..count {
             let consumer = Consumer {
                 client: queues.client.clone(),
+                pool: pool.clone(),
                 url: url.clone(),
                 run: run.to_owned(),
                 board: Arc::clone(board),
@@ -47,6 +58,7 @@ pub(crate) fn start(queues: &Queues, run: &str, board: &Arc<Board>, stop: &Cance
 
 struct Consumer {
     client: aws_sdk_sqs::Client,
+    pool: PgPool,
     url: String,
     run: String,
     board: Arc<Board>,
@@ -69,31 +81,37 @@ impl Consumer {
             .wait_time_seconds(WAIT_SECONDS)
             .visibility_timeout(VISIBILITY_SECONDS)
             .message_attribute_names("All")
-            .message_system_attribute_names(MessageSystemAttributeName::MessageGroupId)
+            .message_system_attribute_names(MessageSystemAttributeName::All)
             .send()
             .await
             .with_context(|| format!("cannot receive from {}", self.url))?;
         let messages = reply.messages.unwrap_or_default();
         for message in &messages {
-            self.apply(message).with_context(|| format!("{} holds a message that makes no sense", self.url))?;
+            self.apply(message).await.with_context(|| format!("cannot apply a message of {}", self.url))?;
         }
         self.delete(&messages).await
     }
 
-    fn apply(&self, message: &Message) -> Result<()> {
+    async fn apply(&self, message: &Message) -> Result<()> {
         if attribute(message, "demo-run") != Some(&self.run) {
             self.board.foreign.fetch_add(1, Ordering::Relaxed);
             return Ok(());
         }
         let delivery = Delivery {
             id: attribute(message, "outbox-id").context("no attribute outbox-id")?.parse()?,
-            aggregate: message
-                .attributes()
-                .and_then(|system| system.get(&MessageSystemAttributeName::MessageGroupId))
+            aggregate: system(message, &MessageSystemAttributeName::MessageGroupId)
                 .context("no message group")?
-                .clone(),
+                .to_owned(),
             seq: serde_json::from_str::<Body>(message.body().context("no body")?)?.seq,
         };
+        sqlx::query(APPLY)
+            .bind(system(message, &MessageSystemAttributeName::MessageDeduplicationId))
+            .bind(attribute(message, "aggregate-type"))
+            .bind(&delivery.aggregate)
+            .bind(delivery.id)
+            .bind(message.body())
+            .execute(&self.pool)
+            .await?;
         let sent = attribute(message, "demo-sent-us").context("no attribute demo-sent-us")?.parse()?;
         self.board.record(&delivery, Duration::from_micros(sent));
         Ok(())
@@ -123,6 +141,10 @@ impl Consumer {
             .with_context(|| format!("cannot delete from {}", self.url))?;
         Ok(())
     }
+}
+
+fn system<'m>(message: &'m Message, name: &MessageSystemAttributeName) -> Option<&'m str> {
+    message.attributes()?.get(name).map(String::as_str)
 }
 
 fn attribute<'m>(message: &'m Message, name: &str) -> Option<&'m str> {

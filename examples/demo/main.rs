@@ -6,8 +6,8 @@
 //! gates its order until it is skipped. A consumer that knows nothing of the crate receives everything and checks the
 //! order; at the end the database is asked what should have arrived. Any difference ends with exit status 1.
 //!
-//! Where to look: `producers.rs` for the use of the crate, `consumer.rs` and `tracker.rs` for a consumer that
-//! deduplicates by a high-water mark, `scenario.rs` for the course of events.
+//! Where to look: `producers.rs` for the use of the crate, `consumer.rs` for a consumer that calls
+//! `outbox_deduplicate`, `scenario.rs` for the course of events.
 
 mod board;
 mod consumer;

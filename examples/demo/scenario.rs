@@ -19,8 +19,8 @@ use crate::queues::Queues;
 use crate::report::Report;
 use crate::{consumer, gate, producers, verify};
 
-/// One connection a producer, and some to look.
-const CONNECTIONS: u32 = 12;
+/// One connection for each producer and receive loop, and some for checks.
+const CONNECTIONS: u32 = 15;
 
 pub(crate) async fn run(
     run: String,
@@ -30,6 +30,7 @@ pub(crate) async fn run(
     prometheus: Option<Prometheus>,
 ) -> Result<Report> {
     outbox.output(&["migrate"]).await?;
+    outbox.output(&["migrate", "--consumer"]).await?;
     // No ping before each transaction: the server is near, and an error ends the demo anyway.
     let pool =
         PgPoolOptions::new().max_connections(CONNECTIONS).test_before_acquire(false).connect_with(options).await?;
@@ -44,7 +45,7 @@ pub(crate) async fn run(
     }
     let mut fleet = Fleet::start(&outbox, &queues, &logs, &board, prometheus.as_ref())?;
     let done = CancellationToken::new();
-    let mut consumers = consumer::start(&queues, &run, &board, &done);
+    let mut consumers = consumer::start(&queues, &pool, &run, &board, &done);
     let (killed, kill) = oneshot::channel();
     let shop = Shop { pool: pool.clone(), run, board: Arc::clone(&board) };
     let course = async {
@@ -80,9 +81,12 @@ pub(crate) async fn run(
 
     let verified = outbox.output(&["verify"]).await?;
     board.say(&format!("`outbox verify`: {}", verified.trim_end()));
+    let late = outbox.output(&["consumer", "late"]).await?;
+    board.say(&format!("`outbox consumer late`: {}", late.trim_end()));
     let rows = verify::rows(&pool).await?;
-    pool.close().await;
     let count = Count::new(&rows, &board.tracker());
+    verify::applied_once(&pool, count.delivered).await?;
+    pool.close().await;
     let report = Report::new(&board, count, kill, gate, dispatchers, prometheus.map(|it| it.url));
     if report.problems.is_empty() {
         std::fs::remove_dir_all(&logs).with_context(|| format!("cannot remove {}", logs.display()))?;

@@ -11,3 +11,5 @@ CREATE TABLE merchant_ledger (
     balance_cents bigint NOT NULL DEFAULT 0
 );
 INSERT INTO merchant_ledger (merchant) VALUES ('merchant-1');
+-- What the consumer has applied. No key: a message that is applied twice must show.
+CREATE TABLE applied (id bigint NOT NULL);

@@ -1,4 +1,4 @@
-//! What a careful consumer keeps: one high-water mark an aggregate. Pure, so that tests can feed it every disorder.
+//! An independent witness of what arrived, and in which order. Pure, so that tests can feed it every disorder.
 
 use std::collections::{HashMap, HashSet};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use sqlx::PgPool;
 
 use crate::count::Rows;
@@ -21,6 +21,19 @@ pub(crate) async fn rows(pool: &PgPool) -> Result<Rows> {
         }
     }
     Ok(rows)
+}
+
+/// Fails unless the consumer has applied each delivered message once.
+pub(crate) async fn applied_once(pool: &PgPool, delivered: u64) -> Result<()> {
+    let (times, messages): (i64, i64) = sqlx::query_as("SELECT count(*), count(DISTINCT id) FROM applied")
+        .fetch_one(pool)
+        .await
+        .context("cannot count applied messages")?;
+    ensure!(
+        times == messages && messages as u64 == delivered,
+        "the consumer applied {messages} of {delivered} delivered messages, {times} times in all"
+    );
+    Ok(())
 }
 
 /// Waits until no row is unfinished.

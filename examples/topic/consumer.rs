@@ -1,14 +1,14 @@
-//! A consumer behind a topic, with its own marks, which takes messages with and without the envelope of SNS.
+//! A consumer behind a topic, with its own name, which takes messages with and without the envelope of SNS.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use aws_sdk_sqs::Client;
 use aws_sdk_sqs::types::{Message, MessageSystemAttributeName};
-use ordered_outbox::consumer::{self, Envelope};
+use ordered_outbox::consumer::{self, Arrival, Delivery};
+use sqlx::PgPool;
 use sqlx::postgres::PgConnectOptions;
-use sqlx::{AssertSqlSafe, PgPool};
 use tokio::time::Instant;
 
 /// A topic passes messages on after `outbox run` has ended.
@@ -17,8 +17,6 @@ const PATIENCE: Duration = Duration::from_mins(1);
 pub(crate) struct Consumer {
     name: &'static str,
     pool: PgPool,
-    /// The highest id of each order, as a second witness beside the marks.
-    newest: BTreeMap<String, i64>,
     pub(crate) events: BTreeSet<String>,
     pub(crate) applied: u64,
     pub(crate) duplicates: u64,
@@ -26,13 +24,11 @@ pub(crate) struct Consumer {
 }
 
 impl Consumer {
-    /// Its marks are in a schema of its own. A real one has a database of its own.
+    /// Consumers can share a database: each has its own record, under its name.
     pub(crate) async fn start(name: &'static str, database: PgConnectOptions) -> Result<Self> {
-        let pool = PgPool::connect_with(database.options([("search_path", name)])).await?;
-        sqlx::raw_sql(AssertSqlSafe(format!("CREATE SCHEMA {name}"))).execute(&pool).await?;
-        sqlx::raw_sql(consumer::TABLE).execute(&pool).await?;
-        let (newest, events) = (BTreeMap::new(), BTreeSet::new());
-        Ok(Self { name, pool, newest, events, applied: 0, duplicates: 0, out_of_order: 0 })
+        let pool = PgPool::connect_with(database).await?;
+        sqlx::raw_sql(consumer::SCHEMA).execute(&pool).await?;
+        Ok(Self { name, pool, events: BTreeSet::new(), applied: 0, duplicates: 0, out_of_order: 0 })
     }
 
     /// Until so many were applied.
@@ -40,43 +36,43 @@ impl Consumer {
         let deadline = Instant::now() + PATIENCE;
         while self.applied < count {
             ensure!(Instant::now() < deadline, "{} applied {} of {count} messages", self.name, self.applied);
+            for delivery in consumer::admitted(&self.pool, self.name).await? {
+                self.apply(delivery).await?;
+            }
             let request = client.receive_message().queue_url(queue).max_number_of_messages(10).wait_time_seconds(1);
             let request = request.message_attribute_names("All");
-            let request = request.message_system_attribute_names(MessageSystemAttributeName::MessageGroupId);
+            let request = request.message_system_attribute_names(MessageSystemAttributeName::All);
             for message in request.send().await?.messages.unwrap_or_default() {
-                self.apply(&message).await?;
+                self.apply(delivery(&message)?).await?;
                 client.delete_message().queue_url(queue).set_receipt_handle(message.receipt_handle).send().await?;
             }
         }
         Ok(())
     }
 
-    async fn apply(&mut self, message: &Message) -> Result<()> {
-        let system = message.attributes().context("no system attributes")?;
-        let order = system.get(&MessageSystemAttributeName::MessageGroupId).context("no message group")?;
-        // without raw delivery the attributes are in the body, too
-        let envelope = match message.message_attributes() {
-            Some(attributes) if attributes.contains_key("outbox-id") => None,
-            _ => Some(Envelope::open(message.body().unwrap_or_default())?),
-        };
-        let attribute = |name: &str| match &envelope {
-            Some(envelope) => envelope.attributes.get(name).map(String::as_str),
-            None => message.message_attributes()?.get(name)?.string_value(),
-        };
-        let id = attribute("outbox-id").context("no attribute outbox-id")?.parse()?;
-        self.events.extend(attribute("event-type").map(str::to_owned));
-
-        let mut tx = self.pool.begin().await?;
-        if consumer::is_new(&mut tx, order, id).await? {
-            // here it would change its own tables
-            self.applied += 1;
-        } else {
-            self.duplicates += 1;
+    async fn apply(&mut self, delivery: Delivery) -> Result<()> {
+        self.events.extend(delivery.attributes.get("event-type").cloned());
+        match consumer::deduplicate(self.pool.begin().await?, self.name, &delivery).await? {
+            Arrival::New(tx) => {
+                // here it would change its own tables
+                tx.commit().await?;
+                self.applied += 1;
+            }
+            Arrival::Duplicate => self.duplicates += 1,
+            _ => self.out_of_order += 1,
         }
-        tx.commit().await?;
-        let newest = self.newest.entry(order.clone()).or_default();
-        self.out_of_order += u64::from(id < *newest);
-        *newest = id.max(*newest);
         Ok(())
     }
+}
+
+/// Without raw delivery the attributes are in the body. `Delivery` finds them there.
+fn delivery(message: &Message) -> Result<Delivery> {
+    let system = |name| message.attributes().and_then(|all| all.get(&name)).with_context(|| format!("no {name}"));
+    let attributes = message.message_attributes().into_iter().flatten();
+    Ok(Delivery::new(
+        system(MessageSystemAttributeName::MessageGroupId)?,
+        system(MessageSystemAttributeName::MessageDeduplicationId)?,
+        attributes.filter_map(|(name, value)| Some((name.as_str(), value.string_value()?))),
+        message.body().context("no body")?,
+    )?)
 }

@@ -72,12 +72,14 @@ async fn an_order_goes_from_the_service_to_the_ledger_of_the_consumer_once_and_i
     assert_eq!(consumer.next_line(), "order-1: OrderPlaced 1999");
     assert_eq!(consumer.next_line(), "order-1: PaymentCaptured 1999");
 
-    // more than five minutes later, say: SQS does not know the copies any more
+    // a fresh queue does not know the copies, like the same one after five minutes
     execute(&database.store().await, "UPDATE outbox SET status = 'pending', done_at = NULL").await;
-    outbox(&database, &["run", "--drain", "--listen=off", "--source=later", "--queue-url", queue.url()]);
+    let queue = Queue::fifo().await;
+    outbox(&database, &["run", "--drain", "--listen=off", "--queue-url", queue.url()]);
+    let mut consumer = Example::start("payment_consumer", &database, &[("QUEUE_URL", queue.url())]);
     let copies = [consumer.next_line(), consumer.next_line()];
     assert!(
-        copies.iter().all(|line| line.starts_with("order-1: message ") && line.ends_with(" is a copy")),
+        copies.iter().all(|line| line.starts_with("order-1: message ") && line.ends_with(": Duplicate")),
         "{copies:?}"
     );
 }

@@ -30,29 +30,48 @@ func placeOrder(ctx context.Context, tx pgx.Tx, customer string, cents int) (ord
 
 // message is what ReceiveMessage returns.
 type message struct {
-	Attributes        struct{ MessageGroupId string }
+	Attributes        struct{ MessageGroupId, MessageDeduplicationId string }
 	MessageAttributes map[string]struct{ StringValue string }
 	Body              string
 }
 
-// applyOrder returns false for a duplicate. Delete the message from the queue in both cases.
-func applyOrder(ctx context.Context, tx pgx.Tx, received message) (isNew bool, err error) {
+// applyOrder takes a message as JSON. Whatever the result, commit and delete it from the queue.
+func applyOrder(ctx context.Context, tx pgx.Tx, text string) (result string, err error) {
+	var received message
+	if err := json.Unmarshal([]byte(text), &received); err != nil {
+		return "", err
+	}
 	customer := received.Attributes.MessageGroupId
 	id, err := strconv.ParseInt(received.MessageAttributes["outbox-id"].StringValue, 10, 64)
 	if err != nil {
-		return false, err
+		return "", err
 	}
-	err = tx.QueryRow(ctx, "SELECT messages.outbox_consume($1, $2)", customer, id).Scan(&isNew)
-	if err != nil || !isNew {
-		return false, err
+	err = tx.QueryRow(ctx, "SELECT messages.outbox_deduplicate('billing', $1, $2, $3, $4, $5)",
+		received.Attributes.MessageDeduplicationId, received.MessageAttributes["aggregate-type"].StringValue,
+		customer, id, text).Scan(&result)
+	if err != nil || result != "new" {
+		return result, err
 	}
 	var placed order
 	if err := json.Unmarshal([]byte(received.Body), &placed); err != nil {
-		return false, err
+		return "", err
 	}
 	add := "INSERT INTO spent VALUES ($1, $2) ON CONFLICT (customer) DO UPDATE SET cents = spent.cents + excluded.cents"
 	_, err = tx.Exec(ctx, add, customer, placed.Cents)
-	return true, err
+	return result, err
+}
+
+// consume applies one message in a transaction of its own.
+func consume(ctx context.Context, connection *pgx.Conn, text string) error {
+	var result string
+	err := connection.BeginFunc(ctx, func(tx pgx.Tx) (err error) {
+		result, err = applyOrder(ctx, tx, text)
+		return err
+	})
+	if err == nil {
+		fmt.Println(result)
+	}
+	return err
 }
 
 // `place` places three orders; `consume` applies messages from standard input, one in each line.
@@ -74,22 +93,23 @@ func run(ctx context.Context, command string) error {
 		}
 		return nil
 	}
+	// Late messages that an operator has admitted. Apply them before each receive.
+	var admitted []string
+	query := "SELECT ARRAY(SELECT message FROM messages.outbox_admitted('billing'))"
+	if err := connection.QueryRow(ctx, query).Scan(&admitted); err != nil {
+		return err
+	}
+	for _, text := range admitted {
+		if err := consume(ctx, connection, text); err != nil {
+			return err
+		}
+	}
 	lines := bufio.NewScanner(os.Stdin)
 	lines.Buffer(nil, 2<<20) // a message has up to 1 MiB
 	for lines.Scan() {
-		var received message
-		if err := json.Unmarshal(lines.Bytes(), &received); err != nil {
+		if err := consume(ctx, connection, lines.Text()); err != nil {
 			return err
 		}
-		isNew := false
-		err := connection.BeginFunc(ctx, func(tx pgx.Tx) (err error) {
-			isNew, err = applyOrder(ctx, tx, received)
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		fmt.Println(map[bool]string{true: "applied", false: "duplicate"}[isNew])
 	}
 	return lines.Err()
 }

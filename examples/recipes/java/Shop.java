@@ -7,6 +7,8 @@ import java.sql.Connection;
 import java.sql.DriverManager;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Map;
 
 /** The connections have auto-commit off: the caller commits. */
@@ -31,13 +33,18 @@ class Shop {
         return id;
     }
 
-    /** Takes a message as ReceiveMessage returns it. False for a duplicate: delete it from the queue, too. */
-    static boolean applyOrder(Connection connection, JsonNode message) throws SQLException, IOException {
+    /** Takes a message as ReceiveMessage returns it. Whatever the result, commit and delete it from the queue. */
+    static String applyOrder(Connection connection, JsonNode message) throws SQLException, IOException {
         var customer = message.at("/Attributes/MessageGroupId").asText();
-        try (var consume = connection.prepareStatement("SELECT messages.outbox_consume(?, ?)")) {
-            consume.setString(1, customer);
-            consume.setLong(2, message.at("/MessageAttributes/outbox-id/StringValue").asLong());
-            if (!first(consume.executeQuery()).getBoolean(1)) return false;
+        var call = "SELECT messages.outbox_deduplicate('billing', ?, ?, ?, ?, ?)";
+        try (var deduplicate = connection.prepareStatement(call)) {
+            deduplicate.setString(1, message.at("/Attributes/MessageDeduplicationId").asText());
+            deduplicate.setString(2, message.at("/MessageAttributes/aggregate-type/StringValue").asText());
+            deduplicate.setString(3, customer);
+            deduplicate.setLong(4, message.at("/MessageAttributes/outbox-id/StringValue").asLong());
+            deduplicate.setString(5, message.toString());
+            var result = first(deduplicate.executeQuery()).getString(1);
+            if (!result.equals("new")) return result;
         }
         var add = "INSERT INTO spent VALUES (?, ?) ON CONFLICT (customer) DO UPDATE SET cents = spent.cents + excluded.cents";
         try (var spent = connection.prepareStatement(add)) {
@@ -45,7 +52,24 @@ class Shop {
             spent.setInt(2, JSON.readTree(message.get("Body").asText()).get("cents").asInt());
             spent.execute();
         }
-        return true;
+        return "new";
+    }
+
+    /** Late messages that an operator has admitted. Apply them before each receive. */
+    static List<String> admitted(Connection connection) throws SQLException {
+        var messages = new ArrayList<String>();
+        try (var query = connection.prepareStatement("SELECT message FROM messages.outbox_admitted('billing')")) {
+            var rows = query.executeQuery();
+            while (rows.next()) messages.add(rows.getString(1));
+        }
+        connection.commit();
+        return messages;
+    }
+
+    private static void consume(Connection connection, String message) throws SQLException, IOException {
+        var result = applyOrder(connection, JSON.readTree(message));
+        connection.commit();
+        System.out.println(result);
     }
 
     static Connection connect() throws SQLException {
@@ -69,11 +93,10 @@ class Shop {
                 }
                 return;
             }
+            for (var message : admitted(connection)) consume(connection, message);
             var lines = new BufferedReader(new InputStreamReader(System.in));
             for (var line = lines.readLine(); line != null; line = lines.readLine()) {
-                var isNew = applyOrder(connection, JSON.readTree(line));
-                connection.commit();
-                System.out.println(isNew ? "applied" : "duplicate");
+                consume(connection, line);
             }
         }
     }

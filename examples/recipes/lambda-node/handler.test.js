@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { execSync } from "node:child_process";
 import { test } from "node:test";
 import pg from "pg";
 import { handler } from "./handler.js";
@@ -6,8 +7,11 @@ import { handler } from "./handler.js";
 const record = (customer, id, body) => ({
   messageId: `${customer}/${id}`,
   body,
-  attributes: { MessageGroupId: customer },
-  messageAttributes: { "outbox-id": { stringValue: String(id), dataType: "Number" } },
+  attributes: { MessageGroupId: customer, MessageDeduplicationId: `shop-${id}` },
+  messageAttributes: {
+    "outbox-id": { stringValue: String(id), dataType: "Number" },
+    "aggregate-type": { stringValue: "customer", dataType: "String" },
+  },
 });
 
 async function spent() {
@@ -29,4 +33,12 @@ test("a failed message holds back its own group only", async () => {
   failing.body = '{"cents": 200}';
   assert.deepEqual(await handler({ Records: batch }), { batchItemFailures: [] });
   assert.deepEqual(await spent(), [["ann", 600], ["bob", 5]]);
+});
+
+test("a late message is applied once it is admitted", async () => {
+  await handler({ Records: [record("cy", 6, '{"cents": 60}'), record("cy", 5, '{"cents": 5}')] });
+  assert.equal(new Map(await spent()).get("cy"), 60);
+  execSync("outbox consumer admit 1 --schema messages --reason test");
+  await handler({ Records: [] });
+  assert.equal(new Map(await spent()).get("cy"), 65);
 });

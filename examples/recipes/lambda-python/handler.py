@@ -7,6 +7,7 @@ from typing import Any
 
 import psycopg
 
+DEDUPLICATE = "SELECT messages.outbox_deduplicate('billing', %s, %s, %s, %s, %s)"
 ADD = """INSERT INTO spent VALUES (%s, %s)
     ON CONFLICT (customer) DO UPDATE SET cents = spent.cents + excluded.cents"""
 
@@ -16,11 +17,12 @@ def handler(event: dict[str, Any], context: object) -> dict[str, Any]:
     failed_groups = set()
     failures = []
     with psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as connection:
+        apply_admitted(connection)
         for record in event["Records"]:
             group = record["attributes"]["MessageGroupId"]
             if group not in failed_groups:
                 try:
-                    apply_order(connection, group, record)
+                    apply_order(connection, record)
                     continue
                 except Exception:
                     logging.exception("%s: message %s failed", group, record["messageId"])
@@ -29,10 +31,25 @@ def handler(event: dict[str, Any], context: object) -> dict[str, Any]:
     return {"batchItemFailures": failures}
 
 
-def apply_order(connection: psycopg.Connection, customer: str, record: dict[str, Any]) -> None:
-    """Does nothing for a duplicate, which Lambda then deletes from the queue."""
-    number = int(record["messageAttributes"]["outbox-id"]["stringValue"])
+def apply_admitted(connection: psycopg.Connection) -> None:
+    """Late messages that an operator has admitted. One that fails stays listed, and must not fail the batch."""
+    for (message,) in connection.execute("SELECT message FROM messages.outbox_admitted('billing')").fetchall():
+        try:
+            apply_order(connection, json.loads(message))
+        except Exception:
+            logging.exception("an admitted message failed")
+
+
+def apply_order(connection: psycopg.Connection, record: dict[str, Any]) -> None:
+    """Applies only a new message, but always commits: that stores a late one. Lambda then deletes it from the queue."""
+    customer = record["attributes"]["MessageGroupId"]
+    arguments = (
+        record["attributes"]["MessageDeduplicationId"],
+        record["messageAttributes"]["aggregate-type"]["stringValue"],
+        customer,
+        int(record["messageAttributes"]["outbox-id"]["stringValue"]),
+        json.dumps(record),
+    )
     with connection.transaction():
-        consumed = connection.execute("SELECT messages.outbox_consume(%s, %s)", (customer, number))
-        if consumed.fetchone() == (True,):
+        if connection.execute(DEDUPLICATE, arguments).fetchone() == ("new",):
             connection.execute(ADD, (customer, json.loads(record["body"])["cents"]))

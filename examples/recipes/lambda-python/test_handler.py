@@ -1,4 +1,5 @@
 import os
+import subprocess
 import unittest
 from typing import Any
 
@@ -11,8 +12,11 @@ def record(customer: str, number: int, body: str) -> dict[str, Any]:
     return {
         "messageId": f"{customer}/{number}",
         "body": body,
-        "attributes": {"MessageGroupId": customer},
-        "messageAttributes": {"outbox-id": {"stringValue": str(number), "dataType": "Number"}},
+        "attributes": {"MessageGroupId": customer, "MessageDeduplicationId": f"shop-{number}"},
+        "messageAttributes": {
+            "outbox-id": {"stringValue": str(number), "dataType": "Number"},
+            "aggregate-type": {"stringValue": "customer", "dataType": "String"},
+        },
     }
 
 
@@ -28,6 +32,13 @@ class Handler(unittest.TestCase):
         failing["body"] = '{"cents": 200}'
         self.assertEqual(handler({"Records": batch}, None), {"batchItemFailures": []})
         self.assertEqual(spent(), {"ann": 600, "bob": 5})
+
+    def test_a_late_message_is_applied_once_it_is_admitted(self) -> None:
+        handler({"Records": [record("cy", 6, '{"cents": 60}'), record("cy", 5, '{"cents": 5}')]}, None)
+        self.assertEqual(spent()["cy"], 60)
+        subprocess.run(["outbox", "consumer", "admit", "1", "--schema=messages", "--reason=test"], check=True)
+        handler({"Records": []}, None)
+        self.assertEqual(spent()["cy"], 65)
 
 
 def spent() -> dict[str, int]:

@@ -21,23 +21,31 @@ export function placeOrder(customer: string, cents: number) {
 
 /** What ReceiveMessage returns for each message. */
 interface Message {
-  Attributes: { MessageGroupId: string };
+  Attributes: { MessageGroupId: string; MessageDeduplicationId: string };
   MessageAttributes: Record<string, { StringValue: string }>;
   Body: string;
 }
 
-/** Returns false for a duplicate. Delete the message from the queue in both cases. */
-export function applyOrder(message: Message): Promise<boolean> {
-  const customer = message.Attributes.MessageGroupId;
+/** Returns new, duplicate, late or unknown. Delete the message from the queue in every case. */
+export function applyOrder(message: Message): Promise<string> {
+  const { MessageGroupId: customer, MessageDeduplicationId: deduplicationId } = message.Attributes;
+  const type = message.MessageAttributes["aggregate-type"].StringValue;
   const id = message.MessageAttributes["outbox-id"].StringValue;
   const { cents } = JSON.parse(message.Body);
   return prisma.$transaction(async (tx) => {
-    const [{ isNew }] = await tx.$queryRaw<[{ isNew: boolean }]>`
-      SELECT messages.outbox_consume(${customer}::text, ${id}::bigint) AS "isNew"`;
-    if (!isNew) return false;
+    const [{ result }] = await tx.$queryRaw<[{ result: string }]>`
+      SELECT messages.outbox_deduplicate('billing', ${deduplicationId}::text, ${type}::text,
+        ${customer}::text, ${id}::bigint, ${JSON.stringify(message)}::text) AS result`;
+    if (result !== "new") return result;
     await tx.spent.upsert({ where: { customer }, create: { customer, cents }, update: { cents: { increment: cents } } });
-    return true;
+    return result;
   });
+}
+
+/** Late messages that an operator has admitted. Apply them before each receive. */
+export async function admitted(): Promise<Message[]> {
+  const rows = await prisma.$queryRaw<{ message: string }[]>`SELECT message FROM messages.outbox_admitted('billing')`;
+  return rows.map(({ message }) => JSON.parse(message));
 }
 
 // `shop.ts place` places three orders; `shop.ts consume` applies messages from its standard input, one in each line.
@@ -45,8 +53,9 @@ if (process.argv[1] === fileURLToPath(import.meta.url)) {
   if (process.argv[2] === "place") {
     for (const cents of [100, 200, 300]) await placeOrder("customer-7", cents);
   } else {
+    for (const message of await admitted()) console.log(await applyOrder(message));
     for await (const line of createInterface(process.stdin)) {
-      console.log((await applyOrder(JSON.parse(line))) ? "applied" : "duplicate");
+      console.log(await applyOrder(JSON.parse(line)));
     }
   }
   await prisma.$disconnect();

@@ -3,6 +3,7 @@
 import json
 import os
 import sys
+from itertools import chain
 from typing import Any
 
 from sqlalchemy import create_engine, text
@@ -31,7 +32,8 @@ class Spent(Base):
 
 
 ENQUEUE = text("SELECT messages.outbox_enqueue('customer', :customer, 'OrderPlaced', CAST(:body AS jsonb))")
-CONSUME = text("SELECT messages.outbox_consume(:customer, :id)")
+DEDUPLICATE = text("SELECT messages.outbox_deduplicate('billing', :deduplication_id, :type, :customer, :id, :message)")
+ADMITTED = text("SELECT message FROM messages.outbox_admitted('billing')")
 
 
 def place_order(session: Session, customer: str, cents: int) -> Order:
@@ -44,16 +46,29 @@ def place_order(session: Session, customer: str, cents: int) -> Order:
     return order
 
 
-def apply_order(session: Session, message: dict[str, Any]) -> bool:
-    """Takes a message as ReceiveMessage returns it. False for a duplicate: delete it from the queue, too."""
+def apply_order(session: Session, message: dict[str, Any]) -> str:
+    """Takes a message as ReceiveMessage returns it. Whatever the result, commit and delete it from the queue."""
     customer = message["Attributes"]["MessageGroupId"]
-    number = int(message["MessageAttributes"]["outbox-id"]["StringValue"])
-    if not session.scalar(CONSUME, {"customer": customer, "id": number}):
-        return False
+    arguments = {
+        "deduplication_id": message["Attributes"]["MessageDeduplicationId"],
+        "type": message["MessageAttributes"]["aggregate-type"]["StringValue"],
+        "customer": customer,
+        "id": int(message["MessageAttributes"]["outbox-id"]["StringValue"]),
+        "message": json.dumps(message),
+    }
+    result: str = session.scalar(DEDUPLICATE, arguments)
+    if result != "new":
+        return result
     spent = session.get(Spent, customer) or Spent(customer=customer, cents=0)
     spent.cents += json.loads(message["Body"])["cents"]
     session.add(spent)
-    return True
+    return result
+
+
+def admitted() -> list[dict[str, Any]]:
+    """Late messages that an operator has admitted. Apply them before each receive."""
+    with Session(engine) as session:
+        return [json.loads(message) for message in session.scalars(ADMITTED)]
 
 
 if __name__ == "__main__":
@@ -62,7 +77,7 @@ if __name__ == "__main__":
             with Session(engine) as session, session.begin():
                 place_order(session, "customer-7", cents)
     else:
-        for line in sys.stdin:
+        for message in chain(admitted(), map(json.loads, sys.stdin)):
             with Session(engine) as session, session.begin():
-                is_new = apply_order(session, json.loads(line))
-            print("applied" if is_new else "duplicate")
+                result = apply_order(session, message)
+            print(result)

@@ -14,24 +14,34 @@ export function placeOrder(customer: string, cents: number) {
 
 /** What ReceiveMessage returns for each message. */
 interface Message {
-  Attributes: { MessageGroupId: string };
+  Attributes: { MessageGroupId: string; MessageDeduplicationId: string };
   MessageAttributes: Record<string, { StringValue: string }>;
   Body: string;
 }
 
-/** Returns false for a duplicate. Delete the message from the queue in both cases. */
-export function applyOrder(message: Message): Promise<boolean> {
-  const customer = message.Attributes.MessageGroupId;
+/** Returns new, duplicate, late or unknown. Delete the message from the queue in every case. */
+export function applyOrder(message: Message): Promise<string> {
+  const { MessageGroupId: customer, MessageDeduplicationId: deduplicationId } = message.Attributes;
+  const type = message.MessageAttributes["aggregate-type"].StringValue;
   const id = message.MessageAttributes["outbox-id"].StringValue;
   const { cents } = JSON.parse(message.Body);
   return database.transaction(async (manager) => {
-    const [{ is_new }] = await manager.query("SELECT messages.outbox_consume($1, $2) AS is_new", [customer, id]);
-    if (!is_new) return false;
+    const [{ result }] = await manager.query(
+      "SELECT messages.outbox_deduplicate('billing', $1, $2, $3, $4, $5) AS result",
+      [deduplicationId, type, customer, id, JSON.stringify(message)],
+    );
+    if (result !== "new") return result;
     const spent = (await manager.findOneBy(Spent, { customer })) ?? manager.create(Spent, { customer, cents: 0 });
     spent.cents += cents;
     await manager.save(spent);
-    return true;
+    return result;
   });
+}
+
+/** Late messages that an operator has admitted. Apply them before each receive. */
+export async function admitted(): Promise<Message[]> {
+  const rows = await database.query<{ message: string }[]>("SELECT message FROM messages.outbox_admitted('billing')");
+  return rows.map(({ message }) => JSON.parse(message));
 }
 
 // `shop.ts place` places three orders; `shop.ts consume` applies messages from its standard input, one in each line.
@@ -40,8 +50,9 @@ if (process.argv[1] === fileURLToPath(import.meta.url)) {
   if (process.argv[2] === "place") {
     for (const cents of [100, 200, 300]) await placeOrder("customer-7", cents);
   } else {
+    for (const message of await admitted()) console.log(await applyOrder(message));
     for await (const line of createInterface(process.stdin)) {
-      console.log((await applyOrder(JSON.parse(line))) ? "applied" : "duplicate");
+      console.log(await applyOrder(JSON.parse(line)));
     }
   }
   await database.destroy();

@@ -18,15 +18,31 @@ def place_order(customer: str, cents: int) -> Order:
 
 
 @transaction.atomic
-def apply_order(message: dict[str, Any]) -> bool:
-    """Takes a message as ReceiveMessage returns it. False for a duplicate: delete it from the queue, too."""
+def apply_order(message: dict[str, Any]) -> str:
+    """Takes a message as ReceiveMessage returns it. Whatever the result, commit and delete it from the queue."""
     customer = message["Attributes"]["MessageGroupId"]
-    number = int(message["MessageAttributes"]["outbox-id"]["StringValue"])
     with connection.cursor() as cursor:
-        cursor.execute("SELECT messages.outbox_consume(%s, %s)", [customer, number])
-        if cursor.fetchone() == (False,):
-            return False
+        cursor.execute(
+            "SELECT messages.outbox_deduplicate('billing', %s, %s, %s, %s, %s)",
+            [
+                message["Attributes"]["MessageDeduplicationId"],
+                message["MessageAttributes"]["aggregate-type"]["StringValue"],
+                customer,
+                int(message["MessageAttributes"]["outbox-id"]["StringValue"]),
+                json.dumps(message),
+            ],
+        )
+        result: str = cursor.fetchone()[0]
+    if result != "new":
+        return result
     spent, _ = Spent.objects.get_or_create(customer=customer, defaults={"cents": 0})
     spent.cents += json.loads(message["Body"])["cents"]
     spent.save()
-    return True
+    return result
+
+
+def admitted() -> list[dict[str, Any]]:
+    """Late messages that an operator has admitted. Apply them before each receive."""
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT message FROM messages.outbox_admitted('billing')")
+        return [json.loads(message) for (message,) in cursor.fetchall()]

@@ -5,5 +5,6 @@ end
 
 desc "Apply messages from standard input, one in each line"
 task consume: :environment do
-  $stdin.each_line { |line| puts Spent.apply(JSON.parse(line)) ? "applied" : "duplicate" }
+  Spent.admitted.each { |message| puts Spent.apply(message) }
+  $stdin.each_line { |line| puts Spent.apply(JSON.parse(line)) }
 end
