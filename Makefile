@@ -35,6 +35,10 @@ recipes: up ## Run a small service in each language and framework of examples/re
 	@cargo build --bin outbox
 	@$(WITH_SERVICES) RECIPES=$(RECIPES) examples/recipes/run
 
+.PHONY: bench-consumer
+bench-consumer: up ## Measure what deduplication costs a consumer per message
+	@$(WITH_SERVICES) benches/consumer.py
+
 .PHONY: test
 test: ## Run every test on PostgreSQL 15 and 18 and LocalStack
 	@localstack/up --with-postgres15 --without-fsync || { [ -z "$$CI" ] && localstack/up --without-fsync; }
