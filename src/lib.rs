@@ -4,7 +4,7 @@
 //! and in order for each aggregate (an order, a payment). There are three sides, and a program may be any of them:
 //!
 //! * **Producer**: [`enqueue`](fn@enqueue) writes a [`NewMessage`] in your transaction.
-//! * **Consumer**: [`consumer::is_new`] drops what arrives a second time.
+//! * **Consumer**: [`consumer::deduplicate`] drops what arrives a second time, and reports what arrives late.
 //! * **Dispatcher**: the program `outbox run`, or a [`Dispatcher`] in a program of yours, as here.
 //!
 //! ```no_run

@@ -62,6 +62,7 @@ impl Store {
         if is_current {
             checks.push(self.check_privileges(deadline).await);
             checks.extend(self.check_indexes(deadline).await);
+            checks.extend(self.late_checks_until(deadline).await);
         } else {
             let later = |name| Check::new(name, State::Unknown, "see the schema version first, then check again");
             checks.extend([PRIVILEGES, INDEXES].map(later));

@@ -60,7 +60,7 @@ async fn a_table_of_that_name_that_is_somebody_elses_is_left_alone() {
 
 #[tokio::test]
 async fn a_consumer_gets_its_table_and_function_with_and_without_an_outbox_beside_them_and_nothing_else() {
-    let of_consumers = "SELECT string_agg(oid::regclass::text, ' ' ORDER BY oid) FROM pg_class WHERE relname LIKE 'outbox%' AND relkind IN ('r', 'v', 'S')";
+    let of_consumers = "SELECT string_agg(oid::regclass::text, ' ' ORDER BY oid) FROM pg_class WHERE relname ~ '^outbox(?!_consumer_)' AND relkind IN ('r', 'v', 'S')";
     for (postgres, _) in Postgres::all() {
         for database in [Database::unmigrated(postgres).await, Database::on(postgres).await] {
             let store = database.store().await;
@@ -80,7 +80,7 @@ async fn a_consumer_gets_its_table_and_function_with_and_without_an_outbox_besid
                         .map(|ran| ran.to_string())
                         .join("\n"),
                         @r#"
-                    outbox_consumed and outbox_consume are there: GRANT EXECUTE ON FUNCTION outbox_consume to who consumes
+                    the consumer schema is up to date: GRANT EXECUTE ON FUNCTION outbox_deduplicate, outbox_admitted to its role
                     exit 0
                     stderr: outbox: schema My consumer of database DATABASE has the marks of a consumer already: use --schema="My consumer" to add the function there, or --another for one more consumer here
                     exit 1

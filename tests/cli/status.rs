@@ -97,3 +97,15 @@ async fn an_empty_outbox_has_a_status_too() {
     exit 0
     ");
 }
+
+#[tokio::test]
+async fn status_and_check_name_late_messages_of_a_consumer() {
+    let database = Database::new().await;
+    Outbox::on(&database).run(&["migrate", "--consumer", "--schema=billing"]);
+    let late = "SELECT billing.outbox_deduplicate('c', 's-' || id, 't', 'a', id, 'm') FROM unnest(ARRAY[2, 1]) AS id";
+    test_support::execute(&database.store().await, late).await;
+    for args in [&["status"][..], &["check", "--to=stdout", "--json"]] {
+        let ran = Outbox::on(&database).run(args);
+        assert!(ran.stdout.contains("1 not applied by a consumer"), "{ran}");
+    }
+}

@@ -45,6 +45,7 @@ impl Store {
         } else {
             Check::new(LOGIN, State::Unknown, "see the schema version first, then check again")
         });
+        checks.extend(self.late_checks_until(deadline).await);
         Some(checks)
     }
 }

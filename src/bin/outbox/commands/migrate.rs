@@ -21,8 +21,7 @@ pub(crate) struct MigrateArgs {
     /// again: `DROP TRIGGER outbox_guard ON outbox`
     #[arg(long)]
     order_guard: bool,
-    /// Create what a consumer needs in its own database, and no outbox: the table `outbox_consumed` and the function
-    /// `outbox_consume`
+    /// Create what a consumer needs in its own database, and no outbox: the function `outbox_deduplicate` and its tables
     #[arg(long, conflicts_with_all = ["roles", "order_guard"])]
     consumer: bool,
     /// Make one here although another schema of this database has one

@@ -1,5 +1,6 @@
 //! `outbox status`
 
+use ordered_outbox::Check;
 use ordered_outbox::store::{HoldKind, InTrouble, RouteConflict, Stats, WaitsForRoute};
 use serde::Serialize;
 
@@ -16,6 +17,9 @@ struct Document {
     waiting_for_route: Vec<WaitsForRoute>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     route_conflicts: Vec<RouteConflict>,
+    /// Of consumers in this database.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    late_messages: Vec<Check>,
 }
 
 /// Prints the state of the outbox.
@@ -26,11 +30,13 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
     let unrouted: Vec<_> = unrouted.map(|known| known.name.clone()).collect();
     let waiting_for_route = if unrouted.is_empty() { Vec::new() } else { store.waiting_for_route(&unrouted).await? };
     let route_conflicts = store.route_conflicts().await?;
-    let document = Document { troubles, waiting_for_route, route_conflicts, stats: store.stats().await? };
+    let late_messages = store.late_checks().await;
+    let document =
+        Document { troubles, waiting_for_route, route_conflicts, late_messages, stats: store.stats().await? };
     output.write(&document, || text(&document))
 }
 
-fn text(Document { stats, troubles, waiting_for_route, route_conflicts }: &Document) -> String {
+fn text(Document { stats, troubles, waiting_for_route, route_conflicts, late_messages }: &Document) -> String {
     let depth = stats.depth.iter().map(|depth| [depth.status.clone(), depth.count.to_string()]);
     let waiting = [
         ("oldest undelivered", stats.oldest_undelivered_seconds.map_or_else(|| "none".to_owned(), age)),
@@ -52,6 +58,7 @@ fn text(Document { stats, troubles, waiting_for_route, route_conflicts }: &Docum
     parts.extend(route_conflicts.iter().map(|RouteConflict { dispatcher, reason, .. }| {
         one_line(&format!("route conflict, {dispatcher} waits: {reason}"))
     }));
+    parts.extend(late_messages.iter().map(|late| format!("{}: {}", late.name, one_line(&late.finding))));
     parts.join("\n\n")
 }
 
