@@ -28,7 +28,17 @@ struct Notification {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Attribute {
+    r#type: Option<String>,
     value: String,
+}
+
+impl Attribute {
+    /// Text that was sent as `Binary` is decoded. Other binary data stays in Base64.
+    fn into_text(self) -> String {
+        use base64::prelude::{BASE64_STANDARD, Engine as _};
+        let bytes = self.r#type.filter(|kind| kind == "Binary").and_then(|_| BASE64_STANDARD.decode(&self.value).ok());
+        bytes.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or(self.value)
+    }
 }
 
 impl Envelope {
@@ -38,7 +48,7 @@ impl Envelope {
     /// The body is none of SNS.
     pub fn open(body: &str) -> Result<Self, serde_json::Error> {
         let Notification { message, message_attributes } = serde_json::from_str(body)?;
-        let attributes = message_attributes.into_iter().map(|(name, attribute)| (name, attribute.value));
+        let attributes = message_attributes.into_iter().map(|(name, attribute)| (name, attribute.into_text()));
         Ok(Self { payload: message, attributes: attributes.collect() })
     }
 }

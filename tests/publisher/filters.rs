@@ -201,3 +201,11 @@ async fn an_unknown_filter_is_assumed_to_use_no_binary_header() {
     assert_eq!(counted(&publisher, with_note("\t")).await, NOTHING);
     assert_eq!(counted(&publisher, Message { event_type: "App\\Paid".into(), ..with_note("a") }).await, ["unknown"]);
 }
+
+#[tokio::test]
+async fn an_envelope_yields_the_text_of_a_binary_attribute() {
+    let (topic, publisher) = subscribed(&[BY_EVENT, ("RawMessageDelivery", "false")]).await;
+    counted(&publisher.with_safe_attributes(), with_note("a\tb")).await;
+    let envelope = ordered_outbox::consumer::Envelope::open(&topic.receive(1).await[0].body).unwrap();
+    assert_eq!(envelope.attributes["note"], "a\tb");
+}
