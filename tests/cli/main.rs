@@ -34,6 +34,7 @@ mod run;
 mod schema;
 mod secrets;
 mod show;
+mod source;
 mod starting;
 mod status;
 mod stdin;

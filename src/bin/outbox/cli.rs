@@ -7,7 +7,7 @@ use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcomma
 
 use crate::commands::{
     adopt, audit, check, consumer, enqueue, gates, history, hold, holds, migrate, purge, recover, replace, retry, run,
-    show, skip, unhold, verify,
+    show, skip, source, unhold, verify,
 };
 use crate::options::database::DatabaseArgs;
 use crate::options::values::bare;
@@ -107,6 +107,8 @@ pub(crate) enum Command {
     Purge(purge::PurgeArgs),
     /// After a restore: make message ids jump ahead of all that were ever used; safe to repeat
     Recover(recover::RecoverArgs),
+    /// Show the identity of this outbox, or give a copy of the database its own
+    Source(source::SourceArgs),
     /// In a consumer's database: list, admit or dismiss late messages, and assign legacy marks
     #[command(arg_required_else_help = false)]
     Consumer(consumer::ConsumerArgs),

@@ -17,6 +17,7 @@ pub(crate) mod retry;
 pub(crate) mod run;
 pub(crate) mod show;
 pub(crate) mod skip;
+pub(crate) mod source;
 pub(crate) mod status;
 pub(crate) mod unhold;
 pub(crate) mod verify;

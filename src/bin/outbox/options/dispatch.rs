@@ -1,9 +1,10 @@
 //! What `run` and `check` are given: queues, settings, and how much of the database.
 
 use clap::Args;
+use ordered_outbox::dispatcher::check_route_conflicts;
 use ordered_outbox::migrate::SchemaError;
 use ordered_outbox::publisher::sqs::Routes;
-use ordered_outbox::publisher::{RoutedPublisher, SqsPublisher};
+use ordered_outbox::publisher::{Destination, RoutedPublisher, SqsPublisher};
 use ordered_outbox::store::Login;
 use ordered_outbox::{Check, DispatcherConfig, State, Store, StoreError};
 
@@ -16,8 +17,7 @@ use crate::options::values::{boolean, name, number};
 /// What a dispatcher needs to know.
 #[derive(Args, Debug)]
 pub(crate) struct DispatchArgs {
-    /// Name in front of every deduplication id; two outboxes on one queue need two [default: derived
-    /// from the database]
+    /// Prefix of every deduplication id [default: the stored source, see `outbox source`]
     #[arg(long, env = "OUTBOX_SOURCE", hide_env_values = true, value_name = "NAME", value_parser = name)]
     source: Option<String>,
     /// Most database connections: one claims, one writes results, and maintenance needs one
@@ -170,6 +170,12 @@ impl Asked {
             let aggregate_types: Vec<_> = routes.keys().cloned().collect();
             checks.push(store.check_routes(&aggregate_types).await);
         }
+        if is_well(&checks) {
+            checks.push(store.check_identity(self.source.as_deref()).await);
+            if let Some(routes) = self.routes() {
+                checks.push(check_route_conflicts(&store, destinations(routes)).await);
+            }
+        }
         let source = match &self.source {
             Some(source) => Ok(source.clone()),
             None => store.source().await,
@@ -202,6 +208,15 @@ pub(crate) struct Outbox {
     /// A newer program has migrated it, which this one cannot use.
     pub(crate) is_newer: bool,
     pub(crate) is_bad_usage: bool,
+}
+
+fn destinations(routes: &Routes) -> Vec<(Option<String>, Destination)> {
+    match routes {
+        Routes::All(url) => vec![(None, Destination::new(url))],
+        Routes::ByAggregateType(routes) => {
+            routes.iter().map(|(name, url)| (Some(name.clone()), Destination::new(url))).collect()
+        }
+    }
 }
 
 fn problem(name: &'static str, error: impl Into<anyhow::Error>) -> Check {
