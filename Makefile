@@ -109,3 +109,7 @@ features: ## rustdoc, and clippy with each feature by itself
 .PHONY: prepare
 prepare: up ## Renew .sqlx/ after a change of src/store/sql or migrations
 	@$(WITH_SERVICES) .ci/prepare
+
+.PHONY: schema
+schema: up ## Renew schema.sql after a change of migrations
+	@$(WITH_SERVICES) UPDATE_SCHEMA=1 cargo test --all-features --test store schema_sql_is_current

@@ -14,6 +14,20 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 /// What is wrong with a database that takes no writes.
 pub(crate) const ONLY_READS: &str = "the server only reads, as a standby does: name the primary in the database URL";
 
+// Names of the checks whose warnings are problems to `Check::strict`.
+pub(crate) const DRIFT: &str = "schema drift";
+pub(crate) const STATEMENTS: &str = "statements";
+
+/// What [`Store::repair`](crate::Store::repair) did about schema drift.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Repairs {
+    /// The faults that were repaired.
+    pub repaired: Vec<String>,
+    /// The faults that remain, each with its remedy.
+    pub remaining: Vec<String>,
+}
+
 /// What a check found, best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -70,6 +84,14 @@ impl Check {
     #[must_use]
     pub fn problem(name: &'static str, finding: &(impl ToString + ?Sized)) -> Self {
         Self::new(name, State::Problem, finding.to_string())
+    }
+
+    /// As `outbox check` reports it. Schema drift that breaks a promise is only a warning to a dispatcher that starts,
+    /// since staying down would not help. This makes it a problem.
+    #[must_use]
+    pub fn strict(self) -> Self {
+        let is_broken = self.state == State::Warning && [DRIFT, STATEMENTS].contains(&self.name);
+        if is_broken { Self { state: State::Problem, ..self } } else { self }
     }
 
     /// The same, of this queue.

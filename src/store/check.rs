@@ -1,6 +1,5 @@
 //! Check: whether a dispatcher can work on this database, found out without changing anything.
 
-use std::collections::HashMap;
 use std::future::Future;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -14,6 +13,12 @@ use crate::check::{Check, ONLY_READS, PATIENCE, State};
 use crate::config::{ConfigError, MIN_CONNECTIONS};
 use crate::migrate::{self, POSTGRES_VERSIONS, SchemaError};
 
+mod compare;
+mod drift;
+mod object;
+mod probes;
+mod repair;
+mod statements;
 mod work;
 
 const CONNECTION: &str = "connection";
@@ -27,27 +32,17 @@ const CLOCK: &str = "clock skew";
 const SCHEMA: &str = "schema version";
 const PRIVILEGES: &str = "privileges";
 const INDEXES: &str = "indexes";
+const REVIEW: &str = "schema review";
 const RETENTION: &str = "retention";
 const ROUTES: &str = "routes";
 
 /// How far apart clocks may be before somebody reading logs is misled.
 const CLOCKS_APART: TimeDelta = TimeDelta::seconds(1);
-/// The indexes that the statements of `store/sql/` are written for, as `pg_get_indexdef` reports them.
-const NEEDED: [(&str, &str); 7] = [
-    ("outbox_pkey", "btree (id)"),
-    ("outbox_ready", "btree (available_at, id) WHERE ((status = 'pending'::text) AND (NOT parked))"),
-    ("outbox_leased", "btree (lease_until, id) WHERE (status = 'processing'::text)"),
-    (
-        "outbox_unfinished",
-        "btree (aggregate_id, id) WHERE (status = ANY (ARRAY['pending'::text, 'processing'::text, 'dead'::text]))",
-    ),
-    ("outbox_dead", "btree (id) WHERE (status = 'dead'::text)"),
-    ("outbox_done", "btree (done_at, id) WHERE (status = 'done'::text)"),
-    ("outbox_parked", "btree (aggregate_id, id) WHERE ((status = 'pending'::text) AND parked)"),
-];
 
 impl Store {
-    /// Checks server, connections, clock, schema, privileges and indexes. Changes nothing; over within 15 s.
+    /// Checks server, connections, clock, schema, privileges, indexes and statements. Changes nothing; over within 15 s.
+    ///
+    /// A problem is a reason not to start a dispatcher. Other schema drift is a warning: see [`Check::strict`].
     pub async fn checks(&self) -> Vec<Check> {
         let deadline = Instant::now() + PATIENCE;
         let mut checks = match self.check_session(deadline).await {
@@ -56,18 +51,32 @@ impl Store {
         };
         checks.push(self.check_pool(deadline).await);
         checks.push(self.check_clock(deadline).await);
-        let schema = self.check_version(deadline).await;
-        let is_current = schema.state == State::Ok;
+        let (schema, version) = self.check_version(deadline).await;
         checks.push(schema);
-        if is_current {
+        if let Some(version) = version {
             checks.push(self.check_privileges(deadline).await);
-            checks.extend(self.check_indexes(deadline).await);
+            self.check_objects(deadline, version, &mut checks).await;
             checks.extend(self.late_checks_until(deadline).await);
         } else {
             let later = |name| Check::new(name, State::Unknown, "see the schema version first, then check again");
             checks.extend([PRIVILEGES, INDEXES].map(later));
         }
         checks
+    }
+
+    /// Adds drift and statements, as far as the `checks` so far allow.
+    async fn check_objects(&self, deadline: Instant, version: i64, checks: &mut Vec<Check>) {
+        let is_ok = |name| checks.iter().any(|check| check.name == name && check.state == State::Ok);
+        let (is_writable, may_dispatch) = (is_ok(WRITABLE), is_ok(PRIVILEGES));
+        if version == migrate::known_version() {
+            checks.extend(self.check_drift(deadline).await);
+        } else {
+            let finding = format!("schema version {version} was not checked for drift: that needs the newer program");
+            checks.push(Check::new(REVIEW, State::Warning, finding));
+        }
+        if is_writable {
+            checks.extend(self.check_statements(deadline, may_dispatch).await);
+        }
     }
 
     async fn check_session(&self, deadline: Instant) -> Result<Vec<Check>, String> {
@@ -167,9 +176,16 @@ impl Store {
         skew(ahead, within)
     }
 
-    async fn check_version(&self, deadline: Instant) -> Check {
-        match timeout_at(deadline, migrate::check(self.line())).await {
-            Ok(Ok(())) => Check::ok(SCHEMA, format!("{}{}", migrate::known_version(), self.place(deadline).await)),
+    /// Also returns the version, if this program can use it.
+    async fn check_version(&self, deadline: Instant) -> (Check, Option<i64>) {
+        let usable = async {
+            migrate::check(self.line()).await?;
+            migrate::installed(self.line()).await?.map(|schema| schema.version).ok_or(SchemaError::Unmigrated)
+        };
+        let problem = match timeout_at(deadline, usable).await {
+            Ok(Ok(version)) => {
+                return (Check::ok(SCHEMA, format!("{version}{}", self.place(deadline).await)), Some(version));
+            }
             Ok(Err(SchemaError::Unmigrated)) => {
                 let surroundings = timeout_at(deadline, self.surroundings()).await.ok().and_then(Result::ok);
                 let missing = surroundings.and_then(|surroundings| surroundings.missing());
@@ -179,7 +195,8 @@ impl Store {
             Ok(Err(SchemaError::Query(error))) => Check::problem(SCHEMA, &Failed::new(&error).finding),
             Ok(Err(error)) => Check::problem(SCHEMA, &error),
             Err(_) => Check::problem(SCHEMA, &Failed::late().finding),
-        }
+        };
+        (problem, None)
     }
 
     /// Where the schema is, as the end of a finding.
@@ -241,32 +258,6 @@ impl Store {
             names.join(", ")
         );
         Check::new(ROUTES, State::Warning, finding)
-    }
-
-    async fn check_indexes(&self, deadline: Instant) -> Vec<Check> {
-        let query = sqlx::query_file!("src/store/sql/check_indexes.sql").fetch_all(self.line());
-        let found: HashMap<_, _> = match answer(deadline, query).await {
-            Ok(found) => found.into_iter().map(|index| (index.name, (index.is_valid, index.holds))).collect(),
-            Err(failed) => return vec![failed.of(INDEXES)],
-        };
-        let wrong = NEEDED.iter().filter_map(|(name, needed)| {
-            let create = if *name == "outbox_pkey" {
-                "ALTER TABLE outbox ADD CONSTRAINT outbox_pkey PRIMARY KEY (id)".to_owned()
-            } else {
-                format!("CREATE INDEX CONCURRENTLY {name} ON outbox USING {needed}")
-            };
-            let finding = match found.get(*name) {
-                None => format!("index {name} is missing: {create}"),
-                Some((false, _)) => format!("index {name} is not valid: REINDEX INDEX CONCURRENTLY {name}"),
-                Some((true, holds)) if holds != needed => {
-                    format!("index {name} is on {holds}: DROP INDEX CONCURRENTLY {name}, then {create}")
-                }
-                Some((true, _)) => return None,
-            };
-            Some(Check::problem(INDEXES, &finding))
-        });
-        let wrong: Vec<_> = wrong.collect();
-        if wrong.is_empty() { vec![Check::ok(INDEXES, format!("{} present and valid", NEEDED.len()))] } else { wrong }
     }
 }
 

@@ -39,9 +39,13 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
         ok     planner settings     as the statements need them
         ok     pool size            4 connections: one claims, one writes results, others maintain; N more are free
         ok     clock skew           N apart, give or take N
-        ok     schema version       17, in schema public
+        ok     schema version       18, in schema public
         ok     privileges           all that a dispatcher does to the tables of the outbox
         ok     indexes              7 present and valid
+        ok     schema drift         none
+        ok     statements           PostgreSQL accepts those that this role may run
+        ok     identity             the source was set in this database
+        ok     route conflicts      no running dispatcher uses another destination
         ok     source name          SOURCE
         ok     SDK retries          2 tries of 4s 450ms within 9s, publish timeout 10s
         ok     credentials          found by the AWS default chain
@@ -53,7 +57,7 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
         ok     encryption           no KMS key is needed
         ok     permission to send   SQS refused a message without group id, and not its sender
 
-        22 checks: 22 ok
+        26 checks: 26 ok
         exit 0
         ");
     });
@@ -108,11 +112,11 @@ async fn a_warning_is_no_failure() {
     let (database, queue) = (Database::new().await, Queue::fifo().await);
     let ran = check(&database, &queue, &["--expected-rate=2000"]);
     assert_eq!((ran.code, ran.stderr.as_str()), (0, ""), "{ran}");
-    assert!(ran.stdout.contains("warning  throughput limit") && ran.stdout.ends_with("21 ok, 1 warning\n"), "{ran}");
+    assert!(ran.stdout.contains("warning  throughput limit") && ran.stdout.ends_with("25 ok, 1 warning\n"), "{ran}");
     let too_much = check(&database, &queue, &["--expected-rate=20000", "--json"]);
     assert_eq!(too_much.code, 1, "{too_much}");
     assert_eq!(too_much.json()["ok"], json!(false));
-    assert!(too_much.json_error().starts_with("22 checks: 21 ok, 1 problem"), "{too_much}");
+    assert!(too_much.json_error().starts_with("26 checks: 25 ok, 1 problem"), "{too_much}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

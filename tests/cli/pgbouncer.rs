@@ -150,3 +150,19 @@ async fn a_pooler_in_session_mode_is_used_like_postgresql_and_one_in_statement_m
     let told = String::from_utf8_lossy(&ran.stderr);
     assert!(!ran.status.success() && told.contains("set its pool_mode to transaction or session"), "{told}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_finds_drift_and_failing_statements_through_a_pooler() {
+    if !is_installed() {
+        return;
+    }
+    for (postgres, _) in Postgres::all() {
+        let (database, queue) = (Database::on(postgres).await, Queue::fifo().await);
+        let bouncer = PgBouncer::start(&database, "transaction", 1).await;
+        assert!(bouncer.outbox(&["check"], &queue).status.success());
+        let changes = "CREATE PUBLICATION p FOR TABLE outbox (id) WHERE (parked); DELETE FROM outbox_sample";
+        database.store().await.pool().execute(changes).await.unwrap();
+        let report = String::from_utf8(bouncer.outbox(&["check"], &queue).stdout).unwrap();
+        assert!(report.contains("REPLICA IDENTITY DEFAULT") && report.contains("row of outbox_sample"), "{report}");
+    }
+}

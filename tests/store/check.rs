@@ -7,6 +7,10 @@ use sqlx::postgres::PgPoolOptions;
 
 use test_support::{Database, Postgres, execute};
 
+mod drift;
+mod schema_file;
+mod statements;
+
 /// State and name of every check.
 fn states(checks: &[Check]) -> Vec<(State, &str)> {
     checks.iter().map(|check| (check.state, check.name)).collect()
@@ -38,6 +42,8 @@ async fn a_fresh_outbox_passes_every_check() {
             "schema version",
             "privileges",
             "indexes",
+            "schema drift",
+            "statements",
         ];
         assert_eq!(states(&checks), names.map(|name| (State::Ok, name)), "{checks:?}");
         assert!(checks[1].finding.starts_with(&format!("PostgreSQL {major}.")), "{checks:?}");
@@ -114,6 +120,7 @@ async fn a_schema_of_another_version_is_a_problem_and_what_depends_on_it_is_unkn
     let older = format!("the database has schema version {version}, this program needs {known}: run `outbox migrate`");
     assert_eq!(troubles(&store).await, told(&older));
     run(&store, &format!("INSERT INTO outbox_migrations VALUES ({}, '', now(), true, '', 0)", known + 1)).await;
+    run(&store, "DROP FUNCTION outbox_oldest_program").await;
     let newer = format!(
         "the database has schema version {}, this program knows up to {known}: use the newer program",
         known + 1

@@ -100,6 +100,23 @@ async fn a_restored_dump_keeps_its_source() {
     }
 }
 
+#[tokio::test]
+async fn a_restore_drifts_only_by_the_privileges_that_it_omits() {
+    for (postgres, major) in Postgres::all() {
+        let from = used(postgres).await;
+        let Some(pg_dump) = pg_dump(&from.store().await, major).await else { continue };
+        for options in [&[][..], &["--no-acl"]] {
+            let to = Database::unmigrated(postgres).await;
+            restore(&pg_dump, options, &from, &to);
+            let repairs = to.store().await.repair().await.unwrap();
+            for (findings, start) in [(repairs.repaired, "PUBLIC lacks"), (repairs.remaining, "every role may")] {
+                assert_eq!(findings.is_empty(), options.is_empty(), "{findings:?}");
+                assert!(findings.iter().all(|finding| finding.starts_with(start)), "{findings:?}");
+            }
+        }
+    }
+}
+
 /// By hand, in a session that has written messages itself.
 #[tokio::test]
 async fn a_given_id_is_kept_and_an_id_that_was_drawn_is_drawn_under_the_guard_also_of_several_rows_at_once() {

@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use super::{PATIENCE, SCHEMA, WRITABLE, answer};
+use super::{PATIENCE, WRITABLE, answer};
 use crate::check::{Check, State};
 use crate::store::Store;
 
@@ -34,17 +34,20 @@ impl Store {
             // a standby will do
             checks.retain(|check| check.name != WRITABLE);
         }
-        checks.push(self.check_version(deadline).await);
-        let is_current = checks.iter().all(|check| check.name != SCHEMA || check.state == State::Ok);
+        let (schema, version) = self.check_version(deadline).await;
+        checks.push(schema);
         let (role, purpose) = (&work.role, purpose(&work.name));
         checks.push(if work.has_all {
             Check::ok(LOGIN, format!("{role} is for {purpose}"))
-        } else if is_current {
+        } else if version.is_some() {
             let remedy = "repeat `outbox migrate --roles` as the owner of the tables";
             Check::problem(LOGIN, &format!("{role} is for {purpose}; but it lacks some of the rights: {remedy}"))
         } else {
             Check::new(LOGIN, State::Unknown, "see the schema version first, then check again")
         });
+        if let Some(version) = version {
+            self.check_objects(deadline, version, &mut checks).await;
+        }
         checks.extend(self.late_checks_until(deadline).await);
         Some(checks)
     }

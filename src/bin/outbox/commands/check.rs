@@ -38,6 +38,7 @@ pub(crate) async fn execute(args: CheckArgs, database: &DatabaseArgs, output: Ou
         Some(checks) => (checks, "\n\nfor a dispatcher, check with the login that it has"),
         None => (asked.check().await.checks, ""),
     };
+    let checks: Vec<_> = checks.into_iter().map(Check::strict).collect();
     let failed = count(&checks, State::Problem) + count(&checks, State::Unknown);
     output.write(&json!({ "ok": failed == 0, "checks": checks }), || text(&checks) + more)?;
     if failed == 0 {

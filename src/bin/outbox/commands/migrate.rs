@@ -2,9 +2,11 @@
 
 use anyhow::Context as _;
 use clap::Args;
+use ordered_outbox::Store;
 use ordered_outbox::migrate::RolePrefix;
 use serde_json::json;
 
+use crate::errors::sentence::safe;
 use crate::options::database::DatabaseArgs;
 use crate::output::Output;
 
@@ -29,7 +31,7 @@ pub(crate) struct MigrateArgs {
     another: bool,
 }
 
-/// Applies what is missing.
+/// Applies what is missing, and repairs drift.
 pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open_unchecked().await?;
     if store.is_pooled() {
@@ -66,6 +68,8 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
     } else {
         format!("the schema went from version {} to {}", migrated.from, migrated.to)
     };
+    // First: the order guard and the roles need the functions.
+    let (mut repaired, mut remaining) = repair(&store).await;
     if args.order_guard {
         store.guard_inserts().await.context("put the order guard around inserts")?;
         text = format!("{text}\nevery insert waits for others of its aggregate");
@@ -75,6 +79,26 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
         let roles = store.grant_roles(&prefix).await?;
         text = format!("{text}\nthese roles have their rights, GRANT them to who logs in: {}", roles.join(", "));
         document["roles"] = json!(roles);
+        if !remaining.is_empty() {
+            // Granting the roles also revokes privileges from PUBLIC.
+            let (more, rest) = repair(&store).await;
+            repaired.extend(more);
+            remaining = rest;
+        }
+    }
+    for (key, label, findings) in [("repaired", "repaired", repaired), ("not_repaired", "not repaired", remaining)] {
+        if !findings.is_empty() {
+            text.extend(findings.iter().map(|finding| format!("\n{label}: {}", safe(finding))));
+            document[key] = json!(findings);
+        }
     }
     output.write(&document, || text)
+}
+
+/// What was repaired and what was not. The migrations are applied, so a locked table must not fail a deployment here.
+async fn repair(store: &Store) -> (Vec<String>, Vec<String>) {
+    match store.repair().await {
+        Ok(repairs) => (repairs.repaired, repairs.remaining),
+        Err(error) => (Vec::new(), vec![format!("{error}; repeat `outbox migrate`")]),
+    }
 }
