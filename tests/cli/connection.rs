@@ -172,11 +172,11 @@ async fn an_unmigrated_database_is_refused_until_it_is_migrated() {
         exit 1
         stderr: outbox: database DATABASE has no outbox in schema public: run `outbox migrate` first
         exit 1
-        the schema went from version 0 to 17
+        the schema went from version 0 to 18
         exit 0
-        the schema is up to date at version 17
+        the schema is up to date at version 18
         exit 0
-        {"from":17,"to":17}
+        {"from":18,"to":18}
         exit 0
         no gates: no aggregate waits for a person
         exit 0
@@ -190,11 +190,12 @@ async fn a_newer_schema_is_refused_even_by_migrate() {
     let newer = "INSERT INTO outbox_migrations (version, description, success, checksum, execution_time)
                  VALUES (99, 'newer', true, '', 0)";
     execute(&database.store().await, newer).await;
+    execute(&database.store().await, "DROP FUNCTION outbox_oldest_program").await;
     let outbox = |args: &[&str]| Outbox::on(&database).run(args).to_string();
     insta::assert_snapshot!([outbox(&["status"]), outbox(&["migrate"])].join("\n"), @r"
-    stderr: outbox: the database has schema version 99, this program knows up to 17: use the newer program
+    stderr: outbox: the database has schema version 99, this program knows up to 18: use the newer program
     exit 1
-    stderr: outbox: the database has schema version 99, this program knows up to 17: use the newer program, migrations only go forward
+    stderr: outbox: the database has schema version 99, this program knows up to 18: use the newer program, migrations only go forward
     exit 1
     ");
 }

@@ -18,7 +18,7 @@ fn drain(database: &Database, queue: &Queue, variables: &[(&str, &str)]) -> Ran 
 /// The settings that a drain logged at its start.
 fn settings(ran: &Ran) -> Value {
     assert_eq!(ran.code, 0, "{ran}");
-    serde_json::from_str(ran.stderr.lines().next().unwrap()).unwrap()
+    serde_json::from_str(ran.stderr.lines().find(|line| line.contains("dispatching")).unwrap()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,7 +6,7 @@ use crate::outbox::Outbox;
 fn the_help_of_every_subcommand_is_as_recorded() {
     for command in [
         "", "migrate", "adopt", "check", "run", "enqueue", "status", "gates", "show", "history", "retry", "replace",
-        "skip", "hold", "unhold", "holds", "audit", "verify", "purge", "recover",
+        "skip", "hold", "unhold", "holds", "audit", "verify", "purge", "recover", "source",
     ] {
         let mut args: Vec<_> = command.split_whitespace().collect();
         args.push("--help");
@@ -43,15 +43,15 @@ fn a_command_line_that_is_not_understood_is_bad_usage() {
     insta::assert_snapshot!(
         [refused(&[]), refused(&["stauts"]), refused(&["status", "--jsno"]), refused(&["skip", "7", "--json"])].join("\n"),
         @r#"
-        stderr: outbox: 'outbox' requires a subcommand but one was not provided [subcommands: migrate, adopt, check, run, enqueue, status, gates, show, history, retry, replace, skip, hold, unhold, holds, audit, verify, purge, recover, consumer, help]; see `outbox --help`
-        exit 2
-        stderr: outbox: unrecognized subcommand 'stauts'; some similar subcommands exist: 'audit', 'status'; see `outbox --help`
-        exit 2
-        stderr: outbox: unexpected argument '--jsno' found; a similar argument exists: '--json'; see `outbox status --help`
-        exit 2
-        stderr: {"error":"the following required arguments were not provided: --reason <TEXT>; see `outbox skip --help`"}
-        exit 2
-        "#
+    stderr: outbox: 'outbox' requires a subcommand but one was not provided [subcommands: migrate, adopt, check, run, enqueue, status, gates, show, history, retry, replace, skip, hold, unhold, holds, audit, verify, purge, recover, source, consumer, help]; see `outbox --help`
+    exit 2
+    stderr: outbox: unrecognized subcommand 'stauts'; some similar subcommands exist: 'audit', 'status'; see `outbox --help`
+    exit 2
+    stderr: outbox: unexpected argument '--jsno' found; a similar argument exists: '--json'; see `outbox status --help`
+    exit 2
+    stderr: {"error":"the following required arguments were not provided: --reason <TEXT>; see `outbox skip --help`"}
+    exit 2
+    "#
     );
 }
 

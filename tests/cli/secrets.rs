@@ -38,6 +38,7 @@ async fn no_command_shows_a_secret_even_if_everything_is_logged() {
         shows_no_secret(&ran);
     };
     run(&["migrate", "--roles", logins.prefix()]);
+    logins.execute("ALTER TABLE outbox ALTER COLUMN id RESTART").await;
     let message = ["--event-type=x", "--payload-file", payload.path(), "--header=authorization=Bearer"];
     for aggregate in ["order-1", "order-2", "order-3", "order-4"] {
         run(&[&["enqueue", "--aggregate-type=order", "--aggregate-id", aggregate], &message[..]].concat());

@@ -56,6 +56,7 @@ async fn what_can_never_work_ends_a_start() {
     let newer = "INSERT INTO outbox_migrations (version, description, success, checksum, execution_time)
                  VALUES (99, 'newer', true, '', 0)";
     execute(&database.store().await, newer).await;
+    execute(&database.store().await, "DROP FUNCTION outbox_oldest_program").await;
     let run = |url: &str| Outbox::on(&database).with_aws().run(&["run", "--queue-url", url]);
     for (url, told) in [
         (queue.url(), "use the newer program"),

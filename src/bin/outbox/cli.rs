@@ -69,7 +69,7 @@ impl Global {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Create the outbox table or bring it up to date; safe to repeat
+    /// Create or upgrade the schema, and repair schema drift; safe to repeat
     Migrate(migrate::MigrateArgs),
     /// Take over an outbox table that your service has: producers stay as they are
     Adopt(adopt::AdoptArgs),
