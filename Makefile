@@ -107,7 +107,7 @@ features: ## rustdoc, and clippy with each feature by itself
 
 # The checked queries are compiled against a database of their own that is migrated first.
 .PHONY: prepare
-prepare: up ## Renew .sqlx/ after a change of src/store/sql or migrations
+prepare: up ## Renew .sqlx/ after a change of a statement or a migration
 	@$(WITH_SERVICES) .ci/prepare
 
 .PHONY: schema

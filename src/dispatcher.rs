@@ -16,11 +16,11 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{ConfigError, DispatcherConfig, MIN_CONNECTIONS};
-use crate::health::Health;
-use crate::metrics;
+use crate::model::config::{ConfigError, DispatcherConfig, MIN_CONNECTIONS};
 use crate::publisher::{Destination, Publisher};
 use crate::store::{QueueOf, Store};
+use crate::telemetry::health::Health;
+use crate::telemetry::metrics;
 
 mod capacity;
 mod claim;

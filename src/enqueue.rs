@@ -83,7 +83,7 @@ impl NewMessage {
 pub async fn enqueue(tx: &mut Transaction<'_, Postgres>, message: &NewMessage) -> Result<MessageId, EnqueueError> {
     message.validate().map_err(|source| EnqueueError::Invalid { index: 0, source })?;
     sqlx::query_file_scalar!(
-        "src/store/sql/enqueue_one.sql",
+        "src/enqueue/sql/enqueue_one.sql",
         message.aggregate_type,
         message.aggregate_id,
         message.event_type,
@@ -117,7 +117,7 @@ pub async fn enqueue_many(
     }
     let column = |text: fn(&NewMessage) -> &String| messages.iter().map(text).cloned().collect::<Vec<_>>();
     let mut ids = sqlx::query_file_scalar!(
-        "src/store/sql/enqueue.sql",
+        "src/enqueue/sql/enqueue.sql",
         &column(|m| &m.aggregate_type),
         &column(|m| &m.aggregate_id),
         &column(|m| &m.event_type),

@@ -81,36 +81,17 @@ pub mod message;
 mod sendable;
 
 #[cfg(feature = "dispatcher")]
-pub mod backoff;
-#[cfg(feature = "dispatcher")]
-pub mod check;
-#[cfg(feature = "dispatcher")]
-pub mod config;
-#[cfg(feature = "dispatcher")]
 pub mod dispatcher;
-#[cfg(feature = "dispatcher")]
-pub mod fingerprint;
-#[cfg(feature = "dispatcher")]
-mod health;
-#[cfg(feature = "dispatcher")]
-pub mod metrics;
 #[cfg(feature = "dispatcher")]
 pub mod migrate;
 #[cfg(feature = "dispatcher")]
-pub mod outcome;
+mod model;
 #[cfg(feature = "dispatcher")]
 pub mod publisher;
 #[cfg(feature = "dispatcher")]
-mod repeated;
-#[cfg(feature = "dispatcher")]
-mod span;
-#[cfg(feature = "dispatcher")]
 pub mod store;
-
-#[cfg(feature = "monitoring")]
-mod exporter;
-#[cfg(feature = "monitoring")]
-mod http;
+#[cfg(feature = "dispatcher")]
+mod telemetry;
 
 pub use enqueue::{EnqueueError, enqueue, enqueue_many};
 pub use message::{Message, MessageId, NewMessage, Status};
@@ -120,15 +101,16 @@ pub use {
     check::{Check, State},
     config::{ConfigError, DispatcherConfig},
     dispatcher::{Dispatcher, DispatcherError, Summary},
-    health::Health,
+    model::{backoff, check, config, fingerprint, outcome},
     outcome::{Outcome, Trouble},
     publisher::Publisher,
     store::{Store, StoreError},
+    telemetry::{health::Health, metrics},
 };
 #[cfg(feature = "monitoring")]
 pub use {
-    exporter::{Exporter, ExporterError},
-    http::Monitor,
+    telemetry::exporter::{Exporter, ExporterError},
+    telemetry::http::Monitor,
 };
 
 // The Rust in these pages is compiled with the other documentation tests.

@@ -7,7 +7,7 @@ use sqlx::migrate::{MigrateError as SqlxMigrateError, Migrator};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, PgExecutor, PgPool};
 
-use crate::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{Repeated, repeated};
 
 pub mod adopt;
 mod consumer;
@@ -120,7 +120,7 @@ pub fn known_version() -> i64 {
 /// # Errors
 /// The server is too old, the schema requires a newer program, or a statement failed.
 pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
-    let found = sqlx::query_file_scalar!("src/store/sql/server_version.sql").fetch_one(pool).await?;
+    let found = sqlx::query_file_scalar!("src/migrate/sql/server_version.sql").fetch_one(pool).await?;
     if found < *POSTGRES_VERSIONS.start() {
         return Err(MigrateError::ServerTooOld { found });
     }
@@ -145,7 +145,7 @@ pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
 
 /// A connection of its own that does not wait long for a lock, and searches for names where those of the pool do.
 async fn limited(pool: &PgPool) -> Result<PgPool, sqlx::Error> {
-    let path = sqlx::query_file_scalar!("src/store/sql/search_path.sql").fetch_one(pool).await?;
+    let path = sqlx::query_file_scalar!("src/migrate/sql/search_path.sql").fetch_one(pool).await?;
     let settings: Arc<str> = format!("{LOCK_TIMEOUT}; SET search_path = {path}").into();
     let limited = PgPoolOptions::new().max_connections(1).after_connect(move |connection, _| {
         let settings = AssertSqlSafe(Arc::clone(&settings));
@@ -161,7 +161,7 @@ pub(crate) fn quoted(name: &str) -> String {
 
 /// Creates a schema for the outbox, unless there is one.
 pub(crate) async fn create_schema(pool: &PgPool, schema: &str) -> Result<(), sqlx::Error> {
-    if !sqlx::query_file_scalar!("src/store/sql/schema_exists.sql", schema).fetch_one(pool).await? {
+    if !sqlx::query_file_scalar!("src/migrate/sql/schema_exists.sql", schema).fetch_one(pool).await? {
         pool.execute(AssertSqlSafe(format!("CREATE SCHEMA IF NOT EXISTS {}", quoted(schema)))).await?;
     }
     Ok(())
@@ -208,7 +208,7 @@ pub(crate) struct Installed {
 
 /// `None`: the database is not migrated.
 pub(crate) async fn installed(database: impl PgExecutor<'_>) -> Result<Option<Installed>, sqlx::Error> {
-    let row = match sqlx::query_file!("src/store/sql/schema_version.sql").fetch_one(database).await {
+    let row = match sqlx::query_file!("src/migrate/sql/schema_version.sql").fetch_one(database).await {
         Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(UNDEFINED_TABLE) => return Ok(None),
         other => other?,
     };

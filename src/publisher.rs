@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::message::Message;
-use crate::outcome::Outcome;
+use crate::model::outcome::Outcome;
 
 pub mod batch;
 pub mod recording;

@@ -1,4 +1,4 @@
-//! The outbox table, seen from the dispatcher: every transition of a row is one statement of `store/sql/`.
+//! The outbox table, seen from the dispatcher: every transition of a row is one SQL statement.
 //!
 //! Each call is one short transaction (P5). Times are the database's (P6). A transition whose precondition no longer
 //! holds changes nothing and says so.
@@ -11,72 +11,47 @@ use sqlx::pool::PoolConnection;
 use sqlx::postgres::{PgConnectOptions, PgDatabaseError, PgPoolOptions};
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection, PgExecutor, PgPool, Postgres, Transaction};
 
-use line::{Begin, Line, To};
-use login::Renewal;
+use connection::line::{Begin, Line, To};
+use connection::login::Renewal;
 
-use crate::check::ONLY_READS;
-use crate::health::Obstacle;
 use crate::migrate::{self, MigrateError, Migrated, RolePrefix, RolesError, SchemaError};
+use crate::model::check::ONLY_READS;
+use crate::telemetry::health::Obstacle;
 
-mod answer;
-mod audit;
-mod check;
-mod claim;
-mod destination;
-mod finalize;
-mod gates;
-mod history;
-mod hold;
-mod inversion;
-mod left;
-mod line;
-mod listen;
-mod login;
-mod marks;
-mod park;
-mod pooler;
-mod position;
-mod purge;
-mod reap;
-mod recover;
-mod route_lease;
-mod sample;
-mod session;
-mod show;
-mod source;
-mod stats;
-mod surroundings;
-mod url;
-mod verify;
+mod connection;
+mod dispatch;
+mod inspection;
+mod maintenance;
+mod operator;
 
-pub use answer::{Answer, AnswerError, Death, NewContents, Overtaken, Replaced};
-pub use audit::{Answered, AuditFilter};
-pub use claim::{Claim, ClaimRequest, Look, QueueOf, Window};
-pub(crate) use destination::FoundTrouble;
-pub use destination::{InTrouble, WaitsForRoute};
-pub(crate) use finalize::Recorded;
-pub use finalize::{Finalize, Finalized, Release};
-pub use gates::{Gate, GateFilter, GateGroup, GateOrder};
-pub use history::{History, HistoryPart, PassedOver};
-pub use hold::{Hold, HoldError, HoldKind};
-pub use inversion::Inversions;
-pub use left::Left;
-pub use listen::{Listener, News};
-pub use login::{Account, Login, Said};
-pub use marks::Marks;
-pub use park::{Parked, Swept};
-pub use position::Position;
-pub use purge::Purged;
-pub use recover::{Recovered, Untried};
-pub use route_lease::RouteConflict;
-pub(crate) use route_lease::{RouteLease, RouteTable};
-pub use sample::Sample;
-pub use session::Session;
-pub use show::{Contents, Head, HeldBy, Row};
-pub use source::{NewSource, SourceError};
-pub use stats::{AttemptsCount, Stats, StatusCount};
-pub use surroundings::Surroundings;
-pub use verify::{Finding, Found, FoundOfAKind, QueueChange, QueueChanges, Verification, Verified};
+pub use connection::login::{Account, Login, Said};
+pub use connection::session::Session;
+pub use dispatch::claim::{Claim, ClaimRequest, Look, QueueOf, Window};
+pub(crate) use dispatch::destination::FoundTrouble;
+pub use dispatch::destination::{InTrouble, WaitsForRoute};
+pub(crate) use dispatch::finalize::Recorded;
+pub use dispatch::finalize::{Finalize, Finalized, Release};
+pub use dispatch::listen::{Listener, News};
+pub use dispatch::position::Position;
+pub use dispatch::route_lease::RouteConflict;
+pub(crate) use dispatch::route_lease::{RouteLease, RouteTable};
+pub use inspection::gates::{Gate, GateFilter, GateGroup, GateOrder};
+pub use inspection::history::{History, HistoryPart, PassedOver};
+pub use inspection::inversion::Inversions;
+pub use inspection::left::Left;
+pub use inspection::show::{Contents, Head, HeldBy, Row};
+pub use inspection::stats::{AttemptsCount, Stats, StatusCount};
+pub use inspection::surroundings::Surroundings;
+pub use inspection::verify::{Finding, Found, FoundOfAKind, QueueChange, QueueChanges, Verification, Verified};
+pub use maintenance::park::{Parked, Swept};
+pub use maintenance::purge::Purged;
+pub use maintenance::sample::Sample;
+pub use operator::answer::{Answer, AnswerError, Death, NewContents, Overtaken, Replaced};
+pub use operator::audit::{Answered, AuditFilter};
+pub use operator::hold::{Hold, HoldError, HoldKind};
+pub use operator::marks::Marks;
+pub use operator::recover::{Recovered, Untried};
+pub use operator::source::{NewSource, SourceError};
 
 /// What a connection of a dispatcher is set to.
 ///
@@ -225,14 +200,14 @@ fn remedy_of_statement(error: &sqlx::Error) -> &'static str {
 
 /// Whether what this leads to can be written to.
 async fn is_writable(database: impl PgExecutor<'_>) -> Result<bool, sqlx::Error> {
-    let read_only = sqlx::query_file_scalar!("src/store/sql/read_only.sql").fetch_one(database).await?;
+    let read_only = sqlx::query_file_scalar!("src/store/connection/sql/read_only.sql").fetch_one(database).await?;
     Ok(read_only == "off")
 }
 
 /// A pool repeats a refused connection until its time is up and then says only that. A connection ahead of it fails at once, and
 /// with the reason. Whether it leads to a pooler in transaction mode.
 async fn try_out(options: &PgConnectOptions) -> Result<bool, StoreError> {
-    let answered = in_time(ACQUIRE_TIMEOUT, pooler::is_met(options)).await;
+    let answered = in_time(ACQUIRE_TIMEOUT, connection::pooler::is_met(options)).await;
     answered.map_err(|source| StoreError::Connect { target: target(options), source })
 }
 
@@ -383,7 +358,7 @@ impl Store {
             renewal.renew(&self.pool).await?;
         }
         match open().await {
-            Err(error) if login::is_refused(&error) => {
+            Err(error) if connection::login::is_refused(&error) => {
                 renewal.renew(&self.pool).await?;
                 let opened = open().await?;
                 tracing::info!(refused = %error, "the login to the database has changed; the new one is used");

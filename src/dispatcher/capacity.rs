@@ -8,7 +8,7 @@ use ::metrics::Gauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::message::Message;
-use crate::metrics;
+use crate::telemetry::metrics;
 
 /// Bytes are counted in units of this many, so that a semaphore can count them.
 const UNIT: u32 = 1024;

@@ -18,12 +18,12 @@ use super::lane::Lane;
 use super::pause::DATABASE_BACKOFF;
 use super::routes::RouteKeeper;
 use super::wakeup::{Reason, Wakeup};
-use crate::config::DispatcherConfig;
-use crate::health::{Health, Pulse};
 use crate::message::{Message, MessageId};
-use crate::metrics;
-use crate::repeated::{Repeated, repeated};
+use crate::model::config::DispatcherConfig;
 use crate::store::{Claim, ClaimRequest, Look, QueueOf, Session, StoreError, Window};
+use crate::telemetry::health::{Health, Pulse};
+use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
 
 mod aside;
 mod cursor;

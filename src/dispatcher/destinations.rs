@@ -9,11 +9,11 @@ use tokio::time::Instant;
 use self::breaker::{Access, Breaker, RequestEnd, Turn};
 use self::suspects::Counts;
 use self::troubles::{Found, Troubles};
-use crate::backoff::Backoff;
 use crate::message::Message;
-use crate::metrics;
+use crate::model::backoff::Backoff;
 use crate::publisher::{Destination, Publisher};
 use crate::store::HoldKind;
+use crate::telemetry::metrics;
 
 pub(super) mod breaker;
 mod pace;
@@ -239,7 +239,7 @@ mod tests {
 
     use super::super::capacity::tests::held;
     use super::*;
-    use crate::outcome::{Outcome, Trouble};
+    use crate::model::outcome::{Outcome, Trouble};
     use crate::publisher::{Limits, RecordingPublisher};
 
     const PAUSE: Backoff = Backoff { base: Duration::from_secs(1), cap: Duration::from_secs(1) };

@@ -14,11 +14,11 @@ use self::unsure::Unsure;
 use super::capacity::Permit;
 use super::pause::DATABASE_BACKOFF;
 use super::wakeup::{Reason, Wakeup};
-use crate::health::{Obstacle, Pulse};
 use crate::message::{Message, MessageId};
-use crate::metrics;
-use crate::repeated::{Repeated, repeated};
 use crate::store::{Finalized, Recorded, Release, Session, StoreError};
+use crate::telemetry::health::{Obstacle, Pulse};
+use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
 
 mod unsure;
 
@@ -328,7 +328,7 @@ fn busy_wait(busy: &[Finish]) -> Duration {
 mod tests {
     use super::super::capacity::tests::held;
     use super::*;
-    use crate::outcome::Verdict;
+    use crate::model::outcome::Verdict;
     use crate::store::Finalize;
 
     fn insists(finish: &Finish) -> bool {

@@ -27,13 +27,13 @@ use super::finalizer::Finish;
 use super::lane::Lane;
 use super::summary::Summary;
 use super::wakeup::{Reason, Wakeup};
-use crate::config::{DEDUPLICATION_WINDOW, DispatcherConfig};
-use crate::metrics;
-use crate::outcome::{Outcome, Trouble};
+use crate::model::config::{DEDUPLICATION_WINDOW, DispatcherConfig};
+use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::{Destination, Publisher};
-use crate::repeated::{Repeated, repeated};
-use crate::span::Span;
 use crate::store::HoldKind;
+use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::span::Span;
 
 mod blame;
 mod journal;

@@ -16,13 +16,13 @@ use tokio::time::{Instant, sleep, timeout};
 use self::agreement::Agreement;
 use super::pause::DATABASE_BACKOFF;
 use super::wakeup::{Reason, Wakeup};
-use crate::check::{Check, State};
-use crate::config::DispatcherConfig;
-use crate::health::{Obstacle, Pulse};
-use crate::metrics;
+use crate::model::check::{Check, State};
+use crate::model::config::DispatcherConfig;
 use crate::publisher::Destination;
-use crate::repeated::{Repeated, repeated};
 use crate::store::{RouteLease, RouteTable, Store, StoreError};
+use crate::telemetry::health::{Obstacle, Pulse};
+use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
 
 mod agreement;
 

@@ -85,7 +85,7 @@ fn failed(step: &'static str) -> impl Fn(sqlx::Error) -> RolesError {
 /// all.
 pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
     let names = ROLES.map(|role| format!("{}_{role}", prefix.0)).to_vec();
-    let found = sqlx::query_file!("src/store/sql/roles.sql", &names)
+    let found = sqlx::query_file!("src/migrate/sql/roles.sql", &names)
         .fetch_one(pool)
         .await
         .map_err(failed("search for the roles"))?;

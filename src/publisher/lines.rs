@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Destination, Limits, Publisher, preflight};
 use crate::message::Message;
-use crate::outcome::{Outcome, Trouble};
+use crate::model::outcome::{Outcome, Trouble};
 use crate::sendable::MAX_BYTES;
 
 /// Takes what SQS would take, and refuses what SQS would refuse. A line is an object with `id`, `aggregate_id`, `aggregate_type`,

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use crate::message::Message;
-use crate::outcome::Outcome;
+use crate::model::outcome::Outcome;
 use crate::sendable::{
     AGGREGATE_TYPE, EVENT_TYPE, InvalidMessage, MAX_HEADERS, OUTBOX_ID, check_aggregate_id, check_attributes,
     refused_character,

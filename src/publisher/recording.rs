@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::{Destination, Limits, Publisher};
 use crate::message::{Message, MessageId};
-use crate::outcome::Outcome;
+use crate::model::outcome::Outcome;
 
 /// Accepts every message, except where a script says otherwise. Clones share the record.
 #[derive(Clone, Debug, Default)]

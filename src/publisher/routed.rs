@@ -6,9 +6,9 @@ use std::time::Duration;
 use super::sns::{SnsError, SnsPublisher};
 use super::sqs::{Routes, SqsError, SqsPublisher};
 use super::{Destination, Limits, Publisher, preflight};
-use crate::check::Check;
 use crate::message::Message;
-use crate::outcome::Outcome;
+use crate::model::check::Check;
+use crate::model::outcome::Outcome;
 
 /// Sends each message to the SQS FIFO queue or the SNS FIFO topic that its aggregate type is routed to: a topic has an ARN, a queue a URL.
 #[derive(Clone, Debug)]

@@ -13,9 +13,9 @@ pub use super::aws::routes::Routes;
 use super::aws::routes::Targets;
 use super::preflight;
 use super::{Destination, Limits, Publisher};
-use crate::check::Check;
 use crate::message::Message;
-use crate::outcome::Outcome;
+use crate::model::check::Check;
+use crate::model::outcome::Outcome;
 
 mod attributes;
 mod check;

@@ -1,4 +1,4 @@
-//! The table: the messages of one aggregate, as the statements of `src/store/sql/` see and leave them.
+//! The table: the messages of one aggregate, as the statements of `src/store/` see and leave them.
 //!
 //! What no longer matters is forgotten, the attempts of a dead message for example, so that states that behave alike are one.
 

@@ -68,7 +68,7 @@ fn every_error_code_and_every_trouble_of_a_destination_is_explained_in_failures(
     for code in codes {
         assert!(quoted(&failures).any(|name| name.trim_end_matches('*') == code), "{code}");
     }
-    let outcome = read("src/outcome.rs");
+    let outcome = read("src/model/outcome.rs");
     let troubles = strings_between(&outcome, "pub const fn as_str(self)", "\n}\n");
     assert_eq!(troubles.len(), 10);
     for trouble in troubles {

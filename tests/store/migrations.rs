@@ -206,7 +206,10 @@ async fn the_committed_query_data_matches_the_migrated_schema() {
         assert_eq!(committed, live, "{query}: run `make prepare`");
         checked.insert(query);
     }
-    for entry in std::fs::read_dir("src/store/sql").unwrap() {
+    let store_folders = ["connection", "dispatch", "inspection", "maintenance", "operator", "operator/marks"];
+    let folders =
+        store_folders.map(|name| format!("store/{name}")).into_iter().chain(["enqueue".into(), "migrate".into()]);
+    for entry in folders.flat_map(|folder| std::fs::read_dir(format!("src/{folder}/sql")).unwrap()) {
         let path = entry.unwrap().path();
         let text = std::fs::read_to_string(&path).unwrap();
         assert!(checked.contains(&text), "{} is not in .sqlx: run `make prepare`", path.display());

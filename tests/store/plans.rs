@@ -80,7 +80,7 @@ const GATES: &str = "ARRAY(SELECT id FROM outbox WHERE status = 'dead' ORDER BY 
 const GUARDS: [Guard; 14] = [
     Guard {
         name: "claim",
-        sql: include_str!("../../src/store/sql/claim.sql"),
+        sql: include_str!("../../src/store/dispatch/sql/claim.sql"),
         arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', '0001-01-01', 0, 1000, 100, 16777216, 10, 100",
         given: "",
         leads: "outbox_ready",
@@ -90,7 +90,7 @@ const GUARDS: [Guard; 14] = [
     },
     Guard {
         name: "claim_further_on",
-        sql: include_str!("../../src/store/sql/claim.sql"),
+        sql: include_str!("../../src/store/dispatch/sql/claim.sql"),
         arguments: "'w', 60, '{}', now() - interval '59 minutes 35 seconds', 0, 1000, 100, 16777216, 10, 100",
         given: "",
         leads: "outbox_ready",
@@ -100,7 +100,7 @@ const GUARDS: [Guard; 14] = [
     },
     Guard {
         name: "claim_beside_holds",
-        sql: include_str!("../../src/store/sql/claim.sql"),
+        sql: include_str!("../../src/store/dispatch/sql/claim.sql"),
         arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', '0001-01-01', 0, 1000, 100, 16777216, 10, 100",
         given: "INSERT INTO outbox_hold (kind, name, reason, held_by) SELECT kind, 'held-' || n, 'why', 'ann' \
             FROM generate_series(1, 10000) AS n CROSS JOIN (VALUES ('aggregate'), ('queue')) AS k (kind)",
@@ -111,7 +111,7 @@ const GUARDS: [Guard; 14] = [
     },
     Guard {
         name: "take_over",
-        sql: include_str!("../../src/store/sql/take_over.sql"),
+        sql: include_str!("../../src/store/dispatch/sql/take_over.sql"),
         arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', 13, 100, 16777216",
         given: LEASED,
         leads: "outbox_leased",
@@ -121,7 +121,7 @@ const GUARDS: [Guard; 14] = [
     },
     Guard {
         name: "finalize",
-        sql: include_str!("../../src/store/sql/finalize.sql"),
+        sql: include_str!("../../src/store/dispatch/sql/finalize.sql"),
         arguments: "LEASES, array_fill('done'::text, ARRAY[500]), array_fill(0::float8, ARRAY[500]), \
             array_fill(NULL::text, ARRAY[500]), array_fill('m'::text, ARRAY[500]), array_fill('1'::text, ARRAY[500]), \
             array_fill('orders.fifo'::text, ARRAY[500]), array_fill(true, ARRAY[500]), array_fill(false, ARRAY[500])",
@@ -133,7 +133,7 @@ const GUARDS: [Guard; 14] = [
     },
     Guard {
         name: "busy",
-        sql: include_str!("../../src/store/sql/busy.sql"),
+        sql: include_str!("../../src/store/dispatch/sql/busy.sql"),
         arguments: "LEASES",
         given: LEASED,
         leads: "outbox_pkey",
@@ -143,7 +143,7 @@ const GUARDS: [Guard; 14] = [
     },
     Guard {
         name: "release",
-        sql: include_str!("../../src/store/sql/release.sql"),
+        sql: include_str!("../../src/store/dispatch/sql/release.sql"),
         arguments: "LEASES, array_fill(true, ARRAY[500])",
         given: LEASED,
         leads: "outbox_pkey",
@@ -153,7 +153,7 @@ const GUARDS: [Guard; 14] = [
     },
     Guard {
         name: "park",
-        sql: include_str!("../../src/store/sql/park.sql"),
+        sql: include_str!("../../src/store/maintenance/sql/park.sql"),
         arguments: "'0001-01-01', 0, 500, 0",
         given: "",
         leads: "outbox_ready",
@@ -163,7 +163,7 @@ const GUARDS: [Guard; 14] = [
     },
     Guard {
         name: "sweep",
-        sql: include_str!("../../src/store/sql/sweep.sql"),
+        sql: include_str!("../../src/store/maintenance/sql/sweep.sql"),
         arguments: "'', 500",
         given: "",
         leads: "outbox_parked",
@@ -173,7 +173,7 @@ const GUARDS: [Guard; 14] = [
     },
     Guard {
         name: "reap",
-        sql: include_str!("../../src/store/sql/reap.sql"),
+        sql: include_str!("../../src/store/maintenance/sql/reap.sql"),
         arguments: "12, 100",
         given: LEASED,
         leads: "outbox_leased",
@@ -183,7 +183,7 @@ const GUARDS: [Guard; 14] = [
     },
     Guard {
         name: "purge",
-        sql: include_str!("../../src/store/sql/purge.sql"),
+        sql: include_str!("../../src/store/maintenance/sql/purge.sql"),
         arguments: "60, 500, '0001-01-01', 0",
         given: FINISHED,
         leads: "outbox_done",
@@ -193,7 +193,7 @@ const GUARDS: [Guard; 14] = [
     },
     Guard {
         name: "sample_take",
-        sql: include_str!("../../src/store/sql/sample_take.sql"),
+        sql: include_str!("../../src/store/maintenance/sql/sample_take.sql"),
         arguments: "0",
         given: "SET LOCAL enable_bitmapscan = off; SET LOCAL enable_seqscan = off",
         leads: "outbox_ready",
@@ -212,7 +212,7 @@ const GUARDS: [Guard; 14] = [
     },
     Guard {
         name: "unpark_head",
-        sql: include_str!("../../src/store/sql/unpark_head.sql"),
+        sql: include_str!("../../src/store/operator/sql/unpark_head.sql"),
         arguments: "'order-7'",
         given: "",
         leads: "outbox_unfinished",
@@ -222,7 +222,7 @@ const GUARDS: [Guard; 14] = [
     },
     Guard {
         name: "unpark_next",
-        sql: include_str!("../../src/store/sql/unpark_next.sql"),
+        sql: include_str!("../../src/store/operator/sql/unpark_next.sql"),
         arguments: "'{1}'",
         given: "",
         leads: "outbox_unfinished",
@@ -237,7 +237,7 @@ const GUARDS: [Guard; 14] = [
 const PEOPLES: [Guard; 14] = [
     Guard {
         name: "inversions",
-        sql: include_str!("../../src/store/sql/inversions.sql"),
+        sql: include_str!("../../src/store/inspection/sql/inversions.sql"),
         arguments: "GATES, 50000, 900",
         given: GATED_HEADS,
         leads: "outbox_pkey",
@@ -247,7 +247,7 @@ const PEOPLES: [Guard; 14] = [
     },
     Guard {
         name: "gates",
-        sql: include_str!("../../src/store/sql/gates.sql"),
+        sql: include_str!("../../src/store/inspection/sql/gates.sql"),
         arguments: "0, 10000, NULL, NULL, NULL, NULL",
         given: GATED_HEADS,
         leads: "outbox_dead",
@@ -257,7 +257,7 @@ const PEOPLES: [Guard; 14] = [
     },
     Guard {
         name: "gates_waiting",
-        sql: include_str!("../../src/store/sql/gates_waiting.sql"),
+        sql: include_str!("../../src/store/inspection/sql/gates_waiting.sql"),
         // few enough for what waits behind each to be sorted, all together
         arguments: "GATES[1:20], 100",
         given: GATED_HEADS,
@@ -268,7 +268,7 @@ const PEOPLES: [Guard; 14] = [
     },
     Guard {
         name: "retry",
-        sql: include_str!("../../src/store/sql/retry.sql"),
+        sql: include_str!("../../src/store/operator/sql/retry.sql"),
         arguments: "GATES, array_fill(0::bigint, ARRAY[1000]), 'ann', 'why'",
         given: GATED_HEADS,
         leads: "outbox_pkey",
@@ -278,7 +278,7 @@ const PEOPLES: [Guard; 14] = [
     },
     Guard {
         name: "replace",
-        sql: include_str!("../../src/store/sql/replace.sql"),
+        sql: include_str!("../../src/store/operator/sql/replace.sql"),
         arguments: "GATES, array_fill(0::bigint, ARRAY[1000]), 'ann', 'why', '{}', '{}', '{}'",
         given: GATED_HEADS,
         leads: "outbox_pkey",
@@ -288,7 +288,7 @@ const PEOPLES: [Guard; 14] = [
     },
     Guard {
         name: "skip",
-        sql: include_str!("../../src/store/sql/skip.sql"),
+        sql: include_str!("../../src/store/operator/sql/skip.sql"),
         arguments: "GATES, array_fill(0::bigint, ARRAY[1000]), 'ann', 'why', 'dead'",
         given: GATED_HEADS,
         leads: "outbox_pkey",
@@ -298,7 +298,7 @@ const PEOPLES: [Guard; 14] = [
     },
     Guard {
         name: "history",
-        sql: include_str!("../../src/store/sql/history.sql"),
+        sql: include_str!("../../src/store/inspection/sql/history.sql"),
         arguments: "'order-7', 50000, 2000, NULL",
         given: "",
         leads: "outbox_pkey",
@@ -308,7 +308,7 @@ const PEOPLES: [Guard; 14] = [
     },
     Guard {
         name: "history_unfinished",
-        sql: include_str!("../../src/store/sql/history_unfinished.sql"),
+        sql: include_str!("../../src/store/inspection/sql/history_unfinished.sql"),
         arguments: "'order-7', 90000, 100, NULL",
         given: "",
         leads: "outbox_unfinished",
@@ -318,7 +318,7 @@ const PEOPLES: [Guard; 14] = [
     },
     Guard {
         name: "known_aggregates",
-        sql: include_str!("../../src/store/sql/known_aggregates.sql"),
+        sql: include_str!("../../src/store/dispatch/sql/known_aggregates.sql"),
         arguments: "'{Order-7,order-7}'",
         given: "",
         leads: "outbox_unfinished",
@@ -328,7 +328,7 @@ const PEOPLES: [Guard; 14] = [
     },
     Guard {
         name: "verify_span",
-        sql: include_str!("../../src/store/sql/verify_span.sql"),
+        sql: include_str!("../../src/store/inspection/sql/verify_span.sql"),
         arguments: "",
         given: "",
         leads: "outbox_pkey",
@@ -338,7 +338,7 @@ const PEOPLES: [Guard; 14] = [
     },
     Guard {
         name: "verify_rows",
-        sql: include_str!("../../src/store/sql/verify_rows.sql"),
+        sql: include_str!("../../src/store/inspection/sql/verify_rows.sql"),
         arguments: "50000, 2000",
         given: "",
         leads: "outbox_pkey",
@@ -348,7 +348,7 @@ const PEOPLES: [Guard; 14] = [
     },
     Guard {
         name: "verify_order",
-        sql: include_str!("../../src/store/sql/verify_order.sql"),
+        sql: include_str!("../../src/store/inspection/sql/verify_order.sql"),
         arguments: "GATES, GATES, array_fill(true, ARRAY[1000])",
         given: GATED_HEADS,
         leads: "outbox_pkey",
@@ -358,7 +358,7 @@ const PEOPLES: [Guard; 14] = [
     },
     Guard {
         name: "verify_leases",
-        sql: include_str!("../../src/store/sql/verify_leases.sql"),
+        sql: include_str!("../../src/store/inspection/sql/verify_leases.sql"),
         arguments: "10000",
         given: LEASED,
         leads: "outbox_leased",
@@ -368,7 +368,7 @@ const PEOPLES: [Guard; 14] = [
     },
     Guard {
         name: "verify_parked",
-        sql: include_str!("../../src/store/sql/verify_parked.sql"),
+        sql: include_str!("../../src/store/inspection/sql/verify_parked.sql"),
         arguments: "'', 1000",
         given: "",
         leads: "outbox_parked",
@@ -613,7 +613,7 @@ async fn a_claim_does_not_pay_for_what_a_busy_aggregate_has_finished_once_for_ev
 async fn what_a_retry_reads_to_keep_the_order_ends_with_what_was_written_before_the_death() {
     let guard = Guard {
         name: "overtaken",
-        sql: include_str!("../../src/store/sql/overtaken.sql"),
+        sql: include_str!("../../src/store/operator/sql/overtaken.sql"),
         arguments: "'{10}'",
         given: "",
         leads: "outbox_pkey",

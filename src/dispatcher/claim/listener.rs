@@ -8,8 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::dispatcher::pause::DATABASE_BACKOFF;
 use crate::dispatcher::wakeup::{Reason, Wakeup};
-use crate::repeated::{Repeated, repeated};
 use crate::store::{News, Store, StoreError};
+use crate::telemetry::repeated::{Repeated, repeated};
 
 /// Listens until asked to stop.
 pub(crate) async fn run(store: Store, wakeup: Arc<Wakeup>, stop: CancellationToken) {

@@ -14,10 +14,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::dispatcher::pause::stopped;
 use crate::dispatcher::wakeup::{Reason, Wakeup};
-use crate::health::Pulse;
-use crate::metrics;
-use crate::repeated::{Repeated, repeated};
 use crate::store::Store;
+use crate::telemetry::health::Pulse;
+use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
 
 /// Rows of one step of parking, aggregates of one step of a sweep.
 const STEP: u32 = 500;

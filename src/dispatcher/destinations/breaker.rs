@@ -21,8 +21,8 @@
 use tokio::time::Instant;
 
 use super::pace::Pace;
-use crate::backoff::Backoff;
-use crate::outcome::Trouble;
+use crate::model::backoff::Backoff;
+use crate::model::outcome::Trouble;
 
 /// What came of a request, as far as it speaks of the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::backoff::jitter;
+use crate::model::backoff::jitter;
 
 /// What a throttled request leaves of the width.
 const SHRINK: f64 = 0.7;

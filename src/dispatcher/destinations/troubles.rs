@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::outcome::Trouble;
+use crate::model::outcome::Trouble;
 use crate::store::HoldKind;
 
 /// Most names remembered. Further ones are not reported: an aggregate type may be anything.

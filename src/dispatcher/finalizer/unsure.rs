@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::outcome::Verdict;
+use crate::model::outcome::Verdict;
 use crate::store::Recorded;
 
 /// PostgreSQL has them on disk after three times `wal_writer_delay`, which is 0.6 s unless somebody changed it.

@@ -4,7 +4,7 @@ use crate::dispatcher::destinations::RequestStart;
 use crate::dispatcher::destinations::breaker::RequestEnd;
 use crate::dispatcher::destinations::suspects::{Counts, Suspects};
 use crate::message::Message;
-use crate::outcome::{Outcome, Trouble};
+use crate::model::outcome::{Outcome, Trouble};
 
 /// What a request reports about its destination.
 pub(super) fn request_end(outcomes: &[Outcome]) -> (RequestEnd, Option<&str>) {

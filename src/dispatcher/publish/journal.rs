@@ -2,8 +2,8 @@
 //! of it; what needs a person, each time; what will be tried again, once in a while.
 
 use crate::message::Message;
-use crate::outcome::Verdict;
-use crate::repeated::{Repeated, repeated};
+use crate::model::outcome::Verdict;
+use crate::telemetry::repeated::{Repeated, repeated};
 
 #[derive(Debug, Default)]
 pub(super) struct Journal {

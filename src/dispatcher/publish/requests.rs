@@ -8,9 +8,9 @@ use futures::FutureExt as _;
 use self::share::Rest;
 use crate::dispatcher::destinations::RequestStart;
 use crate::message::Message;
-use crate::outcome::Outcome;
+use crate::model::outcome::Outcome;
 use crate::publisher::{Destination, Publisher};
-use crate::span::Span;
+use crate::telemetry::span::Span;
 
 pub(super) mod gap;
 pub(super) mod ready;

@@ -12,9 +12,9 @@ use crate::dispatcher::capacity::Held;
 use crate::dispatcher::finalizer::Finish;
 use crate::dispatcher::lane::Lane;
 use crate::dispatcher::summary::Summary;
-use crate::metrics;
-use crate::outcome::{Outcome, Patience, Trouble, Verdict};
+use crate::model::outcome::{Outcome, Patience, Trouble, Verdict};
 use crate::store::{Finalize, Recorded};
+use crate::telemetry::metrics;
 
 /// What becomes of a lane after a request.
 pub(super) enum Ended {

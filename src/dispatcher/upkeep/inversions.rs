@@ -13,9 +13,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::dispatcher::pause::stopped;
 use crate::message::MessageId;
-use crate::metrics;
-use crate::repeated::{Repeated, repeated};
 use crate::store::{Store, StoreError};
+use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
 
 /// How long messages are gathered, to be scanned together.
 const GATHER: Duration = Duration::from_millis(200);

@@ -7,9 +7,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::dispatcher::pause::stopped;
-use crate::health::Pulse;
-use crate::repeated::{Repeated, repeated};
 use crate::store::{Store, StoreError};
+use crate::telemetry::health::Pulse;
+use crate::telemetry::repeated::{Repeated, repeated};
 
 /// Rows of one step.
 const STEP: u32 = 1_000;

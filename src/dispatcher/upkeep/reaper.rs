@@ -8,10 +8,10 @@ use rand::RngExt as _;
 use tokio_util::sync::CancellationToken;
 
 use crate::dispatcher::claim::lost::LostClaims;
-use crate::health::Pulse;
-use crate::metrics;
-use crate::repeated::{Repeated, repeated};
 use crate::store::Store;
+use crate::telemetry::health::Pulse;
+use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
 
 /// How often spent leases are searched for; jittered up to twice as long.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -8,13 +8,13 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::DispatcherConfig;
 use crate::dispatcher::destinations::Breakers;
 use crate::dispatcher::destinations::troubles::{Found, Name, REPORT_EVERY};
 use crate::dispatcher::pause::stopped;
-use crate::outcome::{MAX_OUTAGE_WAIT, clean};
-use crate::repeated::{Repeated, repeated};
+use crate::model::config::DispatcherConfig;
+use crate::model::outcome::{MAX_OUTAGE_WAIT, clean};
 use crate::store::{FoundTrouble, HoldKind, QueueOf, Store, StoreError};
+use crate::telemetry::repeated::{Repeated, repeated};
 
 /// How often it is reported where messages go. Who reports nothing for 30 days is forgotten.
 const KNOWN_EVERY: Duration = Duration::from_hours(1);

@@ -6,10 +6,10 @@ use rand::RngExt as _;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use crate::health::Pulse;
-use crate::metrics::{self, ATTEMPTS_SPENT};
-use crate::repeated::{Repeated, repeated};
 use crate::store::{Sample, Store};
+use crate::telemetry::health::Pulse;
+use crate::telemetry::metrics::{self, ATTEMPTS_SPENT};
+use crate::telemetry::repeated::{Repeated, repeated};
 
 /// How often the ages of the last sample are reported anew: they grow also while the database does not answer.
 const REPORT_EVERY: Duration = Duration::from_secs(1);

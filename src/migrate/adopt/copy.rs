@@ -6,7 +6,7 @@ use super::script::{LOCAL_LOCK_TIMEOUT, Range, lock, lock_all_out, mark};
 use super::table::Table;
 use super::{AdoptError, Adoption, LAST_ROWS, Mark, STEP, Trial, failed, limited};
 use crate::migrate::{LET_PASS, LOCKED_OUT, is_lock_timeout};
-use crate::repeated::repeated;
+use crate::telemetry::repeated::repeated;
 
 /// SQLSTATE of a transaction that PostgreSQL ended because two waited for each other.
 const DEADLOCK: &str = "40P01";

@@ -26,7 +26,7 @@ pub(super) fn literal(text: &str) -> String {
 }
 
 /// Writes the rows of `message` to the outbox, with the meaning of `outbox_enqueue` but in one statement, which for many rows takes a tenth of
-/// the time; see `src/store/sql/enqueue.sql`. What would be refused is given to that function, so that it says why.
+/// the time; see `src/enqueue/sql/enqueue.sql`. What would be refused is given to that function, so that it says why.
 const GUARDED: &str = "refused AS (
     SELECT outbox_enqueue(m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers) AS id
     FROM message AS m

@@ -60,7 +60,7 @@ impl Table {
     pub(super) async fn find(pool: &PgPool, name: &str) -> Result<Self, AdoptError> {
         let step = |source| AdoptError::Query { step: "search for the table", source };
         let mut found =
-            sqlx::query_file!("src/store/sql/adopt_tables.sql", name).fetch_all(pool).await.map_err(step)?;
+            sqlx::query_file!("src/migrate/sql/adopt_tables.sql", name).fetch_all(pool).await.map_err(step)?;
         for is_better in [|exact: bool, _: bool| exact, |_: bool, visible: bool| visible] {
             if found.iter().any(|table| is_better(table.is_exact, table.is_visible)) {
                 found.retain(|table| is_better(table.is_exact, table.is_visible));
@@ -84,7 +84,8 @@ impl Table {
         if let Some(parent) = table.parent {
             return Err(AdoptError::Partition { table: full, parent });
         }
-        let columns = sqlx::query_file_as!(Column, "src/store/sql/adopt_columns.sql", table.oid).fetch_all(pool).await;
+        let columns =
+            sqlx::query_file_as!(Column, "src/migrate/sql/adopt_columns.sql", table.oid).fetch_all(pool).await;
         let arguments = table.arguments.unwrap_or_default();
         let arguments = arguments.split(|byte| *byte == 0).map(|text| String::from_utf8_lossy(text).into_owned());
         let adopted = table.function.map(|function| Adopted { function, arguments: arguments.collect() });

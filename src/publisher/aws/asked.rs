@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 
 use crate::message::Message;
-use crate::outcome::{Outcome, Trouble};
+use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::preflight;
 use crate::sendable::MAX_BYTES;
 

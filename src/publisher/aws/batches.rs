@@ -10,10 +10,10 @@ use super::entry::{Entry, entry};
 use super::failure::Failed;
 use super::reply::{Word, outcomes};
 use crate::message::Message;
-use crate::outcome::Outcome;
+use crate::model::outcome::Outcome;
 use crate::publisher::Destination;
-use crate::repeated::{Repeated, repeated};
 use crate::sendable::MAX_BYTES;
+use crate::telemetry::repeated::{Repeated, repeated};
 
 /// A service of AWS that takes several messages in a request and answers for each.
 pub(crate) trait Service: Sync {

@@ -4,7 +4,7 @@
 //! stand-ins use. `docs/failures.md` has them all, with what the reference says of each. The same error is spelled in several ways: `AWS.SimpleQueueService.NonExistentQueue` in the query protocol,
 //! `QueueDoesNotExist` in JSON, some with `Exception` at the end; here a code counts without prefix and suffix.
 
-use crate::outcome::Trouble;
+use crate::model::outcome::Trouble;
 
 /// Who has to change something before the message can be accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use aws_smithy_http_client::{Builder, Connector};
 use aws_smithy_runtime_api::client::http::SharedHttpClient;
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 
-use crate::check::PATIENCE;
+use crate::model::check::PATIENCE;
 
 /// Tries of one request, the first included. The second is for a connection that went stale; the dispatcher paces
 /// the others.

@@ -7,7 +7,7 @@ use aws_sdk_sqs::error::{ProvideErrorMetadata, SdkError};
 
 use super::classify::{Failure, Fault, request_fault};
 use super::reply::describe;
-use crate::outcome::Trouble;
+use crate::model::outcome::Trouble;
 
 /// A request that failed as a whole.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 use super::classify::{Fault, request_fault};
 use super::client::load_in;
 use super::failure::Failed;
-use crate::outcome::Trouble;
+use crate::model::outcome::Trouble;
 
 /// Keeps one client for all requests.
 ///

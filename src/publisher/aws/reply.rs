@@ -5,8 +5,8 @@
 use std::collections::HashMap;
 
 use super::classify::{Fault, entry_fault};
-use crate::outcome::{Outcome, Trouble};
-use crate::repeated::{Repeated, repeated};
+use crate::model::outcome::{Outcome, Trouble};
+use crate::telemetry::repeated::{Repeated, repeated};
 
 /// What a reply says of one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use aws_smithy_runtime_api::client::interceptors::context::InterceptorContext;
 use aws_smithy_runtime_api::client::retries::classifiers::RetryClassifierPriority;
 
 use super::classify::{Failure, Fault, request_fault};
-use crate::outcome::Trouble;
+use crate::model::outcome::Trouble;
 
 /// A throttled request comes back at once. The dispatcher paces by what it hears of: a second try that the SDK makes and
 /// that succeeds would hide the first, and a queue at its limit would be asked twice for everything it takes.

@@ -6,7 +6,7 @@ use aws_sdk_sqs::config::retry::RetryConfig;
 use aws_sdk_sqs::config::timeout::TimeoutConfig;
 use humantime::format_duration;
 
-use crate::check::{Check, State};
+use crate::model::check::{Check, State};
 
 const RETRIES: &str = "SDK retries";
 

@@ -9,11 +9,11 @@ use tokio::time::{Instant, timeout_at};
 use super::filter::attribute_names;
 use super::subscription::Subscription;
 use crate::message::MessageId;
-use crate::metrics;
 use crate::publisher::Destination;
 use crate::publisher::aws::renewing::Renewing;
-use crate::repeated::{Repeated, repeated};
 use crate::sendable::{AGGREGATE_TYPE, EVENT_TYPE};
+use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
 
 /// How long filters are cached, and so how long a new one can go unnoticed.
 const TTL: Duration = Duration::from_secs(10);

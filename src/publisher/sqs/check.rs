@@ -14,8 +14,8 @@ use super::connect::{check_authorities, check_region, check_source, parse_url, r
 use super::durability::Account;
 use super::endpoint::Endpoints;
 use super::{Routes, SqsError};
-use crate::check::{Check, PATIENCE, State};
-use crate::outcome::Trouble;
+use crate::model::check::{Check, PATIENCE, State};
+use crate::model::outcome::Trouble;
 use crate::publisher::aws::MAX_ENTRIES;
 use crate::publisher::aws::classify::{Cause, Failure, Fault, cause, request_fault};
 use crate::publisher::aws::client::{credentials, load};

@@ -11,8 +11,8 @@ use serde_json::Value;
 
 use super::attributes::Attributes;
 use super::client::question_at;
-use crate::check::{Check, State};
-use crate::outcome::Trouble;
+use crate::model::check::{Check, State};
+use crate::model::outcome::Trouble;
 
 /// The default of SQS. It outlasts a consumer that is down for a long weekend.
 const MIN_RETENTION: Duration = Duration::from_hours(4 * 24);

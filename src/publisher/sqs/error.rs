@@ -1,6 +1,6 @@
 //! Why a start was refused, or a queue cannot be used. Each text is one sentence with its remedy.
 
-use crate::outcome::Trouble;
+use crate::model::outcome::Trouble;
 use crate::publisher::aws::classify::{Cause, Failure, cause};
 use crate::publisher::aws::failure::Failed;
 use crate::publisher::preflight::MAX_SOURCE_BYTES;

@@ -7,7 +7,7 @@ use super::attributes::Attributes;
 use super::client::client;
 use super::durability::{Account, DEAD_LETTERS, Redrive, dead_letters};
 use super::endpoint::Endpoints;
-use crate::check::{Check, PATIENCE, State};
+use crate::model::check::{Check, PATIENCE, State};
 
 const SUBSCRIBED: &str = "subscribed queue";
 

@@ -4,8 +4,8 @@
 //! people, and the earlier one can go before anything new.
 
 use crate::message::Message;
-use crate::metrics;
-use crate::outcome::Outcome;
+use crate::model::outcome::Outcome;
+use crate::telemetry::metrics;
 
 /// Logs and counts every message that was overtaken; returns how many. `tried` is in the lane's order.
 pub(crate) fn report(tried: &[(&Message, &Outcome)]) -> u64 {

@@ -156,7 +156,7 @@ mod tests {
     use crate::dispatcher::capacity::Held;
     use crate::dispatcher::capacity::tests::held;
     use crate::message::Message;
-    use crate::outcome::Outcome;
+    use crate::model::outcome::Outcome;
     use crate::publisher::{Limits, RecordingPublisher};
 
     fn lane(id: i64) -> Lane {

@@ -3,7 +3,7 @@
 use crate::dispatcher::capacity::{Held, Permit};
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
-use crate::outcome::Outcome;
+use crate::model::outcome::Outcome;
 use crate::publisher::{Destination, Limits, Publisher};
 
 /// Consecutive messages of one lane, in order, and what is left of the lane. Strict, it is the head alone.

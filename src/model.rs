@@ -1,0 +1,7 @@
+//! Types and rules without I/O, shared by the store, the dispatcher and the publishers.
+
+pub mod backoff;
+pub mod check;
+pub mod config;
+pub mod fingerprint;
+pub mod outcome;

@@ -1,0 +1,8 @@
+//! What a dispatcher does to deliver: claim, finalize, wake up, and report its routes.
+
+pub(super) mod claim;
+pub(super) mod destination;
+pub(super) mod finalize;
+pub(super) mod listen;
+pub(super) mod position;
+pub(super) mod route_lease;

@@ -1,0 +1,242 @@
+//! The statements of a claim. Most claims need one: leases that ran out are searched for once a second, and the tail is scanned by
+//! itself only where a backlog is longer than a window.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use sqlx::Postgres;
+use sqlx::pool::PoolConnection;
+
+use super::{ClaimRequest, Position, Window};
+use crate::message::Message;
+use crate::store::{Session, StoreError, failed};
+
+/// A claim under way.
+pub(super) struct Scan<'c> {
+    session: &'c Session,
+    connection: &'c mut PoolConnection<Postgres>,
+    request: &'c ClaimRequest,
+    /// As claim.sql wants it.
+    routes: Value,
+    pub(super) messages: Vec<Message>,
+}
+
+/// Some due rows.
+struct Part {
+    from: Position,
+    window: u32,
+    skip: u32,
+}
+
+/// What became of them.
+#[derive(Clone, Copy)]
+struct Scanned {
+    rows: i64,
+    /// Where the next claim continues.
+    reached: Position,
+    /// Nothing due is left behind them.
+    ended: bool,
+    /// Some heads had no room.
+    is_cut: bool,
+    /// The end of the due rows, if they were read.
+    end: Option<Position>,
+    aggregates: u32,
+    waiting: u32,
+    excepted: u32,
+    lost: u32,
+}
+
+/// Makes a message of a row, if it has one.
+macro_rules! message {
+    ($row:expr) => {
+        (|| {
+            let row = $row;
+            let since = |seconds: f64| Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::MAX);
+            Some(Message {
+                id: row.id?,
+                lease_version: row.lease_version?,
+                attempts: row.attempts?,
+                aggregate_type: row.aggregate_type?,
+                aggregate_id: row.aggregate_id?,
+                event_type: row.event_type?,
+                payload: row.payload?,
+                headers_json: row.headers?,
+                first_tried: row.first_tried.map(since),
+                created_at: row.created_at?,
+                age: since(row.age?),
+            })
+        })()
+    };
+}
+
+fn count(count: i64) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+impl<'c> Scan<'c> {
+    pub(super) fn new(
+        session: &'c Session,
+        connection: &'c mut PoolConnection<Postgres>,
+        request: &'c ClaimRequest,
+    ) -> Self {
+        let queues =
+            request.queues.iter().map(|of| (of.aggregate_type.clone().unwrap_or_default(), of.queue.clone().into()));
+        let down = request.except.iter().map(|aggregate_type| (aggregate_type.clone(), Value::Null));
+        Self { session, connection, request, routes: queues.chain(down).collect(), messages: Vec::new() }
+    }
+
+    /// Leases that ran out, then the backlog, then the tail, as far as there is room.
+    pub(super) async fn all(&mut self) -> Result<Window, StoreError> {
+        let look = &self.request.look;
+        let mut window = Window::before(look);
+        if look.takes_over {
+            self.take_over().await?;
+            window.expired = self.messages.len() as u32;
+        }
+        let tail = look.tail.or(look.from);
+        if (look.from.is_none() || look.from < tail) && self.room() > 0 {
+            let scanned = self.scan(Part { from: window.reached, window: look.window, skip: look.skip }).await?;
+            window.add(&scanned);
+            window.lost_of_backlog = scanned.lost;
+            (window.reached, window.ended) = (scanned.reached, scanned.ended);
+            // a window may reach beyond the tail
+            window.tail = tail.or(scanned.end).map_or(scanned.reached, |tail| tail.max(scanned.reached));
+            if scanned.ended {
+                window.tail = scanned.reached;
+            }
+            if scanned.ended || scanned.is_cut {
+                return Ok(window);
+            }
+        }
+        if self.room() > 0 {
+            let scanned = self.scan(Part { from: window.tail, window: look.tail_window, skip: look.tail_skip }).await?;
+            window.add(&scanned);
+            window.lost_of_tail = scanned.lost;
+            if window.reached == window.tail {
+                (window.reached, window.ended) = (scanned.reached, scanned.ended);
+            }
+            window.tail = scanned.reached;
+        }
+        Ok(window)
+    }
+
+    /// Rows that this claim may still take.
+    fn room(&self) -> i64 {
+        i64::from(self.request.batch_size) - self.messages.len() as i64
+    }
+
+    fn bytes(&self) -> i64 {
+        i64::from(self.request.batch_bytes)
+            - self.messages.iter().map(|message| message.size_bytes() as i64).sum::<i64>()
+    }
+
+    async fn take_over(&mut self) -> Result<(), StoreError> {
+        let rows = sqlx::query_file!(
+            "src/store/dispatch/sql/take_over.sql",
+            self.request.owner,
+            self.request.lease.as_secs_f64(),
+            self.routes,
+            i32::try_from(self.request.max_attempts).unwrap_or(i32::MAX),
+            self.room(),
+            self.bytes()
+        )
+        .fetch_all(self.session.line(self.connection))
+        .await
+        .map_err(failed("claim"))?;
+        self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
+        Ok(())
+    }
+
+    async fn scan(&mut self, part: Part) -> Result<Scanned, StoreError> {
+        let Some(start) = self.start(&part).await? else { return Ok(Scanned::nothing(part.from)) };
+        let is_first = self.messages.is_empty();
+        let (room, bytes) = (self.room(), self.bytes());
+        let mut scanned = self.claim(start, part.window, room, bytes).await?;
+        if is_first && self.messages.is_empty() && scanned.is_cut {
+            // a row that is larger than all room is taken alone
+            scanned = self.claim(start, part.window, 1, i64::MAX).await?;
+        }
+        if part.skip > 0 && scanned.rows < i64::from(part.window) {
+            (scanned.reached, scanned.ended) = (part.from, false);
+        }
+        Ok(scanned)
+    }
+
+    /// Behind what is to be stepped over; `None`: nothing is there.
+    async fn start(&mut self, part: &Part) -> Result<Option<Position>, StoreError> {
+        if part.skip == 0 {
+            return Ok(Some(part.from));
+        }
+        sqlx::query_file_as!(
+            Position,
+            "src/store/dispatch/sql/step_over.sql",
+            part.from.at,
+            part.from.id,
+            i64::from(part.skip)
+        )
+        .fetch_optional(self.session.line(self.connection))
+        .await
+        .map_err(failed("claim"))
+    }
+
+    async fn claim(&mut self, from: Position, window: u32, room: i64, bytes: i64) -> Result<Scanned, StoreError> {
+        let rows = sqlx::query_file!(
+            "src/store/dispatch/sql/claim.sql",
+            self.request.owner,
+            self.request.lease.as_secs_f64(),
+            self.routes,
+            from.at,
+            from.id,
+            i64::from(window),
+            room,
+            bytes,
+            i64::from(self.request.run_length),
+            i64::from(self.request.fill_up_to) - self.messages.len() as i64
+        )
+        .fetch_all(self.session.line(self.connection))
+        .await
+        .map_err(failed("claim"))?;
+        // the statement never answers without a row
+        let Some(seen) = rows.first() else { return Ok(Scanned::nothing(from)) };
+        let ended = seen.dealt == seen.rows && seen.rows < i64::from(window);
+        let end = Position::new(seen.end, 0);
+        let reached = seen.reached_at.zip(seen.reached_id).map(|(at, id)| Position::new(at, id));
+        let scanned = Scanned {
+            rows: seen.rows,
+            reached: if ended { end } else { reached.unwrap_or(from) },
+            ended,
+            is_cut: seen.dealt < seen.rows,
+            end: Some(end),
+            aggregates: count(seen.aggregates),
+            waiting: count(seen.waiting),
+            excepted: count(seen.excepted),
+            lost: count(seen.lost),
+        };
+        self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
+        Ok(scanned)
+    }
+}
+
+impl Scanned {
+    const fn nothing(from: Position) -> Self {
+        Self {
+            rows: 0,
+            reached: from,
+            ended: false,
+            is_cut: false,
+            end: None,
+            aggregates: 0,
+            waiting: 0,
+            excepted: 0,
+            lost: 0,
+        }
+    }
+}
+
+impl Window {
+    const fn add(&mut self, scanned: &Scanned) {
+        self.aggregates += scanned.aggregates;
+        self.waiting += scanned.waiting;
+        self.excepted += scanned.excepted;
+    }
+}

@@ -1,0 +1,108 @@
+//! Listening: hears at once that a person has answered, or that there are new messages.
+
+use std::time::Duration;
+
+use sqlx::Executor as _;
+use sqlx::postgres::{PgListener, PgPoolOptions};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::store::{ACQUIRE_TIMEOUT, Session, Store, StoreError, failed};
+
+/// The channel that `sql/wake.sql` notifies.
+const ANSWERED: &str = "outbox_answered";
+
+/// The channel that the trigger `outbox_wake` notifies.
+const ENQUEUED: &str = "outbox_enqueued";
+
+/// What PostgreSQL keeps for a listener that does not read would grow for ever, and with it the time that each NOTIFY takes. It
+/// sends one away that has not said a word for so long; or, where it waits to be rid of what it has to report, that does not take it.
+const SILENCE: &str = "SET idle_session_timeout = '2min'; SET tcp_user_timeout = '20s'";
+
+/// How often it says one, however much it hears: to hear is not to speak. So a connection that a firewall has forgotten is
+/// found, too.
+const SPEAK_EVERY: Duration = Duration::from_secs(30);
+
+/// What was heard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum News {
+    /// A person has answered, or released a hold.
+    Answered,
+    /// There are new messages. Told once after each [`Session::sleep`].
+    Enqueued,
+}
+
+/// Hears what is committed. Has a connection of its own.
+#[derive(Debug)]
+pub struct Listener {
+    listener: PgListener,
+    spoke: Instant,
+}
+
+impl Store {
+    /// Listens from now on. The connection does not come from the pool, which has none to spare.
+    ///
+    /// Nothing comes through a pooler in transaction mode: what is heard is for speed only.
+    ///
+    /// # Errors
+    /// No connection could be opened, or the statement failed.
+    pub async fn listen(&self) -> Result<Listener, StoreError> {
+        let open = || {
+            let options = (*self.pool.connect_options()).clone();
+            let own =
+                PgPoolOptions::new().max_connections(1).acquire_timeout(ACQUIRE_TIMEOUT).connect_lazy_with(options);
+            async move { PgListener::connect_with(&own).await }
+        };
+        let mut listener = self.log_in(open).await.map_err(failed("listen"))?;
+        // the caller decides when: it has to search for what it did not hear
+        listener.eager_reconnect(false);
+        listener.execute(SILENCE).await.map_err(failed("listen"))?;
+        listener.listen_all([ANSWERED, ENQUEUED]).await.map_err(failed("listen"))?;
+        Ok(Listener { listener, spoke: Instant::now() })
+    }
+}
+
+impl Listener {
+    /// Waits for the next. Dropped half-way, it has missed nothing.
+    ///
+    /// # Errors
+    /// The connection was lost; what is reported from then on is not heard.
+    pub async fn next(&mut self) -> Result<News, StoreError> {
+        loop {
+            if self.spoke.elapsed() >= SPEAK_EVERY {
+                self.speak().await.map_err(failed("listen"))?;
+            }
+            match timeout_at(self.spoke + SPEAK_EVERY, self.listener.try_recv()).await {
+                Ok(Ok(Some(notification))) if notification.channel() == ENQUEUED => return Ok(News::Enqueued),
+                Ok(Ok(Some(_))) => return Ok(News::Answered),
+                Ok(Ok(None)) => {
+                    return Err(failed("listen")(std::io::Error::from(std::io::ErrorKind::ConnectionAborted).into()));
+                }
+                Ok(Err(error)) => return Err(failed("listen")(error)),
+                Err(_elapsed) => {}
+            }
+        }
+    }
+
+    async fn speak(&mut self) -> sqlx::Result<()> {
+        let spoken = timeout(ACQUIRE_TIMEOUT, self.listener.execute("SELECT 1")).await;
+        spoken.map_err(|_elapsed| std::io::Error::from(std::io::ErrorKind::TimedOut))??;
+        self.spoke = Instant::now();
+        Ok(())
+    }
+}
+
+impl Session {
+    /// Asks to be notified of the next message that is committed. `false` if that was asked before, and no notice came since; then
+    /// nothing is new. Otherwise check once more before you wait: a message may have come in between.
+    ///
+    /// # Errors
+    /// The statement failed; new messages are found by the next poll.
+    pub async fn sleep(&mut self) -> Result<bool, StoreError> {
+        let mut connection = self.connection("sleep").await?;
+        let said =
+            sqlx::query_file!("src/store/dispatch/sql/sleep.sql").fetch_optional(self.line(&mut connection)).await;
+        let said = said.map_err(failed("sleep"))?;
+        self.keep(connection);
+        Ok(said.is_some())
+    }
+}

@@ -1,0 +1,76 @@
+//! Route leases: which running dispatcher sends which aggregate type to which destination.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::Serialize;
+use sqlx::types::Json;
+
+use crate::store::{Store, StoreError, failed};
+
+/// The destination of each aggregate type; `None` if it is not sent. The key `""` is the default.
+pub(crate) type RouteTable = BTreeMap<String, Option<String>>;
+
+/// The routes that one dispatcher may use.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RouteLease {
+    /// Unique, also among dispatchers that share a name.
+    pub(crate) key: String,
+    pub(crate) dispatcher: String,
+    pub(crate) routes: RouteTable,
+    /// Why it does not use all of its configured routes.
+    pub(crate) conflict: Option<String>,
+}
+
+/// A dispatcher that waits, because another one sends the same aggregate type elsewhere.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct RouteConflict {
+    /// The dispatcher that waits.
+    pub dispatcher: String,
+    /// The aggregate type, both destinations, the other dispatcher, and the remedy.
+    pub reason: String,
+}
+
+impl Store {
+    /// The running dispatchers that wait because of a route conflict.
+    ///
+    /// # Errors
+    /// The statement failed.
+    pub async fn route_conflicts(&self) -> Result<Vec<RouteConflict>, StoreError> {
+        let conflict =
+            |lease: RouteLease| Some(RouteConflict { reason: lease.conflict?, dispatcher: lease.dispatcher });
+        Ok(self.route_leases().await?.into_iter().filter_map(conflict).collect())
+    }
+
+    /// The leases that have not expired.
+    pub(crate) async fn route_leases(&self) -> Result<Vec<RouteLease>, StoreError> {
+        sqlx::query_file!("src/store/dispatch/sql/route_leases.sql")
+            .map(|row| RouteLease {
+                key: row.key,
+                dispatcher: row.dispatcher,
+                routes: row.routes.0,
+                conflict: row.conflict,
+            })
+            .fetch_all(self.line())
+            .await
+            .map_err(failed("read route leases"))
+    }
+
+    pub(crate) async fn renew_route_lease(&self, lease: &RouteLease, duration: Duration) -> Result<(), StoreError> {
+        let query = sqlx::query_file!(
+            "src/store/dispatch/sql/route_lease_renew.sql",
+            lease.key,
+            lease.dispatcher,
+            Json(&lease.routes) as _,
+            lease.conflict,
+            duration.as_secs_f64()
+        );
+        query.execute(self.line()).await.map(drop).map_err(failed("renew the route lease"))
+    }
+
+    pub(crate) async fn release_route_lease(&self, key: &str) -> Result<(), StoreError> {
+        let query = sqlx::query_file!("src/store/dispatch/sql/route_lease_release.sql", key);
+        query.execute(self.line()).await.map(drop).map_err(failed("release the route lease"))
+    }
+}

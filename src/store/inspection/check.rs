@@ -1,0 +1,371 @@
+//! Check: whether a dispatcher can work on this database, found out without changing anything.
+
+use std::future::Future;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use humantime::format_duration;
+use tokio::time::{Instant, timeout_at};
+
+use crate::migrate::{self, POSTGRES_VERSIONS, SchemaError};
+use crate::model::check::{Check, ONLY_READS, PATIENCE, State};
+use crate::model::config::{ConfigError, MIN_CONNECTIONS};
+use crate::store::{Store, target};
+
+mod compare;
+mod drift;
+mod object;
+mod probes;
+mod repair;
+mod statements;
+mod work;
+
+const CONNECTION: &str = "connection";
+const VERSION: &str = "database version";
+const TLS: &str = "TLS";
+const WRITABLE: &str = "writable";
+const ISOLATION: &str = "isolation level";
+const PLANNER: &str = "planner settings";
+const POOL: &str = "pool size";
+const CLOCK: &str = "clock skew";
+const SCHEMA: &str = "schema version";
+const PRIVILEGES: &str = "privileges";
+const INDEXES: &str = "indexes";
+const REVIEW: &str = "schema review";
+const RETENTION: &str = "retention";
+const ROUTES: &str = "routes";
+
+/// How far apart clocks may be before somebody reading logs is misled.
+const CLOCKS_APART: TimeDelta = TimeDelta::seconds(1);
+
+impl Store {
+    /// Checks server, connections, clock, schema, privileges, indexes and statements. Changes nothing; over within 15 s.
+    ///
+    /// A problem is a reason not to start a dispatcher. Other schema drift is a warning: see [`Check::strict`].
+    pub async fn checks(&self) -> Vec<Check> {
+        let deadline = Instant::now() + PATIENCE;
+        let mut checks = match self.check_session(deadline).await {
+            Ok(checks) => checks,
+            Err(problem) => return vec![Check::problem(CONNECTION, &problem)],
+        };
+        checks.push(self.check_pool(deadline).await);
+        checks.push(self.check_clock(deadline).await);
+        let (schema, version) = self.check_version(deadline).await;
+        checks.push(schema);
+        if let Some(version) = version {
+            checks.push(self.check_privileges(deadline).await);
+            self.check_objects(deadline, version, &mut checks).await;
+            checks.extend(self.late_checks_until(deadline).await);
+        } else {
+            let later = |name| Check::new(name, State::Unknown, "see the schema version first, then check again");
+            checks.extend([PRIVILEGES, INDEXES].map(later));
+        }
+        checks
+    }
+
+    /// Adds drift and statements, as far as the `checks` so far allow.
+    async fn check_objects(&self, deadline: Instant, version: i64, checks: &mut Vec<Check>) {
+        let is_ok = |name| checks.iter().any(|check| check.name == name && check.state == State::Ok);
+        let (is_writable, may_dispatch) = (is_ok(WRITABLE), is_ok(PRIVILEGES));
+        if version == migrate::known_version() {
+            checks.extend(self.check_drift(deadline).await);
+        } else {
+            let finding = format!("schema version {version} was not checked for drift: that needs the newer program");
+            checks.push(Check::new(REVIEW, State::Warning, finding));
+        }
+        if is_writable {
+            checks.extend(self.check_statements(deadline, may_dispatch).await);
+        }
+    }
+
+    async fn check_session(&self, deadline: Instant) -> Result<Vec<Check>, String> {
+        let query = sqlx::query_file!("src/store/inspection/sql/check_session.sql").fetch_one(self.line());
+        let found = answer(deadline, query).await.map_err(|failed| failed.finding)?;
+        let (oldest, newest) = (POSTGRES_VERSIONS.start(), POSTGRES_VERSIONS.end());
+        let version = format!("PostgreSQL {}", found.version);
+        let options = self.pool.connect_options();
+        // through a pooler, what is asked is how the pooler is connected
+        let is_open = !self.is_pooled && !found.has_tls && is_remote(options.get_host());
+        let mut checks = vec![
+            Check::ok(CONNECTION, target(&options)),
+            if found.major < *oldest {
+                Check::problem(VERSION, &format!("{version} is too old: use version {oldest} or later"))
+            } else if found.major > *newest {
+                let finding =
+                    format!("{version} is newer than this was tested on: expect version {oldest} to {newest}");
+                Check::new(VERSION, State::Warning, finding)
+            } else {
+                Check::ok(VERSION, version)
+            },
+            if found.is_read_only {
+                Check::problem(WRITABLE, ONLY_READS)
+            } else {
+                Check::ok(WRITABLE, "the server takes writes")
+            },
+            if found.isolation == "read committed" {
+                Check::ok(ISOLATION, found.isolation)
+            } else {
+                let finding = format!(
+                    "transactions are {}, and claims mean to see what is committed now: set \
+                     default_transaction_isolation to 'read committed' on these connections",
+                    found.isolation
+                );
+                Check::problem(ISOLATION, &finding)
+            },
+            if found.has_planner_settings {
+                Check::ok(PLANNER, "as the statements need them")
+            } else {
+                let finding = "a claim may read the whole table, or be compiled first: set plan_cache_mode = \
+                               force_generic_plan, enable_seqscan = off and jit = off on these connections, and use no \
+                               pooler that takes settings away";
+                Check::new(PLANNER, State::Warning, finding)
+            },
+        ];
+        if is_open {
+            let finding = "the connection is not encrypted, and whoever is on the way can read messages and change them: set \
+                           sslmode=verify-full in the database URL";
+            checks.push(Check::new(TLS, State::Warning, finding));
+        }
+        Ok(checks)
+    }
+
+    /// Publishing takes no connection, so what counts is not how many requests are in flight.
+    async fn check_pool(&self, deadline: Instant) -> Check {
+        let most = self.pool.options().get_max_connections();
+        if most < MIN_CONNECTIONS {
+            return Check::problem(POOL, &ConfigError::Connections(most));
+        }
+        let query = sqlx::query_file_scalar!("src/store/inspection/sql/check_connections.sql").fetch_one(self.line());
+        let left = match answer(deadline, query).await {
+            Ok(left) => left,
+            Err(failed) => return failed.of(POOL),
+        };
+        let more = i64::from(most.saturating_sub(self.pool.size()));
+        if left < more {
+            let finding = format!(
+                "PostgreSQL lets this role open {} more connections, and the pool may open {more} more: make the pool \
+                 smaller, 3 at least, or raise the limit of the server, the database or the role",
+                left.max(0)
+            );
+            return Check::new(POOL, State::Warning, finding);
+        }
+        Check::ok(
+            POOL,
+            format!("{most} connections: one claims, one writes results, others maintain; {left} more are free"),
+        )
+    }
+
+    async fn check_clock(&self, deadline: Instant) -> Check {
+        // the shortest of three: what a new connection or a busy server adds says nothing of the clocks
+        let mut best: Option<(TimeDelta, TimeDelta)> = None;
+        for _ in 0..3 {
+            let (sent, started) = (host_clock(), Instant::now());
+            let query = sqlx::query_file_scalar!("src/store/inspection/sql/check_clock.sql").fetch_one(self.line());
+            let there = match answer(deadline, query).await {
+                Ok(there) => there,
+                Err(failed) => return failed.of(CLOCK),
+            };
+            let within = TimeDelta::from_std(started.elapsed() / 2).unwrap_or(TimeDelta::MAX);
+            let within = within.max(TimeDelta::milliseconds(1));
+            if best.is_none_or(|(_, least)| within < least) {
+                best = Some((sent + within - there, within));
+            }
+        }
+        let (ahead, within) = best.unwrap_or_default();
+        skew(ahead, within)
+    }
+
+    /// Also returns the version, if this program can use it.
+    async fn check_version(&self, deadline: Instant) -> (Check, Option<i64>) {
+        let usable = async {
+            migrate::check(self.line()).await?;
+            migrate::installed(self.line()).await?.map(|schema| schema.version).ok_or(SchemaError::Unmigrated)
+        };
+        let problem = match timeout_at(deadline, usable).await {
+            Ok(Ok(version)) => {
+                return (Check::ok(SCHEMA, format!("{version}{}", self.place(deadline).await)), Some(version));
+            }
+            Ok(Err(SchemaError::Unmigrated)) => {
+                let surroundings = timeout_at(deadline, self.surroundings()).await.ok().and_then(Result::ok);
+                let missing = surroundings.and_then(|surroundings| surroundings.missing());
+                Check::problem(SCHEMA, &missing.unwrap_or_else(|| SchemaError::Unmigrated.to_string()))
+            }
+            // on a schema of which nobody knows that it fits nothing is started, so this is a problem as well
+            Ok(Err(SchemaError::Query(error))) => Check::problem(SCHEMA, &Failed::new(&error).finding),
+            Ok(Err(error)) => Check::problem(SCHEMA, &error),
+            Err(_) => Check::problem(SCHEMA, &Failed::late().finding),
+        };
+        (problem, None)
+    }
+
+    /// Where the schema is, as the end of a finding.
+    async fn place(&self, deadline: Instant) -> String {
+        let surroundings = timeout_at(deadline, self.surroundings()).await.ok().and_then(Result::ok);
+        let schema = surroundings.and_then(|surroundings| surroundings.schema);
+        schema.map(|schema| format!(", in schema {schema}")).unwrap_or_default()
+    }
+
+    async fn check_privileges(&self, deadline: Instant) -> Check {
+        let query = sqlx::query_file!("src/store/inspection/sql/check_privileges.sql").fetch_one(self.line());
+        match answer(deadline, query).await {
+            Err(failed) => failed.of(PRIVILEGES),
+            Ok(found) if found.may_select && found.may_update => {
+                Check::ok(PRIVILEGES, "all that a dispatcher does to the tables of the outbox")
+            }
+            Ok(found) => {
+                let finding = format!(
+                    "role {0} may not dispatch: log in as a member of a role that may, or GRANT SELECT, UPDATE ON outbox, outbox_hold, outbox_sample TO {0}; GRANT SELECT, \
+                     INSERT, UPDATE, DELETE ON outbox_destination TO {0}",
+                    found.role
+                );
+                Check::problem(PRIVILEGES, &finding)
+            }
+        }
+    }
+
+    /// Checks what a dispatcher with a [retention](crate::DispatcherConfig::retention) needs beyond [`checks`](Self::checks): the
+    /// right to delete. Changes nothing; over within 15 s.
+    pub async fn check_retention(&self) -> Check {
+        let query = sqlx::query_file!("src/store/inspection/sql/check_privileges.sql").fetch_one(self.line());
+        match answer(Instant::now() + PATIENCE, query).await {
+            Err(failed) => failed.of(RETENTION),
+            Ok(found) if found.may_purge => Check::ok(RETENTION, "DELETE on outbox, outbox_guard and outbox_replaced"),
+            Ok(found) => {
+                let finding = format!(
+                    "role {0} may not purge: GRANT SELECT, UPDATE, DELETE ON outbox, outbox_guard, outbox_replaced TO {0}, or set no retention",
+                    found.role
+                );
+                Check::problem(RETENTION, &finding)
+            }
+        }
+    }
+
+    /// Checks whether messages wait that are of none of these aggregate types: a dispatcher with routes for these alone would leave
+    /// them there. Changes nothing; over within 15 s.
+    pub async fn check_routes(&self, aggregate_types: &[String]) -> Check {
+        let query = sqlx::query_file_scalar!("src/store/inspection/sql/check_routes.sql", aggregate_types)
+            .fetch_all(self.line());
+        let unrouted = match answer(Instant::now() + PATIENCE, query).await {
+            Ok(unrouted) => unrouted,
+            Err(failed) => return failed.of(ROUTES),
+        };
+        let Some(first) = unrouted.first() else {
+            return Check::ok(ROUTES, "no message waits whose aggregate type has none");
+        };
+        let names: Vec<_> = unrouted.iter().map(|name| format!("`{name}`")).collect();
+        let finding = format!(
+            "messages wait whose aggregate type has no route here ({}): add one, as --route '{first}=URL', or skip them",
+            names.join(", ")
+        );
+        Check::new(ROUTES, State::Warning, finding)
+    }
+}
+
+/// Whether this is another machine, as far as its name shows. A path is that of a socket.
+fn is_remote(host: &str) -> bool {
+    let is_loopback = host.parse::<IpAddr>().map_or(host == "localhost", |address| address.is_loopback());
+    !is_loopback && !host.starts_with('/')
+}
+
+/// What both clocks say is distinguished from what the network adds: `ahead` is known to within `within`.
+fn skew(ahead: TimeDelta, within: TimeDelta) -> Check {
+    let apart = ahead.abs();
+    let shown =
+        |time: TimeDelta| format_duration(Duration::from_millis(time.num_milliseconds().unsigned_abs())).to_string();
+    let least = apart - within;
+    if least < CLOCKS_APART {
+        return Check::ok(CLOCK, format!("{} apart, give or take {}", shown(apart), shown(within)));
+    }
+    let side = if ahead > TimeDelta::zero() { "ahead of" } else { "behind" };
+    let finding = format!(
+        "this machine's clock is {} {side} the database's, and logs will mislead: let a time service (NTP) set both",
+        shown(apart)
+    );
+    Check::new(CLOCK, State::Warning, finding)
+}
+
+#[expect(clippy::disallowed_methods, reason = "what is compared here are the clocks themselves")]
+fn host_clock() -> DateTime<Utc> {
+    Utc::now()
+}
+
+/// A check that gave no answer.
+struct Failed {
+    state: State,
+    finding: String,
+}
+
+impl Failed {
+    fn new(error: &sqlx::Error) -> Self {
+        match error.as_database_error() {
+            Some(error) => Self {
+                state: State::Problem,
+                finding: format!("PostgreSQL refuses ({}): correct that", error.message()),
+            },
+            None => Self { state: State::Unknown, finding: format!("no answer of PostgreSQL ({error}): check again") },
+        }
+    }
+
+    fn late() -> Self {
+        let patience = format_duration(PATIENCE);
+        let finding = format!("no answer of PostgreSQL within {patience}: see what it is busy with, and check again");
+        Self { state: State::Unknown, finding }
+    }
+
+    fn of(self, name: &'static str) -> Check {
+        Check::new(name, self.state, self.finding)
+    }
+}
+
+async fn answer<T>(deadline: Instant, query: impl Future<Output = Result<T, sqlx::Error>>) -> Result<T, Failed> {
+    match timeout_at(deadline, query).await {
+        Ok(result) => result.map_err(|error| Failed::new(&error)),
+        Err(_) => Err(Failed::late()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_socket_and_a_loopback_address_are_on_this_machine() {
+        for (host, expected) in [
+            ("localhost", false),
+            ("127.0.0.2", false),
+            ("::1", false),
+            ("/run/postgresql", false),
+            ("10.0.0.7", true),
+            ("db.example.com", true),
+        ] {
+            assert_eq!(is_remote(host), expected, "{host}");
+        }
+    }
+
+    #[test]
+    fn clocks_are_apart_by_what_the_network_cannot_explain() {
+        let found = |ahead, within| {
+            let check = skew(TimeDelta::milliseconds(ahead), TimeDelta::milliseconds(within));
+            format!("{}: {}", check.state, check.finding)
+        };
+        let lines = [
+            found(-12, 3),
+            found(999, 0),
+            found(1_900, 1_000),
+            found(-1_000, 0),
+            found(301_000, 2_000),
+            found(300_000, 0),
+            found(-300_000, 0),
+        ];
+        insta::assert_snapshot!(lines.join("\n"), @r"
+            ok: 12ms apart, give or take 3ms
+            ok: 999ms apart, give or take 0s
+            ok: 1s 900ms apart, give or take 1s
+            warning: this machine's clock is 1s behind the database's, and logs will mislead: let a time service (NTP) set both
+            warning: this machine's clock is 5m 1s ahead of the database's, and logs will mislead: let a time service (NTP) set both
+            warning: this machine's clock is 5m ahead of the database's, and logs will mislead: let a time service (NTP) set both
+            warning: this machine's clock is 5m behind the database's, and logs will mislead: let a time service (NTP) set both
+            ");
+    }
+}

@@ -1,0 +1,77 @@
+//! Runs the real statements in a transaction that is rolled back.
+
+use sqlx::{AssertSqlSafe, Executor as _};
+use tokio::time::Instant;
+
+use super::answer;
+use super::probes::{self, Probe};
+use crate::model::check::{Check, STATEMENTS, State};
+use crate::store::{Store, failed};
+
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
+
+/// SQLSTATEs that say nothing about the statement: connection, deadlock, resources, lock timeout, cancellation.
+const TRANSIENT: [&str; 5] = ["08", "40", "53", "55P03", "57"];
+
+impl Store {
+    /// One check for each cause of failure; none if this role may not write.
+    pub(super) async fn check_statements(&self, deadline: Instant, may_dispatch: bool) -> Vec<Check> {
+        let checks = answer(deadline, Box::pin(self.run_probes(may_dispatch))).await;
+        checks.unwrap_or_else(|failed| vec![Check::new(STATEMENTS, State::Unknown, failed.finding)])
+    }
+
+    async fn run_probes(&self, may_dispatch: bool) -> Result<Vec<Check>, sqlx::Error> {
+        // Selected by privileges, so that a start leaves no "permission denied" in the server's log.
+        let mut probes = if may_dispatch { probes::of("dispatcher") } else { Vec::new() };
+        let works = match sqlx::query_file!("src/store/inspection/sql/check_work.sql").fetch_all(self.line()).await {
+            // It names an object that is missing, which is reported as drift.
+            Err(sqlx::Error::Database(error)) if error.code().is_some_and(|code| code.starts_with("42")) => Vec::new(),
+            works => works?,
+        };
+        let others = works.iter().filter(|work| work.name != "dispatcher" && work.is_meant && work.has_all);
+        probes.extend(others.flat_map(|work| probes::of(&work.name)));
+
+        let (mut passed, mut causes, mut checks) = (0, Vec::new(), Vec::new());
+        let mut tx = self.begin().await?;
+        tx.execute("SET LOCAL lock_timeout = '2s'; SAVEPOINT probe").await?;
+        for Probe { name, sql, arguments, is_essential } in probes {
+            let arguments = arguments.map_err(sqlx::Error::Encode)?.unwrap_or_default();
+            let query = sqlx::query_with(AssertSqlSafe(sql), arguments).persistent(false);
+            let result = query.execute(self.within(&mut tx)).await;
+            // Also after a success: locks that add up could deadlock with a migration.
+            tx.execute("ROLLBACK TO probe").await?;
+            let Err(error) = result else {
+                passed += 1;
+                continue;
+            };
+            let Some(cause) = error.as_database_error() else { return Err(error) };
+            let (code, cause) = (cause.code().unwrap_or_default().into_owned(), cause.message().to_owned());
+            if TRANSIENT.iter().any(|class| code.starts_with(class)) {
+                checks.push(Check::new(STATEMENTS, State::Unknown, format!("{}: check again", failed(name)(error))));
+                break;
+            }
+            if (is_essential || code != INSUFFICIENT_PRIVILEGE) && !causes.contains(&cause) {
+                let (state, remedy) = (if is_essential { State::Problem } else { State::Warning }, remedy(&error));
+                let error = failed(name)(error).to_string();
+                checks.push(Check::new(STATEMENTS, state, format!("{}; {remedy}", error.trim_end_matches('.'))));
+                causes.push(cause);
+            }
+        }
+        tx.rollback().await?;
+        if checks.is_empty() && passed > 0 {
+            checks.push(Check::ok(STATEMENTS, "PostgreSQL accepts those that this role may run"));
+        }
+        Ok(checks)
+    }
+}
+
+fn remedy(error: &sqlx::Error) -> &'static str {
+    // Unlike the message, the name of the routine is not translated.
+    let error = error.as_database_error().and_then(|error| error.try_downcast_ref::<sqlx::postgres::PgDatabaseError>());
+    if error.and_then(|error| error.routine()) == Some("CheckCmdReplicaIdentity") {
+        "set REPLICA IDENTITY DEFAULT on that table and publish it without a row filter or column list, or remove it \
+         from the publication"
+    } else {
+        "undo the schema change that causes this; `outbox check` lists the differences"
+    }
+}

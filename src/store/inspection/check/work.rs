@@ -1,0 +1,54 @@
+//! What a login is for, where that is not to dispatch.
+
+use tokio::time::Instant;
+
+use super::{PATIENCE, WRITABLE, answer};
+use crate::model::check::{Check, State};
+use crate::store::Store;
+
+const LOGIN: &str = "login";
+
+/// The work of a role of `src/migrate/roles.sql`, its name aside: for whom it is, and what they do.
+fn purpose(work: &str) -> &'static str {
+    match work {
+        "operator" => "people on call: retry, replace, skip, hold, unhold, recover, and all that only reads",
+        "housekeeper" => "jobs that delete old messages: purge",
+        "producer" => "services that write messages: enqueue",
+        _ => "people and programs that only read: status, gates, show, history, holds, audit, verify",
+    }
+}
+
+impl Store {
+    /// If this login is for other work than a dispatcher's: what for, and whether all is well for that. `None` if it may dispatch, has
+    /// no right to anything, or nobody knows: [`checks`](Self::checks) says what is missing then. So it is for a login that only
+    /// checks where somebody `wants_to_dispatch` by it. Changes nothing.
+    pub async fn check_work(&self, wants_to_dispatch: bool) -> Option<Vec<Check>> {
+        let deadline = Instant::now() + PATIENCE;
+        let query = sqlx::query_file!("src/store/inspection/sql/check_work.sql").fetch_all(self.line());
+        let work = answer(deadline, query).await.ok()?.into_iter().find(|work| work.is_meant)?;
+        if work.name == "dispatcher" || work.name == "reader" && wants_to_dispatch {
+            return None;
+        }
+        let mut checks = self.check_session(deadline).await.ok()?;
+        if work.name == "reader" {
+            // a standby will do
+            checks.retain(|check| check.name != WRITABLE);
+        }
+        let (schema, version) = self.check_version(deadline).await;
+        checks.push(schema);
+        let (role, purpose) = (&work.role, purpose(&work.name));
+        checks.push(if work.has_all {
+            Check::ok(LOGIN, format!("{role} is for {purpose}"))
+        } else if version.is_some() {
+            let remedy = "repeat `outbox migrate --roles` as the owner of the tables";
+            Check::problem(LOGIN, &format!("{role} is for {purpose}; but it lacks some of the rights: {remedy}"))
+        } else {
+            Check::new(LOGIN, State::Unknown, "see the schema version first, then check again")
+        });
+        if let Some(version) = version {
+            self.check_objects(deadline, version, &mut checks).await;
+        }
+        checks.extend(self.late_checks_until(deadline).await);
+        Some(checks)
+    }
+}

@@ -1,0 +1,170 @@
+//! Show: one whole row, and what it waits for.
+
+use chrono::{DateTime, Utc};
+use serde::Serialize;
+
+use crate::message::{MessageId, Status, UnknownStatus};
+use crate::store::{HoldKind, Store, StoreError, failed};
+
+/// One row of the outbox.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Row {
+    /// Identity and order.
+    pub id: MessageId,
+    /// Kind of aggregate.
+    pub aggregate_type: String,
+    /// Order key.
+    pub aggregate_id: String,
+    /// What happened.
+    pub event_type: String,
+    /// Where it stands.
+    pub status: Status,
+    /// Attempts spent.
+    pub attempts: i32,
+    /// When its producer's transaction began.
+    pub created_at: DateTime<Utc>,
+    /// Not claimed before.
+    pub available_at: DateTime<Utc>,
+    /// When it was first claimed to be sent; `None` if never, or handed back untried.
+    pub first_tried_at: Option<DateTime<Utc>>,
+    /// Who holds the lease.
+    pub lease_owner: Option<String>,
+    /// When the lease ends.
+    pub lease_until: Option<DateTime<Utc>>,
+    /// Fencing token.
+    pub lease_version: i64,
+    /// Why the last attempt did not succeed.
+    pub last_error: Option<String>,
+    /// When it became dead; `None` unless it is, or a person set its status by hand.
+    pub died_at: Option<DateTime<Utc>>,
+    /// When it became done.
+    pub done_at: Option<DateTime<Utc>>,
+    /// Why a person skipped it.
+    pub skip_reason: Option<String>,
+    /// The broker's id of the accepted send.
+    pub broker_message_id: Option<String>,
+    /// The broker's sequence number of the accepted send.
+    pub broker_sequence: Option<String>,
+    /// The queue that accepted it; `None` if an earlier release sent it.
+    pub queue: Option<String>,
+    /// The head of its aggregate, if this row waits behind one.
+    pub waits_behind: Option<Head>,
+    /// Who holds its aggregate or, if nobody does, its aggregate type. A hold of its queue is not known here.
+    pub held: Option<HeldBy>,
+}
+
+/// What a row says. It may be personal data, and not everybody who may see the row may read it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Contents {
+    /// Headers as JSON text.
+    pub headers: String,
+    /// Body as JSON text.
+    pub payload: String,
+}
+
+/// The oldest unfinished row of an aggregate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Head {
+    /// The head's id.
+    pub id: MessageId,
+    /// Where it stands.
+    pub status: Status,
+    /// Not claimed before.
+    pub available_at: DateTime<Utc>,
+}
+
+/// A hold, as a row meets it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct HeldBy {
+    /// What is held.
+    pub kind: HoldKind,
+    /// Why.
+    pub reason: String,
+    /// Who holds it.
+    pub held_by: String,
+    /// Since when.
+    pub held_at: DateTime<Utc>,
+}
+
+impl Store {
+    /// What an aggregate waits for: its oldest unfinished row, or `None`.
+    ///
+    /// # Errors
+    /// The statement failed, or the row has a status this version does not know.
+    pub async fn head(&self, aggregate_id: &str) -> Result<Option<Head>, StoreError> {
+        let head =
+            sqlx::query_file!("src/store/inspection/sql/head.sql", aggregate_id).fetch_optional(self.line()).await;
+        let Some(row) = head.map_err(failed("search for the head"))? else { return Ok(None) };
+        let unknown = |error: UnknownStatus| StoreError::Row { step: "head", id: row.id, reason: error.to_string() };
+        let status = row.status.parse().map_err(unknown)?;
+        Ok(Some(Head { id: row.id, status, available_at: row.available_at }))
+    }
+
+    /// The row with this id, or `None`.
+    ///
+    /// # Errors
+    /// The statement failed, or the row has a status this version does not know.
+    pub async fn show(&self, id: MessageId) -> Result<Option<Row>, StoreError> {
+        Ok(self.rows(&[id]).await?.pop())
+    }
+
+    /// Those of these rows that are there, by rising id.
+    pub(in crate::store) async fn rows(&self, ids: &[MessageId]) -> Result<Vec<Row>, StoreError> {
+        let rows = sqlx::query_file!("src/store/inspection/sql/show.sql", ids)
+            .fetch_all(self.line())
+            .await
+            .map_err(failed("show"))?;
+        let rows = rows.into_iter().map(|row| {
+            let unknown =
+                |error: UnknownStatus| StoreError::Row { step: "show", id: row.id, reason: error.to_string() };
+            let waits_behind = match (row.head_id, row.head_status, row.head_available_at) {
+                (Some(id), Some(status), Some(available_at)) => {
+                    Some(Head { id, status: status.parse().map_err(unknown)?, available_at })
+                }
+                _ => None,
+            };
+            let kind = row.hold_kind.as_deref().and_then(HoldKind::parse);
+            let held = match (kind, row.hold_reason, row.hold_by, row.hold_at) {
+                (Some(kind), Some(reason), Some(held_by), Some(held_at)) => {
+                    Some(HeldBy { kind, reason, held_by, held_at })
+                }
+                _ => None,
+            };
+            Ok(Row {
+                id: row.id,
+                aggregate_type: row.aggregate_type,
+                aggregate_id: row.aggregate_id,
+                event_type: row.event_type,
+                status: row.status.parse().map_err(unknown)?,
+                attempts: row.attempts,
+                created_at: row.created_at,
+                available_at: row.available_at,
+                first_tried_at: row.first_tried_at,
+                lease_owner: row.lease_owner,
+                lease_until: row.lease_until,
+                lease_version: row.lease_version,
+                last_error: row.last_error,
+                died_at: row.died_at,
+                done_at: row.done_at,
+                skip_reason: row.skip_reason,
+                broker_message_id: row.broker_message_id,
+                broker_sequence: row.broker_sequence,
+                queue: row.queue,
+                waits_behind,
+                held,
+            })
+        });
+        rows.collect()
+    }
+
+    /// The contents of the row with this id, or `None`.
+    ///
+    /// # Errors
+    /// The statement failed.
+    pub async fn contents(&self, id: MessageId) -> Result<Option<Contents>, StoreError> {
+        sqlx::query_file_as!(Contents, "src/store/inspection/sql/contents.sql", id)
+            .fetch_optional(self.line())
+            .await
+            .map_err(failed("show the contents"))
+    }
+}

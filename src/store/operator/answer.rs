@@ -1,0 +1,361 @@
+//! Answers: what a person decides about dead rows, and about pending ones that cannot go by themselves; kept on record.
+
+use std::collections::HashMap;
+
+use crate::message::{MessageId, Status};
+use crate::sendable::{InvalidMessage, check_headers, check_payload};
+use crate::store::{Row, Store, StoreError, failed};
+
+/// The very death that is answered: a row that died once more since then is not meant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Death {
+    /// The dead row.
+    pub id: MessageId,
+    /// Its aggregate.
+    pub aggregate_id: String,
+    /// The lease version under which it died.
+    pub lease_version: i64,
+}
+
+/// What is done to a dead row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer<'a> {
+    /// It is sent again, attempts afresh.
+    Retry,
+    /// It is sent again, attempts afresh, with this JSON text as its payload. The one it had is kept in `outbox_replaced`.
+    Replace(&'a str),
+    /// The same for headers, or for both.
+    ReplaceContents(NewContents<'a>),
+    /// It is done, and never sent.
+    Skip,
+}
+
+/// What a message says from now on; `None`: what it said before.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NewContents<'a> {
+    /// A JSON text.
+    pub payload: Option<&'a str>,
+    /// A JSON object whose values are texts.
+    pub headers: Option<&'a str>,
+    /// Names of headers that it has no longer; one that it never had changes nothing.
+    pub without_headers: &'a [String],
+}
+
+impl NewContents<'_> {
+    /// Whether it can be written and sent.
+    ///
+    /// # Errors
+    /// The payload or the headers are not fit to be written.
+    pub fn check(&self) -> Result<(), AnswerError> {
+        self.payload.map_or(Ok(()), check_payload).map_err(AnswerError::Payload)?;
+        self.headers.map_or(Ok(()), check_headers).map_err(AnswerError::Headers)
+    }
+}
+
+impl<'a> Answer<'a> {
+    /// What the message says from now on, if that is replaced.
+    #[must_use]
+    pub const fn new_contents(self) -> Option<NewContents<'a>> {
+        match self {
+            Self::Replace(payload) => Some(NewContents { payload: Some(payload), headers: None, without_headers: &[] }),
+            Self::ReplaceContents(contents) => Some(contents),
+            Self::Retry | Self::Skip => None,
+        }
+    }
+}
+
+/// What a message said before a person replaced it; `None`: what stayed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replaced {
+    /// The answer that did.
+    pub audit_id: i64,
+    /// As JSON text.
+    pub payload: Option<String>,
+    /// As JSON text.
+    pub headers: Option<String>,
+}
+
+/// A person's answer was refused; the row is as it was.
+#[derive(Debug, thiserror::Error)]
+pub enum AnswerError {
+    /// No such row.
+    #[error("there is no message {0}: it never existed, or it was purged")]
+    Unknown(MessageId),
+    /// The row is in another state.
+    #[error(
+        "message {id} is {status}, not dead: only a dead one can be retried, replaced or skipped{}; see `outbox show {id}`",
+        unless_held(*status)
+    )]
+    NotDead {
+        /// The row.
+        id: MessageId,
+        /// Its state.
+        status: Status,
+    },
+    /// It would arrive behind a row that it must precede.
+    #[error(transparent)]
+    Overtaken(#[from] Overtaken),
+    /// Somebody else decided between our check and our answer.
+    #[error("message {0} changed while it was being answered: check again with `outbox show {0}`")]
+    Changed(MessageId),
+    /// The new payload is not fit to be written.
+    #[error("the new payload is refused: {0}")]
+    Payload(#[from] InvalidMessage),
+    /// The new headers are not fit to be written.
+    #[error("the new headers are refused: {0}")]
+    Headers(#[source] InvalidMessage),
+    /// The database did not answer.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// How a pending row can be skipped all the same.
+const fn unless_held(status: Status) -> &'static str {
+    match status {
+        Status::Pending => ", and a pending one skipped if it has no route or its aggregate is held (`outbox hold`)",
+        Status::Processing | Status::Done | Status::Dead => "",
+    }
+}
+
+/// A later row of the aggregate was sent, or is on its way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Overtaken {
+    /// As after a change by hand, or an order gap.
+    #[error(
+        "message {by}, which comes after message {id} in its aggregate, was sent already: to send {id} now would break the \
+         order; skip it, and enqueue a new message if its contents are still needed"
+    )]
+    Sent {
+        /// The dead row.
+        id: MessageId,
+        /// The last one that was sent.
+        by: MessageId,
+    },
+    /// Under a lease: it may be sent at this very moment.
+    #[error(
+        "message {by}, which comes after message {id} in its aggregate, is under a lease and may be on its way: try again \
+         when that is over, as `outbox show {by}` tells"
+    )]
+    OnItsWay {
+        /// The dead row.
+        id: MessageId,
+        /// The last one that is.
+        by: MessageId,
+    },
+}
+
+impl Overtaken {
+    /// The dead row.
+    #[must_use]
+    pub const fn id(&self) -> MessageId {
+        match self {
+            Self::Sent { id, .. } | Self::OnItsWay { id, .. } => *id,
+        }
+    }
+}
+
+impl Store {
+    /// Sends a dead row again, attempts afresh. `by` names a person, and is not empty.
+    ///
+    /// # Errors
+    /// The row is unknown, not dead or overtaken, somebody else answered first, or the statement failed.
+    pub async fn retry(&self, id: MessageId, by: &str, reason: Option<&str>) -> Result<(), AnswerError> {
+        self.answer_one(id, Answer::Retry, by, reason).await
+    }
+
+    /// Sends a dead row again with another payload, attempts afresh, and keeps the one it had. Neither `by` nor `reason` is
+    /// empty.
+    ///
+    /// # Errors
+    /// As [`retry`](Self::retry), or the payload is not fit to be written.
+    pub async fn replace(&self, id: MessageId, payload: &str, by: &str, reason: &str) -> Result<(), AnswerError> {
+        self.replace_contents(id, NewContents { payload: Some(payload), ..NewContents::default() }, by, reason).await
+    }
+
+    /// As [`replace`](Self::replace), for payload, headers or both.
+    ///
+    /// # Errors
+    /// As [`replace`](Self::replace).
+    pub async fn replace_contents(
+        &self,
+        id: MessageId,
+        contents: NewContents<'_>,
+        by: &str,
+        reason: &str,
+    ) -> Result<(), AnswerError> {
+        contents.check()?;
+        self.answer_one(id, Answer::ReplaceContents(contents), by, Some(reason)).await
+    }
+
+    /// Declares a dead row done without sending it, and keeps the reason. `by` names a person; neither is empty. The same for a
+    /// pending row that cannot go by itself: its aggregate or its type is held, or its type has no route.
+    ///
+    /// # Errors
+    /// The row is unknown, or neither dead nor such a pending one; somebody else answered first, or the statement failed.
+    pub async fn skip(&self, id: MessageId, by: &str, reason: &str) -> Result<(), AnswerError> {
+        self.answer_one(id, Answer::Skip, by, Some(reason)).await
+    }
+
+    /// Gives these deaths one answer, in one transaction; returns the ids that were answered, rising. The others are no
+    /// longer dead, or died again since.
+    ///
+    /// Searches for no [`overtaken`](Self::overtaken) ones: that is done once for many answers, and stays true for a row as long
+    /// as it is a dead head, since nothing behind it can be claimed.
+    ///
+    /// # Errors
+    /// A statement failed; nothing was answered. A replacement or a skip needs a reason.
+    pub async fn answer(
+        &self,
+        deaths: &[Death],
+        answer: Answer<'_>,
+        by: &str,
+        reason: Option<&str>,
+    ) -> Result<Vec<MessageId>, StoreError> {
+        self.answer_those(deaths, Status::Dead, answer, by, reason).await
+    }
+
+    /// As [`answer`](Self::answer), of rows with this status: only a skip takes pending ones.
+    async fn answer_those(
+        &self,
+        deaths: &[Death],
+        status: Status,
+        answer: Answer<'_>,
+        by: &str,
+        reason: Option<&str>,
+    ) -> Result<Vec<MessageId>, StoreError> {
+        let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
+        let versions: Vec<_> = deaths.iter().map(|death| death.lease_version).collect();
+        let failed = failed(match answer {
+            Answer::Retry => "retry",
+            Answer::Replace(_) | Answer::ReplaceContents(_) => "replace",
+            Answer::Skip => "skip",
+        });
+        // Read committed, whatever the default is: unpark_next.sql must see what was parked before skip.sql had its locks.
+        let mut tx = self.begin().await.map_err(&failed)?;
+        let answered = match answer {
+            Answer::Retry => {
+                let retry = sqlx::query_file_scalar!("src/store/operator/sql/retry.sql", &ids, &versions, by, reason);
+                retry.fetch_all(self.within(&mut tx)).await
+            }
+            Answer::Replace(_) | Answer::ReplaceContents(_) => {
+                let NewContents { payload, headers, without_headers } = answer.new_contents().unwrap_or_default();
+                let replace = sqlx::query_file_scalar!(
+                    "src/store/operator/sql/replace.sql",
+                    &ids,
+                    &versions,
+                    by,
+                    reason,
+                    payload,
+                    headers,
+                    without_headers
+                );
+                replace.fetch_all(self.within(&mut tx)).await
+            }
+            Answer::Skip => {
+                let status = status.as_str();
+                let skip =
+                    sqlx::query_file_scalar!("src/store/operator/sql/skip.sql", &ids, &versions, by, reason, status);
+                skip.fetch_all(self.within(&mut tx)).await
+            }
+        };
+        let mut answered = answered.map_err(&failed)?;
+        answered.sort_unstable();
+        if answer == Answer::Skip {
+            let unpark = sqlx::query_file_scalar!("src/store/operator/sql/unpark_next.sql", &answered)
+                .fetch_all(self.within(&mut tx))
+                .await;
+            unpark.map_err(&failed)?;
+        }
+        sqlx::query_file!("src/store/operator/sql/wake.sql").execute(self.within(&mut tx)).await.map_err(&failed)?;
+        tx.commit().await.map_err(&failed)?;
+        Ok(answered)
+    }
+
+    /// Those of these rows that must not be sent any more, because a later row of their aggregate was, or may be just now.
+    ///
+    /// Reads what was written between the first of them and the last death, since nothing later can have been sent before it.
+    ///
+    /// # Errors
+    /// The statement failed.
+    pub async fn overtaken(&self, deaths: &[Death]) -> Result<Vec<Overtaken>, StoreError> {
+        let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
+        let rows = sqlx::query_file!("src/store/operator/sql/overtaken.sql", &ids)
+            .fetch_all(self.line())
+            .await
+            .map_err(failed("search for later messages that were sent"))?;
+        let last: HashMap<_, _> =
+            rows.iter().map(|row| (&row.aggregate_id, (row.last_id, row.is_on_its_way))).collect();
+        let overtaken = deaths.iter().filter_map(|death| {
+            let (by, is_on_its_way) = *last.get(&death.aggregate_id)?;
+            let id = death.id;
+            let overtaken = if is_on_its_way { Overtaken::OnItsWay { id, by } } else { Overtaken::Sent { id, by } };
+            (by > id).then_some(overtaken)
+        });
+        Ok(overtaken.collect())
+    }
+
+    /// The payloads that a message had before people replaced them, each with the id of the answer, oldest first.
+    ///
+    /// # Errors
+    /// The statement failed.
+    pub async fn replaced(&self, id: MessageId) -> Result<Vec<(i64, String)>, StoreError> {
+        let replaced = self.replaced_contents(id).await?;
+        Ok(replaced.into_iter().filter_map(|replaced| Some((replaced.audit_id, replaced.payload?))).collect())
+    }
+
+    /// What a message said before people replaced it, oldest first.
+    ///
+    /// # Errors
+    /// The statement failed.
+    pub async fn replaced_contents(&self, id: MessageId) -> Result<Vec<Replaced>, StoreError> {
+        sqlx::query_file_as!(Replaced, "src/store/operator/sql/replaced.sql", id)
+            .fetch_all(self.line())
+            .await
+            .map_err(failed("list what was replaced"))
+    }
+
+    /// The death of this row, if it can be given this answer; changes nothing. Of a pending row that can be skipped, what it would be.
+    ///
+    /// # Errors
+    /// The row is unknown, not dead, or overtaken and not to be skipped; or a statement failed.
+    pub async fn death(&self, id: MessageId, answer: Answer<'_>) -> Result<Death, AnswerError> {
+        Ok(self.answerable(id, answer).await?.0)
+    }
+
+    /// Whether this pending row stays where it is until a person does something.
+    async fn is_stuck(&self, row: &Row) -> Result<bool, StoreError> {
+        Ok(row.held.is_some() || self.is_unrouted(&row.aggregate_type).await?)
+    }
+
+    async fn answerable(&self, id: MessageId, answer: Answer<'_>) -> Result<(Death, Status), AnswerError> {
+        let row = self.show(id).await?.ok_or(AnswerError::Unknown(id))?;
+        let status = row.status;
+        let is_taken = match status {
+            Status::Dead => true,
+            Status::Pending => answer == Answer::Skip && self.is_stuck(&row).await?,
+            Status::Processing | Status::Done => false,
+        };
+        if !is_taken {
+            return Err(AnswerError::NotDead { id, status });
+        }
+        let death = Death { id, aggregate_id: row.aggregate_id, lease_version: row.lease_version };
+        if answer != Answer::Skip
+            && let Some(overtaken) = self.overtaken(std::slice::from_ref(&death)).await?.first()
+        {
+            return Err((*overtaken).into());
+        }
+        Ok((death, status))
+    }
+
+    async fn answer_one(
+        &self,
+        id: MessageId,
+        answer: Answer<'_>,
+        by: &str,
+        reason: Option<&str>,
+    ) -> Result<(), AnswerError> {
+        let (death, status) = self.answerable(id, answer).await?;
+        let answered = self.answer_those(&[death], status, answer, by, reason).await?;
+        answered.first().map(|_| ()).ok_or(AnswerError::Changed(id))
+    }
+}

@@ -1,0 +1,163 @@
+//! Holds: a person pauses an aggregate, an aggregate type or a queue, and releases it again.
+
+use std::fmt;
+
+use chrono::{DateTime, Utc};
+use serde::Serialize;
+
+use crate::message::MessageId;
+use crate::store::{Store, StoreError, failed};
+
+/// What can be held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HoldKind {
+    /// One aggregate, by its id.
+    Aggregate,
+    /// Every aggregate of a type.
+    AggregateType,
+    /// Everything that goes to a queue, by the last part of its URL.
+    Queue,
+}
+
+impl HoldKind {
+    pub(in crate::store) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Aggregate => "aggregate",
+            Self::AggregateType => "aggregate_type",
+            Self::Queue => "queue",
+        }
+    }
+
+    pub(in crate::store) fn parse(text: &str) -> Option<Self> {
+        [Self::Aggregate, Self::AggregateType, Self::Queue].into_iter().find(|kind| kind.as_str() == text)
+    }
+}
+
+/// As people call it.
+impl fmt::Display for HoldKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Aggregate => "aggregate",
+            Self::AggregateType => "aggregate type",
+            Self::Queue => "queue",
+        })
+    }
+}
+
+/// Something that is held: nothing of it is claimed.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Hold {
+    /// What it is.
+    pub kind: HoldKind,
+    /// Which one.
+    pub name: String,
+    /// Why.
+    pub reason: String,
+    /// Who holds it.
+    pub held_by: String,
+    /// Since when.
+    pub held_at: DateTime<Utc>,
+    /// The same in seconds, by the database clock.
+    pub age_seconds: f64,
+    /// Its unfinished messages. Of an aggregate only: counting those of a type would read the table.
+    pub waiting: Option<i64>,
+}
+
+/// A hold or its release was refused; nothing changed.
+#[derive(Debug, thiserror::Error)]
+pub enum HoldError {
+    /// Somebody holds it.
+    #[error("{kind} `{name}` is held already: see `outbox holds`")]
+    AlreadyHeld {
+        /// What it is.
+        kind: HoldKind,
+        /// Which one.
+        name: String,
+    },
+    /// Nobody holds it.
+    #[error("{kind} `{name}` is not held: see `outbox holds` for what is")]
+    NotHeld {
+        /// What it is.
+        kind: HoldKind,
+        /// Which one.
+        name: String,
+    },
+    /// The database did not answer.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl Store {
+    /// Holds an aggregate, an aggregate type or a queue: from the next claim on nothing of it is taken. What is claimed
+    /// already is still sent. `by` names a person; neither `reason` nor `by` is empty.
+    ///
+    /// # Errors
+    /// It is held already, or the statement failed.
+    pub async fn hold(&self, kind: HoldKind, name: &str, by: &str, reason: &str) -> Result<(), HoldError> {
+        let held = sqlx::query_file_scalar!("src/store/operator/sql/hold.sql", kind.as_str(), name, reason, by)
+            .fetch_optional(self.line())
+            .await
+            .map_err(failed("hold"))?;
+        held.map(|_| ()).ok_or_else(|| HoldError::AlreadyHeld { kind, name: name.to_owned() })
+    }
+
+    /// Releases what is held; the head of a held aggregate can be claimed at once.
+    ///
+    /// # Errors
+    /// It is not held, or a statement failed.
+    pub async fn unhold(
+        &self,
+        kind: HoldKind,
+        name: &str,
+        by: &str,
+        reason: Option<&str>,
+    ) -> Result<Option<MessageId>, HoldError> {
+        // Read committed, whatever the default is: the second statement must see what was parked before the first one
+        // had its lock.
+        let mut tx = self.begin().await.map_err(failed("unhold"))?;
+        let released = sqlx::query_file_scalar!("src/store/operator/sql/unhold.sql", kind.as_str(), name, by, reason)
+            .fetch_optional(self.within(&mut tx))
+            .await
+            .map_err(failed("unhold"))?;
+        if released.is_none() {
+            return Err(HoldError::NotHeld { kind, name: name.to_owned() });
+        }
+        let head = match kind {
+            HoldKind::Aggregate => sqlx::query_file_scalar!("src/store/operator/sql/unpark_head.sql", name)
+                .fetch_optional(self.within(&mut tx))
+                .await
+                .map_err(failed("unhold, make the next message ready"))?,
+            HoldKind::AggregateType | HoldKind::Queue => None,
+        };
+        let wake = sqlx::query_file!("src/store/operator/sql/wake.sql").execute(self.within(&mut tx)).await;
+        wake.map_err(failed("unhold, wake dispatchers"))?;
+        tx.commit().await.map_err(failed("unhold"))?;
+        Ok(head)
+    }
+
+    /// Up to `limit` of what is held, aggregates first, then types, then queues, each by name; beginning after `after`.
+    ///
+    /// # Errors
+    /// The statement failed.
+    pub async fn holds(&self, after: Option<(HoldKind, &str)>, limit: u32) -> Result<Vec<Hold>, StoreError> {
+        let (kind, name) = after.map_or(("", ""), |(kind, name)| (kind.as_str(), name));
+        let rows = sqlx::query_file!("src/store/operator/sql/holds.sql", kind, name, i64::from(limit))
+            .fetch_all(self.line())
+            .await
+            .map_err(failed("list holds"))?;
+        let holds = rows.into_iter().filter_map(|row| {
+            Some(Hold {
+                // the table's constraint knows no other
+                kind: HoldKind::parse(&row.kind)?,
+                name: row.name,
+                reason: row.reason,
+                held_by: row.held_by,
+                held_at: row.held_at,
+                age_seconds: row.age_seconds,
+                waiting: row.waiting,
+            })
+        });
+        Ok(holds.collect())
+    }
+}

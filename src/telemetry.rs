@@ -1,0 +1,10 @@
+//! What a dispatcher reports about itself: metrics, health, spans and rate-limited logs.
+
+#[cfg(feature = "monitoring")]
+pub(crate) mod exporter;
+pub(crate) mod health;
+#[cfg(feature = "monitoring")]
+pub(crate) mod http;
+pub mod metrics;
+pub(crate) mod repeated;
+pub(crate) mod span;

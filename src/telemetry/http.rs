@@ -1,0 +1,158 @@
+//! What a dispatcher answers over HTTP: `/metrics`, `/healthz` and `/readyz`. Answers are small, connections few and short: who
+//! asks slowly, or never reads, costs nothing more.
+
+use std::convert::Infallible;
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::time::Duration;
+
+use http_body_util::Full;
+use hyper::body::{Bytes, Incoming};
+use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Mutex, Semaphore};
+
+use crate::model::check::ONLY_READS;
+use crate::store::Store;
+use crate::telemetry::exporter::Exporter;
+use crate::telemetry::health::Health;
+
+/// Most connections at a time; others wait in the backlog of the socket.
+const MAX_CONNECTIONS: usize = 16;
+/// How long a client may take for its question.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a connection may last, whatever happens on it.
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the database may take to answer for `/readyz`.
+const DATABASE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pause after an accept that failed, as it does while the process has no file descriptor left.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
+const TEXT: &str = "text/plain; charset=utf-8";
+
+/// What is known about this process to those who ask.
+#[derive(Debug)]
+pub struct Monitor {
+    exporter: Exporter,
+    dispatcher: OnceLock<(Health, Store)>,
+    obstacle: RwLock<Option<String>>,
+    /// One question at a time goes to the database, however many ask.
+    asks: Mutex<()>,
+}
+
+impl Monitor {
+    /// Of a process whose dispatcher has not begun: alive, and not ready.
+    #[must_use]
+    pub fn new(exporter: Exporter) -> Self {
+        Self { exporter, dispatcher: OnceLock::new(), obstacle: RwLock::new(None), asks: Mutex::new(()) }
+    }
+
+    /// The dispatcher that it watches from now on. Another one later is not watched.
+    pub fn watch(&self, health: Health, store: Store) {
+        let _first = self.dispatcher.set((health, store));
+    }
+
+    /// What the start waits for, in one sentence: until it is `None` again, this process is not ready.
+    pub fn waits_for(&self, obstacle: Option<String>) {
+        *self.obstacle.write().unwrap_or_else(PoisonError::into_inner) = obstacle;
+    }
+
+    /// Answers whoever asks, until dropped.
+    pub async fn serve(self: Arc<Self>, listener: TcpListener) {
+        let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        loop {
+            let Ok(permit) = Arc::clone(&connections).acquire_owned().await else { return };
+            match listener.accept().await {
+                Ok((stream, _)) => {
+                    let monitor = Arc::clone(&self);
+                    tokio::spawn(async move {
+                        monitor.converse(stream).await;
+                        drop(permit);
+                    });
+                }
+                Err(error) => {
+                    tracing::debug!(%error, "a connection could not be accepted");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    async fn converse(self: Arc<Self>, stream: TcpStream) {
+        let service = service_fn(move |request| {
+            let monitor = Arc::clone(&self);
+            async move { Ok::<_, Infallible>(monitor.answer(&request).await) }
+        });
+        let connection = http1::Builder::new()
+            .keep_alive(false)
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_TIMEOUT)
+            .serve_connection(TokioIo::new(stream), service);
+        // whatever goes wrong is the client's to notice
+        let _over = tokio::time::timeout(CONNECTION_TIMEOUT, connection).await;
+    }
+
+    async fn answer(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+        if !matches!(*request.method(), Method::GET | Method::HEAD) {
+            let mut refusal = response(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET\n");
+            refusal.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+            return refusal;
+        }
+        match request.uri().path() {
+            "/metrics" => response(StatusCode::OK, PROMETHEUS, self.exporter.render()),
+            "/healthz" => verdict(self.health()),
+            "/readyz" => verdict(self.readiness().await),
+            _ => response(StatusCode::NOT_FOUND, TEXT, "there is /metrics, /healthz and /readyz\n"),
+        }
+    }
+
+    /// Whether a new process would not help.
+    fn health(&self) -> Result<(), String> {
+        self.dispatcher.get().and_then(|(health, _)| health.trouble()).map_or(Ok(()), Err)
+    }
+
+    /// Whether it can dispatch. A destination that goes down is no reason: its breaker waits, and other destinations flow.
+    async fn readiness(&self) -> Result<(), String> {
+        let obstacle = self.obstacle.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let Some((health, store)) = self.dispatcher.get() else {
+            return Err(obstacle.map_or_else(|| "starting".into(), |obstacle| format!("starting: {obstacle}")));
+        };
+        if !health.is_dispatching() {
+            return Err("stopping".into());
+        }
+        if let Some(obstacle) = obstacle {
+            return Err(obstacle);
+        }
+        let asked = async {
+            let _turn = self.asks.lock().await;
+            store.check_schema().await.map_err(|error| error.to_string())?;
+            let is_writable = store.is_writable().await.map_err(|error| error.to_string())?;
+            if is_writable { Ok(()) } else { Err(ONLY_READS.to_owned()) }
+        };
+        let answered = tokio::time::timeout(DATABASE_TIMEOUT, asked).await;
+        answered.unwrap_or_else(|_elapsed| Err("the database does not answer".into()))?;
+        // the error itself can quote a row, and this endpoint has no authentication
+        health.failing().map_or(Ok(()), |name| {
+            Err(format!("the statements of the {name} fail: see the log, or run `outbox check`"))
+        })
+    }
+}
+
+fn verdict(verdict: Result<(), String>) -> Response<Full<Bytes>> {
+    match verdict {
+        Ok(()) => response(StatusCode::OK, TEXT, "ok\n"),
+        Err(reason) => response(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{reason}\n")),
+    }
+}
+
+fn response(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(body.into()));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response
+}

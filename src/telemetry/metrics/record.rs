@@ -1,0 +1,244 @@
+//! What each stage reports, one function a thing that happens.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
+
+use super::{
+    ALL, ATTEMPTS_SPENT_TOTAL, BREAKER_OPENINGS, BREAKER_STATE, BUILD_INFO, CLAIM_DURATION, CLAIMED, CLAIMS,
+    CONCURRENCY, CONNECTIONS, CONNECTIONS_MAX, DEDUP_WINDOW_EXCEEDED, DESTINATION_TROUBLE, END_TO_END,
+    FINALIZE_DURATION, FINALIZE_ROWS, HELD, IN_FLIGHT, Kind, LAST_PUBLISH, LEASE_LOST, MAX_ATTEMPTS, MESSAGE_ATTEMPTS,
+    Metric, ORDER_GAPS, ORDER_INVERSIONS, OUTCOMES, PARKED, PUBLISH_DURATION, REAPED, RELEASED, REQUEST_BYTES,
+    REQUEST_ENTRIES, ROUTE_CONFLICTS, STRANDED_HEADS, Values, WAKEUPS,
+};
+use crate::model::outcome::Trouble;
+
+/// Every series that does not depend on the queues, at zero.
+pub(crate) fn start(max_attempts: u32) {
+    for metric in ALL.iter().filter(|metric| !is_by_queue(metric)) {
+        register(metric, "");
+    }
+    gauge!(BUILD_INFO.name, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
+    gauge!(MAX_ATTEMPTS.name).set(f64::from(max_attempts));
+    route_conflicts(0);
+}
+
+/// Every series of this queue, at zero.
+pub(crate) fn queue_known(queue: &str) {
+    for metric in ALL.iter().filter(|metric| is_by_queue(metric)) {
+        register(metric, queue);
+    }
+}
+
+fn is_by_queue(metric: &Metric) -> bool {
+    metric.labels.iter().any(|label| matches!(label.values, Values::Queues))
+}
+
+/// Registers every combination of labels. What another dispatcher of this process has counted stays.
+fn register(metric: &Metric, queue: &str) {
+    let mut series: Vec<Vec<(&'static str, String)>> = vec![Vec::new()];
+    for label in metric.labels {
+        let values: Vec<_> = match label.values {
+            Values::Known(values) => values.to_vec(),
+            Values::Queues => vec![queue],
+            Values::Version => vec![env!("CARGO_PKG_VERSION")],
+        };
+        let with = |labels: &Vec<(&'static str, String)>| -> Vec<_> {
+            values.iter().map(|value| [labels.as_slice(), &[(label.name, (*value).to_owned())]].concat()).collect()
+        };
+        series = series.iter().flat_map(with).collect();
+    }
+    for labels in series {
+        match metric.kind {
+            Kind::Counter => counter!(metric.name, &labels).increment(0),
+            Kind::Gauge => gauge!(metric.name, &labels).increment(0.0),
+            Kind::Histogram(_) => drop(histogram!(metric.name, &labels)),
+        }
+    }
+}
+
+/// What a claim came to.
+pub(crate) fn claim(result: &'static str, took: Duration, messages: usize) {
+    counter!(CLAIMS.name, "result" => result).increment(1);
+    histogram!(CLAIM_DURATION.name).record(took);
+    counter!(CLAIMED.name).increment(messages as u64);
+}
+
+// What is counted for each message has its series at hand: to find one costs more than to count.
+
+/// Messages that are held from now on; each is to be taken off the gauge again.
+pub(crate) fn held(messages: usize) -> Gauge {
+    let held = gauge!(HELD.name);
+    held.increment(messages as f64);
+    held
+}
+
+/// What the broker accepts of a queue's messages.
+pub(crate) struct Accepted {
+    end_to_end: Histogram,
+    last_publish: Gauge,
+}
+
+impl Accepted {
+    pub(crate) fn of(queue: &str) -> Self {
+        Self {
+            end_to_end: histogram!(END_TO_END.name, "queue" => queue.to_owned()),
+            last_publish: gauge!(LAST_PUBLISH.name, "queue" => queue.to_owned()),
+        }
+    }
+
+    /// By the time from `created_at` until now.
+    pub(crate) fn messages(&self, ages: impl Iterator<Item = Duration>) {
+        for age in ages {
+            self.end_to_end.record(age);
+        }
+    }
+
+    /// Now.
+    #[expect(clippy::disallowed_methods, reason = "Prometheus compares it with its own clock")]
+    pub(crate) fn request(&self) {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.last_publish.set(now.as_secs_f64());
+    }
+}
+
+/// What came of messages that were tried.
+pub(crate) struct Outcomes {
+    by_class: Vec<Class>,
+    attempts: Histogram,
+}
+
+struct Class {
+    name: &'static str,
+    outcomes: Counter,
+    attempts_spent: Counter,
+}
+
+impl Outcomes {
+    pub(crate) fn new() -> Self {
+        Self { by_class: Vec::new(), attempts: histogram!(MESSAGE_ATTEMPTS.name) }
+    }
+
+    /// `spent`: its attempts, of which the last one stays spent.
+    pub(crate) fn message(&mut self, class: &'static str, spent: Option<i32>) {
+        let place = self.by_class.iter().position(|known| known.name == class).unwrap_or_else(|| {
+            self.by_class.push(Class {
+                name: class,
+                outcomes: counter!(OUTCOMES.name, "class" => class),
+                attempts_spent: counter!(ATTEMPTS_SPENT_TOTAL.name, "class" => class),
+            });
+            self.by_class.len() - 1
+        });
+        let class = &self.by_class[place];
+        class.outcomes.increment(1);
+        if let Some(attempts) = spent {
+            class.attempts_spent.increment(1);
+            self.attempts.record(f64::from(attempts));
+        }
+    }
+}
+
+/// A request leaves.
+pub(crate) fn request_starts(queue: &str, entries: usize, bytes: usize) {
+    histogram!(REQUEST_ENTRIES.name, "queue" => queue.to_owned()).record(entries as f64);
+    histogram!(REQUEST_BYTES.name, "queue" => queue.to_owned()).record(bytes as f64);
+    gauge!(IN_FLIGHT.name, "queue" => queue.to_owned()).increment(1.0);
+}
+
+/// It came back.
+pub(crate) fn request_ends(queue: &str, result: &'static str, took: Duration) {
+    gauge!(IN_FLIGHT.name, "queue" => queue.to_owned()).decrement(1.0);
+    histogram!(PUBLISH_DURATION.name, "queue" => queue.to_owned(), "result" => result).record(took);
+}
+
+/// The database took a write of the finalizer's.
+pub(crate) fn wrote(statement: &'static str, rows: usize, took: Duration) {
+    histogram!(FINALIZE_DURATION.name, "statement" => statement).record(took);
+    histogram!(FINALIZE_ROWS.name, "statement" => statement).record(rows as f64);
+}
+
+pub(crate) fn lease_lost() {
+    counter!(LEASE_LOST.name).increment(1);
+}
+
+pub(crate) fn released(rows: usize) {
+    counter!(RELEASED.name).increment(rows as u64);
+}
+
+pub(crate) fn reaped(rows: usize) {
+    counter!(REAPED.name).increment(rows as u64);
+}
+
+pub(crate) fn parked(rows: u64) {
+    counter!(PARKED.name).increment(rows);
+}
+
+pub(crate) fn stranded(rows: usize) {
+    counter!(STRANDED_HEADS.name).increment(rows as u64);
+}
+
+pub(crate) fn order_gap() {
+    counter!(ORDER_GAPS.name).increment(1);
+}
+
+/// A message was committed after a later one of its aggregate had been sent.
+pub(crate) fn order_inversion() {
+    counter!(ORDER_INVERSIONS.name).increment(1);
+}
+
+pub(crate) fn breaker(queue: &str, state: f64, concurrency: usize) {
+    gauge!(BREAKER_STATE.name, "queue" => queue.to_owned()).set(state);
+    gauge!(CONCURRENCY.name, "queue" => queue.to_owned()).set(concurrency as f64);
+}
+
+pub(crate) fn breaker_opened(queue: &str, trouble: Trouble) {
+    counter!(BREAKER_OPENINGS.name, "queue" => queue.to_owned(), "trouble" => trouble.as_str()).increment(1);
+}
+
+pub(crate) fn destination_trouble(queue: &str, trouble: Trouble) {
+    counter!(DESTINATION_TROUBLE.name, "queue" => queue.to_owned(), "trouble" => trouble.as_str()).increment(1);
+}
+
+pub(crate) fn dedup_window_exceeded(messages: usize) {
+    counter!(DEDUP_WINDOW_EXCEEDED.name).increment(messages as u64);
+}
+
+/// SNS accepted a message that a filter policy may drop.
+#[cfg(feature = "sns")]
+pub(crate) fn unsafe_attributes(topic: &str, filter: &'static str) {
+    counter!(super::UNSAFE_ATTRIBUTES.name, "queue" => topic.to_owned(), "filter" => filter).increment(1);
+}
+
+/// Routes that this dispatcher does not use, because a running one disagrees with them.
+pub(crate) fn route_conflicts(routes: usize) {
+    gauge!(ROUTE_CONFLICTS.name).set(routes as f64);
+}
+
+/// Why a wait of the claimer's ended.
+pub(crate) fn woke_up(reason: &'static str) {
+    counter!(WAKEUPS.name, "reason" => reason).increment(1);
+}
+
+/// The connections of the pool.
+pub(crate) fn connections(open: usize, idle: usize, most: u32) {
+    gauge!(CONNECTIONS.name, "state" => "idle").set(idle as f64);
+    gauge!(CONNECTIONS.name, "state" => "used").set(open.saturating_sub(idle) as f64);
+    gauge!(CONNECTIONS_MAX.name).set(f64::from(most));
+}
+
+/// A gauge of the table's.
+pub(crate) fn set(gauge: &Metric, value: f64) {
+    gauge!(gauge.name).set(value);
+}
+
+/// A gauge of the table's, of one label value.
+pub(crate) fn set_of(gauge: &Metric, value_of_label: &'static str, value: f64) {
+    for label in gauge.labels {
+        gauge!(gauge.name, label.name => value_of_label).set(value);
+    }
+}
+
+/// A counter that the table keeps.
+pub(crate) fn count_up_to(counter: &Metric, count: u64) {
+    counter!(counter.name).absolute(count);
+}
