@@ -77,7 +77,7 @@ tests:
               summary: The oldest undelivered message has waited for more than 5m 15s.
               description: >-
                 It should be on its queue within 5 minutes. A queue, the database, a failing message, or too few dispatchers.
-              runbook_url: docs/runbook.md#outboxoldestpendingtooold
+              runbook_url: docs/operations/runbook.md#outboxoldestpendingtooold
 
   - name: a message that waits for exactly the promise, or was born old and is gone at once, does not
     interval: 15s
@@ -123,7 +123,7 @@ tests:
             exp_annotations:
               summary: b is 23m 0s behind the newest sample of the table.
               description: This dispatcher gets no answer from the database, and others do.
-              runbook_url: docs/runbook.md#outboxsamplestale
+              runbook_url: docs/operations/runbook.md#outboxsamplestale
 
   - name: a database that is down for everybody lets the last age grow, whatever it was
     interval: 15s
@@ -154,7 +154,7 @@ tests:
               summary: The oldest undelivered message has waited for more than 5m 50s.
               description: >-
                 It should be on its queue within 5 minutes. A queue, the database, a failing message, or too few dispatchers.
-              runbook_url: docs/runbook.md#outboxoldestpendingtooold
+              runbook_url: docs/operations/runbook.md#outboxoldestpendingtooold
 
   # ---------------------------------------------------------------------------------------------------------------------
   - name: the first dead message is a ticket at once, and until it is answered
@@ -174,7 +174,7 @@ tests:
             exp_annotations:
               summary: 'Gated aggregates: 1. Nothing of them moves until a person answers.'
               description: All others flow. Each needs a retry or a skip; `outbox gates` tells the reasons.
-              runbook_url: docs/runbook.md#outboxgateopened
+              runbook_url: docs/operations/runbook.md#outboxgateopened
       - {eval_time: 20m, alertname: OutboxGateOpened, exp_alerts: *one_gate}
       - {eval_time: 26m, alertname: OutboxGateOpened}
 
@@ -192,7 +192,7 @@ tests:
             exp_annotations:
               summary: 'Gated aggregates: 12. Nothing of them moves until a person answers.'
               description: All others flow. Each needs a retry or a skip; `outbox gates` tells the reasons.
-              runbook_url: docs/runbook.md#outboxgateopened
+              runbook_url: docs/operations/runbook.md#outboxgateopened
       - {eval_time: 12m45s, alertname: OutboxGateOpened, exp_alerts: *twelve_gates}
       - {eval_time: 14m, alertname: OutboxGateOpened, exp_alerts: *twelve_gates}
       - {eval_time: 14m45s, alertname: OutboxGateTooOld}
@@ -203,7 +203,7 @@ tests:
             exp_annotations:
               summary: A gate is unanswered, and its message is 45m 0s old.
               description: Nothing of its aggregate moves, and nothing will until a person retries or skips the dead message.
-              runbook_url: docs/runbook.md#outboxgatetooold
+              runbook_url: docs/operations/runbook.md#outboxgatetooold
 
   - name: ten new gates within a quarter of an hour page, nine do not, nor do old ones
     interval: 15s
@@ -222,7 +222,7 @@ tests:
             exp_annotations:
               summary: 'Gated aggregates: 39. Nothing of them moves until a person answers.'
               description: All others flow. Each needs a retry or a skip; `outbox gates` tells the reasons.
-              runbook_url: docs/runbook.md#outboxgateopened
+              runbook_url: docs/operations/runbook.md#outboxgateopened
       - eval_time: 25m15s
         alertname: OutboxGateOpened
         exp_alerts:
@@ -230,12 +230,12 @@ tests:
             exp_annotations: &forty
               summary: 'Gated aggregates: 40. Nothing of them moves until a person answers.'
               description: All others flow. Each needs a retry or a skip; `outbox gates` tells the reasons.
-              runbook_url: docs/runbook.md#outboxgateopened
+              runbook_url: docs/operations/runbook.md#outboxgateopened
           - exp_labels: {severity: page}
             exp_annotations: &dying
               summary: 'Aggregates gated within 15 minutes: 10. Messages are dying in numbers.'
               description: Look for one reason behind all of them, and stop it at its source, before answering any.
-              runbook_url: docs/runbook.md#outboxgateopened
+              runbook_url: docs/operations/runbook.md#outboxgateopened
       - eval_time: 34m45s
         alertname: OutboxGateOpened
         exp_alerts:
@@ -261,7 +261,7 @@ tests:
             exp_annotations:
               summary: A gate is unanswered, and its message is 45m 15s old.
               description: Nothing of its aggregate moves, and nothing will until a person retries or skips the dead message.
-              runbook_url: docs/runbook.md#outboxgatetooold
+              runbook_url: docs/operations/runbook.md#outboxgatetooold
 
   - name: an old message that dies and is answered within ten minutes does not page
     interval: 15s
@@ -288,7 +288,7 @@ tests:
             exp_annotations:
               summary: 'Leases have kept expiring for 10 minutes. Most at a time: 40.'
               description: Dispatchers are dying again and again, or cannot claim.
-              runbook_url: docs/runbook.md#outboxexpiredleases
+              runbook_url: docs/operations/runbook.md#outboxexpiredleases
 
   - name: a death every four minutes is a ticket, and one or two deaths are none
     interval: 15s
@@ -305,7 +305,7 @@ tests:
             exp_annotations:
               summary: 'Leases have kept expiring for 10 minutes. Most at a time: 1.'
               description: Dispatchers are dying again and again, or cannot claim.
-              runbook_url: docs/runbook.md#outboxexpiredleases
+              runbook_url: docs/operations/runbook.md#outboxexpiredleases
 
   # ---------------------------------------------------------------------------------------------------------------------
   - name: leases that are lost again and again are a ticket, wherever, and across a restart
@@ -322,7 +322,7 @@ tests:
             exp_annotations:
               summary: 'Leases have been lost again and again for 10 minutes. In the last 5: 2.'
               description: Results come after the lease. Too short a lease, processes that pause, or requests that hang.
-              runbook_url: docs/runbook.md#outboxleaselost
+              runbook_url: docs/operations/runbook.md#outboxleaselost
 
   - name: five hundred leases lost at once, as after a lost reply to a commit, are none
     interval: 15s
@@ -351,7 +351,7 @@ tests:
             exp_annotations:
               summary: No message was accepted by any queue for over 2 minutes, although messages are due.
               description: Delivery stands still. A queue, the database, or dispatchers that live and do nothing.
-              runbook_url: docs/runbook.md#outboxnotpublishing
+              runbook_url: docs/operations/runbook.md#outboxnotpublishing
 
   - name: nothing is published in an outage of a busy queue, in which each refused message is due anew
     interval: 15s
@@ -412,7 +412,7 @@ tests:
             exp_annotations:
               summary: 'Queue orders.fifo accepts nothing. Dispatchers whose breaker is open: 1.'
               description: Nothing is lost, no attempt is spent, and it goes on by itself once the cause is mended.
-              runbook_url: docs/runbook.md#outboxbreakeropen
+              runbook_url: docs/operations/runbook.md#outboxbreakeropen
 
   - name: an outage of a minute and a half does not, nor does what it leaves half open
     interval: 15s
@@ -468,7 +468,7 @@ tests:
             exp_annotations:
               summary: Queue orders.fifo accepts messages, but the breaker of b opens again and again.
               description: This dispatcher has a trouble of its own, or the queue has short ones.
-              runbook_url: docs/runbook.md#outboxbreakeropen
+              runbook_url: docs/operations/runbook.md#outboxbreakeropen
 
   - name: a breaker that opened once and stays half open for want of a message is no ticket
     interval: 15s
@@ -509,7 +509,7 @@ tests:
             exp_annotations:
               summary: 'Stranded heads found within an hour: 1.'
               description: They go on already. Find out who changes rows of the outbox by hand.
-              runbook_url: docs/runbook.md#outboxstrandedheads
+              runbook_url: docs/operations/runbook.md#outboxstrandedheads
       - eval_time: 5m15s
         alertname: OutboxDuplicatesPossible
         exp_alerts:
@@ -517,7 +517,7 @@ tests:
             exp_annotations:
               summary: 'Messages sent again after SQS had forgotten them, within an hour: 1.'
               description: A consumer may have seen copies of these. One that keeps a high-water mark has dropped them.
-              runbook_url: docs/runbook.md#outboxduplicatespossible
+              runbook_url: docs/operations/runbook.md#outboxduplicatespossible
       - eval_time: 5m15s
         alertname: OutboxUnclassified
         exp_alerts:
@@ -525,7 +525,7 @@ tests:
             exp_annotations:
               summary: 'Unclassified failures within an hour: 1.'
               description: Each message goes again after its lease, with an attempt spent. After the last it is dead.
-              runbook_url: docs/runbook.md#outboxunclassified
+              runbook_url: docs/operations/runbook.md#outboxunclassified
       - eval_time: 5m15s
         alertname: OutboxOrderGap
         exp_alerts:
@@ -533,7 +533,7 @@ tests:
             exp_annotations:
               summary: 'Messages overtaken by a later one of their aggregate, within an hour: 1.'
               description: A consumer with a strict high-water mark drops the overtaken message. Only with group batching.
-              runbook_url: docs/runbook.md#outboxordergap
+              runbook_url: docs/operations/runbook.md#outboxordergap
       - eval_time: 5m15s
         alertname: OutboxOrderInversion
         exp_alerts:
@@ -541,7 +541,7 @@ tests:
             exp_annotations:
               summary: 'Messages committed after a later one of their aggregate was sent, within an hour: 1.'
               description: A consumer with a strict high-water mark drops such a message. Its producer writes without the order guard.
-              runbook_url: docs/runbook.md#outboxorderinversion
+              runbook_url: docs/operations/runbook.md#outboxorderinversion
       - eval_time: 64m
         alertname: OutboxStrandedHeads
         exp_alerts:
@@ -549,7 +549,7 @@ tests:
             exp_annotations:
               summary: 'Stranded heads found within an hour: 2.'
               description: They go on already. Find out who changes rows of the outbox by hand.
-              runbook_url: docs/runbook.md#outboxstrandedheads
+              runbook_url: docs/operations/runbook.md#outboxstrandedheads
       - eval_time: 64m
         alertname: OutboxDuplicatesPossible
         exp_alerts:
@@ -557,7 +557,7 @@ tests:
             exp_annotations:
               summary: 'Messages sent again after SQS had forgotten them, within an hour: 2.'
               description: A consumer may have seen copies of these. One that keeps a high-water mark has dropped them.
-              runbook_url: docs/runbook.md#outboxduplicatespossible
+              runbook_url: docs/operations/runbook.md#outboxduplicatespossible
       - eval_time: 64m
         alertname: OutboxUnclassified
         exp_alerts:
@@ -565,7 +565,7 @@ tests:
             exp_annotations:
               summary: 'Unclassified failures within an hour: 2.'
               description: Each message goes again after its lease, with an attempt spent. After the last it is dead.
-              runbook_url: docs/runbook.md#outboxunclassified
+              runbook_url: docs/operations/runbook.md#outboxunclassified
       - eval_time: 64m
         alertname: OutboxOrderGap
         exp_alerts:
@@ -573,7 +573,7 @@ tests:
             exp_annotations:
               summary: 'Messages overtaken by a later one of their aggregate, within an hour: 2.'
               description: A consumer with a strict high-water mark drops the overtaken message. Only with group batching.
-              runbook_url: docs/runbook.md#outboxordergap
+              runbook_url: docs/operations/runbook.md#outboxordergap
       - eval_time: 64m
         alertname: OutboxOrderInversion
         exp_alerts:
@@ -581,7 +581,7 @@ tests:
             exp_annotations:
               summary: 'Messages committed after a later one of their aggregate was sent, within an hour: 2.'
               description: A consumer with a strict high-water mark drops such a message. Its producer writes without the order guard.
-              runbook_url: docs/runbook.md#outboxorderinversion
+              runbook_url: docs/operations/runbook.md#outboxorderinversion
       - {eval_time: 73m, alertname: OutboxStrandedHeads}
       - {eval_time: 73m, alertname: OutboxDuplicatesPossible}
       - {eval_time: 73m, alertname: OutboxUnclassified}
@@ -607,7 +607,7 @@ tests:
             exp_annotations:
               summary: The slowest hundredth of claims takes 259.6ms or more.
               description: Most often a transaction that somebody left open, which keeps vacuum from its work.
-              runbook_url: docs/runbook.md#outboxclaimslow
+              runbook_url: docs/operations/runbook.md#outboxclaimslow
 
   - name: a few slow claims every eight minutes are a ticket
     interval: 15s
@@ -624,7 +624,7 @@ tests:
             exp_annotations:
               summary: The slowest hundredth of claims takes 397.5ms or more.
               description: Most often a transaction that somebody left open, which keeps vacuum from its work.
-              runbook_url: docs/runbook.md#outboxclaimslow
+              runbook_url: docs/operations/runbook.md#outboxclaimslow
 
   - name: two minutes of slow claims are none
     interval: 15s
@@ -666,7 +666,7 @@ tests:
             exp_annotations:
               summary: A message has spent 9 attempts and will soon be dead.
               description: Then its aggregate is gated. It may pass yet, if its cause is mended in time.
-              runbook_url: docs/runbook.md#outboxattemptsnearlimit
+              runbook_url: docs/operations/runbook.md#outboxattemptsnearlimit
 
   - name: where two are all there is, the second is a ticket
     interval: 15s
@@ -683,7 +683,7 @@ tests:
             exp_annotations:
               summary: A message has spent 2 attempts and will soon be dead.
               description: Then its aggregate is gated. It may pass yet, if its cause is mended in time.
-              runbook_url: docs/runbook.md#outboxattemptsnearlimit
+              runbook_url: docs/operations/runbook.md#outboxattemptsnearlimit
 
   - name: where one attempt is all there is, a message on its way is none
     interval: 15s
@@ -712,7 +712,7 @@ tests:
             exp_annotations:
               summary: The oldest done message is 8d 2h 0m 15s old; a purge should have deleted it.
               description: No dispatcher has a retention and the scheduled outbox purge does not run, or the purge fails.
-              runbook_url: docs/runbook.md#outboxpurgestopped
+              runbook_url: docs/operations/runbook.md#outboxpurgestopped
 
   # ---------------------------------------------------------------------------------------------------------------------
   - name: a backlog that grows for three quarters of an hour is a ticket, estimated in steps or not
@@ -737,7 +737,7 @@ tests:
             exp_annotations:
               summary: The backlog has grown for 45 minutes, to about 4k messages.
               description: Producers write faster than dispatchers deliver. Messages get older from here on.
-              runbook_url: docs/runbook.md#outboxbackloggrowing
+              runbook_url: docs/operations/runbook.md#outboxbackloggrowing
 
   - name: a thousand, a nightly batch, one that stays as it is, and what waits behind gates are none
     interval: 15s
@@ -770,7 +770,7 @@ tests:
             exp_annotations:
               summary: No dispatcher has been at work for 3 minutes.
               description: None runs, none gets through its start, or Prometheus cannot reach them.
-              runbook_url: docs/runbook.md#outboxdispatcherabsent
+              runbook_url: docs/operations/runbook.md#outboxdispatcherabsent
 
   - name: a dispatcher that is started again and again and never gets to work is absent
     interval: 15s
@@ -811,7 +811,7 @@ tests:
             exp_annotations:
               summary: The table was last sampled 5m 1s ago.
               description: Dispatchers live, but get no answer from the database. Metrics of the table are old.
-              runbook_url: docs/runbook.md#outboxsamplestale
+              runbook_url: docs/operations/runbook.md#outboxsamplestale
       - eval_time: 20m
         alertname: OutboxSampleStale
         exp_alerts:
@@ -819,7 +819,7 @@ tests:
             exp_annotations:
               summary: The table was last sampled 15m 1s ago.
               description: Dispatchers live, but get no answer from the database. Metrics of the table are old.
-              runbook_url: docs/runbook.md#outboxsamplestale
+              runbook_url: docs/operations/runbook.md#outboxsamplestale
 
   - name: a sample that is two minutes old exactly is not stale yet
     interval: 15s
@@ -834,7 +834,7 @@ tests:
             exp_annotations:
               summary: The table was last sampled 5m 15s ago.
               description: Dispatchers live, but get no answer from the database. Metrics of the table are old.
-              runbook_url: docs/runbook.md#outboxsamplestale
+              runbook_url: docs/operations/runbook.md#outboxsamplestale
 
   - name: a failover of the database of four minutes does not, and nor do samples two minutes apart
     interval: 15s
@@ -860,12 +860,12 @@ tests:
             exp_annotations:
               summary: behind is 2m 1s behind the newest sample of the table.
               description: This dispatcher gets no answer from the database, and others do.
-              runbook_url: docs/runbook.md#outboxsamplestale
+              runbook_url: docs/operations/runbook.md#outboxsamplestale
           - exp_labels: {severity: ticket, job: outbox, instance: never}
             exp_annotations:
               summary: never has never seen a sample of the table.
               description: This dispatcher gets no answer from the database, and others do.
-              runbook_url: docs/runbook.md#outboxsamplestale
+              runbook_url: docs/operations/runbook.md#outboxsamplestale
 
   # ---------------------------------------------------------------------------------------------------------------------
   - name: an aggregate type without a route pages after 2 minutes, and a dispatcher that has lost the database does not count
@@ -885,7 +885,7 @@ tests:
             exp_annotations:
               summary: "Aggregate types without a route: 2. Their messages wait until one is added."
               description: A dispatcher was started without a --route for them, or a producer writes a wrong type. `outbox status` names them.
-              runbook_url: docs/runbook.md#outboxnoroute
+              runbook_url: docs/operations/runbook.md#outboxnoroute
 
   # ---------------------------------------------------------------------------------------------------------------------
   - name: whatever befalls another outbox is none of ours
@@ -965,7 +965,7 @@ tests:
             exp_annotations:
               summary: "Routes on which dispatchers have disagreed for 10 minutes: 2."
               description: Running dispatchers route one aggregate type to different destinations. Give all the same routes.
-              runbook_url: docs/runbook.md#outboxrouteconflict
+              runbook_url: docs/operations/runbook.md#outboxrouteconflict
       - {eval_time: 13m, alertname: OutboxRouteConflict}
 
   - name: one unsafe message behind an attribute filter pages for an hour
@@ -982,7 +982,7 @@ tests:
             exp_annotations:
               summary: "Subscribers of sns:a may have missed messages within the last hour."
               description: SNS accepted unsafe attribute values, and a subscription filters on attributes.
-              runbook_url: docs/runbook.md#outboxunsafeattributes
+              runbook_url: docs/operations/runbook.md#outboxunsafeattributes
       - {eval_time: 126m, alertname: OutboxUnsafeAttributes}
 
   - name: an unsafe message before the first scrape pages
@@ -998,7 +998,7 @@ tests:
             exp_annotations:
               summary: "Subscribers of sns:a may have missed messages within the last hour."
               description: SNS accepted unsafe attribute values, and a subscription filters on attributes.
-              runbook_url: docs/runbook.md#outboxunsafeattributes
+              runbook_url: docs/operations/runbook.md#outboxunsafeattributes
       - {eval_time: 61m, alertname: OutboxUnsafeAttributes}
 
   - name: an unsafe message behind an unknown or a body filter is a ticket
@@ -1016,12 +1016,12 @@ tests:
             exp_annotations:
               summary: "Subscribers of sns:a may have missed messages within the last hour."
               description: SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
-              runbook_url: docs/runbook.md#outboxunsafeattributes
+              runbook_url: docs/operations/runbook.md#outboxunsafeattributes
           - exp_labels: {severity: ticket, queue: "sns:b"}
             exp_annotations:
               summary: "Subscribers of sns:b may have missed messages within the last hour."
               description: SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
-              runbook_url: docs/runbook.md#outboxunsafeattributes
+              runbook_url: docs/operations/runbook.md#outboxunsafeattributes
 
   - name: unsafe messages without a filter, or of another job, are no alert
     interval: 1m

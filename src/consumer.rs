@@ -2,7 +2,7 @@
 //!
 //! Install [`SCHEMA`], pass each [`Delivery`] to [`deduplicate()`], and poll [`admitted`]. The record is written in the
 //! transaction of the consumer's own change. A message that arrives behind a later one is stored for an operator.
-//! See `docs/consuming.md`.
+//! See `docs/guides/consuming.md`.
 
 use sqlx::{Postgres, Transaction};
 

@@ -191,7 +191,7 @@ fn remedy(error: &sqlx::Error) -> &'static str {
 /// What to do about a statement that failed, where that is known.
 fn remedy_of_statement(error: &sqlx::Error) -> &'static str {
     match error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() {
-        Some("42501") => "; log in as a member of a role that may, see docs/security.md",
+        Some("42501") => "; log in as a member of a role that may, see docs/operations/security.md",
         // a prepared statement that is not there, or is another one's
         Some("26000" | "42P05") => "; DATABASE_URL leads to a pooler in transaction mode: use --pgbouncer",
         _ => "",

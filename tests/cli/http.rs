@@ -75,7 +75,8 @@ async fn what_is_exported_is_what_is_declared_and_nothing_else() {
     for name in exported.iter().filter(|name| !of_the_process(name)) {
         assert!(ALL.iter().any(|metric| metric.name == *name), "{name} is not declared");
     }
-    let documented = include_str!("../../docs/metrics.md").split('`').filter(of_the_process).collect::<BTreeSet<_>>();
+    let documented =
+        include_str!("../../docs/reference/metrics.md").split('`').filter(of_the_process).collect::<BTreeSet<_>>();
     assert_eq!(exported.into_iter().filter(of_the_process).collect::<BTreeSet<_>>(), documented);
 }
 
@@ -265,7 +266,7 @@ async fn an_address_that_is_taken_is_refused_before_anything_else_and_off_answer
 
 #[test]
 fn every_metric_is_in_the_document_as_it_is_declared_and_the_document_names_no_other() {
-    let document = include_str!("../../docs/metrics.md");
+    let document = include_str!("../../docs/reference/metrics.md");
     for metric in ALL {
         let row = document.lines().find(|line| line.starts_with(&format!("| `{}` |", metric.name)));
         let row = row.unwrap_or_else(|| panic!("{} is not documented", metric.name));

@@ -50,7 +50,7 @@ fn every_metric_that_a_dashboard_an_alert_or_the_runbook_names_is_exported() {
             }
         }
     }
-    for file in ["dashboards/alerts.yaml", "dashboards/README.md", "docs/runbook.md"] {
+    for file in ["dashboards/alerts.yaml", "dashboards/README.md", "docs/operations/runbook.md"] {
         // a pattern, two tables and a role; and the beginning of names may stand for all of them
         let others = ["outbox_", "outbox_sample", "outbox_migrations", "outbox_operator"];
         for name in metrics_in(&read(file)).iter().filter(|name| !others.contains(&name.as_str())) {
@@ -108,7 +108,7 @@ fn the_dashboards_have_a_description_a_unit_and_no_data_source_of_their_own_and_
 #[test]
 fn every_alert_has_its_section_in_the_runbook_and_a_severity_and_the_runbook_has_no_other() {
     let alerts = read("dashboards/alerts.yaml");
-    let runbook = read("docs/runbook.md");
+    let runbook = read("docs/operations/runbook.md");
     let names: BTreeSet<_> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     let sections: BTreeSet<_> = runbook
         .lines()
@@ -118,7 +118,7 @@ fn every_alert_has_its_section_in_the_runbook_and_a_severity_and_the_runbook_has
     assert_eq!(names, sections);
     for rule in alerts.split("- alert: ").skip(1) {
         let name = rule.lines().next().unwrap();
-        let link = format!("runbook_url: docs/runbook.md#{}\n", name.to_lowercase());
+        let link = format!("runbook_url: docs/operations/runbook.md#{}\n", name.to_lowercase());
         assert!(rule.contains(&link), "{name}");
         assert!(rule.contains("severity: page") || rule.contains("severity: ticket"), "{name}");
         assert!(rule.contains("summary: "), "{name}");

@@ -197,11 +197,11 @@ async fn a_reader_sees_everything_but_payloads_and_learns_why() {
         }
         insta::allow_duplicates! {
             insta::assert_snapshot!(logins.run("reader", &["show", "1", "--payload"]), @r"
-            stderr: outbox: show the contents: permission denied for table outbox; log in as a member of a role that may, see docs/security.md
+            stderr: outbox: show the contents: permission denied for table outbox; log in as a member of a role that may, see docs/operations/security.md
             exit 1
             ");
             insta::assert_snapshot!(logins.run("reader", &["skip", "1", "--reason=x"]), @r"
-            stderr: outbox: skip: permission denied for table outbox; log in as a member of a role that may, see docs/security.md
+            stderr: outbox: skip: permission denied for table outbox; log in as a member of a role that may, see docs/operations/security.md
             exit 1
             ");
         }

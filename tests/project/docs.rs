@@ -28,28 +28,28 @@ fn rust_sources(folder: &Path, into: &mut String) {
 const DOCUMENTS: [&str; 24] = [
     "README.md",
     "CONTRIBUTING.md",
-    "docs/adopting.md",
-    "docs/configuration.md",
-    "docs/consuming.md",
-    "docs/deploying.md",
-    "docs/embedding.md",
-    "docs/gates.md",
-    "docs/glossary.md",
-    "docs/guarantees.md",
-    "docs/logs.md",
-    "docs/maintenance.md",
-    "docs/producing.md",
-    "docs/schema.md",
-    "docs/architecture.md",
-    "docs/assumptions.md",
-    "docs/testing.md",
-    "docs/failures.md",
-    "docs/metrics.md",
-    "docs/performance.md",
-    "docs/runbook.md",
-    "docs/security.md",
-    "docs/taking-over.md",
-    "docs/topics.md",
+    "docs/guides/adopting.md",
+    "docs/reference/configuration.md",
+    "docs/guides/consuming.md",
+    "docs/operations/deploying.md",
+    "docs/guides/embedding.md",
+    "docs/operations/gates.md",
+    "docs/reference/glossary.md",
+    "docs/reference/guarantees.md",
+    "docs/reference/logs.md",
+    "docs/operations/maintenance.md",
+    "docs/guides/producing.md",
+    "docs/reference/schema.md",
+    "docs/internals/architecture.md",
+    "docs/reference/assumptions.md",
+    "docs/internals/testing.md",
+    "docs/reference/failures.md",
+    "docs/reference/metrics.md",
+    "docs/reference/performance.md",
+    "docs/operations/runbook.md",
+    "docs/operations/security.md",
+    "docs/guides/taking-over.md",
+    "docs/guides/topics.md",
 ];
 
 /// Every text in double quotes between two texts.
@@ -61,7 +61,7 @@ fn strings_between<'a>(text: &'a str, from: &str, to: &str) -> Vec<&'a str> {
 
 #[test]
 fn every_error_code_and_every_trouble_of_a_destination_is_explained_in_failures() {
-    let failures = read("docs/failures.md");
+    let failures = read("docs/reference/failures.md");
     let classify = read("src/publisher/aws/classify.rs");
     let codes = strings_between(&classify, "    Some(match code {", "\n/// Whose fault the refusal of one entry");
     assert!(codes.len() > 60, "{}", codes.len());
@@ -102,7 +102,7 @@ fn logged(source: &str) -> Vec<&str> {
 
 #[test]
 fn every_line_that_is_logged_is_explained() {
-    let logs = read("docs/logs.md");
+    let logs = read("docs/reference/logs.md");
     let mut sources = String::new();
     rust_sources(Path::new("src"), &mut sources);
     let mut lines = logged(&sources);
@@ -141,8 +141,8 @@ fn every_test_that_a_document_names_exists() {
 
 #[test]
 fn the_link_of_a_test_leads_to_the_file_that_has_it() {
-    let architecture = read("docs/architecture.md");
-    let links = architecture.match_indices("`](../").map(|(at, between)| {
+    let architecture = read("docs/internals/architecture.md");
+    let links = architecture.match_indices("`](../../").map(|(at, between)| {
         let name = architecture[..at].rsplit('`').next().unwrap();
         (name, architecture[at + between.len()..].split(')').next().unwrap())
     });
@@ -204,7 +204,7 @@ fn help_of_run() -> String {
 
 #[test]
 fn the_kubernetes_manifest_can_be_read_and_fits_the_program() {
-    let deploying = read("docs/deploying.md");
+    let deploying = read("docs/operations/deploying.md");
     let (_, section) = deploying.split_once("\n## Kubernetes\n").unwrap();
     let (_, manifest) = section.split_once("```yaml\n").unwrap();
     let (manifest, _) = manifest.split_once("```").unwrap();
@@ -240,7 +240,7 @@ fn the_configuration_table_names_every_flag_of_run_and_no_other() {
     };
     let of_help: BTreeSet<_> =
         help.lines().filter(|line| line.trim_start().starts_with('-')).filter_map(flags_of_line).collect();
-    let configuration = read("docs/configuration.md");
+    let configuration = read("docs/reference/configuration.md");
     let table = configuration.split("## Every command").nth(1).unwrap().split("## Sizing").next().unwrap();
     let of_table: BTreeSet<_> = table
         .lines()

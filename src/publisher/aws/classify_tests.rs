@@ -171,9 +171,9 @@ fn a_code_counts_the_same_in_every_spelling() {
     }
 }
 
-/// What the table of `docs/failures.md` says of each code of the SQS API reference.
+/// What the table of `docs/reference/failures.md` says of each code of the SQS API reference.
 fn reference() -> Vec<(String, Option<Cause>)> {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/failures.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/failures.md");
     let failures = std::fs::read_to_string(path).unwrap();
     let (_, table) = failures.split_once("| code | what AWS says | whose fault it is here |\n|---|---|---|\n").unwrap();
     let rows = table.lines().take_while(|line| line.starts_with('|')).map(|line| {

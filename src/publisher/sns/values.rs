@@ -1,6 +1,6 @@
 //! Attribute values that SQS delivers and SNS may not. Pure.
 //!
-//! `docs/assumptions.md` says which of these rules are documented, reported or assumed.
+//! `docs/reference/assumptions.md` says which of these rules are documented, reported or assumed.
 
 use crate::message::Message;
 use crate::sendable::{AGGREGATE_TYPE, EVENT_TYPE};
