@@ -276,15 +276,24 @@ RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
     late outbox_consumer_late;
 BEGIN
+    -- An operator who dismissed a copy of this message may have applied it manually.
+    PERFORM FROM outbox_consumer_late AS l
+    WHERE (l.aggregate_id, l.id, l.state) = (m.aggregate_id, message_id, 'dismissed')
+      AND ('' IN (l.consumer, m.consumer) OR l.consumer = m.consumer) AND '' IN (l.source, m.source);
+    IF FOUND THEN
+        why := 'same_id';
+    END IF;
     INSERT INTO outbox_consumer_late AS l
         (consumer, source, aggregate_type, aggregate_id, id, deduplication_id, result, cause, message)
     VALUES (m.consumer, m.source, m.aggregate_type, m.aggregate_id, message_id, deduplication,
             CASE why WHEN 'overtaken' THEN 'late' ELSE 'unknown' END, why, contents)
     ON CONFLICT ON CONSTRAINT outbox_consumer_late_key DO UPDATE SET state = l.state
     RETURNING * INTO late;
-    RAISE WARNING 'outbox: % message % of aggregate % was not applied (consumer %, entry %, %): '
+    RAISE WARNING 'outbox: % message % of aggregate % was not applied (%, entry %, %): '
         'see `outbox consumer late`',
-        late.result, message_id, to_json(m.aggregate_id), to_json(m.consumer), late.entry, late.state;
+        late.result, message_id, to_json(m.aggregate_id),
+        coalesce('consumer ' || to_json(nullif(m.consumer, ''))::text, 'legacy form'),
+        late.entry, late.state;
     RETURN late.result;
 END
 $$;
@@ -428,6 +437,11 @@ BEGIN
           AND outbox_consumer_lookup(m, id) IN ('duplicate', 'unknown'))
     THEN
         PERFORM outbox_consumer_report(raised.legacy, '', id, 'overtaken', NULL);
+    ELSIF outbox_consumer_lookup(raised.legacy, id) IN ('new', 'late')
+        AND (SELECT count(*) > 1 FROM outbox_consumer_assignments AS a WHERE a.has_marks)
+    THEN
+        -- The new form has applied this id, but perhaps for another consumer or source.
+        PERFORM outbox_consumer_report(raised.legacy, '', id, 'same_id', NULL);
     END IF;
     RETURN raised.is_raised;
 END

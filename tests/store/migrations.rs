@@ -182,7 +182,7 @@ async fn every_column_of_the_outbox_is_explained_in_the_database() {
 async fn the_committed_query_data_matches_the_migrated_schema() {
     let database = Database::new().await;
     let store = database.store().await;
-    sqlx::raw_sql(consumer::TABLE).execute(store.pool()).await.unwrap();
+    sqlx::raw_sql(consumer::SCHEMA).execute(store.pool()).await.unwrap();
     let mut checked = BTreeSet::new();
     for entry in std::fs::read_dir(".sqlx").unwrap() {
         let text = std::fs::read_to_string(entry.unwrap().path()).unwrap();

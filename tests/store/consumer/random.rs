@@ -158,7 +158,9 @@ impl World {
 
     /// The operator trusts `late`, and checks the consumer's data for `unknown`.
     async fn resolve(&mut self) {
-        for (late, key) in self.reported().await {
+        for (listed, key) in self.reported().await {
+            // the dismissal of a copy may have changed it
+            let late = self.db.store.late_messages(Some(listed.entry - 1), 1).await.unwrap().remove(0);
             let is_applied = self.truth.applied.contains(&key);
             assert!(!is_applied || late.result == "unknown", "late, but applied: {late:?}");
             let resolution = match self.rng.random_range(0..8) {

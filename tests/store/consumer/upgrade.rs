@@ -159,3 +159,31 @@ async fn a_rollback_to_the_released_schema_applies_nothing_twice() {
     assert!(!db.consume("42", 4).await && db.consume("42", 5).await);
     assert_eq!(db.receive([4, 5, 6].map(order)).await, "duplicate duplicate new");
 }
+
+#[tokio::test]
+async fn a_copy_of_a_dismissed_message_is_not_admitted_as_late() {
+    for arrives_first in [true, false] {
+        let it = Fixture::new().await;
+        it.assign("billing", Assignment::Source("shop-1")).await;
+        assert_eq!([it.consume("42", 20).await, it.consume("42", 15).await], [true, false]);
+        if arrives_first {
+            assert_eq!(it.receive([order(15)]).await, "late");
+        }
+        it.resolve(&[1], Resolution::Dismiss).await.unwrap();
+        if !arrives_first {
+            assert_eq!(it.receive([order(15)]).await, "unknown");
+        }
+        assert_eq!(it.resolve(&[2], Resolution::Admit).await, Err(Refusal::Unknown(2)));
+    }
+}
+
+#[tokio::test]
+async fn the_legacy_form_reports_a_message_that_another_consumer_may_have_taken() {
+    let it = Fixture::new().await;
+    for consumer in ["billing", "shipping"] {
+        it.assign(consumer, Assignment::Source("shop-1")).await;
+    }
+    assert_eq!(it.receive_as("shipping", &order(12)).await, "new");
+    assert!(!it.consume("42", 12).await);
+    assert_eq!(it.listed().await, "12 same_id open");
+}

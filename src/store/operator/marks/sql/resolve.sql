@@ -1,5 +1,5 @@
 -- Called by Store::resolve_late. Admits ($2) or dismisses all of the entries $1, or none of them.
--- Locks the entries in order; waits for a consumer that is applying one.
+-- Locks the entries in order, then their copies; waits for a consumer that is applying one.
 -- Zero rows: done. Otherwise the first entry that prevents it.
 WITH listed AS MATERIALIZED (
     SELECT entry, result, message IS NOT NULL AS is_stored
@@ -18,7 +18,14 @@ WITH listed AS MATERIALIZED (
     SET state = CASE WHEN $2 THEN 'admitted' ELSE 'dismissed' END,
         message = CASE WHEN $2 THEN message END
     WHERE entry = ANY (ARRAY(SELECT entry FROM listed)) AND NOT EXISTS (SELECT FROM refused)
-    RETURNING entry, result, id, aggregate_id, consumer
+    RETURNING entry, result, id, aggregate_id, consumer, source
+), copies AS (
+    -- A dismissed message may have been applied manually, so its copies are no longer simply late.
+    UPDATE outbox_consumer_late AS c
+    SET result = 'unknown', cause = 'same_id'
+    FROM resolved AS r
+    WHERE NOT $2 AND (c.aggregate_id, c.id, c.state) = (r.aggregate_id, r.id, 'open')
+      AND c.entry <> ALL ($1) AND r.consumer IN ('', c.consumer) AND '' IN (c.source, r.source)
 ), audited AS (
     INSERT INTO outbox_consumer_audit (acted_by, reason, action, subject)
     SELECT $4::text, $5::text, CASE WHEN $2 THEN 'admit' ELSE 'dismiss' END,
