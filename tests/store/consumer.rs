@@ -5,6 +5,7 @@ use sqlx::{AssertSqlSafe, Executor as _, PgConnection, PgPool};
 
 use test_support::{self, Database, Postgres};
 
+mod drift;
 mod fixture;
 mod identity;
 mod late;

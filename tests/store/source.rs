@@ -67,3 +67,13 @@ async fn a_name_that_no_deduplication_id_can_hold_is_rejected() {
         assert!(matches!(stored, Err(SourceError::Invalid)), "{name}: {stored:?}");
     }
 }
+
+#[tokio::test]
+async fn a_repair_restores_the_source_that_was_set() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    store.set_source(NewSource::Named("shop"), "ann", "why").await.unwrap();
+    test_support::execute(&store, "DELETE FROM outbox_identity").await;
+    store.repair().await.unwrap();
+    assert_eq!(store.source().await.unwrap(), "shop");
+}

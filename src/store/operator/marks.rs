@@ -2,6 +2,7 @@
 
 use crate::store::{Store, StoreError, failed};
 
+mod drift;
 mod late;
 mod settings;
 

@@ -86,6 +86,7 @@ impl Catalog {
                 ("table", Some(found)) => drift.extend(table(object, found)),
                 (_, Some(found)) if found != object.definition => {
                     let fault = format!("{} was changed ({})", object.title, difference(object.definition, found));
+                    let fault = fault.replace(":\"schema\"", self.tables.first().map_or("", |table| &table.schema));
                     drift.push(Drift::repairable(fault, self.ddl(object)));
                 }
                 (_, None) if !object.is_optional => drift.push(self.missing(object, expected)),

@@ -15,6 +15,11 @@ pub(super) const SETTINGS: &str = "SET LOCAL TimeZone = 'UTC'; SET LOCAL DateSty
     SET LOCAL standard_conforming_strings = on; SET LOCAL lock_timeout = '2s'; \
     SET LOCAL client_min_messages = error";
 
+/// Consumers identify messages by the source, so a repair must not change it.
+const RESTORE_SOURCE: &str = "INSERT INTO outbox_identity (source) VALUES (coalesce((SELECT after ->> 'source' \
+    FROM outbox_audit WHERE kind = 'outbox' AND action = 'source' ORDER BY id DESC LIMIT 1), outbox_location())) \
+    ON CONFLICT DO NOTHING";
+
 /// The result of a comparison.
 pub(super) struct Compared {
     pub(super) drift: Vec<Drift>,
@@ -37,6 +42,11 @@ impl Store {
             Severity::Index => Check::problem(INDEXES, drift),
         };
         let mut checks: Vec<_> = drift.iter().map(check).collect();
+        match tokio::time::timeout_at(deadline, self.consumer_drift()).await {
+            Ok(Ok(found)) => checks.extend(found),
+            Ok(Err(error)) => checks.push(Check::new(DRIFT, State::Unknown, error.to_string())),
+            Err(_) => checks.push(Check::new(DRIFT, State::Unknown, "the comparison timed out: check again")),
+        }
         if checks.iter().all(|check| check.name != INDEXES) {
             let indexes = object::expected().into_iter().filter(Object::is_dispatch_index).count();
             checks.insert(0, Check::ok(INDEXES, format!("{indexes} present and valid")));
@@ -91,6 +101,16 @@ impl Store {
     ) -> Result<(), sqlx::Error> {
         let name = object.parent;
         let (is_allowed, query, drift) = match (object.kind, &table.sequence) {
+            ("row", _) if name == "outbox_identity" => (
+                table.is_readable,
+                format!("SELECT NOT EXISTS (SELECT FROM {name})"),
+                Drift::repairable(
+                    format!(
+                        "the row of {name} is missing (restored with the last audited source, or else the default)"
+                    ),
+                    RESTORE_SOURCE,
+                ),
+            ),
             ("row", _) => (
                 table.is_readable,
                 format!("SELECT NOT EXISTS (SELECT FROM {name})"),

@@ -1,0 +1,34 @@
+//! Changes to a consumer's schema are reported.
+
+use ordered_outbox::consumer::SCHEMA;
+
+use super::fixture::Fixture;
+use test_support::Postgres;
+
+#[tokio::test]
+async fn each_change_is_reported_until_its_remedy_is_applied() {
+    let changes = [
+        (
+            "ALTER TABLE outbox_consumer_marks SET UNLOGGED",
+            "is unlogged",
+            "ALTER TABLE outbox_consumer_marks SET LOGGED",
+        ),
+        ("DROP TABLE outbox_consumer_redriven", "public.outbox_consumer_redriven is missing", SCHEMA),
+        ("ALTER FUNCTION outbox_deduplicate RESET ALL", "function public.outbox_deduplicate", SCHEMA),
+        (
+            "CREATE OR REPLACE FUNCTION outbox_consume(aggregate_id text, id bigint) RETURNS boolean RETURN false",
+            "function public.outbox_consume",
+            SCHEMA,
+        ),
+    ];
+    for (postgres, _) in Postgres::all() {
+        let it = Fixture::with(postgres, SCHEMA).await;
+        for (change, finding, remedy) in changes {
+            it.execute(change).await;
+            let found = it.store.consumer_drift().await.unwrap();
+            assert!(found.len() == 1 && found[0].finding.contains(finding), "{change}: {found:?}");
+            it.execute(remedy).await;
+            assert_eq!(it.store.consumer_drift().await.unwrap(), []);
+        }
+    }
+}
