@@ -7,15 +7,15 @@ WORKDIR /build
 COPY . .
 # for example `opentelemetry`
 ARG FEATURES=
-RUN cargo build --profile production --locked --bin outbox --features "${FEATURES}"
+RUN cargo build --release --locked --bin outbox --features "${FEATURES}"
 
 FROM ${BASE_IMAGE}
 LABEL org.opencontainers.image.title="ordered-outbox" \
-      org.opencontainers.image.description="Ordered per-aggregate transactional outbox dispatcher: PostgreSQL to Amazon SQS FIFO" \
+      org.opencontainers.image.description="Ordered per-aggregate transactional outbox dispatcher: PostgreSQL to Amazon SQS and SNS FIFO" \
       org.opencontainers.image.licenses="MIT OR Apache-2.0"
-COPY --from=build /build/target/production/outbox /usr/local/bin/outbox
-# a number, so that Kubernetes can tell that it is not root
+COPY --from=build /build/target/release/outbox /usr/local/bin/outbox
+# Numeric, so that Kubernetes can verify runAsNonRoot.
 USER 65532:65532
 EXPOSE 9464
-# not through a shell, so that SIGTERM arrives
+# Exec form, so that the process receives SIGTERM.
 ENTRYPOINT ["/usr/local/bin/outbox"]

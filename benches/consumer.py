@@ -79,7 +79,7 @@ def measure(url: str) -> None:
     with tempfile.TemporaryDirectory() as folder:
         times = latencies(url, pathlib.Path(folder))
     print("variant | median us | mean us | WAL bytes | bytes per aggregate | bytes per id")
-    for name, own, sizes in zip(VARIANTS, times, space):
+    for name, own, sizes in zip(VARIANTS, times, space, strict=True):
         time = [f"{of(own):.0f} ({of(own) / of(times[0]):.2f}x)" for of in (statistics.median, statistics.mean)]
         print(name, *time, sizes, sep=" | ")
 

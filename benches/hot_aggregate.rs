@@ -1,22 +1,19 @@
 //! One aggregate and a publisher that takes 10 ms: strictly one message a round trip, or up to ten with group batching.
 
-#[path = "support/mod.rs"]
-mod support;
-
 use std::time::{Duration, Instant};
 
 use ordered_outbox::{Dispatcher, DispatcherConfig};
 
-use support::accepting::{Accepting, Countdown};
-use support::database::Database;
-use support::quick_or;
-use support::report::Report;
-use support::table::Table;
+use bench_support::accepting::{Accepting, Countdown};
+use bench_support::database::Database;
+use bench_support::quick_or;
+use bench_support::report::Report;
+use bench_support::table::Table;
 
 const LATENCY: Duration = Duration::from_millis(10);
 
 fn main() {
-    support::run(async {
+    bench_support::run(async {
         let mut report = Report::new("hot_aggregate");
         let strict = DispatcherConfig::default();
         let batching = DispatcherConfig { group_batching: 10, ..strict.clone() };

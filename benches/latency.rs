@@ -1,8 +1,5 @@
 //! From a producer's commit to the publisher's acceptance, at 500 messages a second over 1,000 aggregates.
 
-#[path = "support/mod.rs"]
-mod support;
-
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -14,12 +11,12 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-use support::accepting::{SQS, accepted};
-use support::database::Database;
-use support::report::Report;
-use support::samples::{Samples, ms};
-use support::table::Table;
-use support::{progress, quick_or};
+use bench_support::accepting::{SQS, accepted};
+use bench_support::database::Database;
+use bench_support::report::Report;
+use bench_support::samples::{Samples, ms};
+use bench_support::table::Table;
+use bench_support::{progress, quick_or};
 
 const RATE: u32 = 500;
 const AGGREGATES: u32 = 1_000;
@@ -59,7 +56,7 @@ struct Commit {
 }
 
 fn main() {
-    support::run(async {
+    bench_support::run(async {
         let mut report = Report::new("latency");
         let run_length = quick_or(Duration::from_secs(8), Duration::from_mins(1));
         let scenario = format!("{RATE} messages/s for {} s over 1,000 aggregates", run_length.as_secs());

@@ -3,20 +3,17 @@
 //! The whole loop runs on one thread, so that a recorder can be taken away between two runs, and so that its processor time
 //! is that of one thread: `/proc/thread-self/schedstat`, which only Linux has.
 
-#[path = "support/mod.rs"]
-mod support;
-
 use std::time::Duration;
 
+use bench_support::accepting::{Accepting, Countdown};
+use bench_support::database::Database;
+use bench_support::progress;
+use bench_support::quick_or;
+use bench_support::report::Report;
+use bench_support::samples::Samples;
+use bench_support::table::Table;
 use metrics::NoopRecorder;
 use ordered_outbox::{Dispatcher, DispatcherConfig, Exporter};
-use support::accepting::{Accepting, Countdown};
-use support::database::Database;
-use support::progress;
-use support::quick_or;
-use support::report::Report;
-use support::samples::Samples;
-use support::table::Table;
 
 /// Neighbours in time are compared, many times: what else the machine does changes a run by a fifth.
 fn rounds() -> usize {
@@ -27,7 +24,7 @@ fn rounds() -> usize {
 const LIMIT: f64 = 1.15;
 
 fn main() {
-    if !support::is_benching() {
+    if !bench_support::is_benching() {
         return;
     }
     if !cfg!(target_os = "linux") {

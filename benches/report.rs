@@ -1,20 +1,17 @@
 //! Puts together what the other benches found: one table, and `target/bench/report.json`.
 
-#[path = "support/mod.rs"]
-mod support;
-
 use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{Cell, CellAlignment, Table};
 use sqlx::{Connection as _, PgConnection};
 
-use support::report::{Asked, Report, Row, folder};
-use support::{BATCH, count, is_quick};
+use bench_support::report::{Asked, Report, Row, folder};
+use bench_support::{BATCH, count, is_quick};
 
 const BENCHES: [&str; 9] =
     ["claim", "dispatch", "retention", "hot_aggregate", "latency", "producers", "memory", "metrics_cost", "baseline"];
 
 fn main() {
-    support::run(async {
+    bench_support::run(async {
         let mut rows = Vec::new();
         let mut asked = Vec::new();
         for bench in BENCHES {

@@ -3,24 +3,21 @@
 //! Both dispatch for the same time, on copies of one table with more than either gets done. Vacuum, which a purge gives work to as
 //! well, is off.
 
-#[path = "support/mod.rs"]
-mod support;
-
 use std::time::{Duration, Instant};
 
 use ordered_outbox::{Dispatcher, DispatcherConfig};
 
-use support::accepting::{Accepting, Countdown};
-use support::database::Database;
-use support::report::Report;
-use support::samples::Samples;
-use support::table::Table;
-use support::{progress, quick_or};
+use bench_support::accepting::{Accepting, Countdown};
+use bench_support::database::Database;
+use bench_support::report::Report;
+use bench_support::samples::Samples;
+use bench_support::table::Table;
+use bench_support::{progress, quick_or};
 
 const RETENTION: Duration = Duration::from_hours(7 * 24);
 
 fn main() {
-    support::run(async {
+    bench_support::run(async {
         let time = quick_or(Duration::from_millis(2_500), Duration::from_secs(20));
         let table = Table::done(quick_or(100_000, 1_000_000), quick_or(200_000, 1_000_000));
         let template = Database::load(&table).await;

@@ -46,6 +46,9 @@ use upkeep::reporter::Reporter;
 use upkeep::{inversions, purger, reaper, sampler};
 use wakeup::Wakeup;
 
+// For the claim benchmark only; not part of the stable API.
+#[doc(hidden)]
+pub use claim::cursor::Cursor;
 pub use routes::check_route_conflicts;
 pub use summary::Summary;
 

@@ -10,23 +10,21 @@
 //! ```
 
 mod supply;
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::time::Duration;
 
 use criterion::{BenchmarkId, Criterion, SamplingMode};
 use tokio::runtime::Runtime;
 
+use bench_support::database::Database;
+use bench_support::quick_or;
+use bench_support::report::Report;
+use bench_support::samples::{Samples, ms};
+use bench_support::table::Table;
 use supply::{Claimer, Supply};
-use support::database::Database;
-use support::quick_or;
-use support::report::Report;
-use support::samples::{Samples, ms};
-use support::table::Table;
 
 fn main() {
-    if !support::is_benching() {
+    if !bench_support::is_benching() {
         return;
     }
     let runtime = Runtime::new().unwrap();

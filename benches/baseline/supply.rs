@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use ordered_outbox::store::{Look, Session, Window};
 use sqlx::PgPool;
 
-use super::support::database::Database;
-use super::support::{BATCH, naive, ours};
+use bench_support::database::Database;
+use bench_support::{BATCH, naive, ours};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Claimer {

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use ordered_outbox::dispatcher::Cursor;
 use ordered_outbox::store::{Claim, ClaimRequest, Look, Session};
 use ordered_outbox::{Message, Store};
 use tokio::time::Instant;
 
-use super::cursor::Cursor;
 use super::scenario::Scenario;
-use super::support::database::Database;
-use super::support::samples::{Samples, ms};
-use super::support::{BATCH, ours, quick_or};
+use bench_support::database::Database;
+use bench_support::samples::{Samples, ms};
+use bench_support::{BATCH, ours, quick_or};
 
 /// Rows of one step of parking, as the dispatcher parks.
 const PARK_STEP: u32 = 500;

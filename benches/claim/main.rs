@@ -5,30 +5,18 @@
 //! waits has been parked. What the first claim of a new connection on such a table takes, which reads it into PostgreSQL's
 //! memory, is reported by itself. The naive loop's rows are finalized in bulk between its claims, untimed.
 
-// the dispatcher's own rules, which the library keeps to itself
-#[allow(dead_code, reason = "a bench without a harness compiles its unit tests and runs none")]
-#[path = "../../src/dispatcher/claim/aside.rs"]
-mod aside;
-#[allow(dead_code, reason = "a bench without a harness compiles its unit tests and runs none")]
-#[path = "../../src/dispatcher/claim/cursor.rs"]
-mod cursor;
 mod looker;
 mod scenario;
-#[path = "../support/mod.rs"]
-mod support;
 
-// cursor.rs names it so
-use ordered_outbox::store;
-
+use bench_support::report::Report;
+use bench_support::samples::{Samples, ms};
+use bench_support::{naive, progress, quick_or};
 use looker::{Claims, Ours};
 use scenario::Scenario;
-use support::report::Report;
-use support::samples::{Samples, ms};
-use support::{naive, progress, quick_or};
 
 use std::time::{Duration, Instant};
 
-use support::database::Database;
+use bench_support::database::Database;
 
 /// Everything about one scenario that a ratio is made of.
 struct Found {
@@ -37,7 +25,7 @@ struct Found {
 }
 
 fn main() {
-    support::run(async {
+    bench_support::run(async {
         let mut report = Report::new("claim");
         let mut found = Vec::new();
         for scenario in scenario::all() {

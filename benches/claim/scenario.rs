@@ -2,9 +2,9 @@
 
 use sqlx::PgConnection;
 
-use super::support::database::Database;
-use super::support::quick_or;
-use super::support::table::Table;
+use bench_support::database::Database;
+use bench_support::quick_or;
+use bench_support::table::Table;
 
 pub(crate) struct Scenario {
     pub(crate) name: String,

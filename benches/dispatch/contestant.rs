@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use ordered_outbox::{Dispatcher, DispatcherConfig, Store};
 use tokio::task::JoinSet;
 
-use super::support::accepting::{Accepting, Countdown};
-use super::support::database::Database;
-use super::support::{self, quick_or};
+use bench_support::accepting::{Accepting, Countdown};
+use bench_support::database::Database;
+use bench_support::quick_or;
 
 /// What a loop did.
 pub(crate) struct Measured {
@@ -100,13 +100,13 @@ pub(crate) async fn naive(template: &Database, deliverable: u64, workers: u32) -
             let pool = pool.clone();
             running.spawn(async move {
                 while done.load(Ordering::Relaxed) < deliverable && Instant::now() < give_up {
-                    let claimed = support::naive::claim(&pool, &format!("worker-{worker}")).await;
+                    let claimed = bench_support::naive::claim(&pool, &format!("worker-{worker}")).await;
                     if claimed.is_empty() {
                         // the others hold every head; its own pause would be longer
                         tokio::time::sleep(Duration::from_millis(10)).await;
                     }
                     for row in claimed {
-                        assert!(support::naive::mark_done(&pool, row.0, row.1).await);
+                        assert!(bench_support::naive::mark_done(&pool, row.0, row.1).await);
                         done.fetch_add(1, Ordering::Relaxed);
                     }
                 }

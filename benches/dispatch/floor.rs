@@ -4,8 +4,8 @@
 use std::time::Instant;
 
 use super::contestant::{Measured, measured};
-use super::support::BATCH;
-use super::support::database::Database;
+use bench_support::BATCH;
+use bench_support::database::Database;
 
 const CLAIM: &str = "UPDATE outbox SET status = 'processing', lease_owner = 'floor', \
      lease_until = now() + interval '1 minute', lease_version = lease_version + 1, attempts = attempts + 1 \

@@ -5,16 +5,14 @@
 
 mod contestant;
 mod floor;
-#[path = "../support/mod.rs"]
-mod support;
 
+use bench_support::database::Database;
+use bench_support::progress;
+use bench_support::quick_or;
+use bench_support::report::Report;
+use bench_support::samples::Samples;
+use bench_support::table::Table;
 use contestant::{Measured, naive, ours};
-use support::database::Database;
-use support::progress;
-use support::quick_or;
-use support::report::Report;
-use support::samples::Samples;
-use support::table::Table;
 
 use std::collections::BTreeMap;
 
@@ -76,7 +74,7 @@ fn groups() -> Vec<Group> {
 }
 
 fn main() {
-    support::run(async {
+    bench_support::run(async {
         let mut report = Report::new("dispatch");
         let mut rates = Rates::new();
         for Group { rounds, scenarios } in groups() {

@@ -5,20 +5,18 @@
 //! are on, and nobody scrapes them. What is resident is reported by `/proc/PID/status`, which only Linux has.
 
 mod program;
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bench_support::database::Database;
+use bench_support::progress;
+use bench_support::report::Report;
+use bench_support::table::Table;
+use bench_support::{count, quick_or};
 use program::{Memory, Run};
 use rand::distr::{Alphanumeric, SampleString as _};
-use support::database::Database;
-use support::progress;
-use support::report::Report;
-use support::table::Table;
-use support::{count, quick_or};
 use test_support::sqs::{Fault, Sqs};
 
 const PAYLOAD_BYTES: usize = 900_000;
@@ -33,7 +31,7 @@ struct Scenario {
 }
 
 fn main() {
-    support::run(async {
+    bench_support::run(async {
         if !cfg!(target_os = "linux") {
             eprintln!("memory: NOT MEASURED, only Linux tells the peak of another process");
             return;

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 
-use super::support::database::Database;
-use super::support::process::{resident, terminate};
-use super::support::samples::Samples;
+use bench_support::database::Database;
+use bench_support::process::{resident, terminate};
+use bench_support::samples::Samples;
 use test_support::sqs::Sqs;
 
 pub(crate) struct Memory {

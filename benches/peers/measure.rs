@@ -11,10 +11,10 @@ use tokio::time::{sleep, timeout};
 use super::meter::{Meter, Reading};
 use super::peer::Peer;
 use super::scenario::Scenario;
-use super::support::database::Database;
-use super::support::quick_or;
-use super::support::samples::{Samples, ms};
 use super::witness::{Checked, Witness};
+use bench_support::database::Database;
+use bench_support::quick_or;
+use bench_support::samples::{Samples, ms};
 
 /// For a message that comes alone or first, and for the answers of a producer.
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -8,7 +8,7 @@ use sqlx::PgPool;
 use sqlx::postgres::PgPoolOptions;
 use tokio::task::JoinSet;
 
-use super::support::naive::{Claimed, claim, mark_done};
+use bench_support::naive::{Claimed, claim, mark_done};
 use test_support::queue;
 
 /// What this program is started with to be the naive loop.

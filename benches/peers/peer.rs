@@ -7,8 +7,8 @@ use tokio::process::{Child, Command};
 
 use super::naive;
 use super::scenario::Load;
-use super::support::database::{Database, execute};
 use super::witness::Witness;
+use bench_support::database::{Database, execute};
 use test_support::sqs::goes_by_topics;
 
 #[derive(Debug, PartialEq, Eq)]

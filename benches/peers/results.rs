@@ -5,9 +5,9 @@ use serde::Serialize;
 use super::measure::Measured;
 use super::peer::Peer;
 use super::scenario::Scenario;
-use super::support::report;
-use super::support::samples::Samples;
-use super::support::{count, is_quick};
+use bench_support::report;
+use bench_support::samples::Samples;
+use bench_support::{count, is_quick};
 
 #[derive(Serialize)]
 pub(crate) struct Results {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::support::{count, quick_or};
+use bench_support::{count, quick_or};
 
 pub(crate) struct Scenario {
     pub(crate) key: char,

@@ -10,11 +10,11 @@ use sqlx::PgPool;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::support::accepting::{Accepting, Countdown, SQS, accepted};
-use crate::support::database::Database;
-use crate::support::report::Report;
-use crate::support::samples::Samples;
-use crate::support::{progress, quick_or};
+use bench_support::accepting::{Accepting, Countdown, SQS, accepted};
+use bench_support::database::Database;
+use bench_support::report::Report;
+use bench_support::samples::Samples;
+use bench_support::{progress, quick_or};
 
 /// Accepts at once, and reports when.
 struct Telling(mpsc::UnboundedSender<Instant>);

@@ -1,8 +1,5 @@
 //! What the order guard and the wake-up cost producers, and how soon a message is taken by a dispatcher that slept.
 
-#[path = "../support/mod.rs"]
-mod support;
-
 mod idle;
 mod producing;
 
@@ -11,16 +8,16 @@ use std::time::Duration;
 use ordered_outbox::{Dispatcher, DispatcherConfig};
 use tokio_util::sync::CancellationToken;
 
+use bench_support::accepting::{Accepting, Countdown};
+use bench_support::database::Database;
+use bench_support::report::Report;
+use bench_support::samples::Samples;
+use bench_support::table::Table;
+use bench_support::{progress, quick_or};
 use producing::{Way, many, singly, turn_of};
-use support::accepting::{Accepting, Countdown};
-use support::database::Database;
-use support::report::Report;
-use support::samples::Samples;
-use support::table::Table;
-use support::{progress, quick_or};
 
 fn main() {
-    support::run(async {
+    bench_support::run(async {
         let mut report = Report::new("producers");
         let empty = Database::load(&Table::empty()).await;
         guard(&empty, &mut report).await;

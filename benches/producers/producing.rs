@@ -6,7 +6,7 @@ use ordered_outbox::{NewMessage, enqueue, enqueue_many};
 use sqlx::{PgPool, Postgres, Transaction};
 use tokio::task::JoinSet;
 
-use crate::support::database::Database;
+use bench_support::database::Database;
 
 const PAYLOAD: &str = r#"{"order": 42, "total_cents": 1999}"#;
 

@@ -13,8 +13,8 @@ use tokio::task::JoinSet;
 use tokio::time::interval;
 use tokio_util::sync::CancellationToken;
 
-use super::support::count;
-use super::support::samples::{Samples, ms};
+use bench_support::count;
+use bench_support::samples::{Samples, ms};
 use test_support::Database;
 use test_support::sqs::Entry;
 

@@ -8,19 +8,17 @@ mod load;
 mod measures;
 mod plot;
 mod record;
-#[path = "../support/mod.rs"]
-mod support;
 
 use std::io::IsTerminal as _;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use bench_support::process::terminate;
 use indicatif::{ProgressBar, ProgressStyle};
 use load::{Load, Witness};
 use measures::{RETENTION, Sampler};
 use record::Record;
-use support::process::terminate;
 use test_support::sqs::{Fault, Sqs};
 use test_support::{Database, eventually};
 use tokio::process::{Child, Command};
@@ -32,7 +30,7 @@ const BETWEEN_REPORTS: usize = 12;
 
 fn main() {
     let mut is_steady = true;
-    support::run(async { is_steady = soak(length()).await });
+    bench_support::run(async { is_steady = soak(length()).await });
     if !is_steady {
         std::process::exit(1);
     }

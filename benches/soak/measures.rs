@@ -7,8 +7,8 @@ use sqlx::{Connection as _, PgConnection};
 use tokio::process::Child;
 
 use super::load::Witness;
-use super::support::count;
-use super::support::process::resident;
+use bench_support::count;
+use bench_support::process::resident;
 use test_support::Database;
 
 /// Of the dispatchers, and the least there is: what is old enough to be purged comes early in the run.

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::measures::{MEASURES, Measure, Sample, number};
 use super::plot;
-use super::support::samples::Samples;
+use bench_support::samples::Samples;
 
 /// Less shows nothing: vacuum comes once a minute, and each half should see one.
 const LEAST: Duration = Duration::from_secs(110);

@@ -26,7 +26,7 @@ use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
 
 mod aside;
-mod cursor;
+pub(super) mod cursor;
 pub(super) mod listener;
 pub(super) mod lost;
 pub(super) mod parker;

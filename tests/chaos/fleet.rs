@@ -114,6 +114,7 @@ impl Member {
 impl<'a> Fleet<'a> {
     pub(crate) fn start(links: &'a [Links], network: Option<&'a Network>, folder: &'a Path) -> Self {
         let faketime = installed_faketime();
+        assert!(faketime.is_some() || std::env::var_os("CI").is_none(), "faketime is missing: run `make tools`");
         let (refused, crashes) = (0, Vec::new());
         let mut fleet = Self { links, network, faketime, members: Vec::new(), folder, starts: 0, refused, crashes };
         for slot in 0..links.len() {

@@ -109,7 +109,7 @@ async fn what_was_published_is_counted_and_the_table_is_sampled() {
         (&of_queue("outbox_request_entries_sum"), 3.0),
         (&of_queue("outbox_requests_in_flight"), 0.0),
         (&of_queue("outbox_breaker_state"), 0.0),
-        ("outbox_build_info{version=\"0.1.0\"}", 1.0),
+        (concat!("outbox_build_info{version=\"", env!("CARGO_PKG_VERSION"), "\"}"), 1.0),
     ] {
         assert_eq!(value(&scrape, series), Some(expected), "{series}");
     }

@@ -20,6 +20,7 @@ async fn pg_dump(store: &Store, major: i32) -> Option<PathBuf> {
     };
     let found = [Path::new(&folder).join("pg_dump"), "pg_dump".into()].into_iter().find(fits);
     if found.is_none() {
+        assert!(std::env::var_os("CI").is_none(), "pg_dump {major} is missing: install postgresql-client-{major}");
         eprintln!("NOT TESTED with pg_dump: there is none for PostgreSQL {major}");
     }
     found

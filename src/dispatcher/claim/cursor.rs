@@ -47,7 +47,7 @@ const TAKE_OVER_FOR: Duration = Duration::from_secs(1);
 
 /// Scans due rows front to back, and from the front again.
 #[derive(Debug)]
-pub(super) struct Cursor {
+pub struct Cursor {
     from: Option<Position>,
     tail: Option<Position>,
     window: u32,
@@ -74,7 +74,8 @@ struct CatchUp {
 
 impl Cursor {
     /// At the front. A window is at least `min_window` rows: a batch, which is enough when no row waits behind another.
-    pub(super) fn new(min_window: u32, now: Instant) -> Self {
+    #[must_use]
+    pub fn new(min_window: u32, now: Instant) -> Self {
         let mut cursor = Self {
             from: None,
             tail: None,
@@ -93,7 +94,7 @@ impl Cursor {
     }
 
     /// What the next claim scans.
-    pub(super) fn next(&mut self, now: Instant) -> Look {
+    pub fn next(&mut self, now: Instant) -> Look {
         if now >= self.rewind_at && self.catching_up.is_none() {
             self.rewind();
         }
@@ -112,7 +113,7 @@ impl Cursor {
     }
 
     /// The next claim begins at the front, and searches for leases that ran out.
-    pub(super) fn rewind(&mut self) {
+    pub fn rewind(&mut self) {
         let to_tail = !self.has_backlog();
         let to = self.aside.end().or(self.from);
         self.from = None;
@@ -125,7 +126,7 @@ impl Cursor {
     }
 
     /// Takes in what a claim saw; `was_filled`: it took as much as it was asked to. Whether nothing is left to scan.
-    pub(super) fn saw(&mut self, window: &Window, was_filled: bool, took: Duration, now: Instant) -> bool {
+    pub fn saw(&mut self, window: &Window, was_filled: bool, took: Duration, now: Instant) -> bool {
         let had_backlog = self.has_backlog();
         if self.from.is_none() || now - self.took_over_at >= MAX_REWIND_INTERVAL {
             self.took_over_at = now;

@@ -2,8 +2,13 @@
 //!
 //! State of the tables unless a scenario says otherwise: autovacuum off, VACUUM ANALYZE after loading and never again, so
 //! that what a run leaves behind it (dead rows, dead index entries) is paid for by that run.
-#![allow(dead_code, reason = "each bench uses a part of it")]
-#![allow(unreachable_pub, reason = "compiled into every bench as a private module")]
+#![allow(
+    missing_docs,
+    clippy::missing_panics_doc,
+    clippy::must_use_candidate,
+    clippy::return_self_not_must_use,
+    reason = "only benchmarks call it"
+)]
 
 pub mod accepting;
 pub mod database;

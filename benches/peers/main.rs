@@ -3,28 +3,19 @@
 //!
 //! Every run has a copy of a table that was filled once. Runs of all take turns, since machines change by the minute.
 
-#[path = "peers/measure.rs"]
 mod measure;
-#[path = "peers/meter.rs"]
 mod meter;
-#[path = "peers/naive.rs"]
 mod naive;
-#[path = "peers/peer.rs"]
 mod peer;
-#[path = "peers/results.rs"]
 mod results;
-#[path = "peers/scenario.rs"]
 mod scenario;
-#[path = "support/mod.rs"]
-mod support;
-#[path = "peers/witness.rs"]
 mod witness;
 
+use bench_support::progress;
 use measure::measure;
 use meter::Meter;
 use peer::Peer;
 use results::Results;
-use support::progress;
 
 const ROUNDS: usize = 3;
 
@@ -32,7 +23,7 @@ fn main() {
     if std::env::args().nth(1).as_deref() == Some(naive::ARGUMENT) {
         return naive::run();
     }
-    support::run(async {
+    bench_support::run(async {
         if let Err(problem) = peer::node() {
             eprintln!("{problem}");
             std::process::exit(1);
