@@ -1,72 +1,113 @@
-# `make help` lists the targets. Each one does its own set-up: nothing has to be started by hand.
+# `make help` lists the targets. Each one starts the servers that it needs.
 .DEFAULT_GOAL := help
+.NOTPARALLEL:
 SHELL := /bin/bash -o pipefail
+# Debian installs PgBouncer in /usr/sbin, which only root has on its PATH.
+export PATH := $(PATH):/usr/sbin
 WITH_SERVICES := . localstack/env &&
 IMAGE ?= ordered-outbox
-# Most tests wait most of the time.
+# The latest release, 0.2.0.
+BASELINE ?= bf35a83
+# Most tests wait for I/O, so run more of them than there are cores.
 TEST_THREADS := export RUST_TEST_THREADS=$${RUST_TEST_THREADS:-8} &&
 DIST_TARGET := target$(if $(RUST_IMAGE),/container)
-SCRIPTS := benches/peers/install .ci/clippy .ci/containers .ci/dist .ci/docker.sh .ci/image .ci/prepare .ci/run deploy/dist deploy/debian/p* localstack/down localstack/prometheus localstack/up localstack/ready.d/10-queues.sh
+BENCHES := claim dispatch retention hot_aggregate latency producers memory metrics_cost baseline
+
+# $(call missing,TOOL): a failure in CI, a warning elsewhere.
+missing = { echo "NOT TESTED with $(1): it is not installed; run 'make tools'" >&2; [ -z "$$CI" ]; }
 
 .PHONY: help
 help: ## List the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^##@/ { print "\n" substr($$0, 5) } \
+		/^[a-z-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+##@ Try it
 
 .PHONY: up
 up: ## Start PostgreSQL 18 and LocalStack (idempotent)
 	@localstack/up
 
 .PHONY: down
-down: ## Stop what `make up` started and remove its data
+down: ## Stop the servers and delete their data
 	@localstack/down
 
 .PHONY: demo
-demo: up ## 12,000 messages, 3 dispatchers, one killed, one gate: watch order hold; METRICS=1: in Prometheus, too
+demo: up ## Deliver 12,000 messages in order despite a crash and a gate [METRICS=1]
 	@cargo build --features demo --bin outbox --bin demo
 	@$(WITH_SERVICES) target/debug/demo $(if $(filter-out 0,$(METRICS)),--metrics)
 
 .PHONY: topic
-topic: up ## One SNS topic, two consumers, one with a filter: see both get their messages in order
+topic: up ## Deliver through an SNS topic to two consumers, one with a filter
 	@cargo build --features demo --bin outbox --bin topic
 	@$(WITH_SERVICES) target/debug/topic
 
+# Selecting a test resolves the same dependency features as `make test`, so both share a build.
 .PHONY: recipes
-recipes: up ## Run a small service in each language and framework of examples/recipes; RECIPES=prisma,django: only these
-	@cargo build --bin outbox
+recipes: up ## Run the example services in examples/recipes [RECIPES=prisma,django]
+	@cargo build --all-features --bin outbox --test project
 	@$(WITH_SERVICES) RECIPES=$(RECIPES) examples/recipes/run
 
-.PHONY: bench-consumer
-bench-consumer: up ## Measure what deduplication costs a consumer per message
-	@$(WITH_SERVICES) benches/consumer.py
+##@ Develop
+
+.PHONY: tools
+tools: ## Install missing system packages for lint and test (Debian, Ubuntu)
+	@.ci/tools
 
 .PHONY: test
-test: ## Run every test on PostgreSQL 15 and 18 and LocalStack
+test: ## Run the tests on PostgreSQL 15, PostgreSQL 18 and LocalStack
 	@localstack/up --with-postgres15 --without-fsync || { [ -z "$$CI" ] && localstack/up --without-fsync; }
-	@$(WITH_SERVICES) $(TEST_THREADS) cargo test --all-features --no-fail-fast && cargo test --all-features --test dispatcher -- --ignored
-	@$(WITH_SERVICES) if [ -z "$$DATABASE_URL_PG15" ]; then echo "NOT TESTED on PostgreSQL 15: it is not on this machine"; fi
-	@if ! { python3 -c 'import psycopg' || /usr/bin/python3 -c 'import psycopg'; } 2>/dev/null; then echo "NOT TESTED with psycopg: it is not on this machine"; fi
-	@if ! command -v pgbouncer >/dev/null; then echo "NOT TESTED with PgBouncer: it is not on this machine"; fi
-	@if ! command -v promtool >/dev/null; then echo "NOT TESTED with Prometheus: it is not on this machine"; fi
+	@$(WITH_SERVICES) $(TEST_THREADS) cargo test --all-features --no-fail-fast
+	@$(WITH_SERVICES) cargo test --all-features --test dispatcher -- --ignored
+	@$(WITH_SERVICES) [ -n "$$DATABASE_URL_PG15" ] || $(call missing,PostgreSQL 15)
+	@{ python3 -c 'import psycopg' || /usr/bin/python3 -c 'import psycopg'; } 2>/dev/null || $(call missing,psycopg)
+	@command -v pgbouncer >/dev/null || $(call missing,PgBouncer)
+	@command -v promtool >/dev/null || $(call missing,promtool)
 
 .PHONY: chaos
-chaos: ## Break everything at random for SECONDS (180), then check the record; SEED: the same troubles again; DESTINATION=topic
+chaos: ## Inject random faults, then verify [SECONDS=180 SEED=7 DESTINATION=topic]
 	@localstack/up $(if $(filter 15,$(POSTGRES)),--with-postgres15)
 	@$(WITH_SERVICES) CHAOS_SECONDS=$(SECONDS) CHAOS_SEED=$(SEED) CHAOS_POSTGRES=$(POSTGRES) \
 		cargo test --all-features --test chaos -- --ignored --nocapture
 
-# A --build-arg without a value is that of the environment, or else the Dockerfile's.
-.PHONY: image
-image: ## Build the container image IMAGE; RUST_IMAGE, BASE_IMAGE: what to build with and on; FEATURES
-	@docker build $(addprefix --build-arg ,RUST_IMAGE BASE_IMAGE FEATURES) --tag $(IMAGE) \
-		--label org.opencontainers.image.version=$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) \
-		--label org.opencontainers.image.revision=$$(git rev-parse HEAD) .
+.PHONY: lint
+lint: code features ## Run all static checks: format, code and features
 
-# What was compiled for another glibc must not be linked into it, so the image has a folder of its own.
-.PHONY: dist
-dist: ## Build what people install without a compiler, in target/dist; RUST_IMAGE: compile in it, where glibc is too new
-	@$(if $(RUST_IMAGE),docker run --rm --user $$(id -u):$$(id -g) --volume "$(CURDIR)":/build --workdir /build $(RUST_IMAGE)) \
-		cargo build --profile production --locked --bin outbox --target-dir $(DIST_TARGET)
-	@deploy/dist $(DIST_TARGET)/production/outbox
+.PHONY: format
+format: ## Run rustfmt --check, shellcheck, tsc, ruff and mypy
+	@cargo fmt --all --check
+	@if command -v shellcheck >/dev/null; then \
+		git grep --untracked -lE '^#(!.*[/ ](ba)?sh$$| shellcheck shell=)' -- ':!*.md' ':!*.rs' | xargs shellcheck -x; \
+	else $(call missing,shellcheck); fi
+	@if command -v npm >/dev/null; then \
+		benches/peers/install && npm --prefix benches/peers run --silent check; \
+	else $(call missing,npm); fi
+	@if command -v python3 >/dev/null; then .ci/python; else $(call missing,Python); fi
+
+.PHONY: code
+code: format ## Run format, then clippy on all targets
+	@cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
+
+.PHONY: features
+features: ## Run rustdoc, and clippy on each feature separately
+	@cargo clippy -- -D warnings
+	@RUSTDOCFLAGS="-D warnings" cargo doc --no-deps
+	@for features in "" dispatcher sqs sns monitoring; do \
+		cargo clippy --lib --no-default-features --features "$$features" -- -D warnings || exit; \
+	done
+
+.PHONY: prepare
+prepare: up ## Regenerate .sqlx/ after changing a statement or adding a migration
+	@$(WITH_SERVICES) .ci/prepare
+
+.PHONY: check-sqlx
+check-sqlx: up ## Fail if .sqlx/ is stale
+	@$(WITH_SERVICES) .ci/prepare --check
+
+.PHONY: schema
+schema: up ## Regenerate schema.sql; `make test` fails if it is stale
+	@$(WITH_SERVICES) UPDATE_SCHEMA=1 cargo test --all-features --test store schema_sql_is_current
+
+##@ Measure
 
 .PHONY: bench
 ifneq ($(filter-out 0,$(PEERS)),)
@@ -75,41 +116,62 @@ bench:
 	@localstack/up
 	@$(WITH_SERVICES) export QUICK=$(QUICK) PEERS=$(PEERS) && cargo bench --bench peers
 else
-bench: up ## Measure everything; QUICK=1: smaller tables, in under 5 minutes; PEERS=1: only beside what others use; DESTINATION=topic
+bench: up ## Run the benchmarks [QUICK=1], or compare with other projects [PEERS=1]
 	@rm -rf target/bench
 	@$(WITH_SERVICES) export QUICK=$(QUICK) && { \
-		cargo bench --no-fail-fast $(addprefix --bench ,claim dispatch retention hot_aggregate latency producers memory metrics_cost baseline); measured=$$?; \
+		cargo bench --no-fail-fast $(addprefix --bench ,$(BENCHES)); measured=$$?; \
 		cargo bench --bench report && exit $$measured; }
 endif
 
+.PHONY: bench-consumer
+bench-consumer: up ## Measure a consumer's deduplication cost per message
+	@$(WITH_SERVICES) benches/consumer.py
+
 .PHONY: soak
-soak: up ## Keep up a steady load for SECONDS (600), or for hours: does anything grow? Plot and figures in target/soak; DESTINATION=topic
+soak: up ## Check for leaks and bloat under steady load [SECONDS=600 DESTINATION=topic]
 	@$(WITH_SERVICES) SOAK_SECONDS=$(SECONDS) cargo bench --bench soak
 
-.PHONY: lint
-lint: code features ## Everything that looks at code without running it: `make code features`
+##@ Release
 
-.PHONY: format
-format: ## rustfmt; tsc and shellcheck if npm and shellcheck are installed
-	@cargo fmt --all --check
-	@if command -v npm >/dev/null; then benches/peers/install && npm --prefix benches/peers run --silent check; fi
-	@if command -v shellcheck >/dev/null; then shellcheck -x $(SCRIPTS); fi
+# A --build-arg without a value comes from the environment, or else from the Dockerfile.
+.PHONY: image
+image: ## Build the container image [IMAGE= RUST_IMAGE= BASE_IMAGE= FEATURES=]
+	@docker build $(addprefix --build-arg ,RUST_IMAGE BASE_IMAGE FEATURES) --tag $(IMAGE) \
+		--label org.opencontainers.image.version=$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) \
+		--label org.opencontainers.image.revision=$$(git rev-parse HEAD) .
 
-.PHONY: code
-code: format ## The same, and clippy of everything (warnings are errors)
-	@cargo clippy --workspace --all-targets --all-features -- -D warnings
+# A build in RUST_IMAGE links against another glibc, so it has its own target directory.
+.PHONY: dist
+dist: ## Build the archive, package and image in target/dist [RUST_IMAGE=]
+	@$(if $(RUST_IMAGE),docker run --rm --user $$(id -u):$$(id -g) --volume "$(CURDIR)":/build --workdir /build $(RUST_IMAGE)) \
+		cargo build --release --locked --bin outbox --target-dir $(DIST_TARGET)
+	@deploy/dist $(DIST_TARGET)/release/outbox
 
-.PHONY: features
-features: ## rustdoc, and clippy with each feature by itself
-	@cargo clippy -- -D warnings
-	@RUSTDOCFLAGS="-D warnings" cargo doc --no-deps
-	@for features in "" dispatcher sqs sns monitoring; do cargo clippy --lib --no-default-features --features "$$features" -- -D warnings || exit; done
+.PHONY: release-check
+release-check: export CI := true
+release-check: ## Run all recipes and the targets below (as root on Debian 12)
+release-check: release-tools check-semver check-package check-install recipes check-containers check-image
 
-# The checked queries are compiled against a database of their own that is migrated first.
-.PHONY: prepare
-prepare: up ## Renew .sqlx/ after a change of a statement or a migration
-	@$(WITH_SERVICES) .ci/prepare
+.PHONY: release-tools
+release-tools: ## Install missing tools for release-check
+	@.ci/tools --release
 
-.PHONY: schema
-schema: up ## Renew schema.sql after a change of migrations
-	@$(WITH_SERVICES) UPDATE_SCHEMA=1 cargo test --all-features --test store schema_sql_is_current
+.PHONY: check-semver
+check-semver: ## Check that the API is compatible with the latest release [BASELINE=]
+	@cargo semver-checks --package ordered-outbox --all-features --baseline-rev $(BASELINE) --release-type minor
+
+.PHONY: check-package
+check-package: up dist ## Install the package on a booted Debian 12 and deliver a message
+	@$(WITH_SERVICES) .ci/dist $(DIST_TARGET)/release/outbox
+
+.PHONY: check-install
+check-install: up dist ## Compare CPU per message of `cargo install --git` and the package
+	@$(WITH_SERVICES) .ci/install
+
+.PHONY: check-containers
+check-containers: ## Test against containerized servers that are paused and killed
+	@.ci/containers
+
+.PHONY: check-image
+check-image: up ## Build the image from the Dockerfile and test it
+	@$(WITH_SERVICES) .ci/image

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Shared by .ci/image and .ci/containers: a Docker daemon where none runs, and images made of this machine's own files.
+# Shared by the release checks: a private Docker daemon, and images built from the host's files.
 
 folder=$(mktemp -d)
 daemon=
@@ -13,6 +13,7 @@ die() {
 # One of our own, which nobody else finds. It changes no firewall, and its bridge goes with it.
 start_docker() {
     local tries=0
+    [ "$EUID" -eq 0 ] || die "no Docker daemon is reachable; start one, or run this as root."
     export DOCKER_HOST=unix://$folder/docker.sock
     bridge=outbox$$
     ip link add "$bridge" type bridge
@@ -26,7 +27,7 @@ start_docker() {
         tries=$((tries + 1))
         if [ "$tries" -gt 150 ] || ! kill -0 "$daemon" 2>/dev/null; then
             tail -n 10 "$folder/log" >&2
-            die "dockerd did not start; mend that, or start Docker."
+            die "dockerd did not start; fix the error above, or start Docker."
         fi
         sleep 0.2
     done
@@ -56,4 +57,13 @@ import() {
     xargs -d '\n' realpath --no-symlinks | sort -u | cut -c2- |
         tar -c --dereference --hard-dereference -C "$folder/$image" . -C / --no-recursion --files-from=- |
         docker import "${changes[@]}" - "$image" >/dev/null
+}
+
+# base_image IMAGE BINARY: only the binary's shared libraries and the CA certificates.
+base_image() {
+    mkdir "$folder/$1"
+    {
+        libraries "$2"
+        echo /etc/ssl/certs/ca-certificates.crt
+    } | import "$1"
 }

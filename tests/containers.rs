@@ -77,7 +77,7 @@ async fn all_done(store: &Store) -> bool {
 
 /// P1, P2
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "`.ci/containers` has a Docker daemon and the images"]
+#[ignore = "needs Docker: run `make check-containers`"]
 async fn a_database_that_is_paused_for_longer_than_a_lease_and_killed_while_messages_are_sent_loses_and_reorders_nothing()
  {
     for service in [Service::Postgres, Service::Postgres15] {
@@ -85,9 +85,10 @@ async fn a_database_that_is_paused_for_longer_than_a_lease_and_killed_while_mess
         let store = Store::connect(&server.url(), 16).await.unwrap();
         store.migrate().await.unwrap();
         let (stop, running) = dispatch(&store, &sqs.endpoint(), &sqs.create("orders.fifo", &[])).await;
+        let mut ids = Vec::new();
         for is_killed in [false, true] {
             let mut door = sqs.hold_next();
-            seed(&store, &[("order-1", "e"), ("order-2", "e"), ("order-3", "e")].repeat(20)).await;
+            ids.extend(seed(&store, &[("order-1", "e"), ("order-2", "e"), ("order-3", "e")].repeat(20)).await);
             door.arrived().await;
             // what was sent is accepted now, and cannot be written down
             if is_killed {
@@ -105,13 +106,13 @@ async fn a_database_that_is_paused_for_longer_than_a_lease_and_killed_while_mess
         stop.cancel();
         running.await.unwrap().unwrap();
         let delivered: Vec<_> = sqs.delivered().into_values().collect();
-        assert_eq!(delivered, [1, 2, 3].map(|first| (first..=120).step_by(3).collect::<Vec<i64>>()));
+        assert_eq!(delivered, [0, 1, 2].map(|first| ids[first..].iter().copied().step_by(3).collect::<Vec<i64>>()));
     }
 }
 
 /// LocalStack forgets its queues when it is killed (P2, P7)
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "`.ci/containers` has a Docker daemon and the images"]
+#[ignore = "needs Docker: run `make check-containers`"]
 async fn an_sqs_that_is_paused_and_killed_costs_no_attempt_and_gets_everything_in_order() {
     let (database, server) = (Database::new().await, Server::start(Service::LocalStack).await);
     let (store, queue) = (database.store().await, Queue::fifo_at(server.url()).await);

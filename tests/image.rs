@@ -1,10 +1,10 @@
 //! The container image, run as an orchestrator runs it: not as root, with nothing to write to, ended by `docker stop`.
-//! `.ci/image` builds it and runs these.
+//! `make check-image` builds it and runs these.
 
 use std::process::Command;
 
 use test_support::queue::{Queue, Received};
-use test_support::{Database, Postgres, eventually};
+use test_support::{Database, Postgres, eventually, rows};
 
 /// Runs `docker`, which has to succeed; what it printed.
 fn docker(command: &mut Command) -> String {
@@ -15,7 +15,7 @@ fn docker(command: &mut Command) -> String {
 }
 
 fn image() -> String {
-    std::env::var("OUTBOX_IMAGE").expect("OUTBOX_IMAGE is not set: run `.ci/image`")
+    std::env::var("OUTBOX_IMAGE").expect("OUTBOX_IMAGE is not set: run `make check-image`")
 }
 
 /// An outbox that containers share.
@@ -62,7 +62,7 @@ impl Drop for Container {
 }
 
 #[tokio::test]
-#[ignore = "`.ci/image` builds the image"]
+#[ignore = "`make check-image` builds the image"]
 async fn it_migrates_checks_enqueues_and_drains_on_a_disk_that_only_reads() {
     let outbox = Outbox::new().await;
     let run = |arguments: &[&str]| outbox.run(&["--rm"], arguments);
@@ -73,11 +73,12 @@ async fn it_migrates_checks_enqueues_and_drains_on_a_disk_that_only_reads() {
     run(&[&["enqueue"], &message[..]].concat());
     assert!(run(&["run", "--drain"]).contains("claimed 1: 1 published"));
     let received: Vec<_> = outbox.queue.receive_all().await.iter().map(Received::outbox_id).collect();
-    assert_eq!(received, [1]);
+    let stored: Vec<_> = rows(&outbox.database.store().await).await.iter().map(|row| row.0).collect();
+    assert_eq!(received, stored);
 }
 
 #[tokio::test]
-#[ignore = "`.ci/image` builds the image"]
+#[ignore = "`make check-image` builds the image"]
 async fn it_runs_as_a_number_that_is_not_root_and_docker_stop_ends_it_in_order() {
     let outbox = Outbox::new().await;
     outbox.run(&["--rm"], &["migrate"]);
@@ -92,7 +93,7 @@ async fn it_runs_as_a_number_that_is_not_root_and_docker_stop_ends_it_in_order()
 
 /// Process 1 of a container ignores every signal that it does not listen for.
 #[tokio::test]
-#[ignore = "`.ci/image` builds the image"]
+#[ignore = "`make check-image` builds the image"]
 async fn docker_stop_ends_a_command_that_waits_for_input_and_need_not_kill_it() {
     let outbox = Outbox::new().await;
     outbox.run(&["--rm"], &["migrate"]);

@@ -7,7 +7,7 @@ on:
 permissions: {}
 
 jobs:
-  # Compiles, and so runs code of every dependency: it may change nothing.
+  # Read-only permissions, because compiling runs code from every dependency.
   dist:
     strategy:
       matrix:
@@ -27,7 +27,7 @@ jobs:
             echo "::error::The tag is $GITHUB_REF_NAME, but Cargo.toml has version $version: tag v$version, or change the version."
             exit 1
           fi
-      # compiled on Debian 12, since a program asks for the glibc that it was built with
+      # Compiled on Debian 12, because a binary requires the glibc that it was built with
       - run: make dist RUST_IMAGE=rust:1.95-slim-bookworm
       - name: Install the package
         run: |
@@ -69,7 +69,7 @@ jobs:
             docker push "$image:$version-$architecture"
           done
           docker buildx imagetools create --tag "$image:$version" "$image:$version-amd64" "$image:$version-arm64"
-      # last, so that everything is there once people can see it
+      # Last, so that the release is complete when it becomes visible.
       - name: Make the release
         run: |
           version=${GITHUB_REF_NAME#v}

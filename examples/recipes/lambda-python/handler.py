@@ -1,4 +1,4 @@
-"""For an SQS trigger with `FunctionResponseTypes: [ReportBatchItemFailures]`; Lambda ignores what is returned without it."""
+"""For an SQS trigger with `FunctionResponseTypes: [ReportBatchItemFailures]`; otherwise Lambda ignores the result."""
 
 import json
 import logging
