@@ -106,7 +106,7 @@ impl Fleet {
         let kill = self.kill_a_holder(pool, board).await?;
         board.state(&kill.name, "killed");
         board.say(&format!("SIGKILL to {}, which held {} leases", kill.name, kill.leases_left));
-        ensure!(killed.send(kill).is_ok(), "nobody waits for the kill");
+        ensure!(killed.send(kill).is_ok(), "the scenario stopped before the kill");
         Err(self.unexpected_end().await)
     }
 
@@ -141,7 +141,7 @@ impl Fleet {
         )
         .fetch_optional(pool)
         .await
-        .context("cannot search for leases")?;
+        .context("cannot query leases")?;
         Ok(self.members.iter().position(|member| Some(&member.name) == owner.as_ref()))
     }
 
@@ -149,7 +149,7 @@ impl Fleet {
         let waits = self.members.iter_mut().map(|member| {
             Box::pin(async move {
                 let status = member.child.wait().await;
-                anyhow!("{} ended by itself with {}:\n{}", member.name, describe(status), tail(&member.log))
+                anyhow!("{} exited unexpectedly with {}:\n{}", member.name, describe(status), tail(&member.log))
             })
         });
         select_all(waits).await.0
@@ -165,7 +165,7 @@ impl Fleet {
         for member in &mut self.members {
             let status = tokio::time::timeout(STOP_TIMEOUT, member.child.wait())
                 .await
-                .with_context(|| format!("{} did not end within {STOP_TIMEOUT:?} of SIGTERM", member.name))?;
+                .with_context(|| format!("{} did not exit within {STOP_TIMEOUT:?} of SIGTERM", member.name))?;
             let ok = status.as_ref().is_ok_and(ExitStatus::success);
             board.state(&member.name, "ended");
             ends.push(End { name: member.name.clone(), status: describe(status), ok });
@@ -187,7 +187,7 @@ impl Member {
 
     /// By the command, since a signal by system call needs `unsafe` or another crate.
     async fn signal(&self, signal: &str) -> Result<()> {
-        let pid = self.child.id().with_context(|| format!("{} has ended", self.name))?;
+        let pid = self.child.id().with_context(|| format!("{} has exited", self.name))?;
         let status = Command::new("kill")
             .args([format!("-{signal}"), pid.to_string()])
             .stderr(Stdio::null())

@@ -69,7 +69,7 @@ pub(crate) async fn answer(outbox: &Outbox, board: &Board) -> Result<Story> {
     outbox.output(&["skip", &id, "--reason", REASON]).await?;
     let skipped = board.elapsed();
     board.state("gate", format!("at {aggregate_id} skipped"));
-    board.say(&format!("`outbox skip {id}`: {others_meanwhile} messages of other aggregates passed meanwhile"));
+    board.say(&format!("`outbox skip {id}`: {others_meanwhile} messages of other aggregates were delivered meanwhile"));
     Ok(Story {
         id: gate.id,
         aggregate_id,
@@ -82,6 +82,6 @@ pub(crate) async fn answer(outbox: &Outbox, board: &Board) -> Result<Story> {
 
 async fn list(outbox: &Outbox) -> Result<Vec<Gate>> {
     let json = outbox.output(&["gates", "--json"]).await?;
-    let page: Page = serde_json::from_str(&json).context("`outbox gates --json` printed something else")?;
+    let page: Page = serde_json::from_str(&json).context("`outbox gates --json` printed unexpected output")?;
     Ok(page.gates)
 }

@@ -14,7 +14,7 @@ pub(crate) struct Outbox {
 impl Outbox {
     /// The program that Cargo built beside this one.
     pub(crate) fn find() -> Result<PathBuf> {
-        let own = std::env::current_exe().context("cannot tell where this program lies")?;
+        let own = std::env::current_exe().context("cannot locate the current executable")?;
         let program = own.with_file_name(format!("outbox{}", std::env::consts::EXE_SUFFIX));
         ensure!(program.is_file(), "{} is missing: run `cargo build --bin outbox` first", program.display());
         Ok(program)
@@ -48,10 +48,10 @@ impl Outbox {
             self.command(arguments).output().await.with_context(|| format!("cannot start `outbox {shown}`"))?;
         ensure!(
             output.status.success(),
-            "`outbox {shown}` ended with {}: {}",
+            "`outbox {shown}` exited with {}: {}",
             output.status,
             String::from_utf8_lossy(&output.stderr).trim()
         );
-        String::from_utf8(output.stdout).with_context(|| format!("`outbox {shown}` printed no UTF-8"))
+        String::from_utf8(output.stdout).with_context(|| format!("`outbox {shown}` printed invalid UTF-8"))
     }
 }

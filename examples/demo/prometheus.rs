@@ -25,7 +25,8 @@ impl Prometheus {
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim_end());
         let line = |name: &str| {
             let line = told.lines().find_map(|line| line.strip_prefix(name));
-            line.map(|rest| rest.trim().to_owned()).with_context(|| format!("{} tells no {name}", script.display()))
+            line.map(|rest| rest.trim().to_owned())
+                .with_context(|| format!("{} did not report {name}", script.display()))
         };
         Ok(Self { url: line("Prometheus ")?, targets: line("targets ")?.into() })
     }

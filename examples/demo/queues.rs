@@ -62,7 +62,7 @@ impl Queues {
 }
 
 fn count(attributes: &HashMap<QueueAttributeName, String>, name: &QueueAttributeName) -> Result<u64> {
-    let text = attributes.get(name).with_context(|| format!("the queue does not tell its {name}"))?;
+    let text = attributes.get(name).with_context(|| format!("the queue did not report its {name}"))?;
     text.parse().with_context(|| format!("the queue's {name} is {text:?}"))
 }
 

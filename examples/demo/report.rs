@@ -75,7 +75,7 @@ impl Report {
         require(
             count.committed == board.expected() && told == board.expected(),
             format!(
-                "{} rows are committed and the producers tell of {told}, not {}",
+                "{} rows are committed and the producers reported {told}, not {}",
                 count.committed,
                 board.expected()
             ),
@@ -88,7 +88,7 @@ impl Report {
         require(
             count.missing == [(gate.aggregate_id.clone(), POISON_SEQ)],
             format!(
-                "events were passed over, not only the skipped one: {} in all, the first are {:?}",
+                "events other than the skipped one are missing: {} in total, the first are {:?}",
                 count.missing.len(),
                 count.missing.iter().take(SHOWN).collect::<Vec<_>>()
             ),
@@ -99,11 +99,11 @@ impl Report {
         );
         require(
             board.tracker().seq(&gate.aggregate_id) == LIFECYCLE.len() as i64,
-            format!("{} did not move on after the skip", gate.aggregate_id),
+            format!("{} did not resume after the skip", gate.aggregate_id),
         );
         require(kill.leases_left > 0, format!("{} held no lease when it was killed", kill.name));
         for end in self.dispatchers.iter().filter(|end| !end.ok) {
-            require(false, format!("{} ended with {}", end.name, end.status));
+            require(false, format!("{} exited with {}", end.name, end.status));
         }
         problems
     }

@@ -38,7 +38,7 @@ pub(crate) async fn run(
     let queues = Queues::create().await?;
     let logs = std::env::temp_dir().join(&run);
     std::fs::create_dir(&logs).with_context(|| format!("cannot create {}", logs.display()))?;
-    board.say(&format!("logs of the dispatchers: {}", logs.display()));
+    board.say(&format!("dispatcher logs: {}", logs.display()));
 
     if let Some(prometheus) = &prometheus {
         board.say(&format!("Prometheus: {}", prometheus.url));
@@ -66,7 +66,7 @@ pub(crate) async fn run(
     // Every row is done, so nothing is sent any more; what is in the queues is what is still to come.
     let dispatchers = watched(&board, &mut consumers, async {
         if let Some(prometheus) = &prometheus {
-            board.say("waiting for a last scrape");
+            board.say("waiting for the final scrape");
             prometheus.sees().await;
         }
         let ends = fleet.stop(&board).await?;
@@ -105,7 +105,7 @@ async fn watched<T>(
         () = board.show() => Err(anyhow!("the progress display ended")),
         Some(ended) = consumers.join_next() => {
             ended.context("a consumer failed")??;
-            Err(anyhow!("a consumer ended early"))
+            Err(anyhow!("a consumer stopped early"))
         }
     }
 }

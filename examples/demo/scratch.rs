@@ -23,7 +23,7 @@ impl Turn {
             .with_context(|| format!("cannot connect to PostgreSQL at {}:{}", server.get_host(), server.get_port()))?;
         let free: bool = sqlx::query_scalar("SELECT pg_try_advisory_lock($1)").bind(TURN).fetch_one(&mut admin).await?;
         if !free {
-            eprintln!("demo: another demo uses these queues; waiting for its end");
+            eprintln!("demo: another demo uses these queues; waiting for it to finish");
             sqlx::query("SELECT pg_advisory_lock($1)").bind(TURN).execute(&mut admin).await?;
         }
         Ok(Self { admin, server })
@@ -41,7 +41,7 @@ impl Scratch {
         let name = format!("outbox_demo_{:016x}", rand::random::<u64>());
         execute(&mut turn.admin, format!("CREATE DATABASE {name}"))
             .await
-            .context("cannot create the demo's database: the user of DATABASE_URL needs CREATEDB")?;
+            .context("cannot create the demo's database: the role in DATABASE_URL needs CREATEDB")?;
         Ok(Self { turn, name })
     }
 
@@ -63,7 +63,7 @@ impl Scratch {
         // FORCE: a killed dispatcher's connections can outlive it for a moment.
         execute(&mut self.turn.admin, format!("DROP DATABASE {} WITH (FORCE)", self.name))
             .await
-            .with_context(|| format!("cannot drop the demo's database {}: drop it by hand", self.name))?;
+            .with_context(|| format!("cannot drop the demo's database {}: drop it manually", self.name))?;
         self.turn.admin.close().await.context("cannot close the connection to PostgreSQL")
     }
 }

@@ -31,7 +31,7 @@ pub(crate) async fn applied_once(pool: &PgPool, delivered: u64) -> Result<()> {
         .context("cannot count applied messages")?;
     ensure!(
         times == messages && messages as u64 == delivered,
-        "the consumer applied {messages} of {delivered} delivered messages, {times} times in all"
+        "the consumer applied {messages} of {delivered} delivered messages, {times} times in total"
     );
     Ok(())
 }

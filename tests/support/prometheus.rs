@@ -32,7 +32,7 @@ pub fn queries(dashboard: &str) -> Vec<(String, String)> {
 /// Whether a tool is on this machine. In CI it has to be.
 pub fn has(tool: &str) -> bool {
     let is_there = Command::new(tool).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok();
-    assert!(is_there || std::env::var_os("CI").is_none(), "{tool} is not on this machine: apt-get install prometheus");
+    assert!(is_there || std::env::var_os("CI").is_none(), "{tool} is not installed: apt-get install prometheus");
     is_there
 }
 
