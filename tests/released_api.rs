@@ -26,8 +26,8 @@ macro_rules! variants {
 }
 
 macro_rules! fields {
-    ($($name:ident)::+ $(<$argument:ty>)? => $($field:ident),+) => {{
-        fn rebuild(value: $($name)::+ $(<$argument>)?) {
+    ($($name:ident)::+ $(<$($argument:ty),+>)? => $($field:ident),+) => {{
+        fn rebuild(value: $($name)::+ $(<$($argument),+>)?) {
             let $($name)::+ { $($field),+ } = value;
             let _ = $($name)::+ { $($field),+ };
         }

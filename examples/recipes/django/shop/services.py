@@ -9,7 +9,7 @@ from .models import Order, Spent
 @transaction.atomic
 def place_order(customer: str, cents: int) -> Order:
     """The order and its message are committed together, or neither is."""
-    order = Order.objects.create(customer=customer, cents=cents)
+    order: Order = Order.objects.create(customer=customer, cents=cents)
     body = json.dumps({"id": order.pk, "cents": cents})
     with connection.cursor() as cursor:
         # last, because it locks the customer until the commit
