@@ -3,6 +3,7 @@
 use chrono::{DateTime, Utc};
 use sqlx::{Postgres, Transaction};
 
+use crate::database_error::describe;
 use crate::message::{MessageId, NewMessage};
 use crate::sendable::{MAX_BYTES, check_attributes, payload_size};
 
@@ -23,7 +24,7 @@ pub enum EnqueueError {
         source: InvalidMessage,
     },
     /// The database refused; the transaction is aborted.
-    #[error("insert into outbox: {0}")]
+    #[error("insert into outbox: {}", describe(.0))]
     Insert(#[source] sqlx::Error),
 }
 

@@ -76,6 +76,7 @@
 //! * `opentelemetry`: a span for each try of a message
 
 pub mod consumer;
+mod database_error;
 pub mod enqueue;
 pub mod message;
 mod sendable;

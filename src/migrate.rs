@@ -7,6 +7,7 @@ use sqlx::migrate::{MigrateError as SqlxMigrateError, Migrator};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, PgExecutor, PgPool};
 
+use crate::database_error::{describe, describe_migration};
 use crate::telemetry::repeated::{Repeated, repeated};
 
 pub mod adopt;
@@ -57,10 +58,10 @@ pub enum MigrateError {
         known: i64,
     },
     /// A migration's own statement failed.
-    #[error("migrate: {0}")]
+    #[error("migrate: {}", describe_migration(.0))]
     Failed(#[from] SqlxMigrateError),
     /// The database did not answer.
-    #[error("read the schema version: {0}")]
+    #[error("read the schema version: {}", describe(.0))]
     Query(#[from] sqlx::Error),
 }
 
@@ -87,7 +88,7 @@ pub enum SchemaError {
         known: i64,
     },
     /// The database did not answer.
-    #[error("read the schema version: {0}")]
+    #[error("read the schema version: {}", describe(.0))]
     Query(#[from] sqlx::Error),
 }
 

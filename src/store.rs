@@ -14,6 +14,7 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection, PgExecut
 use connection::line::{Begin, Line, To};
 use connection::login::Renewal;
 
+use crate::database_error::describe;
 use crate::migrate::{self, MigrateError, Migrated, RolePrefix, RolesError, SchemaError};
 use crate::model::check::ONLY_READS;
 use crate::telemetry::health::Obstacle;
@@ -98,7 +99,7 @@ pub enum StoreError {
     #[error("DATABASE_URL has the parameter `{0}`, which is not known: use sslmode, sslrootcert, sslcert and sslkey")]
     UrlProtection(String),
     /// No connection could be opened.
-    #[error("cannot connect to PostgreSQL at {target}: {source}{}", remedy(.source))]
+    #[error("cannot connect to PostgreSQL at {target}: {}{}", describe(.source), remedy(.source))]
     Connect {
         /// `user@host:port/database`.
         target: String,
@@ -106,7 +107,7 @@ pub enum StoreError {
         source: sqlx::Error,
     },
     /// A statement failed.
-    #[error("{step}: {source}{}{}", detail(.source), remedy_of_statement(.source))]
+    #[error("{step}: {}{}{}", describe(.source), detail(.source), remedy_of_statement(.source))]
     Query {
         /// The store operation.
         step: &'static str,

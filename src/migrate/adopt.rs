@@ -20,6 +20,7 @@ use table::Table;
 pub use trial::{Refused, Unsorted};
 
 use super::limited;
+use crate::database_error::describe;
 
 /// Most rows that are copied while producers wait; it takes less than a second.
 pub const STEP: u32 = 5_000;
@@ -184,7 +185,7 @@ pub enum AdoptError {
     #[error("waiting rows change while they are copied: stop the program that sends them, then repeat this")]
     Changing,
     /// A statement failed.
-    #[error("{step}: {source}")]
+    #[error("{step}: {}", describe(.source))]
     Query {
         /// What it was for.
         step: &'static str,

@@ -4,6 +4,8 @@ use std::str::FromStr;
 
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
+use crate::database_error::describe;
+
 /// Where its role names begin with `outbox`, another prefix is put in.
 const GRANTS: &str = include_str!("roles.sql");
 
@@ -64,7 +66,7 @@ pub enum RolesError {
         owner: String,
     },
     /// A statement failed.
-    #[error("{step}: {source}")]
+    #[error("{step}: {}", describe(.source))]
     Query {
         /// What it was for.
         step: &'static str,
