@@ -102,7 +102,7 @@ impl<P: Publisher> Dispatcher<P> {
         if connections < MIN_CONNECTIONS {
             return Err(ConfigError::Connections(connections));
         }
-        Ok(Self { store: store.impatient(), publisher, config, health: Health::default() })
+        Ok(Self { store: store.with_query_timeout(), publisher, config, health: Health::default() })
     }
 
     /// Whether its loops turn, from now until it has ended.

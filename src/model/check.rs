@@ -12,7 +12,7 @@ use serde::Serialize;
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 
 /// What is wrong with a database that takes no writes.
-pub(crate) const ONLY_READS: &str = "the server only reads, as a standby does: name the primary in the database URL";
+pub(crate) const READ_ONLY: &str = "the server only reads, as a standby does: name the primary in the database URL";
 
 // Names of the checks whose warnings are problems to `Check::strict`.
 pub(crate) const DRIFT: &str = "schema drift";

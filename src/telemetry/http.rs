@@ -15,7 +15,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};
 
-use crate::model::check::ONLY_READS;
+use crate::model::check::READ_ONLY;
 use crate::store::Store;
 use crate::telemetry::exporter::Exporter;
 use crate::telemetry::health::Health;
@@ -131,7 +131,7 @@ impl Monitor {
             let _turn = self.asks.lock().await;
             store.check_schema().await.map_err(|error| error.to_string())?;
             let is_writable = store.is_writable().await.map_err(|error| error.to_string())?;
-            if is_writable { Ok(()) } else { Err(ONLY_READS.to_owned()) }
+            if is_writable { Ok(()) } else { Err(READ_ONLY.to_owned()) }
         };
         let answered = tokio::time::timeout(DATABASE_TIMEOUT, asked).await;
         answered.unwrap_or_else(|_elapsed| Err("the database does not answer".into()))?;

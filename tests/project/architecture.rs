@@ -25,6 +25,7 @@ fn sql_is_spoken_only_by_the_store_the_sides_of_producer_and_consumer_and_the_mi
     let allowed = [
         "src/store.rs",
         "src/store",
+        "src/database_error.rs",
         "src/enqueue.rs",
         "src/consumer.rs",
         "src/consumer",

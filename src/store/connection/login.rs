@@ -18,7 +18,7 @@ use crate::store::StoreError;
 pub type Said<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// How long a password that was made for one login is used. An RDS token lives 15 minutes.
-const PASSWORD_LASTS: Duration = Duration::from_mins(10);
+const PASSWORD_TTL: Duration = Duration::from_mins(10);
 
 /// Who logs in where.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +97,7 @@ impl Login {
         let Some(password) = &self.password else { return Ok((options, schema)) };
         let (host, port, user) = (options.get_host(), options.get_port(), options.get_username());
         let account = Account { host: host.to_owned(), port, user: user.to_owned() };
-        let target = crate::store::target(&options);
+        let target = url::target(&options);
         let password = password(account).await;
         let password =
             password.map_err(|source| StoreError::Connect { target, source: sqlx::Error::Configuration(source) })?;
@@ -124,7 +124,7 @@ impl Renewal {
     /// Whether new connections need a newer password.
     pub(in crate::store) fn is_due(&self) -> bool {
         let asked = *self.asked.lock().unwrap_or_else(PoisonError::into_inner);
-        self.login.password.is_some() && asked.elapsed() >= PASSWORD_LASTS
+        self.login.password.is_some() && asked.elapsed() >= PASSWORD_TTL
     }
 
     /// Asks anew, for all connections that are opened from now on.

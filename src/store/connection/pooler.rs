@@ -9,23 +9,23 @@ use sqlx::{Connection as _, Executor as _, PgConnection, Row as _};
 const ROUNDS: usize = 3;
 
 /// A second connection that has to wait for so long waits for the first: it leads to a pooler in session mode that has no more.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Opens a connection, and a second one for a moment. A pooler in transaction mode lends both the same connection to the server, or
 /// one of them now this and now that. Nobody else does.
 ///
 /// # Errors
 /// There is no connection to be had, or the pooler is in statement mode, where no transaction holds together.
-pub(in crate::store) async fn is_met(options: &PgConnectOptions) -> Result<bool, sqlx::Error> {
+pub(in crate::store) async fn detect(options: &PgConnectOptions) -> Result<bool, sqlx::Error> {
     let mut one = PgConnection::connect_with(options).await?;
-    let compared = tokio::time::timeout(PATIENCE, compare(&mut one, options)).await;
+    let compared = tokio::time::timeout(PROBE_TIMEOUT, compare(&mut one, options)).await;
     // the server itself refuses whoever may open no second one
-    let is_met = compared.is_ok_and(|compared| compared.unwrap_or(false));
-    if is_met {
+    let detect = compared.is_ok_and(|compared| compared.unwrap_or(false));
+    if detect {
         one.begin().await?.rollback().await?;
     }
     let _told = one.close().await;
-    Ok(is_met)
+    Ok(detect)
 }
 
 async fn compare(one: &mut PgConnection, options: &PgConnectOptions) -> Result<bool, sqlx::Error> {

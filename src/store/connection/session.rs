@@ -6,8 +6,9 @@ use sqlx::pool::PoolConnection;
 use sqlx::{Connection as _, Postgres};
 use tokio::time::Instant;
 
-use crate::store::connection::line::{Line, To};
-use crate::store::{Store, StoreError, WELL_WITHIN, failed, in_time};
+use crate::store::connection::executor::{StoreExecutor, To};
+use crate::store::connection::pool::{PING_TIMEOUT, with_timeout};
+use crate::store::{Store, StoreError, failed};
 
 /// A connection idle for longer goes back first: a firewall may have forgotten it, and a statement on it would wait for
 /// minutes. The pool asks it whether it is well, and gives another one meanwhile.
@@ -42,7 +43,7 @@ impl Session {
     }
 
     /// To the server by this connection.
-    pub(in crate::store) fn line<'c>(&self, connection: &'c mut PoolConnection<Postgres>) -> Line<'c> {
+    pub(in crate::store) fn executor<'c>(&self, connection: &'c mut PoolConnection<Postgres>) -> StoreExecutor<'c> {
         let to = if self.store.is_pooled { To::PooledConnection(connection) } else { To::Connection(connection) };
         self.store.through(to)
     }
@@ -56,7 +57,7 @@ impl Session {
     /// counts as no.
     pub(crate) async fn is_unbroken(&mut self) -> bool {
         let Some((mut connection, since)) = self.kept.take().filter(|_| !self.store.is_pooled) else { return false };
-        let is_unbroken = in_time(WELL_WITHIN, connection.ping()).await.is_ok();
+        let is_unbroken = with_timeout(PING_TIMEOUT, connection.ping()).await.is_ok();
         if is_unbroken {
             self.kept = Some((connection, since));
         }

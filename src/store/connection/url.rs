@@ -1,8 +1,8 @@
 //! Url: reads the URL of the database so that no part of it that may be secret is ever printed.
 
-use std::str::FromStr as _;
-
+use sqlx::ConnectOptions as _;
 use sqlx::postgres::PgConnectOptions;
+use url::{Position, Url};
 
 use crate::store::StoreError;
 
@@ -29,39 +29,38 @@ const KNOWN: [&str; 17] = [
 
 /// What to connect to, and how; and the schema that the URL names, as Prisma writes it.
 pub(in crate::store) fn read(url: &str) -> Result<(PgConnectOptions, Option<String>), StoreError> {
-    let scheme = ["postgres://", "postgresql://"].into_iter().find(|scheme| url.starts_with(scheme));
-    let address = &url[scheme.ok_or(StoreError::Url)?.len()..];
-    // Behind the server's name, an @ shows that a character of the password ended the name too early. What follows would
-    // be taken for a port, a database or a parameter, and reported as such.
-    let server = address.find(['/', '?', '#']).unwrap_or(address.len());
-    if address[server..].contains('@') {
+    let url = Url::parse(url).map_err(|_| StoreError::Url)?;
+    let is_postgres = matches!(url.scheme(), "postgres" | "postgresql") && url.has_authority();
+    // An @ after the host means that an unescaped character in the password ended the authority
+    // early. The rest of the password would show up in errors as a port, database or parameter.
+    let splits_password = url[Position::BeforePath..].contains('@');
+    // Parameters after an unescaped #, such as sslmode, would be silently ignored.
+    let hides_parameters = url.fragment().is_some_and(|fragment| fragment.contains('='));
+    if !is_postgres || splits_password || hides_parameters {
         return Err(StoreError::Url);
     }
-    let (base, query) = url.split_once('?').unwrap_or((url, ""));
-    let (mut parameters, mut place) = (Vec::new(), None);
-    for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-        let name = parameter.split('=').next().unwrap_or_default();
-        if let Some(named) = parameter.strip_prefix("schema=") {
-            place = Some(decoded(named)?).filter(|named| !named.is_empty());
-        } else if KNOWN.contains(&name) || name.starts_with("options") {
-            parameters.push(parameter);
+    let (mut for_driver, mut schema) = (url.clone(), None);
+    for_driver.set_query(None);
+    for (name, value) in url.query_pairs() {
+        if name == "schema" {
+            schema = Some(value.into_owned()).filter(|schema| !schema.is_empty());
+        } else if KNOWN.contains(&&*name) || name.starts_with("options") {
+            for_driver.query_pairs_mut().append_pair(&name, &value);
         } else if name.to_ascii_lowercase().starts_with("ssl") {
-            // who misspells sslmode must not get a connection that anybody can read
-            return Err(StoreError::UrlProtection(name.to_owned()));
+            // A misspelled sslmode must not result in an unencrypted connection.
+            return Err(StoreError::UrlProtection(name.escape_debug().to_string()));
         } else {
-            tracing::warn!(parameter = name, "a parameter of the database URL is not known and has no effect");
+            tracing::warn!(parameter = &*name, "a parameter of the database URL is not known and has no effect");
         }
     }
-    let options =
-        PgConnectOptions::from_str(&format!("{base}?{}", parameters.join("&"))).map_err(|_| StoreError::Url)?;
-    Ok((options, place))
+    let options = PgConnectOptions::from_url(&for_driver).map_err(|_| StoreError::Url)?;
+    Ok((options, schema))
 }
 
-/// A value without its percent encoding, as the driver reads those that it knows.
-fn decoded(value: &str) -> Result<String, StoreError> {
-    let reader = PgConnectOptions::from_str(&format!("postgres://?application_name={value}"));
-    let reader = reader.map_err(|_| StoreError::Url)?;
-    Ok(reader.get_application_name().unwrap_or_default().to_owned())
+/// Where a connection leads, without the password.
+pub(in crate::store) fn target(options: &PgConnectOptions) -> String {
+    let (user, host, port) = (options.get_username(), options.get_host(), options.get_port());
+    format!("{user}@{host}:{port}/{}", options.get_database().unwrap_or(user))
 }
 
 #[cfg(test)]
@@ -97,5 +96,17 @@ mod tests {
             let error = refused(&format!("postgres://ann@db/shop?{name}=hunter2"));
             assert!(error.contains(name) && !error.contains("hunter2"), "{error}");
         }
+    }
+
+    #[test]
+    fn parameters_after_a_hash_are_rejected() {
+        assert!(matches!(read("postgres://db/shop?tag=a#b&sslmode=require"), Err(StoreError::Url)));
+    }
+
+    #[test]
+    fn encoded_values_reach_the_driver_unchanged() {
+        let (options, _) = read("postgres:///shop?host=/run/pg&user=a%2Bb%20%26%40%25&options[jit]=off").unwrap();
+        assert_eq!(options.get_socket().unwrap().to_str(), Some("/run/pg"));
+        assert_eq!((options.get_username(), options.get_options()), ("a+b &@%", Some("-c jit=off")));
     }
 }

@@ -57,7 +57,7 @@ impl Store {
     /// The statement failed.
     pub async fn troubles(&self) -> Result<Vec<InTrouble>, StoreError> {
         let rows = sqlx::query_file!("src/store/dispatch/sql/troubles.sql")
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("list what is in trouble"))?;
         let troubles = rows.into_iter().filter_map(|row| {
@@ -81,7 +81,7 @@ impl Store {
     /// The statement failed.
     pub async fn waiting_for_route(&self, aggregate_types: &[String]) -> Result<Vec<WaitsForRoute>, StoreError> {
         sqlx::query_file_as!(WaitsForRoute, "src/store/dispatch/sql/unrouted.sql", aggregate_types)
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("search for messages without a route"))
     }
@@ -105,13 +105,13 @@ impl Store {
         let known = match kind {
             HoldKind::Queue | HoldKind::AggregateType => {
                 sqlx::query_file_scalar!("src/store/dispatch/sql/known_names.sql", kind.as_str())
-                    .fetch_all(self.line())
+                    .fetch_all(self.executor())
                     .await
             }
             HoldKind::Aggregate => {
                 let names = [name.to_owned(), name.trim().to_lowercase()];
                 sqlx::query_file_scalar!("src/store/dispatch/sql/known_aggregates.sql", &names)
-                    .fetch_all(self.line())
+                    .fetch_all(self.executor())
                     .await
             }
         };
@@ -124,9 +124,9 @@ impl Store {
         let (kinds, names): (Vec<_>, Vec<_>) =
             names.iter().map(|(kind, name)| (kind.as_str().to_owned(), name.clone())).unzip();
         let query = sqlx::query_file!("src/store/dispatch/sql/destinations_known.sql", &kinds, &names, dispatcher);
-        query.execute(self.line()).await.map_err(&failed)?;
+        query.execute(self.executor()).await.map_err(&failed)?;
         let forgotten = sqlx::query_file!("src/store/dispatch/sql/destinations_forgotten.sql");
-        forgotten.execute(self.line()).await.map_err(&failed)?;
+        forgotten.execute(self.executor()).await.map_err(&failed)?;
         Ok(())
     }
 
@@ -147,14 +147,14 @@ impl Store {
             found.since.as_secs_f64(),
             lasts.as_secs_f64()
         );
-        query.execute(self.line()).await.map_err(failed("write down a trouble"))?;
+        query.execute(self.executor()).await.map_err(failed("write down a trouble"))?;
         Ok(())
     }
 
     /// Writes down that `dispatcher` found the end of it.
     pub(crate) async fn over(&self, kind: HoldKind, name: &str, dispatcher: &str) -> Result<(), StoreError> {
         let query = sqlx::query_file!("src/store/dispatch/sql/trouble_over.sql", kind.as_str(), name, dispatcher);
-        query.execute(self.line()).await.map_err(failed("write down the end of a trouble"))?;
+        query.execute(self.executor()).await.map_err(failed("write down the end of a trouble"))?;
         Ok(())
     }
 }

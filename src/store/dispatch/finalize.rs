@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::message::{Message, MessageId};
 use crate::model::outcome::Verdict;
-use crate::store::connection::line::Line;
+use crate::store::connection::executor::StoreExecutor;
 use crate::store::{Session, Store, StoreError, failed};
 
 /// Longest wait that is written; keeps `now() + delay` inside PostgreSQL's range of dates.
@@ -125,10 +125,10 @@ impl Session {
             &columns.ends_lane,
             &columns.insists
         )
-        .fetch_all(self.line(&mut connection))
+        .fetch_all(self.executor(&mut connection))
         .await
         .map_err(failed("finalize"))?;
-        let answers = answers(self.line(&mut connection), &columns.ids, &columns.lease_versions, written).await?;
+        let answers = answers(self.executor(&mut connection), &columns.ids, &columns.lease_versions, written).await?;
         self.keep(connection);
         Ok(answers)
     }
@@ -143,10 +143,10 @@ impl Session {
         let lease_versions: Vec<_> = untried.iter().map(|release| release.lease_version).collect();
         let is_first: Vec<_> = untried.iter().map(|release| release.is_first_try).collect();
         let written = sqlx::query_file_scalar!("src/store/dispatch/sql/release.sql", &ids, &lease_versions, &is_first)
-            .fetch_all(self.line(&mut connection))
+            .fetch_all(self.executor(&mut connection))
             .await
             .map_err(failed("release"))?;
-        let answers = answers(self.line(&mut connection), &ids, &lease_versions, written).await?;
+        let answers = answers(self.executor(&mut connection), &ids, &lease_versions, written).await?;
         self.keep(connection);
         Ok(answers)
     }
@@ -154,7 +154,7 @@ impl Session {
 
 /// One answer per row. Why a row was not written is asked only if there is one: the usual batch costs one round trip.
 async fn answers(
-    line: Line<'_>,
+    executor: StoreExecutor<'_>,
     ids: &[MessageId],
     lease_versions: &[i64],
     mut written: Vec<MessageId>,
@@ -167,7 +167,7 @@ async fn answers(
     let (others, versions): (Vec<_>, Vec<_>) =
         ids.iter().copied().zip(lease_versions.iter().copied()).filter(|(id, _)| !is_written(id)).unzip();
     let busy = sqlx::query_file_scalar!("src/store/dispatch/sql/busy.sql", &others, &versions)
-        .fetch_all(line)
+        .fetch_all(executor)
         .await
         // not an error of the write: that has happened, and is safe to ask for again
         .map_err(failed("finalize, search for locked rows"))?;

@@ -6,7 +6,8 @@ use sqlx::Executor as _;
 use sqlx::postgres::{PgListener, PgPoolOptions};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::store::{ACQUIRE_TIMEOUT, Session, Store, StoreError, failed};
+use crate::store::connection::pool::ACQUIRE_TIMEOUT;
+use crate::store::{Session, Store, StoreError, failed};
 
 /// The channel that `sql/wake.sql` notifies.
 const ANSWERED: &str = "outbox_answered";
@@ -100,7 +101,7 @@ impl Session {
     pub async fn sleep(&mut self) -> Result<bool, StoreError> {
         let mut connection = self.connection("sleep").await?;
         let said =
-            sqlx::query_file!("src/store/dispatch/sql/sleep.sql").fetch_optional(self.line(&mut connection)).await;
+            sqlx::query_file!("src/store/dispatch/sql/sleep.sql").fetch_optional(self.executor(&mut connection)).await;
         let said = said.map_err(failed("sleep"))?;
         self.keep(connection);
         Ok(said.is_some())

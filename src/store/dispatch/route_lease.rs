@@ -52,7 +52,7 @@ impl Store {
                 routes: row.routes.0,
                 conflict: row.conflict,
             })
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("read route leases"))
     }
@@ -66,11 +66,11 @@ impl Store {
             lease.conflict,
             duration.as_secs_f64()
         );
-        query.execute(self.line()).await.map(drop).map_err(failed("renew the route lease"))
+        query.execute(self.executor()).await.map(drop).map_err(failed("renew the route lease"))
     }
 
     pub(crate) async fn release_route_lease(&self, key: &str) -> Result<(), StoreError> {
         let query = sqlx::query_file!("src/store/dispatch/sql/route_lease_release.sql", key);
-        query.execute(self.line()).await.map(drop).map_err(failed("release the route lease"))
+        query.execute(self.executor()).await.map(drop).map_err(failed("release the route lease"))
     }
 }

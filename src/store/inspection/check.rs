@@ -9,9 +9,10 @@ use humantime::format_duration;
 use tokio::time::{Instant, timeout_at};
 
 use crate::migrate::{self, POSTGRES_VERSIONS, SchemaError};
-use crate::model::check::{Check, ONLY_READS, PATIENCE, State};
+use crate::model::check::{Check, PATIENCE, READ_ONLY, State};
 use crate::model::config::{ConfigError, MIN_CONNECTIONS};
-use crate::store::{Store, target};
+use crate::store::Store;
+use crate::store::connection::url::target;
 
 mod compare;
 mod drift;
@@ -80,7 +81,7 @@ impl Store {
     }
 
     async fn check_session(&self, deadline: Instant) -> Result<Vec<Check>, String> {
-        let query = sqlx::query_file!("src/store/inspection/sql/check_session.sql").fetch_one(self.line());
+        let query = sqlx::query_file!("src/store/inspection/sql/check_session.sql").fetch_one(self.executor());
         let found = answer(deadline, query).await.map_err(|failed| failed.finding)?;
         let (oldest, newest) = (POSTGRES_VERSIONS.start(), POSTGRES_VERSIONS.end());
         let version = format!("PostgreSQL {}", found.version);
@@ -99,7 +100,7 @@ impl Store {
                 Check::ok(VERSION, version)
             },
             if found.is_read_only {
-                Check::problem(WRITABLE, ONLY_READS)
+                Check::problem(WRITABLE, READ_ONLY)
             } else {
                 Check::ok(WRITABLE, "the server takes writes")
             },
@@ -136,7 +137,8 @@ impl Store {
         if most < MIN_CONNECTIONS {
             return Check::problem(POOL, &ConfigError::Connections(most));
         }
-        let query = sqlx::query_file_scalar!("src/store/inspection/sql/check_connections.sql").fetch_one(self.line());
+        let query =
+            sqlx::query_file_scalar!("src/store/inspection/sql/check_connections.sql").fetch_one(self.executor());
         let left = match answer(deadline, query).await {
             Ok(left) => left,
             Err(failed) => return failed.of(POOL),
@@ -161,7 +163,7 @@ impl Store {
         let mut best: Option<(TimeDelta, TimeDelta)> = None;
         for _ in 0..3 {
             let (sent, started) = (host_clock(), Instant::now());
-            let query = sqlx::query_file_scalar!("src/store/inspection/sql/check_clock.sql").fetch_one(self.line());
+            let query = sqlx::query_file_scalar!("src/store/inspection/sql/check_clock.sql").fetch_one(self.executor());
             let there = match answer(deadline, query).await {
                 Ok(there) => there,
                 Err(failed) => return failed.of(CLOCK),
@@ -179,8 +181,8 @@ impl Store {
     /// Also returns the version, if this program can use it.
     async fn check_version(&self, deadline: Instant) -> (Check, Option<i64>) {
         let usable = async {
-            migrate::check(self.line()).await?;
-            migrate::installed(self.line()).await?.map(|schema| schema.version).ok_or(SchemaError::Unmigrated)
+            migrate::check(self.executor()).await?;
+            migrate::installed(self.executor()).await?.map(|schema| schema.version).ok_or(SchemaError::Unmigrated)
         };
         let problem = match timeout_at(deadline, usable).await {
             Ok(Ok(version)) => {
@@ -207,7 +209,7 @@ impl Store {
     }
 
     async fn check_privileges(&self, deadline: Instant) -> Check {
-        let query = sqlx::query_file!("src/store/inspection/sql/check_privileges.sql").fetch_one(self.line());
+        let query = sqlx::query_file!("src/store/inspection/sql/check_privileges.sql").fetch_one(self.executor());
         match answer(deadline, query).await {
             Err(failed) => failed.of(PRIVILEGES),
             Ok(found) if found.may_select && found.may_update => {
@@ -227,7 +229,7 @@ impl Store {
     /// Checks what a dispatcher with a [retention](crate::DispatcherConfig::retention) needs beyond [`checks`](Self::checks): the
     /// right to delete. Changes nothing; over within 15 s.
     pub async fn check_retention(&self) -> Check {
-        let query = sqlx::query_file!("src/store/inspection/sql/check_privileges.sql").fetch_one(self.line());
+        let query = sqlx::query_file!("src/store/inspection/sql/check_privileges.sql").fetch_one(self.executor());
         match answer(Instant::now() + PATIENCE, query).await {
             Err(failed) => failed.of(RETENTION),
             Ok(found) if found.may_purge => Check::ok(RETENTION, "DELETE on outbox, outbox_guard and outbox_replaced"),
@@ -245,7 +247,7 @@ impl Store {
     /// them there. Changes nothing; over within 15 s.
     pub async fn check_routes(&self, aggregate_types: &[String]) -> Check {
         let query = sqlx::query_file_scalar!("src/store/inspection/sql/check_routes.sql", aggregate_types)
-            .fetch_all(self.line());
+            .fetch_all(self.executor());
         let unrouted = match answer(Instant::now() + PATIENCE, query).await {
             Ok(unrouted) => unrouted,
             Err(failed) => return failed.of(ROUTES),

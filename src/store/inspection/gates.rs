@@ -242,7 +242,7 @@ impl Store {
             filter.event_type,
             filter.older_than.map(|age| age.as_secs_f64())
         )
-        .fetch_all(self.line())
+        .fetch_all(self.executor())
         .await
         .map_err(failed("list gates"))?;
         let Some(last) = rows.last() else { return Ok(None) };
@@ -264,7 +264,7 @@ impl Store {
     async fn waiting(&self, heads: &[DeadHead], most: i64) -> Result<HashMap<MessageId, Waiting>, StoreError> {
         let ids: Vec<_> = heads.iter().map(|head| head.death.id).collect();
         let rows = sqlx::query_file!("src/store/inspection/sql/gates_waiting.sql", &ids, most)
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("count what waits behind gates"))?;
         let waiting = rows

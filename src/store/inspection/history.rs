@@ -80,7 +80,7 @@ impl Store {
         let messages = self.rows(&newest).await?;
         let names: Vec<_> = newest.iter().map(ToString::to_string).collect();
         let answers = sqlx::query_file_as!(Answered, "src/store/inspection/sql/history_answers.sql", &names)
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("list answers"))?;
         Ok(History { messages, answers, next_before, read_back_to, passed_over })
@@ -94,7 +94,7 @@ impl Store {
         let most = i64::from(part.limit) + 1;
         let unfinished =
             sqlx::query_file_scalar!("src/store/inspection/sql/history_unfinished.sql", aggregate_id, at, most, since)
-                .fetch_all(self.line())
+                .fetch_all(self.executor())
                 .await
                 .map_err(failed("search for unfinished messages"))?;
         let oldest = unfinished.last().copied();
@@ -102,7 +102,7 @@ impl Store {
         let mut passed_over = None;
         loop {
             let step = sqlx::query_file!("src/store/inspection/sql/history.sql", aggregate_id, at, STEP, since)
-                .fetch_one(self.line())
+                .fetch_one(self.executor())
                 .await
                 .map_err(failed("scan backwards"))?;
             ids.extend(step.found);

@@ -27,7 +27,7 @@ impl Store {
         limit: u32,
     ) -> Result<Inversions, StoreError> {
         let found = sqlx::query_file!("src/store/inspection/sql/inversions.sql", tried, from, i64::from(limit));
-        let found = found.fetch_one(self.line()).await.map_err(failed("search for order inversions"))?;
+        let found = found.fetch_one(self.executor()).await.map_err(failed("search for order inversions"))?;
         Ok(Inversions { inverted: found.inverted, reached: found.reached, ended: found.ended })
     }
 }

@@ -21,7 +21,7 @@ impl Store {
     /// The statement failed.
     pub async fn left(&self) -> Result<Left, StoreError> {
         sqlx::query_file_as!(Left, "src/store/inspection/sql/left.sql", MOST)
-            .fetch_one(self.line())
+            .fetch_one(self.executor())
             .await
             .map_err(failed("search for messages that are left"))
     }

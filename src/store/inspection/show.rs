@@ -93,7 +93,7 @@ impl Store {
     /// The statement failed, or the row has a status this version does not know.
     pub async fn head(&self, aggregate_id: &str) -> Result<Option<Head>, StoreError> {
         let head =
-            sqlx::query_file!("src/store/inspection/sql/head.sql", aggregate_id).fetch_optional(self.line()).await;
+            sqlx::query_file!("src/store/inspection/sql/head.sql", aggregate_id).fetch_optional(self.executor()).await;
         let Some(row) = head.map_err(failed("search for the head"))? else { return Ok(None) };
         let unknown = |error: UnknownStatus| StoreError::Row { step: "head", id: row.id, reason: error.to_string() };
         let status = row.status.parse().map_err(unknown)?;
@@ -111,7 +111,7 @@ impl Store {
     /// Those of these rows that are there, by rising id.
     pub(in crate::store) async fn rows(&self, ids: &[MessageId]) -> Result<Vec<Row>, StoreError> {
         let rows = sqlx::query_file!("src/store/inspection/sql/show.sql", ids)
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("show"))?;
         let rows = rows.into_iter().map(|row| {
@@ -163,7 +163,7 @@ impl Store {
     /// The statement failed.
     pub async fn contents(&self, id: MessageId) -> Result<Option<Contents>, StoreError> {
         sqlx::query_file_as!(Contents, "src/store/inspection/sql/contents.sql", id)
-            .fetch_optional(self.line())
+            .fetch_optional(self.executor())
             .await
             .map_err(failed("show the contents"))
     }

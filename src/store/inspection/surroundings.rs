@@ -49,7 +49,7 @@ impl Store {
     /// The statement failed.
     pub async fn surroundings(&self) -> Result<Surroundings, StoreError> {
         let found = sqlx::query_file_as!(Surroundings, "src/store/inspection/sql/surroundings.sql")
-            .fetch_one(self.line())
+            .fetch_one(self.executor())
             .await;
         let found = found.map_err(failed("search for the outbox"))?;
         let schema = found.schema.or_else(|| self.schema.as_deref().map(str::to_owned));

@@ -83,7 +83,7 @@ impl Store {
         progress: &mut impl FnMut(u64, u64),
     ) -> Result<(), StoreError> {
         let span = sqlx::query_file!("src/store/inspection/sql/verify_span.sql")
-            .fetch_one(self.line())
+            .fetch_one(self.executor())
             .await
             .map_err(failed("find the first and the last message"))?;
         let (Some(first), Some(last)) = (span.first_id, span.last_id) else { return Ok(()) };
@@ -115,7 +115,7 @@ impl Store {
         listed: usize,
     ) -> Result<Option<MessageId>, StoreError> {
         let rows = sqlx::query_file!("src/store/inspection/sql/verify_rows.sql", up_to, STEP)
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("read messages"))?;
         let is_first_part = walk.parts().1 == 0;
@@ -138,7 +138,7 @@ impl Store {
             let (earlier, later): (Vec<_>, Vec<_>) = pairs.iter().copied().unzip();
             let query =
                 sqlx::query_file_as!(QueueChange, "src/store/inspection/sql/verify_queues.sql", &earlier, &later);
-            for change in query.fetch_all(self.line()).await.map_err(failed("compare queues"))? {
+            for change in query.fetch_all(self.executor()).await.map_err(failed("compare queues"))? {
                 queue_changes.add(change, listed);
             }
         }
@@ -156,7 +156,7 @@ impl Store {
         let later: Vec<_> = suspects.iter().map(|pair| pair.later).collect();
         let is_lower: Vec<_> = suspects.iter().map(|pair| pair.is_lower).collect();
         let rows = sqlx::query_file!("src/store/inspection/sql/verify_order.sql", &earlier, &later, &is_lower)
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("compare messages"))?;
         for row in rows {
@@ -175,7 +175,7 @@ impl Store {
     /// Leases that nobody takes over and heads that nobody unparks, as far as one scan shows.
     async fn stuck(&self) -> Result<Vec<Stuck>, StoreError> {
         let leases = sqlx::query_file!("src/store/inspection/sql/verify_leases.sql", MOST_STUCK as i64)
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("search for orphan leases"))?;
         let stuck = |finding, id, aggregate_id, lease_version| Stuck { finding, id, aggregate_id, lease_version };
@@ -186,7 +186,7 @@ impl Store {
         let mut after = String::new();
         while found.len() < most {
             let parked = sqlx::query_file!("src/store/inspection/sql/verify_parked.sql", after, FEW as i64)
-                .fetch_all(self.line())
+                .fetch_all(self.executor())
                 .await
                 .map_err(failed("search for stranded heads"))?;
             let Some(last) = parked.last() else { break };

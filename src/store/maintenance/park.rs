@@ -43,7 +43,7 @@ impl Store {
             i64::from(limit),
             due_for.as_secs_f64()
         )
-        .fetch_one(self.line())
+        .fetch_one(self.executor())
         .await
         .map_err(failed("park"))?;
         Ok(Parked {
@@ -61,7 +61,7 @@ impl Store {
     /// The statement failed; nothing was unparked.
     pub async fn sweep(&self, after: &str, limit: u32) -> Result<Swept, StoreError> {
         let row = sqlx::query_file!("src/store/maintenance/sql/sweep.sql", after, i64::from(limit))
-            .fetch_one(self.line())
+            .fetch_one(self.executor())
             .await
             .map_err(failed("sweep"))?;
         Ok(Swept { stranded: row.unparked, reached: row.reached.filter(|_| !row.ended) })

@@ -35,7 +35,7 @@ impl Store {
             from.at,
             from.id
         )
-        .fetch_one(self.line())
+        .fetch_one(self.executor())
         .await
         .map_err(failed("purge"))?;
         let rows = row.purged.len();
@@ -52,14 +52,14 @@ impl Store {
     /// The statement failed; it may be nobody's turn until this one would have ended.
     pub async fn purge_turn(&self, lasts: Duration) -> Result<bool, StoreError> {
         let taken = sqlx::query_file!("src/store/maintenance/sql/purge_turn.sql", lasts.as_secs_f64());
-        let taken = taken.fetch_optional(self.line()).await.map_err(failed("take the turn to purge"))?;
+        let taken = taken.fetch_optional(self.executor()).await.map_err(failed("take the turn to purge"))?;
         Ok(taken.is_some())
     }
 
     /// The rows are gone, counted or not.
     async fn count_purged(&self, rows: usize) {
         let counted =
-            sqlx::query_file!("src/store/maintenance/sql/purge_count.sql", rows as i64).execute(self.line()).await;
+            sqlx::query_file!("src/store/maintenance/sql/purge_count.sql", rows as i64).execute(self.executor()).await;
         if let Err(error) = counted {
             repeated!(UNCOUNTED, warn, %error, rows, "purged rows are missing from outbox_purged_total");
         }

@@ -19,7 +19,7 @@ impl Store {
             i32::try_from(max_attempts).unwrap_or(i32::MAX),
             i64::from(limit)
         )
-        .fetch_all(self.line())
+        .fetch_all(self.executor())
         .await
         .map_err(failed("reap"))
     }
@@ -31,7 +31,7 @@ impl Store {
     /// The statement failed; nothing changed.
     pub async fn give_back(&self, owners: &[String], lease: Duration) -> Result<Vec<MessageId>, StoreError> {
         sqlx::query_file_scalar!("src/store/maintenance/sql/give_back.sql", owners, lease.as_secs_f64())
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("give back lost claims"))
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::store::connection::line::To;
+use crate::store::connection::executor::To;
 use crate::store::{Store, StoreError, failed};
 
 /// How long taking a sample may keep the database busy. And each of its parts has to walk an index from one end: while
@@ -62,7 +62,7 @@ impl Store {
     pub async fn sample(&self, interval: Duration) -> Result<Sample, StoreError> {
         self.take_sample(interval).await?;
         let row = sqlx::query_file!("src/store/maintenance/sql/sample_read.sql")
-            .fetch_one(self.line())
+            .fetch_one(self.executor())
             .await
             .map_err(failed("read the sample"))?;
         let count = |count: i64| u64::try_from(count).unwrap_or(0);

@@ -280,7 +280,7 @@ impl Store {
     pub async fn overtaken(&self, deaths: &[Death]) -> Result<Vec<Overtaken>, StoreError> {
         let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
         let rows = sqlx::query_file!("src/store/operator/sql/overtaken.sql", &ids)
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("search for later messages that were sent"))?;
         let last: HashMap<_, _> =
@@ -309,7 +309,7 @@ impl Store {
     /// The statement failed.
     pub async fn replaced_contents(&self, id: MessageId) -> Result<Vec<Replaced>, StoreError> {
         sqlx::query_file_as!(Replaced, "src/store/operator/sql/replaced.sql", id)
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("list what was replaced"))
     }

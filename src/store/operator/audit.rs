@@ -60,7 +60,7 @@ impl Store {
             message,
             filter.aggregate
         )
-        .fetch_all(self.line())
+        .fetch_all(self.executor())
         .await
         .map_err(failed("list answers"))
     }

@@ -96,7 +96,7 @@ impl Store {
     /// It is held already, or the statement failed.
     pub async fn hold(&self, kind: HoldKind, name: &str, by: &str, reason: &str) -> Result<(), HoldError> {
         let held = sqlx::query_file_scalar!("src/store/operator/sql/hold.sql", kind.as_str(), name, reason, by)
-            .fetch_optional(self.line())
+            .fetch_optional(self.executor())
             .await
             .map_err(failed("hold"))?;
         held.map(|_| ()).ok_or_else(|| HoldError::AlreadyHeld { kind, name: name.to_owned() })
@@ -143,7 +143,7 @@ impl Store {
     pub async fn holds(&self, after: Option<(HoldKind, &str)>, limit: u32) -> Result<Vec<Hold>, StoreError> {
         let (kind, name) = after.map_or(("", ""), |(kind, name)| (kind.as_str(), name));
         let rows = sqlx::query_file!("src/store/operator/sql/holds.sql", kind, name, i64::from(limit))
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("list holds"))?;
         let holds = rows.into_iter().filter_map(|row| {

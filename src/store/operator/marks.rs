@@ -23,7 +23,8 @@ impl Store {
     /// # Errors
     /// The statement failed.
     pub async fn has_consumer_schema(&self) -> Result<bool, StoreError> {
-        let found = sqlx::query_file_scalar!("src/store/operator/marks/sql/installed.sql").fetch_one(self.line()).await;
+        let found =
+            sqlx::query_file_scalar!("src/store/operator/marks/sql/installed.sql").fetch_one(self.executor()).await;
         found.map_err(failed("search for the tables of consumers"))
     }
 
@@ -32,7 +33,7 @@ impl Store {
     /// # Errors
     /// The statement failed.
     pub async fn marks(&self) -> Result<Marks, StoreError> {
-        let found = sqlx::query_file_as!(Marks, "src/store/operator/sql/marks.sql").fetch_one(self.line()).await;
+        let found = sqlx::query_file_as!(Marks, "src/store/operator/sql/marks.sql").fetch_one(self.executor()).await;
         found.map_err(failed("search for the marks of consumers"))
     }
 }

@@ -34,13 +34,13 @@ impl Store {
     /// A statement failed.
     pub async fn recover(&self, by: &str, reason: Option<&str>) -> Result<Recovered, StoreError> {
         let next_id = sqlx::query_file_scalar!("src/store/operator/sql/recover.sql", by, reason)
-            .fetch_one(self.line())
+            .fetch_one(self.executor())
             .await
             .map_err(failed("recover"))?;
         // A message that was sent before may be among them, its claim lost: with another id, its consumer would apply it twice. So
         // they keep the ids they have.
         let untried = sqlx::query_file_as!(Untried, "src/store/operator/sql/untried.sql", next_id)
-            .fetch_one(self.line())
+            .fetch_one(self.executor())
             .await
             .map_err(failed("recover, count messages that were never tried"))?;
         Ok(Recovered { next_id, untried })

@@ -63,7 +63,9 @@ impl Store {
             NewSource::Random => format!("{:012x}", rand::random::<u64>() >> 16),
             NewSource::Named(name) => name.to_owned(),
         };
-        match sqlx::query_file!("src/store/operator/sql/source_set.sql", source, by, reason).execute(self.line()).await
+        match sqlx::query_file!("src/store/operator/sql/source_set.sql", source, by, reason)
+            .execute(self.executor())
+            .await
         {
             Ok(stored) if stored.rows_affected() == 1 => Ok(source),
             Ok(_) => Err(SourceError::InUse),
@@ -93,7 +95,8 @@ impl Store {
     }
 
     async fn identity(&self) -> Result<Identity, StoreError> {
-        let identity = sqlx::query_file_as!(Identity, "src/store/operator/sql/source.sql").fetch_one(self.line()).await;
+        let identity =
+            sqlx::query_file_as!(Identity, "src/store/operator/sql/source.sql").fetch_one(self.executor()).await;
         identity.map_err(failed("read the source name"))
     }
 }

@@ -140,7 +140,7 @@ impl<'c> Scan<'c> {
             self.room(),
             self.bytes()
         )
-        .fetch_all(self.session.line(self.connection))
+        .fetch_all(self.session.executor(self.connection))
         .await
         .map_err(failed("claim"))?;
         self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
@@ -174,7 +174,7 @@ impl<'c> Scan<'c> {
             part.from.id,
             i64::from(part.skip)
         )
-        .fetch_optional(self.session.line(self.connection))
+        .fetch_optional(self.session.executor(self.connection))
         .await
         .map_err(failed("claim"))
     }
@@ -193,7 +193,7 @@ impl<'c> Scan<'c> {
             i64::from(self.request.run_length),
             i64::from(self.request.fill_up_to) - self.messages.len() as i64
         )
-        .fetch_all(self.session.line(self.connection))
+        .fetch_all(self.session.executor(self.connection))
         .await
         .map_err(failed("claim"))?;
         // the statement never answers without a row

@@ -37,7 +37,7 @@ impl Store {
     }
 
     async fn known_drift(&self) -> Result<Vec<Drift>, sqlx::Error> {
-        if migrate::installed(self.line()).await?.map(|schema| schema.version) != Some(migrate::known_version()) {
+        if migrate::installed(self.executor()).await?.map(|schema| schema.version) != Some(migrate::known_version()) {
             return Ok(Vec::new());
         }
         Ok(self.drift().await?.drift.into_iter().filter(|drift| drift.severity != Severity::Review).collect())

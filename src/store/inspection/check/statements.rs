@@ -23,7 +23,8 @@ impl Store {
     async fn run_probes(&self, may_dispatch: bool) -> Result<Vec<Check>, sqlx::Error> {
         // Selected by privileges, so that a start leaves no "permission denied" in the server's log.
         let mut probes = if may_dispatch { probes::of("dispatcher") } else { Vec::new() };
-        let works = match sqlx::query_file!("src/store/inspection/sql/check_work.sql").fetch_all(self.line()).await {
+        let works = match sqlx::query_file!("src/store/inspection/sql/check_work.sql").fetch_all(self.executor()).await
+        {
             // It names an object that is missing, which is reported as drift.
             Err(sqlx::Error::Database(error)) if error.code().is_some_and(|code| code.starts_with("42")) => Vec::new(),
             works => works?,

@@ -6,7 +6,8 @@ use tokio::time::Instant;
 use crate::consumer::{LateMessage, Refusal, Resolution};
 use crate::migrate::quoted;
 use crate::model::check::{Check, PATIENCE, State};
-use crate::store::{Store, StoreError, failed, in_time};
+use crate::store::connection::pool::with_timeout;
+use crate::store::{Store, StoreError, failed};
 
 impl Store {
     /// Unresolved late and unknown messages after the entry `after`, oldest first.
@@ -15,7 +16,7 @@ impl Store {
     /// The statement failed.
     pub async fn late_messages(&self, after: Option<i64>, limit: u32) -> Result<Vec<LateMessage>, StoreError> {
         sqlx::query_file_as!(LateMessage, "src/store/operator/marks/sql/late.sql", after.unwrap_or(0), i64::from(limit))
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("list late messages"))
     }
@@ -34,7 +35,7 @@ impl Store {
         let (admits, allows_unknown) = (resolution != Resolution::Dismiss, resolution == Resolution::AdmitUnknown);
         let refused =
             sqlx::query_file!("src/store/operator/marks/sql/resolve.sql", entries, admits, allows_unknown, by, reason)
-                .fetch_optional(self.line())
+                .fetch_optional(self.executor())
                 .await
                 .map_err(failed("resolve late messages"))?;
         Ok(refused.map_or(Ok(()), |refused| match refused.is_stored {
@@ -52,7 +53,7 @@ impl Store {
     }
 
     pub(in crate::store) async fn late_checks_until(&self, deadline: Instant) -> Vec<Check> {
-        let findings = in_time(deadline - Instant::now(), self.late_findings())
+        let findings = with_timeout(deadline - Instant::now(), self.late_findings())
             .await
             .unwrap_or_else(|error| vec![format!("cannot count late messages ({error}): run `outbox consumer late`")]);
         findings.into_iter().map(|finding| Check::new("late messages", State::Warning, finding)).collect()
@@ -61,10 +62,10 @@ impl Store {
     async fn late_findings(&self) -> Result<Vec<String>, sqlx::Error> {
         let mut findings = Vec::new();
         for schema in
-            sqlx::query_file_scalar!("src/store/operator/marks/sql/schemas.sql").fetch_all(self.line()).await?
+            sqlx::query_file_scalar!("src/store/operator/marks/sql/schemas.sql").fetch_all(self.executor()).await?
         {
             let count = AssertSqlSafe(format!("SELECT {}.outbox_late_count()", quoted(&schema)));
-            let count: i64 = sqlx::query_scalar(count).fetch_one(self.line()).await?;
+            let count: i64 = sqlx::query_scalar(count).fetch_one(self.executor()).await?;
             if count > 0 {
                 findings
                     .push(format!("{count} not applied by a consumer: see `outbox consumer late --schema={schema:?}`"));

@@ -30,7 +30,7 @@ impl Store {
             by,
             reason
         );
-        query.fetch_one(self.line()).await.map(drop).map_err(failed("assign the legacy marks"))
+        query.fetch_one(self.executor()).await.map(drop).map_err(failed("assign the legacy marks"))
     }
 
     /// How long the consumers of this schema keep single ids.
@@ -39,7 +39,7 @@ impl Store {
     /// The statement failed.
     pub async fn consumer_retention(&self) -> Result<Duration, StoreError> {
         let seconds =
-            sqlx::query_file_scalar!("src/store/operator/marks/sql/retention.sql").fetch_one(self.line()).await;
+            sqlx::query_file_scalar!("src/store/operator/marks/sql/retention.sql").fetch_one(self.executor()).await;
         Ok(Duration::from_secs(seconds.map_err(failed("read the retention of ids"))?.max(0) as u64))
     }
 
@@ -50,7 +50,7 @@ impl Store {
     pub async fn set_consumer_retention(&self, retention: Duration, by: &str, reason: &str) -> Result<(), StoreError> {
         let query =
             sqlx::query_file!("src/store/operator/marks/sql/set_retention.sql", retention.as_secs_f64(), by, reason);
-        query.execute(self.line()).await.map(drop).map_err(failed("set the retention of ids"))
+        query.execute(self.executor()).await.map(drop).map_err(failed("set the retention of ids"))
     }
 
     /// What operators did before the record `before`, newest first.
@@ -64,7 +64,7 @@ impl Store {
             before.unwrap_or(i64::MAX),
             i64::from(limit)
         )
-        .fetch_all(self.line())
+        .fetch_all(self.executor())
         .await
         .map_err(failed("read the audit trail of consumers"))
     }

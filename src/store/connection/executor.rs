@@ -51,7 +51,7 @@ impl Begin {
 
 /// The way of a statement to the server.
 #[derive(Debug)]
-pub(in crate::store) struct Line<'c> {
+pub(in crate::store) struct StoreExecutor<'c> {
     pub(in crate::store) to: To<'c>,
     /// How long its answer may take.
     pub(in crate::store) within: Option<Duration>,
@@ -121,7 +121,7 @@ async fn in_a_transaction<'q>(
 }
 
 /// A link that swallowed a statement, or its answer, says nothing ever again.
-async fn in_time<T>(within: Duration, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+async fn with_timeout<T>(within: Duration, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let late = |_elapsed| {
         let within = humantime::format_duration(within);
         Error::Io(std::io::Error::new(ErrorKind::TimedOut, format!("no answer within {within}")))
@@ -160,7 +160,7 @@ impl<'c> To<'c> {
     }
 }
 
-impl<'c> Executor<'c> for Line<'c> {
+impl<'c> Executor<'c> for StoreExecutor<'c> {
     type Database = Postgres;
 
     fn fetch_many<'e, 'q: 'e, E>(self, query: E) -> BoxStream<'e, Result<Step, Error>>
@@ -170,7 +170,7 @@ impl<'c> Executor<'c> for Line<'c> {
     {
         let steps = self.to.fetch_many(self.begin, query);
         let Some(within) = self.within else { return steps };
-        let steps = in_time(within, steps.try_collect::<Vec<_>>());
+        let steps = with_timeout(within, steps.try_collect::<Vec<_>>());
         stream::once(steps).map_ok(|steps| stream::iter(steps).map(Ok)).try_flatten().boxed()
     }
 

@@ -1,0 +1,168 @@
+//! The store's error type, and the remedy that each failure suggests.
+
+use std::io::ErrorKind;
+
+use sqlx::postgres::PgDatabaseError;
+
+use crate::database_error::describe;
+use crate::model::check::READ_ONLY;
+use crate::telemetry::health::Obstacle;
+
+/// PgBouncer uses this SQLSTATE for all errors of its own.
+const PROTOCOL_VIOLATION: &str = "08P01";
+const UNKNOWN_PREPARED_STATEMENT: &str = "26000";
+const INVALID_AUTHORIZATION: &str = "28000";
+const INVALID_PASSWORD: &str = "28P01";
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
+const DUPLICATE_PREPARED_STATEMENT: &str = "42P05";
+
+const CHECK_SERVER: &str = "; check host and port, and that the server is running";
+const CHECK_CREDENTIALS: &str = "; check user and password in DATABASE_URL; with RDS IAM authentication, \
+    check that the role is a member of rds_iam and that the AWS identity has rds-db:connect for it";
+
+/// The database did not do what it was asked to.
+#[derive(Debug, thiserror::Error)]
+pub enum StoreError {
+    /// The URL cannot be read. Its text is not repeated here: it may hold a password.
+    #[error(
+        "DATABASE_URL is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database \
+         (percent-encode special characters of the password)"
+    )]
+    Url,
+    /// The URL asks for a protection that the driver does not have.
+    #[error("DATABASE_URL has the parameter `{0}`, which is not known: use sslmode, sslrootcert, sslcert and sslkey")]
+    UrlProtection(String),
+    /// No connection could be opened.
+    #[error("cannot connect to PostgreSQL at {target}: {}{}", describe(.source), connect_remedy(.source))]
+    Connect {
+        /// `user@host:port/database`.
+        target: String,
+        /// What the driver said.
+        source: sqlx::Error,
+    },
+    /// A statement failed.
+    #[error("{step}: {}{}{}", describe(.source), detail(.source), query_remedy(.source))]
+    Query {
+        /// The store operation.
+        step: &'static str,
+        /// What the driver said.
+        source: sqlx::Error,
+    },
+    /// A standby, or a primary that refuses writes.
+    #[error("{READ_ONLY}")]
+    OnlyReads,
+    /// A row holds what this version does not know.
+    #[error("{step}: row {id}: {reason}")]
+    Row {
+        /// The store operation.
+        step: &'static str,
+        /// The row.
+        id: i64,
+        /// What it holds.
+        reason: String,
+    },
+}
+
+impl StoreError {
+    /// Whether the fault lies with a row's values and not with the database: a data exception, a violated constraint, or
+    /// what somebody's trigger raises (SQLSTATE classes 22, 23 and P0). Repeating the statement would fail again.
+    #[must_use]
+    pub fn is_of_a_row(&self) -> bool {
+        matches!(self, Self::Query { source, .. } if has_sqlstate(source, &["22", "23", "P0"]))
+    }
+}
+
+impl From<&StoreError> for Obstacle {
+    fn from(error: &StoreError) -> Self {
+        let is_schema_error = matches!(error, StoreError::Query { source, .. } if has_sqlstate(source, SCHEMA_ERRORS));
+        if is_schema_error || error.is_of_a_row() { Self::Rejected(error.to_string()) } else { Self::Outage }
+    }
+}
+
+/// SQLSTATEs for an unsupported feature, a missing object or privilege, and an object in the wrong state.
+const SCHEMA_ERRORS: &[&str] = &["0A", "42", "55000"];
+
+fn has_sqlstate(error: &sqlx::Error, prefixes: &[&str]) -> bool {
+    let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
+    code.is_some_and(|code| prefixes.iter().any(|prefix| code.starts_with(prefix)))
+}
+
+/// PostgreSQL's DETAIL and HINT, for errors about the schema. Those of other errors can quote a payload.
+fn detail(error: &sqlx::Error) -> String {
+    let server = error.as_database_error().and_then(|error| error.try_downcast_ref::<PgDatabaseError>());
+    let Some(server) = server.filter(|_| has_sqlstate(error, SCHEMA_ERRORS)) else { return String::new() };
+    let parts: Vec<_> = server.detail().into_iter().chain(server.hint()).collect();
+    if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(" ")) }
+}
+
+/// The remedy for a connection that could not be opened.
+fn connect_remedy(error: &sqlx::Error) -> &'static str {
+    match error {
+        // The source of the URL or password names its own remedy.
+        sqlx::Error::Configuration(_) => "",
+        sqlx::Error::Tls(_) => "; check that the server has ssl = on, and any certificate files in DATABASE_URL",
+        // How rustls reports a failed handshake.
+        sqlx::Error::Io(io) if io.kind() == ErrorKind::InvalidData => {
+            "; use the host name in the server's certificate, and set sslrootcert to the CA that signed it"
+        }
+        sqlx::Error::Io(io) if io.kind() == ErrorKind::NotFound => {
+            "; check that the files or the socket named in DATABASE_URL exist"
+        }
+        sqlx::Error::Database(server) => match server.code().as_deref() {
+            Some(INVALID_PASSWORD) => CHECK_CREDENTIALS,
+            Some(INVALID_AUTHORIZATION | PROTOCOL_VIOLATION) => rejection_remedy(server.message()),
+            _ => CHECK_SERVER,
+        },
+        _ => CHECK_SERVER,
+    }
+}
+
+/// These causes share their SQLSTATE, so only the server's message tells them apart.
+fn rejection_remedy(message: &str) -> &'static str {
+    let remedies = [
+        ("valid client certificate", "; provide one with sslcert and sslkey"),
+        ("no encryption", "; set sslmode=verify-full in DATABASE_URL"),
+        (
+            "transaction blocks not allowed",
+            "; this pooler is in statement mode: set its pool_mode to transaction or session",
+        ),
+        ("authentication failed", CHECK_CREDENTIALS),
+    ];
+    remedies.into_iter().find(|(cause, _)| message.contains(cause)).map_or(CHECK_SERVER, |(_, remedy)| remedy)
+}
+
+/// What to do about a statement that failed, where that is known.
+fn query_remedy(error: &sqlx::Error) -> &'static str {
+    match error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() {
+        Some(INSUFFICIENT_PRIVILEGE) => "; log in as a member of a role that may, see docs/operations/security.md",
+        Some(UNKNOWN_PREPARED_STATEMENT | DUPLICATE_PREPARED_STATEMENT) => {
+            "; DATABASE_URL leads to a pooler in transaction mode: use --pgbouncer"
+        }
+        _ => "",
+    }
+}
+
+/// Names the step that failed.
+pub(super) fn failed(step: &'static str) -> impl Fn(sqlx::Error) -> StoreError {
+    move |source| StoreError::Query { step, source }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_configuration_error_gets_no_prefix_and_no_second_remedy() {
+        let source = sqlx::Error::Configuration("No such file: create it".into());
+        let error = StoreError::Connect { target: "db".into(), source };
+        assert_eq!(error.to_string(), "cannot connect to PostgreSQL at db: No such file: create it");
+    }
+
+    #[test]
+    fn the_remedy_depends_on_the_error_kind() {
+        let remedy = |kind| connect_remedy(&std::io::Error::new(kind, "any text").into());
+        assert!(remedy(ErrorKind::NotFound).contains("socket"));
+        assert!(remedy(ErrorKind::InvalidData).contains("sslrootcert"));
+        assert_eq!(remedy(ErrorKind::ConnectionRefused), CHECK_SERVER);
+    }
+}
