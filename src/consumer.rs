@@ -1,8 +1,8 @@
-//! The consumer's side: applies each message once, in order, although messages may arrive again.
+//! For consumers: apply each message once and in order, despite redelivery.
 //!
-//! Install [`SCHEMA`], pass each [`Delivery`] to [`deduplicate()`], and poll [`admitted`]. The record is written in the
-//! transaction of the consumer's own change. A message that arrives behind a later one is stored for an operator.
-//! See `docs/guides/consuming.md`.
+//! Install [`SCHEMA`], pass each [`Delivery`] to [`deduplicate()`], and poll [`admitted`]. The
+//! message id is recorded in the same transaction as the consumer's own change. A message that
+//! arrives after a later one is stored for an operator. See `docs/guides/consuming.md`.
 
 use sqlx::{Postgres, Transaction};
 
@@ -18,24 +18,25 @@ pub use deduplicate::{Arrival, admitted, deduplicate};
 pub use delivery::{Delivery, InvalidDelivery};
 pub use envelope::Envelope;
 #[cfg(feature = "dispatcher")]
+#[doc(hidden)]
 pub use operator::{Assignment, AuditRecord, LateMessage, Refusal, Resolution};
 
-/// Creates only the table of legacy marks, which is enough for [`is_new`].
+/// SQL that creates only the legacy table of high-water marks, which is enough for [`is_new`].
 pub const TABLE: &str = include_str!("consumer/table.sql");
 
-/// Creates all tables and functions of a consumer, as `outbox migrate --consumer` does. Safe to repeat, and keeps
-/// what [`TABLE`] or an earlier version made.
+/// SQL that creates a consumer's tables and functions, as `outbox migrate --consumer` does. It is
+/// idempotent and preserves what [`TABLE`] or an earlier version created.
 pub const SCHEMA: &str = include_str!("consumer/schema.sql");
 
 /// The legacy form of [`deduplicate()`]: `true` if the id is the highest of its aggregate so far.
 ///
-/// It fits one consumer of one outbox, and takes a late message for a duplicate without a warning.
+/// It supports one consumer of one outbox, and silently treats a late message as a duplicate.
 ///
-/// Do the work of the message in the same transaction, after this call, and delete the message from the queue when the
-/// transaction has committed. The message group id is the `aggregate_id`, the attribute `outbox-id` the `id`.
+/// After this call, apply the message in the same transaction, commit, and then delete it from the
+/// queue. `aggregate_id` is the message group id, and `id` is the `outbox-id` attribute.
 ///
 /// # Errors
-/// The database refused; the transaction is aborted.
+/// The statement failed; the transaction is aborted.
 pub async fn is_new(
     tx: &mut Transaction<'_, Postgres>,
     aggregate_id: &str,
@@ -45,19 +46,20 @@ pub async fn is_new(
     Ok(raised.is_some())
 }
 
-/// What became of the messages of one receive.
+/// The result of handling one batch of received messages.
 #[derive(Debug)]
 pub struct Handled<M, E> {
-    /// To be deleted from the queue.
+    /// Messages to delete from the queue.
     pub done: Vec<M>,
-    /// Not to be deleted, in the order received: of each group the first that failed, with its error, and all behind it, which were not
-    /// tried. These are the `batchItemFailures` of a Lambda function.
+    /// Messages to leave in the queue, in the order received: each group's first failure with its
+    /// error, and the rest of that group, which was not attempted. These are a Lambda function's
+    /// `batchItemFailures`.
     pub failed: Vec<(M, Option<E>)>,
 }
 
-/// Handles received messages one after the other; of a group in which one has failed, nothing more.
+/// Handles messages sequentially, skipping the rest of a message group after a failure.
 ///
-/// That is what a FIFO queue needs: if a message behind a failed one were applied and deleted, the failed one would come after it.
+/// This preserves FIFO order: otherwise the failed message would be applied after its successors.
 ///
 /// `group` returns the message group id.
 pub async fn in_order<M, E>(

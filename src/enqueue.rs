@@ -1,4 +1,4 @@
-//! The producer's side: checks a message and inserts it inside the caller's own transaction.
+//! For producers: validate a message and insert it in your own transaction.
 
 use chrono::{DateTime, Utc};
 use sqlx::{Postgres, Transaction};
@@ -12,27 +12,27 @@ pub use crate::sendable::{InvalidMessage, MAX_AGGREGATE_ID_CHARS, check_aggregat
 /// What an unordered message adds to its aggregate id: `#` and its own id, which has up to 19 digits.
 const OWN_ID_CHARS: usize = 20;
 
-/// An enqueue wrote nothing. The caller's transaction is still theirs to roll back.
+/// No message was written. The caller remains responsible for rolling back the transaction.
 #[derive(Debug, thiserror::Error)]
 pub enum EnqueueError {
-    /// A message is not fit to be written; nothing reached the database.
+    /// A message failed validation. Nothing was sent to the database.
     #[error("message {index} of this call: {source}")]
     Invalid {
-        /// Its place in the call, from 0.
+        /// Its zero-based index in the call.
         index: usize,
         /// What is wrong with it.
         source: InvalidMessage,
     },
-    /// The database refused; the transaction is aborted.
+    /// The statement failed; the transaction is aborted.
     #[error("insert into outbox: {}", describe(.0))]
     Insert(#[source] sqlx::Error),
 }
 
 impl NewMessage {
-    /// Checks what would otherwise fail later, at the database or at the broker.
+    /// Checks the limits that the database or the broker would otherwise enforce later.
     ///
     /// # Errors
-    /// The first thing found wrong.
+    /// The first violation found.
     pub fn validate(&self) -> Result<(), InvalidMessage> {
         for (name, text) in [
             ("aggregate_type", &self.aggregate_type),
@@ -63,15 +63,17 @@ impl NewMessage {
 
 /// Writes one message in the caller's transaction. It is delivered if, and only if, that transaction commits.
 ///
-/// This is the order guard, too: it waits for other transactions that have enqueued for the same aggregate, until they end, and
-/// makes later ones wait for this one. So enqueue last in a transaction, after every change, and commit soon. (One transaction that
-/// changes an order and then enqueues, and one that does it the other way round, wait for each other; PostgreSQL ends one of them, SQLSTATE
-/// 40P01.) Unordered messages do not wait.
+/// Transactions that enqueue for the same aggregate are serialized by a lock held until commit or
+/// rollback (the order guard). So enqueue last, after all other changes, and commit promptly. If
+/// one transaction updates a row and then enqueues while another does the reverse, they deadlock
+/// and PostgreSQL aborts one (SQLSTATE 40P01). Unordered messages do not wait.
 ///
-/// Where transactions are REPEATABLE READ or SERIALIZABLE it may fail, to be repeated as any of them (SQLSTATE 40001): if somebody has written
-/// the first message of this aggregate since the transaction's snapshot.
+/// Under REPEATABLE READ or SERIALIZABLE, the call fails with a serialization error (SQLSTATE
+/// 40001) if the aggregate's first message was written after the transaction's snapshot. Retry the
+/// transaction.
 ///
-/// It takes a transaction and nothing else: on a pool, the message would be sent whatever becomes of the business change.
+/// Only a transaction is accepted. With a pool, the message would be sent even if the business
+/// change rolled back.
 ///
 /// ```compile_fail,E0308
 /// # async fn on_a_pool(mut pool: sqlx::PgPool, message: ordered_outbox::NewMessage) {
@@ -80,7 +82,7 @@ impl NewMessage {
 /// ```
 ///
 /// # Errors
-/// The message is not fit ([`EnqueueError::Invalid`], nothing was sent to the database), or the insert failed.
+/// The message is invalid ([`EnqueueError::Invalid`]), or the insert failed.
 pub async fn enqueue(tx: &mut Transaction<'_, Postgres>, message: &NewMessage) -> Result<MessageId, EnqueueError> {
     message.validate().map_err(|source| EnqueueError::Invalid { index: 0, source })?;
     sqlx::query_file_scalar!(
@@ -102,10 +104,10 @@ fn headers(message: &NewMessage) -> String {
     if message.headers.is_empty() { "{}".to_owned() } else { serde_json::json!(message.headers).to_string() }
 }
 
-/// Writes messages with one statement in the caller's transaction; their ids rise in the order given.
+/// Writes messages with one statement in the caller's transaction. Ids increase in the order given.
 ///
-/// Two calls that write for the same aggregates cannot block each other for ever: each locks them in one order. Calls that follow
-/// each other in one transaction can; PostgreSQL then ends one of the transactions (SQLSTATE 40P01), to be repeated.
+/// A call locks its aggregates in a fixed order, so two calls cannot deadlock. Transactions that
+/// make several calls can; PostgreSQL then aborts one (SQLSTATE 40P01), which should be retried.
 ///
 /// # Errors
 /// As [`enqueue`]; all messages or none are written.

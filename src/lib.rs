@@ -1,11 +1,47 @@
-//! A transactional outbox with order per aggregate: from PostgreSQL to Amazon SQS FIFO.
+//! A transactional outbox with per-aggregate ordering, from PostgreSQL to Amazon SQS and SNS FIFO.
 //!
-//! A service writes a business change and a message about it in one transaction. Dispatchers deliver the committed messages, at least once
-//! and in order for each aggregate (an order, a payment). There are three sides, and a program may be any of them:
+//! A service writes a business change and a message about it in one transaction. Dispatchers
+//! deliver committed messages at least once, in order for each aggregate (an order, a payment).
 //!
-//! * **Producer**: [`enqueue`](fn@enqueue) writes a [`NewMessage`] in your transaction.
-//! * **Consumer**: [`consumer::deduplicate`] drops what arrives a second time, and reports what arrives late.
-//! * **Dispatcher**: the program `outbox run`, or a [`Dispatcher`] in a program of yours, as here.
+//! # Producing
+//!
+//! [`enqueue`](fn@enqueue) writes a [`NewMessage`] in your transaction.
+//!
+//! ```no_run
+//! # async fn produce(pool: sqlx::PgPool) -> Result<(), Box<dyn std::error::Error>> {
+//! use ordered_outbox::{NewMessage, enqueue};
+//!
+//! let mut tx = pool.begin().await?;
+//! // Make the business change in `tx`, then enqueue last.
+//! let message = NewMessage::from_json("order", "order-42", "OrderPlaced", r#"{"total": 1999}"#);
+//! enqueue(&mut tx, &message).await?;
+//! tx.commit().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Consuming
+//!
+//! [`consumer::deduplicate`] detects duplicates and stores late messages for an operator. See
+//! [`consumer`] for the setup.
+//!
+//! ```no_run
+//! use ordered_outbox::consumer::{self, Arrival, Delivery};
+//!
+//! # async fn consume(pool: sqlx::PgPool, delivery: Delivery) -> Result<(), sqlx::Error> {
+//! let tx = pool.begin().await?;
+//! if let Arrival::New(tx) = consumer::deduplicate(tx, "billing", &delivery).await? {
+//!     // Apply the message in `tx`.
+//!     tx.commit().await?;
+//! }
+//! // Now delete the message from the queue.
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Embedding a dispatcher
+//!
+//! Run `outbox run`, or embed a [`Dispatcher`] in your own program:
 //!
 //! ```no_run
 //! # #[cfg(feature = "sqs")]
@@ -23,57 +59,67 @@
 //! let routes = Routes::All(queue.to_owned());
 //! let publisher = SqsPublisher::connect(routes, &store.source().await?, config.publish_timeout).await?;
 //!
-//! let stop = CancellationToken::new(); // cancel it to end in order
+//! let stop = CancellationToken::new(); // cancel it to shut down gracefully
 //! let summary = Dispatcher::new(store, publisher, config)?.run(stop).await?;
 //! println!("{} messages were published", summary.published);
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! Settings are the fields of [`DispatcherConfig`]. Metrics and health: [`Monitor`]. Another destination than SQS: [`Publisher`]. In tests:
-//! [`RecordingPublisher`](publisher::RecordingPublisher) and [`Dispatcher::drain`].
+//! | For | Use |
+//! |---|---|
+//! | Settings | [`DispatcherConfig`] |
+//! | SNS topics | [`SnsPublisher`](publisher::SnsPublisher) |
+//! | Queues and topics together | [`RoutedPublisher`](publisher::RoutedPublisher) |
+//! | Another broker | [`Publisher`] |
+//! | Metrics and health probes | [`Monitor`] |
+//! | Tests | [`RecordingPublisher`](publisher::RecordingPublisher), [`Dispatcher::drain`] |
 //!
 //! # Promises
 //!
-//! * **P1 At least once.** A committed row ends `done` or `dead`, or is still `pending` or `processing`. Nothing is
-//!   lost, whatever crashes.
-//! * **P2 In order per aggregate.** The queue accepts a row of an aggregate for the first time only after every
-//!   earlier row of it was accepted, or was skipped by a person. [`group_batching`](DispatcherConfig::group_batching),
-//!   off by default, trades some of this for throughput.
-//! * **P3 A dead row is a gate.** Nothing of its aggregate moves until a person retries, replaces or skips it.
-//!   Other aggregates never notice.
-//! * **P4 Fenced.** Only the holder of the current `lease_version` can finalize. An expired lease that nobody took
-//!   over still finalizes: the version decides, not the clock.
-//! * **P5 No transaction over the network.** Claim in a short transaction, publish without one, finalize in a short
-//!   transaction. No connection is held while a broker is waited for.
-//! * **P6 Database time only** for everything compared in SQL. A worker trusts its lease by a monotonic clock read
-//!   *before* the claim was sent, and stops earlier than the lease ends.
-//! * **P7 An outage spends no attempts.** Trouble of the broker, the network, the credentials or the queue brings no
-//!   row nearer to `dead`. Only a message's own fault spends attempts.
-//! * **P8 Bounded cost.** A claim costs what it returns: not the backlog, not the rows kept as `done`, not the depth of a
-//!   hot aggregate, not the number of gated aggregates.
-//! * **P9 A late send cannot reorder.** Deduplication ids are stable, so SQS drops a stale worker's late duplicate inside
-//!   its 5-minute window; `publish timeout < lease << 5 min` is checked at start. Beyond the window a consumer's
-//!   high-water mark drops it, because ids rise within an aggregate.
+//! * **P1 At least once.** A committed row ends `done` or `dead`, or is still `pending` or
+//!   `processing`. No crash loses it.
+//! * **P2 In order per aggregate.** The destination first accepts a row only after every earlier
+//!   row of its aggregate was accepted, or skipped by an operator.
+//!   [`group_batching`](DispatcherConfig::group_batching), off by default, trades some of this
+//!   for throughput.
+//! * **P3 A dead row is a gate.** It blocks its aggregate until an operator retries, replaces or
+//!   skips it. Other aggregates are unaffected.
+//! * **P4 Fenced.** Only the holder of the current `lease_version` can finalize. An expired lease
+//!   that was not taken over still finalizes: the version decides, not the clock.
+//! * **P5 No transaction over the network.** Claiming and finalizing are short transactions.
+//!   No transaction or connection is held while waiting for a broker.
+//! * **P6 Database time only** for everything compared in SQL. A worker times its lease with a
+//!   monotonic clock read *before* the claim was sent, and stops before the lease expires.
+//! * **P7 An outage spends no attempts.** Failures of the broker, network, credentials or
+//!   destination bring no row closer to `dead`. Only failures caused by the message count.
+//! * **P8 Bounded cost.** A claim's cost depends on what it returns, not on the backlog, retained
+//!   `done` rows, the depth of a hot aggregate or the number of gates.
+//! * **P9 A late send cannot reorder.** Deduplication ids are stable, so the broker drops a stale
+//!   worker's duplicate within its 5-minute window; `publish timeout < lease << 5 min` is checked
+//!   at startup. After that window, the consumer's deduplication drops it.
 //!
 //! # What is not promised
 //!
-//! Not exactly once: a consumer sees a message again whenever a reply or a worker was lost, and deduplicates by the
-//! outbox id. Not order between aggregates. Not order between two transactions that insert for the same aggregate at
-//! the same time outside of the order guard, which [`enqueue`](fn@enqueue) has: ids are drawn before commit. Not order inside a request that
-//! fails in part, if group batching was asked for.
+//! * Exactly-once delivery. A lost response or worker can cause a duplicate.
+//! * Order between aggregates.
+//! * Order between concurrent plain `INSERT`s for one aggregate, since ids are assigned before
+//!   commit. [`enqueue`](fn@enqueue) prevents this with a per-aggregate lock, the order guard.
+//! * With group batching, order within a request that partially fails.
 //!
 //! # Features
 //!
-//! All but `opentelemetry` are on by default. A service that only writes messages ([`enqueue`](fn@enqueue)) or applies them ([`consumer`])
-//! needs none: with `default-features = false` it compiles neither the AWS SDK nor an HTTP server. TLS to PostgreSQL is then left to the
-//! service's own `sqlx`: without one of its `tls-` features, connections are not encrypted unless the URL insists, which fails.
+//! All of these except `opentelemetry` are enabled by default. Producers and consumers need none:
+//! `default-features = false` omits the AWS SDK and the HTTP server. TLS to PostgreSQL then
+//! requires a `tls-` feature on your own `sqlx`. Without one, connections are unencrypted, or fail
+//! if the URL requires TLS.
 //!
-//! * `dispatcher`: `Dispatcher`, `Store`, the schema's migrations, and the port for a publisher of your own
+//! * `dispatcher`: `Dispatcher`, `Store`, migrations and the `Publisher` trait
 //! * `sqs`: `SqsPublisher`
-//! * `monitoring`: `Monitor` and `Exporter`, metrics and health over HTTP
-//! * `cli`: the program `outbox`, and all of the above
-//! * `opentelemetry`: a span for each try of a message
+//! * `sns`: `SnsPublisher` and `RoutedPublisher`
+//! * `monitoring`: `Monitor` and `Exporter`, for metrics and health over HTTP
+//! * `cli`: the `outbox` binary and all of the above
+//! * `opentelemetry`: a span for each attempt
 
 pub mod consumer;
 mod database_error;
@@ -94,24 +140,35 @@ pub mod store;
 #[cfg(feature = "dispatcher")]
 mod telemetry;
 
+#[doc(inline)]
 pub use enqueue::{EnqueueError, enqueue, enqueue_many};
+#[doc(inline)]
 pub use message::{Message, MessageId, NewMessage, Status};
 
 #[cfg(feature = "dispatcher")]
+#[doc(inline)]
 pub use {
     check::{Check, State},
     config::{ConfigError, DispatcherConfig},
     dispatcher::{Dispatcher, DispatcherError, Summary},
-    model::{backoff, check, config, fingerprint, outcome},
+    model::config,
     outcome::{Outcome, Trouble},
     publisher::Publisher,
     store::{Store, StoreError},
-    telemetry::{health::Health, metrics},
+    telemetry::health::Health,
 };
 #[cfg(feature = "monitoring")]
 pub use {
     telemetry::exporter::{Exporter, ExporterError},
     telemetry::http::Monitor,
+};
+
+// Internals that stay reachable at their released paths.
+#[cfg(feature = "dispatcher")]
+#[doc(hidden)]
+pub use {
+    model::{backoff, check, fingerprint, outcome},
+    telemetry::metrics,
 };
 
 // The Rust in these pages is compiled with the other documentation tests.

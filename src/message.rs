@@ -1,4 +1,4 @@
-//! A message: one row of the outbox, before it is written and after it was claimed.
+//! Message types: what a producer enqueues and what a publisher sends.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,32 +9,33 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-/// The identity of a message: its row id. Ids rise within an aggregate, so a consumer can deduplicate by the highest
-/// id it has applied.
+/// A message's row id. Ids increase within an aggregate, and consumers deduplicate by them.
 pub type MessageId = i64;
 
-/// A message a producer wants delivered. [`enqueue`](fn@crate::enqueue) checks it and writes it.
+/// A message to deliver. [`enqueue`](fn@crate::enqueue) validates and writes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewMessage {
-    /// Kind of aggregate, for example `order`; routes the message to a queue. Not empty.
+    /// The aggregate type, for example `order`. Selects the destination. Must not be empty.
     pub aggregate_type: String,
     /// Order key and SQS message group id, unique across aggregate types, for example `order-42`. 1-128 ASCII
     /// letters, digits and punctuation.
     pub aggregate_id: String,
     /// What happened, for example `OrderPlaced`. Not empty.
     pub event_type: String,
-    /// The body: JSON text. PostgreSQL stores it as `jsonb`, which changes spacing and key order, and no digit.
+    /// The JSON body. It is stored as `jsonb`, which normalizes whitespace and key order but
+    /// preserves numeric precision.
     pub payload: String,
     /// Message attributes by name, for example a trace context. Default: none.
     pub headers: BTreeMap<String, String>,
-    /// Not sent before this time, by the database clock; what comes after it in its aggregate waits for it, too. Default: at once.
+    /// The earliest time to send it, by the database clock. Later messages of its aggregate wait
+    /// too. Default: immediately.
     pub available_at: Option<DateTime<Utc>>,
-    /// Whether it waits for the earlier messages of its aggregate, and later ones for it. Default: it does.
+    /// Whether it is delivered in order with the other messages of its aggregate. Default: `true`.
     pub ordered: bool,
 }
 
 impl NewMessage {
-    /// A message whose body is `payload`, a JSON text. Nothing is checked before [`enqueue`](fn@crate::enqueue).
+    /// Creates a message from a JSON string. It is validated by [`enqueue`](fn@crate::enqueue).
     pub fn from_json(
         aggregate_type: impl Into<String>,
         aggregate_id: impl Into<String>,
@@ -65,22 +66,22 @@ impl NewMessage {
         Ok(Self::from_json(aggregate_type, aggregate_id, event_type, serde_json::to_string(payload)?))
     }
 
-    /// Adds one message attribute; a second one of the same name replaces the first.
+    /// Sets a message attribute, replacing any previous value.
     #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.headers.insert(name.into(), value.into());
         self
     }
 
-    /// Sends it at this time, or as soon after it as can be.
+    /// Delays the message until this time.
     #[must_use]
     pub const fn available_at(mut self, time: DateTime<Utc>) -> Self {
         self.available_at = Some(time);
         self
     }
 
-    /// Lets it wait for nothing, and nothing for it: it becomes an aggregate and a message group of its own, `order-42#17`, where
-    /// 17 is its id.
+    /// Opts out of ordering. The message gets its own aggregate and message group, such as
+    /// `order-42#17`, where 17 is its id.
     #[must_use]
     pub const fn unordered(mut self) -> Self {
         self.ordered = false;
@@ -88,31 +89,31 @@ impl NewMessage {
     }
 }
 
-/// A claimed message: what a [`Publisher`](crate::Publisher) sends, and the lease under which it does.
+/// A claimed message and its lease, as passed to a [`Publisher`](crate::Publisher).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// Identity, and order within the aggregate.
+    /// The row id, which defines the order within the aggregate.
     pub id: MessageId,
-    /// Fencing token of this claim; a finalize names it.
+    /// The fencing token of this claim, required to finalize it.
     pub lease_version: i64,
-    /// Attempts spent, this one included: 1 at the first try.
+    /// The attempt number, starting at 1.
     pub attempts: i32,
-    /// Kind of aggregate.
+    /// The aggregate type.
     pub aggregate_type: String,
     /// Order key and message group id.
     pub aggregate_id: String,
-    /// What happened.
+    /// The event type.
     pub event_type: String,
-    /// The body, exactly the text PostgreSQL holds.
+    /// The body, exactly as PostgreSQL returns it.
     pub payload: String,
     /// The headers as JSON text; see [`Message::headers`].
     pub headers_json: String,
-    /// Time since an earlier claim first took it to be sent, by the database clock, when the message was claimed. `None`:
-    /// this claim is the first.
+    /// Time between the first claim for sending and this one, by the database clock. `None` if this
+    /// is the first.
     pub first_tried: Option<Duration>,
     /// When the producer's transaction began, by the database clock.
     pub created_at: DateTime<Utc>,
-    /// Time since then, by the same clock, when the message was claimed.
+    /// The message's age when it was claimed, by the database clock.
     pub age: Duration,
 }
 
@@ -140,7 +141,7 @@ impl Message {
     }
 }
 
-/// Where a row stands in the state machine.
+/// The state of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Status {
@@ -148,14 +149,14 @@ pub enum Status {
     Pending,
     /// Claimed under a lease.
     Processing,
-    /// Accepted by the broker, or skipped by a person.
+    /// Accepted by the broker, or skipped by an operator.
     Done,
-    /// Needs a person; gates its aggregate.
+    /// Gates its aggregate until an operator resolves it.
     Dead,
 }
 
 impl Status {
-    /// The column's text.
+    /// The value of the `status` column.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -173,7 +174,7 @@ impl fmt::Display for Status {
     }
 }
 
-/// A status text that this version does not know.
+/// A status that this version does not recognize.
 #[derive(Debug, thiserror::Error)]
 #[error("unknown status `{0}`")]
 pub struct UnknownStatus(String);

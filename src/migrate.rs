@@ -1,4 +1,4 @@
-//! The schema: brings a database up to date, and checks whether it is.
+//! Schema migrations, version checks and database roles.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use sqlx::{AssertSqlSafe, Executor as _, PgExecutor, PgPool};
 use crate::database_error::{describe, describe_migration};
 use crate::telemetry::repeated::{Repeated, repeated};
 
+#[doc(hidden)]
 pub mod adopt;
 mod consumer;
 mod guard;
@@ -25,19 +26,19 @@ pub const POSTGRES_VERSIONS: std::ops::RangeInclusive<i32> = 15..=18;
 /// SQLSTATE of a table that does not exist.
 const UNDEFINED_TABLE: &str = "42P01";
 
-/// SQLSTATE of a lock that was not to be had in time.
+/// SQLSTATE of a lock timeout.
 const LOCK_NOT_AVAILABLE: &str = "55P03";
 
-/// How long a migration waits for a table. Whoever comes to the table meanwhile waits behind it, producers too. Longer than
-/// `deadlock_timeout`, after which PostgreSQL sends an autovacuum away that is in the way.
+/// Producers queue behind a migration that waits for a lock, so the wait is short. It exceeds
+/// `deadlock_timeout`, after which PostgreSQL cancels a blocking autovacuum.
 const LOCK_TIMEOUT: &str = "SET lock_timeout = '2s'";
 
-/// How long it lets others pass before it tries again.
+/// The delay before a retry, in which queued sessions proceed.
 const LET_PASS: Duration = Duration::from_secs(5);
 
 static LOCKED_OUT: Repeated = Repeated::new();
 
-/// A migration failed or was refused. What had been applied before stays applied.
+/// A migration failed or was rejected. Earlier migrations stay applied.
 #[derive(Debug, thiserror::Error)]
 pub enum MigrateError {
     /// The server is older than this project is tested on.
@@ -46,9 +47,9 @@ pub enum MigrateError {
         /// The server's major version.
         found: i32,
     },
-    /// The schema is newer, and does not allow this program.
+    /// The schema requires a newer program.
     #[error(
-        "the database has schema version {found}, this program knows up to {known}: use the newer program, \
+        "the database has schema version {found}, this program supports up to {known}: use the newer program, \
          migrations only go forward"
     )]
     Newer {
@@ -60,7 +61,7 @@ pub enum MigrateError {
     /// A migration's own statement failed.
     #[error("migrate: {}", describe_migration(.0))]
     Failed(#[from] SqlxMigrateError),
-    /// The database did not answer.
+    /// A database query failed.
     #[error("read the schema version: {}", describe(.0))]
     Query(#[from] sqlx::Error),
 }
@@ -79,20 +80,20 @@ pub enum SchemaError {
         /// Version this program was built with.
         known: i64,
     },
-    /// The schema is newer, and does not allow this program.
-    #[error("the database has schema version {found}, this program knows up to {known}: use the newer program")]
+    /// The schema requires a newer program.
+    #[error("the database has schema version {found}, this program supports up to {known}: use the newer program")]
     Newer {
         /// Version in the database.
         found: i64,
         /// Version this program was built with.
         known: i64,
     },
-    /// The database did not answer.
+    /// A database query failed.
     #[error("read the schema version: {}", describe(.0))]
     Query(#[from] sqlx::Error),
 }
 
-/// What a migration did.
+/// The schema versions before and after migrating.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Migrated {
     /// Schema version before; 0 if there was none.
@@ -115,8 +116,8 @@ pub fn known_version() -> i64 {
     migrator().iter().map(|migration| migration.version).max().unwrap_or(0)
 }
 
-/// Applies what is missing; several callers at once wait for each other. Waits for long transactions, without making others
-/// wait behind it for more than 2 s at a time. A newer schema that allows this program is left as it is.
+/// Applies pending migrations. Concurrent callers are serialized. Waits for long transactions,
+/// blocking other sessions for at most 2 s at a time. A newer, compatible schema is left unchanged.
 ///
 /// # Errors
 /// The server is too old, the schema requires a newer program, or a statement failed.
@@ -138,7 +139,7 @@ pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
             return Err(error.into());
         }
         let hint = "see pg_stat_activity for the oldest xact_start";
-        repeated!(LOCKED_OUT, warn, %error, hint, "a long transaction or another migration is in the way; trying again");
+        repeated!(LOCKED_OUT, warn, %error, hint, "blocked by a long transaction or another migration; retrying");
         tokio::time::sleep(LET_PASS).await;
     }
     Ok(Migrated { from, to: known })
@@ -185,7 +186,7 @@ fn is_lock_timeout(error: &sqlx::Error) -> bool {
     error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some(LOCK_NOT_AVAILABLE)
 }
 
-/// Checks that this program can use the schema: its own, or a newer one that allows it.
+/// Checks that the schema has this program's version, or a newer, compatible one.
 ///
 /// # Errors
 /// The schema is missing, older, or requires a newer program; or the query failed.

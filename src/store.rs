@@ -1,7 +1,7 @@
-//! The outbox table, seen from the dispatcher: every transition of a row is one SQL statement.
+//! Database access for dispatchers and operators. Each state transition is one SQL statement.
 //!
-//! Each call is one short transaction (P5). Times are the database's (P6). A transition whose precondition no longer
-//! holds changes nothing and says so.
+//! Each call is one short transaction (P5) and uses the database clock (P6). A transition whose
+//! precondition no longer holds changes nothing and reports that.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,83 +22,93 @@ mod maintenance;
 mod operator;
 
 pub use connection::login::{Account, Login, Said};
-pub use connection::session::Session;
-pub use dispatch::claim::{Claim, ClaimRequest, Look, QueueOf, Window};
-pub(crate) use dispatch::destination::FoundTrouble;
-pub use dispatch::destination::{InTrouble, WaitsForRoute};
-pub(crate) use dispatch::finalize::Recorded;
-pub use dispatch::finalize::{Finalize, Finalized, Release};
-pub use dispatch::listen::{Listener, News};
-pub use dispatch::position::Position;
-pub use dispatch::route_lease::RouteConflict;
-pub(crate) use dispatch::route_lease::{RouteLease, RouteTable};
 pub use error::StoreError;
 pub use inspection::gates::{Gate, GateFilter, GateGroup, GateOrder};
-pub use inspection::history::{History, HistoryPart, PassedOver};
-pub use inspection::inversion::Inversions;
-pub use inspection::left::Left;
-pub use inspection::show::{Contents, Head, HeldBy, Row};
-pub use inspection::stats::{AttemptsCount, Stats, StatusCount};
-pub use inspection::surroundings::Surroundings;
-pub use inspection::verify::{Finding, Found, FoundOfAKind, QueueChange, QueueChanges, Verification, Verified};
-pub use maintenance::park::{Parked, Swept};
-pub use maintenance::purge::Purged;
-pub use maintenance::sample::Sample;
+pub use inspection::show::{Head, HeldBy};
 pub use operator::answer::{Answer, AnswerError, Death, NewContents, Overtaken, Replaced};
 pub use operator::audit::{Answered, AuditFilter};
 pub use operator::hold::{Hold, HoldError, HoldKind};
-pub use operator::marks::Marks;
-pub use operator::recover::{Recovered, Untried};
-pub use operator::source::{NewSource, SourceError};
 
-/// How long a dispatcher waits for the answer to a statement. Its statements take milliseconds. A link that swallowed one, or the answer,
-/// says nothing ever again.
+// Internals of the dispatcher and the binary. Released paths stay reachable.
+#[doc(hidden)]
+pub use {
+    connection::session::Session,
+    dispatch::claim::{Claim, ClaimRequest, Look, QueueOf, Window},
+    dispatch::destination::{InTrouble, WaitsForRoute},
+    dispatch::finalize::{Finalize, Finalized, Release},
+    dispatch::listen::{Listener, News},
+    dispatch::position::Position,
+    dispatch::route_lease::RouteConflict,
+    inspection::history::{History, HistoryPart, PassedOver},
+    inspection::inversion::Inversions,
+    inspection::left::Left,
+    inspection::show::{Contents, Row},
+    inspection::stats::{AttemptsCount, Stats, StatusCount},
+    inspection::surroundings::Surroundings,
+    inspection::verify::{Finding, Found, FoundOfAKind, QueueChange, QueueChanges, Verification, Verified},
+    maintenance::park::{Parked, Swept},
+    maintenance::purge::Purged,
+    maintenance::sample::Sample,
+    operator::marks::Marks,
+    operator::recover::{Recovered, Untried},
+    operator::source::{NewSource, SourceError},
+};
+
+pub(crate) use dispatch::destination::FoundTrouble;
+pub(crate) use dispatch::finalize::Recorded;
+pub(crate) use dispatch::route_lease::{RouteLease, RouteTable};
+
+/// A dispatcher's statements take milliseconds. Without a timeout, one that the network silently
+/// dropped would wait forever.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The outbox of one database.
+/// A handle to one outbox. Clones share the connection pool.
 #[derive(Clone, Debug)]
 pub struct Store {
     pool: PgPool,
     /// Through a pooler in transaction mode.
     is_pooled: bool,
-    /// Unless the pool is the caller's.
+    /// `None` if the caller owns the pool.
     renewal: Option<Arc<Renewal>>,
-    /// How long the answer to a statement may take.
+    /// The query timeout.
     within: Option<Duration>,
     begin: Begin,
-    /// Where the outbox is, if that was said.
+    /// The outbox's schema, if one was specified.
     schema: Option<Arc<str>>,
 }
 
 impl Store {
-    /// Uses a pool the caller has. A dispatcher needs three connections: claims, finalizes and maintenance overlap.
+    /// Uses an existing pool. A dispatcher needs three connections, because it claims, finalizes
+    /// and runs maintenance concurrently.
     ///
-    /// Set `enable_seqscan = off` and `plan_cache_mode = force_generic_plan` on them, as [`connect`](Self::connect) does;
-    /// or `enable_bitmapscan = off` and `plan_cache_mode = force_custom_plan`. A plan made while the table was empty, or
-    /// while nothing but the empty table was analyzed, may read every due row once it is not. And set `jit = off`: costs
-    /// mean nothing to these plans, and PostgreSQL may compile for a second what runs for 2 ms.
+    /// Set `enable_seqscan = off` and `plan_cache_mode = force_generic_plan` on them, as
+    /// [`connect`](Self::connect) does, or `enable_bitmapscan = off` and
+    /// `plan_cache_mode = force_custom_plan`. Otherwise a plan based on an empty table may read
+    /// every due row once the table has grown. Also set `jit = off`, or PostgreSQL may spend a
+    /// second compiling a statement that runs for 2 ms.
     ///
-    /// Leave `synchronous_commit` on: a crash of the server must not take a claim back.
+    /// Leave `synchronous_commit` on: a server crash must not undo a claim.
     ///
-    /// Close connections that only read when they come back, as [`connect`](Self::connect) does: after a failover they
-    /// would be used for as long as they live.
+    /// Close read-only connections when they return to the pool, as [`connect`](Self::connect)
+    /// does. Otherwise they stay in use after a failover.
     #[must_use]
     pub const fn new(pool: PgPool) -> Self {
         Self { pool, is_pooled: false, renewal: None, within: None, begin: Begin::plain(), schema: None }
     }
 
-    /// For a dispatcher: a statement that has no answer within 10 s has failed.
+    /// Makes statements fail after [`QUERY_TIMEOUT`]. Used by dispatchers.
     pub(crate) fn with_query_timeout(self) -> Self {
         Self { within: Some(QUERY_TIMEOUT), ..self }
     }
 
-    /// Whether it goes through a pooler in transaction mode, which passes no notifications on.
+    /// Whether the store connects through a pooler in transaction mode, which does not forward
+    /// notifications.
     #[must_use]
     pub const fn is_pooled(&self) -> bool {
         self.is_pooled
     }
 
-    /// To the server by any connection.
+    /// An executor that uses any connection of the pool.
     fn executor(&self) -> StoreExecutor<'_> {
         self.through(if self.is_pooled { To::OwnTransaction(self, None) } else { To::Pool(self) })
     }
@@ -116,7 +126,7 @@ impl Store {
         self.pool.begin_with(self.begin.sql()).await
     }
 
-    /// To the server in this transaction.
+    /// An executor for this transaction.
     fn within<'t>(&self, tx: &'t mut PgConnection) -> StoreExecutor<'t> {
         self.through(if self.is_pooled { To::PooledTransaction(tx) } else { To::Connection(tx) })
     }
@@ -127,7 +137,8 @@ impl Store {
         &self.pool
     }
 
-    /// Applies missing migrations; see [`migrate::run`]. Creates the schema that was asked for, if there is none of its name.
+    /// Applies pending migrations; see [`migrate::run`]. Creates the configured schema if it is
+    /// missing.
     ///
     /// # Errors
     /// As [`migrate::run`].
@@ -138,8 +149,8 @@ impl Store {
         migrate::run(&self.pool).await
     }
 
-    /// Creates what a consumer needs, and nothing of an outbox; see [`migrate::create_consumer`]. Creates the schema that was asked for, if
-    /// there is none of its name.
+    /// Installs only a consumer's tables and functions; see [`migrate::create_consumer`]. Creates
+    /// the configured schema if it is missing.
     ///
     /// # Errors
     /// As [`migrate::create_consumer`].
@@ -150,7 +161,7 @@ impl Store {
         migrate::create_consumer(&self.pool).await
     }
 
-    /// Puts the order guard around every insert; see [`migrate::guard_inserts`].
+    /// Serializes plain `INSERT`s per aggregate; see [`migrate::guard_inserts`].
     ///
     /// # Errors
     /// As [`migrate::guard_inserts`].
@@ -158,7 +169,7 @@ impl Store {
         migrate::guard_inserts(&self.pool).await
     }
 
-    /// Creates roles and gives them their rights; see [`migrate::grant_roles`].
+    /// Creates the roles and grants their privileges; see [`migrate::grant_roles`].
     ///
     /// # Errors
     /// As [`migrate::grant_roles`].
@@ -166,7 +177,7 @@ impl Store {
         migrate::grant_roles(&self.pool, prefix).await
     }
 
-    /// Whether the schema fits this program; see [`migrate::check`].
+    /// Checks that the schema version is compatible; see [`migrate::check`].
     ///
     /// # Errors
     /// As [`migrate::check`].

@@ -4,18 +4,19 @@ use sqlx::{PgExecutor, Postgres, Transaction};
 
 use super::delivery::Delivery;
 
-/// What a message is to a consumer. Delete it from the queue in every case, a new one after the commit.
+/// The result of [`deduplicate`]. Delete the message from the queue in every case; if it is new,
+/// commit first.
 #[derive(Debug)]
 #[must_use = "apply a new message in its transaction, then commit"]
 #[non_exhaustive]
 pub enum Arrival<'c> {
     /// Apply the message in this transaction, then commit.
     New(Transaction<'c, Postgres>),
-    /// Exactly this message was applied.
+    /// This message was already applied.
     Duplicate,
     /// It was never applied, but a later one was. It is stored for an operator.
     Late,
-    /// The record cannot tell whether it was applied. It is stored for an operator.
+    /// It is unknown whether it was applied. It is stored for an operator.
     Unknown,
 }
 

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-/// A message as a queue behind an SNS topic gets it if its subscription has no raw delivery: its body is an envelope, with the attributes
-/// inside. The message group id is outside, as ever.
+/// The JSON envelope that SNS wraps around payload and attributes when raw message delivery is off.
+/// The message group id remains an SQS system attribute.
 ///
-/// Only a message without the attribute `outbox-id` is in one: a payload may look like an envelope.
+/// Unwrap a body only if the message has no `outbox-id` attribute, since a payload may itself look
+/// like an envelope.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Envelope {
     /// The payload.
     pub payload: String,
-    /// Values by name: `outbox-id`, `event-type` and so on.
+    /// Message attributes by name, such as `outbox-id` and `event-type`.
     pub attributes: BTreeMap<String, String>,
 }
 
@@ -42,10 +43,10 @@ impl Attribute {
 }
 
 impl Envelope {
-    /// Opens the body of a message.
+    /// Parses a message body.
     ///
     /// # Errors
-    /// The body is none of SNS.
+    /// The body is not an SNS envelope.
     pub fn open(body: &str) -> Result<Self, serde_json::Error> {
         let Notification { message, message_attributes } = serde_json::from_str(body)?;
         let attributes = message_attributes.into_iter().map(|(name, attribute)| (name, attribute.into_text()));

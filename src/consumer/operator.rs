@@ -69,7 +69,7 @@ pub struct AuditRecord {
     pub action: String,
     /// What it changed.
     pub subject: String,
-    /// Why.
+    /// The reason given.
     pub reason: String,
 }
 

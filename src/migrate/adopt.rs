@@ -56,11 +56,11 @@ pub enum Mark {
 pub struct Wanted {
     /// The table's name, alone or behind that of its schema.
     pub table: String,
-    /// Kind of aggregate.
+    /// The aggregate type.
     pub aggregate_type: Option<String>,
     /// What messages keep their order by.
     pub aggregate_id: Option<String>,
-    /// What happened.
+    /// The event type.
     pub event_type: Option<String>,
     /// The body.
     pub payload: Option<String>,
@@ -116,15 +116,13 @@ pub enum AdoptError {
     #[error("there is no table `{0}` in this database: write it as TABLE or SCHEMA.TABLE, without quotes")]
     NoTable(String),
     /// Several have.
-    #[error("several tables are meant: write {0}")]
+    #[error("the table name is ambiguous: use {0}")]
     ManyTables(String),
     /// It is the outbox itself.
-    #[error("{0} is the outbox of this program: name the table that it is to take over from")]
+    #[error("{0} is this program's own outbox: specify the existing table to adopt")]
     Ours(String),
     /// A view or a foreign table.
-    #[error(
-        "{0} is no table, and triggers of views see no rows that were written: adopt the table that they are stored in"
-    )]
+    #[error("{0} is not a table, and a trigger on a view misses writes to the underlying table: adopt that table")]
     NotATable(String),
     /// Others inherit from it.
     #[error(
@@ -132,7 +130,7 @@ pub enum AdoptError {
     )]
     Inherited(String),
     /// Part of another table.
-    #[error("{table} is a part of {parent}: adopt {parent}, with all of its parts")]
+    #[error("{table} is a partition of {parent}: adopt {parent}, which includes all partitions")]
     Partition {
         /// The part.
         table: String,
@@ -140,10 +138,10 @@ pub enum AdoptError {
         parent: String,
     },
     /// There is a trigger already.
-    #[error("{0} is adopted already: to do it in another way, take it back first by `outbox adopt {0} --drop`")]
+    #[error("{0} is already adopted: to change the mapping, first run `outbox adopt {0} --drop`")]
     Adopted(String),
     /// There is no trigger.
-    #[error("{0} is not adopted: there is nothing to take back")]
+    #[error("{0} is not adopted: there is nothing to undo")]
     NotAdopted(String),
     /// Named by a flag, and not there.
     #[error(
@@ -157,8 +155,8 @@ pub enum AdoptError {
     },
     /// Not to be seen from the names.
     #[error(
-        "the names of {table} do not tell everything: say it by {flags} (`--unsent false` copies no row, and takes over what is written from \
-         now on). It has the columns {columns}"
+        "cannot infer the full column mapping of {table}: specify {flags} (`--unsent false` copies \
+         no existing rows and adopts only new ones). Its columns are {columns}"
     )]
     Missing {
         /// The table.
@@ -170,26 +168,27 @@ pub enum AdoptError {
     },
     /// Some waiting rows have no order.
     #[error(
-        "nothing in the table tells the order of some waiting messages (aggregates: {}, as {}): let the program that sends them do so first, name a \
-         column that sorts them by --order-by, or take them as they are stored by --stored-order",
+        "cannot determine the order of some waiting messages (aggregates: {}, such as {}): let the \
+         old sender drain them first, specify a sort column with --order-by, or accept their \
+         physical order with --stored-order",
         .0.aggregates, .0.examples.join(", ")
     )]
     Unsorted(Unsorted),
     /// Some waiting rows would never be accepted.
-    #[error("the outbox would refuse waiting rows ({}): correct these or mark them as sent, then repeat this", reasons(.0))]
+    #[error("the outbox would reject waiting rows ({}): correct them or mark them as sent, then retry", reasons(.0))]
     Refused(Vec<Refused>),
     /// The mark and the condition do not fit.
-    #[error("rows that were marked as sent by `{0}` still wait by `{1}`: correct --mark or --unsent")]
+    #[error("rows that were marked as sent by `{0}` still match `{1}`: correct --mark or --unsent")]
     StillWaiting(String, String),
     /// Somebody else writes to waiting rows.
-    #[error("waiting rows change while they are copied: stop the program that sends them, then repeat this")]
+    #[error("waiting rows changed during the copy: stop the old sender, then retry")]
     Changing,
     /// A statement failed.
     #[error("{step}: {}", describe(.source))]
     Query {
         /// What it was for.
         step: &'static str,
-        /// What the driver said.
+        /// The driver's error.
         source: sqlx::Error,
     },
 }
@@ -212,11 +211,11 @@ fn reasons(refused: &[Refused]) -> String {
 pub struct Proposal {
     /// With its schema.
     pub table: String,
-    /// Kind of aggregate.
+    /// The aggregate type.
     pub aggregate_type: String,
     /// What messages keep their order by.
     pub aggregate_id: String,
-    /// What happened.
+    /// The event type.
     pub event_type: String,
     /// The body.
     pub payload: String,
@@ -248,7 +247,7 @@ impl Adoption {
     /// There is no such table, it is none that can be adopted, or its names do not show everything.
     pub async fn propose(pool: &PgPool, outbox: &str, wanted: &Wanted) -> Result<Self, AdoptError> {
         let table = Table::find(pool, &wanted.table).await?;
-        let has_timed_ids = copy::has_timed_ids(pool, &table).await.map_err(failed("look at the last ids"))?;
+        let has_timed_ids = copy::has_timed_ids(pool, &table).await.map_err(failed("read the latest ids"))?;
         proposal::propose(table, outbox.to_owned(), wanted, has_timed_ids)
     }
 

@@ -4,10 +4,10 @@ use sqlx::{Executor as _, PgPool};
 
 use crate::consumer::SCHEMA;
 
-/// Creates a consumer's tables and functions, with or without an outbox beside them. Safe to repeat.
+/// Creates a consumer's tables and functions. Idempotent, and does not require an outbox.
 ///
 /// # Errors
-/// This role may not create them, does not own those that are there, or the database did not answer.
+/// The role may not create them or does not own the existing ones, or the database is unavailable.
 pub async fn create_consumer(pool: &PgPool) -> Result<(), sqlx::Error> {
     // without parameters PostgreSQL takes all of it as one transaction
     pool.execute(SCHEMA).await.map(drop)

@@ -8,17 +8,18 @@ use crate::telemetry::repeated::repeated;
 const TRIGGER: &str = "CREATE OR REPLACE TRIGGER outbox_guard BEFORE INSERT ON outbox \
                        FOR EACH ROW WHEN (NEW.ordered) EXECUTE FUNCTION outbox_guard_insert()";
 
-/// From now on every INSERT into a migrated outbox waits for other transactions that write for the same aggregate, until they
-/// end, and gets its id after that. Waits for long transactions as [`run`](super::run) does.
+/// Extends the order guard to plain `INSERT`s: each waits for other transactions that write to the
+/// same aggregate before it gets its id. Requires a migrated outbox, and waits for long
+/// transactions as [`run`](super::run) does.
 ///
 /// # Errors
-/// This role does not own the table, or the database did not answer.
+/// The role does not own the table, or the database is unavailable.
 pub async fn guard_inserts(pool: &PgPool) -> Result<(), sqlx::Error> {
     let own = limited(pool).await?;
     let guarded = loop {
         match own.execute(TRIGGER).await {
             Err(error) if is_lock_timeout(&error) => {
-                repeated!(LOCKED_OUT, warn, %error, "a long transaction or another migration is in the way; trying again");
+                repeated!(LOCKED_OUT, warn, %error, "blocked by a long transaction or another migration; retrying");
                 tokio::time::sleep(LET_PASS).await;
             }
             done => break done.map(|_| ()),

@@ -1,4 +1,4 @@
-//! Roles: what producers, dispatchers and people may do, and nothing more. `roles.sql` says it.
+//! Least-privilege roles for producers, dispatchers and operators, as defined in `roles.sql`.
 
 use std::str::FromStr;
 
@@ -18,7 +18,7 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 /// SQLSTATEs of a role that somebody made a moment earlier: found before its creation, or at its end.
 const EXISTS: [&str; 2] = ["42710", "23505"];
 
-/// What the names of the roles begin with: roles belong to a server, and two outboxes there may want their own.
+/// The prefix of role names. Roles are cluster-wide, so two outboxes may need different prefixes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RolePrefix(String);
 
@@ -28,9 +28,9 @@ impl Default for RolePrefix {
     }
 }
 
-/// Not the begin of a role's name that needs no quotes.
+/// The prefix is not valid in an unquoted role name.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("take 1 to 50 small letters, digits and _, a letter first, and not pg_, which PostgreSQL keeps for itself")]
+#[error("use 1 to 50 lowercase letters, digits and _, starting with a letter and not with the reserved prefix pg_")]
 pub struct InvalidRolePrefix;
 
 impl FromStr for RolePrefix {
@@ -44,33 +44,34 @@ impl FromStr for RolePrefix {
     }
 }
 
-/// The roles are not there, or have not all of their rights.
+/// Creating the roles or granting their privileges failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RolesError {
-    /// It takes the attribute `CREATEROLE`.
+    /// The current role lacks `CREATEROLE`.
     #[error(
-        "role {role} may not create roles: let an administrator run `{statements}`, then repeat `outbox migrate --roles`"
+        "role {role} may not create roles: ask an administrator to run `{statements}`, then repeat \
+         `outbox migrate --roles`"
     )]
     MayNotCreate {
-        /// Who tried.
+        /// The current role.
         role: String,
-        /// What creates those that are missing.
+        /// SQL that creates the missing roles.
         statements: String,
     },
-    /// PostgreSQL would not refuse this, but grant nothing.
-    #[error("role {role} does not own the outbox and can grant nothing: repeat `outbox migrate --roles` as {owner}")]
+    /// The current role is not the owner, so `GRANT` would succeed without granting anything.
+    #[error("role {role} does not own the outbox and cannot grant privileges: run `outbox migrate --roles` as {owner}")]
     NotOwner {
-        /// Who tried.
+        /// The current role.
         role: String,
-        /// Who can.
+        /// The owner of the outbox.
         owner: String,
     },
     /// A statement failed.
     #[error("{step}: {}", describe(.source))]
     Query {
-        /// What it was for.
+        /// The operation that failed.
         step: &'static str,
-        /// What the driver said.
+        /// The driver's error.
         source: sqlx::Error,
     },
 }
@@ -79,12 +80,12 @@ fn failed(step: &'static str) -> impl Fn(sqlx::Error) -> RolesError {
     move |source| RolesError::Query { step, source }
 }
 
-/// Creates the roles that are missing, none of which can log in, and gives each its rights on a migrated database; returns
+/// Creates missing roles as `NOLOGIN`, grants their privileges on a migrated database, and returns
 /// their names.
 ///
 /// # Errors
-/// This role may not create them or does not own the tables, or a statement failed. Rights change all at once or not at
-/// all.
+/// The current role may not create roles or does not own the tables, or a statement failed.
+/// Privileges change atomically.
 pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
     let names = ROLES.map(|role| format!("{}_{role}", prefix.0)).to_vec();
     let found = sqlx::query_file!("src/migrate/sql/roles.sql", &names)
@@ -106,7 +107,7 @@ pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<Strin
             _ => return Err(failed("create a role")(error)),
         }
     }
-    let step = failed("grant the roles their rights");
+    let step = failed("grant privileges to the roles");
     let mut tx = pool.begin().await.map_err(&step)?;
     tx.execute(AssertSqlSafe(with_prefix(prefix))).await.map_err(&step)?;
     tx.commit().await.map_err(&step)?;

@@ -1,4 +1,4 @@
-//! What is checked before a dispatcher starts, and what was found.
+//! Results of the checks that run before a dispatcher starts.
 //!
 //! The checks themselves are where what they check is: [`DispatcherConfig::checks`](crate::DispatcherConfig::checks),
 //! [`Store::checks`](crate::Store::checks), [`SqsPublisher::checks`](crate::publisher::SqsPublisher::checks).
@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-/// How long one check may take. Far beyond any healthy answer.
+/// The timeout of one check, far above any healthy response time.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 
 /// What is wrong with a database that takes no writes.
-pub(crate) const READ_ONLY: &str = "the server only reads, as a standby does: name the primary in the database URL";
+pub(crate) const READ_ONLY: &str = "the server is read-only and may be a standby: point the \
+    database URL at the primary";
 
 // Names of the checks whose warnings are problems to `Check::strict`.
 pub(crate) const DRIFT: &str = "schema drift";
@@ -21,6 +22,7 @@ pub(crate) const STATEMENTS: &str = "statements";
 /// What [`Store::repair`](crate::Store::repair) did about schema drift.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub struct Repairs {
     /// The faults that were repaired.
     pub repaired: Vec<String>,
@@ -28,15 +30,15 @@ pub struct Repairs {
     pub remaining: Vec<String>,
 }
 
-/// What a check found, best first.
+/// The severity of a check's result, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
-    /// As it has to be.
+    /// The check passed.
     Ok,
-    /// Works, but not as well as it could, or not for sure.
+    /// Dispatching works, but may be degraded or at risk.
     Warning,
-    /// Nobody knows: what it depends on failed, or gave no answer. Not a pass.
+    /// Inconclusive, because a prerequisite failed or timed out. Not a pass.
     Unknown,
     /// A promise would be broken, or nothing would be sent.
     Problem,
@@ -53,34 +55,34 @@ impl fmt::Display for State {
     }
 }
 
-/// One thing that was checked.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Check {
-    /// What: a few words that stay the same, for example `clock skew`.
+    /// A stable name, for example `clock skew`.
     pub name: &'static str,
-    /// Of what, where there can be several: the queue's URL.
+    /// The resource checked, if there can be several, for example a queue URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    /// Whether it is as it has to be.
+    /// The severity.
     pub state: State,
-    /// What was found; unless it is ok, a sentence that names the remedy.
+    /// What was found. Includes the remedy unless the check passed.
     pub finding: String,
 }
 
 impl Check {
-    /// What was found.
+    /// A result with the given severity.
     #[must_use]
     pub fn new(name: &'static str, state: State, finding: impl Into<String>) -> Self {
         Self { name, subject: None, state, finding: finding.into() }
     }
 
-    /// As it has to be.
+    /// A passed check.
     #[must_use]
     pub fn ok(name: &'static str, finding: impl Into<String>) -> Self {
         Self::new(name, State::Ok, finding)
     }
 
-    /// Not as it has to be: a sentence that names the remedy.
+    /// A failed check. The finding should name the remedy.
     #[must_use]
     pub fn problem(name: &'static str, finding: &(impl ToString + ?Sized)) -> Self {
         Self::new(name, State::Problem, finding.to_string())
@@ -89,6 +91,7 @@ impl Check {
     /// As `outbox check` reports it. Schema drift that breaks a promise is only a warning to a dispatcher that starts,
     /// since staying down would not help. This makes it a problem.
     #[must_use]
+    #[doc(hidden)]
     pub fn strict(self) -> Self {
         let is_broken = self.state == State::Warning && [DRIFT, STATEMENTS].contains(&self.name);
         if is_broken { Self { state: State::Problem, ..self } } else { self }

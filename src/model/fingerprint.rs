@@ -1,7 +1,7 @@
-//! Fingerprint: what errors of the same cause have in common.
+//! Groups error messages by cause.
 //!
-//! An error text names the message it is about: ids, sizes, times, and what it quotes. Without these, ten thousand texts are
-//! often two.
+//! Errors contain ids, sizes, times and quoted values. Without those, thousands of distinct errors
+//! often reduce to a few.
 
 use sha2::{Digest as _, Sha256};
 
@@ -16,7 +16,8 @@ const QUOTES: [(char, char); 6] = [('"', '"'), ('\'', '\''), ('`', '`'), ('“',
 pub struct Fingerprint(String);
 
 impl Fingerprint {
-    /// Of an error text. Each quoted part and each word that holds a digit becomes `*`; white space becomes one blank.
+    /// Replaces each quoted part and each word containing a digit with `*`, and collapses
+    /// whitespace.
     #[must_use]
     pub fn of(error: &str) -> Self {
         let unquoted = without_quoted(error);
@@ -24,13 +25,13 @@ impl Fingerprint {
         Self(words.collect::<Vec<_>>().join(" "))
     }
 
-    /// What is left of the text.
+    /// The normalized error message.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.0
     }
 
-    /// Eight hexadecimal digits by which a person names it: the beginning of its SHA-256.
+    /// The short key that operators use: the first eight hexadecimal digits of its SHA-256.
     #[must_use]
     pub fn key(&self) -> String {
         let digest = Sha256::digest(self.0.as_bytes());

@@ -20,24 +20,27 @@ const CHECK_SERVER: &str = "; check host and port, and that the server is runnin
 const CHECK_CREDENTIALS: &str = "; check user and password in DATABASE_URL; with RDS IAM authentication, \
     check that the role is a member of rds_iam and that the AWS identity has rds-db:connect for it";
 
-/// The database did not do what it was asked to.
+/// A database operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The URL cannot be read. Its text is not repeated here: it may hold a password.
+    /// The URL is malformed. The error omits it, since it may contain a password.
     #[error(
         "DATABASE_URL is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database \
          (percent-encode special characters of the password)"
     )]
     Url,
-    /// The URL asks for a protection that the driver does not have.
-    #[error("DATABASE_URL has the parameter `{0}`, which is not known: use sslmode, sslrootcert, sslcert and sslkey")]
+    /// The URL has a TLS parameter that the driver does not support.
+    #[error(
+        "DATABASE_URL has the parameter `{0}`, which is not supported: use sslmode, \
+        sslrootcert, sslcert and sslkey"
+    )]
     UrlProtection(String),
     /// No connection could be opened.
     #[error("cannot connect to PostgreSQL at {target}: {}{}", describe(.source), connect_remedy(.source))]
     Connect {
         /// `user@host:port/database`.
         target: String,
-        /// What the driver said.
+        /// The driver's error.
         source: sqlx::Error,
     },
     /// A statement failed.
@@ -45,27 +48,27 @@ pub enum StoreError {
     Query {
         /// The store operation.
         step: &'static str,
-        /// What the driver said.
+        /// The driver's error.
         source: sqlx::Error,
     },
-    /// A standby, or a primary that refuses writes.
+    /// The server is a standby or a read-only primary.
     #[error("{READ_ONLY}")]
     OnlyReads,
-    /// A row holds what this version does not know.
+    /// A row contains a value that this version does not recognize.
     #[error("{step}: row {id}: {reason}")]
     Row {
         /// The store operation.
         step: &'static str,
         /// The row.
         id: i64,
-        /// What it holds.
+        /// The unrecognized value.
         reason: String,
     },
 }
 
 impl StoreError {
-    /// Whether the fault lies with a row's values and not with the database: a data exception, a violated constraint, or
-    /// what somebody's trigger raises (SQLSTATE classes 22, 23 and P0). Repeating the statement would fail again.
+    /// Whether a row's values caused the error: a data exception, a constraint violation, or an
+    /// exception raised by a trigger (SQLSTATE classes 22, 23 and P0). A retry would fail again.
     #[must_use]
     pub fn is_of_a_row(&self) -> bool {
         matches!(self, Self::Query { source, .. } if has_sqlstate(source, &["22", "23", "P0"]))
@@ -131,12 +134,12 @@ fn rejection_remedy(message: &str) -> &'static str {
     remedies.into_iter().find(|(cause, _)| message.contains(cause)).map_or(CHECK_SERVER, |(_, remedy)| remedy)
 }
 
-/// What to do about a statement that failed, where that is known.
+/// The remedy for a failed statement, if one is known.
 fn query_remedy(error: &sqlx::Error) -> &'static str {
     match error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() {
-        Some(INSUFFICIENT_PRIVILEGE) => "; log in as a member of a role that may, see docs/operations/security.md",
+        Some(INSUFFICIENT_PRIVILEGE) => "; connect as a role that has this privilege, see docs/operations/security.md",
         Some(UNKNOWN_PREPARED_STATEMENT | DUPLICATE_PREPARED_STATEMENT) => {
-            "; DATABASE_URL leads to a pooler in transaction mode: use --pgbouncer"
+            "; DATABASE_URL points to a pooler in transaction mode: use --pgbouncer"
         }
         _ => "",
     }

@@ -1,4 +1,4 @@
-//! The exporter: keeps what is counted in this process, and renders it for Prometheus.
+//! Records this process's metrics and renders them for Prometheus.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use crate::telemetry::metrics::{ALL, Kind};
 /// How often samples of histograms are folded into their buckets: between two scrapes, or without any, they take no memory.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// This process has a recorder of metrics already, or one of ours cannot be.
+/// A global metrics recorder is already installed, or this one could not be built.
 #[derive(Debug, thiserror::Error)]
-#[error("metrics cannot be recorded: {0}; use the recorder that this process has")]
+#[error("metrics cannot be recorded: {0}; use the recorder that is already installed")]
 pub struct ExporterError(#[from] BuildError);
 
-/// Everything that is counted in this process.
+/// A Prometheus exporter for this process's metrics.
 #[derive(Clone)]
 pub struct Exporter {
     handle: PrometheusHandle,
@@ -23,10 +23,10 @@ pub struct Exporter {
 }
 
 impl Exporter {
-    /// Makes it the recorder of this process.
+    /// Installs the exporter as the global metrics recorder.
     ///
     /// # Errors
-    /// There is one already.
+    /// A recorder is already installed.
     pub fn install() -> Result<Self, ExporterError> {
         let mut builder = PrometheusBuilder::new();
         for metric in ALL {
@@ -47,7 +47,8 @@ impl Exporter {
         Ok(Self { handle, process })
     }
 
-    /// Folds samples of histograms into their buckets, for ever. Without it they pile up until somebody scrapes.
+    /// Periodically drains histogram samples into their buckets, and never returns. Without it,
+    /// samples accumulate until the next scrape.
     pub async fn upkeep(self) {
         loop {
             tokio::time::sleep(UPKEEP_INTERVAL).await;
@@ -55,7 +56,7 @@ impl Exporter {
         }
     }
 
-    /// All of it in the text format of Prometheus.
+    /// Renders all metrics in the Prometheus text format.
     #[must_use]
     pub fn render(&self) -> String {
         self.process.collect();

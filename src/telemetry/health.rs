@@ -1,4 +1,4 @@
-//! Health: whether the loops of a dispatcher turn. For liveness probes, and for people who ask why nothing moves.
+//! Tracks whether a dispatcher's loops make progress, for probes and operators.
 
 use std::mem::discriminant;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 /// database needs to fail over is far less.
 const STUCK_AFTER: Duration = Duration::from_mins(2);
 
-/// What a dispatcher is doing. Clones share it.
+/// A dispatcher's health. Clones share the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Health {
     state: Arc<Mutex<State>>,
@@ -44,15 +44,16 @@ pub(crate) enum Obstacle {
 }
 
 impl Health {
-    /// Whether it dispatches: it has begun, and was not asked to stop.
+    /// Whether the dispatcher has started and is not shutting down.
     #[must_use]
     pub fn is_dispatching(&self) -> bool {
         let state = self.lock();
         state.is_running && state.stopping_since.is_none()
     }
 
-    /// What is wrong with its loops, in one sentence: one has ended that should not, or one waits for the database for longer
-    /// than 2 minutes. A database or a broker that is down is nothing a new process would help against, and no trouble.
+    /// Why the dispatcher needs a restart, if it does: a loop exited unexpectedly, or one database
+    /// call has hung for over 2 minutes. A database or broker outage is not reported, since a
+    /// restart would not help.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
         self.trouble_at(Instant::now())
@@ -84,12 +85,12 @@ impl Health {
         state.loops.iter().find_map(|a_loop| {
             let name = a_loop.name;
             if a_loop.has_ended && state.stopping_since.is_none() {
-                return Some(format!("the {name} has ended, which is a bug: start the dispatcher again"));
+                return Some(format!("the {name} has exited, which is a bug: restart the dispatcher"));
             }
             let since = now.saturating_duration_since(a_loop.busy_since?);
             (since > STUCK_AFTER).then(|| {
                 let since = humantime::format_duration(Duration::from_secs(since.as_secs()));
-                format!("the {name} has waited for the database for {since}: start the dispatcher again")
+                format!("the {name} has waited for the database for {since}: restart the dispatcher")
             })
         })
     }
@@ -181,7 +182,7 @@ mod tests {
         assert_eq!(health.trouble_at(now + STUCK_AFTER), None);
         assert_eq!(
             health.trouble_at(now + STUCK_AFTER + Duration::from_secs(62)).unwrap(),
-            "the claimer has waited for the database for 3m 1s: start the dispatcher again"
+            "the claimer has waited for the database for 3m 1s: restart the dispatcher"
         );
         claimer.during(async {}).await;
         assert_eq!(health.trouble_at(now + Duration::from_hours(9)), None, "idle is not stuck");
@@ -196,7 +197,7 @@ mod tests {
             panic!("a bug");
         });
         assert!(panicked.await.is_err());
-        assert_eq!(health.trouble().unwrap(), "the parker has ended, which is a bug: start the dispatcher again");
+        assert_eq!(health.trouble().unwrap(), "the parker has exited, which is a bug: restart the dispatcher");
         health.stops();
         assert_eq!(health.trouble(), None);
     }

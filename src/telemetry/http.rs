@@ -1,5 +1,5 @@
-//! What a dispatcher answers over HTTP: `/metrics`, `/healthz` and `/readyz`. Answers are small, connections few and short: who
-//! asks slowly, or never reads, costs nothing more.
+//! Serves `/metrics`, `/healthz` and `/readyz`. Connections are limited in number and duration, so
+//! slow clients cannot exhaust resources.
 
 use std::convert::Infallible;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
@@ -34,34 +34,34 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const PROMETHEUS: &str = "text/plain; version=0.0.4; charset=utf-8";
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// What is known about this process to those who ask.
+/// An HTTP server for `/metrics`, `/healthz` and `/readyz`.
 #[derive(Debug)]
 pub struct Monitor {
     exporter: Exporter,
     dispatcher: OnceLock<(Health, Store)>,
     obstacle: RwLock<Option<String>>,
-    /// One question at a time goes to the database, however many ask.
+    /// Allows one database query at a time, however many probes arrive.
     asks: Mutex<()>,
 }
 
 impl Monitor {
-    /// Of a process whose dispatcher has not begun: alive, and not ready.
+    /// Creates a monitor that reports live but not ready until it watches a dispatcher.
     #[must_use]
     pub fn new(exporter: Exporter) -> Self {
         Self { exporter, dispatcher: OnceLock::new(), obstacle: RwLock::new(None), asks: Mutex::new(()) }
     }
 
-    /// The dispatcher that it watches from now on. Another one later is not watched.
+    /// Sets the dispatcher to report on. Only the first call has an effect.
     pub fn watch(&self, health: Health, store: Store) {
         let _first = self.dispatcher.set((health, store));
     }
 
-    /// What the start waits for, in one sentence: until it is `None` again, this process is not ready.
+    /// Sets what startup is waiting for. The process is not ready until this is reset to `None`.
     pub fn waits_for(&self, obstacle: Option<String>) {
         *self.obstacle.write().unwrap_or_else(PoisonError::into_inner) = obstacle;
     }
 
-    /// Answers whoever asks, until dropped.
+    /// Serves requests until the future is dropped.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) {
         let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         loop {
@@ -106,7 +106,7 @@ impl Monitor {
             "/metrics" => response(StatusCode::OK, PROMETHEUS, self.exporter.render()),
             "/healthz" => verdict(self.health()),
             "/readyz" => verdict(self.readiness().await),
-            _ => response(StatusCode::NOT_FOUND, TEXT, "there is /metrics, /healthz and /readyz\n"),
+            _ => response(StatusCode::NOT_FOUND, TEXT, "not found: use /metrics, /healthz or /readyz\n"),
         }
     }
 
@@ -134,7 +134,7 @@ impl Monitor {
             if is_writable { Ok(()) } else { Err(READ_ONLY.to_owned()) }
         };
         let answered = tokio::time::timeout(DATABASE_TIMEOUT, asked).await;
-        answered.unwrap_or_else(|_elapsed| Err("the database does not answer".into()))?;
+        answered.unwrap_or_else(|_elapsed| Err("the database does not respond".into()))?;
         // the error itself can quote a row, and this endpoint has no authentication
         health.failing().map_or(Ok(()), |name| {
             Err(format!("the statements of the {name} fail: see the log, or run `outbox check`"))

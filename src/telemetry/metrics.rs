@@ -1,8 +1,9 @@
-//! What a dispatcher reports about itself, through the `metrics` facade: every name, its help, its labels and its buckets. A
-//! process without a recorder pays nothing; [`Exporter`](crate::Exporter) is one for Prometheus.
+//! Names, help, labels and buckets of a dispatcher's metrics. They use the `metrics` facade and
+//! cost nothing without a recorder, such as [`Exporter`](crate::Exporter).
 //!
-//! Every label value that can be known is there from the start, at zero, so that a first event is an increase. No label is
-//! ever an aggregate, an error text or a queue's address: the number of series does not depend on what is sent.
+//! Series with known label values start at zero, so the first event shows as an increase. Labels
+//! never contain an aggregate, an error message or a queue URL, so cardinality does not depend on
+//! traffic.
 
 mod record;
 
@@ -19,9 +20,9 @@ pub struct Metric {
     pub help: &'static str,
     /// What kind it is.
     pub kind: Kind,
-    /// What it is distinguished by.
+    /// Its labels.
     pub labels: &'static [Label],
-    /// Whose it is.
+    /// Its scope.
     pub family: Family,
 }
 
@@ -48,7 +49,7 @@ pub struct Label {
 /// The values of a label.
 #[derive(Clone, Copy, Debug)]
 pub enum Values {
-    /// These.
+    /// A fixed set.
     Known(&'static [&'static str]),
     /// The names of the queues that this dispatcher sends to.
     Queues,
@@ -56,12 +57,12 @@ pub enum Values {
     Version,
 }
 
-/// Whose a metric is.
+/// The scope of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Family {
-    /// The process's own: to be summed over the fleet.
+    /// Per process. Aggregate across dispatchers with `sum`.
     Process,
-    /// The table's, and the same in every process: the maximum over the fleet, never the sum.
+    /// Per table, and equal in every process. Aggregate with `max`, never `sum`.
     Table,
 }
 
@@ -113,7 +114,7 @@ pub(crate) const BUILD_INFO: Metric = own(
     "outbox_build_info",
     Kind::Gauge,
     &[Label { name: "version", values: Values::Version }],
-    "1, with the version of this program",
+    "Always 1, labelled with the program version",
 );
 pub(crate) const MAX_ATTEMPTS: Metric =
     own("outbox_max_attempts", Kind::Gauge, &[], "Attempts after which a failing message is dead");
@@ -121,13 +122,13 @@ pub(crate) const CLAIMS: Metric = own(
     "outbox_claims_total",
     Kind::Counter,
     &[Label { name: "result", values: Values::Known(&["rows", "empty", "window_exhausted", "failed"]) }],
-    "Claims that found messages, that saw everything due and found none, that saw a full window of waiting messages, that failed",
+    "Claims by result: found messages, found nothing due, scanned a full window of blocked messages, or failed",
 );
 pub(crate) const CLAIM_DURATION: Metric = own(
     "outbox_claim_duration_seconds",
     Kind::Histogram(TIMES),
     &[],
-    "Time of a claim, with the way to the database and back",
+    "Claim duration, including the database round trip",
 );
 pub(crate) const CLAIMED: Metric = own("outbox_claimed_total", Kind::Counter, &[], "Messages claimed");
 pub(crate) const HELD: Metric =
@@ -142,75 +143,75 @@ pub(crate) const CONCURRENCY: Metric = own(
     "outbox_publish_concurrency",
     Kind::Gauge,
     &[QUEUE],
-    "Most publish requests in flight just now; throttling shrinks it",
+    "Current limit on publish requests in flight; throttling lowers it",
 );
 pub(crate) const PUBLISH_DURATION: Metric = own(
     "outbox_publish_duration_seconds",
     Kind::Histogram(TIMES),
     &[QUEUE, Label { name: "result", values: Values::Known(&["published", "partial", "failed", "timed_out"]) }],
-    "Time of a publish request of which all was accepted, some, none, or that was not answered in time",
+    "Publish request duration by result: all, some or no messages accepted, or timed out",
 );
 pub(crate) const OUTCOMES: Metric =
-    own("outbox_outcomes_total", Kind::Counter, &[CLASS], "Messages that were tried, by what came of it");
+    own("outbox_outcomes_total", Kind::Counter, &[CLASS], "Publish outcomes of messages, by class");
 pub(crate) const ATTEMPTS_SPENT_TOTAL: Metric = own(
     "outbox_attempts_spent_total",
     Kind::Counter,
     &[CLASS],
-    "Attempts that stayed spent; of defer and unavailable always 0",
+    "Attempts counted toward the maximum; always 0 for defer and unavailable",
 );
 pub(crate) const MESSAGE_ATTEMPTS: Metric = own(
     "outbox_message_attempts",
     Kind::Histogram(ATTEMPTS),
     &[],
-    "Attempts of a message, with this one, whenever one was spent on it",
+    "Attempt number of a message, observed at each counted attempt",
 );
 pub(crate) const END_TO_END: Metric = own(
     "outbox_end_to_end_seconds",
     Kind::Histogram(AGES),
     &[QUEUE],
-    "From created_at until the broker accepted the message",
+    "Time from created_at until the broker accepted the message",
 );
 pub(crate) const LAST_PUBLISH: Metric = own(
     "outbox_last_publish_timestamp_seconds",
     Kind::Gauge,
     &[QUEUE],
-    "When the broker last accepted a message, by this machine's clock, seconds since 1970; 0 not yet",
+    "Unix time at which the broker last accepted a message, by the local clock; 0 if never",
 );
 pub(crate) const FINALIZE_DURATION: Metric = own(
     "outbox_finalize_duration_seconds",
     Kind::Histogram(TIMES),
     &[STATEMENT],
-    "Time of one bulk write of results, or of one that hands messages back",
+    "Duration of a finalize or release statement",
 );
 pub(crate) const FINALIZE_ROWS: Metric =
-    own("outbox_finalize_rows", Kind::Histogram(ROWS), &[STATEMENT], "Rows of such a write");
+    own("outbox_finalize_rows", Kind::Histogram(ROWS), &[STATEMENT], "Rows per finalize or release statement");
 pub(crate) const RELEASED: Metric =
-    own("outbox_released_total", Kind::Counter, &[], "Messages handed back untried, attempt refunded");
+    own("outbox_released_total", Kind::Counter, &[], "Messages released unsent; does not count as an attempt");
 pub(crate) const LEASE_LOST: Metric =
     own("outbox_lease_lost_total", Kind::Counter, &[], "Messages whose finalize or release found the lease taken over");
 pub(crate) const REAPED: Metric = own(
     "outbox_reaped_total",
     Kind::Counter,
     &[],
-    "Messages declared dead because their lease ran out with no attempts left",
+    "Messages marked dead because their lease expired with no attempts left",
 );
 pub(crate) const PARKED: Metric = own(
     "outbox_parked_total",
     Kind::Counter,
     &[],
-    "Messages parked: they wait behind others, and claims do not scan them any more",
+    "Messages parked behind earlier ones, so that claims no longer scan them",
 );
 pub(crate) const STRANDED_HEADS: Metric = own(
     "outbox_stranded_heads_total",
     Kind::Counter,
     &[],
-    "Heads found parked with nothing in front of them, and made ready; only a change by hand leaves one",
+    "Parked heads that were made ready again; only manual changes leave a head parked",
 );
 pub(crate) const ORDER_GAPS: Metric = own(
     "outbox_order_gaps_total",
     Kind::Counter,
     &[],
-    "Messages not accepted in a request in which a later one of the same aggregate was",
+    "Messages rejected in a request that delivered a later message of the same aggregate",
 );
 pub(crate) const ORDER_INVERSIONS: Metric = own(
     "outbox_order_inversions_total",
@@ -222,7 +223,7 @@ pub(crate) const DEDUP_WINDOW_EXCEEDED: Metric = own(
     "outbox_dedup_window_exceeded_total",
     Kind::Counter,
     &[],
-    "Messages sent again later than 5 minutes after their first try: a consumer may see these twice",
+    "Messages resent more than 5 minutes after their first attempt; consumers may see duplicates",
 );
 pub(crate) const UNSAFE_ATTRIBUTES: Metric = own(
     "outbox_unsafe_attribute_messages_total",
@@ -233,12 +234,12 @@ pub(crate) const UNSAFE_ATTRIBUTES: Metric = own(
 pub(crate) const BREAKER_STATE: Metric =
     own("outbox_breaker_state", Kind::Gauge, &[QUEUE], "0 closed, 1 half open, 2 open");
 pub(crate) const BREAKER_OPENINGS: Metric =
-    own("outbox_breaker_openings_total", Kind::Counter, &[QUEUE, TROUBLE], "How often the breaker opened");
+    own("outbox_breaker_openings_total", Kind::Counter, &[QUEUE, TROUBLE], "Times the circuit breaker opened");
 pub(crate) const DESTINATION_TROUBLE: Metric = own(
     "outbox_destination_trouble_total",
     Kind::Counter,
     &[QUEUE, TROUBLE],
-    "Requests that a queue did not take; throttled ones are among them",
+    "Requests that a destination did not accept, including throttled ones",
 );
 pub(crate) const ROUTE_CONFLICTS: Metric = own(
     "outbox_route_conflicts",
@@ -261,71 +262,64 @@ pub(crate) const WAKEUPS: Metric = own(
             "answered",
         ]),
     }],
-    "What ended a wait of the claimer",
+    "Wakeups of the claimer, by cause",
 );
 pub(crate) const CONNECTIONS: Metric = own(
     "outbox_database_connections",
     Kind::Gauge,
     &[Label { name: "state", values: Values::Known(&["idle", "used"]) }],
-    "Connections of the pool",
+    "Connections in the database pool",
 );
 pub(crate) const CONNECTIONS_MAX: Metric =
-    own("outbox_database_connections_max", Kind::Gauge, &[], "Most connections the pool opens");
+    own("outbox_database_connections_max", Kind::Gauge, &[], "Maximum size of the database pool");
 
 pub(crate) const MESSAGES: Metric = of_table(
     "outbox_messages",
     &[Label { name: "status", values: Values::Known(STATUSES) }],
-    "Messages by status; beyond 10,000 an estimate",
+    "Messages by status; estimated above 10,000",
 );
 pub(crate) const PARKED_MESSAGES: Metric =
-    of_table("outbox_parked_messages", &[], "Pending messages that are parked; beyond 10,000 an estimate");
+    of_table("outbox_parked_messages", &[], "Parked pending messages; estimated above 10,000");
 pub(crate) const OLDEST_PENDING: Metric = of_table(
     "outbox_oldest_pending_age_seconds",
     &[],
-    "Age, since created_at, of the oldest message that is in processing, or pending and not parked; 0 there is none",
+    "Age since created_at of the oldest message that is processing, or pending and not parked; 0 if none",
 );
-pub(crate) const OLDEST_DUE: Metric = of_table(
-    "outbox_oldest_due_age_seconds",
-    &[],
-    "For how long the message that waits longest could have been claimed; 0 there is none",
-);
+pub(crate) const OLDEST_DUE: Metric =
+    of_table("outbox_oldest_due_age_seconds", &[], "Longest time that a waiting message has been claimable; 0 if none");
 pub(crate) const EXPIRED_LEASES: Metric = of_table(
     "outbox_expired_leases",
     &[],
-    "Messages in processing whose lease ran out and that nobody took over yet; up to 10,000",
+    "Processing messages whose lease has expired and was not taken over yet; capped at 10,000",
 );
 pub(crate) const BY_ATTEMPTS: Metric = of_table(
     "outbox_messages_by_attempts",
     &[Label { name: "attempts", values: Values::Known(ATTEMPTS_SPENT) }],
-    "Messages that are ready or in processing, by attempts spent; a sample where there are many",
+    "Ready or processing messages by attempt count; sampled if there are many",
 );
 pub(crate) const HIGHEST_ATTEMPTS: Metric =
-    of_table("outbox_highest_attempts", &[], "Most attempts among messages that are ready or in processing");
+    of_table("outbox_highest_attempts", &[], "Highest attempt count among ready or processing messages");
 pub(crate) const GATED: Metric =
-    of_table("outbox_gated_aggregates", &[], "Aggregates with a dead message; of at most 10,000 dead messages");
+    of_table("outbox_gated_aggregates", &[], "Aggregates with a dead message; based on at most 10,000 dead messages");
 pub(crate) const HELD_AGGREGATES: Metric =
-    of_table("outbox_held_aggregates", &[], "Aggregates that a person holds, by a hold of their own; up to 10,000");
+    of_table("outbox_held_aggregates", &[], "Aggregates held individually by an operator; capped at 10,000");
 pub(crate) const BEHIND_GATES: Metric =
-    of_table("outbox_waiting_behind_gates", &[], "Messages that wait behind dead ones; up to 10,000");
-pub(crate) const OLDEST_GATE: Metric = of_table(
-    "outbox_oldest_gate_age_seconds",
-    &[],
-    "Age, since created_at, of the oldest dead message; 0 there is none",
-);
+    of_table("outbox_waiting_behind_gates", &[], "Messages waiting behind dead ones; capped at 10,000");
+pub(crate) const OLDEST_GATE: Metric =
+    of_table("outbox_oldest_gate_age_seconds", &[], "Age since created_at of the oldest dead message; 0 if none");
 pub(crate) const OLDEST_DONE: Metric =
-    of_table("outbox_oldest_done_age_seconds", &[], "Since when the oldest done message is done; 0 there is none");
-pub(crate) const PURGED: Metric = Metric {
-    kind: Kind::Counter,
-    ..of_table("outbox_purged_total", &[], "Done messages that were deleted, by whichever process")
-};
+    of_table("outbox_oldest_done_age_seconds", &[], "Time since the oldest done message was completed; 0 if none");
+pub(crate) const PURGED: Metric =
+    Metric { kind: Kind::Counter, ..of_table("outbox_purged_total", &[], "Done messages deleted by any process") };
 pub(crate) const UNROUTED_TYPES: Metric =
     of_table("outbox_unrouted_aggregate_types", &[], "Aggregate types of messages for which a dispatcher has no route");
 pub(crate) const SAMPLED_AT: Metric = of_table(
     "outbox_sample_timestamp_seconds",
     &[],
-    "When the table was last sampled, by the database's clock, seconds since 1970; 0 not yet",
+    "Unix time of the last table sample, by the database clock; 0 if never",
 );
-pub(crate) const SAMPLE_DURATION: Metric = of_table("outbox_sample_duration_seconds", &[], "How long that took");
+pub(crate) const SAMPLE_DURATION: Metric =
+    of_table("outbox_sample_duration_seconds", &[], "Duration of the last table sample");
 
 /// Every metric there is.
 pub const ALL: [Metric; 50] = [

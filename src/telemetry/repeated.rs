@@ -1,4 +1,5 @@
-//! Lines of the log that repeat, as in an outage: reported at once, then once in a while, with how many were left out.
+//! Rate-limits repeated log lines: the first is logged immediately, later ones periodically with a
+//! count of those suppressed.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;

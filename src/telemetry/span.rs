@@ -1,4 +1,4 @@
-//! Spans: with the feature `opentelemetry` each try of a message is one. Without it this costs nothing.
+//! One span per attempt with the `opentelemetry` feature, and a no-op without it.
 
 #[cfg(not(feature = "opentelemetry"))]
 mod off;

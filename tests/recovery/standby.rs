@@ -62,7 +62,7 @@ async fn on_a_standby_reading_commands_work_and_writing_ones_point_to_the_primar
         behind.head("order-1").await.unwrap().is_some_and(|head| head.status == Status::Dead)
     })
     .await;
-    let only_reads = "outbox: the server only reads, as a standby does: name the primary in the database URL\n";
+    let only_reads = "outbox: the server is read-only and may be a standby: point the database URL at the primary\n";
     for args in looks {
         let (said, code) = run(&standby.url(), args);
         assert_eq!(code, Some(0), "{args:?}: {said}");
@@ -71,6 +71,6 @@ async fn on_a_standby_reading_commands_work_and_writing_ones_point_to_the_primar
         assert_eq!(run(&standby.url(), args), (only_reads.to_owned(), Some(1)), "{args:?}");
     }
     let (said, code) = run(&standby.url(), &["check"]);
-    assert!(code == Some(1) && said.contains("the server only reads"), "{said}");
+    assert!(code == Some(1) && said.contains("the server is read-only"), "{said}");
     std::fs::remove_file(file).unwrap();
 }

@@ -109,21 +109,21 @@ async fn a_replacement_that_is_not_fit_to_be_written_changes_nothing() {
     let before = everything(&store).await;
     let large = format!(r#""{}""#, "x".repeat(2 << 20));
     for (unfit, says) in [
-        ("{", "the new payload is refused: payload is not JSON (EOF while parsing an object"),
-        ("", "the new payload is refused: payload is not JSON (EOF while parsing a value"),
+        ("{", "the new payload is invalid: payload is not JSON (EOF while parsing an object"),
+        ("", "the new payload is invalid: payload is not JSON (EOF while parsing a value"),
         (
             r#""\u0000""#,
-            "the new payload is refused: payload holds \\u0000, which PostgreSQL cannot store: leave it out",
+            "the new payload is invalid: payload holds \\u0000, which PostgreSQL cannot store: leave it out",
         ),
-        (&large, "the new payload is refused: at least 2097154 bytes with attributes: SQS takes 1048576"),
+        (&large, "the new payload is invalid: at least 2097154 bytes with attributes: SQS takes 1048576"),
     ] {
         let error = store.replace(1, unfit, "ann", "why").await.unwrap_err();
         assert!(matches!(error, AnswerError::Payload(_)), "{error:?}");
         assert!(error.to_string().starts_with(says), "{error}");
     }
     for (unfit, says) in [
-        ("[]", r#"the new headers are refused: headers are no JSON object of texts: write {"name": "value"}"#),
-        (r#"{"secret": ""}"#, "the new headers are refused: attribute \"secret\" is empty"),
+        ("[]", r#"the new headers are invalid: headers are no JSON object of texts: write {"name": "value"}"#),
+        (r#"{"secret": ""}"#, "the new headers are invalid: attribute \"secret\" is empty"),
     ] {
         let contents = NewContents { headers: Some(unfit), ..NewContents::default() };
         let error = store.replace_contents(1, contents, "ann", "why").await.unwrap_err();
@@ -343,7 +343,7 @@ async fn of_two_people_who_answer_one_row_at_the_same_moment_one_wins_and_the_ot
                     Ok(()) => won.push(by),
                     Err(error) => assert_eq!(
                         error.to_string(),
-                        "message 1 changed while it was being answered: check again with `outbox show 1`"
+                        "message 1 changed while it was being resolved: check again with `outbox show 1`"
                     ),
                 }
             }

@@ -106,7 +106,7 @@ async fn an_index_of_the_right_name_on_other_columns_is_a_problem_and_its_remedy
 async fn a_schema_of_another_version_is_a_problem_and_what_depends_on_it_is_unknown() {
     let database = Database::unmigrated(Postgres::Latest).await;
     let store = database.store().await;
-    let later = |name| (State::Unknown, name, "see the schema version first, then check again".to_owned());
+    let later = |name| (State::Unknown, name, "fix the schema version first, then check again".to_owned());
     let told = |finding: &str| {
         vec![(State::Problem, "schema version", finding.to_owned()), later("privileges"), later("indexes")]
     };
@@ -122,7 +122,7 @@ async fn a_schema_of_another_version_is_a_problem_and_what_depends_on_it_is_unkn
     run(&store, &format!("INSERT INTO outbox_migrations VALUES ({}, '', now(), true, '', 0)", known + 1)).await;
     run(&store, "DROP FUNCTION outbox_oldest_program").await;
     let newer = format!(
-        "the database has schema version {}, this program knows up to {known}: use the newer program",
+        "the database has schema version {}, this program supports up to {known}: use the newer program",
         known + 1
     );
     assert_eq!(troubles(&store).await, told(&newer));
@@ -136,10 +136,10 @@ async fn a_role_that_may_not_write_or_not_even_read_is_a_problem() {
             let url = format!("{}?options=-c%20role%3D{role}", database.url());
             troubles(&Store::connect(&url, 3).await.unwrap()).await
         };
-        let reader = "role pg_read_all_data may not dispatch: log in as a member of a role that may, or GRANT SELECT, UPDATE ON outbox, outbox_hold, outbox_sample TO pg_read_all_data; \
+        let reader = "role pg_read_all_data may not dispatch: connect as a member of the dispatcher role, or GRANT SELECT, UPDATE ON outbox, outbox_hold, outbox_sample TO pg_read_all_data; \
                       GRANT SELECT, INSERT, UPDATE, DELETE ON outbox_destination TO pg_read_all_data";
         assert_eq!(as_role("pg_read_all_data").await, [(State::Problem, "privileges", reader.to_owned())]);
-        let stranger = "PostgreSQL refuses (permission denied for table outbox_migrations): correct that";
+        let stranger = "PostgreSQL rejected the query (permission denied for table outbox_migrations): correct that";
         assert_eq!(as_role("pg_monitor").await[0], (State::Problem, "schema version", stranger.to_owned()));
     }
 }
@@ -149,7 +149,7 @@ async fn a_server_that_only_reads_is_a_problem() {
     let database = Database::new().await;
     let url = format!("{}?options=-c%20default_transaction_read_only%3Don", database.url());
     let store = Store::connect(&url, 3).await.unwrap();
-    let finding = "the server only reads, as a standby does: name the primary in the database URL";
+    let finding = "the server is read-only and may be a standby: point the database URL at the primary";
     assert_eq!(troubles(&store).await, [(State::Problem, "writable", finding.to_owned())]);
 }
 
@@ -187,10 +187,9 @@ async fn a_pool_that_is_too_small_is_a_problem_and_one_that_cannot_be_filled_a_w
     let [left, more] = numbers[..] else { panic!("{finding}") };
     // how many are open already is the pool's affair
     assert_eq!(more - left, 2, "{finding}");
-    let words = "PostgreSQL lets this role open N more connections, and the pool may open N more: make the pool smaller, \
-                 3 at least, or raise the limit of the server, the database or the role";
+    let words = "PostgreSQL lets this role open N more connections, and the pool may open N more: reduce the pool size (minimum 3), or raise the connection limit of the server, the database or the role";
     assert_eq!(
-        finding.replace(&left.to_string(), "N").replace(&more.to_string(), "N").replace("N at least", "3 at least"),
+        finding.replace(&left.to_string(), "N").replace(&more.to_string(), "N").replace("N at least", "minimum 3"),
         words
     );
 }
@@ -203,7 +202,7 @@ async fn a_schema_that_cannot_be_read_in_time_is_a_problem_and_what_depends_on_i
     let mut lock = store.pool().begin().await.unwrap();
     sqlx::raw_sql("LOCK TABLE outbox_migrations").execute(&mut *lock).await.unwrap();
     let found = troubles(&store).await;
-    let late = "no answer of PostgreSQL within 15s: see what it is busy with, and check again".to_owned();
+    let late = "no response from PostgreSQL within 15s: inspect pg_stat_activity, then check again".to_owned();
     assert_eq!(found[0], (State::Problem, "schema version", late));
     assert_eq!(found.iter().skip(1).map(|found| found.0).collect::<Vec<_>>(), [State::Unknown; 2]);
     lock.rollback().await.unwrap();
@@ -218,7 +217,7 @@ async fn a_role_that_dispatches_but_may_not_delete_can_have_no_retention() {
         let url = format!("{}?options=-c%20role%3Dpg_read_all_data", database.url());
         let found = Store::connect(&url, 3).await.unwrap().check_retention().await;
         let remedy = "role pg_read_all_data may not purge: GRANT SELECT, UPDATE, DELETE ON outbox, outbox_guard, outbox_replaced TO \
-                      pg_read_all_data, or set no retention";
+                      pg_read_all_data, or disable retention";
         assert_eq!((found.state, found.name, found.finding.as_str()), (State::Problem, "retention", remedy));
     }
 }

@@ -122,9 +122,9 @@ async fn what_is_held_cannot_be_held_again_and_what_is_not_cannot_be_released() 
     let store = database.store().await;
     store.hold(Queue, "orders.fifo", "ann", "first").await.unwrap();
     let again = store.hold(Queue, "orders.fifo", "bob", "second").await.unwrap_err();
-    assert_eq!(again.to_string(), "queue `orders.fifo` is held already: see `outbox holds`");
+    assert_eq!(again.to_string(), "queue `orders.fifo` is already held: see `outbox holds`");
     let other = store.unhold(AggregateType, "orders.fifo", "bob", None).await.unwrap_err();
-    assert_eq!(other.to_string(), "aggregate type `orders.fifo` is not held: see `outbox holds` for what is");
+    assert_eq!(other.to_string(), "aggregate type `orders.fifo` is not held: list current holds with `outbox holds`");
     let holds = store.holds(None, 10).await.unwrap();
     assert_eq!(holds.len(), 1);
     assert_eq!((holds[0].held_by.as_str(), holds[0].reason.as_str()), ("ann", "first"));

@@ -35,7 +35,7 @@ async fn let_pass(error: AdoptError) -> Result<(), AdoptError> {
         return Err(error);
     }
     let hint = "see pg_stat_activity for the oldest xact_start";
-    repeated!(LOCKED_OUT, warn, %error, hint, "a long transaction or another migration is in the way; trying again");
+    repeated!(LOCKED_OUT, warn, %error, hint, "blocked by a long transaction or another migration; retrying");
     tokio::time::sleep(LET_PASS).await;
     Ok(())
 }
@@ -72,7 +72,7 @@ impl Adoption {
             self.table.sql,
             self.waits()
         );
-        sqlx::query_scalar(AssertSqlSafe(select)).fetch_one(&mut **tx).await.map_err(failed("count the rows that wait"))
+        sqlx::query_scalar(AssertSqlSafe(select)).fetch_one(&mut **tx).await.map_err(failed("count waiting rows"))
     }
 
     /// Goes through the last 1,000 rows and the waiting ones, and says what would not work. Changes nothing.
@@ -83,7 +83,7 @@ impl Adoption {
         let own = limited(pool).await.map_err(failed("connect"))?;
         let mut tx = self.begin(&own).await?;
         let waiting = self.waiting(&mut tx, i64::MAX).await?;
-        let refused = self.refused(&mut tx, &self.last(LAST_ROWS)).await.map_err(failed("try out the last rows"))?;
+        let refused = self.refused(&mut tx, &self.last(LAST_ROWS)).await.map_err(failed("validate the latest rows"))?;
         let unsorted =
             self.unsorted(&mut tx, &Range::default()).await.map_err(failed("check the order of waiting rows"))?;
         tx.rollback().await.map_err(failed("roll back"))?;
@@ -103,7 +103,7 @@ impl Adoption {
         let steps = last.map(|to| {
             let copy = self.copy(&Range { from: None, to: Some(to), most: Some(step) });
             format!(
-                "-- Many rows wait. First these, in steps while producers go on: repeat this until it copies none.\n\
+                "-- Copy the backlog in batches while producers keep running: repeat this until it copies none.\n\
                  BEGIN;\n{settings};\n{copy};\nCOMMIT;\n\n-- Then the rest, and the trigger.\n"
             )
         });

@@ -13,7 +13,7 @@ const MOST: usize = 10;
 /// Rows that the outbox would refuse, all for one reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, sqlx::FromRow)]
 pub struct Refused {
-    /// Why.
+    /// The reason given.
     pub reason: String,
     /// How many rows.
     pub rows: i64,

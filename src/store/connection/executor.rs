@@ -1,8 +1,9 @@
-//! Line: how a statement gets to the server, straight or through a pooler in transaction mode (PgBouncer).
+//! Executes statements, directly or through a pooler in transaction mode (PgBouncer).
 //!
-//! Such a pooler lends a server connection for one transaction. The driver asks for the types of a statement before it runs it, so
-//! both have to be in one; a named statement would stay there, in the way of whoever comes next; and so would a setting. Therefore
-//! each statement is a transaction of its own then, without a name, and brings its settings.
+//! Such a pooler assigns a server connection for one transaction. The driver describes a statement
+//! before executing it, so both steps must share a transaction. Named statements and session
+//! settings would leak to the next client. Each statement therefore runs unnamed, in its own
+//! transaction, with local settings.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -21,25 +22,26 @@ use sqlx::{
 use crate::migrate::quoted;
 use crate::store::Store;
 
-/// Begins a transaction with the settings of `SESSION`, whosever connection it is; the schema is added to it. And where its client
-/// vanishes, the server ends it after 10 s: until then it keeps its locks, and behind an `ALTER TABLE` that waits for them everybody waits.
+/// Starts a transaction with the settings of `SESSION` on any connection; the schema is appended.
+/// If the client disappears, the server aborts it after 10 s. Until then it keeps its locks, and
+/// everything queues behind an `ALTER TABLE` that waits for them.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL plan_cache_mode = force_generic_plan; \
                                 SET LOCAL enable_seqscan = off; SET LOCAL jit = off; \
                                 SET LOCAL idle_in_transaction_session_timeout = '10s'; \
                                 SELECT set_config('synchronous_commit', 'local', true) \
                                 WHERE current_setting('synchronous_commit') = 'off'";
 
-/// How a transaction begins.
+/// The SQL that starts a transaction.
 #[derive(Clone, Debug, Default)]
 pub(in crate::store) struct Begin(Option<Arc<str>>);
 
 impl Begin {
-    /// With names found in this schema, if there is one.
+    /// Sets `search_path` to the schema, if there is one.
     pub(in crate::store) fn in_schema(schema: Option<&str>) -> Self {
         Self(schema.map(|schema| format!("{BEGIN}; SET LOCAL search_path = {}", quoted(schema)).into()))
     }
 
-    /// Nothing begins one.
+    /// Leaves `search_path` unchanged.
     pub(in crate::store) const fn plain() -> Self {
         Self(None)
     }
@@ -49,13 +51,13 @@ impl Begin {
     }
 }
 
-/// The way of a statement to the server.
+/// A sqlx executor with a query timeout and pooler support.
 #[derive(Debug)]
 pub(in crate::store) struct StoreExecutor<'c> {
     pub(in crate::store) to: To<'c>,
-    /// How long its answer may take.
+    /// The query timeout.
     pub(in crate::store) within: Option<Duration>,
-    /// What begins a transaction, where it needs one of its own.
+    /// Used if the statement needs its own transaction.
     pub(in crate::store) begin: Begin,
 }
 
@@ -76,9 +78,10 @@ pub(in crate::store) enum To<'c> {
 
 type Step = Either<PgQueryResult, PgRow>;
 
-/// What is under way on a connection that a pool lent. Unless it came to its end, the connection is closed instead of given back:
-/// a pooler keeps a server connection for a transaction that was left open; and after a reply to somebody else, which PgBouncer
-/// before 1.21 may give us, all later ones come late, for good.
+/// An operation in progress on a pooled connection. If it does not complete, the connection is
+/// closed instead of returned. A pooler would pin a server connection for the open transaction. And
+/// once PgBouncer before 1.21 has delivered another client's response, all later ones are out of
+/// step.
 struct Exchange<'c> {
     connection: &'c mut PoolConnection<Postgres>,
     is_over: bool,
@@ -120,11 +123,11 @@ async fn in_a_transaction<'q>(
     Ok(steps)
 }
 
-/// A link that swallowed a statement, or its answer, says nothing ever again.
+/// The error for a statement whose request or response the network may have dropped.
 async fn with_timeout<T>(within: Duration, answer: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let late = |_elapsed| {
         let within = humantime::format_duration(within);
-        Error::Io(std::io::Error::new(ErrorKind::TimedOut, format!("no answer within {within}")))
+        Error::Io(std::io::Error::new(ErrorKind::TimedOut, format!("no response within {within}")))
     };
     tokio::time::timeout(within, answer).await.map_err(late)?
 }

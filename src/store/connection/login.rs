@@ -1,4 +1,4 @@
-//! Login: where the database is and how to log in, asked again when a server refuses what was right before.
+//! Database credentials, refreshed when the server rejects them.
 
 use std::error::Error;
 use std::fmt;
@@ -14,13 +14,14 @@ use tracing::subscriber::NoSubscriber;
 use super::url;
 use crate::store::StoreError;
 
-/// Whoever is asked may fail in any way. What he says of it is shown to people, so it must hold no secret.
+/// The result of a URL or password callback. The error is displayed, so it must not contain a
+/// secret.
 pub type Said<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// How long a password that was made for one login is used. An RDS token lives 15 minutes.
+/// How long a generated password is reused. An RDS token is valid for 15 minutes.
 const PASSWORD_TTL: Duration = Duration::from_mins(10);
 
-/// Who logs in where.
+/// The server and role for which a password is requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
     /// Name or address of the server.
@@ -34,7 +35,7 @@ pub struct Account {
 type Url = dyn Fn() -> Said<String> + Send + Sync;
 type Password = dyn Fn(Account) -> BoxFuture<'static, Said<String>> + Send + Sync;
 
-/// Where a database is, and how to log in.
+/// A database's address and credentials, for [`Store::log_in_by`](crate::Store::log_in_by).
 #[derive(Clone)]
 pub struct Login {
     url: Arc<Url>,
@@ -43,7 +44,7 @@ pub struct Login {
     pub(in crate::store) schema: Option<String>,
 }
 
-/// What it answers is secret.
+/// Omits the URL and password.
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Login").field("makes_passwords", &self.password.is_some()).finish_non_exhaustive()
@@ -51,22 +52,22 @@ impl fmt::Debug for Login {
 }
 
 impl Login {
-    /// Whether somebody could log in by this URL, without asking a server.
+    /// Validates a URL without connecting.
     ///
     /// # Errors
     /// [`StoreError::Url`] or [`StoreError::UrlProtection`].
     pub fn check_url(url: &str) -> Result<(), StoreError> {
-        // what is only remarkable is logged once, when the URL is used
+        // Warnings are logged once, when the URL is used.
         tracing::subscriber::with_default(NoSubscriber::default(), || url::read(url).map(drop))
     }
 
-    /// By a URL that is asked for once, and again each time a server refuses the login.
+    /// Calls `url` on connect, and again whenever the server rejects the credentials.
     pub fn new(url: impl Fn() -> Said<String> + Send + Sync + 'static) -> Self {
         Self { url: Arc::new(url), password: None, is_pooled: false, schema: None }
     }
 
-    /// With a password made for the occasion, as an RDS token: it is asked for again before it is 10 minutes old. It is sent
-    /// through TLS or not at all.
+    /// Uses a short-lived password, such as an RDS IAM token. It is refreshed after 10 minutes and
+    /// only ever sent over TLS.
     #[must_use]
     pub fn with_password<F>(self, password: impl Fn(Account) -> F + Send + Sync + 'static) -> Self
     where
@@ -75,24 +76,24 @@ impl Login {
         Self { password: Some(Arc::new(move |account| Box::pin(password(account)))), ..self }
     }
 
-    /// Through a pooler in transaction mode (`PgBouncer`), even if it does not seem to be one.
+    /// Assumes a pooler in transaction mode (`PgBouncer`), even if none is detected.
     #[must_use]
     pub fn through_pooler(self) -> Self {
         Self { is_pooled: true, ..self }
     }
 
-    /// To the outbox in this schema, whatever the URL or the role's `search_path` say.
+    /// Uses the outbox in this schema. Takes precedence over the URL and the role's `search_path`.
     #[must_use]
     pub fn in_schema(self, schema: impl Into<String>) -> Self {
         Self { schema: Some(schema.into()), ..self }
     }
 
-    /// How to connect, and the schema that was asked for.
+    /// The connection options and the configured schema.
     pub(in crate::store) async fn options(&self) -> Result<(PgConnectOptions, Option<String>), StoreError> {
         let unknown = |source| StoreError::Connect { target: "?".into(), source: sqlx::Error::Configuration(source) };
         let (options, schema) = url::read(&(self.url)().map_err(unknown)?)?;
         let schema = self.schema.clone().or(schema);
-        // poolers refuse it as a startup parameter, and what is read here has no use for it
+        // Poolers reject extra_float_digits as a startup parameter, and no query needs it.
         let options = options.application_name("outbox").extra_float_digits(None);
         let Some(password) = &self.password else { return Ok((options, schema)) };
         let (host, port, user) = (options.get_host(), options.get_port(), options.get_username());
@@ -107,7 +108,7 @@ impl Login {
     }
 }
 
-/// Keeps the login of a pool right.
+/// Keeps a pool's credentials current.
 #[derive(Debug)]
 pub(in crate::store) struct Renewal {
     login: Login,
@@ -127,7 +128,7 @@ impl Renewal {
         self.login.password.is_some() && asked.elapsed() >= PASSWORD_TTL
     }
 
-    /// Asks anew, for all connections that are opened from now on.
+    /// Fetches new credentials for future connections.
     pub(in crate::store) async fn renew(&self, pool: &PgPool) -> Result<(), sqlx::Error> {
         let (options, _) = self.login.options().await.map_err(|error| sqlx::Error::Configuration(error.into()))?;
         pool.set_connect_options(if self.is_pooled { options.statement_cache_capacity(0) } else { options });
@@ -136,7 +137,7 @@ impl Renewal {
     }
 }
 
-/// Whether the server does not accept who logs in (SQLSTATE class 28).
+/// Whether authentication failed (SQLSTATE class 28).
 pub(in crate::store) fn is_refused(error: &sqlx::Error) -> bool {
     error.as_database_error().and_then(sqlx::error::DatabaseError::code).is_some_and(|code| code.starts_with("28"))
 }

@@ -15,14 +15,15 @@ use super::url::target;
 use crate::migrate;
 use crate::store::{Store, StoreError, failed};
 
-/// What a connection of a dispatcher is set to.
+/// Session settings for a dispatcher's connections.
 ///
-/// The statements here are written so that there is one good plan for each, whatever the statistics say. `enable_seqscan`
-/// keeps PostgreSQL from another one while the table is empty, and a generic plan then is as good as one made afresh, which
-/// costs 1 to 3 ms a claim: more than the claim. Plans that cannot avoid what is off seem so expensive that PostgreSQL would
-/// compile them (`jit`), for a second. Read committed, since each statement is a transaction and means to see
-/// what is there now. And commits wait for the disk, whatever the server is set to: a claim that a crash took back would
-/// have its lease version given out again (P4).
+/// Each statement is written to have one good plan, whatever the statistics are. Disabling
+/// `enable_seqscan` prevents a different plan while the table is empty. A generic plan is then as
+/// good as a custom one, whose planning takes 1 to 3 ms, longer than the claim itself. Plans that
+/// cannot avoid a disabled node look so expensive that `jit` would compile them for a second.
+///
+/// Isolation is read committed because each statement must see the latest commits. Commits are
+/// always flushed to disk: if a crash undid a claim, its lease version would be issued twice (P4).
 const SESSION: &str = "SET plan_cache_mode = force_generic_plan; SET enable_seqscan = off; SET jit = off; \
                        SET default_transaction_isolation = 'read committed'; \
                        SET tcp_user_timeout = '20s'; \
@@ -31,21 +32,22 @@ const SESSION: &str = "SET plan_cache_mode = force_generic_plan; SET enable_seqs
                        SELECT set_config('synchronous_commit', 'local', false) \
                        WHERE current_setting('synchronous_commit') = 'off'";
 
-/// How long a caller waits for a free connection, and a new connection for the server.
+/// Timeout for acquiring a pooled connection or opening a new one.
 pub(in crate::store) const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a connection may take to show that it is well.
+/// Timeout for the health check of a connection.
 pub(in crate::store) const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A connection that was idle for so long has to show it before it is used.
+/// A connection that was idle this long is pinged before use.
 const PING_AFTER_IDLE: Duration = Duration::from_secs(1);
 
 /// How long connections may take to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Store {
-    /// Opens a pool of up to `max_connections` and checks that the server answers. A pooler in transaction mode (`PgBouncer`) is noticed
-    /// and used as [`connect_through_pooler`](Self::connect_through_pooler) does.
+    /// Opens a pool of up to `max_connections` and checks that the server responds. Detects a
+    /// pooler in transaction mode (`PgBouncer`), and then behaves like
+    /// [`connect_through_pooler`](Self::connect_through_pooler).
     ///
     /// # Errors
     /// The URL is malformed, or the server cannot be reached within 10 s. Neither error repeats the password.
@@ -54,12 +56,13 @@ impl Store {
         Self::log_in_by(Login::new(move || Ok(url.clone())), max_connections).await
     }
 
-    /// As [`connect`](Self::connect), with a login that can change: it is asked for anew when the server refuses the one it was given.
+    /// Like [`connect`](Self::connect), with credentials that can rotate. They are fetched again
+    /// when the server rejects them.
     ///
     /// # Errors
-    /// As [`connect`](Self::connect), or the login is not known.
+    /// As [`connect`](Self::connect), or the credentials could not be fetched.
     pub async fn log_in_by(login: Login, max_connections: u32) -> Result<Self, StoreError> {
-        // it is large, and part of whatever waits for it
+        // Boxed, because this large future would inflate every caller's.
         let opening = async {
             let (options, schema) = login.options().await?;
             let is_pooled = probe(&options).await? || login.is_pooled;
@@ -88,7 +91,7 @@ impl Store {
         let pool = PgPoolOptions::new()
             .max_connections(max_connections)
             .acquire_timeout(ACQUIRE_TIMEOUT)
-            // Every caller repeats a failed statement anyway: no ping before each one.
+            // Every caller retries a failed statement anyway: no ping before each one.
             .test_before_acquire(false)
             .before_acquire(|connection, meta| {
                 Box::pin(async move {
@@ -107,7 +110,7 @@ impl Store {
         let search_path = schema.map(|schema| format!("; SET search_path = {}", migrate::quoted(schema)));
         let session: Arc<str> = format!("{SESSION}{}", search_path.unwrap_or_default()).into();
         let pool = pool
-            // Not startup parameters: poolers refuse those.
+            // Not startup parameters: poolers reject those.
             .after_connect(move |connection, _| {
                 let session = AssertSqlSafe(Arc::clone(&session));
                 Box::pin(async move {
@@ -115,13 +118,13 @@ impl Store {
                     Ok(())
                 })
             })
-            // After a failover it leads to a server that only reads, for as long as it lives. A new one finds the primary.
+            // After a failover a connection may be read-only for good. A new one reaches the primary.
             .after_release(|connection, _| Box::pin(with_timeout(PING_TIMEOUT, is_writable(connection))))
             .connect_lazy_with(options);
         store(pool)
     }
 
-    /// Opens a connection. Where the login is refused, it is asked for anew, and tried once more.
+    /// Opens a connection. If authentication fails, refreshes the credentials and retries once.
     pub(in crate::store) async fn log_in<T, F>(&self, open: impl Fn() -> F) -> Result<T, sqlx::Error>
     where
         F: Future<Output = Result<T, sqlx::Error>>,
@@ -134,7 +137,7 @@ impl Store {
             Err(error) if login::is_refused(&error) => {
                 renewal.renew(&self.pool).await?;
                 let opened = open().await?;
-                tracing::info!(refused = %error, "the login to the database has changed; the new one is used");
+                tracing::info!(refused = %error, "the database credentials changed; using the new ones");
                 Ok(opened)
             }
             opened => opened,
@@ -146,45 +149,47 @@ impl Store {
         self.log_in(|| self.pool.acquire()).await
     }
 
-    /// Closes every connection once it has had its last reply, or after 2 s. The store is of no use afterwards.
+    /// Closes the pool, waiting up to 2 s for outstanding responses. The store is unusable
+    /// afterwards.
     ///
-    /// Call it before a process ends that used a pooler: PgBouncer before 1.21 gives replies that nobody waited for to whoever
-    /// comes next (seen with 1.18).
+    /// Call this before exiting if you use a pooler: PgBouncer before 1.21 can deliver an unread
+    /// response to the next client (seen with 1.18).
     pub async fn close(&self) {
         let _late = tokio::time::timeout(CLOSE_TIMEOUT, self.pool.close()).await;
     }
 
-    /// Whether the server takes writes. A standby does not, nor does a primary that is set to only read.
+    /// Whether the server accepts writes. A standby or a read-only primary does not.
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn is_writable(&self) -> Result<bool, StoreError> {
-        is_writable(self.executor()).await.map_err(failed("ask whether the server takes writes"))
+        is_writable(self.executor()).await.map_err(failed("check whether the server accepts writes"))
     }
 
-    /// Whether what writes can work: see [`is_writable`](Self::is_writable).
+    /// Fails unless the server accepts writes.
     ///
     /// # Errors
-    /// The server only reads, or the statement failed.
+    /// The server is read-only, or the statement failed.
     pub async fn check_writable(&self) -> Result<(), StoreError> {
         if self.is_writable().await? { Ok(()) } else { Err(StoreError::OnlyReads) }
     }
 }
 
-/// Whether what this leads to can be written to.
+/// Whether the server accepts writes.
 async fn is_writable(database: impl PgExecutor<'_>) -> Result<bool, sqlx::Error> {
     let read_only = sqlx::query_file_scalar!("src/store/connection/sql/read_only.sql").fetch_one(database).await?;
     Ok(read_only == "off")
 }
 
-/// A pool repeats a refused connection until its time is up and then says only that. A connection ahead of it fails at once, and
-/// with the reason. Whether it leads to a pooler in transaction mode.
+/// Connects outside the pool, and returns whether the peer is a pooler in transaction mode. This
+/// fails immediately and with the cause, whereas the pool would retry and report only a timeout.
 async fn probe(options: &PgConnectOptions) -> Result<bool, StoreError> {
     let answered = with_timeout(ACQUIRE_TIMEOUT, pooler::detect(options)).await;
     answered.map_err(|source| StoreError::Connect { target: target(options), source })
 }
 
-/// A connection whose link is gone would keep its place in the pool for ever.
+/// Without a timeout, a half-open connection would occupy its pool slot forever.
 pub(in crate::store) async fn with_timeout<T>(
     within: Duration,
     answer: impl Future<Output = Result<T, sqlx::Error>>,

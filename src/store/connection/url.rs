@@ -1,4 +1,4 @@
-//! Url: reads the URL of the database so that no part of it that may be secret is ever printed.
+//! Parses the database URL without ever printing a part that may be secret.
 
 use sqlx::ConnectOptions as _;
 use sqlx::postgres::PgConnectOptions;
@@ -6,7 +6,8 @@ use url::{Position, Url};
 
 use crate::store::StoreError;
 
-/// What the driver knows. It would log any other parameter with its value, which may be a password.
+/// Parameters that the driver supports. It would log any other with its value, which may be a
+/// password.
 const KNOWN: [&str; 17] = [
     "sslmode",
     "ssl-mode",
@@ -27,7 +28,7 @@ const KNOWN: [&str; 17] = [
     "statement-cache-capacity",
 ];
 
-/// What to connect to, and how; and the schema that the URL names, as Prisma writes it.
+/// Returns the connection options and the `schema` parameter, a convention from Prisma.
 pub(in crate::store) fn read(url: &str) -> Result<(PgConnectOptions, Option<String>), StoreError> {
     let url = Url::parse(url).map_err(|_| StoreError::Url)?;
     let is_postgres = matches!(url.scheme(), "postgres" | "postgresql") && url.has_authority();
@@ -50,14 +51,14 @@ pub(in crate::store) fn read(url: &str) -> Result<(PgConnectOptions, Option<Stri
             // A misspelled sslmode must not result in an unencrypted connection.
             return Err(StoreError::UrlProtection(name.escape_debug().to_string()));
         } else {
-            tracing::warn!(parameter = &*name, "a parameter of the database URL is not known and has no effect");
+            tracing::warn!(parameter = &*name, "ignoring an unknown parameter in the database URL");
         }
     }
     let options = PgConnectOptions::from_url(&for_driver).map_err(|_| StoreError::Url)?;
     Ok((options, schema))
 }
 
-/// Where a connection leads, without the password.
+/// `user@host:port/database`, without the password.
 pub(in crate::store) fn target(options: &PgConnectOptions) -> String {
     let (user, host, port) = (options.get_username(), options.get_host(), options.get_port());
     format!("{user}@{host}:{port}/{}", options.get_database().unwrap_or(user))

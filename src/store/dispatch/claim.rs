@@ -29,7 +29,7 @@ pub struct ClaimRequest {
     pub look: Look,
     /// No head of these aggregate types is taken: their destination is down.
     pub except: Vec<String>,
-    /// Which queue each aggregate type goes to, so that nothing is taken for a queue that a person holds.
+    /// Which queue each aggregate type goes to, so that nothing is taken for a queue that an operator holds.
     pub queues: Vec<QueueOf>,
 }
 
@@ -115,6 +115,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Session::claim`].
+    #[doc(hidden)]
     pub async fn claim(&self, request: &ClaimRequest) -> Result<Claim, StoreError> {
         self.session().claim(request).await
     }

@@ -55,11 +55,12 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn troubles(&self) -> Result<Vec<InTrouble>, StoreError> {
         let rows = sqlx::query_file!("src/store/dispatch/sql/troubles.sql")
             .fetch_all(self.executor())
             .await
-            .map_err(failed("list what is in trouble"))?;
+            .map_err(failed("list failing destinations"))?;
         let troubles = rows.into_iter().filter_map(|row| {
             Some(InTrouble {
                 // the table's constraint knows no other
@@ -79,6 +80,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn waiting_for_route(&self, aggregate_types: &[String]) -> Result<Vec<WaitsForRoute>, StoreError> {
         sqlx::query_file_as!(WaitsForRoute, "src/store/dispatch/sql/unrouted.sql", aggregate_types)
             .fetch_all(self.executor())
@@ -90,6 +92,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn is_unrouted(&self, aggregate_type: &str) -> Result<bool, StoreError> {
         let troubles = self.troubles().await?;
         Ok(troubles.iter().any(|known| known.kind == HoldKind::AggregateType && known.name == aggregate_type))
@@ -101,6 +104,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn known(&self, kind: HoldKind, name: &str) -> Result<Vec<String>, StoreError> {
         let known = match kind {
             HoldKind::Queue | HoldKind::AggregateType => {
@@ -120,7 +124,7 @@ impl Store {
 
     /// Writes down where `dispatcher` sends messages, and forgets what nobody has reported for long.
     pub(crate) async fn know(&self, names: &[(HoldKind, String)], dispatcher: &str) -> Result<(), StoreError> {
-        let failed = failed("write down where messages go");
+        let failed = failed("record destinations");
         let (kinds, names): (Vec<_>, Vec<_>) =
             names.iter().map(|(kind, name)| (kind.as_str().to_owned(), name.clone())).unzip();
         let query = sqlx::query_file!("src/store/dispatch/sql/destinations_known.sql", &kinds, &names, dispatcher);
@@ -147,14 +151,14 @@ impl Store {
             found.since.as_secs_f64(),
             lasts.as_secs_f64()
         );
-        query.execute(self.executor()).await.map_err(failed("write down a trouble"))?;
+        query.execute(self.executor()).await.map_err(failed("record an outage"))?;
         Ok(())
     }
 
     /// Writes down that `dispatcher` found the end of it.
     pub(crate) async fn over(&self, kind: HoldKind, name: &str, dispatcher: &str) -> Result<(), StoreError> {
         let query = sqlx::query_file!("src/store/dispatch/sql/trouble_over.sql", kind.as_str(), name, dispatcher);
-        query.execute(self.executor()).await.map_err(failed("write down the end of a trouble"))?;
+        query.execute(self.executor()).await.map_err(failed("record the end of an outage"))?;
         Ok(())
     }
 }

@@ -79,6 +79,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Session::finalize`].
+    #[doc(hidden)]
     pub async fn finalize(&self, verdicts: &[Finalize]) -> Result<Vec<Finalized>, StoreError> {
         self.session().finalize(verdicts).await
     }
@@ -87,6 +88,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Session::release`].
+    #[doc(hidden)]
     pub async fn release(&self, untried: &[Release]) -> Result<Vec<Finalized>, StoreError> {
         self.session().release(untried).await
     }

@@ -1,4 +1,4 @@
-//! Listening: hears at once that a person has answered, or that there are new messages.
+//! Listening: hears at once that an operator has answered, or that there are new messages.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ const SPEAK_EVERY: Duration = Duration::from_secs(30);
 /// What was heard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum News {
-    /// A person has answered, or released a hold.
+    /// An operator has answered, or released a hold.
     Answered,
     /// There are new messages. Told once after each [`Session::sleep`].
     Enqueued,
@@ -46,6 +46,7 @@ impl Store {
     ///
     /// # Errors
     /// No connection could be opened, or the statement failed.
+    #[doc(hidden)]
     pub async fn listen(&self) -> Result<Listener, StoreError> {
         let open = || {
             let options = (*self.pool.connect_options()).clone();

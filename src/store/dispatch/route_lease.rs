@@ -37,6 +37,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn route_conflicts(&self) -> Result<Vec<RouteConflict>, StoreError> {
         let conflict =
             |lease: RouteLease| Some(RouteConflict { reason: lease.conflict?, dispatcher: lease.dispatcher });

@@ -1,4 +1,4 @@
-//! Check: whether a dispatcher can work on this database, found out without changing anything.
+//! Read-only checks of whether a dispatcher can run on this database.
 
 use std::future::Future;
 use std::net::IpAddr;
@@ -8,6 +8,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use humantime::format_duration;
 use tokio::time::{Instant, timeout_at};
 
+use crate::database_error::describe;
 use crate::migrate::{self, POSTGRES_VERSIONS, SchemaError};
 use crate::model::check::{Check, PATIENCE, READ_ONLY, State};
 use crate::model::config::{ConfigError, MIN_CONNECTIONS};
@@ -41,9 +42,11 @@ const ROUTES: &str = "routes";
 const CLOCKS_APART: TimeDelta = TimeDelta::seconds(1);
 
 impl Store {
-    /// Checks server, connections, clock, schema, privileges, indexes and statements. Changes nothing; over within 15 s.
+    /// Checks server, connections, clock, schema, privileges, indexes and statements. Read-only,
+    /// with a 15 s timeout.
     ///
-    /// A problem is a reason not to start a dispatcher. Other schema drift is a warning: see [`Check::strict`].
+    /// Do not start a dispatcher if a check reports a problem. Schema drift that does not prevent
+    /// dispatching is a warning.
     pub async fn checks(&self) -> Vec<Check> {
         let deadline = Instant::now() + PATIENCE;
         let mut checks = match self.check_session(deadline).await {
@@ -59,7 +62,7 @@ impl Store {
             self.check_objects(deadline, version, &mut checks).await;
             checks.extend(self.late_checks_until(deadline).await);
         } else {
-            let later = |name| Check::new(name, State::Unknown, "see the schema version first, then check again");
+            let later = |name| Check::new(name, State::Unknown, "fix the schema version first, then check again");
             checks.extend([PRIVILEGES, INDEXES].map(later));
         }
         checks
@@ -93,8 +96,7 @@ impl Store {
             if found.major < *oldest {
                 Check::problem(VERSION, &format!("{version} is too old: use version {oldest} or later"))
             } else if found.major > *newest {
-                let finding =
-                    format!("{version} is newer than this was tested on: expect version {oldest} to {newest}");
+                let finding = format!("{version} is untested: this program is tested on versions {oldest} to {newest}");
                 Check::new(VERSION, State::Warning, finding)
             } else {
                 Check::ok(VERSION, version)
@@ -102,29 +104,29 @@ impl Store {
             if found.is_read_only {
                 Check::problem(WRITABLE, READ_ONLY)
             } else {
-                Check::ok(WRITABLE, "the server takes writes")
+                Check::ok(WRITABLE, "the server accepts writes")
             },
             if found.isolation == "read committed" {
                 Check::ok(ISOLATION, found.isolation)
             } else {
                 let finding = format!(
-                    "transactions are {}, and claims mean to see what is committed now: set \
+                    "transactions are {}, but claims must see the latest commits: set \
                      default_transaction_isolation to 'read committed' on these connections",
                     found.isolation
                 );
                 Check::problem(ISOLATION, &finding)
             },
             if found.has_planner_settings {
-                Check::ok(PLANNER, "as the statements need them")
+                Check::ok(PLANNER, "set as required")
             } else {
-                let finding = "a claim may read the whole table, or be compiled first: set plan_cache_mode = \
-                               force_generic_plan, enable_seqscan = off and jit = off on these connections, and use no \
-                               pooler that takes settings away";
+                let finding = "a claim may scan the whole table or trigger JIT compilation: set plan_cache_mode = \
+                               force_generic_plan, enable_seqscan = off and jit = off on these \
+                               connections, and avoid poolers that reset session settings";
                 Check::new(PLANNER, State::Warning, finding)
             },
         ];
         if is_open {
-            let finding = "the connection is not encrypted, and whoever is on the way can read messages and change them: set \
+            let finding = "the connection is not encrypted, so messages can be read and modified in transit: set \
                            sslmode=verify-full in the database URL";
             checks.push(Check::new(TLS, State::Warning, finding));
         }
@@ -146,15 +148,18 @@ impl Store {
         let more = i64::from(most.saturating_sub(self.pool.size()));
         if left < more {
             let finding = format!(
-                "PostgreSQL lets this role open {} more connections, and the pool may open {more} more: make the pool \
-                 smaller, 3 at least, or raise the limit of the server, the database or the role",
+                "PostgreSQL lets this role open {} more connections, and the pool may open {more} \
+                 more: reduce the pool size (minimum 3), or raise the connection limit of the \
+                 server, the database or the role",
                 left.max(0)
             );
             return Check::new(POOL, State::Warning, finding);
         }
         Check::ok(
             POOL,
-            format!("{most} connections: one claims, one writes results, others maintain; {left} more are free"),
+            format!(
+                "{most} connections: one for claims, one for results, the rest for maintenance; {left} more are free"
+            ),
         )
     }
 
@@ -213,11 +218,12 @@ impl Store {
         match answer(deadline, query).await {
             Err(failed) => failed.of(PRIVILEGES),
             Ok(found) if found.may_select && found.may_update => {
-                Check::ok(PRIVILEGES, "all that a dispatcher does to the tables of the outbox")
+                Check::ok(PRIVILEGES, "the role has all privileges that a dispatcher needs")
             }
             Ok(found) => {
                 let finding = format!(
-                    "role {0} may not dispatch: log in as a member of a role that may, or GRANT SELECT, UPDATE ON outbox, outbox_hold, outbox_sample TO {0}; GRANT SELECT, \
+                    "role {0} may not dispatch: connect as a member of the dispatcher role, or \
+                     GRANT SELECT, UPDATE ON outbox, outbox_hold, outbox_sample TO {0}; GRANT SELECT, \
                      INSERT, UPDATE, DELETE ON outbox_destination TO {0}",
                     found.role
                 );
@@ -226,8 +232,8 @@ impl Store {
         }
     }
 
-    /// Checks what a dispatcher with a [retention](crate::DispatcherConfig::retention) needs beyond [`checks`](Self::checks): the
-    /// right to delete. Changes nothing; over within 15 s.
+    /// Checks the `DELETE` privileges needed for [retention](crate::DispatcherConfig::retention).
+    /// Read-only, with a 15 s timeout.
     pub async fn check_retention(&self) -> Check {
         let query = sqlx::query_file!("src/store/inspection/sql/check_privileges.sql").fetch_one(self.executor());
         match answer(Instant::now() + PATIENCE, query).await {
@@ -235,7 +241,8 @@ impl Store {
             Ok(found) if found.may_purge => Check::ok(RETENTION, "DELETE on outbox, outbox_guard and outbox_replaced"),
             Ok(found) => {
                 let finding = format!(
-                    "role {0} may not purge: GRANT SELECT, UPDATE, DELETE ON outbox, outbox_guard, outbox_replaced TO {0}, or set no retention",
+                    "role {0} may not purge: GRANT SELECT, UPDATE, DELETE ON outbox, outbox_guard, \
+                     outbox_replaced TO {0}, or disable retention",
                     found.role
                 );
                 Check::problem(RETENTION, &finding)
@@ -243,8 +250,8 @@ impl Store {
         }
     }
 
-    /// Checks whether messages wait that are of none of these aggregate types: a dispatcher with routes for these alone would leave
-    /// them there. Changes nothing; over within 15 s.
+    /// Checks for waiting messages of other aggregate types, which a dispatcher with only these
+    /// routes would never send. Read-only, with a 15 s timeout.
     pub async fn check_routes(&self, aggregate_types: &[String]) -> Check {
         let query = sqlx::query_file_scalar!("src/store/inspection/sql/check_routes.sql", aggregate_types)
             .fetch_all(self.executor());
@@ -253,11 +260,12 @@ impl Store {
             Err(failed) => return failed.of(ROUTES),
         };
         let Some(first) = unrouted.first() else {
-            return Check::ok(ROUTES, "no message waits whose aggregate type has none");
+            return Check::ok(ROUTES, "every waiting message has a route");
         };
         let names: Vec<_> = unrouted.iter().map(|name| format!("`{name}`")).collect();
         let finding = format!(
-            "messages wait whose aggregate type has no route here ({}): add one, as --route '{first}=URL', or skip them",
+            "waiting messages have no route for their aggregate type ({}): add one with --route \
+             '{first}=URL', or skip them",
             names.join(", ")
         );
         Check::new(ROUTES, State::Warning, finding)
@@ -281,7 +289,8 @@ fn skew(ahead: TimeDelta, within: TimeDelta) -> Check {
     }
     let side = if ahead > TimeDelta::zero() { "ahead of" } else { "behind" };
     let finding = format!(
-        "this machine's clock is {} {side} the database's, and logs will mislead: let a time service (NTP) set both",
+        "this machine's clock is {} {side} the database's, so log timestamps will be misleading: \
+         synchronize both with NTP",
         shown(apart)
     );
     Check::new(CLOCK, State::Warning, finding)
@@ -292,7 +301,7 @@ fn host_clock() -> DateTime<Utc> {
     Utc::now()
 }
 
-/// A check that gave no answer.
+/// A check whose query failed or timed out.
 struct Failed {
     state: State,
     finding: String,
@@ -303,15 +312,19 @@ impl Failed {
         match error.as_database_error() {
             Some(error) => Self {
                 state: State::Problem,
-                finding: format!("PostgreSQL refuses ({}): correct that", error.message()),
+                finding: format!("PostgreSQL rejected the query ({}): correct that", error.message()),
             },
-            None => Self { state: State::Unknown, finding: format!("no answer of PostgreSQL ({error}): check again") },
+            None => Self {
+                state: State::Unknown,
+                finding: format!("no response from PostgreSQL ({}): check again", describe(error)),
+            },
         }
     }
 
     fn late() -> Self {
-        let patience = format_duration(PATIENCE);
-        let finding = format!("no answer of PostgreSQL within {patience}: see what it is busy with, and check again");
+        let timeout = format_duration(PATIENCE);
+        let finding =
+            format!("no response from PostgreSQL within {timeout}: inspect pg_stat_activity, then check again");
         Self { state: State::Unknown, finding }
     }
 
@@ -364,10 +377,10 @@ mod tests {
             ok: 12ms apart, give or take 3ms
             ok: 999ms apart, give or take 0s
             ok: 1s 900ms apart, give or take 1s
-            warning: this machine's clock is 1s behind the database's, and logs will mislead: let a time service (NTP) set both
-            warning: this machine's clock is 5m 1s ahead of the database's, and logs will mislead: let a time service (NTP) set both
-            warning: this machine's clock is 5m ahead of the database's, and logs will mislead: let a time service (NTP) set both
-            warning: this machine's clock is 5m behind the database's, and logs will mislead: let a time service (NTP) set both
+            warning: this machine's clock is 1s behind the database's, so log timestamps will be misleading: synchronize both with NTP
+            warning: this machine's clock is 5m 1s ahead of the database's, so log timestamps will be misleading: synchronize both with NTP
+            warning: this machine's clock is 5m ahead of the database's, so log timestamps will be misleading: synchronize both with NTP
+            warning: this machine's clock is 5m behind the database's, so log timestamps will be misleading: synchronize both with NTP
             ");
     }
 }

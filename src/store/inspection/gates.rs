@@ -16,22 +16,22 @@ const PAGE: u32 = 10_000;
 /// Rows counted behind one gate where each gate is scanned.
 const MOST_COUNTED: i64 = 1_000;
 
-/// A dead head: nothing of its aggregate moves until a person decides.
+/// A dead head. It blocks its aggregate until an operator resolves it.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Gate {
     /// The dead row.
     pub id: MessageId,
-    /// Kind of aggregate.
+    /// The aggregate type.
     pub aggregate_type: String,
     /// The gated aggregate.
     pub aggregate_id: String,
-    /// What happened.
+    /// The event type.
     pub event_type: String,
-    /// Attempts spent.
+    /// Attempts used.
     pub attempts: i32,
     /// Why it died.
     pub last_error: Option<String>,
-    /// [`key`](Fingerprint::key) of the error's fingerprint.
+    /// A hash of the error without its ids, numbers and quoted parts. Groups errors by cause.
     pub fingerprint: String,
     /// When its producer's transaction began.
     pub created_at: DateTime<Utc>,
@@ -46,13 +46,13 @@ pub struct Gate {
 /// Gates whose errors have one fingerprint.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct GateGroup {
-    /// [`key`](Fingerprint::key) of it.
+    /// The shared [`Gate::fingerprint`].
     pub fingerprint: String,
     /// What the errors have in common.
     pub text: String,
     /// How many gates.
     pub gates: u64,
-    /// Unfinished rows behind them, of each gate at most 1,000.
+    /// Unfinished messages behind these gates, capped at 1,000 per gate.
     pub waiting: i64,
     /// How many gates of each event type.
     pub event_types: BTreeMap<String, u64>,
@@ -60,11 +60,11 @@ pub struct GateGroup {
     pub oldest_seconds: f64,
     /// The first of them, by id.
     pub sample_id: MessageId,
-    /// Its error, whole.
+    /// Its full error message.
     pub sample_error: Option<String>,
 }
 
-/// Which gates: all that is set applies.
+/// Selects gates. All fields that are set must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GateFilter {
     /// Of this aggregate.
@@ -86,23 +86,24 @@ impl GateFilter {
     }
 }
 
-/// In which order gates are listed, and after which one.
+/// The sort order and pagination cursor for listing gates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GateOrder {
-    /// By falling id, from below this one on.
+    /// By descending id, starting below this id.
     Newest(MessageId),
-    /// By rising id, from above this one on.
+    /// By ascending id, starting above this id.
     Oldest(MessageId),
-    /// By falling number of waiting rows, of which at most 1,000 count, then by rising id; from after this pair on.
+    /// By descending number of waiting messages (capped at 1,000), then by ascending id, starting
+    /// after this pair.
     Widest(i64, MessageId),
 }
 
 impl GateOrder {
-    /// Newest first, from the newest on.
+    /// The first page, newest first.
     pub const NEWEST: Self = Self::Newest(MessageId::MAX);
-    /// Oldest first, from the oldest on.
+    /// The first page, oldest first.
     pub const OLDEST: Self = Self::Oldest(0);
-    /// Widest first, from the widest on.
+    /// The first page, largest backlog first.
     pub const WIDEST: Self = Self::Widest(i64::MAX, 0);
 
     /// The same order, after this gate.
@@ -158,6 +159,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn gates(&self, filter: &GateFilter, order: GateOrder, limit: u32) -> Result<Vec<Gate>, StoreError> {
         let limit = limit as usize;
         let mut first = BTreeMap::new();
@@ -187,6 +189,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn gate_groups(&self, filter: &GateFilter) -> Result<Vec<GateGroup>, StoreError> {
         let mut groups = BTreeMap::<Fingerprint, GateGroup>::new();
         let mut after = 0;
@@ -214,10 +217,11 @@ impl Store {
         Ok(groups)
     }
 
-    /// The deaths that the gates which `filter` takes stand for, by rising id: what a person answers at once.
+    /// The deaths that the gates which `filter` takes stand for, by rising id: what an operator answers at once.
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn deaths(&self, filter: &GateFilter) -> Result<Vec<Death>, StoreError> {
         let mut deaths = Vec::new();
         let mut after = 0;
@@ -266,7 +270,7 @@ impl Store {
         let rows = sqlx::query_file!("src/store/inspection/sql/gates_waiting.sql", &ids, most)
             .fetch_all(self.executor())
             .await
-            .map_err(failed("count what waits behind gates"))?;
+            .map_err(failed("count messages behind gates"))?;
         let waiting = rows
             .into_iter()
             .map(|row| (row.id, Waiting { rows: row.waiting, oldest_seconds: row.oldest_waiting_seconds }));

@@ -68,6 +68,7 @@ impl Store {
     ///
     /// # Errors
     /// A statement failed, or a row has a status this version does not know.
+    #[doc(hidden)]
     pub async fn history(&self, aggregate_id: &str, part: HistoryPart) -> Result<History, StoreError> {
         let Found { ids, next, passed_over } = self.read_back(aggregate_id, part).await?;
         let limit = part.limit as usize;

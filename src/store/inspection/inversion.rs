@@ -20,6 +20,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn inversions(
         &self,
         tried: &[MessageId],

@@ -19,10 +19,11 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn left(&self) -> Result<Left, StoreError> {
         sqlx::query_file_as!(Left, "src/store/inspection/sql/left.sql", MOST)
             .fetch_one(self.executor())
             .await
-            .map_err(failed("search for messages that are left"))
+            .map_err(failed("search for remaining messages"))
     }
 }

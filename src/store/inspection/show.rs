@@ -11,13 +11,13 @@ use crate::store::{HoldKind, Store, StoreError, failed};
 pub struct Row {
     /// Identity and order.
     pub id: MessageId,
-    /// Kind of aggregate.
+    /// The aggregate type.
     pub aggregate_type: String,
     /// Order key.
     pub aggregate_id: String,
-    /// What happened.
+    /// The event type.
     pub event_type: String,
-    /// Where it stands.
+    /// Its status.
     pub status: Status,
     /// Attempts spent.
     pub attempts: i32,
@@ -35,11 +35,11 @@ pub struct Row {
     pub lease_version: i64,
     /// Why the last attempt did not succeed.
     pub last_error: Option<String>,
-    /// When it became dead; `None` unless it is, or a person set its status by hand.
+    /// When it became dead; `None` unless it is, or an operator set its status by hand.
     pub died_at: Option<DateTime<Utc>>,
     /// When it became done.
     pub done_at: Option<DateTime<Utc>>,
-    /// Why a person skipped it.
+    /// Why an operator skipped it.
     pub skip_reason: Option<String>,
     /// The broker's id of the accepted send.
     pub broker_message_id: Option<String>,
@@ -67,22 +67,22 @@ pub struct Contents {
 pub struct Head {
     /// The head's id.
     pub id: MessageId,
-    /// Where it stands.
+    /// Its status.
     pub status: Status,
     /// Not claimed before.
     pub available_at: DateTime<Utc>,
 }
 
-/// A hold, as a row meets it.
+/// The hold that blocks a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct HeldBy {
     /// What is held.
     pub kind: HoldKind,
-    /// Why.
+    /// The reason given.
     pub reason: String,
     /// Who holds it.
     pub held_by: String,
-    /// Since when.
+    /// When it was placed.
     pub held_at: DateTime<Utc>,
 }
 
@@ -91,6 +91,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed, or the row has a status this version does not know.
+    #[doc(hidden)]
     pub async fn head(&self, aggregate_id: &str) -> Result<Option<Head>, StoreError> {
         let head =
             sqlx::query_file!("src/store/inspection/sql/head.sql", aggregate_id).fetch_optional(self.executor()).await;
@@ -104,6 +105,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed, or the row has a status this version does not know.
+    #[doc(hidden)]
     pub async fn show(&self, id: MessageId) -> Result<Option<Row>, StoreError> {
         Ok(self.rows(&[id]).await?.pop())
     }
@@ -161,6 +163,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn contents(&self, id: MessageId) -> Result<Option<Contents>, StoreError> {
         sqlx::query_file_as!(Contents, "src/store/inspection/sql/contents.sql", id)
             .fetch_optional(self.executor())

@@ -51,19 +51,20 @@ impl Store {
     /// # Errors
     /// A statement failed.
     #[expect(clippy::disallowed_methods, reason = "several statements on one snapshot; nothing is written")]
+    #[doc(hidden)]
     pub async fn stats(&self) -> Result<Stats, StoreError> {
         // One snapshot, so that the numbers agree; and plans for what these statements do, which is to read the table.
         let mut tx = self
             .pool
             .begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
             .await
-            .map_err(failed("begin to read the state"))?;
+            .map_err(failed("start the status transaction"))?;
         tx.execute(
             "SET LOCAL enable_seqscan = on; SET LOCAL plan_cache_mode = force_custom_plan; SET LOCAL jit = off; \
              SET LOCAL idle_in_transaction_session_timeout = '10s'",
         )
         .await
-        .map_err(failed("begin to read the state"))?;
+        .map_err(failed("start the status transaction"))?;
         let depth = sqlx::query_file_as!(StatusCount, "src/store/inspection/sql/stats_depth.sql")
             .fetch_all(self.within(&mut tx))
             .await
@@ -71,7 +72,7 @@ impl Store {
         let waiting = sqlx::query_file!("src/store/inspection/sql/stats_waiting.sql")
             .fetch_one(self.within(&mut tx))
             .await
-            .map_err(failed("read what waits"))?;
+            .map_err(failed("read the backlog"))?;
         let attempts = sqlx::query_file_as!(AttemptsCount, "src/store/inspection/sql/stats_attempts.sql")
             .fetch_all(self.within(&mut tx))
             .await

@@ -37,7 +37,7 @@ impl Surroundings {
             _ if self.has_outbox => None,
             [] => Some(format!("{nothing}: run `outbox migrate` first")),
             [other] => Some(format!("{nothing}, but schema {other} has one: use --schema={other:?}")),
-            others => Some(format!("{nothing}, but schemas {} have one: name yours by --schema", others.join(", "))),
+            others => Some(format!("{nothing}, but schemas {} have one: select one with --schema", others.join(", "))),
         }
     }
 }
@@ -47,6 +47,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn surroundings(&self) -> Result<Surroundings, StoreError> {
         let found = sqlx::query_file_as!(Surroundings, "src/store/inspection/sql/surroundings.sql")
             .fetch_one(self.executor())
@@ -72,7 +73,7 @@ mod tests {
         insta::assert_snapshot!([finding(false, &[]), finding(false, &["app"]), finding(false, &["a", "b"])].map(Option::unwrap).join("\n"), @r#"
         database shop has no outbox in schema public: run `outbox migrate` first
         database shop has no outbox in schema public, but schema app has one: use --schema="app"
-        database shop has no outbox in schema public, but schemas a, b have one: name yours by --schema
+        database shop has no outbox in schema public, but schemas a, b have one: select one with --schema
         "#);
     }
 }

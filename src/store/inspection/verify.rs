@@ -43,6 +43,7 @@ impl Store {
     ///
     /// # Errors
     /// A statement failed.
+    #[doc(hidden)]
     pub async fn verify(
         &self,
         listed: usize,
@@ -56,6 +57,7 @@ impl Store {
     ///
     /// # Errors
     /// A statement failed.
+    #[doc(hidden)]
     pub async fn verification(
         &self,
         listed: usize,

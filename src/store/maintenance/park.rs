@@ -34,6 +34,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed; nothing was parked.
+    #[doc(hidden)]
     pub async fn park(&self, from: Option<Position>, limit: u32, due_for: Duration) -> Result<Parked, StoreError> {
         let from = from.unwrap_or(Position::FRONT);
         let row = sqlx::query_file!(
@@ -59,6 +60,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed; nothing was unparked.
+    #[doc(hidden)]
     pub async fn sweep(&self, after: &str, limit: u32) -> Result<Swept, StoreError> {
         let row = sqlx::query_file!("src/store/maintenance/sql/sweep.sql", after, i64::from(limit))
             .fetch_one(self.executor())

@@ -26,6 +26,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed; nothing was deleted.
+    #[doc(hidden)]
     pub async fn purge(&self, from: Option<Position>, limit: u32, done_for: Duration) -> Result<Purged, StoreError> {
         let from = from.unwrap_or(Position::FRONT);
         let row = sqlx::query_file!(
@@ -50,9 +51,10 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed; it may be nobody's turn until this one would have ended.
+    #[doc(hidden)]
     pub async fn purge_turn(&self, lasts: Duration) -> Result<bool, StoreError> {
         let taken = sqlx::query_file!("src/store/maintenance/sql/purge_turn.sql", lasts.as_secs_f64());
-        let taken = taken.fetch_optional(self.executor()).await.map_err(failed("take the turn to purge"))?;
+        let taken = taken.fetch_optional(self.executor()).await.map_err(failed("schedule a purge"))?;
         Ok(taken.is_some())
     }
 

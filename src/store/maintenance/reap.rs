@@ -13,6 +13,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed; nothing changed.
+    #[doc(hidden)]
     pub async fn reap(&self, max_attempts: u32, limit: u32) -> Result<Vec<MessageId>, StoreError> {
         sqlx::query_file_scalar!(
             "src/store/maintenance/sql/reap.sql",
@@ -29,10 +30,11 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed; nothing changed.
+    #[doc(hidden)]
     pub async fn give_back(&self, owners: &[String], lease: Duration) -> Result<Vec<MessageId>, StoreError> {
         sqlx::query_file_scalar!("src/store/maintenance/sql/give_back.sql", owners, lease.as_secs_f64())
             .fetch_all(self.executor())
             .await
-            .map_err(failed("give back lost claims"))
+            .map_err(failed("release lost claims"))
     }
 }

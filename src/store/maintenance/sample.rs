@@ -30,7 +30,7 @@ pub struct Sample {
     pub expired_leases: u64,
     /// Aggregates with a `dead` row; of 10,000 `dead` rows.
     pub gated_aggregates: u64,
-    /// Aggregates that a person holds, by their own hold; up to 10,000.
+    /// Aggregates that an operator holds, by their own hold; up to 10,000.
     pub held_aggregates: u64,
     /// `pending` rows behind gates; up to 10,000.
     pub waiting_behind_gates: u64,
@@ -59,6 +59,7 @@ impl Store {
     ///
     /// # Errors
     /// A statement failed, or took more than 2 s.
+    #[doc(hidden)]
     pub async fn sample(&self, interval: Duration) -> Result<Sample, StoreError> {
         self.take_sample(interval).await?;
         let row = sqlx::query_file!("src/store/maintenance/sql/sample_read.sql")

@@ -1,4 +1,4 @@
-//! Answers: what a person decides about dead rows, and about pending ones that cannot go by themselves; kept on record.
+//! Answers: what an operator decides about dead rows, and about pending ones that cannot go by themselves; kept on record.
 
 use std::collections::HashMap;
 
@@ -6,7 +6,7 @@ use crate::message::{MessageId, Status};
 use crate::sendable::{InvalidMessage, check_headers, check_payload};
 use crate::store::{Row, Store, StoreError, failed};
 
-/// The very death that is answered: a row that died once more since then is not meant.
+/// Identifies one transition to `dead`. It no longer matches once the message has been retried.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Death {
     /// The dead row.
@@ -17,35 +17,35 @@ pub struct Death {
     pub lease_version: i64,
 }
 
-/// What is done to a dead row.
+/// An operator's resolution of a dead message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer<'a> {
-    /// It is sent again, attempts afresh.
+    /// Resets its attempts and sends it again.
     Retry,
-    /// It is sent again, attempts afresh, with this JSON text as its payload. The one it had is kept in `outbox_replaced`.
+    /// Retries it with this JSON payload. The old payload is kept in `outbox_replaced`.
     Replace(&'a str),
-    /// The same for headers, or for both.
+    /// Retries it with a new payload, new headers, or both.
     ReplaceContents(NewContents<'a>),
-    /// It is done, and never sent.
+    /// Marks it done without sending it.
     Skip,
 }
 
-/// What a message says from now on; `None`: what it said before.
+/// Replacement contents for a message. `None` keeps the current value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NewContents<'a> {
-    /// A JSON text.
+    /// The payload, as JSON.
     pub payload: Option<&'a str>,
-    /// A JSON object whose values are texts.
+    /// A JSON object with string values.
     pub headers: Option<&'a str>,
-    /// Names of headers that it has no longer; one that it never had changes nothing.
+    /// Headers to remove. Names that the message does not have are ignored.
     pub without_headers: &'a [String],
 }
 
 impl NewContents<'_> {
-    /// Whether it can be written and sent.
+    /// Validates the new contents.
     ///
     /// # Errors
-    /// The payload or the headers are not fit to be written.
+    /// The payload or headers are invalid.
     pub fn check(&self) -> Result<(), AnswerError> {
         self.payload.map_or(Ok(()), check_payload).map_err(AnswerError::Payload)?;
         self.headers.map_or(Ok(()), check_headers).map_err(AnswerError::Headers)
@@ -53,7 +53,7 @@ impl NewContents<'_> {
 }
 
 impl<'a> Answer<'a> {
-    /// What the message says from now on, if that is replaced.
+    /// The new contents, if this resolution replaces any.
     #[must_use]
     pub const fn new_contents(self) -> Option<NewContents<'a>> {
         match self {
@@ -64,10 +64,10 @@ impl<'a> Answer<'a> {
     }
 }
 
-/// What a message said before a person replaced it; `None`: what stayed.
+/// A message's contents before an operator replaced them. `None` means unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replaced {
-    /// The answer that did.
+    /// The audit log entry of the replacement.
     pub audit_id: i64,
     /// As JSON text.
     pub payload: Option<String>,
@@ -75,7 +75,7 @@ pub struct Replaced {
     pub headers: Option<String>,
 }
 
-/// A person's answer was refused; the row is as it was.
+/// A resolution failed or was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum AnswerError {
     /// No such row.
@@ -95,16 +95,16 @@ pub enum AnswerError {
     /// It would arrive behind a row that it must precede.
     #[error(transparent)]
     Overtaken(#[from] Overtaken),
-    /// Somebody else decided between our check and our answer.
-    #[error("message {0} changed while it was being answered: check again with `outbox show {0}`")]
+    /// The message changed concurrently.
+    #[error("message {0} changed while it was being resolved: check again with `outbox show {0}`")]
     Changed(MessageId),
-    /// The new payload is not fit to be written.
-    #[error("the new payload is refused: {0}")]
+    /// The new payload is invalid.
+    #[error("the new payload is invalid: {0}")]
     Payload(#[from] InvalidMessage),
-    /// The new headers are not fit to be written.
-    #[error("the new headers are refused: {0}")]
+    /// The new headers are invalid.
+    #[error("the new headers are invalid: {0}")]
     Headers(#[source] InvalidMessage),
-    /// The database did not answer.
+    /// A database query failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -117,10 +117,10 @@ const fn unless_held(status: Status) -> &'static str {
     }
 }
 
-/// A later row of the aggregate was sent, or is on its way.
+/// A later message of the aggregate was sent or is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Overtaken {
-    /// As after a change by hand, or an order gap.
+    /// It was sent, for example after a manual update or an order gap.
     #[error(
         "message {by}, which comes after message {id} in its aggregate, was sent already: to send {id} now would break the \
          order; skip it, and enqueue a new message if its contents are still needed"
@@ -131,15 +131,15 @@ pub enum Overtaken {
         /// The last one that was sent.
         by: MessageId,
     },
-    /// Under a lease: it may be sent at this very moment.
+    /// It is leased and may be in flight.
     #[error(
-        "message {by}, which comes after message {id} in its aggregate, is under a lease and may be on its way: try again \
-         when that is over, as `outbox show {by}` tells"
+        "message {by}, which comes after message {id} in its aggregate, is leased and may be in \
+         flight: retry once the lease has ended; see `outbox show {by}`"
     )]
     OnItsWay {
         /// The dead row.
         id: MessageId,
-        /// The last one that is.
+        /// The last leased message.
         by: MessageId,
     },
 }
@@ -155,10 +155,11 @@ impl Overtaken {
 }
 
 impl Store {
-    /// Sends a dead row again, attempts afresh. `by` names a person, and is not empty.
+    /// Sends a dead row again, attempts afresh. `by` names an operator, and is not empty.
     ///
     /// # Errors
     /// The row is unknown, not dead or overtaken, somebody else answered first, or the statement failed.
+    #[doc(hidden)]
     pub async fn retry(&self, id: MessageId, by: &str, reason: Option<&str>) -> Result<(), AnswerError> {
         self.answer_one(id, Answer::Retry, by, reason).await
     }
@@ -168,6 +169,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`retry`](Self::retry), or the payload is not fit to be written.
+    #[doc(hidden)]
     pub async fn replace(&self, id: MessageId, payload: &str, by: &str, reason: &str) -> Result<(), AnswerError> {
         self.replace_contents(id, NewContents { payload: Some(payload), ..NewContents::default() }, by, reason).await
     }
@@ -176,6 +178,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`replace`](Self::replace).
+    #[doc(hidden)]
     pub async fn replace_contents(
         &self,
         id: MessageId,
@@ -187,11 +190,12 @@ impl Store {
         self.answer_one(id, Answer::ReplaceContents(contents), by, Some(reason)).await
     }
 
-    /// Declares a dead row done without sending it, and keeps the reason. `by` names a person; neither is empty. The same for a
+    /// Declares a dead row done without sending it, and keeps the reason. `by` names an operator; neither is empty. The same for a
     /// pending row that cannot go by itself: its aggregate or its type is held, or its type has no route.
     ///
     /// # Errors
     /// The row is unknown, or neither dead nor such a pending one; somebody else answered first, or the statement failed.
+    #[doc(hidden)]
     pub async fn skip(&self, id: MessageId, by: &str, reason: &str) -> Result<(), AnswerError> {
         self.answer_one(id, Answer::Skip, by, Some(reason)).await
     }
@@ -204,6 +208,7 @@ impl Store {
     ///
     /// # Errors
     /// A statement failed; nothing was answered. A replacement or a skip needs a reason.
+    #[doc(hidden)]
     pub async fn answer(
         &self,
         deaths: &[Death],
@@ -277,6 +282,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn overtaken(&self, deaths: &[Death]) -> Result<Vec<Overtaken>, StoreError> {
         let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
         let rows = sqlx::query_file!("src/store/operator/sql/overtaken.sql", &ids)
@@ -298,6 +304,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn replaced(&self, id: MessageId) -> Result<Vec<(i64, String)>, StoreError> {
         let replaced = self.replaced_contents(id).await?;
         Ok(replaced.into_iter().filter_map(|replaced| Some((replaced.audit_id, replaced.payload?))).collect())
@@ -307,22 +314,24 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn replaced_contents(&self, id: MessageId) -> Result<Vec<Replaced>, StoreError> {
         sqlx::query_file_as!(Replaced, "src/store/operator/sql/replaced.sql", id)
             .fetch_all(self.executor())
             .await
-            .map_err(failed("list what was replaced"))
+            .map_err(failed("list replaced contents"))
     }
 
     /// The death of this row, if it can be given this answer; changes nothing. Of a pending row that can be skipped, what it would be.
     ///
     /// # Errors
     /// The row is unknown, not dead, or overtaken and not to be skipped; or a statement failed.
+    #[doc(hidden)]
     pub async fn death(&self, id: MessageId, answer: Answer<'_>) -> Result<Death, AnswerError> {
         Ok(self.answerable(id, answer).await?.0)
     }
 
-    /// Whether this pending row stays where it is until a person does something.
+    /// Whether this pending row stays where it is until an operator does something.
     async fn is_stuck(&self, row: &Row) -> Result<bool, StoreError> {
         Ok(row.held.is_some() || self.is_unrouted(&row.aggregate_type).await?)
     }

@@ -1,4 +1,4 @@
-//! Audit: every answer a person gave, as it was recorded with it.
+//! Audit: every answer an operator gave, as it was recorded with it.
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
@@ -7,37 +7,37 @@ use serde_json::Value;
 use crate::message::MessageId;
 use crate::store::{Store, StoreError, failed};
 
-/// One answer by a person.
+/// An audit log entry: one operator action.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Answered {
-    /// Identity, and order.
+    /// Increases with each entry.
     pub id: i64,
     /// When its transaction began.
     pub answered_at: DateTime<Utc>,
-    /// Who, by the name given with the answer.
+    /// The name that the operator gave.
     pub answered_by: String,
-    /// The role that was logged in to PostgreSQL; `None` for answers from before this was kept.
+    /// The PostgreSQL login role. `None` for entries that predate this column.
     pub login: Option<String>,
     /// `retry`, `replace`, `skip`, `hold`, `unhold`, `recover` or `source`.
     pub action: String,
-    /// What was answered: `message`, `aggregate`, `aggregate_type`, `queue` or `outbox`.
+    /// The kind of target: `message`, `aggregate`, `aggregate_type`, `queue` or `outbox`.
     pub kind: String,
-    /// Which one.
+    /// The target's name.
     pub name: String,
     /// Its aggregate, if it is a message or an aggregate.
     pub aggregate_id: Option<String>,
-    /// Why.
+    /// The reason given.
     pub reason: Option<String>,
-    /// As it was; neither payload nor headers.
+    /// The state before the action, without payload or headers.
     pub before: Value,
-    /// As it was made.
+    /// The state after the action.
     pub after: Value,
 }
 
-/// Which answers to list: all that are set apply.
+/// Selects audit log entries. All fields that are set must match.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AuditFilter<'a> {
-    /// Older than the answer with this id.
+    /// Older than the entry with this id.
     pub before: Option<i64>,
     /// About this message.
     pub message: Option<MessageId>,
@@ -46,10 +46,11 @@ pub struct AuditFilter<'a> {
 }
 
 impl Store {
-    /// Up to `limit` answers, newest first.
+    /// Up to `limit` audit log entries, newest first.
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn audit(&self, filter: AuditFilter<'_>, limit: u32) -> Result<Vec<Answered>, StoreError> {
         let message = filter.message.map(|id| id.to_string());
         sqlx::query_file_as!(

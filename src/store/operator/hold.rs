@@ -1,4 +1,4 @@
-//! Holds: a person pauses an aggregate, an aggregate type or a queue, and releases it again.
+//! Holds: an operator pauses an aggregate, an aggregate type or a queue, and releases it again.
 
 use std::fmt;
 
@@ -34,7 +34,7 @@ impl HoldKind {
     }
 }
 
-/// As people call it.
+/// The human-readable name.
 impl fmt::Display for HoldKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -45,55 +45,56 @@ impl fmt::Display for HoldKind {
     }
 }
 
-/// Something that is held: nothing of it is claimed.
+/// An operator's hold. Messages that it covers are not claimed.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Hold {
-    /// What it is.
+    /// The kind of target.
     pub kind: HoldKind,
-    /// Which one.
+    /// The target's name.
     pub name: String,
-    /// Why.
+    /// The reason given.
     pub reason: String,
-    /// Who holds it.
+    /// The operator who placed it.
     pub held_by: String,
-    /// Since when.
+    /// When it was placed.
     pub held_at: DateTime<Utc>,
-    /// The same in seconds, by the database clock.
+    /// Its age in seconds, by the database clock.
     pub age_seconds: f64,
     /// Its unfinished messages. Of an aggregate only: counting those of a type would read the table.
     pub waiting: Option<i64>,
 }
 
-/// A hold or its release was refused; nothing changed.
+/// Placing or releasing a hold failed or was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum HoldError {
-    /// Somebody holds it.
-    #[error("{kind} `{name}` is held already: see `outbox holds`")]
+    /// The target is already held.
+    #[error("{kind} `{name}` is already held: see `outbox holds`")]
     AlreadyHeld {
-        /// What it is.
+        /// The kind of target.
         kind: HoldKind,
-        /// Which one.
+        /// The target's name.
         name: String,
     },
-    /// Nobody holds it.
-    #[error("{kind} `{name}` is not held: see `outbox holds` for what is")]
+    /// The target is not held.
+    #[error("{kind} `{name}` is not held: list current holds with `outbox holds`")]
     NotHeld {
-        /// What it is.
+        /// The kind of target.
         kind: HoldKind,
-        /// Which one.
+        /// The target's name.
         name: String,
     },
-    /// The database did not answer.
+    /// A database query failed.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
 impl Store {
     /// Holds an aggregate, an aggregate type or a queue: from the next claim on nothing of it is taken. What is claimed
-    /// already is still sent. `by` names a person; neither `reason` nor `by` is empty.
+    /// already is still sent. `by` names an operator; neither `reason` nor `by` is empty.
     ///
     /// # Errors
     /// It is held already, or the statement failed.
+    #[doc(hidden)]
     pub async fn hold(&self, kind: HoldKind, name: &str, by: &str, reason: &str) -> Result<(), HoldError> {
         let held = sqlx::query_file_scalar!("src/store/operator/sql/hold.sql", kind.as_str(), name, reason, by)
             .fetch_optional(self.executor())
@@ -106,6 +107,7 @@ impl Store {
     ///
     /// # Errors
     /// It is not held, or a statement failed.
+    #[doc(hidden)]
     pub async fn unhold(
         &self,
         kind: HoldKind,
@@ -140,6 +142,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn holds(&self, after: Option<(HoldKind, &str)>, limit: u32) -> Result<Vec<Hold>, StoreError> {
         let (kind, name) = after.map_or(("", ""), |(kind, name)| (kind.as_str(), name));
         let rows = sqlx::query_file!("src/store/operator/sql/holds.sql", kind, name, i64::from(limit))

@@ -22,6 +22,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn has_consumer_schema(&self) -> Result<bool, StoreError> {
         let found =
             sqlx::query_file_scalar!("src/store/operator/marks/sql/installed.sql").fetch_one(self.executor()).await;
@@ -32,6 +33,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn marks(&self) -> Result<Marks, StoreError> {
         let found = sqlx::query_file_as!(Marks, "src/store/operator/sql/marks.sql").fetch_one(self.executor()).await;
         found.map_err(failed("search for the marks of consumers"))

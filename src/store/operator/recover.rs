@@ -28,10 +28,11 @@ pub struct Untried {
 
 impl Store {
     /// Makes message ids jump ahead of all that were ever used, also of those that a restore has lost. Safe to repeat, and beside
-    /// producers and dispatchers. `by` names a person and is not empty.
+    /// producers and dispatchers. `by` names an operator and is not empty.
     ///
     /// # Errors
     /// A statement failed.
+    #[doc(hidden)]
     pub async fn recover(&self, by: &str, reason: Option<&str>) -> Result<Recovered, StoreError> {
         let next_id = sqlx::query_file_scalar!("src/store/operator/sql/recover.sql", by, reason)
             .fetch_one(self.executor())

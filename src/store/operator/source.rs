@@ -45,7 +45,7 @@ impl Store {
     ///
     /// SQS and consumers use it to tell the messages of two outboxes apart. It is stored in the
     /// database, so it survives failovers, restores and `pg_upgrade`. A copy of the database needs
-    /// its own: see [`set_source`](Self::set_source).
+    /// its own: run `outbox source --renew`.
     ///
     /// # Errors
     /// The statement failed.
@@ -57,6 +57,7 @@ impl Store {
     ///
     /// # Errors
     /// The name is invalid, it would change while a dispatcher is running, or a statement failed.
+    #[doc(hidden)]
     pub async fn set_source(&self, new: NewSource<'_>, by: &str, reason: &str) -> Result<String, SourceError> {
         let source = match new {
             NewSource::Keep => self.source().await?,
@@ -78,6 +79,7 @@ impl Store {
 
     /// Warns if this outbox may be a copy that still has the source of its original, or if a
     /// dispatcher is `configured` with another source than the stored one. Read-only.
+    #[doc(hidden)]
     pub async fn check_identity(&self, configured: Option<&str>) -> Check {
         let finding = match (self.identity().await, configured) {
             (Err(error), _) => return Check::new(CHECK, State::Unknown, error.to_string()),

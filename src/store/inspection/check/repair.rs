@@ -20,6 +20,7 @@ impl Store {
     ///
     /// # Errors
     /// The schema could not be read. A repair that PostgreSQL rejects is in [`Repairs::remaining`] instead.
+    #[doc(hidden)]
     pub async fn repair(&self) -> Result<Repairs, StoreError> {
         let repairing = async {
             let drift = self.known_drift().await?;

@@ -11,10 +11,10 @@ const LOGIN: &str = "login";
 /// The work of a role of `src/migrate/roles.sql`, its name aside: for whom it is, and what they do.
 fn purpose(work: &str) -> &'static str {
     match work {
-        "operator" => "people on call: retry, replace, skip, hold, unhold, recover, and all that only reads",
+        "operator" => "operators: retry, replace, skip, hold, unhold, recover, and all read-only commands",
         "housekeeper" => "jobs that delete old messages: purge",
         "producer" => "services that write messages: enqueue",
-        _ => "people and programs that only read: status, gates, show, history, holds, audit, verify",
+        _ => "read-only access: status, gates, show, history, holds, audit, verify",
     }
 }
 
@@ -22,6 +22,7 @@ impl Store {
     /// If this login is for other work than a dispatcher's: what for, and whether all is well for that. `None` if it may dispatch, has
     /// no right to anything, or nobody knows: [`checks`](Self::checks) says what is missing then. So it is for a login that only
     /// checks where somebody `wants_to_dispatch` by it. Changes nothing.
+    #[doc(hidden)]
     pub async fn check_work(&self, wants_to_dispatch: bool) -> Option<Vec<Check>> {
         let deadline = Instant::now() + PATIENCE;
         let query = sqlx::query_file!("src/store/inspection/sql/check_work.sql").fetch_all(self.executor());
@@ -41,9 +42,9 @@ impl Store {
             Check::ok(LOGIN, format!("{role} is for {purpose}"))
         } else if version.is_some() {
             let remedy = "repeat `outbox migrate --roles` as the owner of the tables";
-            Check::problem(LOGIN, &format!("{role} is for {purpose}; but it lacks some of the rights: {remedy}"))
+            Check::problem(LOGIN, &format!("{role} is for {purpose}; but it lacks some privileges: {remedy}"))
         } else {
-            Check::new(LOGIN, State::Unknown, "see the schema version first, then check again")
+            Check::new(LOGIN, State::Unknown, "fix the schema version first, then check again")
         });
         if let Some(version) = version {
             self.check_objects(deadline, version, &mut checks).await;

@@ -4,6 +4,7 @@ use sqlx::AssertSqlSafe;
 use tokio::time::Instant;
 
 use crate::consumer::{LateMessage, Refusal, Resolution};
+use crate::database_error::describe;
 use crate::migrate::quoted;
 use crate::model::check::{Check, PATIENCE, State};
 use crate::store::connection::pool::with_timeout;
@@ -14,6 +15,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn late_messages(&self, after: Option<i64>, limit: u32) -> Result<Vec<LateMessage>, StoreError> {
         sqlx::query_file_as!(LateMessage, "src/store/operator/marks/sql/late.sql", after.unwrap_or(0), i64::from(limit))
             .fetch_all(self.executor())
@@ -25,6 +27,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn resolve_late(
         &self,
         entries: &[i64],
@@ -48,14 +51,15 @@ impl Store {
     /// A warning for each schema that has unresolved late messages, among those that this role may use.
     ///
     /// Never worse than a warning: a consumer's backlog must not keep a dispatcher from starting.
+    #[doc(hidden)]
     pub async fn late_checks(&self) -> Vec<Check> {
         self.late_checks_until(Instant::now() + PATIENCE).await
     }
 
     pub(in crate::store) async fn late_checks_until(&self, deadline: Instant) -> Vec<Check> {
-        let findings = with_timeout(deadline - Instant::now(), self.late_findings())
-            .await
-            .unwrap_or_else(|error| vec![format!("cannot count late messages ({error}): run `outbox consumer late`")]);
+        let findings = with_timeout(deadline - Instant::now(), self.late_findings()).await.unwrap_or_else(|error| {
+            vec![format!("cannot count late messages ({}): run `outbox consumer late`", describe(&error))]
+        });
         findings.into_iter().map(|finding| Check::new("late messages", State::Warning, finding)).collect()
     }
 

@@ -10,6 +10,7 @@ impl Store {
     ///
     /// # Errors
     /// A name is empty, or the statement failed.
+    #[doc(hidden)]
     pub async fn assign_marks(
         &self,
         consumer: &str,
@@ -37,6 +38,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn consumer_retention(&self) -> Result<Duration, StoreError> {
         let seconds =
             sqlx::query_file_scalar!("src/store/operator/marks/sql/retention.sql").fetch_one(self.executor()).await;
@@ -47,6 +49,7 @@ impl Store {
     ///
     /// # Errors
     /// The duration is out of PostgreSQL's range, or the statement failed.
+    #[doc(hidden)]
     pub async fn set_consumer_retention(&self, retention: Duration, by: &str, reason: &str) -> Result<(), StoreError> {
         let query =
             sqlx::query_file!("src/store/operator/marks/sql/set_retention.sql", retention.as_secs_f64(), by, reason);
@@ -57,6 +60,7 @@ impl Store {
     ///
     /// # Errors
     /// The statement failed.
+    #[doc(hidden)]
     pub async fn consumer_audit(&self, before: Option<i64>, limit: u32) -> Result<Vec<AuditRecord>, StoreError> {
         sqlx::query_file_as!(
             AuditRecord,
@@ -66,6 +70,6 @@ impl Store {
         )
         .fetch_all(self.executor())
         .await
-        .map_err(failed("read the audit trail of consumers"))
+        .map_err(failed("read the consumer audit log"))
     }
 }
