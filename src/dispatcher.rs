@@ -1,13 +1,13 @@
-//! The dispatcher: claim, publish, finalize, each a stage of its own, and every stage bounded.
+//! The dispatcher: a pipeline of three bounded stages that claim, publish and finalize messages.
 //!
-//! Invariants, which the stages rest on:
+//! The claimer reserves capacity in rows and bytes before each claim. A row keeps its share until it
+//! leaves `processing` or is left for its lease to expire, so no channel can fill up.
 //!
-//! * Every claimed row has its part of the capacity, a row and its bytes, until it has left `processing` or was given up to
-//!   its lease. The claimer takes that before it claims, so no stage ever holds more, and no channel fills up.
-//! * A row belongs to one lane, a lane to one stage. A lane has at most one request in flight, and in it one message,
-//!   or up to `group_batching` consecutive ones.
-//! * Stages end in order: the claimer drops its channel, the publish stage empties and drops its own, the finalizer
-//!   writes the rest. Ending any other way leaves rows to their lease, never in doubt.
+//! Each row belongs to one lane, and each lane to one stage. A lane has at most one request in
+//! flight, with one message or up to `group_batching` consecutive ones.
+//!
+//! Stages stop in order: the claimer closes its channel, the publish stage drains, and the finalizer
+//! writes the remaining results. After any other exit, lease expiry recovers the rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,13 +49,14 @@ use wakeup::Wakeup;
 // For the claim benchmark only; not part of the stable API.
 #[doc(hidden)]
 pub use claim::cursor::Cursor;
+#[doc(hidden)]
 pub use routes::check_route_conflicts;
 pub use summary::Summary;
 
 /// Claims whose messages wait to be checked for inversions. More are not checked: nothing waits for that.
 const INVERSIONS_ROOM: usize = 1_000;
 
-/// Moves committed rows of one outbox to a publisher. Any number of them may run on one outbox.
+/// Sends an outbox's committed messages to a publisher. Any number can run concurrently.
 #[derive(Debug)]
 pub struct Dispatcher<P> {
     store: Store,
@@ -64,19 +65,19 @@ pub struct Dispatcher<P> {
     health: Health,
 }
 
-/// Why a dispatcher ended badly. Rows it held are left to their lease; nothing is lost.
+/// Why a dispatcher stopped abnormally. Its messages are recovered when their leases expire.
 #[derive(Debug, thiserror::Error)]
 pub enum DispatcherError {
-    /// The broker or the database did not answer in time after the stop.
+    /// The broker or the database did not respond within the shutdown grace period.
     #[error(
         "not everything could be finalized within the shutdown grace of {}; messages left to their lease, to be sent again when \
          it ends: {held}",
         humantime::format_duration(*grace)
     )]
     GraceExceeded {
-        /// As configured.
+        /// The configured value.
         grace: Duration,
-        /// How many messages it still held. A claim that the database never answered may have leased more.
+        /// The number of messages still leased, excluding claims whose response never arrived.
         held: usize,
     },
     /// A stage panicked.
@@ -92,10 +93,11 @@ enum Ended {
 }
 
 impl<P: Publisher> Dispatcher<P> {
-    /// A dispatcher that has not started.
+    /// Creates a dispatcher without starting it.
     ///
     /// # Errors
-    /// A setting is unusable; see [`DispatcherConfig::validate`]. Or the store's pool has fewer than 3 connections.
+    /// A setting is invalid (see [`DispatcherConfig::validate`]), or the store's pool allows fewer
+    /// than 3 connections.
     pub fn new(store: Store, publisher: P, config: DispatcherConfig) -> Result<Self, ConfigError> {
         config.validate()?;
         let connections = store.pool().options().get_max_connections();
@@ -105,30 +107,30 @@ impl<P: Publisher> Dispatcher<P> {
         Ok(Self { store: store.with_query_timeout(), publisher, config, health: Health::default() })
     }
 
-    /// Whether its loops turn, from now until it has ended.
+    /// A handle that reports the dispatcher's health until it exits.
     #[must_use]
     pub fn health(&self) -> Health {
         self.health.clone()
     }
 
-    /// Dispatches until `stop` is cancelled, then ends gracefully: what is in flight is finished, what was not tried
-    /// is handed back with its attempt refunded.
+    /// Dispatches until `stop` is cancelled, then shuts down gracefully. Requests in flight
+    /// complete. Unsent messages are released, which does not count as an attempt.
     ///
-    /// Trouble of the database or the broker does not end it; it waits and continues.
+    /// Database and broker failures are retried.
     ///
     /// # Errors
-    /// The grace period ended first, or a stage panicked.
+    /// The grace period expired, or a stage panicked.
     pub async fn run(self, stop: CancellationToken) -> Result<Summary, DispatcherError> {
         self.dispatch(stop, false).await
     }
 
-    /// Dispatches until nothing due is left, or until `stop` is cancelled, which ends it as [`run`](Self::run) does.
+    /// Like [`run`](Self::run), but also stops when no due messages remain.
     ///
-    /// Rows that are not due yet, wait behind a gate, or are held by another dispatcher are not waited for. Due rows whose
-    /// destination is down are, and so is the end of a route conflict: see [`Health::blocked`].
+    /// It does not wait for messages that are not yet due, gated, or leased by another dispatcher.
+    /// It does wait for unavailable destinations and route conflicts: see [`Health::blocked`].
     ///
     /// # Errors
-    /// As [`run`](Self::run).
+    /// See [`run`](Self::run).
     pub async fn drain(self, stop: CancellationToken) -> Result<Summary, DispatcherError> {
         self.dispatch(stop, true).await
     }

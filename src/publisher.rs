@@ -1,4 +1,4 @@
-//! The port to a broker: one outcome per message, and no error that escapes classification.
+//! The [`Publisher`] trait and its implementations for SQS, SNS and tests.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 
+#[doc(hidden)]
 pub mod batch;
 pub mod recording;
 
@@ -26,6 +27,7 @@ pub mod sqs;
 #[cfg(feature = "sns")]
 mod topic_arn;
 
+#[doc(inline)]
 pub use batch::Limits;
 #[cfg(feature = "sqs")]
 pub use lines::LinePublisher;
@@ -37,7 +39,8 @@ pub use sns::SnsPublisher;
 #[cfg(feature = "sqs")]
 pub use sqs::SqsPublisher;
 
-/// Where messages go: an SQS queue URL, the ARN of an SNS topic, or whatever else a publisher knows. Requests never mix destinations.
+/// An SQS queue URL, an SNS topic ARN, or a name defined by a custom publisher. Each request goes to
+/// one destination.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Destination(Arc<Names>);
 
@@ -48,7 +51,7 @@ struct Names {
 }
 
 impl Destination {
-    /// A destination by its name.
+    /// Creates a destination with this name.
     #[must_use]
     pub fn new(name: &str) -> Self {
         let label = match name.strip_prefix("arn:").and_then(|arn| arn.split(':').nth(1)) {
@@ -65,8 +68,8 @@ impl Destination {
         &self.0.name
     }
 
-    /// What metrics name it, without host, region and account: of an SQS queue URL the queue's name, which is the part after the last
-    /// slash; of an SNS topic `sns:` and its name.
+    /// The metric label, without host, region or account: the queue name (the last segment of its
+    /// URL), or `sns:` followed by the topic name.
     #[must_use]
     pub fn label(&self) -> &str {
         &self.0.label
@@ -91,54 +94,57 @@ impl fmt::Display for Destination {
     }
 }
 
-/// A broker, as the dispatcher sees it.
+/// Sends messages to a broker.
 ///
-/// The dispatcher never has two requests in flight that hold messages of one aggregate. Strictly (the default), a
-/// request holds at most one message of an aggregate, so a partial failure cannot reorder. With group batching it holds
-/// up to [`group_batching`](crate::DispatcherConfig::group_batching) of them: consecutive, side by side, in order.
+/// A dispatcher has at most one request in flight per aggregate. By default a request contains at
+/// most one message per aggregate, so a partial failure cannot reorder them. With
+/// [`group_batching`](crate::DispatcherConfig::group_batching), it can contain several consecutive
+/// messages of an aggregate, adjacent and in order.
 pub trait Publisher: Send + Sync + 'static {
-    /// Where this message goes: always the same for the same aggregate type. `None`: there is no route for it, which
-    /// counts as an outage of its destination.
+    /// The message's destination, which must depend only on its aggregate type. `None` means that
+    /// there is no route, and is treated as an outage.
     fn destination(&self, message: &Message) -> Option<Destination>;
 
-    /// Every destination there is, if that is known before the first message: their metrics are there from the start then.
+    /// All destinations known in advance. Their metrics are exported from startup.
     fn destinations(&self) -> Vec<Destination> {
         Vec::new()
     }
 
-    /// The aggregate types that go to this destination; `None`, unless overridden: all of them. While the destination is
-    /// down, nothing of these is claimed.
+    /// The aggregate types routed to this destination, or `None` (the default) for all types. They
+    /// are not claimed while the destination is unavailable.
     fn aggregate_types(&self, _destination: &Destination) -> Option<Vec<String>> {
         None
     }
 
-    /// What one request to this destination can carry.
+    /// The limits of one request to this destination.
     fn limits(&self, destination: &Destination) -> Limits;
 
     /// The bytes this message adds to a request.
     fn size(&self, message: &Message) -> usize;
 
-    /// The kind of broker, as OpenTelemetry's `messaging.system` names it. For spans only.
+    /// The OpenTelemetry `messaging.system` value. Used only in spans.
     fn system(&self) -> &'static str {
         "unknown"
     }
 
-    /// The kind of broker behind this destination, where a publisher knows several.
+    /// The `messaging.system` value for one destination, if the publisher uses several brokers.
     fn system_of(&self, _destination: &Destination) -> &'static str {
         self.system()
     }
 
-    /// Sends messages in one request and reports what became of each: exactly one outcome per message, in the order given.
+    /// Sends messages in one request and returns exactly one outcome per message, in input order.
     ///
-    /// Messages of one aggregate are side by side in `messages`, and have to be offered to the broker in that order. A
-    /// publisher that finds out that one of them cannot go sends none behind it that it can still hold back, and says
-    /// [`Untried`](Outcome::Untried) of those. A later one that the broker accepted although an earlier one failed is
-    /// `Published` all the same: the dispatcher reports the gap.
+    /// Messages of one aggregate are adjacent and must be submitted in that order. If one fails,
+    /// withhold any later ones that are not yet sent, and return [`Untried`](Outcome::Untried) for
+    /// them. If the broker has already accepted a later one, return `Published` for it: the
+    /// dispatcher reports the order gap.
     ///
-    /// Every failure is an [`Outcome`]. A message the broker did not confirm by name is not
-    /// [`Published`](Outcome::Published). The same message always carries the same deduplication id (P9). A panic
-    /// counts as [`Unclassified`](Outcome::Unclassified) for every message of the request. The future is dropped when
-    /// the publish timeout ends.
+    /// Return [`Published`](Outcome::Published) only for messages that the broker acknowledged
+    /// individually. Use the same deduplication id for every attempt of a message (P9).
+    ///
+    /// Report every failure as an [`Outcome`]. A panic counts as
+    /// [`Unclassified`](Outcome::Unclassified) for the whole request. The future is dropped when the
+    /// publish timeout expires.
     fn publish(&self, destination: &Destination, messages: &[Message]) -> impl Future<Output = Vec<Outcome>> + Send;
 }
 

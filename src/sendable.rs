@@ -26,72 +26,74 @@ const MAX_NAME_BYTES: usize = 256;
 /// Most bytes of a `SendMessageBatch` request, and of a message in a queue that sets no lower limit; attributes count.
 pub(crate) const MAX_BYTES: usize = 1 << 20;
 
-/// Longest SQS message group id, in characters. Source: the SQS API reference, `SendMessageBatchRequestEntry`.
+/// Maximum length of an SQS message group id, in characters. Source: the SQS API reference,
+/// `SendMessageBatchRequestEntry`.
 pub const MAX_AGGREGATE_ID_CHARS: usize = 128;
 
-/// Why a message was refused before it was written.
+/// Why a message failed validation. Nothing was written.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidMessage {
-    /// A required text is empty.
+    /// A required string is empty.
     #[error("{0} is empty: give it a name")]
     Empty(&'static str),
     /// The aggregate id is longer than SQS allows.
     #[error("aggregate_id has {0} characters: SQS takes a message group id of 1 to 128")]
     AggregateIdTooLong(usize),
-    /// The aggregate id leaves no room for what an unordered message adds to it.
+    /// The aggregate id is too long for the suffix that an unordered message needs.
     #[error(
         "aggregate_id has {0} characters: SQS takes a message group id of 1 to 128, of which an unordered message needs 20 for its own id"
     )]
     UnorderedIdTooLong(usize),
-    /// The aggregate id has a character that SQS refuses.
+    /// The aggregate id contains a character that SQS rejects.
     #[error("aggregate_id holds {0:?}: SQS takes ASCII letters, digits and punctuation, and no space")]
     AggregateIdCharacter(char),
     /// The payload is not JSON.
     #[error("payload is not JSON ({0}): give one JSON value")]
     PayloadNotJson(String),
-    /// PostgreSQL's `jsonb` cannot hold this JSON.
+    /// The JSON contains a NUL character, which `jsonb` cannot store.
     #[error("{0} holds \\u0000, which PostgreSQL cannot store: leave it out")]
     NulCharacter(&'static str),
-    /// The payload has a character that SQS refuses, as such or as an escape that PostgreSQL stores as such.
+    /// The payload contains a character that SQS rejects, literally or as an escape that PostgreSQL
+    /// decodes.
     #[error("payload holds {0:?}: SQS takes no such character")]
     PayloadCharacter(char),
-    /// The headers are not JSON, no object, or hold something else than texts.
+    /// The headers are not a JSON object with string values.
     #[error(r#"headers are no JSON object of texts: write {{"name": "value"}}"#)]
     HeadersNotTexts,
-    /// More headers than SQS takes.
+    /// There are more headers than SQS allows.
     #[error("{0} headers: SQS takes {MAX_ATTRIBUTES} attributes, and 3 are the outbox's own")]
     TooManyHeaders(usize),
-    /// SQS takes no attribute of that name.
+    /// A header name is invalid or reserved.
     #[error("header name {name:?} {problem}")]
     HeaderName {
-        /// The first 64 characters of it.
+        /// The first 64 characters of the name.
         name: String,
         /// What is wrong with it.
         problem: &'static str,
     },
-    /// SQS takes no empty value.
+    /// An attribute value is empty.
     #[error("attribute {0:?} is empty: SQS takes values of at least 1 character")]
     EmptyAttribute(String),
-    /// The value has a character that SQS refuses.
+    /// An attribute value contains a character that SQS rejects.
     #[error("attribute {name:?} holds {character:?}: SQS takes no such character")]
     AttributeCharacter {
-        /// Of the header; or `event-type` or `aggregate-type`.
+        /// The header name, `event-type` or `aggregate-type`.
         name: String,
         /// The first such character.
         character: char,
     },
-    /// No queue takes as much. A queue may take less; that is found before the message is sent.
+    /// The message exceeds the SQS maximum. A queue's own lower limit is checked at send time.
     #[error("at least {size} bytes with attributes: SQS takes {MAX_BYTES}; store it elsewhere and send where it is")]
     TooLarge {
-        /// At least so many bytes.
+        /// A lower bound of the size in bytes.
         size: usize,
     },
 }
 
-/// Whether `aggregate_id` can be an SQS message group id: 1-128 ASCII letters, digits and punctuation.
+/// Validates `aggregate_id` as an SQS message group id: 1-128 ASCII letters, digits and punctuation.
 ///
 /// # Errors
-/// Too long, empty, or the first character that does not fit.
+/// The id is empty, too long, or contains an invalid character.
 pub fn check_aggregate_id(aggregate_id: &str) -> Result<(), InvalidMessage> {
     if aggregate_id.is_empty() {
         return Err(InvalidMessage::Empty("aggregate_id"));

@@ -2,32 +2,31 @@
 
 use serde::Serialize;
 
-/// What a dispatcher did, in messages.
+/// Totals for one dispatcher run. All fields except `outages` count messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Summary {
-    /// Claimed, repeats included.
+    /// Claimed, including retries.
     pub claimed: u64,
     /// Confirmed by the broker.
     pub published: u64,
-    /// Backed off, attempt spent.
+    /// Failed and scheduled for a retry. Counts as an attempt.
     pub backoff: u64,
-    /// Deferred, attempt refunded.
+    /// Deferred. Does not count as an attempt.
     pub deferred: u64,
     /// Declared dead.
     pub dead: u64,
-    /// Handed back untried, attempt refunded.
+    /// Released without being sent. Does not count as an attempt.
     pub released: u64,
-    /// Offered to a destination that was unavailable, attempt refunded.
+    /// Offered to a destination that was unavailable. Does not count as an attempt.
     pub unavailable: u64,
-    /// How often a destination became unavailable: openings of breakers.
+    /// How often a circuit breaker opened.
     pub outages: u64,
-    /// Left to their lease.
+    /// Failed unexpectedly, and left for their lease to expire.
     pub unclassified: u64,
-    /// Taken over before they could be finalized or handed back.
+    /// Taken over before they could be finalized or released.
     pub lease_lost: u64,
-    /// Heads found parked with nothing in front of them, and made ready: left by a change by hand.
+    /// Parked heads with no predecessor, left by a manual change and now unparked.
     pub stranded: u64,
-    /// Not accepted in a request in which a later one of the same aggregate was: an order gap. Zero without group
-    /// batching.
+    /// Overtaken by a later message of their aggregate in one request. Zero without group batching.
     pub order_gaps: u64,
 }

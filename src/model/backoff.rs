@@ -1,15 +1,16 @@
-//! Full jitter: after an outage, waiting messages come back spread out and not as one wave.
+//! Exponential backoff with full jitter, which spreads out retries after an outage.
 
 use std::time::Duration;
 
 use rand::RngExt as _;
 
-/// Bounds of the wait between two attempts.
+/// Bounds of the delay between attempts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
-    /// Doubled by every attempt: the wait after attempt n is at most `base * 2^n`. Default 1 s.
+    /// The delay after attempt n is at most `base * 2^n`, so a message's first retry waits up to
+    /// twice the base. Default 1 s.
     pub base: Duration,
-    /// Upper bound of every wait. Default 300 s.
+    /// Maximum delay. Default 300 s.
     pub cap: Duration,
 }
 
@@ -20,7 +21,7 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// The longest wait after `attempt` failures: `min(cap, base * 2^attempt)`, for any `attempt`.
+    /// The maximum delay after `attempt` failures: `min(cap, base * 2^attempt)`. Never overflows.
     #[must_use]
     pub fn ceiling(&self, attempt: u32) -> Duration {
         2u32.checked_pow(attempt)
@@ -28,17 +29,18 @@ impl Backoff {
             .map_or(self.cap, |wait| wait.min(self.cap))
     }
 
-    /// A wait drawn evenly from zero to [`ceiling`](Self::ceiling).
+    /// A uniformly random delay between zero and [`ceiling`](Self::ceiling).
     ///
-    /// Source: "Exponential Backoff And Jitter", AWS Architecture Blog, the variant named Full Jitter.
+    /// Source: "Exponential Backoff And Jitter", AWS Architecture Blog, the Full Jitter variant.
     #[must_use]
     pub fn full_jitter(&self, attempt: u32) -> Duration {
         jitter(self.ceiling(attempt))
     }
 }
 
-/// A wait drawn evenly from zero to `ceiling`.
+/// A uniformly random delay between zero and `ceiling`.
 #[must_use]
+#[doc(hidden)]
 pub fn jitter(ceiling: Duration) -> Duration {
     ceiling.mul_f64(rand::rng().random_range(0.0..=1.0))
 }

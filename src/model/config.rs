@@ -1,4 +1,4 @@
-//! How a dispatcher works, and what it refuses to work with.
+//! Dispatcher configuration and its validation.
 
 use std::time::Duration;
 
@@ -10,71 +10,74 @@ use crate::model::outcome::Patience;
 /// "Using the message deduplication ID".
 pub const DEDUPLICATION_WINDOW: Duration = Duration::from_mins(5);
 
-/// Longest lease: half the deduplication window. A worker that stalls sends at the latest when its lease ends; its
-/// successor has sent by then or does so at once, and the duplicate must still be dropped (P9).
+/// Maximum lease: half the deduplication window. A stalled dispatcher can send until its lease
+/// expires, and its successor's duplicate must still fall within the window (P9).
 pub const MAX_LEASE: Duration = Duration::from_secs(150);
 
-/// Shortest lease. With a publish timeout of at most half of it, at least 500 ms are left for claimed rows to wait in.
+/// Minimum lease. Even with the maximum publish timeout, claimed rows can queue for 500 ms.
 pub const MIN_LEASE: Duration = Duration::from_secs(2);
 
-/// Shortest retention: as long as a late duplicate of a message is dropped. Until then a row says what was sent, and when, to whoever
-/// asks; and a message that a producer commits later than those behind it still finds them there, so that a retry of it is refused.
+/// Minimum retention: the deduplication window. For that long, rows show what was sent and when.
+/// They also reveal that a message was committed late, so that a retry of it is rejected.
 pub const MIN_RETENTION: Duration = DEDUPLICATION_WINDOW;
 
-/// Time kept free at the end of a lease for the finalize.
+/// Time reserved at the end of a lease for writing results.
+#[doc(hidden)]
 pub const FINALIZE_MARGIN: Duration = Duration::from_millis(500);
 
-/// Most rows one claim may take.
+/// Maximum rows per claim.
 pub const MAX_BATCH_SIZE: u32 = 10_000;
 
-/// Most bytes one claim may take.
+/// Maximum bytes per claim.
 pub const MAX_BATCH_BYTES: u32 = 1 << 30;
 
-/// Most messages of one aggregate in one request: as many as a `SendMessageBatch` request has entries.
+/// Maximum messages of one aggregate per request: the entry limit of `SendMessageBatch`.
 pub const MAX_GROUP_BATCHING: u32 = 10;
 
-/// Fewest connections of a pool. One is kept to claim, one to write results, and the rest is for maintenance, parking and
-/// sweeping.
+/// Minimum pool size: one connection each for claims, results and maintenance.
 pub(crate) const MIN_CONNECTIONS: u32 = 3;
 
 /// Settings of a [`Dispatcher`](crate::Dispatcher).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DispatcherConfig {
-    /// Name in `lease_owner`, for people. Default `outbox`.
+    /// Identifies this dispatcher to operators in `lease_owner`. Default `outbox`.
     pub owner: String,
-    /// Most rows of one claim, 1 to 10,000. Default 100. Up to three times as many are held at a time.
+    /// Maximum rows per claim, 1 to 10,000. Default 100. Up to three times as many are in memory.
     pub batch_size: u32,
-    /// Most bytes of payload and headers in one claim, at least 1. Default 16 MiB. Up to twice as many are held at a
-    /// time; a message larger than that by itself is taken alone.
+    /// Maximum bytes of payloads and headers per claim, at least 1. Default 16 MiB. Up to twice as
+    /// many are in memory. A message that exceeds the limit is claimed alone.
     pub batch_bytes: u32,
-    /// Most rows of one aggregate in one claim, at least 1. Default 50. They are sent in order.
+    /// Maximum rows of one aggregate per claim, at least 1. Default 50. They are sent in order.
     pub run_length: u32,
-    /// Most consecutive messages of one aggregate in one request, 1 to 10. Default 1: strictly one after the other.
+    /// Maximum consecutive messages of one aggregate per request, 1 to 10. Default 1 (strict order).
     ///
-    /// More trades P2 for throughput of a hot aggregate: if the broker refuses an earlier one of them and accepts a
-    /// later one, there is an order gap. It is logged and counted, and the earlier one goes before anything new.
+    /// Higher values trade ordering (P2) for throughput on a hot aggregate. If the broker rejects
+    /// one message and accepts a later one, the order gap is logged and counted, and the rejected
+    /// message is sent before any new ones.
     pub group_batching: u32,
-    /// Most publish requests in flight, at least 1. Default 16.
+    /// Maximum publish requests in flight, at least 1. Default 16.
     pub concurrency: u32,
-    /// How long claimed rows are this dispatcher's. Default 60 s; 2 s to 150 s.
+    /// How long this dispatcher owns claimed rows, 2 s to 150 s. Default 60 s.
     pub lease: Duration,
     /// How long a publish request may take. Default 10 s; at most half the lease.
     pub publish_timeout: Duration,
-    /// Longest time between two searches for due rows when there were none. Default 1 s; jittered down to half.
+    /// Maximum polling interval while idle. Default 1 s. Jitter shortens it by up to half.
     pub poll_interval: Duration,
-    /// Whether to be notified of new messages and of answers at once (LISTEN and NOTIFY), and not only to poll. Default: yes. Producers
-    /// pay for the first message after a dispatcher fell asleep, and cannot PREPARE that transaction (two-phase commit).
+    /// Whether to use LISTEN/NOTIFY for new messages and resolutions, in addition to polling.
+    /// Default `true`. The first producer to write after a dispatcher goes idle pays for the NOTIFY,
+    /// and cannot PREPARE that transaction (two-phase commit).
     pub wake_up: bool,
-    /// When a failing message is given up.
+    /// The retry policy.
     pub patience: Patience,
-    /// Pauses between two tries of a destination that is down: nothing is claimed for it meanwhile. Each is drawn evenly
-    /// from zero to a ceiling that begins at `base` and doubles up to `cap`. Default 1 s and 10 s. An outage that is over
-    /// is noticed within `cap` and a publish timeout.
+    /// The circuit breaker's delay between probes. Nothing is claimed for the destination meanwhile.
+    /// Each delay is uniformly random up to a ceiling that starts at `base` (default 1 s) and
+    /// doubles up to `cap` (default 10 s). Recovery is detected within `cap` plus one publish
+    /// timeout.
     pub breaker: Backoff,
-    /// How often metrics of the table are sampled, by all dispatchers of an outbox together. Default 15 s.
+    /// The interval between samples of table metrics, shared by all dispatchers. Default 15 s.
     pub sample_interval: Duration,
-    /// Messages that have been done for longer than this are deleted, by one dispatcher of an outbox at a time. Default `None`:
-    /// they are kept. At least 5 minutes.
+    /// How long to keep done messages, at least 5 minutes. Default `None` (forever). One dispatcher
+    /// at a time purges them.
     pub retention: Option<Duration>,
     /// How long a shutdown waits for requests in flight and for the database. Default 30 s.
     pub shutdown_grace: Duration,
@@ -102,52 +105,52 @@ impl Default for DispatcherConfig {
     }
 }
 
-/// A setting that a dispatcher refuses to start with. Each sentence names the remedy.
+/// An invalid dispatcher setting. Each message includes a remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// Zero, or far too many.
+    /// The value is zero or above the maximum.
     #[error("batch size {0} is not usable: choose 1 to {MAX_BATCH_SIZE} rows")]
     BatchSize(u32),
-    /// Zero, or far too many.
+    /// The value is zero or above the maximum.
     #[error("batch bytes {0} is not usable: choose 1 to {MAX_BATCH_BYTES} bytes, for example 16777216 (16 MiB)")]
     BatchBytes(u32),
-    /// Zero.
+    /// The named setting must not be zero.
     #[error("{0} is 0: choose 1 or more")]
     Zero(&'static str),
-    /// Zero, or more than a request can carry.
+    /// The value is zero or above the maximum.
     #[error(
         "group batching {0} is not usable: choose 1 to keep strict order, or up to {MAX_GROUP_BATCHING} messages of \
          an aggregate in one request"
     )]
     GroupBatching(u32),
-    /// A publish could outlive the lease it runs under, or leave no time to wait for a free request.
+    /// The timeout exceeds half the lease, so a request could outlive it or have no time to queue.
     #[error(
         "publish timeout {} is not well under the lease {}: choose at most half of it, for example 10s and 60s",
         humantime::format_duration(*publish_timeout),
         humantime::format_duration(*lease)
     )]
     PublishTimeout {
-        /// As given.
+        /// The configured value.
         publish_timeout: Duration,
-        /// As given.
+        /// The configured value.
         lease: Duration,
     },
     /// No time would be left between the publish timeout and the end of the lease.
     #[error("lease {} is too short: choose 2s or more, for example 60s", humantime::format_duration(*.0))]
     LeaseTooShort(Duration),
-    /// A stalled worker's late duplicate could reach SQS after it forgot the first.
+    /// The lease is so long that a duplicate could arrive after the deduplication window.
     #[error(
         "lease {} is not far below the 5 minutes for which SQS drops duplicates: choose 150s or less",
         humantime::format_duration(*.0)
     )]
     Lease(Duration),
-    /// What was sent would be forgotten while it still matters.
+    /// The retention is below [`MIN_RETENTION`].
     #[error(
         "retention {} is too short: keep done messages for 5m or longer, for example 7d",
         humantime::format_duration(*.0)
     )]
     Retention(Duration),
-    /// Claims and results would leave none to maintenance.
+    /// The pool has no connection left for maintenance.
     #[error(
         "a pool of {0} connections is too small: one claims, one writes results, and maintenance needs one; choose 3 or more"
     )]
@@ -166,15 +169,15 @@ impl DispatcherConfig {
         self.lease.saturating_sub(self.publish_timeout).saturating_sub(FINALIZE_MARGIN)
     }
 
-    /// Checks what would break a promise later.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// The first setting found unusable; [`problems`](Self::problems) has them all.
+    /// Returns the first invalid setting. [`problems`](Self::problems) returns all of them.
     pub fn validate(&self) -> Result<(), ConfigError> {
         self.problems().into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// Every setting that is not usable.
+    /// All invalid settings.
     #[must_use]
     pub fn problems(&self) -> Vec<ConfigError> {
         let mut problems = Vec::new();
@@ -216,7 +219,7 @@ impl DispatcherConfig {
         problems
     }
 
-    /// The settings as checks: `lease`, and `settings` for all else. Every problem is one of its own.
+    /// Reports validation as checks named `lease` and `settings`, with one finding per problem.
     #[must_use]
     pub fn checks(&self) -> Vec<Check> {
         let (lease, settings): (Vec<_>, Vec<_>) = self.problems().into_iter().partition(ConfigError::is_of_the_lease);

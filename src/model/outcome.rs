@@ -1,44 +1,45 @@
-//! What a publisher says of one message, and what that means for its row. Pure: no clock, no network, no database.
+//! Publish outcomes and the retry policy.
 
 use std::time::Duration;
 
 use crate::message::Message;
 use crate::model::backoff::{Backoff, jitter};
 
-/// Longest error text kept on a row, in characters.
+/// Maximum length of a stored error, in characters.
 pub const MAX_ERROR_CHARS: usize = 500;
 
-/// Longest wait before a message is offered again that its destination did not take, while the destination takes others
-/// or is nowhere to be found. Where it takes none, the breaker decides when to try again.
+/// Maximum retry delay after a partial destination failure or a missing route. During a full outage,
+/// the circuit breaker schedules retries instead.
+#[doc(hidden)]
 pub const MAX_OUTAGE_WAIT: Duration = Duration::from_secs(30);
 
-/// What a destination is troubled by. Bounded, so that it can be a label.
+/// The kind of a destination failure. Also used as a metric label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Trouble {
-    /// Refused, reset, or a reply that is not the broker's.
+    /// The connection was refused or reset, or the response was malformed.
     Network,
-    /// No answer in time.
+    /// The request timed out.
     Timeout,
-    /// Too many requests: it wants fewer, not none.
+    /// The broker is rate limiting requests.
     Throttled,
-    /// The broker had an error of its own.
+    /// The broker reported an internal error.
     Internal,
-    /// There are no credentials, or they are not accepted.
+    /// The credentials are missing or invalid.
     Credentials,
-    /// The identity is known and may not do this.
+    /// The caller is authenticated but not authorized.
     Access,
-    /// The encryption key of the queue cannot be used. SQS: KMS.
+    /// The destination's encryption key (KMS) cannot be used.
     Kms,
-    /// There is no such queue, or it is not one that takes messages like ours.
+    /// The destination does not exist or is of an unsupported type.
     Queue,
-    /// What was reached is not the broker, or not as it wants to be reached.
+    /// The endpoint is not the broker, or expects another protocol.
     Endpoint,
     /// No destination is known for this aggregate type.
     Route,
 }
 
 impl Trouble {
-    /// Every trouble there is.
+    /// All variants.
     pub const ALL: [Self; 10] = [
         Self::Network,
         Self::Timeout,
@@ -52,7 +53,7 @@ impl Trouble {
         Self::Route,
     ];
 
-    /// As metrics and logs name it.
+    /// The value used in metrics and logs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -70,61 +71,64 @@ impl Trouble {
     }
 }
 
-/// What became of one message at the broker.
+/// The result of publishing one message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The broker confirmed this very message, or it is already in the state the message asks for.
+    /// The broker acknowledged this message, or is already in the requested state.
     Published {
         /// The broker's id of the accepted message, if it has one.
         broker_message_id: Option<String>,
         /// The broker's sequence number of the accepted message, if it has one.
         broker_sequence: Option<String>,
     },
-    /// The message's own fault, and it may pass: is sent again after a backoff, attempt spent; dead after the last one.
+    /// A transient failure of this message. Counts as an attempt. The message is retried after a
+    /// backoff, or becomes dead if no attempts remain.
     Backoff {
         /// What went wrong.
         error: String,
     },
-    /// Not a failure: the business is not ready for it yet. Goes again after `delay`, attempt refunded; dead past the
-    /// maximum age.
+    /// The application is not ready for this message. Does not count as an attempt. The message is
+    /// retried after `delay`, or becomes dead past the maximum age.
     Defer {
         /// How long to wait.
         delay: Duration,
         /// What it waits for.
         reason: String,
     },
-    /// The message can never be accepted: dead at once, which gates its aggregate (P3).
+    /// The message can never be accepted. It becomes dead immediately and gates its aggregate (P3).
     Permanent {
         /// What went wrong.
         error: String,
     },
-    /// The destination's fault: is sent again, attempt refunded, however long it lasts (P7). If the destination takes
-    /// nothing else either, its breaker opens; if it is [`Throttled`](Trouble::Throttled), requests to it are paced.
+    /// A destination failure. Does not count as an attempt, and is retried indefinitely (P7). The
+    /// circuit breaker opens if no other request succeeds. [`Throttled`](Trouble::Throttled) reduces
+    /// the request rate instead.
     Unavailable {
-        /// What the destination is troubled by.
+        /// The kind of failure.
         trouble: Trouble,
         /// What went wrong.
         error: String,
     },
-    /// No answer in time. The dispatcher decides whose fault it is: the message's (`Backoff`) if it was sent by itself and
-    /// the destination accepted others meanwhile, the destination's (`Unavailable`) otherwise.
+    /// The request timed out. Treated as `Backoff` if the message was sent alone while the
+    /// destination accepted others, and as `Unavailable` otherwise.
     TimedOut {
         /// What went wrong.
         error: String,
     },
-    /// Nobody thought of this one. The row is left to its lease, attempt spent, and the log is loud: hiding a bug
-    /// behind retries would be worse.
+    /// An unexpected failure. Counts as an attempt and is logged as an error. The message waits for
+    /// its lease to expire, so that fast retries do not hide a bug.
     Unclassified {
         /// What went wrong.
         error: String,
     },
-    /// Not sent, because a message of its aggregate before it in the request was not published, and to send this one
-    /// would have broken the order. Handed back, attempt refunded. Of any other message it counts as `Unclassified`.
+    /// Withheld to preserve order, because an earlier message of its aggregate in this request was
+    /// not published. The message is released, and this does not count as an attempt. Treated as
+    /// `Unclassified` if there is no such earlier message.
     Untried,
 }
 
 impl Outcome {
-    /// `Published` without a word from the broker.
+    /// `Published` without a broker message id or sequence number.
     #[must_use]
     pub const fn published() -> Self {
         Self::Published { broker_message_id: None, broker_sequence: None }
@@ -136,7 +140,7 @@ impl Outcome {
         matches!(self, Self::Published { .. })
     }
 
-    /// The class, as metrics and logs name it.
+    /// The outcome's name in metrics and logs.
     #[must_use]
     pub const fn class(&self) -> &'static str {
         match self {
@@ -152,8 +156,9 @@ impl Outcome {
     }
 }
 
-/// What a finalize writes for one row.
+/// The state to store for a row after an attempt.
 #[derive(Clone, Debug, PartialEq)]
+#[doc(hidden)]
 pub enum Verdict {
     /// `done`.
     Done {
@@ -162,14 +167,14 @@ pub enum Verdict {
         /// Kept for audit.
         broker_sequence: Option<String>,
     },
-    /// `pending` after `delay`, attempt spent.
+    /// `pending` after `delay`. Counts as an attempt.
     Backoff {
         /// Time from the finalize, by the database clock.
         delay: Duration,
         /// Goes to `last_error`.
         error: String,
     },
-    /// `pending` after `delay`, attempt refunded.
+    /// `pending` after `delay`. Does not count as an attempt.
     Defer {
         /// Time from the finalize, by the database clock.
         delay: Duration,
@@ -183,7 +188,7 @@ pub enum Verdict {
     },
 }
 
-/// When patience ends.
+/// The retry policy: delays between attempts, and when a message becomes dead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Patience {
     /// Attempts after which a failing message is dead. Default 12.
@@ -201,11 +206,12 @@ impl Default for Patience {
 }
 
 impl Patience {
-    /// Turns an outcome into a verdict. `None`: there is none, since nobody knows what happened or nothing did.
+    /// Converts an outcome to a verdict, or to `None` if it is unclassified or untried.
     ///
-    /// `wait` is the longest time, up to [`MAX_OUTAGE_WAIT`], until a message is due again that its destination did not
-    /// take. Zero where a breaker holds it back.
+    /// `wait` is the maximum retry delay after a destination failure, capped at [`MAX_OUTAGE_WAIT`].
+    /// It is zero when the circuit breaker delays the retry.
     #[must_use]
+    #[doc(hidden)]
     pub fn verdict(&self, message: &Message, outcome: Outcome, wait: Duration) -> Option<Verdict> {
         let attempts = u32::try_from(message.attempts).unwrap_or(0);
         match outcome {

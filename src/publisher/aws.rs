@@ -1,5 +1,4 @@
-//! What SQS and SNS have in common: the settings of the SDK, requests of up to ten entries, and what an answer says of each. Types of the SDK
-//! stay here and in the publishers that use this.
+//! Code shared by SQS and SNS: SDK configuration, batching, error classification and checks.
 
 use crate::sendable::MAX_BYTES;
 
@@ -15,7 +14,7 @@ pub(super) mod retry;
 pub(super) mod routes;
 pub(super) mod tries;
 
-/// Most entries of a request.
+/// Maximum entries per request.
 pub(super) const MAX_ENTRIES: usize = 10;
 
 /// A limit in bytes as a queue or a topic reports it.

@@ -1,18 +1,19 @@
-//! How many waiting messages fit into one request.
+//! Batch size limits.
 
-/// What one request can carry.
+/// The limits of one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Most messages. SQS: 10.
+    /// Maximum number of messages. SQS: 10.
     pub entries: usize,
-    /// Most bytes of all messages together. SQS: 1 MiB.
+    /// Maximum total size in bytes. SQS: 1 MiB.
     pub bytes: usize,
 }
 
 impl Limits {
-    /// How many messages from the front of a queue fit into one request, given their sizes in order.
+    /// How many leading messages fit into one request, given their sizes in order.
     ///
-    /// At least one if there is any: a message that is too large by itself must still be refused by name.
+    /// The first always fits, so that an oversized message reaches the publisher and is rejected.
+    #[doc(hidden)]
     pub fn fit(self, sizes: impl IntoIterator<Item = usize>) -> usize {
         let mut bytes = 0usize;
         sizes

@@ -1,4 +1,4 @@
-//! A publisher that writes each message as a line of JSON, to standard output or a file. For tests and laptops without a queue.
+//! A publisher that writes JSON Lines to standard output or a file, for tests and development.
 
 use std::collections::HashSet;
 use std::fs::{File, OpenOptions};
@@ -18,8 +18,10 @@ use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
 use crate::sendable::MAX_BYTES;
 
-/// Takes what SQS would take, and refuses what SQS would refuse. A line is an object with `id`, `aggregate_id`, `aggregate_type`,
-/// `event_type`, `created_at`, `headers` and `payload`. Clones write to the same place.
+/// Writes one JSON object per message, after applying the validation rules of SQS.
+///
+/// The keys are `id`, `aggregate_id`, `aggregate_type`, `event_type`, `created_at`, `headers` and
+/// `payload`. Clones share the output.
 #[derive(Clone, Debug)]
 pub struct LinePublisher {
     destination: Destination,
@@ -40,18 +42,18 @@ struct Line<'a> {
 }
 
 impl LinePublisher {
-    /// To standard output, where nothing else should be written then.
+    /// Writes to standard output, which should have no other writer.
     ///
     /// # Errors
-    /// There is none.
+    /// Standard output is not open.
     pub fn to_stdout() -> io::Result<Self> {
         Ok(Self::to("stdout", io::stdout().as_fd().try_clone_to_owned()?.into()))
     }
 
-    /// To the end of this file, which is created if there is none.
+    /// Appends to a file, creating it if necessary.
     ///
     /// # Errors
-    /// It cannot be opened or created.
+    /// The file cannot be opened or created.
     pub fn to_file(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().append(true).create(true).open(path)?;
         Ok(Self::to(&path.to_string_lossy(), file))
@@ -62,12 +64,12 @@ impl LinePublisher {
         Self { destination: Destination::new(name), file, unread }
     }
 
-    /// Ends when it has turned out that nobody reads a pipe any more. No later message can be written.
+    /// Completes when a write fails with a broken pipe. No further messages can be written.
     pub async fn unread(&self) {
         self.unread.cancelled().await;
     }
 
-    /// Whether nobody reads the pipe any more.
+    /// Whether a write has failed with a broken pipe.
     #[must_use]
     pub fn is_unread(&self) -> bool {
         self.unread.is_cancelled()
@@ -127,7 +129,7 @@ impl Publisher for LinePublisher {
         vec![self.destination.clone()]
     }
 
-    /// Those of SQS, so that messages come in the same portions.
+    /// The limits of SQS, so that batches have the same size.
     fn limits(&self, _destination: &Destination) -> Limits {
         Limits { entries: 10, bytes: MAX_BYTES }
     }

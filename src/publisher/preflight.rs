@@ -1,7 +1,8 @@
-//! What SQS would refuse, found before a request is spent on it; of a topic, too, since queues are behind it. Pure.
+//! Validates messages against the rules of SQS before sending. They also apply to topics, which
+//! deliver to queues.
 //!
-//! The rules are in `crate::sendable`, which the producer's side follows as well; what gets here in spite of it was
-//! inserted by hand, or does not fit into this very queue.
+//! Producers apply the same rules (`crate::sendable`). A message that fails here was inserted
+//! directly, or exceeds its destination's size limit.
 
 use serde::Deserialize;
 use serde::de::{Deserializer as _, MapAccess, Visitor};
@@ -55,7 +56,8 @@ impl Unsendable {
     }
 }
 
-/// The headers of a message that SQS can accept. `limit`: the most bytes that a message may have, by the rule `of` this queue or topic.
+/// Validates a message and returns its headers. `limit` is the destination's maximum message size,
+/// and `of` is `queue` or `topic`.
 pub(crate) fn check(message: &Message, limit: usize, of: &'static str) -> Result<Vec<(String, String)>, Unsendable> {
     check_aggregate_id(&message.aggregate_id)?;
     // first of what is costly: a huge payload is not worth reading to its end

@@ -1,4 +1,4 @@
-//! What an SQS queue URL says by itself, before anyone is asked.
+//! Validates SQS queue URLs and derives their region and endpoint.
 
 /// A URL that could name a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,7 +10,7 @@ pub(crate) struct QueueUrl<'a> {
 }
 
 impl<'a> QueueUrl<'a> {
-    /// Takes a URL apart. The error says what is wrong, as the end of a sentence.
+    /// The error is a sentence fragment that describes the problem.
     pub(crate) fn parse(url: &'a str) -> Result<Self, &'static str> {
         let Some(rest) = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")) else {
             return Err("does not begin with https:// or http://");
@@ -88,7 +88,7 @@ fn looks_like_a_region(text: &str) -> bool {
     })
 }
 
-/// The URL as an error may show it: without user name, password, query and fragment, which can be secret.
+/// Redacts user name, password, query and fragment. Must also work on malformed URLs.
 pub(crate) fn shown(url: &str) -> String {
     let url = url.split(['?', '#']).next().unwrap_or_default();
     let (scheme, rest) = url.split_once("://").map_or(("", url), |(scheme, rest)| (scheme, rest));

@@ -1,4 +1,4 @@
-//! A publisher in memory that records what it accepted, and fails as scripted. For tests, yours and ours.
+//! An in-memory publisher for tests, with scripted failures.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,7 +7,7 @@ use super::{Destination, Limits, Publisher};
 use crate::message::{Message, MessageId};
 use crate::model::outcome::Outcome;
 
-/// Accepts every message, except where a script says otherwise. Clones share the record.
+/// Accepts and records every message, unless another outcome is scripted. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub struct RecordingPublisher {
     state: Arc<Mutex<State>>,
@@ -27,12 +27,12 @@ impl RecordingPublisher {
         Self::default()
     }
 
-    /// The next tries of this message end so, one after the other; after that it is accepted.
+    /// Queues outcomes for the message's next attempts. Once they are used up, it is accepted.
     pub fn script(&self, id: MessageId, outcomes: impl IntoIterator<Item = Outcome>) {
         self.with(|state| state.scripts.entry(id).or_default().extend(outcomes));
     }
 
-    /// Every message accepted so far, in the order of acceptance; one accepted twice is there twice.
+    /// All accepted messages in order, including duplicates.
     #[must_use]
     pub fn accepted(&self) -> Vec<Message> {
         self.with(|state| state.accepted.clone())
@@ -44,7 +44,7 @@ impl RecordingPublisher {
         self.with(|state| state.accepted.iter().map(|message| message.id).collect())
     }
 
-    /// The ids of every request so far, failed ones included, in the order of arrival.
+    /// The message ids of each request in order, including failed requests.
     #[must_use]
     pub fn requests(&self) -> Vec<Vec<MessageId>> {
         self.with(|state| state.requests.clone())

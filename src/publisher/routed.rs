@@ -1,4 +1,4 @@
-//! Queues and topics side by side.
+//! A publisher for a mix of queues and topics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,20 +10,20 @@ use crate::message::Message;
 use crate::model::check::Check;
 use crate::model::outcome::Outcome;
 
-/// Sends each message to the SQS FIFO queue or the SNS FIFO topic that its aggregate type is routed to: a topic has an ARN, a queue a URL.
+/// Routes each message by aggregate type to an SQS FIFO queue (URL) or an SNS FIFO topic (ARN).
 #[derive(Clone, Debug)]
 pub struct RoutedPublisher {
     queues: Option<SqsPublisher>,
     topics: Option<SnsPublisher>,
 }
 
-/// A start was refused, or a queue or topic cannot be used now.
+/// The configuration is invalid, or a destination is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RouteError {
-    /// Of a queue.
+    /// An SQS error.
     #[error(transparent)]
     Queue(#[from] SqsError),
-    /// Of a topic.
+    /// An SNS error.
     #[error(transparent)]
     Topic(#[from] SnsError),
 }
@@ -33,7 +33,7 @@ fn is_topic(place: &str) -> bool {
     place.starts_with("arn:")
 }
 
-/// The routes to queues, and those to topics. Where there is none at all, it is for queues to say so.
+/// Splits routes into queues and topics. Empty routes go to SQS, which reports the error.
 fn split(routes: &Routes) -> (Option<Routes>, Option<Routes>) {
     match routes {
         Routes::All(place) if is_topic(place) => (None, Some(routes.clone())),
@@ -49,10 +49,10 @@ fn split(routes: &Routes) -> (Option<Routes>, Option<Routes>) {
 }
 
 impl RoutedPublisher {
-    /// As [`SqsPublisher::connect_lazy`] and [`SnsPublisher::connect_lazy`]: refuses only what can never work, and asks nobody.
+    /// Validates the configuration without contacting SQS or SNS.
     ///
     /// # Errors
-    /// As theirs.
+    /// See [`SqsPublisher::connect_lazy`] and [`SnsPublisher::connect_lazy`].
     pub async fn connect_lazy(routes: &Routes, source: &str, publish_timeout: Duration) -> Result<Self, RouteError> {
         let (queues, topics) = split(routes);
         let queues = match queues {
@@ -72,8 +72,8 @@ impl RoutedPublisher {
         Self { topics: self.topics.map(SnsPublisher::with_safe_attributes), ..self }
     }
 
-    /// Asks for every queue and topic that has not answered yet. Returns those that cannot be used now, with the reason; none: each has
-    /// answered at least once. Over within 15 s.
+    /// Concurrently contacts every destination that has not been reached yet, and returns the
+    /// failures. An empty result means that each has responded at least once. Takes at most 15 s.
     pub async fn reach(&self) -> Vec<(Destination, RouteError)> {
         let queues = async {
             match &self.queues {
@@ -92,7 +92,7 @@ impl RoutedPublisher {
         queues.chain(topics.into_iter().map(|(destination, error)| (destination, error.into()))).collect()
     }
 
-    /// As [`SqsPublisher::checks`] and [`SnsPublisher::checks`]; what holds for both is reported once.
+    /// Runs [`SqsPublisher::checks`] and [`SnsPublisher::checks`], omitting duplicate findings.
     pub async fn checks(routes: &Routes, publish_timeout: Duration, expected_rate: Option<u32>) -> Vec<Check> {
         let (queues, topics) = split(routes);
         let mut found = match &queues {

@@ -1,4 +1,4 @@
-//! The publisher for Amazon SNS FIFO topics, which pass each message on to the FIFO queues that are subscribed.
+//! The publisher for Amazon SNS FIFO topics, which fan out to subscribed FIFO queues.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -36,8 +36,8 @@ use topic::Topics;
 
 /// Sends to SNS FIFO topics. Clones share one client.
 ///
-/// A message has the group, the deduplication id, the body and the attributes that [`SqsPublisher`](super::SqsPublisher) gives it, and queues
-/// behind the topic get them unchanged if their subscriptions have raw delivery.
+/// Group id, deduplication id, body and attributes are the same as for
+/// [`SqsPublisher`](super::SqsPublisher). Subscriptions with raw delivery receive them unchanged.
 #[derive(Clone)]
 pub struct SnsPublisher {
     shared: Arc<Shared>,
@@ -49,7 +49,7 @@ struct Shared {
     exposures: BTreeMap<Destination, Exposure>,
 }
 
-/// The client is left out: it knows credentials.
+/// Omits the client, which contains credentials.
 impl fmt::Debug for SnsPublisher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SnsPublisher")
@@ -60,22 +60,24 @@ impl fmt::Debug for SnsPublisher {
 }
 
 impl SnsPublisher {
-    /// Loads region, credentials and endpoint by the AWS default chain and checks every topic. Where no region is configured, it is that of
-    /// the ARN.
+    /// Loads region, credentials and endpoint from the AWS default chain, and checks every topic.
+    /// The region defaults to the one in the ARN.
     ///
-    /// `source` and `publish_timeout` mean what they mean to [`SqsPublisher::connect`](super::SqsPublisher::connect).
+    /// For `source` and `publish_timeout`, see
+    /// [`SqsPublisher::connect`](super::SqsPublisher::connect).
     ///
     /// # Errors
-    /// There is no region or no credentials, an ARN is not that of a FIFO topic in this region, or a topic is missing or not to be read.
-    /// Each error is one sentence with the remedy, and shows no credentials.
+    /// The region or credentials are missing, an ARN does not name a FIFO topic in the region, or a
+    /// topic is missing or inaccessible. Errors include a remedy and never contain credentials.
     pub async fn connect(routes: Routes, source: &str, publish_timeout: Duration) -> Result<Self, SnsError> {
         connect::connect(None, &routes, source, publish_timeout).await
     }
 
-    /// As [`connect`](Self::connect), at this endpoint and no other: a VPC endpoint, or a stand-in for tests.
+    /// Like [`connect`](Self::connect), with an explicit endpoint such as a VPC endpoint or an
+    /// emulator.
     ///
     /// # Errors
-    /// As [`connect`](Self::connect).
+    /// See [`connect`](Self::connect).
     pub async fn connect_at(
         endpoint: &str,
         routes: Routes,
@@ -85,21 +87,23 @@ impl SnsPublisher {
         connect::connect(Some(endpoint), &routes, source, publish_timeout).await
     }
 
-    /// As [`connect`](Self::connect), but refuses only what can never work: nobody is asked for a topic or for credentials.
+    /// Like [`connect`](Self::connect), but does not load credentials or contact SNS.
     ///
-    /// Until a topic has answered once, its messages are [`Unavailable`](Outcome::Unavailable), and those of others flow.
-    /// [`reach`](Self::reach) asks at once.
+    /// Topic attributes are read before the first send, or by [`reach`](Self::reach). Until that
+    /// succeeds, the topic's messages are [`Unavailable`](Outcome::Unavailable). Other topics are
+    /// unaffected.
     ///
     /// # Errors
-    /// There is no region or no certificate authority, or an ARN is not that of a FIFO topic in this region.
+    /// The region or CA certificates are missing, or an ARN does not name a FIFO topic in the
+    /// region.
     pub async fn connect_lazy(routes: Routes, source: &str, publish_timeout: Duration) -> Result<Self, SnsError> {
         connect::connect_lazy(None, &routes, source, publish_timeout).await
     }
 
-    /// As [`connect_lazy`](Self::connect_lazy), at this endpoint and no other.
+    /// Like [`connect_lazy`](Self::connect_lazy), with an explicit endpoint.
     ///
     /// # Errors
-    /// As [`connect_lazy`](Self::connect_lazy).
+    /// See [`connect_lazy`](Self::connect_lazy).
     pub async fn connect_lazy_at(
         endpoint: &str,
         routes: Routes,
@@ -120,8 +124,8 @@ impl SnsPublisher {
         Self { batches: Arc::new(Batches::new(topics, &self.batches.source)), ..self }
     }
 
-    /// Asks for every topic that has not answered yet, side by side. Returns those that cannot be used now, with the reason; none: each has
-    /// answered at least once. Over within 15 s.
+    /// Concurrently contacts every destination that has not been reached yet, and returns the
+    /// failures. An empty result means that each has responded at least once. Takes at most 15 s.
     pub async fn reach(&self) -> Vec<(Destination, SnsError)> {
         let asked = self.batches.service.limits.iter().map(|(destination, topic)| async {
             topic.max_bytes().await.err().map(|unusable| (destination.clone(), unusable.error))
@@ -129,16 +133,17 @@ impl SnsPublisher {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Checks credentials, every topic, its subscriptions and their queues; sends nothing. Over within 80 s.
-    /// The warning `unsafe attributes` does not apply [`with_safe_attributes`](Self::with_safe_attributes).
+    /// Checks the credentials, every topic, its subscriptions and their queues. Publishes nothing,
+    /// and takes at most 80 s. Ignore the `unsafe attributes` warning if you use
+    /// [`with_safe_attributes`](Self::with_safe_attributes).
     ///
-    /// Whether a message may be sent is asked by a request that SNS has to refuse after it has let the caller in: one without a group id.
-    /// `expected_rate` is that of the busiest topic, in messages a second.
+    /// Send permission is tested with a message that has no group id, which SNS rejects after
+    /// authorization. `expected_rate` is in messages per second for the busiest topic.
     pub async fn checks(routes: &Routes, publish_timeout: Duration, expected_rate: Option<u32>) -> Vec<Check> {
         check::checks(None, routes, publish_timeout, expected_rate).await
     }
 
-    /// As [`checks`](Self::checks), at this endpoint and no other.
+    /// Like [`checks`](Self::checks), with an explicit endpoint.
     pub async fn checks_at(
         endpoint: &str,
         routes: &Routes,
@@ -162,7 +167,7 @@ impl Publisher for SnsPublisher {
         self.shared.targets.aggregate_types(destination)
     }
 
-    /// What a topic takes in a message, all messages of a request may have together.
+    /// The topic's message size limit also applies to the request as a whole.
     fn limits(&self, destination: &Destination) -> Limits {
         let topic = self.batches.service.limits.get(destination);
         Limits { entries: MAX_ENTRIES, bytes: topic.and_then(super::aws::asked::Asked::known).unwrap_or(DEFAULT_BYTES) }

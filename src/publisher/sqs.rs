@@ -1,4 +1,4 @@
-//! The publisher for Amazon SQS FIFO queues. AWS types stay in this file and the ones below it.
+//! The publisher for Amazon SQS FIFO queues.
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,10 +35,10 @@ pub(super) use connect::check_source;
 pub use error::SqsError;
 use queue::Queues;
 
-/// Credentials and region of the AWS default chain, for what the program signs itself. Not part of the interface: its types are the SDK's.
+/// Credentials and region from the AWS default chain. Internal: it exposes SDK types.
 ///
 /// # Errors
-/// There are no credentials. The error is one sentence with the remedy, and shows none.
+/// No credentials were found.
 #[doc(hidden)]
 pub async fn identity() -> Result<(aws_sdk_sqs::config::Credentials, Option<String>), SqsError> {
     connect::check_authorities()?;
@@ -46,8 +46,9 @@ pub async fn identity() -> Result<(aws_sdk_sqs::config::Credentials, Option<Stri
     Ok((credentials(&config).await.ok_or(SqsError::NoCredentials)?, config.region().map(ToString::to_string)))
 }
 
-/// Whether a message that died of this error was never taken by SQS or SNS: it was not sent, or refused for its contents.
+/// Whether a stored `last_error` reports a rejection, by preflight validation or by SQS or SNS.
 #[must_use]
+#[doc(hidden)]
 pub fn is_refusal(last_error: &str) -> bool {
     let is_refused = |service: &str| last_error.strip_prefix(service).is_some_and(|text| text.starts_with(REFUSED));
     last_error.starts_with(UNSENDABLE) || is_refused("SQS") || is_refused("SNS")
@@ -55,9 +56,10 @@ pub fn is_refusal(last_error: &str) -> bool {
 
 /// Sends to SQS FIFO queues. Clones share one client.
 ///
-/// The aggregate id is the message group id and `{source}-{row id}` the deduplication id. The body is the payload,
-/// byte for byte. Attributes: `outbox-id` (Number), `event-type`, `aggregate-type`, then the headers (String); and, unless there are
-/// seven headers, one of that name, or no byte to spare, `created-at` (String).
+/// The message group id is the aggregate id, the deduplication id is `{source}-{row id}`, and the
+/// body is the unmodified payload. The attributes are `outbox-id` (Number), `event-type`,
+/// `aggregate-type`, `created-at` and the headers (all String). `created-at` is omitted if there are
+/// seven headers, if a header has that name, or if it would exceed the size limit.
 #[derive(Clone)]
 pub struct SqsPublisher {
     shared: Arc<Shared>,
@@ -68,7 +70,7 @@ struct Shared {
     batches: Batches<Queues>,
 }
 
-/// The client is left out: it knows credentials.
+/// Omits the client, which contains credentials.
 impl fmt::Debug for SqsPublisher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Shared { targets, batches } = &*self.shared;
@@ -80,25 +82,27 @@ impl fmt::Debug for SqsPublisher {
 }
 
 impl SqsPublisher {
-    /// Loads region, credentials and endpoint by the AWS default chain and checks every queue.
+    /// Loads region, credentials and endpoint from the AWS default chain, and checks every queue.
     ///
-    /// Where no endpoint is configured (`AWS_ENDPOINT_URL_SQS`), requests go to the host that the queue's URL names, be it a
-    /// VPC endpoint or a stand-in for tests. Where no region is configured, it is that of the URL.
+    /// The endpoint (`AWS_ENDPOINT_URL_SQS`) defaults to the host of the queue URL, which may be a
+    /// VPC endpoint or an emulator. The region defaults to the one in the URL.
     ///
-    /// `source` names this outbox: two outboxes may feed one queue if their names differ. 1-107 ASCII letters, digits
-    /// and punctuation. A request with the SDK's own retry takes less than `publish_timeout`.
+    /// `source` prefixes deduplication ids, so outboxes that share a queue need different sources.
+    /// It consists of 1-107 ASCII letters, digits and punctuation. Each request, including the SDK's
+    /// retry, completes within `publish_timeout`.
     ///
     /// # Errors
-    /// There is no region or no credentials, a URL is not that of a queue in this region, or a queue is missing, not
-    /// FIFO or not to be read. Each error is one sentence with the remedy, and shows no credentials.
+    /// The region or credentials are missing, a URL is invalid or in another region, or a queue is
+    /// missing, inaccessible or not FIFO. Errors include a remedy and never contain credentials.
     pub async fn connect(routes: Routes, source: &str, publish_timeout: Duration) -> Result<Self, SqsError> {
         connect::connect(None, &routes, source, publish_timeout).await
     }
 
-    /// As [`connect`](Self::connect), at this endpoint and no other: a VPC endpoint, or a stand-in for tests.
+    /// Like [`connect`](Self::connect), with an explicit endpoint such as a VPC endpoint or an
+    /// emulator.
     ///
     /// # Errors
-    /// As [`connect`](Self::connect).
+    /// See [`connect`](Self::connect).
     pub async fn connect_at(
         endpoint: &str,
         routes: Routes,
@@ -108,22 +112,23 @@ impl SqsPublisher {
         connect::connect(Some(endpoint), &routes, source, publish_timeout).await
     }
 
-    /// As [`connect`](Self::connect), but refuses only what can never work: routes, source name and region are checked,
-    /// and nobody is asked for a queue or for credentials.
+    /// Like [`connect`](Self::connect), but validates only the routes, source and region. It does
+    /// not load credentials or contact SQS.
     ///
-    /// What has to be known of a queue is read before the first message goes there. Until that succeeds, its messages are
-    /// [`Unavailable`](Outcome::Unavailable), and those of other queues flow. [`reach`](Self::reach) asks at once.
+    /// Queue attributes are read before the first send, or by [`reach`](Self::reach). Until that
+    /// succeeds, the queue's messages are [`Unavailable`](Outcome::Unavailable). Other queues are
+    /// unaffected.
     ///
     /// # Errors
-    /// There is no region or no certificate authority, or a URL is not that of a FIFO queue in this region.
+    /// The region or CA certificates are missing, or a URL does not name a FIFO queue in the region.
     pub async fn connect_lazy(routes: Routes, source: &str, publish_timeout: Duration) -> Result<Self, SqsError> {
         connect::connect_lazy(None, &routes, source, publish_timeout).await
     }
 
-    /// As [`connect_lazy`](Self::connect_lazy), at this endpoint and no other.
+    /// Like [`connect_lazy`](Self::connect_lazy), with an explicit endpoint.
     ///
     /// # Errors
-    /// As [`connect_lazy`](Self::connect_lazy).
+    /// See [`connect_lazy`](Self::connect_lazy).
     pub async fn connect_lazy_at(
         endpoint: &str,
         routes: Routes,
@@ -133,8 +138,8 @@ impl SqsPublisher {
         connect::connect_lazy(Some(endpoint), &routes, source, publish_timeout).await
     }
 
-    /// Asks for every queue that has not answered yet, side by side. Returns those that cannot be used now, with the reason;
-    /// none: each has answered at least once. Over within 15 s.
+    /// Concurrently contacts every destination that has not been reached yet, and returns the
+    /// failures. An empty result means that each has responded at least once. Takes at most 15 s.
     pub async fn reach(&self) -> Vec<(Destination, SqsError)> {
         let asked = self.shared.batches.service.queues.iter().map(|(destination, queue)| async {
             queue.asked.max_bytes().await.err().map(|unusable| (destination.clone(), unusable.error))
@@ -142,15 +147,16 @@ impl SqsPublisher {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Checks credentials and every queue, all of them, whatever is wrong with one; sends nothing. Over within 45 s.
+    /// Checks the credentials and every queue, continuing after failures. Publishes nothing, and
+    /// takes at most 45 s.
     ///
-    /// Whether a message may be sent is asked by a request that SQS has to refuse after it has let the caller in: one
-    /// without a group id. `expected_rate` is that of the busiest queue, in messages a second.
+    /// Send permission is tested with a message that has no group id, which SQS rejects after
+    /// authorization. `expected_rate` is in messages per second for the busiest queue.
     pub async fn checks(routes: &Routes, publish_timeout: Duration, expected_rate: Option<u32>) -> Vec<Check> {
         check::checks(None, routes, publish_timeout, expected_rate).await
     }
 
-    /// As [`checks`](Self::checks), at this endpoint and no other.
+    /// Like [`checks`](Self::checks), with an explicit endpoint.
     pub async fn checks_at(
         endpoint: &str,
         routes: &Routes,
@@ -160,17 +166,19 @@ impl SqsPublisher {
         check::checks(Some(endpoint), routes, publish_timeout, expected_rate).await
     }
 
-    /// About how many messages a queue of any kind holds: those that wait, those that consumers have received, and delayed ones. SQS counts them
-    /// with a delay of up to a minute.
+    /// The approximate number of visible, in-flight and delayed messages in a FIFO or standard
+    /// queue. The count can lag by up to a minute.
     ///
     /// # Errors
-    /// The URL is malformed, or the queue cannot be asked now.
+    /// The URL is malformed, or the queue cannot be queried.
+    #[doc(hidden)]
     pub async fn waiting(url: &str) -> Result<u64, SqsError> {
         check::waiting(url).await
     }
 
-    /// Whether this can be the `source` of [`connect`](Self::connect).
+    /// Validates the `source` argument of [`connect`](Self::connect).
     #[must_use]
+    #[doc(hidden)]
     pub fn check_source(source: &str) -> Check {
         check::source(source)
     }
@@ -189,7 +197,7 @@ impl Publisher for SqsPublisher {
         self.shared.targets.aggregate_types(destination)
     }
 
-    /// The same for every queue: its `MaximumMessageSize` is about single messages.
+    /// The same for every queue: `MaximumMessageSize` applies to individual messages.
     fn limits(&self, _destination: &Destination) -> Limits {
         Limits { entries: MAX_ENTRIES, bytes: MAX_BYTES }
     }

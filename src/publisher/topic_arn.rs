@@ -1,4 +1,4 @@
-//! What the ARN of an SNS topic says by itself, before anyone is asked.
+//! Parses SNS topic ARNs.
 
 /// An ARN that could name a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -8,7 +8,7 @@ pub(crate) struct TopicArn<'a> {
 }
 
 impl<'a> TopicArn<'a> {
-    /// Takes an ARN apart. The error says what is wrong, as the end of a sentence.
+    /// The error is a sentence fragment that describes the problem.
     pub(crate) fn parse(arn: &'a str) -> Result<Self, &'static str> {
         if !arn.bytes().all(|b| b.is_ascii_graphic()) {
             return Err("holds a space or a character outside ASCII");

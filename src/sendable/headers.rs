@@ -1,13 +1,13 @@
-//! Headers as JSON text, as a person writes them into a file. Pure.
+//! Validates headers given as JSON.
 
 use std::collections::BTreeMap;
 
 use super::{InvalidMessage, check_attributes};
 
-/// Whether `headers`, a JSON text, can be stored and sent, whatever the payload beside them is.
+/// Validates JSON headers, independently of the payload.
 ///
 /// # Errors
-/// They are not one JSON object of texts, or hold what PostgreSQL or SQS refuses.
+/// They are not a JSON object with string values, or PostgreSQL or SQS would reject them.
 pub fn check_headers(headers: &str) -> Result<(), InvalidMessage> {
     let headers: BTreeMap<String, String> =
         serde_json::from_str(headers).map_err(|_what_it_holds| InvalidMessage::HeadersNotTexts)?;

@@ -2,10 +2,11 @@
 
 use super::{InvalidMessage, MAX_BYTES, refused_character};
 
-/// Whether `payload` can be stored and sent, whatever the headers beside it are.
+/// Validates a payload, independently of the headers.
 ///
 /// # Errors
-/// It is not one JSON value, holds what PostgreSQL or SQS refuses, or is larger than any queue takes.
+/// It is not a single JSON value, contains a character that PostgreSQL or SQS rejects, or exceeds
+/// the maximum SQS message size.
 pub fn check_payload(payload: &str) -> Result<(), InvalidMessage> {
     let size = payload_size(payload)?;
     if size > MAX_BYTES { Err(InvalidMessage::TooLarge { size }) } else { Ok(()) }

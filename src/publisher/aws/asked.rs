@@ -1,4 +1,4 @@
-//! What has to be known of a queue or a topic before the first message goes there.
+//! Fetches and caches a destination's message size limit.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -10,17 +10,17 @@ use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::preflight;
 use crate::sendable::MAX_BYTES;
 
-/// The most bytes that a message may have there; asked once, by whoever sends first.
+/// The maximum message size in bytes, fetched on first use.
 pub(crate) struct Asked<E> {
     question: Box<dyn Fn() -> BoxFuture<'static, Answer<E>> + Send + Sync>,
-    /// Everybody who needs the answer waits for the same one. A refusal is forgotten at the next try.
+    /// Shared by concurrent callers. Failures are not cached.
     asked: Mutex<Option<Asking<E>>>,
 }
 
 type Answer<E> = Result<usize, Unusable<E>>;
 type Asking<E> = Shared<BoxFuture<'static, Answer<E>>>;
 
-/// Why nothing can be sent there. Not for ever: it can be mended while this runs.
+/// Why a destination is currently unavailable.
 #[derive(Clone, Debug)]
 pub(crate) struct Unusable<E> {
     pub(crate) trouble: Trouble,
@@ -28,7 +28,7 @@ pub(crate) struct Unusable<E> {
 }
 
 impl<E: Clone> Asked<E> {
-    /// `question` is over within 15 s.
+    /// `fetch` must complete within 15 s.
     pub(crate) fn new<F>(question: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Answer<E>> + Send + 'static,
@@ -36,13 +36,12 @@ impl<E: Clone> Asked<E> {
         Self { question: Box::new(move || question().boxed()), asked: Mutex::new(None) }
     }
 
-    /// Asks unless there was an answer before.
+    /// Returns the cached limit, or fetches it.
     pub(crate) fn max_bytes(&self) -> Asking<E> {
         self.ask(|answer| !matches!(answer, Some(Err(_))))
     }
 
-    /// As of now, if one of these messages has more than was known: somebody may have raised the limit since, and the message would be
-    /// dead for one that is gone.
+    /// Refreshes the limit if a message exceeds it, so that a stale limit cannot make it dead.
     pub(crate) async fn max_bytes_for(&self, messages: &[Message]) -> Answer<E> {
         let limit = self.max_bytes().await?;
         let is_too_large = |message| preflight::size(message) > limit;
@@ -53,14 +52,14 @@ impl<E: Clone> Asked<E> {
         }
     }
 
-    /// The answer, if there was one.
+    /// The cached limit.
     #[cfg(feature = "sns")]
     pub(crate) fn known(&self) -> Option<usize> {
         let asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
         asked.as_ref()?.peek()?.as_ref().ok().copied()
     }
 
-    /// Asks, unless what was asked before will do.
+    /// Starts a lookup unless the previous one is reusable.
     fn ask(&self, will_do: impl Fn(Option<&Answer<E>>) -> bool) -> Asking<E> {
         let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
         match &*asked {
@@ -71,7 +70,7 @@ impl<E: Clone> Asked<E> {
 }
 
 impl<E: ToString> Unusable<E> {
-    /// Of every message that was to go there: none of them is at fault.
+    /// The outcome for every message to this destination.
     pub(crate) fn outcome(&self) -> Outcome {
         Outcome::Unavailable { trouble: self.trouble, error: self.error.to_string() }
     }

@@ -1,4 +1,4 @@
-//! Sends messages in requests of several, and finds out what became of each.
+//! Sends batch requests and determines the outcome of each message.
 
 use std::collections::HashSet;
 
@@ -15,20 +15,20 @@ use crate::publisher::Destination;
 use crate::sendable::MAX_BYTES;
 use crate::telemetry::repeated::{Repeated, repeated};
 
-/// A service of AWS that takes several messages in a request and answers for each.
+/// An AWS service with a batch API that returns a result per entry.
 pub(crate) trait Service: Sync {
     /// Why a destination cannot be used.
     type Error: Clone + ToString + Send + Sync + 'static;
 
-    /// As people call it.
+    /// `SQS` or `SNS`.
     const NAME: &'static str;
-    /// What messages are sent to.
+    /// `queue` or `topic`.
     const PLACE: &'static str;
 
-    /// What is known of a destination; `None`: it is none of ours.
+    /// The size limit of a destination, or `None` if it is not configured.
     fn place(&self, destination: &Destination) -> Option<&Asked<Self::Error>>;
 
-    /// Sends entries in one request: what the reply says, by the names of the entries, or why there was none to believe.
+    /// Sends one request and returns the results by entry id.
     fn send(
         &self,
         destination: &Destination,
@@ -36,7 +36,7 @@ pub(crate) trait Service: Sync {
     ) -> impl Future<Output = Result<Vec<(String, Word)>, Failed>> + Send;
 }
 
-/// Sends by a service.
+/// The publisher implementation shared by SQS and SNS.
 pub(crate) struct Batches<S> {
     pub(crate) service: S,
     pub(crate) source: String,
@@ -45,7 +45,7 @@ pub(crate) struct Batches<S> {
 }
 
 impl<S: Service> Batches<S> {
-    /// `source` begins every deduplication id.
+    /// `source` prefixes every deduplication id.
     pub(crate) fn new(service: S, source: &str) -> Self {
         Self { service, source: source.to_owned(), strays: Repeated::default(), one_by_one: Repeated::default() }
     }
@@ -62,9 +62,9 @@ impl<S: Service> Batches<S> {
         };
         let mut entries = Vec::with_capacity(messages.len());
         let mut sent = Vec::with_capacity(messages.len());
-        // an aggregate of which a message cannot be sent: those behind it must not overtake it
+        // aggregates with an unsendable message, which later messages must not overtake
         let mut held_back = HashSet::new();
-        // a message that was not sent has its outcome at once; the places of the others are filled in below
+        // outcomes of the messages that are sent are filled in below
         let mut outcomes: Vec<_> = messages
             .iter()
             .enumerate()
@@ -84,8 +84,9 @@ impl<S: Service> Batches<S> {
         if !entries.is_empty() {
             let replied = match self.send(destination, entries).await {
                 Ok(replied) => replied,
-                // one message of several is guilty and the reply does not say which: ask for each alone, so that its
-                // neighbours do not pay. Messages of one aggregate are side by side and go in turn, so this cannot reorder
+                // The response does not identify the invalid message, so send each separately.
+                // Messages of one aggregate are adjacent and sent sequentially, which preserves
+                // their order.
                 Err(failed) if sent.len() > 1 && failed.may_be_one_message() => {
                     repeated!(self.one_by_one, warn, %destination, error = failed.text, "a whole request was refused: sending one by one");
                     let aggregates = sent.chunk_by(|a, b| messages[*a].aggregate_id == messages[*b].aggregate_id);
@@ -104,12 +105,12 @@ impl<S: Service> Batches<S> {
         outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(no_outcome)).collect()
     }
 
-    /// The entry of a message, named by its place; or why it can never be accepted.
+    /// Validates a message and builds its entry, using its index as the id.
     fn entry(&self, place: usize, message: &Message, limit: usize) -> Result<Entry, Outcome> {
         entry(&self.source, place, message, limit, S::PLACE).map_err(|unsendable| unsendable.outcome())
     }
 
-    /// Sends entries in one request; the outcomes in their order, or why there was no reply to believe.
+    /// Sends one request and returns the outcomes in entry order.
     async fn send(&self, destination: &Destination, entries: Vec<Entry>) -> Result<Vec<Outcome>, Failed> {
         let ids: Vec<_> = entries.iter().map(|entry| entry.id.clone()).collect();
         let words = self.service.send(destination, entries).await?;
@@ -140,7 +141,7 @@ impl<S: Service> Batches<S> {
     }
 }
 
-/// A bug of ours, and no message is to die for it.
+/// Indicates a bug, so it must not be a permanent failure.
 fn no_outcome() -> Outcome {
     Outcome::Unclassified { error: "nobody says what became of this message".to_owned() }
 }

@@ -1,6 +1,6 @@
-//! What a reply says of each entry of its request. Pure.
+//! Maps a batch response to one outcome per entry.
 //!
-//! HTTP 200 says nothing: entries fail one by one. Believed is what is said of an entry by name, once.
+//! Entries can fail despite HTTP 200. A result is trusted only if its id appears exactly once.
 
 use std::collections::HashMap;
 
@@ -8,31 +8,31 @@ use super::classify::{Fault, entry_fault};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::telemetry::repeated::{Repeated, repeated};
 
-/// What a reply says of one entry.
+/// The result for one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Word {
-    /// It was taken.
+    /// The entry was accepted.
     Accepted {
-        /// Its id there.
+        /// The id assigned by the service.
         message_id: String,
-        /// Its place among those of its group.
+        /// The sequence number within the message group.
         sequence: Option<String>,
     },
-    /// It is not.
+    /// The entry was rejected.
     Refused {
         /// Error code.
         code: String,
         /// Whether the sender is blamed.
         sender_fault: bool,
-        /// For people.
+        /// The service's error message.
         message: Option<String>,
     },
 }
 
-/// The outcomes of a request to this service whose entries were named `ids`, in that order.
+/// The outcomes of the entries `ids`, in that order.
 ///
-/// Where not one entry was accepted, trouble that could be the message's or the destination's counts as the
-/// destination's: an outage must spend no attempts (P7). Words about other entries are `strays` of the log.
+/// If no entry was accepted, ambiguous failures are attributed to the destination: an outage must
+/// not count as an attempt (P7). `strays` rate-limits warnings about unknown ids.
 pub(crate) fn outcomes(service: &str, ids: &[String], words: Vec<(String, Word)>, strays: &Repeated) -> Vec<Outcome> {
     let mut by_id: HashMap<String, Vec<Word>> = HashMap::new();
     let mut unknown = 0usize;
@@ -58,7 +58,7 @@ pub(crate) fn outcomes(service: &str, ids: &[String], words: Vec<(String, Word)>
         .collect()
 }
 
-/// Trouble that could be the message's or the destination's.
+/// A failure that either the message or the destination could have caused.
 struct Either {
     error: String,
 }
@@ -97,7 +97,7 @@ fn judge(service: &str, words: Vec<Word>) -> Result<Outcome, Either> {
 /// Longest text of the service's own kept in an error, in characters.
 const MAX_TEXT: usize = 200;
 
-/// One line: the step, the code, the first of what the service says.
+/// Formats the operation, error code and truncated service message as one line.
 pub(crate) fn describe(step: &str, code: Option<&str>, message: Option<&str>) -> String {
     let short = |text: &str| text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_TEXT).collect();
     [Some(step.to_owned()), code.map(short), message.map(short)]

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use crate::publisher::Destination;
 
-/// Which queue or topic a message goes to: queues by their URLs, topics by their ARNs.
+/// Maps messages to queue URLs or topic ARNs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Routes {
-    /// Every message to one queue or topic.
+    /// All messages go to one destination.
     All(String),
-    /// Queue or topic by aggregate type. A message of another type has no destination and waits.
+    /// One destination per aggregate type. Messages of other types stay pending.
     ByAggregateType(BTreeMap<String, String>),
 }
 

@@ -74,7 +74,7 @@ pub(super) async fn checks(
     found
 }
 
-/// Without a client nothing is asked.
+/// Without a client, only the configuration is checked.
 async fn topic(
     config: &SdkConfig,
     client: Option<&Client>,
@@ -105,7 +105,7 @@ async fn topic(
     };
     let exists = Check::ok(TOPIC, format!("exists, and takes messages of up to {} bytes", attributes.max_bytes()));
     if !attributes.is_fifo() {
-        // nor is it asked to refuse a message: without a group id it would take it
+        // skip the permission probe: without FIFO, its message would be accepted
         return vec![region, exists, Check::problem(FIFO, &SnsError::StandardTopic(arn.to_owned()))];
     }
     let mut found = vec![
@@ -167,7 +167,7 @@ fn archive(attributes: &Attributes) -> Check {
     }
 }
 
-/// Asks for what SNS has to refuse once it has let the caller in: to send a message without a group id to a FIFO topic.
+/// Sends a message without a group id, which a FIFO destination rejects after authorization.
 async fn permission(client: &Client, arn: &str) -> Check {
     let entry = match PublishBatchRequestEntry::builder().id("check").message("check").build() {
         Ok(entry) => entry,

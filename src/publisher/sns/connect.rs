@@ -1,4 +1,4 @@
-//! What a start refuses.
+//! Validates the configuration and builds the publisher.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::publisher::aws::routes::{Routes, Targets};
 use crate::publisher::sqs::{SqsError, check_source};
 use crate::publisher::topic_arn::TopicArn;
 
-/// Refuses what can never work, and asks no topic.
+/// Validates the configuration without contacting any destination.
 pub(super) async fn connect_lazy(
     endpoint: Option<&str>,
     routes: &Routes,
@@ -43,7 +43,7 @@ pub(super) async fn connect_lazy(
     })
 }
 
-/// Refuses what does not work now as well.
+/// Also requires every destination to be reachable.
 pub(super) async fn connect(
     endpoint: Option<&str>,
     routes: &Routes,

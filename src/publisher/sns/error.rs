@@ -1,28 +1,28 @@
-//! Why a start was refused, or a topic cannot be used. Each text is one sentence with its remedy.
+//! Configuration and connection errors. Each message includes a remedy.
 
 use crate::model::outcome::Trouble;
 use crate::publisher::aws::classify::{Cause, Failure, cause};
 use crate::publisher::aws::failure::Failed;
 use crate::publisher::sqs::SqsError;
 
-/// A start was refused, or a topic cannot be used now; nothing was sent.
+/// The configuration is invalid, or the destination is unavailable. Nothing was sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnsError {
-    /// What is the same for queues: the source name, the region, credentials and certificates.
+    /// An error shared with SQS: source name, region, credentials or CA certificates.
     #[error(transparent)]
     Start(#[from] SqsError),
     /// The routes name no topic.
     #[error("no topic is routed: give one topic ARN, or one per aggregate type")]
     NoRoutes,
-    /// Not the ARN of a topic.
+    /// The topic ARN is malformed.
     #[error("topic ARN {arn:?} {problem}: give it as arn:aws:sns:REGION:ACCOUNT:NAME.fifo")]
     MalformedArn {
-        /// As it was given.
+        /// The configured ARN.
         arn: String,
         /// What is wrong with it.
         problem: &'static str,
     },
-    /// The ARN is of another region than the one configured.
+    /// The destination is not in the configured region.
     #[error("topic {arn} is in region {actual}, but {configured} is configured: set AWS_REGION={actual}")]
     RegionMismatch {
         /// The topic's ARN.
@@ -32,7 +32,7 @@ pub enum SnsError {
         /// The region of the AWS default chain.
         configured: String,
     },
-    /// A standard topic keeps no order.
+    /// The destination is not FIFO, so it does not preserve order.
     #[error("{0} is a standard topic, which keeps no order: create a FIFO topic, whose name ends in .fifo")]
     StandardTopic(String),
     /// There is no such topic.
@@ -40,21 +40,21 @@ pub enum SnsError {
     TopicMissing {
         /// The topic's ARN.
         arn: String,
-        /// What SNS called it.
+        /// The AWS error code.
         code: String,
     },
     /// SNS does not accept the credentials.
     #[error("SNS does not accept the AWS credentials ({0}): renew them, and check the clock of this machine")]
     CredentialsRefused(String),
-    /// The credentials may not read the topic.
+    /// The credentials lack a required permission.
     #[error("access to topic {arn} is denied ({code}): allow sns:GetTopicAttributes and sns:Publish on it")]
     AccessDenied {
         /// The topic's ARN.
         arn: String,
-        /// What SNS called it.
+        /// The AWS error code.
         code: String,
     },
-    /// SNS gives no usable reply.
+    /// The service returned no usable response.
     #[error("SNS cannot be reached for topic {arn} ({problem}): check network, region and AWS_ENDPOINT_URL_SNS")]
     Unreachable {
         /// The topic's ARN.
@@ -62,7 +62,7 @@ pub enum SnsError {
         /// What went wrong.
         problem: String,
     },
-    /// Anything else.
+    /// Any other failure to read the destination's attributes.
     #[error("topic {arn} could not be checked ({problem}): correct that, or start again if it may pass")]
     Check {
         /// The topic's ARN.
@@ -73,7 +73,7 @@ pub enum SnsError {
 }
 
 impl SnsError {
-    /// What is wrong with the topic that was asked, with the remedy.
+    /// Converts a failed request into an error with a remedy.
     pub(super) fn of_topic(failed: Failed, arn: &str) -> Self {
         let (arn, problem) = (arn.to_owned(), failed.text);
         match failed.failure {

@@ -92,7 +92,7 @@ impl Service for Topics {
     }
 }
 
-/// SNS has one code for whatever is wrong with a parameter, and of these only the topic's ARN is no message's fault.
+/// SNS uses one code for all invalid parameters. An invalid ARN is a destination failure.
 pub(super) fn of_topic_if_it_is(failed: Failed) -> Failed {
     match failed.failure {
         Failure::Refused { code: Some(code), status }

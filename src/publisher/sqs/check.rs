@@ -99,7 +99,7 @@ pub(super) fn source(source: &str) -> Check {
     }
 }
 
-/// Without a client nothing is asked.
+/// Without a client, only the configuration is checked.
 async fn queue(
     config: &SdkConfig,
     endpoints: &Endpoints,
@@ -128,7 +128,7 @@ async fn queue(
     };
     let exists = Check::ok(QUEUE, format!("exists, and takes messages of up to {} bytes", attributes.max_bytes()));
     if !attributes.is_fifo() {
-        // nor is it asked to refuse a message: without a group id it would take it
+        // skip the permission probe: without FIFO, its message would be accepted
         return vec![region, exists, Check::problem(FIFO, &SqsError::StandardQueue(url.to_owned()))];
     }
     let (account, name) = url.rsplit_once('/').unwrap_or_default();
@@ -214,7 +214,7 @@ fn encryption(attributes: &Attributes) -> Check {
     }
 }
 
-/// Asks for what SQS has to refuse once it has let the caller in: to send a message without a group id to a FIFO queue.
+/// Sends a message without a group id, which a FIFO destination rejects after authorization.
 async fn permission(client: &Client, url: &str, endpoint: Option<&str>) -> Check {
     let entry = SendMessageBatchRequestEntry::builder().id("check").message_body("check").build();
     let entry = match entry {

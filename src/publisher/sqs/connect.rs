@@ -1,4 +1,4 @@
-//! What a start refuses.
+//! Validates the configuration and builds the publisher.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::publisher::aws::routes::{Routes, Targets};
 use crate::publisher::preflight::is_source;
 use crate::publisher::queue_url::{QueueUrl, shown};
 
-/// Refuses what can never work, and asks no queue.
+/// Validates the configuration without contacting any destination.
 pub(super) async fn connect_lazy(
     endpoint: Option<&str>,
     routes: &Routes,
@@ -45,7 +45,7 @@ pub(super) async fn connect_lazy(
     Ok(SqsPublisher { shared: Arc::new(shared) })
 }
 
-/// Refuses what does not work now as well.
+/// Also requires every destination to be reachable.
 pub(super) async fn connect(
     endpoint: Option<&str>,
     routes: &Routes,

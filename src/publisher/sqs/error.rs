@@ -1,11 +1,11 @@
-//! Why a start was refused, or a queue cannot be used. Each text is one sentence with its remedy.
+//! Configuration and connection errors. Each message includes a remedy.
 
 use crate::model::outcome::Trouble;
 use crate::publisher::aws::classify::{Cause, Failure, cause};
 use crate::publisher::aws::failure::Failed;
 use crate::publisher::preflight::MAX_SOURCE_BYTES;
 
-/// A start was refused, or a queue cannot be used now; nothing was sent.
+/// The configuration is invalid, or the destination is unavailable. Nothing was sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SqsError {
     /// The routes name no queue.
@@ -16,10 +16,10 @@ pub enum SqsError {
         "source name {0:?} is not usable: choose 1 to {MAX_SOURCE_BYTES} ASCII letters, digits and punctuation, no space"
     )]
     Source(String),
-    /// Not the URL of a queue.
+    /// The queue URL is malformed.
     #[error("queue URL {url:?} {problem}: give it as https://sqs.REGION.amazonaws.com/ACCOUNT/NAME.fifo")]
     MalformedUrl {
-        /// Without user name, password and query.
+        /// The URL, with user name, password and query removed.
         url: String,
         /// What is wrong with it.
         problem: &'static str,
@@ -27,10 +27,10 @@ pub enum SqsError {
     /// The AWS default chain finds no region.
     #[error("no AWS region is configured: set AWS_REGION, or a region in the AWS profile")]
     NoRegion,
-    /// The URL is one of AWS and does not name its region.
+    /// The URL has an AWS host but no region.
     #[error("queue URL {0} does not name its region: give it as https://sqs.REGION.amazonaws.com/ACCOUNT/NAME.fifo")]
     RegionUnknown(String),
-    /// The URL is of another region than the one configured.
+    /// The destination is not in the configured region.
     #[error("queue URL {url} is in region {actual}, but {configured} is configured: set AWS_REGION={actual}")]
     RegionMismatch {
         /// The queue's URL.
@@ -40,7 +40,7 @@ pub enum SqsError {
         /// The region of the AWS default chain.
         configured: String,
     },
-    /// A standard queue keeps no order.
+    /// The destination is not FIFO, so it does not preserve order.
     #[error("{0} is a standard queue, which keeps no order: create a FIFO queue, whose name ends in .fifo")]
     StandardQueue(String),
     /// There is no such queue.
@@ -48,10 +48,10 @@ pub enum SqsError {
     QueueMissing {
         /// The queue's URL.
         url: String,
-        /// What SQS called it.
+        /// The AWS error code.
         code: String,
     },
-    /// Not one certificate authority is trusted, without which the SDK builds no client.
+    /// No trusted CA certificates were found. The SDK requires at least one.
     #[error(
         "this system trusts no certificate authority: install its certificates (Debian: apt-get install ca-certificates), or name \
          a file of them in SSL_CERT_FILE"
@@ -66,15 +66,15 @@ pub enum SqsError {
     /// SQS does not accept the credentials.
     #[error("SQS does not accept the AWS credentials ({0}): renew them, and check the clock of this machine")]
     CredentialsRefused(String),
-    /// The credentials may not read the queue.
+    /// The credentials lack a required permission.
     #[error("access to queue {url} is denied ({code}): allow sqs:GetQueueAttributes and sqs:SendMessage on it")]
     AccessDenied {
         /// The queue's URL.
         url: String,
-        /// What SQS called it.
+        /// The AWS error code.
         code: String,
     },
-    /// SQS gives no usable reply.
+    /// The service returned no usable response.
     #[error("SQS cannot be reached for queue {url} ({problem}): check network, region and AWS_ENDPOINT_URL_SQS")]
     Unreachable {
         /// The queue's URL.
@@ -82,7 +82,7 @@ pub enum SqsError {
         /// What went wrong.
         problem: String,
     },
-    /// Anything else.
+    /// Any other failure to read the destination's attributes.
     #[error("queue {url} could not be checked ({problem}): correct that, or start again if it may pass")]
     Check {
         /// The queue's URL.
@@ -93,7 +93,7 @@ pub enum SqsError {
 }
 
 impl SqsError {
-    /// What is wrong with the queue that was asked, with the remedy.
+    /// Converts a failed request into an error with a remedy.
     pub(super) fn of_queue(failed: Failed, url: &str) -> Self {
         let (url, problem) = (url.to_owned(), failed.text);
         match failed.failure {
