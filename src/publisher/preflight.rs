@@ -143,5 +143,4 @@ impl<'de> Visitor<'de> for SizeOfHeaders {
 }
 
 #[cfg(test)]
-#[path = "preflight_tests.rs"]
 mod tests;

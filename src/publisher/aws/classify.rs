@@ -182,5 +182,4 @@ fn status_fault(status: u16) -> Fault {
 }
 
 #[cfg(test)]
-#[path = "classify_tests.rs"]
 mod tests;
