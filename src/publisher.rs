@@ -18,6 +18,8 @@ pub mod lines;
 mod preflight;
 #[cfg(feature = "sqs")]
 mod queue_url;
+#[cfg(feature = "sqs")]
+mod rejection;
 #[cfg(feature = "sns")]
 pub mod routed;
 #[cfg(feature = "sns")]

@@ -10,15 +10,13 @@ use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
 
+use super::rejection::Rejection;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::sendable::{
     AGGREGATE_TYPE, EVENT_TYPE, InvalidMessage, MAX_HEADERS, OUTBOX_ID, check_aggregate_id, check_attributes,
     refused_character,
 };
-
-/// Begins the error of a message that was not sent, since SQS would refuse it.
-pub(super) const UNSENDABLE: &str = "SQS cannot take this message";
 
 /// Longest deduplication id: the source, a hyphen and the row id.
 const MAX_DEDUPLICATION_ID_BYTES: usize = 128;
@@ -52,7 +50,7 @@ pub(crate) enum Unsendable {
 
 impl Unsendable {
     pub(super) fn outcome(&self) -> Outcome {
-        Outcome::Permanent { error: format!("{UNSENDABLE}: {self}") }
+        Outcome::Permanent { error: format!("{}: {self}", Rejection::Preflight.code()) }
     }
 }
 

@@ -9,10 +9,10 @@ use futures::future::join_all;
 use super::aws::MAX_ENTRIES;
 use super::aws::batches::Batches;
 use super::aws::client::{credentials, load};
-use super::aws::reply::REFUSED;
 pub use super::aws::routes::Routes;
 use super::aws::routes::Targets;
-use super::preflight::{self, UNSENDABLE};
+use super::preflight;
+use super::rejection::Rejection;
 use super::{Destination, Limits, Publisher};
 use crate::message::Message;
 use crate::model::check::Check;
@@ -50,8 +50,7 @@ pub async fn identity() -> Result<(aws_sdk_sqs::config::Credentials, Option<Stri
 #[must_use]
 #[doc(hidden)]
 pub fn is_refusal(last_error: &str) -> bool {
-    let is_refused = |service: &str| last_error.strip_prefix(service).is_some_and(|text| text.starts_with(REFUSED));
-    last_error.starts_with(UNSENDABLE) || is_refused("SQS") || is_refused("SNS")
+    Rejection::parse(last_error).is_some()
 }
 
 /// Sends to SQS FIFO queues. Clones share one client.

@@ -169,7 +169,7 @@ fn who_writes_without_a_lease_and_what_an_outage_spends_is_found() {
             record.changes.splice(8..8, [failed, again]);
         }
     };
-    assert_eq!(found(failed("SQS refused this message")), [""; 0]);
+    assert_eq!(found(failed("SqsRejected")), [""; 0]);
     assert_eq!(found(failed("RequestThrottled")), ["3 an outage spent an attempt"]);
 }
 

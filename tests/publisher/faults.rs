@@ -71,7 +71,7 @@ async fn of_a_reply_with_failures_an_unknown_id_and_a_missing_one_only_the_confi
         classes(&outcomes),
         ["published", "backoff", "backoff", "backoff", "backoff", "backoff", "permanent", "published"]
     );
-    assert_eq!(error(&outcomes[1]), "SQS refused this message: InternalError: scripted");
+    assert_eq!(error(&outcomes[1]), "SqsRejected: InternalError: scripted");
     for unmentioned in &outcomes[2..=4] {
         assert!(error(unmentioned).starts_with("SQS replied without a word on this message"), "{unmentioned:?}");
     }

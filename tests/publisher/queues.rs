@@ -180,7 +180,7 @@ async fn a_message_of_300_kib_goes_to_a_queue_of_1_mib_and_is_dead_at_one_of_256
         // where there is no room, it does without the time of creation
         let size = publisher.size(&message) - "created-atString1970-01-01T00:00:00.000000Z".len();
         let outcomes = publish(&publisher, &[message]).await;
-        let expected = format!("SQS cannot take this message: {size} bytes with attributes: the queue takes 262144");
+        let expected = format!("PreflightRejected: {size} bytes with attributes: the queue takes 262144");
         assert_eq!(reason(&outcomes[0]), expected);
         assert!(size > 300 * 1024);
         assert_eq!(small.receive_all().await, []);
@@ -278,7 +278,7 @@ async fn an_entry_that_the_queue_refuses_is_dead_alone_with_its_words() {
     messages[1].headers_json = format!(r#"{{"{}": "v"}}"#, "n".repeat(256));
     let outcomes = publish(&publisher_to(&queue).await, &messages).await;
     assert_eq!(classes(&outcomes), ["published", "permanent", "published"]);
-    assert!(reason(&outcomes[1]).starts_with("SQS refused this message: InvalidParameterValue"), "{outcomes:?}");
+    assert!(reason(&outcomes[1]).starts_with("SqsRejected: InvalidParameterValue"), "{outcomes:?}");
     let received = queue.receive_all().await;
     assert!(received.iter().all(|message| message.outbox_id() != 2));
     assert_eq!(received.len(), 2);

@@ -95,7 +95,7 @@ async fn of_a_request_that_fails_in_part_each_message_has_its_own_outcome() {
     let expected = ["published", "permanent", "unavailable", "unavailable", "backoff", "backoff"];
     assert_eq!(classes(&outcomes), expected);
     let Outcome::Permanent { error } = &outcomes[1] else { panic!("{outcomes:?}") };
-    assert_eq!(error, "SNS refused this message: InvalidParameter: scripted");
+    assert_eq!(error, "SnsRejected: InvalidParameter: scripted");
 }
 
 // P7
@@ -163,7 +163,7 @@ async fn a_message_with_more_than_ten_attributes_is_dead_with_the_reason() {
     let outcomes = publish(&publisher_to(topic.endpoint(), topic.arn()).await, &messages).await;
     assert_eq!(classes(&outcomes), ["permanent", "published"]);
     let Outcome::Permanent { error } = &outcomes[0] else { panic!("{outcomes:?}") };
-    let expected = "SQS cannot take this message: 8 headers: SQS takes 10 attributes, and 3 are the outbox's own";
+    let expected = "PreflightRejected: 8 headers: SQS takes 10 attributes, and 3 are the outbox's own";
     assert_eq!(error, expected);
     assert_eq!(topic.receive(1).await[0].attributes.len(), 10);
 }

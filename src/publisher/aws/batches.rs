@@ -12,6 +12,7 @@ use super::reply::{Word, outcomes};
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::publisher::Destination;
+use crate::publisher::rejection::Rejection;
 use crate::sendable::MAX_BYTES;
 use crate::telemetry::repeated::{Repeated, repeated};
 
@@ -24,6 +25,8 @@ pub(crate) trait Service: Sync {
     const NAME: &'static str;
     /// `queue` or `topic`.
     const PLACE: &'static str;
+    /// Marks the stored error of an entry that this service rejected.
+    const REJECTION: Rejection;
 
     /// The size limit of a destination, or `None` if it is not configured.
     fn place(&self, destination: &Destination) -> Option<&Asked<Self::Error>>;
@@ -114,7 +117,7 @@ impl<S: Service> Batches<S> {
     async fn send(&self, destination: &Destination, entries: Vec<Entry>) -> Result<Vec<Outcome>, Failed> {
         let ids: Vec<_> = entries.iter().map(|entry| entry.id.clone()).collect();
         let words = self.service.send(destination, entries).await?;
-        Ok(outcomes(S::NAME, &ids, words, &self.strays))
+        Ok(outcomes(S::NAME, S::REJECTION, &ids, words, &self.strays))
     }
 
     /// Sends messages of one aggregate one after the other, and none behind one that was not accepted (P2).

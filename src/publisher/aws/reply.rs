@@ -6,6 +6,7 @@ use std::collections::HashMap;
 
 use super::classify::{Fault, entry_fault};
 use crate::model::outcome::{Outcome, Trouble};
+use crate::publisher::rejection::Rejection;
 use crate::telemetry::repeated::{Repeated, repeated};
 
 /// The result for one entry.
@@ -33,7 +34,13 @@ pub(crate) enum Word {
 ///
 /// If no entry was accepted, ambiguous failures are attributed to the destination: an outage must
 /// not count as an attempt (P7). `strays` rate-limits warnings about unknown ids.
-pub(crate) fn outcomes(service: &str, ids: &[String], words: Vec<(String, Word)>, strays: &Repeated) -> Vec<Outcome> {
+pub(crate) fn outcomes(
+    service: &str,
+    rejection: Rejection,
+    ids: &[String],
+    words: Vec<(String, Word)>,
+    strays: &Repeated,
+) -> Vec<Outcome> {
     let mut by_id: HashMap<String, Vec<Word>> = HashMap::new();
     let mut unknown = 0usize;
     for (id, word) in words {
@@ -46,7 +53,7 @@ pub(crate) fn outcomes(service: &str, ids: &[String], words: Vec<(String, Word)>
     if unknown > 0 {
         repeated!(strays, warn, unknown, service, "a reply names entries that were not sent");
     }
-    let judged: Vec<_> = ids.iter().map(|id| judge(service, by_id.remove(id).unwrap_or_default())).collect();
+    let judged: Vec<_> = ids.iter().map(|id| judge(service, rejection, by_id.remove(id).unwrap_or_default())).collect();
     let some_accepted = judged.iter().any(|judged| matches!(judged, Ok(Outcome::Published { .. })));
     judged
         .into_iter()
@@ -63,10 +70,7 @@ struct Either {
     error: String,
 }
 
-/// Behind the name of the service, begins the error of a message that it did not take.
-pub(crate) const REFUSED: &str = " refused this message";
-
-fn judge(service: &str, words: Vec<Word>) -> Result<Outcome, Either> {
+fn judge(service: &str, rejection: Rejection, words: Vec<Word>) -> Result<Outcome, Either> {
     let unconfirmed = |what: &str| {
         Err(Either {
             error: format!(
@@ -82,7 +86,7 @@ fn judge(service: &str, words: Vec<Word>) -> Result<Outcome, Either> {
             Ok(Outcome::Published { broker_message_id: Some(message_id), broker_sequence: sequence })
         }
         (Some(Word::Refused { code, sender_fault, message }), None) => {
-            let error = describe(&format!("{service}{REFUSED}"), Some(&code), message.as_deref());
+            let error = describe(rejection.code(), Some(&code), message.as_deref());
             Ok(match entry_fault(&code, sender_fault) {
                 Fault::Message => Outcome::Permanent { error },
                 Fault::Passing => Outcome::Backoff { error },
@@ -127,7 +131,7 @@ mod tests {
 
     fn classes(ids: &[&str], words: Vec<(String, Word)>) -> Vec<&'static str> {
         let ids: Vec<_> = ids.iter().map(|id| (*id).to_owned()).collect();
-        outcomes("SQS", &ids, words, &Repeated::default()).iter().map(Outcome::class).collect()
+        outcomes("SQS", Rejection::Sqs, &ids, words, &Repeated::default()).iter().map(Outcome::class).collect()
     }
 
     #[test]
@@ -144,7 +148,7 @@ mod tests {
             broker_sequence: Some(format!("s{id}")),
         };
         assert_eq!(
-            outcomes("SQS", &ids, vec![accepted("1"), accepted("0")], &Repeated::default()),
+            outcomes("SQS", Rejection::Sqs, &ids, vec![accepted("1"), accepted("0")], &Repeated::default()),
             [published("0"), published("1")]
         );
     }
@@ -219,7 +223,7 @@ mod tests {
     }
 
     fn outcomes_of(words: Vec<(String, Word)>) -> Vec<Outcome> {
-        outcomes("SQS", &SENT.map(str::to_owned), words, &Repeated::default())
+        outcomes("SQS", Rejection::Sqs, &SENT.map(str::to_owned), words, &Repeated::default())
     }
 
     proptest! {

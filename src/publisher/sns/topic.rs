@@ -21,6 +21,7 @@ use crate::publisher::aws::entry::Entry;
 use crate::publisher::aws::failure::Failed;
 use crate::publisher::aws::renewing::Renewing;
 use crate::publisher::aws::reply::Word;
+use crate::publisher::rejection::Rejection;
 
 #[derive(Clone)]
 pub(super) struct Topics {
@@ -64,6 +65,7 @@ impl Service for Topics {
 
     const NAME: &'static str = "SNS";
     const PLACE: &'static str = "topic";
+    const REJECTION: Rejection = Rejection::Sns;
 
     fn place(&self, destination: &Destination) -> Option<&Asked<SnsError>> {
         self.limits.get(destination)

@@ -19,6 +19,7 @@ use crate::publisher::aws::entry::Entry;
 use crate::publisher::aws::failure::Failed;
 use crate::publisher::aws::renewing::Renewing;
 use crate::publisher::aws::reply::Word;
+use crate::publisher::rejection::Rejection;
 
 pub(super) struct Queues {
     pub(super) client: Arc<Renewing<Client>>,
@@ -64,6 +65,7 @@ impl Service for Queues {
 
     const NAME: &'static str = "SQS";
     const PLACE: &'static str = "queue";
+    const REJECTION: Rejection = Rejection::Sqs;
 
     fn place(&self, destination: &Destination) -> Option<&Asked<SqsError>> {
         Some(&self.queues.get(destination)?.asked)

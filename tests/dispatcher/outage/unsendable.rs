@@ -101,7 +101,7 @@ async fn an_aggregate_id_inserted_raw_is_sent_as_it_is_or_dead_at_the_first_try_
             assert_eq!((first.as_str(), second.as_str()), ("done", "done"), "{id}");
         } else {
             assert_eq!((first.as_str(), *attempts, second.as_str(), *untried), ("dead", 1, "pending", 0), "{id}");
-            assert!(error.starts_with("SQS cannot take this message: aggregate_id"), "{error}");
+            assert!(error.starts_with("PreflightRejected: aggregate_id"), "{error}");
         }
     }
     let groups: Vec<_> = outbox.sqs.delivered().into_keys().collect();
