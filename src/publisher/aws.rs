@@ -2,8 +2,8 @@
 
 use crate::sendable::MAX_BYTES;
 
-pub(super) mod asked;
 pub(super) mod batches;
+pub(super) mod check;
 pub(super) mod classify;
 pub(super) mod client;
 pub(super) mod entry;
@@ -12,6 +12,7 @@ pub(super) mod renewing;
 pub(super) mod reply;
 pub(super) mod retry;
 pub(super) mod routes;
+pub(super) mod size_limit;
 pub(super) mod tries;
 
 /// Maximum entries per request.

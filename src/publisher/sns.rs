@@ -5,8 +5,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-
 use super::aws::MAX_ENTRIES;
 use super::aws::batches::Batches;
 pub use super::aws::routes::Routes;
@@ -127,10 +125,7 @@ impl SnsPublisher {
     /// Concurrently contacts every destination that has not been reached yet, and returns the
     /// failures. An empty result means that each has responded at least once. Takes at most 15 s.
     pub async fn reach(&self) -> Vec<(Destination, SnsError)> {
-        let asked = self.batches.service.limits.iter().map(|(destination, topic)| async {
-            topic.max_bytes().await.err().map(|unusable| (destination.clone(), unusable.error))
-        });
-        join_all(asked).await.into_iter().flatten().collect()
+        self.batches.reach().await
     }
 
     /// Checks the credentials, every topic, its subscriptions and their queues. Publishes nothing,
@@ -170,7 +165,10 @@ impl Publisher for SnsPublisher {
     /// The topic's message size limit also applies to the request as a whole.
     fn limits(&self, destination: &Destination) -> Limits {
         let topic = self.batches.service.limits.get(destination);
-        Limits { entries: MAX_ENTRIES, bytes: topic.and_then(super::aws::asked::Asked::known).unwrap_or(DEFAULT_BYTES) }
+        Limits {
+            entries: MAX_ENTRIES,
+            bytes: topic.and_then(super::aws::size_limit::SizeLimit::known).unwrap_or(DEFAULT_BYTES),
+        }
     }
 
     fn size(&self, message: &Message) -> usize {

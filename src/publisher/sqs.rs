@@ -4,8 +4,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-
 use super::aws::MAX_ENTRIES;
 use super::aws::batches::Batches;
 use super::aws::client::{credentials, load};
@@ -140,10 +138,7 @@ impl SqsPublisher {
     /// Concurrently contacts every destination that has not been reached yet, and returns the
     /// failures. An empty result means that each has responded at least once. Takes at most 15 s.
     pub async fn reach(&self) -> Vec<(Destination, SqsError)> {
-        let asked = self.shared.batches.service.queues.iter().map(|(destination, queue)| async {
-            queue.asked.max_bytes().await.err().map(|unusable| (destination.clone(), unusable.error))
-        });
-        join_all(asked).await.into_iter().flatten().collect()
+        self.shared.batches.reach().await
     }
 
     /// Checks the credentials and every queue, continuing after failures. Publishes nothing, and

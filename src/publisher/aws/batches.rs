@@ -4,11 +4,11 @@ use std::collections::HashSet;
 
 use futures::future::join_all;
 
-use super::asked::Asked;
 use super::classify::{Fault, request_fault};
 use super::entry::{Entry, entry};
 use super::failure::Failed;
-use super::reply::{Word, outcomes};
+use super::reply::{EntryResult, outcomes};
+use super::size_limit::SizeLimit;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::publisher::Destination;
@@ -24,19 +24,25 @@ pub(crate) trait Service: Sync {
     /// `SQS` or `SNS`.
     const NAME: &'static str;
     /// `queue` or `topic`.
-    const PLACE: &'static str;
+    const KIND: &'static str;
     /// Marks the stored error of an entry that this service rejected.
     const REJECTION: Rejection;
 
     /// The size limit of a destination, or `None` if it is not configured.
-    fn place(&self, destination: &Destination) -> Option<&Asked<Self::Error>>;
+    fn size_limit(&self, destination: &Destination) -> Option<&SizeLimit<Self::Error>>;
+
+    /// Every configured destination with its size limit.
+    fn size_limits(&self) -> Vec<(&Destination, &SizeLimit<Self::Error>)>;
+
+    /// Converts a failed request into an error with a remedy.
+    fn error(failed: Failed, destination: &str) -> Self::Error;
 
     /// Sends one request and returns the results by entry id.
     fn send(
         &self,
         destination: &Destination,
         entries: Vec<Entry>,
-    ) -> impl Future<Output = Result<Vec<(String, Word)>, Failed>> + Send;
+    ) -> impl Future<Output = Result<Vec<(String, EntryResult)>, Failed>> + Send;
 }
 
 /// The publisher implementation shared by SQS and SNS.
@@ -53,10 +59,23 @@ impl<S: Service> Batches<S> {
         Self { service, source: source.to_owned(), strays: Repeated::default(), one_by_one: Repeated::default() }
     }
 
+    /// Fetches the size limits that are not cached yet, and returns the failures.
+    pub(crate) async fn reach(&self) -> Vec<(Destination, S::Error)> {
+        let (destinations, lookups): (Vec<_>, Vec<_>) =
+            self.service.size_limits().into_iter().map(|(to, limit)| (to.clone(), limit.max_bytes())).unzip();
+        let results = join_all(lookups).await;
+        destinations.into_iter().zip(results).filter_map(|(to, result)| Some((to, result.err()?.error))).collect()
+    }
+
+    /// Fails with the error of the first unreachable destination.
+    pub(crate) async fn require_reachable(&self) -> Result<(), S::Error> {
+        self.reach().await.into_iter().next().map_or(Ok(()), |(_, error)| Err(error))
+    }
+
     /// See [`Publisher::publish`](crate::Publisher::publish).
     pub(crate) async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
-        let limit = match self.service.place(destination) {
-            Some(place) => place.max_bytes_for(messages).await,
+        let limit = match self.service.size_limit(destination) {
+            Some(limit) => limit.max_bytes_for(messages).await,
             None => Ok(MAX_BYTES),
         };
         let limit = match limit {
@@ -110,14 +129,14 @@ impl<S: Service> Batches<S> {
 
     /// Validates a message and builds its entry, using its index as the id.
     fn entry(&self, place: usize, message: &Message, limit: usize) -> Result<Entry, Outcome> {
-        entry(&self.source, place, message, limit, S::PLACE).map_err(|unsendable| unsendable.outcome())
+        entry(&self.source, place, message, limit, S::KIND).map_err(|unsendable| unsendable.outcome())
     }
 
     /// Sends one request and returns the outcomes in entry order.
     async fn send(&self, destination: &Destination, entries: Vec<Entry>) -> Result<Vec<Outcome>, Failed> {
         let ids: Vec<_> = entries.iter().map(|entry| entry.id.clone()).collect();
-        let words = self.service.send(destination, entries).await?;
-        Ok(outcomes(S::NAME, S::REJECTION, &ids, words, &self.strays))
+        let results = self.service.send(destination, entries).await?;
+        Ok(outcomes(S::NAME, S::REJECTION, &ids, results, &self.strays))
     }
 
     /// Sends messages of one aggregate one after the other, and none behind one that was not accepted (P2).

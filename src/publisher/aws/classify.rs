@@ -44,7 +44,7 @@ pub(crate) enum Failure {
     /// Something came back that cannot be read, so nobody knows what was accepted.
     Garbled,
     /// A refusal of the whole request.
-    Refused {
+    Rejected {
         /// The error code, if there was one.
         code: Option<String>,
         /// The HTTP status.
@@ -158,7 +158,7 @@ pub(crate) fn request_fault(failure: &Failure) -> Fault {
         Failure::NoCredentials => Fault::Destination(Trouble::Credentials),
         Failure::TimedOut => Fault::Either,
         Failure::NotBuilt => Fault::Unknown,
-        Failure::Refused { code, status } => match code.as_deref().and_then(cause) {
+        Failure::Rejected { code, status } => match code.as_deref().and_then(cause) {
             Some(Cause::Content) => Fault::Message,
             Some(Cause::Internal) => Fault::Destination(Trouble::Internal),
             Some(Cause::Trouble(trouble)) => Fault::Destination(trouble),

@@ -23,7 +23,7 @@ const ATTEMPTS: u32 = 2;
 const RETRY_WAIT: Duration = Duration::from_millis(100);
 
 /// A check may take this long, however short the publish timeout is: nothing is claimed yet.
-const QUESTION: Duration = Duration::from_secs(10);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Region, credentials and endpoint by the AWS default chain. If it finds no region, `region`, where messages go: credentials can depend
 /// on it, too.
@@ -78,9 +78,9 @@ pub(crate) fn retries() -> RetryConfig {
     RetryConfig::standard().with_max_attempts(ATTEMPTS).with_initial_backoff(RETRY_WAIT).with_max_backoff(RETRY_WAIT)
 }
 
-/// How long a question may take that sends nothing.
-pub(crate) fn question() -> TimeoutConfig {
-    timeouts(QUESTION)
+/// Timeouts for checks.
+pub(crate) fn check_timeouts() -> TimeoutConfig {
+    timeouts(CHECK_TIMEOUT)
 }
 
 /// Requests end, tries and waits included, before this limit does: so the SDK's word on what went wrong arrives, and no try is left

@@ -28,11 +28,11 @@ impl Failed {
                 let status = context.raw().status().as_u16();
                 let (code, message) = (context.err().code(), context.err().message());
                 let text = describe(&format!("{step}: HTTP {status}"), code, message);
-                Self { failure: Failure::Refused { code: code.map(str::to_owned), status }, text }
+                Self { failure: Failure::Rejected { code: code.map(str::to_owned), status }, text }
             }
             // a success that cannot be read is a service error to the SDK, or a response error where it was cut off
             SdkError::ServiceError(_) | SdkError::ResponseError(_) => Self::garbled(step, error),
-            SdkError::TimeoutError(_) => Self::late(step),
+            SdkError::TimeoutError(_) => Self::timed_out(step),
             SdkError::DispatchFailure(_) if is_of_credentials(error) => {
                 let text = describe(step, Some("not sent"), Some("AWS credentials could not be loaded"));
                 Self { failure: Failure::NoCredentials, text }
@@ -59,7 +59,7 @@ impl Failed {
     }
 
     /// Nothing came back in time.
-    pub(crate) fn late(step: &str) -> Self {
+    pub(crate) fn timed_out(step: &str) -> Self {
         Self { failure: Failure::TimedOut, text: describe(step, Some("no reply in time"), None) }
     }
 

@@ -9,6 +9,7 @@ use tokio::sync::Mutex;
 use super::classify::{Fault, request_fault};
 use super::client::load_in;
 use super::failure::Failed;
+use crate::model::check::PATIENCE;
 use crate::model::outcome::Trouble;
 
 /// Keeps one client for all requests.
@@ -45,6 +46,15 @@ impl<C: Clone> Renewing<C> {
             }
         }
         self.client.read().unwrap_or_else(std::sync::PoisonError::into_inner).clone()
+    }
+
+    /// Runs a read-only operation with a timeout, and notes whether the credentials were rejected.
+    pub(crate) async fn query<T, F>(&self, operation: &str, request: impl FnOnce(C) -> F) -> Result<T, Failed>
+    where
+        F: Future<Output = Result<T, Failed>>,
+    {
+        let response = tokio::time::timeout(PATIENCE, async { request(self.get().await).await }).await;
+        response.unwrap_or_else(|_| Err(Failed::timed_out(operation))).inspect_err(|failed| self.learn_from(failed))
     }
 
     /// If the credentials were not accepted, or there were none, the next request goes with others.

@@ -11,7 +11,7 @@ use crate::telemetry::repeated::{Repeated, repeated};
 
 /// The result for one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Word {
+pub(crate) enum EntryResult {
     /// The entry was accepted.
     Accepted {
         /// The id assigned by the service.
@@ -20,7 +20,7 @@ pub(crate) enum Word {
         sequence: Option<String>,
     },
     /// The entry was rejected.
-    Refused {
+    Rejected {
         /// Error code.
         code: String,
         /// Whether the sender is blamed.
@@ -38,14 +38,14 @@ pub(crate) fn outcomes(
     service: &str,
     rejection: Rejection,
     ids: &[String],
-    words: Vec<(String, Word)>,
+    results: Vec<(String, EntryResult)>,
     strays: &Repeated,
 ) -> Vec<Outcome> {
-    let mut by_id: HashMap<String, Vec<Word>> = HashMap::new();
+    let mut by_id: HashMap<String, Vec<EntryResult>> = HashMap::new();
     let mut unknown = 0usize;
-    for (id, word) in words {
+    for (id, result) in results {
         if ids.contains(&id) {
-            by_id.entry(id).or_default().push(word);
+            by_id.entry(id).or_default().push(result);
         } else {
             unknown += 1;
         }
@@ -70,7 +70,7 @@ struct Either {
     error: String,
 }
 
-fn judge(service: &str, rejection: Rejection, words: Vec<Word>) -> Result<Outcome, Either> {
+fn judge(service: &str, rejection: Rejection, results: Vec<EntryResult>) -> Result<Outcome, Either> {
     let unconfirmed = |what: &str| {
         Err(Either {
             error: format!(
@@ -78,14 +78,14 @@ fn judge(service: &str, rejection: Rejection, words: Vec<Word>) -> Result<Outcom
             ),
         })
     };
-    let mut words = words.into_iter();
-    match (words.next(), words.next()) {
+    let mut results = results.into_iter();
+    match (results.next(), results.next()) {
         (None, _) => unconfirmed("replied without a word on this message"),
         (Some(_), Some(_)) => unconfirmed("replied more than once on this message"),
-        (Some(Word::Accepted { message_id, sequence }), None) => {
+        (Some(EntryResult::Accepted { message_id, sequence }), None) => {
             Ok(Outcome::Published { broker_message_id: Some(message_id), broker_sequence: sequence })
         }
-        (Some(Word::Refused { code, sender_fault, message }), None) => {
+        (Some(EntryResult::Rejected { code, sender_fault, message }), None) => {
             let error = describe(rejection.code(), Some(&code), message.as_deref());
             Ok(match entry_fault(&code, sender_fault) {
                 Fault::Message => Outcome::Permanent { error },
@@ -121,23 +121,23 @@ mod tests {
 
     use super::*;
 
-    fn accepted(id: &str) -> (String, Word) {
-        (id.into(), Word::Accepted { message_id: format!("m{id}"), sequence: Some(format!("s{id}")) })
+    fn accepted(id: &str) -> (String, EntryResult) {
+        (id.into(), EntryResult::Accepted { message_id: format!("m{id}"), sequence: Some(format!("s{id}")) })
     }
 
-    fn refused(id: &str, code: &str, sender_fault: bool) -> (String, Word) {
-        (id.into(), Word::Refused { code: code.into(), sender_fault, message: Some("text".into()) })
+    fn refused(id: &str, code: &str, sender_fault: bool) -> (String, EntryResult) {
+        (id.into(), EntryResult::Rejected { code: code.into(), sender_fault, message: Some("text".into()) })
     }
 
-    fn classes(ids: &[&str], words: Vec<(String, Word)>) -> Vec<&'static str> {
+    fn classes(ids: &[&str], results: Vec<(String, EntryResult)>) -> Vec<&'static str> {
         let ids: Vec<_> = ids.iter().map(|id| (*id).to_owned()).collect();
-        outcomes("SQS", Rejection::Sqs, &ids, words, &Repeated::default()).iter().map(Outcome::class).collect()
+        outcomes("SQS", Rejection::Sqs, &ids, results, &Repeated::default()).iter().map(Outcome::class).collect()
     }
 
     #[test]
     fn only_an_entry_confirmed_by_name_is_published() {
-        let words = vec![accepted("7"), refused("1", "InternalError", false), accepted("0")];
-        assert_eq!(classes(&["0", "1", "2"], words), ["published", "backoff", "backoff"]);
+        let results = vec![accepted("7"), refused("1", "InternalError", false), accepted("0")];
+        assert_eq!(classes(&["0", "1", "2"], results), ["published", "backoff", "backoff"]);
     }
 
     #[test]
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn each_refusal_is_classed_by_itself() {
-        let words = vec![
+        let results = vec![
             accepted("0"),
             refused("1", "InvalidMessageContents", true),
             refused("2", "RequestThrottled", true),
@@ -173,7 +173,7 @@ mod tests {
             refused("4", "NeverHeardOf", true),
         ];
         assert_eq!(
-            classes(&["0", "1", "2", "3", "4"], words),
+            classes(&["0", "1", "2", "3", "4"], results),
             ["published", "permanent", "unavailable", "backoff", "unclassified"]
         );
     }
@@ -181,8 +181,8 @@ mod tests {
     // P7
     #[test]
     fn where_nothing_was_accepted_an_internal_error_is_an_outage_and_bad_content_is_still_bad() {
-        let words = vec![refused("0", "InternalError", false), refused("1", "InvalidMessageContents", true)];
-        assert_eq!(classes(&["0", "1", "2"], words), ["unavailable", "permanent", "unavailable"]);
+        let results = vec![refused("0", "InternalError", false), refused("1", "InvalidMessageContents", true)];
+        assert_eq!(classes(&["0", "1", "2"], results), ["unavailable", "permanent", "unavailable"]);
         assert_eq!(classes(&["0", "1"], vec![]), ["unavailable", "unavailable"]);
     }
 
@@ -204,38 +204,39 @@ mod tests {
     const SENT: [&str; 4] = ["0", "1", "2", "3"];
 
     /// What a reply may say of entries that were sent and of others, as often as it likes.
-    fn words(word: impl Strategy<Value = Word>) -> impl Strategy<Value = Vec<(String, Word)>> {
+    fn results(word: impl Strategy<Value = EntryResult>) -> impl Strategy<Value = Vec<(String, EntryResult)>> {
         vec(("[0-5]", word), 0..9)
     }
 
-    fn acceptance() -> impl Strategy<Value = Word> {
+    fn acceptance() -> impl Strategy<Value = EntryResult> {
         ("[a-f0-9]{4}", option::of("[0-9]{4}"))
-            .prop_map(|(message_id, sequence)| Word::Accepted { message_id, sequence })
+            .prop_map(|(message_id, sequence)| EntryResult::Accepted { message_id, sequence })
     }
 
-    fn refusal(codes: &'static [&str]) -> impl Strategy<Value = Word> {
-        (select(codes), any::<bool>(), option::of("\\PC{0,9}"))
-            .prop_map(|(code, sender_fault, message)| Word::Refused { code: code.into(), sender_fault, message })
+    fn refusal(codes: &'static [&str]) -> impl Strategy<Value = EntryResult> {
+        (select(codes), any::<bool>(), option::of("\\PC{0,9}")).prop_map(|(code, sender_fault, message)| {
+            EntryResult::Rejected { code: code.into(), sender_fault, message }
+        })
     }
 
-    fn any_word() -> impl Strategy<Value = Word> {
+    fn any_word() -> impl Strategy<Value = EntryResult> {
         prop_oneof![acceptance(), refusal(&["InvalidMessageContents", "RequestThrottled", "InternalError", "?", ""])]
     }
 
-    fn outcomes_of(words: Vec<(String, Word)>) -> Vec<Outcome> {
-        outcomes("SQS", Rejection::Sqs, &SENT.map(str::to_owned), words, &Repeated::default())
+    fn outcomes_of(results: Vec<(String, EntryResult)>) -> Vec<Outcome> {
+        outcomes("SQS", Rejection::Sqs, &SENT.map(str::to_owned), results, &Repeated::default())
     }
 
     proptest! {
         // P1
         #[test]
-        fn whatever_else_a_reply_says_only_what_it_confirms_once_by_name_is_published(words in words(any_word())) {
-            let outcomes = outcomes_of(words.clone());
+        fn whatever_else_a_reply_says_only_what_it_confirms_once_by_name_is_published(results in results(any_word())) {
+            let outcomes = outcomes_of(results.clone());
             prop_assert_eq!(outcomes.len(), SENT.len());
             for (id, outcome) in SENT.iter().zip(outcomes) {
-                let own: Vec<_> = words.iter().filter(|(named, _)| named == id).map(|(_, word)| word.clone()).collect();
+                let own: Vec<_> = results.iter().filter(|(named, _)| named == id).map(|(_, word)| word.clone()).collect();
                 let confirmed = match &own[..] {
-                    [Word::Accepted { message_id, sequence }] => Some(Outcome::Published {
+                    [EntryResult::Accepted { message_id, sequence }] => Some(Outcome::Published {
                         broker_message_id: Some(message_id.clone()),
                         broker_sequence: sequence.clone(),
                     }),
@@ -247,18 +248,18 @@ mod tests {
 
         #[test]
         fn neither_the_order_of_words_nor_those_on_what_was_not_sent_change_an_outcome(
-            (words, shuffled) in words(any_word()).prop_flat_map(|words| (Just(words.clone()), Just(words).prop_shuffle())),
+            (results, shuffled) in results(any_word()).prop_flat_map(|results| (Just(results.clone()), Just(results).prop_shuffle())),
         ) {
             let on_sent = shuffled.into_iter().filter(|(id, _)| SENT.contains(&id.as_str())).collect();
-            prop_assert_eq!(outcomes_of(words), outcomes_of(on_sent));
+            prop_assert_eq!(outcomes_of(results), outcomes_of(on_sent));
         }
 
         // P7
         #[test]
         fn a_reply_that_reports_nothing_but_trouble_of_the_destination_spends_no_attempt(
-            words in words(refusal(&["RequestThrottled", "KmsAccessDenied", "QueueDoesNotExist", "InternalError"])),
+            results in results(refusal(&["RequestThrottled", "KmsAccessDenied", "QueueDoesNotExist", "InternalError"])),
         ) {
-            for outcome in outcomes_of(words) {
+            for outcome in outcomes_of(results) {
                 prop_assert_eq!(outcome.class(), "unavailable");
             }
         }

@@ -16,26 +16,26 @@ use crate::model::outcome::Trouble;
 /// that succeeds would hide the first, and a queue at its limit would be asked twice for everything it takes.
 ///
 /// `E` is what the SDK calls the error of the operation that sends.
-pub(crate) struct ThrottlingComesBack<E>(PhantomData<fn() -> E>);
+pub(crate) struct NoRetryOnThrottling<E>(PhantomData<fn() -> E>);
 
-impl<E> ThrottlingComesBack<E> {
+impl<E> NoRetryOnThrottling<E> {
     pub(crate) const fn new() -> Self {
         Self(PhantomData)
     }
 }
 
-impl<E> fmt::Debug for ThrottlingComesBack<E> {
+impl<E> fmt::Debug for NoRetryOnThrottling<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ThrottlingComesBack")
+        f.write_str("NoRetryOnThrottling")
     }
 }
 
-impl<E: ProvideErrorMetadata + Error + Send + Sync + 'static> ClassifyRetry for ThrottlingComesBack<E> {
+impl<E: ProvideErrorMetadata + Error + Send + Sync + 'static> ClassifyRetry for NoRetryOnThrottling<E> {
     fn classify_retry(&self, context: &InterceptorContext) -> RetryAction {
         let refused = context.output_or_error().and_then(Result::err).and_then(|error| error.as_operation_error());
         let code = refused.and_then(|error| error.downcast_ref::<E>()).and_then(|e| e.code());
         let Some(response) = context.response() else { return RetryAction::NoActionIndicated };
-        let refusal = Failure::Refused { code: code.map(str::to_owned), status: response.status().as_u16() };
+        let refusal = Failure::Rejected { code: code.map(str::to_owned), status: response.status().as_u16() };
         if request_fault(&refusal) == Fault::Destination(Trouble::Throttled) {
             RetryAction::RetryForbidden
         } else {

@@ -7,20 +7,20 @@ use aws_sdk_sns::Client;
 use aws_sdk_sns::config::Builder;
 use aws_sdk_sns::operation::publish_batch::PublishBatchError;
 
-use crate::publisher::aws::client::{question, retries, timeouts};
-use crate::publisher::aws::retry::ThrottlingComesBack;
+use crate::publisher::aws::client::{check_timeouts, retries, timeouts};
+use crate::publisher::aws::retry::NoRetryOnThrottling;
 
 pub(super) fn client(config: &SdkConfig, publish_timeout: Duration) -> Client {
     let config = Builder::from(config)
         .timeout_config(timeouts(publish_timeout))
         .retry_config(retries())
-        .retry_classifier(ThrottlingComesBack::<PublishBatchError>::new())
+        .retry_classifier(NoRetryOnThrottling::<PublishBatchError>::new())
         .build();
     Client::from_conf(config)
 }
 
 /// A client that waits as long as a check may take.
-pub(super) fn patient_client(config: &SdkConfig) -> Client {
-    let config = Builder::from(config).timeout_config(question()).retry_config(retries()).build();
+pub(super) fn check_client(config: &SdkConfig) -> Client {
+    let config = Builder::from(config).timeout_config(check_timeouts()).retry_config(retries()).build();
     Client::from_conf(config)
 }

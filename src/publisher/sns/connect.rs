@@ -51,10 +51,8 @@ pub(super) async fn connect(
     publish_timeout: Duration,
 ) -> Result<SnsPublisher, SnsError> {
     let publisher = connect_lazy(endpoint, routes, source, publish_timeout).await?;
-    match publisher.reach().await.into_iter().next() {
-        Some((_, error)) => Err(error),
-        None => Ok(publisher),
-    }
+    publisher.batches.require_reachable().await?;
+    Ok(publisher)
 }
 
 pub(super) fn parse_arn(arn: &str) -> Result<TopicArn<'_>, SnsError> {

@@ -79,13 +79,13 @@ impl SnsError {
         match failed.failure {
             Failure::NoReply | Failure::TimedOut | Failure::Garbled => Self::Unreachable { arn, problem },
             Failure::NoCredentials => SqsError::NoCredentials.into(),
-            Failure::Refused { code: Some(code), .. } => match cause(&code) {
+            Failure::Rejected { code: Some(code), .. } => match cause(&code) {
                 Some(Cause::Trouble(Trouble::Queue)) => Self::TopicMissing { arn, code },
                 Some(Cause::Trouble(Trouble::Access)) => Self::AccessDenied { arn, code },
                 Some(Cause::Trouble(Trouble::Credentials)) => Self::CredentialsRefused(code),
                 _ => Self::Check { arn, problem },
             },
-            Failure::Refused { code: None, .. } | Failure::NotBuilt => Self::Check { arn, problem },
+            Failure::Rejected { code: None, .. } | Failure::NotBuilt => Self::Check { arn, problem },
         }
     }
 }

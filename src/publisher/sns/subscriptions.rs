@@ -61,7 +61,7 @@ async fn of(
 }
 
 pub(super) fn unread(failed: &Failed) -> Check {
-    let is_denied = matches!(&failed.failure, Failure::Refused { code: Some(code), .. }
+    let is_denied = matches!(&failed.failure, Failure::Rejected { code: Some(code), .. }
         if cause(code) == Some(Cause::Trouble(Trouble::Access)));
     if is_denied {
         // a dispatcher does without

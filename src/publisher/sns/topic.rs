@@ -11,22 +11,21 @@ use aws_sdk_sns::types::{MessageAttributeValue, PublishBatchRequestEntry};
 use super::SnsError;
 use super::attributes::Attributes;
 use super::values::is_unsafe;
-use crate::model::check::PATIENCE;
 use crate::model::outcome::Trouble;
 use crate::publisher::Destination;
-use crate::publisher::aws::asked::{Asked, Unusable};
 use crate::publisher::aws::batches::Service;
 use crate::publisher::aws::classify::Failure;
 use crate::publisher::aws::entry::Entry;
 use crate::publisher::aws::failure::Failed;
 use crate::publisher::aws::renewing::Renewing;
-use crate::publisher::aws::reply::Word;
+use crate::publisher::aws::reply::EntryResult;
+use crate::publisher::aws::size_limit::{SizeLimit, Unusable};
 use crate::publisher::rejection::Rejection;
 
 #[derive(Clone)]
 pub(super) struct Topics {
     pub(super) client: Arc<Renewing<Client>>,
-    pub(super) limits: Arc<BTreeMap<Destination, Asked<SnsError>>>,
+    pub(super) limits: Arc<BTreeMap<Destination, SizeLimit<SnsError>>>,
     /// See [`SnsPublisher::with_safe_attributes`](super::SnsPublisher::with_safe_attributes).
     pub(super) safe_attributes: bool,
 }
@@ -38,21 +37,18 @@ impl Topics {
         let client = Arc::new(client);
         let topics = arns.iter().map(|arn| {
             let (client, of) = (Arc::clone(&client), (*arn).to_owned());
-            (Destination::new(arn), Asked::new(move || ask(Arc::clone(&client), of.clone())))
+            (Destination::new(arn), SizeLimit::new(move || fetch_size_limit(Arc::clone(&client), of.clone())))
         });
         let limits = Arc::new(topics.collect());
         Self { client, limits, safe_attributes: false }
     }
 }
 
-async fn ask(client: Arc<Renewing<Client>>, arn: String) -> Result<usize, Unusable<SnsError>> {
-    let reading = async { Attributes::read(&client.get().await, &arn).await };
-    let read =
-        tokio::time::timeout(PATIENCE, reading).await.unwrap_or_else(|_| Err(Failed::late("GetTopicAttributes")));
-    let attributes = read.map_err(|failed| {
-        client.learn_from(&failed);
-        Unusable { trouble: failed.trouble(), error: SnsError::of_topic(failed, &arn) }
-    })?;
+async fn fetch_size_limit(client: Arc<Renewing<Client>>, arn: String) -> Result<usize, Unusable<SnsError>> {
+    let name = arn.as_str();
+    let read = client.query("GetTopicAttributes", |client| async move { Attributes::read(&client, name).await });
+    let attributes =
+        read.await.map_err(|failed| Unusable { trouble: failed.trouble(), error: SnsError::of_topic(failed, &arn) })?;
     if attributes.is_fifo() {
         Ok(attributes.max_bytes())
     } else {
@@ -64,43 +60,51 @@ impl Service for Topics {
     type Error = SnsError;
 
     const NAME: &'static str = "SNS";
-    const PLACE: &'static str = "topic";
+    const KIND: &'static str = "topic";
     const REJECTION: Rejection = Rejection::Sns;
 
-    fn place(&self, destination: &Destination) -> Option<&Asked<SnsError>> {
+    fn size_limit(&self, destination: &Destination) -> Option<&SizeLimit<SnsError>> {
         self.limits.get(destination)
     }
 
-    async fn send(&self, destination: &Destination, entries: Vec<Entry>) -> Result<Vec<(String, Word)>, Failed> {
+    fn size_limits(&self) -> Vec<(&Destination, &SizeLimit<SnsError>)> {
+        self.limits.iter().collect()
+    }
+
+    fn error(failed: Failed, destination: &str) -> SnsError {
+        SnsError::of_topic(failed, destination)
+    }
+
+    async fn send(&self, destination: &Destination, entries: Vec<Entry>) -> Result<Vec<(String, EntryResult)>, Failed> {
         const STEP: &str = "PublishBatch";
         let entries = entries.into_iter().map(|entry| of_sns(entry, self.safe_attributes)).collect::<Result<_, _>>();
         let entries = entries.map_err(|error| Failed::not_built(STEP, &error))?;
         let client = self.client.get().await;
         let request = client.publish_batch().topic_arn(destination.as_str());
         let reply = request.set_publish_batch_request_entries(Some(entries)).send().await.map_err(|error| {
-            let failed = of_topic_if_it_is(Failed::of(STEP, &error));
+            let failed = reclassify_invalid_arn(Failed::of(STEP, &error));
             self.client.learn_from(&failed);
             failed
         })?;
         // without a name nobody knows which entry is meant, and without an id nothing was taken
         let accepted = reply.successful.unwrap_or_default().into_iter().filter_map(|entry| {
-            Some((entry.id?, Word::Accepted { message_id: entry.message_id?, sequence: entry.sequence_number }))
+            Some((entry.id?, EntryResult::Accepted { message_id: entry.message_id?, sequence: entry.sequence_number }))
         });
         let refused = reply.failed.unwrap_or_default().into_iter().map(|entry| {
             let (code, sender_fault, message) = (entry.code, entry.sender_fault, entry.message);
-            (entry.id, Word::Refused { code, sender_fault, message })
+            (entry.id, EntryResult::Rejected { code, sender_fault, message })
         });
         Ok(accepted.chain(refused).collect())
     }
 }
 
 /// SNS uses one code for all invalid parameters. An invalid ARN is a destination failure.
-pub(super) fn of_topic_if_it_is(failed: Failed) -> Failed {
+pub(super) fn reclassify_invalid_arn(failed: Failed) -> Failed {
     match failed.failure {
-        Failure::Refused { code: Some(code), status }
+        Failure::Rejected { code: Some(code), status }
             if code.starts_with("InvalidParameter") && failed.text.contains("TopicArn") =>
         {
-            Failed { failure: Failure::Refused { code: Some("NotFound".to_owned()), status }, ..failed }
+            Failed { failure: Failure::Rejected { code: Some("NotFound".to_owned()), status }, ..failed }
         }
         _ => failed,
     }

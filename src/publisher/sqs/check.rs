@@ -6,19 +6,18 @@ use aws_config::SdkConfig;
 use aws_sdk_sqs::Client;
 use aws_sdk_sqs::types::{QueueAttributeName, SendMessageBatchRequestEntry};
 use futures::future::join_all;
-use humantime::format_duration;
 
 use super::attributes::Attributes;
-use super::client::{client, question_at};
+use super::client::{check_config, client};
 use super::connect::{check_authorities, check_region, check_source, parse_url, region_of};
 use super::durability::Account;
 use super::endpoint::Endpoints;
+use super::queue::Queues;
 use super::{Routes, SqsError};
 use crate::model::check::{Check, PATIENCE, State};
-use crate::model::outcome::Trouble;
 use crate::publisher::aws::MAX_ENTRIES;
-use crate::publisher::aws::classify::{Cause, Failure, Fault, cause, request_fault};
-use crate::publisher::aws::client::{credentials, load};
+use crate::publisher::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
+use crate::publisher::aws::client::load;
 use crate::publisher::aws::failure::Failed;
 use crate::publisher::aws::tries;
 use crate::publisher::queue_url::{QueueUrl, shown};
@@ -27,15 +26,8 @@ use crate::publisher::queue_url::{QueueUrl, shown};
 /// guide, "Amazon SQS message quotas".
 const REQUESTS_PER_SECOND: u32 = 300;
 
-const AUTHORITIES: &str = "certificate authorities";
-const CREDENTIALS: &str = "credentials";
 const QUEUE: &str = "queue";
-const REGION: &str = "region";
-const FIFO: &str = "FIFO";
 const DEDUPLICATION: &str = "deduplication scope";
-const THROUGHPUT: &str = "throughput limit";
-const ENCRYPTION: &str = "encryption";
-const PERMISSION: &str = "permission to send";
 
 pub(super) async fn checks(
     endpoint: Option<&str>,
@@ -54,16 +46,13 @@ pub(super) async fn checks(
     let config = load(endpoint, region_of(&parsed)).await;
     let endpoints = Endpoints::of(&config).await;
     let client = client(&config, publish_timeout);
-    let credentials = match credentials(&config).await {
-        Some(_) => Check::ok(CREDENTIALS, "found by the AWS default chain"),
-        None => Check::problem(CREDENTIALS, &SqsError::NoCredentials),
-    };
-    let may_ask = credentials.state == State::Ok;
+    let credentials = check::credentials(&config, SqsError::NoCredentials).await;
+    let has_credentials = credentials.state == State::Ok;
     let settings = client.config();
     let tries = tries::check(settings.retry_config(), settings.timeout_config(), publish_timeout);
     let mut found = vec![tries, credentials];
     let queues = urls.iter().map(|url| async {
-        let checks = queue(&config, &endpoints, may_ask.then_some(&client), url, expected_rate).await;
+        let checks = queue(&config, &endpoints, has_credentials.then_some(&client), url, expected_rate).await;
         checks.into_iter().map(|check| check.of(&shown(url))).collect::<Vec<_>>()
     });
     found.extend(join_all(queues).await.concat());
@@ -78,7 +67,7 @@ pub(super) async fn waiting(url: &str) -> Result<u64, SqsError> {
     let endpoints = Endpoints::of(&config).await;
     check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, parsed)?;
     let (client, endpoint) = (client(&config, PATIENCE), endpoints.of_queue(parsed));
-    let asked = tokio::time::timeout(PATIENCE, Attributes::read(&client, url, question_at(endpoint.as_deref()))).await;
+    let asked = tokio::time::timeout(PATIENCE, Attributes::read(&client, url, check_config(endpoint.as_deref()))).await;
     let unreachable = |_| SqsError::Unreachable { url: url.to_owned(), problem: "no answer".to_owned() };
     let attributes = asked.map_err(unreachable)?.map_err(|failed| SqsError::of_queue(failed, url))?;
     let count = |name: &QueueAttributeName| attributes.number(name).unwrap_or(0);
@@ -119,29 +108,31 @@ async fn queue(
         Err(error) => return vec![Check::problem(REGION, &error)],
     };
     let Some(client) = client else {
-        return vec![region, Check::new(QUEUE, State::Unknown, "see the credentials first, then check again")];
+        return vec![region, check::skipped::<Queues>()];
     };
-    let attributes = match tokio::time::timeout(PATIENCE, Attributes::read(client, url, question_at(endpoint))).await {
+    let attributes = match tokio::time::timeout(PATIENCE, Attributes::read(client, url, check_config(endpoint))).await {
         Ok(Ok(attributes)) => attributes,
         Ok(Err(failed)) => return vec![region, Check::problem(QUEUE, &SqsError::of_queue(failed, url))],
-        Err(_) => return vec![region, Check::new(QUEUE, State::Unknown, late())],
+        Err(_) => return vec![region, check::timed_out::<Queues>(QUEUE)],
     };
-    let exists = Check::ok(QUEUE, format!("exists, and takes messages of up to {} bytes", attributes.max_bytes()));
+    let exists = check::exists::<Queues>(attributes.max_bytes());
     if !attributes.is_fifo() {
         // skip the permission probe: without FIFO, its message would be accepted
         return vec![region, exists, Check::problem(FIFO, &SqsError::StandardQueue(url.to_owned()))];
     }
     let (account, name) = url.rsplit_once('/').unwrap_or_default();
     let account = Account { client: client.clone(), endpoint: endpoint.map(str::to_owned), url: account.to_owned() };
-    let (permission, warnings) =
-        futures::join!(permission(client, url, endpoint), account.check_queue(name, &attributes));
+    let (permission, warnings) = futures::join!(
+        check::permission::<Queues>(url, Box::pin(probe(client, url, endpoint))),
+        account.check_queue(name, &attributes)
+    );
     let mut found = vec![
         region,
         exists,
         Check::ok(FIFO, "keeps order"),
         deduplication(&attributes),
         throughput(&attributes, expected_rate),
-        encryption(&attributes),
+        check::encryption(attributes.get(&QueueAttributeName::KmsMasterKeyId)),
         permission,
     ];
     found.extend(warnings);
@@ -158,10 +149,6 @@ fn elsewhere(url: &str, endpoint: Option<&str>) -> String {
         Some(endpoint) if !url.starts_with(&format!("{endpoint}/")) => format!(", at the endpoint {}", shown(endpoint)),
         _ => String::new(),
     }
-}
-
-fn late() -> String {
-    format!("no answer of SQS within {}: check network, region and AWS_ENDPOINT_URL_SQS", format_duration(PATIENCE))
 }
 
 /// Either scope will do: a row has one id and one group for ever.
@@ -201,73 +188,13 @@ fn throughput(attributes: &Attributes, expected_rate: Option<u32>) -> Check {
     Check::problem(THROUGHPUT, &finding)
 }
 
-fn encryption(attributes: &Attributes) -> Check {
-    match attributes.get(&QueueAttributeName::KmsMasterKeyId).filter(|key| !key.is_empty()) {
-        None => Check::ok(ENCRYPTION, "no KMS key is needed"),
-        Some(key) => {
-            let finding = format!(
-                "messages are encrypted by KMS key {key}, and only a send can show that it may be used: allow \
-                 kms:GenerateDataKey and kms:Decrypt on it"
-            );
-            Check::new(ENCRYPTION, State::Warning, finding)
-        }
-    }
-}
-
 /// Sends a message without a group id, which a FIFO destination rejects after authorization.
-async fn permission(client: &Client, url: &str, endpoint: Option<&str>) -> Check {
+async fn probe(client: &Client, url: &str, endpoint: Option<&str>) -> Result<Option<String>, Failed> {
+    const STEP: &str = "SendMessageBatch";
     let entry = SendMessageBatchRequestEntry::builder().id("check").message_body("check").build();
-    let entry = match entry {
-        Ok(entry) => entry,
-        Err(error) => return Check::new(PERMISSION, State::Unknown, format!("not asked ({error}): report this")),
-    };
+    let entry = entry.map_err(|error| Failed::not_built(STEP, &error))?;
     let request = client.send_message_batch().queue_url(url).entries(entry).customize();
-    let request = request.config_override(question_at(endpoint));
-    let Ok(reply) = tokio::time::timeout(PATIENCE, request.send()).await else {
-        return Check::new(PERMISSION, State::Unknown, late());
-    };
-    match reply {
-        Err(error) => judge(url, &Failed::of("SendMessageBatch", &error)),
-        Ok(reply) => match reply.failed.first() {
-            Some(entry) if cause(&entry.code) == Some(Cause::Content) => granted(),
-            Some(entry) => refused(url, &entry.code),
-            None => {
-                let finding = "a message without group id was taken, which no FIFO queue of SQS does: see what the \
-                               endpoint leads to, and look for a message `check` in the queue";
-                Check::problem(PERMISSION, &finding)
-            }
-        },
-    }
-}
-
-fn granted() -> Check {
-    Check::ok(PERMISSION, "SQS refused a message without group id, and not its sender")
-}
-
-fn judge(url: &str, failed: &Failed) -> Check {
-    match (&failed.failure, request_fault(&failed.failure)) {
-        (_, Fault::Message) => granted(),
-        (Failure::Refused { code: Some(code), .. }, _) => refused(url, code),
-        _ => Check::new(PERMISSION, State::Unknown, format!("{}: check again", failed.text)),
-    }
-}
-
-fn refused(url: &str, code: &str) -> Check {
-    let (url, code) = (url.to_owned(), code.to_owned());
-    match cause(&code) {
-        Some(Cause::Trouble(Trouble::Access)) => Check::problem(PERMISSION, &SqsError::AccessDenied { url, code }),
-        Some(Cause::Trouble(Trouble::Credentials)) => Check::problem(PERMISSION, &SqsError::CredentialsRefused(code)),
-        Some(Cause::Trouble(Trouble::Queue)) => Check::problem(PERMISSION, &SqsError::QueueMissing { url, code }),
-        Some(Cause::Trouble(Trouble::Kms)) => {
-            let finding = format!(
-                "SQS may not use the queue's KMS key ({code}): enable it, and allow kms:GenerateDataKey and kms:Decrypt on it"
-            );
-            Check::problem(PERMISSION, &finding)
-        }
-        _ => Check::new(
-            PERMISSION,
-            State::Unknown,
-            format!("SQS said {code} where it should refuse a message: check again"),
-        ),
-    }
+    let reply =
+        request.config_override(check_config(endpoint)).send().await.map_err(|error| Failed::of(STEP, &error))?;
+    Ok(reply.failed().first().map(|entry| entry.code().to_owned()))
 }

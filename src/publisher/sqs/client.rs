@@ -8,19 +8,19 @@ use aws_sdk_sqs::config::Builder;
 use aws_sdk_sqs::operation::send_message_batch::SendMessageBatchError;
 
 use super::endpoint::at;
-use crate::publisher::aws::client::{question, retries, timeouts};
-use crate::publisher::aws::retry::ThrottlingComesBack;
+use crate::publisher::aws::client::{check_timeouts, retries, timeouts};
+use crate::publisher::aws::retry::NoRetryOnThrottling;
 
 pub(super) fn client(config: &SdkConfig, publish_timeout: Duration) -> Client {
     let config = Builder::from(config)
         .timeout_config(timeouts(publish_timeout))
         .retry_config(retries())
-        .retry_classifier(ThrottlingComesBack::<SendMessageBatchError>::new())
+        .retry_classifier(NoRetryOnThrottling::<SendMessageBatchError>::new())
         .build();
     Client::from_conf(config)
 }
 
 /// What a check of a queue is sent with, to get there and to wait for its answer.
-pub(super) fn question_at(endpoint: Option<&str>) -> Builder {
-    at(endpoint).timeout_config(question())
+pub(super) fn check_config(endpoint: Option<&str>) -> Builder {
+    at(endpoint).timeout_config(check_timeouts())
 }

@@ -53,10 +53,8 @@ pub(super) async fn connect(
     publish_timeout: Duration,
 ) -> Result<SqsPublisher, SqsError> {
     let publisher = connect_lazy(endpoint, routes, source, publish_timeout).await?;
-    match publisher.reach().await.into_iter().next() {
-        Some((_, error)) => Err(error),
-        None => Ok(publisher),
-    }
+    publisher.shared.batches.require_reachable().await?;
+    Ok(publisher)
 }
 
 /// The region of the first queue whose URL names one.

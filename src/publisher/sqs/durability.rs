@@ -10,7 +10,7 @@ use humantime::format_duration;
 use serde_json::Value;
 
 use super::attributes::Attributes;
-use super::client::question_at;
+use super::client::check_config;
 use crate::model::check::{Check, State};
 use crate::model::outcome::Trouble;
 
@@ -34,7 +34,7 @@ impl Account {
     /// The attributes of a queue, or a warning under the name `check`.
     pub(super) async fn read(&self, queue: &str, check: &'static str) -> Result<Attributes, Check> {
         let url = format!("{}/{queue}", self.url);
-        let read = Box::pin(Attributes::read(&self.client, &url, question_at(self.endpoint.as_deref())));
+        let read = Box::pin(Attributes::read(&self.client, &url, check_config(self.endpoint.as_deref())));
         read.await.map_err(|failed| {
             let finding = match failed.trouble() {
                 Trouble::Queue => format!(

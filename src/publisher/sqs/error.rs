@@ -99,13 +99,13 @@ impl SqsError {
         match failed.failure {
             Failure::NoReply | Failure::TimedOut | Failure::Garbled => Self::Unreachable { url, problem },
             Failure::NoCredentials => Self::NoCredentials,
-            Failure::Refused { code: Some(code), .. } => match cause(&code) {
+            Failure::Rejected { code: Some(code), .. } => match cause(&code) {
                 Some(Cause::Trouble(Trouble::Queue)) => Self::QueueMissing { url, code },
                 Some(Cause::Trouble(Trouble::Access)) => Self::AccessDenied { url, code },
                 Some(Cause::Trouble(Trouble::Credentials)) => Self::CredentialsRefused(code),
                 _ => Self::Check { url, problem },
             },
-            Failure::Refused { code: None, .. } | Failure::NotBuilt => Self::Check { url, problem },
+            Failure::Rejected { code: None, .. } | Failure::NotBuilt => Self::Check { url, problem },
         }
     }
 }

@@ -10,15 +10,14 @@ use aws_sdk_sqs::types::{MessageAttributeValue, SendMessageBatchRequestEntry};
 use super::SqsError;
 use super::attributes::Attributes;
 use super::endpoint::at;
-use crate::model::check::PATIENCE;
 use crate::model::outcome::Trouble;
 use crate::publisher::Destination;
-use crate::publisher::aws::asked::{Asked, Unusable};
 use crate::publisher::aws::batches::Service;
 use crate::publisher::aws::entry::Entry;
 use crate::publisher::aws::failure::Failed;
 use crate::publisher::aws::renewing::Renewing;
-use crate::publisher::aws::reply::Word;
+use crate::publisher::aws::reply::EntryResult;
+use crate::publisher::aws::size_limit::{SizeLimit, Unusable};
 use crate::publisher::rejection::Rejection;
 
 pub(super) struct Queues {
@@ -28,7 +27,7 @@ pub(super) struct Queues {
 
 pub(super) struct Queue {
     endpoint: Option<String>,
-    pub(super) asked: Asked<SqsError>,
+    pub(super) size_limit: SizeLimit<SqsError>,
 }
 
 impl Queue {
@@ -36,23 +35,21 @@ impl Queue {
     #[inline]
     pub(super) fn new(client: Arc<Renewing<Client>>, url: &str, endpoint: Option<String>) -> Self {
         let (url, at) = (url.to_owned(), endpoint.clone());
-        let asked = Asked::new(move || ask(Arc::clone(&client), url.clone(), at.clone()));
-        Self { endpoint, asked }
+        let size_limit = SizeLimit::new(move || fetch_size_limit(Arc::clone(&client), url.clone(), at.clone()));
+        Self { endpoint, size_limit }
     }
 }
 
-async fn ask(
+async fn fetch_size_limit(
     client: Arc<Renewing<Client>>,
     url: String,
     endpoint: Option<String>,
 ) -> Result<usize, Unusable<SqsError>> {
-    let reading = async { Attributes::read(&client.get().await, &url, at(endpoint.as_deref())).await };
+    let (name, settings) = (url.as_str(), at(endpoint.as_deref()));
     let read =
-        tokio::time::timeout(PATIENCE, reading).await.unwrap_or_else(|_| Err(Failed::late("GetQueueAttributes")));
-    let attributes = read.map_err(|failed| {
-        client.learn_from(&failed);
-        Unusable { trouble: failed.trouble(), error: SqsError::of_queue(failed, &url) }
-    })?;
+        client.query("GetQueueAttributes", |client| async move { Attributes::read(&client, name, settings).await });
+    let attributes =
+        read.await.map_err(|failed| Unusable { trouble: failed.trouble(), error: SqsError::of_queue(failed, &url) })?;
     if attributes.is_fifo() {
         Ok(attributes.max_bytes())
     } else {
@@ -64,14 +61,22 @@ impl Service for Queues {
     type Error = SqsError;
 
     const NAME: &'static str = "SQS";
-    const PLACE: &'static str = "queue";
+    const KIND: &'static str = "queue";
     const REJECTION: Rejection = Rejection::Sqs;
 
-    fn place(&self, destination: &Destination) -> Option<&Asked<SqsError>> {
-        Some(&self.queues.get(destination)?.asked)
+    fn size_limit(&self, destination: &Destination) -> Option<&SizeLimit<SqsError>> {
+        Some(&self.queues.get(destination)?.size_limit)
     }
 
-    async fn send(&self, destination: &Destination, entries: Vec<Entry>) -> Result<Vec<(String, Word)>, Failed> {
+    fn size_limits(&self) -> Vec<(&Destination, &SizeLimit<SqsError>)> {
+        self.queues.iter().map(|(destination, queue)| (destination, &queue.size_limit)).collect()
+    }
+
+    fn error(failed: Failed, destination: &str) -> SqsError {
+        SqsError::of_queue(failed, destination)
+    }
+
+    async fn send(&self, destination: &Destination, entries: Vec<Entry>) -> Result<Vec<(String, EntryResult)>, Failed> {
         const STEP: &str = "SendMessageBatch";
         let entries = entries.into_iter().map(of_sqs).collect::<Result<_, _>>();
         let entries = entries.map_err(|error| Failed::not_built(STEP, &error))?;
@@ -83,13 +88,12 @@ impl Service for Queues {
             self.client.learn_from(&failed);
             failed
         })?;
-        let accepted = reply
-            .successful
-            .into_iter()
-            .map(|entry| (entry.id, Word::Accepted { message_id: entry.message_id, sequence: entry.sequence_number }));
+        let accepted = reply.successful.into_iter().map(|entry| {
+            (entry.id, EntryResult::Accepted { message_id: entry.message_id, sequence: entry.sequence_number })
+        });
         let refused = reply.failed.into_iter().map(|entry| {
             let (code, sender_fault, message) = (entry.code, entry.sender_fault, entry.message);
-            (entry.id, Word::Refused { code, sender_fault, message })
+            (entry.id, EntryResult::Rejected { code, sender_fault, message })
         });
         Ok(accepted.chain(refused).collect())
     }

@@ -80,7 +80,7 @@ const UNKNOWN: &[&str] = &[
 ];
 
 fn refused(code: Option<&str>, status: u16) -> Fault {
-    request_fault(&Failure::Refused { code: code.map(str::to_owned), status })
+    request_fault(&Failure::Rejected { code: code.map(str::to_owned), status })
 }
 
 #[test]

@@ -11,14 +11,14 @@ use crate::publisher::preflight;
 use crate::sendable::MAX_BYTES;
 
 /// The maximum message size in bytes, fetched on first use.
-pub(crate) struct Asked<E> {
-    question: Box<dyn Fn() -> BoxFuture<'static, Answer<E>> + Send + Sync>,
+pub(crate) struct SizeLimit<E> {
+    fetch: Box<dyn Fn() -> BoxFuture<'static, Fetched<E>> + Send + Sync>,
     /// Shared by concurrent callers. Failures are not cached.
-    asked: Mutex<Option<Asking<E>>>,
+    cached: Mutex<Option<Lookup<E>>>,
 }
 
-type Answer<E> = Result<usize, Unusable<E>>;
-type Asking<E> = Shared<BoxFuture<'static, Answer<E>>>;
+type Fetched<E> = Result<usize, Unusable<E>>;
+type Lookup<E> = Shared<BoxFuture<'static, Fetched<E>>>;
 
 /// Why a destination is currently unavailable.
 #[derive(Clone, Debug)]
@@ -27,26 +27,26 @@ pub(crate) struct Unusable<E> {
     pub(crate) error: E,
 }
 
-impl<E: Clone> Asked<E> {
+impl<E: Clone> SizeLimit<E> {
     /// `fetch` must complete within 15 s.
-    pub(crate) fn new<F>(question: impl Fn() -> F + Send + Sync + 'static) -> Self
+    pub(crate) fn new<F>(fetch: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
-        F: Future<Output = Answer<E>> + Send + 'static,
+        F: Future<Output = Fetched<E>> + Send + 'static,
     {
-        Self { question: Box::new(move || question().boxed()), asked: Mutex::new(None) }
+        Self { fetch: Box::new(move || fetch().boxed()), cached: Mutex::new(None) }
     }
 
     /// Returns the cached limit, or fetches it.
-    pub(crate) fn max_bytes(&self) -> Asking<E> {
-        self.ask(|answer| !matches!(answer, Some(Err(_))))
+    pub(crate) fn max_bytes(&self) -> Lookup<E> {
+        self.lookup(|result| !matches!(result, Some(Err(_))))
     }
 
     /// Refreshes the limit if a message exceeds it, so that a stale limit cannot make it dead.
-    pub(crate) async fn max_bytes_for(&self, messages: &[Message]) -> Answer<E> {
+    pub(crate) async fn max_bytes_for(&self, messages: &[Message]) -> Fetched<E> {
         let limit = self.max_bytes().await?;
         let is_too_large = |message| preflight::size(message) > limit;
         if limit < MAX_BYTES && messages.iter().any(is_too_large) {
-            self.ask(|answer| answer.is_none()).await
+            self.lookup(|result| result.is_none()).await
         } else {
             Ok(limit)
         }
@@ -55,16 +55,16 @@ impl<E: Clone> Asked<E> {
     /// The cached limit.
     #[cfg(feature = "sns")]
     pub(crate) fn known(&self) -> Option<usize> {
-        let asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
-        asked.as_ref()?.peek()?.as_ref().ok().copied()
+        let cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        cached.as_ref()?.peek()?.as_ref().ok().copied()
     }
 
     /// Starts a lookup unless the previous one is reusable.
-    fn ask(&self, will_do: impl Fn(Option<&Answer<E>>) -> bool) -> Asking<E> {
-        let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
-        match &*asked {
-            Some(asked) if will_do(asked.peek()) => asked.clone(),
-            _ => asked.insert((self.question)().shared()).clone(),
+    fn lookup(&self, is_reusable: impl Fn(Option<&Fetched<E>>) -> bool) -> Lookup<E> {
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*cached {
+            Some(cached) if is_reusable(cached.peek()) => cached.clone(),
+            _ => cached.insert((self.fetch)().shared()).clone(),
         }
     }
 }

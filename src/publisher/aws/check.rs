@@ -1,0 +1,97 @@
+//! Checks and findings shared by queues and topics.
+
+use std::fmt::Display;
+
+use aws_config::SdkConfig;
+use humantime::format_duration;
+
+use super::batches::Service;
+use super::classify::{Cause, Failure, Fault, cause, request_fault};
+use super::client;
+use super::failure::Failed;
+use crate::model::check::{Check, PATIENCE, State};
+use crate::model::outcome::Trouble;
+
+pub(crate) const AUTHORITIES: &str = "certificate authorities";
+pub(crate) const REGION: &str = "region";
+pub(crate) const FIFO: &str = "FIFO";
+pub(crate) const THROUGHPUT: &str = "throughput limit";
+const CREDENTIALS: &str = "credentials";
+const ENCRYPTION: &str = "encryption";
+const PERMISSION: &str = "permission to send";
+
+pub(crate) async fn credentials(config: &SdkConfig, missing: impl Display) -> Check {
+    match client::credentials(config).await {
+        Some(_) => Check::ok(CREDENTIALS, "found by the AWS default chain"),
+        None => Check::problem(CREDENTIALS, &missing),
+    }
+}
+
+pub(crate) fn skipped<S: Service>() -> Check {
+    Check::new(S::KIND, State::Unknown, "see the credentials first, then check again")
+}
+
+pub(crate) fn exists<S: Service>(max_bytes: usize) -> Check {
+    Check::ok(S::KIND, format!("exists, and takes messages of up to {max_bytes} bytes"))
+}
+
+pub(crate) fn timed_out<S: Service>(name: &'static str) -> Check {
+    let (service, timeout) = (S::NAME, format_duration(PATIENCE));
+    let finding =
+        format!("no response from {service} within {timeout}: check network, region and AWS_ENDPOINT_URL_{service}");
+    Check::new(name, State::Unknown, finding)
+}
+
+pub(crate) fn encryption(kms_key: Option<&str>) -> Check {
+    let Some(key) = kms_key.filter(|key| !key.is_empty()) else {
+        return Check::ok(ENCRYPTION, "no KMS key is needed");
+    };
+    let finding = format!(
+        "messages are encrypted by KMS key {key}, and only a send can show that it may be used: allow \
+         kms:GenerateDataKey and kms:Decrypt on it"
+    );
+    Check::new(ENCRYPTION, State::Warning, finding)
+}
+
+/// Tests send permission. `probe` sends an invalid message and returns the entry's error code.
+pub(crate) async fn permission<S: Service>(
+    destination: &str,
+    probe: impl Future<Output = Result<Option<String>, Failed>>,
+) -> Check {
+    let (service, kind) = (S::NAME, S::KIND);
+    let failed = match tokio::time::timeout(PATIENCE, probe).await {
+        Err(_) => return timed_out::<S>(PERMISSION),
+        Ok(Ok(None)) => {
+            let finding = format!(
+                "a message without a group id was accepted, which an {service} FIFO {kind} never does: \
+                 verify the endpoint, and look for a delivered message with the body `check`"
+            );
+            return Check::problem(PERMISSION, &finding);
+        }
+        Ok(Ok(Some(code))) => Failed {
+            text: format!("{service} returned {code} instead of a validation error"),
+            failure: Failure::Rejected { code: Some(code), status: 200 },
+        },
+        Ok(Err(failed)) => failed,
+    };
+    if request_fault(&failed.failure) == Fault::Message {
+        return Check::ok(PERMISSION, format!("{service} refused a message without group id, and not its sender"));
+    }
+    let code = match &failed.failure {
+        Failure::Rejected { code: Some(code), .. } => code,
+        _ => "",
+    };
+    match cause(code) {
+        Some(Cause::Trouble(Trouble::Kms)) => {
+            let finding = format!(
+                "{service} cannot use the {kind}'s KMS key ({code}): enable it, and allow \
+                 kms:GenerateDataKey and kms:Decrypt on it"
+            );
+            Check::problem(PERMISSION, &finding)
+        }
+        Some(Cause::Trouble(Trouble::Access | Trouble::Credentials | Trouble::Queue)) => {
+            Check::problem(PERMISSION, &S::error(failed, destination))
+        }
+        _ => Check::new(PERMISSION, State::Unknown, format!("{}: check again", failed.text)),
+    }
+}
