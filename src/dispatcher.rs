@@ -70,8 +70,8 @@ pub struct Dispatcher<P> {
 pub enum DispatcherError {
     /// The broker or the database did not respond within the shutdown grace period.
     #[error(
-        "not everything could be finalized within the shutdown grace of {}; messages left to their lease, to be sent again when \
-         it ends: {held}",
+        "shutdown did not complete within the grace period of {}; messages to be retried when \
+         their lease expires: {held}",
         humantime::format_duration(*grace)
     )]
     GraceExceeded {
@@ -219,7 +219,7 @@ impl<P: Publisher> Dispatcher<P> {
         maintenance.shutdown().await;
         if stop.is_cancelled() {
             let since_seconds = health.stopping_for().as_secs_f64();
-            tracing::info!(since_seconds, "stopping: everything is written");
+            tracing::info!(since_seconds, "stopping: all results written");
         }
         Ok(Summary { stranded: parker.stranded(), ..summary })
     }

@@ -41,7 +41,8 @@ pub enum InvalidMessage {
     AggregateIdTooLong(usize),
     /// The aggregate id is too long for the suffix that an unordered message needs.
     #[error(
-        "aggregate_id has {0} characters: SQS takes a message group id of 1 to 128, of which an unordered message needs 20 for its own id"
+        "aggregate_id has {0} characters: SQS takes a message group id of 1 to 128, of which an \
+         unordered message needs 20 for its own id"
     )]
     UnorderedIdTooLong(usize),
     /// The aggregate id contains a character that SQS rejects.
@@ -51,14 +52,14 @@ pub enum InvalidMessage {
     #[error("payload is not JSON ({0}): give one JSON value")]
     PayloadNotJson(String),
     /// The JSON contains a NUL character, which `jsonb` cannot store.
-    #[error("{0} holds \\u0000, which PostgreSQL cannot store: leave it out")]
+    #[error("{0} contains \\u0000, which PostgreSQL cannot store: remove it")]
     NulCharacter(&'static str),
     /// The payload contains a character that SQS rejects, literally or as an escape that PostgreSQL
     /// decodes.
     #[error("payload holds {0:?}: SQS takes no such character")]
     PayloadCharacter(char),
     /// The headers are not a JSON object with string values.
-    #[error(r#"headers are no JSON object of texts: write {{"name": "value"}}"#)]
+    #[error(r#"headers must be a JSON object of strings: write {{"name": "value"}}"#)]
     HeadersNotTexts,
     /// There are more headers than SQS allows.
     #[error("{0} headers: SQS takes {MAX_ATTRIBUTES} attributes, and 3 are the outbox's own")]
@@ -154,15 +155,15 @@ fn check_value(name: &str, value: &str) -> Result<(), InvalidMessage> {
 fn name_problem(name: &str) -> Option<&'static str> {
     let begins = |reserved: &str| name.get(..reserved.len()).is_some_and(|head| head.eq_ignore_ascii_case(reserved));
     if name.is_empty() || name.len() > MAX_NAME_BYTES {
-        Some("does not have 1 to 256 characters")
+        Some("must have 1 to 256 characters")
     } else if !name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.')) {
-        Some("holds another character than letters, digits, underscore, hyphen and dot")
+        Some("may contain only letters, digits, underscore, hyphen and dot")
     } else if begins("AWS.") || begins("Amazon.") {
-        Some("begins with a name that AWS reserves")
+        Some("starts with a prefix reserved by AWS")
     } else if name.starts_with('.') || name.ends_with('.') || name.contains("..") {
         Some("begins or ends with a dot, or has two in a row")
     } else if [OUTBOX_ID, EVENT_TYPE, AGGREGATE_TYPE].contains(&name) {
-        Some("is an attribute of the outbox's own")
+        Some("is reserved by the outbox")
     } else {
         None
     }

@@ -168,7 +168,7 @@ impl Claimer {
         }
         self.health.stops();
         if stop.is_cancelled() {
-            tracing::info!(held = self.capacity.held().count(), "stopping: nothing more is claimed");
+            tracing::info!(held = self.capacity.held().count(), "stopping: no longer claiming");
         }
         claimed
     }
@@ -184,7 +184,7 @@ impl Claimer {
     ) {
         metrics::claim("failed", sent.elapsed(), 0);
         self.pulse.report(Some(error.into()));
-        repeated!(log, warn, %error, failures, "claim failed; trying again");
+        repeated!(log, warn, %error, failures, "claim failed; retrying");
         let pause = tokio::time::sleep(DATABASE_BACKOFF.full_jitter(failures));
         self.wait(stop, pause.map(|()| Reason::Poll)).await;
     }
@@ -234,7 +234,7 @@ impl Claimer {
             return false;
         }
         self.session.sleep().await.unwrap_or_else(|error| {
-            repeated!(failed, warn, %error, "new messages are found by polls alone");
+            repeated!(failed, warn, %error, "cannot request notifications; falling back to polling");
             false
         })
     }

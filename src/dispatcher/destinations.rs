@@ -179,7 +179,8 @@ impl Breakers {
                         %destination,
                         trouble = trouble.as_str(),
                         error,
-                        "destination unavailable; its breaker is open: nothing is claimed for it, attempts are refunded"
+                        "destination unavailable; circuit breaker open: claims are paused, and \
+                         failures do not count as attempts"
                     );
                 }
                 (Some(Turn::StaysOpen), RequestEnd::Failed(trouble)) => tracing::warn!(
@@ -192,7 +193,7 @@ impl Breakers {
                 (Some(Turn::Closed), _) => tracing::info!(
                     %destination,
                     since_seconds = down_seconds(was_down_since),
-                    "destination available again; its breaker is closed"
+                    "destination available again; circuit breaker closed"
                 ),
                 _ => {}
             }

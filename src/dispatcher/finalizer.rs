@@ -182,7 +182,7 @@ impl Finalizer {
             }
         }
         if lost > 0 {
-            tracing::info!(messages = lost, "wrote results again that the database had lost");
+            tracing::info!(messages = lost, "rewrote results that the database had lost");
             self.wakeup.wake(Reason::LaneEnded);
         }
     }
@@ -227,7 +227,7 @@ impl Finalizer {
                     warn,
                     message.id = id,
                     lease.version = lease_version,
-                    "lost lease; the row's new holder decides"
+                    "lost lease; result discarded"
                 );
             }
             lane_ended |= finish.ends_lane();
@@ -256,7 +256,7 @@ impl Finalizer {
                 }
                 Err(error) if error.is_of_a_row() && verdicts.len() > 1 => return self.finalize_singly(verdicts).await,
                 Err(error) if error.is_of_a_row() => {
-                    repeated!(self.refused, error, message.id = verdicts[0].finalize.id, %error, "the table refuses a result; its message waits for the end of its lease");
+                    repeated!(self.refused, error, message.id = verdicts[0].finalize.id, %error, "the database rejected a result; the message waits for its lease to expire");
                     return vec![None];
                 }
                 Err(error) => self.wait_for_database(&error, &mut failures).await,
@@ -290,7 +290,7 @@ impl Finalizer {
                     return answers.into_iter().map(Some).collect();
                 }
                 Err(error) if error.is_of_a_row() => {
-                    repeated!(self.refused_hand_back, error, %error, rows = untried.len(), "rows cannot be handed back; they are left to their lease");
+                    repeated!(self.refused_hand_back, error, %error, rows = untried.len(), "messages could not be released; they wait for their lease to expire");
                     return vec![None; untried.len()];
                 }
                 Err(error) => self.wait_for_database(&error, &mut failures).await,
@@ -301,7 +301,7 @@ impl Finalizer {
     async fn wait_for_database(&mut self, error: &StoreError, failures: &mut u32) {
         *failures += 1;
         self.was_away = true;
-        repeated!(self.failed, warn, %error, failures, "write failed; trying again");
+        repeated!(self.failed, warn, %error, failures, "write failed; retrying");
         tokio::time::sleep(DATABASE_BACKOFF.full_jitter(*failures)).await;
     }
 }

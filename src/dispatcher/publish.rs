@@ -98,7 +98,7 @@ impl<P: Publisher> PublishStage<P> {
                 Some(ended_request) = self.requests.join_next() => match ended_request {
                     Ok(ended_request) => self.take_ended(ended_request).await,
                     // the request's own panics are caught inside it
-                    Err(error) => tracing::error!(%error, "a publish request was lost; its rows are left to their lease"),
+                    Err(error) => tracing::error!(%error, "a publish request was lost; its messages wait for their lease to expire"),
                 },
                 () = tokio::time::sleep_until(later.unwrap_or_else(Instant::now)), if later.is_some() => {}
                 () = stop.cancelled(), if !self.ready.is_empty() => {}
@@ -110,7 +110,7 @@ impl<P: Publisher> PublishStage<P> {
             tracing::info!(
                 published = self.verdicts.summary.published - before_stop.published,
                 handed_back = self.verdicts.summary.released - before_stop.released,
-                "stopping: nothing is in flight any more"
+                "stopping: no requests in flight"
             );
         }
         self.verdicts.summary
@@ -146,7 +146,7 @@ impl<P: Publisher> PublishStage<P> {
     async fn refuse(&mut self, mut lane: Lane) {
         let Some(Held { message, permit }) = lane.take_head() else { return };
         let aggregate_type = &message.aggregate_type;
-        let error = format!("no route for aggregate type `{aggregate_type}`: add one and start again");
+        let error = format!("no route for aggregate type `{aggregate_type}`: add one and restart");
         let found = Found { trouble: Trouble::Route, error: error.clone(), since: Instant::now() };
         if self.breakers.troubles.found(HoldKind::AggregateType, aggregate_type, found) {
             tracing::error!(
@@ -170,7 +170,7 @@ impl<P: Publisher> PublishStage<P> {
                 self.too_late,
                 warn,
                 message.id = lane.head().map(|head| head.id),
-                "the lease is nearly over; handed back untried"
+                "lease about to expire; released unsent messages"
             );
             self.verdicts.release_all(lane).await;
         }

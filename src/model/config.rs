@@ -109,23 +109,23 @@ impl Default for DispatcherConfig {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// The value is zero or above the maximum.
-    #[error("batch size {0} is not usable: choose 1 to {MAX_BATCH_SIZE} rows")]
+    #[error("batch size {0} is invalid: choose 1 to {MAX_BATCH_SIZE} rows")]
     BatchSize(u32),
     /// The value is zero or above the maximum.
-    #[error("batch bytes {0} is not usable: choose 1 to {MAX_BATCH_BYTES} bytes, for example 16777216 (16 MiB)")]
+    #[error("batch bytes {0} is invalid: choose 1 to {MAX_BATCH_BYTES} bytes, for example 16777216 (16 MiB)")]
     BatchBytes(u32),
     /// The named setting must not be zero.
     #[error("{0} is 0: choose 1 or more")]
     Zero(&'static str),
     /// The value is zero or above the maximum.
     #[error(
-        "group batching {0} is not usable: choose 1 to keep strict order, or up to {MAX_GROUP_BATCHING} messages of \
+        "group batching {0} is invalid: choose 1 to keep strict order, or up to {MAX_GROUP_BATCHING} messages of \
          an aggregate in one request"
     )]
     GroupBatching(u32),
     /// The timeout exceeds half the lease, so a request could outlive it or have no time to queue.
     #[error(
-        "publish timeout {} is not well under the lease {}: choose at most half of it, for example 10s and 60s",
+        "publish timeout {} is too long for the lease {}: choose at most half of it, for example 10s and 60s",
         humantime::format_duration(*publish_timeout),
         humantime::format_duration(*lease)
     )]
@@ -140,7 +140,7 @@ pub enum ConfigError {
     LeaseTooShort(Duration),
     /// The lease is so long that a duplicate could arrive after the deduplication window.
     #[error(
-        "lease {} is not far below the 5 minutes for which SQS drops duplicates: choose 150s or less",
+        "lease {} exceeds half the 5-minute SQS deduplication window: choose 150s or less",
         humantime::format_duration(*.0)
     )]
     Lease(Duration),
@@ -151,9 +151,7 @@ pub enum ConfigError {
     )]
     Retention(Duration),
     /// The pool has no connection left for maintenance.
-    #[error(
-        "a pool of {0} connections is too small: one claims, one writes results, and maintenance needs one; choose 3 or more"
-    )]
+    #[error("a pool of {0} connections is too small: claims, results and maintenance need one each; choose 3 or more")]
     Connections(u32),
 }
 
@@ -227,7 +225,7 @@ impl DispatcherConfig {
         let [publish_timeout, lease_time, window] = times;
         let in_order =
             format!("publish timeout {publish_timeout}, lease {lease_time}, SQS drops duplicates for {window}");
-        let most = format!("{} rows a claim, {} requests in flight", self.batch_size, self.concurrency);
+        let most = format!("{} rows per claim, {} requests in flight", self.batch_size, self.concurrency);
         [("lease", lease, in_order), ("settings", settings, most)]
             .into_iter()
             .flat_map(|(name, problems, fine)| match problems.as_slice() {
@@ -266,7 +264,7 @@ mod tests {
         let fine: Vec<_> = DispatcherConfig::default().checks().into_iter().map(|check| check.finding).collect();
         assert_eq!(
             fine,
-            ["publish timeout 10s, lease 1m, SQS drops duplicates for 5m", "100 rows a claim, 16 requests in flight"]
+            ["publish timeout 10s, lease 1m, SQS drops duplicates for 5m", "100 rows per claim, 16 requests in flight"]
         );
     }
 
@@ -301,21 +299,21 @@ mod tests {
             ]
             .join("\n"),
             @r"
-        batch size 0 is not usable: choose 1 to 10000 rows
-        batch size 10001 is not usable: choose 1 to 10000 rows
-        batch bytes 0 is not usable: choose 1 to 1073741824 bytes, for example 16777216 (16 MiB)
-        batch bytes 1073741825 is not usable: choose 1 to 1073741824 bytes, for example 16777216 (16 MiB)
+        batch size 0 is invalid: choose 1 to 10000 rows
+        batch size 10001 is invalid: choose 1 to 10000 rows
+        batch bytes 0 is invalid: choose 1 to 1073741824 bytes, for example 16777216 (16 MiB)
+        batch bytes 1073741825 is invalid: choose 1 to 1073741824 bytes, for example 16777216 (16 MiB)
         run length is 0: choose 1 or more
         concurrency is 0: choose 1 or more
         max attempts is 0: choose 1 or more
         breaker base is 0: choose 1 or more
         breaker cap is 0: choose 1 or more
-        group batching 0 is not usable: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
-        group batching 11 is not usable: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
-        publish timeout 1m is not well under the lease 1m: choose at most half of it, for example 10s and 60s
-        publish timeout 30s 1ms is not well under the lease 1m: choose at most half of it, for example 10s and 60s
+        group batching 0 is invalid: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
+        group batching 11 is invalid: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
+        publish timeout 1m is too long for the lease 1m: choose at most half of it, for example 10s and 60s
+        publish timeout 30s 1ms is too long for the lease 1m: choose at most half of it, for example 10s and 60s
         lease 1s 999ms is too short: choose 2s or more, for example 60s
-        lease 2m 31s is not far below the 5 minutes for which SQS drops duplicates: choose 150s or less
+        lease 2m 31s exceeds half the 5-minute SQS deduplication window: choose 150s or less
         retention 4m 59s is too short: keep done messages for 5m or longer, for example 7d
         "
         );

@@ -115,7 +115,8 @@ fn line(message: &Message) -> Result<Vec<u8>, Outcome> {
             payload,
         })
     });
-    let mut line = line.map_err(|error| Outcome::Unclassified { error: format!("no line of JSON: {error}") })?;
+    let mut line = line
+        .map_err(|error| Outcome::Unclassified { error: format!("cannot serialize the message as JSON: {error}") })?;
     line.push(b'\n');
     Ok(line)
 }

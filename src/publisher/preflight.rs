@@ -38,13 +38,13 @@ const CREATED_AT_BYTES: usize = CREATED_AT.len() + STRING + 27;
 pub(crate) enum Unsendable {
     #[error("{0}")]
     Invalid(#[from] InvalidMessage),
-    #[error("payload is empty: SQS takes a body of at least 1 character")]
+    #[error("payload is empty: SQS requires a body of at least 1 character")]
     EmptyBody,
     #[error("payload holds {character:?} at byte {at}: SQS takes no such character")]
     BodyCharacter { character: char, at: usize },
     #[error("headers are not a JSON object")]
     Headers,
-    #[error("{size} bytes with attributes: the {of} takes {limit}")]
+    #[error("{size} bytes with attributes: the {of} allows {limit}")]
     TooLarge { size: usize, limit: usize, of: &'static str },
 }
 

@@ -19,15 +19,15 @@ impl<'a> QueueUrl<'a> {
         let host = authority.split_once(':').map_or(authority, |(host, _)| host);
         let (account, name) = path.rsplit_once('/').unwrap_or_default();
         if !url.bytes().all(|b| b.is_ascii_graphic()) {
-            Err("holds a space or a character outside ASCII")
+            Err("contains whitespace or a non-ASCII character")
         } else if rest.contains('@') {
-            Err("holds a user name or password")
+            Err("contains a user name or password")
         } else if path.contains(['?', '#']) {
-            Err("holds a query or a fragment")
+            Err("contains a query or a fragment")
         } else if host.is_empty() {
             Err("names no host")
         } else if account.is_empty() || name.is_empty() {
-            Err("names no account and queue")
+            Err("lacks the account or queue name")
         } else {
             let origin = &url[..url.len() - path.len() - 1];
             Ok(Self { origin, host, path })
@@ -109,14 +109,14 @@ mod tests {
             ("arn:aws:sqs:us-east-1:1:orders.fifo", "does not begin with https:// or http://"),
             ("https:///1/orders.fifo", "names no host"),
             ("https://:80/1/orders.fifo", "names no host"),
-            ("https://sqs.us-east-1.amazonaws.com", "names no account and queue"),
-            ("https://sqs.us-east-1.amazonaws.com/", "names no account and queue"),
-            ("https://sqs.us-east-1.amazonaws.com/orders.fifo", "names no account and queue"),
-            ("https://sqs.us-east-1.amazonaws.com/1/", "names no account and queue"),
-            ("https://user:secret@host/1/orders.fifo", "holds a user name or password"),
-            ("https://user:sec/ret@host/1/orders.fifo", "holds a user name or password"),
-            ("https://host/1/orders.fifo?token=secret", "holds a query or a fragment"),
-            ("https://host/1/orders .fifo", "holds a space or a character outside ASCII"),
+            ("https://sqs.us-east-1.amazonaws.com", "lacks the account or queue name"),
+            ("https://sqs.us-east-1.amazonaws.com/", "lacks the account or queue name"),
+            ("https://sqs.us-east-1.amazonaws.com/orders.fifo", "lacks the account or queue name"),
+            ("https://sqs.us-east-1.amazonaws.com/1/", "lacks the account or queue name"),
+            ("https://user:secret@host/1/orders.fifo", "contains a user name or password"),
+            ("https://user:sec/ret@host/1/orders.fifo", "contains a user name or password"),
+            ("https://host/1/orders.fifo?token=secret", "contains a query or a fragment"),
+            ("https://host/1/orders .fifo", "contains whitespace or a non-ASCII character"),
         ] {
             assert_eq!(QueueUrl::parse(url), Err(problem), "{url}");
         }

@@ -11,15 +11,15 @@ impl<'a> TopicArn<'a> {
     /// The error is a sentence fragment that describes the problem.
     pub(crate) fn parse(arn: &'a str) -> Result<Self, &'static str> {
         if !arn.bytes().all(|b| b.is_ascii_graphic()) {
-            return Err("holds a space or a character outside ASCII");
+            return Err("contains whitespace or a non-ASCII character");
         }
         match arn.split(':').collect::<Vec<_>>()[..] {
             ["arn", _, "sns", region, account, name] if ![region, account, name].contains(&"") => {
                 Ok(Self { region, name })
             }
-            ["arn", _, "sns", _, _, _, _] => Err("is that of a subscription"),
+            ["arn", _, "sns", _, _, _, _] => Err("identifies a subscription"),
             ["arn", _, "sns", ..] => Err("lacks the region, the account or the topic"),
-            _ => Err("is not that of an SNS topic"),
+            _ => Err("does not identify an SNS topic"),
         }
     }
 
@@ -39,12 +39,12 @@ mod tests {
         assert_eq!(of("arn:aws:sns:eu-west-1:123456789012:orders.fifo"), Ok(("eu-west-1", "orders.fifo", true)));
         assert_eq!(of("arn:aws-cn:sns:cn-north-1:123456789012:orders"), Ok(("cn-north-1", "orders", false)));
         for (arn, problem) in [
-            ("arn:aws:sns:eu-west-1:1:orders.fifo:8a2c", "is that of a subscription"),
+            ("arn:aws:sns:eu-west-1:1:orders.fifo:8a2c", "identifies a subscription"),
             ("arn:aws:sns:eu-west-1:1", "lacks the region, the account or the topic"),
             ("arn:aws:sns::1:orders.fifo", "lacks the region, the account or the topic"),
-            ("arn:aws:sqs:eu-west-1:1:orders.fifo", "is not that of an SNS topic"),
-            ("orders.fifo", "is not that of an SNS topic"),
-            ("arn:aws:sns:eu-west-1:1:orders .fifo", "holds a space or a character outside ASCII"),
+            ("arn:aws:sqs:eu-west-1:1:orders.fifo", "does not identify an SNS topic"),
+            ("orders.fifo", "does not identify an SNS topic"),
+            ("arn:aws:sns:eu-west-1:1:orders .fifo", "contains whitespace or a non-ASCII character"),
         ] {
             assert_eq!(of(arn), Err(problem), "{arn}");
         }

@@ -11,7 +11,8 @@ use crate::queue::POISONED;
 use crate::record::{Record, Taken, Violation};
 
 /// What is said of a message that failed by itself: the last, if others were answered. Whatever else is said is an outage's.
-const OWN_FAULTS: [&str; 3] = [" refused this message", " replied ", "no reply in time"];
+const OWN_FAULTS: [&str; 5] =
+    ["SqsRejected", "SnsRejected", " returned no result", " returned multiple results", "no reply in time"];
 
 /// What became of a claim, and of its attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,7 +31,7 @@ impl End {
             Self::HandedBack => "handed back or refunded",
             Self::LeaseRanOut => "spent: the lease ran out",
             Self::Failed => "spent: the message failed while others were taken",
-            Self::Refused => "spent: SQS refused the message",
+            Self::Refused => "spent: SQS rejected the message",
         }
     }
 }

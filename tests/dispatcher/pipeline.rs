@@ -305,7 +305,7 @@ async fn a_timeout_while_nothing_else_succeeds_spends_no_attempt() {
     assert!(summary.unavailable >= 2, "{summary:?}");
     assert_eq!(rows(&store).await, [(1, "pending".to_owned(), 0)]);
     let error = store.show(1).await.unwrap().unwrap().last_error.unwrap();
-    assert_eq!(error, "destination unavailable: no answer within the publish timeout of 50ms");
+    assert_eq!(error, "destination unavailable: no response within the publish timeout of 50ms");
 }
 
 /// A publisher with one destination in which one message hangs while the others are accepted.
@@ -387,7 +387,7 @@ async fn a_message_without_a_route_waits_without_spending_attempts_and_says_why(
     assert!(summary.published == 1 && summary.unavailable >= 1, "{summary:?}");
     assert_eq!(rows(&store).await[0], (1, "pending".to_owned(), 0));
     let error = store.show(1).await.unwrap().unwrap().last_error.unwrap();
-    assert_eq!(error, "destination unavailable: no route for aggregate type `order`: add one and start again");
+    assert_eq!(error, "destination unavailable: no route for aggregate type `order`: add one and restart");
 }
 
 #[tokio::test]
@@ -734,7 +734,7 @@ async fn a_pool_that_leaves_no_connection_to_maintenance_is_refused() {
         let store = Store::connect(database.url(), connections).await.unwrap();
         let dispatcher = Dispatcher::new(store, RecordingPublisher::new(), config());
         let error = dispatcher.err().map(|error| error.to_string());
-        let expected = "a pool of 2 connections is too small: one claims, one writes results, and maintenance needs one; \
+        let expected = "a pool of 2 connections is too small: claims, results and maintenance need one each; \
                         choose 3 or more";
         assert_eq!(error.as_deref(), refused.then_some(expected));
     }

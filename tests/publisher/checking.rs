@@ -39,7 +39,7 @@ async fn a_fifo_queue_passes_every_check_and_gets_no_message() {
         let names: Vec<_> = checks.iter().map(|check| (check.state, check.name)).collect();
         let expected: Vec<_> = ["SDK retries", "credentials"].into_iter().chain(OF_A_QUEUE).collect();
         assert_eq!(names, expected.iter().map(|name| (State::Ok, *name)).collect::<Vec<_>>(), "{checks:?}");
-        assert_eq!(checks[3].finding, "exists, and takes messages of up to 262144 bytes");
+        assert_eq!(checks[3].finding, "exists, and accepts messages of up to 262144 bytes");
         assert!(checks[2..].iter().all(|check| check.subject.as_deref() == Some(queue.url())), "{checks:?}");
         assert_eq!(queue.receive_all().await, []);
     }
@@ -59,7 +59,8 @@ async fn an_endpoint_that_the_url_does_not_show_is_reported() {
 async fn a_standard_queue_is_a_problem_and_is_not_asked_to_refuse_a_message() {
     for server in Server::ALL {
         let queue = Queue::standard_on(server).await;
-        let standard = "URL is a standard queue, which keeps no order: create a FIFO queue, whose name ends in .fifo";
+        let standard =
+            "URL is a standard queue, which does not preserve order: create a FIFO queue, whose name ends in .fifo";
         let found = troubles(queue.endpoint(), queue.url(), None).await;
         assert_eq!(found, [(State::Problem, "FIFO", standard.to_owned())]);
         assert_eq!(queue.receive_all().await, []);
@@ -122,9 +123,9 @@ async fn a_rate_that_the_queue_cannot_take_is_a_problem_and_one_that_needs_full_
     assert_eq!(found(&high, Some(50_000)).await, "");
     let lines = [found(&plain, Some(301)).await, found(&plain, Some(3_000)).await, found(&plain, Some(3_001)).await];
     insta::assert_snapshot!(lines.join("\n"), @r"
-        warning: throughput limit: 301 messages a second are expected and the queue takes 300 requests a second of up to 10 messages, so each has to carry 2, of as many aggregates: set DeduplicationScope=messageGroup and FifoThroughputLimit=perMessageGroupId to be free of that
-        warning: throughput limit: 3000 messages a second are expected and the queue takes 300 requests a second of up to 10 messages, so each has to carry 10, of as many aggregates: set DeduplicationScope=messageGroup and FifoThroughputLimit=perMessageGroupId to be free of that
-        problem: throughput limit: 3001 messages a second are expected and the queue takes 300 requests a second of up to 10 messages: set DeduplicationScope=messageGroup and FifoThroughputLimit=perMessageGroupId
+        warning: throughput limit: 301 messages per second are expected, but the queue allows 300 requests per second of up to 10 messages, so each request needs 2 messages from different aggregates: set DeduplicationScope=messageGroup and FifoThroughputLimit=perMessageGroupId to lift this limit
+        warning: throughput limit: 3000 messages per second are expected, but the queue allows 300 requests per second of up to 10 messages, so each request needs 10 messages from different aggregates: set DeduplicationScope=messageGroup and FifoThroughputLimit=perMessageGroupId to lift this limit
+        problem: throughput limit: 3001 messages per second are expected, but the queue allows 300 requests per second of up to 10 messages: set DeduplicationScope=messageGroup and FifoThroughputLimit=perMessageGroupId
         ");
 }
 
@@ -132,7 +133,7 @@ async fn a_rate_that_the_queue_cannot_take_is_a_problem_and_one_that_needs_full_
 async fn a_queue_with_a_key_of_its_own_is_a_warning_since_only_a_send_would_show() {
     let sqs = Sqs::start();
     let url = sqs.create("orders.fifo", &[(QueueAttributeName::KmsMasterKeyId, "alias/orders")]);
-    insta::assert_snapshot!(only(&sqs, &url).await, @"warning: encryption: messages are encrypted by KMS key alias/orders, and only a send can show that it may be used: allow kms:GenerateDataKey and kms:Decrypt on it");
+    insta::assert_snapshot!(only(&sqs, &url).await, @"warning: encryption: messages are encrypted by KMS key alias/orders, and access to it cannot be verified without sending: allow kms:GenerateDataKey and kms:Decrypt on it");
 }
 
 #[tokio::test]
@@ -153,15 +154,15 @@ async fn a_missing_right_to_send_is_found_without_a_send() {
         lines.push(only(&sqs, &url).await);
         assert!(sqs.accepted().is_empty());
     }
-    insta::assert_snapshot!(lines.join("\n"), @r"
-        problem: permission to send: access to queue URL is denied (AccessDenied): allow sqs:GetQueueAttributes and sqs:SendMessage on it
-        problem: permission to send: SQS does not accept the AWS credentials (ExpiredToken): renew them, and check the clock of this machine
-        problem: permission to send: SQS may not use the queue's KMS key (KmsDisabled): enable it, and allow kms:GenerateDataKey and kms:Decrypt on it
-        problem: permission to send: there is no queue URL (AWS.SimpleQueueService.NonExistentQueue): create it, or correct account, region and name in the URL
-        unknown: permission to send: SQS said NeverHeardOf where it should refuse a message: check again
-        unknown: permission to send: SQS said ThrottlingException where it should refuse a message: check again
-        unknown: permission to send: SQS said ServiceUnavailable where it should refuse a message: check again
-        ");
+    insta::assert_snapshot!(lines.join("\n"), @"
+    problem: permission to send: access to queue URL is denied (AccessDenied): allow sqs:GetQueueAttributes and sqs:SendMessage on it
+    problem: permission to send: SQS rejected the AWS credentials (ExpiredToken): renew them, and check the system clock
+    problem: permission to send: SQS cannot use the queue's KMS key (KmsDisabled): enable it, and allow kms:GenerateDataKey and kms:Decrypt on it
+    problem: permission to send: there is no queue URL (AWS.SimpleQueueService.NonExistentQueue): create it, or correct account, region and name in the URL
+    unknown: permission to send: SendMessageBatch: HTTP 400: NeverHeardOf: scripted: check again
+    unknown: permission to send: SendMessageBatch: HTTP 403: ThrottlingException: scripted: check again
+    unknown: permission to send: SendMessageBatch: HTTP 503: ServiceUnavailable: scripted: check again
+    ");
 }
 
 #[tokio::test]
@@ -172,7 +173,7 @@ async fn an_entry_that_is_refused_for_another_reason_than_its_group_is_no_proof(
     sqs.script(move |request| request.sends().then(|| refused("AccessDenied")));
     assert!(only(&sqs, &url).await.starts_with("problem: permission to send: access to queue URL is denied"));
     sqs.script(move |request| request.sends().then(|| refused("InternalError")));
-    assert!(only(&sqs, &url).await.starts_with("unknown: permission to send: SQS said InternalError"));
+    assert!(only(&sqs, &url).await.starts_with("unknown: permission to send: SQS returned InternalError"));
 }
 
 #[tokio::test]
@@ -210,7 +211,7 @@ async fn the_sdk_tries_twice_inside_of_the_publish_timeout_and_a_short_one_is_a_
     };
     let lines = [retries(Duration::from_secs(10)).await, retries(Duration::from_secs(1)).await];
     insta::assert_snapshot!(lines.join("\n"), @r"
-        ok: 2 tries of 4s 450ms within 9s, publish timeout 10s
-        warning: 2 tries of 400ms within 900ms, publish timeout 1s: SQS may need longer to reply, choose a publish timeout of 2s or more
+        ok: 2 attempts of 4s 450ms within 9s, publish timeout 10s
+        warning: 2 attempts of 400ms within 900ms, publish timeout 1s: AWS may need longer to respond; choose a publish timeout of 2s or more
         ");
 }

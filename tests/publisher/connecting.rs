@@ -28,7 +28,7 @@ async fn a_standard_queue_is_refused() {
         let routes = Routes::All(queue.url().into());
         let error = SqsPublisher::connect_at(queue.endpoint(), routes, "test", PUBLISH_TIMEOUT).await.unwrap_err();
         let expected = format!(
-            "{} is a standard queue, which keeps no order: create a FIFO queue, whose name ends in .fifo",
+            "{} is a standard queue, which does not preserve order: create a FIFO queue, whose name ends in .fifo",
             queue.url()
         );
         assert_eq!(error.to_string(), expected);
@@ -68,21 +68,20 @@ async fn a_url_of_another_region_is_refused() {
 async fn a_malformed_url_is_refused_without_its_secrets() {
     assert_eq!(
         url_refused("orders.fifo").await,
-        "queue URL \"orders.fifo\" does not begin with https:// or http://: give it as \
-         https://sqs.REGION.amazonaws.com/ACCOUNT/NAME.fifo"
+        "queue URL \"orders.fifo\" does not begin with https:// or http://: use the form https://sqs.REGION.amazonaws.com/ACCOUNT/NAME.fifo"
     );
     let error = url_refused("https://user:secret@host/1/orders.fifo?key=secret").await;
-    assert!(error.contains("holds a user name or password") && !error.contains("secret"), "{error}");
+    assert!(error.contains("contains a user name or password") && !error.contains("secret"), "{error}");
 }
 
 #[tokio::test]
 async fn no_routes_and_an_unusable_source_name_are_refused() {
     let none = refused(Routes::ByAggregateType([].into()), "test").await;
-    assert_eq!(none.to_string(), "no queue is routed: give one queue URL, or one per aggregate type");
+    assert_eq!(none.to_string(), "no queue is configured: specify one queue URL, or one per aggregate type");
     let long = "s".repeat(108);
     for source in ["", "two words", "größe", &long] {
         let error = refused(Routes::All("https://host/1/q.fifo".into()), source).await.to_string();
-        assert!(error.contains("is not usable: choose 1 to 107 ASCII letters"), "{error}");
+        assert!(error.contains("is invalid: choose 1 to 107 ASCII letters"), "{error}");
     }
 }
 
@@ -90,8 +89,8 @@ async fn no_routes_and_an_unusable_source_name_are_refused() {
 async fn a_refusal_of_sqs_is_reported_with_its_remedy() {
     for (status, code, expected) in [
         (403, "AccessDenied", "is denied (AccessDenied): allow sqs:GetQueueAttributes and sqs:SendMessage on it"),
-        (403, "InvalidClientTokenId", "does not accept the AWS credentials (InvalidClientTokenId): renew them"),
-        (403, "ExpiredToken", "does not accept the AWS credentials (ExpiredToken): renew them"),
+        (403, "InvalidClientTokenId", "rejected the AWS credentials (InvalidClientTokenId): renew them"),
+        (403, "ExpiredToken", "rejected the AWS credentials (ExpiredToken): renew them"),
         (404, "InvalidAddress", "(InvalidAddress): create it, or correct account, region and name in the URL"),
         (400, "NeverHeardOf", "could not be checked (GetQueueAttributes: HTTP 400: NeverHeardOf: scripted)"),
     ] {

@@ -73,7 +73,7 @@ async fn of_a_reply_with_failures_an_unknown_id_and_a_missing_one_only_the_confi
     );
     assert_eq!(error(&outcomes[1]), "SqsRejected: InternalError: scripted");
     for unmentioned in &outcomes[2..=4] {
-        assert!(error(unmentioned).starts_with("SQS replied without a word on this message"), "{unmentioned:?}");
+        assert!(error(unmentioned).starts_with("SQS returned no result for this message"), "{unmentioned:?}");
     }
 
     // under the same deduplication ids, by which those that are there are recognized

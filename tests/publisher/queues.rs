@@ -180,7 +180,7 @@ async fn a_message_of_300_kib_goes_to_a_queue_of_1_mib_and_is_dead_at_one_of_256
         // where there is no room, it does without the time of creation
         let size = publisher.size(&message) - "created-atString1970-01-01T00:00:00.000000Z".len();
         let outcomes = publish(&publisher, &[message]).await;
-        let expected = format!("PreflightRejected: {size} bytes with attributes: the queue takes 262144");
+        let expected = format!("PreflightRejected: {size} bytes with attributes: the queue allows 262144");
         assert_eq!(reason(&outcomes[0]), expected);
         assert!(size > 300 * 1024);
         assert_eq!(small.receive_all().await, []);

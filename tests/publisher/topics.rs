@@ -177,7 +177,7 @@ async fn a_topic_takes_256_kib_unless_it_says_otherwise() {
     assert_eq!(publisher.limits(&destination).bytes, 262_144, "of a request, too");
     let outcomes = publish(&publisher, std::slice::from_ref(&large)).await;
     let Outcome::Permanent { error } = &outcomes[0] else { panic!("{outcomes:?}") };
-    assert!(error.ends_with("bytes with attributes: the topic takes 262144"), "{error}");
+    assert!(error.ends_with("bytes with attributes: the topic allows 262144"), "{error}");
     sqs.set("sns:orders.fifo", "MaximumMessageSize", "1048576");
     assert_eq!(classes(&publish(&publisher, &[large]).await), ["published"]);
     assert_eq!(publisher.limits(&destination).bytes, 1 << 20);
@@ -206,10 +206,10 @@ async fn a_topic_that_cannot_be_used_is_refused_with_the_remedy() {
         refused("arn:aws:sns:us-east-1:1").await,
     ];
     insta::assert_snapshot!(lines.join("\n"), @r#"
-        arn:aws:sns:us-east-1:000000000000:orders is a standard topic, which keeps no order: create a FIFO topic, whose name ends in .fifo
+        arn:aws:sns:us-east-1:000000000000:orders is a standard topic, which does not preserve order: create a FIFO topic, whose name ends in .fifo
         there is no topic arn:aws:sns:us-east-1:000000000000:missing.fifo (NotFound): create it, or correct region, account and name in the ARN
         topic arn:aws:sns:eu-west-1:000000000000:orders.fifo is in region eu-west-1, but us-east-1 is configured: set AWS_REGION=eu-west-1
-        topic ARN "arn:aws:sns:us-east-1:1" lacks the region, the account or the topic: give it as arn:aws:sns:REGION:ACCOUNT:NAME.fifo
+        topic ARN "arn:aws:sns:us-east-1:1" lacks the region, the account or the topic: use the form arn:aws:sns:REGION:ACCOUNT:NAME.fifo
         "#);
     let source = SnsPublisher::connect_lazy_at(&sqs.endpoint(), Routes::All(arn), "two words", PUBLISH_TIMEOUT).await;
     assert!(matches!(source, Err(SnsError::Start(_))), "{source:?}");
@@ -243,16 +243,16 @@ async fn a_topic_as_it_has_to_be_passes_every_check_and_gets_no_message() {
     assert!(checks.iter().all(|check| check.state == State::Ok), "{checks:?}");
     let lines: Vec<_> = checks.iter().map(|check| format!("{}: {}", check.name, check.finding)).collect();
     insta::assert_snapshot!(lines.join("\n").replace(topic.queues[0].name(), "QUEUE"), @r"
-        SDK retries: 2 tries of 13s 450ms within 27s, publish timeout 30s
+        SDK retries: 2 attempts of 13s 450ms within 27s, publish timeout 30s
         credentials: found by the AWS default chain
         region: us-east-1
-        topic: exists, and takes messages of up to 262144 bytes
+        topic: exists, and accepts messages of up to 262144 bytes
         FIFO: keeps order
         throughput limit: 3000 messages a second
         encryption: no KMS key is needed
         archive: none; an ArchivePolicy would let consumers replay messages for up to 365 days
-        permission to send: SNS refused a message without group id, and not its sender
-        subscriptions: in order, and as they were sent, messages reach QUEUE
+        permission to send: SNS authorized a deliberately invalid test request
+        subscriptions: messages are delivered unchanged and in order to QUEUE
         ");
     assert_eq!(topic.queues[0].receive_all().await, []);
 }
@@ -261,22 +261,22 @@ async fn a_topic_as_it_has_to_be_passes_every_check_and_gets_no_message() {
 async fn what_would_go_wrong_behind_a_topic_is_a_warning_with_its_remedy() {
     let mut topic = Topic::alone().await;
     let alone = troubles(topic.endpoint(), topic.arn(), &[]).await;
-    insta::assert_snapshot!(alone, @"warning: subscriptions: nobody is subscribed, so that messages are accepted and reach nobody: subscribe a FIFO queue");
+    insta::assert_snapshot!(alone, @"warning: subscriptions: the topic has no subscriptions, so accepted messages are not delivered: subscribe a FIFO queue");
 
     topic.subscribe(Queue::fifo().await, &[("RawMessageDelivery", "false")]).await;
     let enveloped = troubles(topic.endpoint(), topic.arn(), &[&topic.queues[0]]).await;
     insta::assert_snapshot!(enveloped, @r"
-        warning: raw delivery: QUEUE gets each message in an envelope, and its attributes inside: set RawMessageDelivery=true, or let its consumer open the envelope
-        warning: undeliverable messages: what SNS cannot deliver to QUEUE is lost, as when the queue is deleted or does not let SNS in: set a RedrivePolicy that names another FIFO queue
+        warning: raw delivery: QUEUE receives each message and its attributes wrapped in an SNS envelope: set RawMessageDelivery=true, or unwrap it in the consumer
+        warning: undeliverable messages: any message that SNS cannot deliver to QUEUE is lost, for example if the queue is deleted or denies SNS access: set a RedrivePolicy that names another FIFO queue
         ");
 
     let mut topic = Topic::alone().await;
     topic.subscribe(Queue::standard().await, &[("FilterPolicy", r#"{"aggregate-type": ["payment"]}"#)]).await;
     let unordered = troubles(topic.endpoint(), topic.arn(), &[&topic.queues[0]]).await;
     insta::assert_snapshot!(unordered, @r"
-        warning: order behind the topic: QUEUE is a standard queue, which keeps no order: subscribe a FIFO queue
-        warning: undeliverable messages: what SNS cannot deliver to QUEUE is lost, as when the queue is deleted or does not let SNS in: set a RedrivePolicy that names another FIFO queue
-        warning: filter: QUEUE may get nothing, since its FilterPolicy asks for values of aggregate-type that no message has; this topic gets order: correct the policy
+        warning: order behind the topic: QUEUE is a standard queue, which does not preserve order: subscribe a FIFO queue
+        warning: undeliverable messages: any message that SNS cannot deliver to QUEUE is lost, for example if the queue is deleted or denies SNS access: set a RedrivePolicy that names another FIFO queue
+        warning: filter: QUEUE may receive nothing, because its FilterPolicy requires values of aggregate-type that no message has; this topic receives order: correct the policy
         warning: unsafe attributes: QUEUE has a FilterPolicy, which may drop a message with a quote, backslash or control character in any attribute, or with an outbox-id above 10^9: use --sns-safe-attributes
         ");
 }
@@ -295,8 +295,8 @@ async fn a_missing_right_is_found_without_a_send() {
     insta::assert_snapshot!(lines.join("\n"), @r"
         problem: topic: access to topic TOPIC is denied (AuthorizationError): allow sns:GetTopicAttributes and sns:Publish on it
         problem: permission to send: access to topic TOPIC is denied (AuthorizationError): allow sns:GetTopicAttributes and sns:Publish on it
-        warning: subscriptions: nobody is subscribed, so that messages are accepted and reach nobody: subscribe a FIFO queue
-        warning: subscriptions: who is subscribed may not be read: allow sns:ListSubscriptionsByTopic and sns:GetSubscriptionAttributes, or check with a login that has them
+        warning: subscriptions: the topic has no subscriptions, so accepted messages are not delivered: subscribe a FIFO queue
+        warning: subscriptions: access to the subscriptions is denied: allow sns:ListSubscriptionsByTopic and sns:GetSubscriptionAttributes, or check with credentials that have them
         ");
     assert!(sqs.accepted().is_empty());
 }
@@ -306,6 +306,6 @@ async fn a_standard_topic_is_a_problem_and_is_not_asked_to_refuse_a_message() {
     let endpoint = Topic::alone().await.endpoint().to_owned();
     let made = client(&endpoint).await.create_topic().name("outbox-test-standard").send().await.unwrap();
     let arn = made.topic_arn.unwrap();
-    insta::assert_snapshot!(troubles(&endpoint, &arn, &[]).await, @"problem: FIFO: TOPIC is a standard topic, which keeps no order: create a FIFO topic, whose name ends in .fifo");
+    insta::assert_snapshot!(troubles(&endpoint, &arn, &[]).await, @"problem: FIFO: TOPIC is a standard topic, which does not preserve order: create a FIFO topic, whose name ends in .fifo");
     client(&endpoint).await.delete_topic().topic_arn(arn).send().await.unwrap();
 }

@@ -22,7 +22,7 @@ pub(crate) async fn run(store: Store, wakeup: Arc<Wakeup>, stop: CancellationTok
         };
         wakeup.is_notified(false);
         failures += 1;
-        repeated!(failed, warn, %error, failures, "listen failed; new messages and answers are found by polls meanwhile");
+        repeated!(failed, warn, %error, failures, "listen failed; polling for new messages and resolutions");
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(DATABASE_BACKOFF.full_jitter(failures)) => {}

@@ -84,7 +84,7 @@ impl Parker {
                     }
                 }
                 Err(error) => {
-                    repeated!(failed, warn, %error, "park failed; trying again");
+                    repeated!(failed, warn, %error, "park failed; retrying");
                     pause = PARK_AFTER;
                 }
             }
@@ -108,7 +108,7 @@ impl Parker {
                         metrics::stranded(swept.stranded.len());
                         tracing::warn!(
                             message.ids = ?swept.stranded,
-                            "heads were parked with nothing in front of them, as after a change by hand; they are ready now"
+                            "unparked heads that had no predecessor, possibly after a manual change"
                         );
                         wakeup.wake(Reason::Unparked);
                     }
@@ -117,7 +117,7 @@ impl Parker {
                     }
                     after = swept.reached.unwrap_or_default();
                 }
-                Err(error) => repeated!(failed, warn, %error, "sweep failed; trying again"),
+                Err(error) => repeated!(failed, warn, %error, "sweep failed; retrying"),
             }
             if stopped(&stop, after_step(pause, started.elapsed())).await {
                 return;

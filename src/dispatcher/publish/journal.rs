@@ -44,7 +44,7 @@ impl Journal {
                 outcome,
                 delay_seconds = delay.as_secs_f64(),
                 error,
-                "not published; the attempt is refunded"
+                "not published; this does not count as an attempt"
             ),
             Verdict::Dead { error } => tracing::error!(
                 message.id = id,
@@ -52,7 +52,7 @@ impl Journal {
                 lease.version = lease_version,
                 attempts,
                 error,
-                "message is dead; its aggregate is gated until a person decides"
+                "message is dead; its aggregate is gated until an operator resolves it"
             ),
         }
     }
@@ -67,7 +67,7 @@ impl Journal {
             lease.version = message.lease_version,
             attempts = message.attempts,
             error,
-            "unclassified failure; the row is left to its lease"
+            "unclassified failure; the message waits for its lease to expire"
         );
     }
 }

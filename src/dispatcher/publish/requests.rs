@@ -41,12 +41,12 @@ pub(super) async fn send(
     let outcome = match publish.catch_unwind().await {
         Ok(Ok(outcomes)) if outcomes.len() == messages.len() => return outcomes,
         Ok(Ok(outcomes)) => {
-            let error = format!("the publisher gave {} outcomes for {} messages", outcomes.len(), messages.len());
+            let error = format!("the publisher returned {} outcomes for {} messages", outcomes.len(), messages.len());
             Outcome::Unclassified { error }
         }
         Ok(Err(_elapsed)) => {
             let timeout = humantime::format_duration(timeout);
-            Outcome::TimedOut { error: format!("no answer within the publish timeout of {timeout}") }
+            Outcome::TimedOut { error: format!("no response within the publish timeout of {timeout}") }
         }
         Err(_panic) => Outcome::Unclassified { error: "the publisher panicked".into() },
     };

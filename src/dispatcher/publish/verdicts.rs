@@ -94,7 +94,7 @@ impl Verdicts {
         let outcome = match outcome {
             // handed back it would be claimed and come back like this again at once, for ever
             Outcome::Untried => Outcome::Unclassified {
-                error: "the publisher did not send it, although no message of its aggregate before it failed".into(),
+                error: "the publisher returned Untried, but no earlier message of the aggregate failed".into(),
             },
             outcome => outcome,
         };
@@ -142,7 +142,7 @@ impl Verdicts {
     async fn finish(&self, finish: Finish) {
         // The finalizer ends only after this stage, or when both are aborted.
         if self.finishes.send(finish).await.is_err() {
-            tracing::error!("the finalizer is gone; a row is left to its lease");
+            tracing::error!("the finalizer has stopped; a message waits for its lease to expire");
         }
     }
 }

@@ -53,7 +53,7 @@ pub(crate) async fn run(store: Store, mut claimed: mpsc::Receiver<Vec<MessageId>
             tried.extend(more);
         }
         if let Err(error) = search(&store, &tried, &stop).await {
-            repeated!(failed, warn, %error, "order inversions are not searched for; messages are still sent");
+            repeated!(failed, warn, %error, "order inversion check failed; messages are still sent");
         }
     }
 }

@@ -28,7 +28,7 @@ pub(crate) async fn run(store: Store, retention: Duration, pulse: Pulse, stop: C
     let failed = Repeated::default();
     loop {
         if let Err(error) = take_turn(&store, retention, &pulse, &stop).await {
-            repeated!(failed, warn, %error, "done messages could not be purged; trying again");
+            repeated!(failed, warn, %error, "done messages could not be purged; retrying");
         }
         let pause = ASK_EVERY.mul_f64(rand::rng().random_range(0.5..=1.0));
         if stopped(&stop, pause).await {

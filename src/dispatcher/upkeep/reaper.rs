@@ -32,7 +32,7 @@ pub(crate) async fn run(store: Store, max_attempts: u32, lost: Arc<LostClaims>, 
                     "lease expired after the last attempt; these messages are dead and gate their aggregates"
                 );
             }
-            Err(error) => repeated!(failed, warn, %error, "reap failed; trying again"),
+            Err(error) => repeated!(failed, warn, %error, "reap failed; retrying"),
         }
         let owners = lost.recent();
         if !owners.is_empty() {
@@ -40,13 +40,10 @@ pub(crate) async fn run(store: Store, max_attempts: u32, lost: Arc<LostClaims>, 
                 Ok(ids) if ids.is_empty() => {}
                 Ok(ids) => {
                     metrics::released(ids.len());
-                    tracing::info!(
-                        messages = ids.len(),
-                        "handed back what was claimed while the database did not answer"
-                    );
+                    tracing::info!(messages = ids.len(), "released messages from claims whose response was lost");
                 }
                 Err(error) => {
-                    repeated!(failed, warn, %error, "claims whose answer was lost are left to their lease; trying again");
+                    repeated!(failed, warn, %error, "could not release claims whose response was lost; retrying");
                 }
             }
         }

@@ -65,7 +65,7 @@ impl Reporter {
                 () = tokio::time::sleep_until(known_until) => {}
             }
             while let Err(error) = self.report_all(&mut known_until).await {
-                repeated!(failed, warn, %error, "the states of queues could not be saved; trying again");
+                repeated!(failed, warn, %error, "destination states could not be saved; retrying");
                 if stopped(&stop, AGAIN).await {
                     return;
                 }

@@ -44,7 +44,7 @@ pub(crate) async fn run(store: Store, interval: Duration, pulse: Pulse, stop: Ca
             }
             Err(error) => {
                 failures += 1;
-                repeated!(failed, warn, %error, failures, "the table could not be sampled; its metrics are old");
+                repeated!(failed, warn, %error, failures, "the table could not be sampled; its metrics are stale");
             }
         }
         pause = interval.mul_f64(rand::rng().random_range(0.8..=1.0));

@@ -110,7 +110,7 @@ impl<S: Service> Batches<S> {
                 // Messages of one aggregate are adjacent and sent sequentially, which preserves
                 // their order.
                 Err(failed) if sent.len() > 1 && failed.may_be_one_message() => {
-                    repeated!(self.one_by_one, warn, %destination, error = failed.text, "a whole request was refused: sending one by one");
+                    repeated!(self.one_by_one, warn, %destination, error = failed.text, "batch rejected; sending its messages individually");
                     let aggregates = sent.chunk_by(|a, b| messages[*a].aggregate_id == messages[*b].aggregate_id);
                     let in_turn = aggregates.map(|places| {
                         let messages = places.iter().map(|place| &messages[*place]).collect();
@@ -165,7 +165,7 @@ impl<S: Service> Batches<S> {
 
 /// Indicates a bug, so it must not be a permanent failure.
 fn no_outcome() -> Outcome {
-    Outcome::Unclassified { error: "nobody says what became of this message".to_owned() }
+    Outcome::Unclassified { error: "no outcome was recorded for this message".to_owned() }
 }
 
 impl Failed {

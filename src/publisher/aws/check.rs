@@ -28,11 +28,11 @@ pub(crate) async fn credentials(config: &SdkConfig, missing: impl Display) -> Ch
 }
 
 pub(crate) fn skipped<S: Service>() -> Check {
-    Check::new(S::KIND, State::Unknown, "see the credentials first, then check again")
+    Check::new(S::KIND, State::Unknown, "not checked: fix the credentials first")
 }
 
 pub(crate) fn exists<S: Service>(max_bytes: usize) -> Check {
-    Check::ok(S::KIND, format!("exists, and takes messages of up to {max_bytes} bytes"))
+    Check::ok(S::KIND, format!("exists, and accepts messages of up to {max_bytes} bytes"))
 }
 
 pub(crate) fn timed_out<S: Service>(name: &'static str) -> Check {
@@ -47,7 +47,7 @@ pub(crate) fn encryption(kms_key: Option<&str>) -> Check {
         return Check::ok(ENCRYPTION, "no KMS key is needed");
     };
     let finding = format!(
-        "messages are encrypted by KMS key {key}, and only a send can show that it may be used: allow \
+        "messages are encrypted by KMS key {key}, and access to it cannot be verified without sending: allow \
          kms:GenerateDataKey and kms:Decrypt on it"
     );
     Check::new(ENCRYPTION, State::Warning, finding)
@@ -75,7 +75,7 @@ pub(crate) async fn permission<S: Service>(
         Ok(Err(failed)) => failed,
     };
     if request_fault(&failed.failure) == Fault::Message {
-        return Check::ok(PERMISSION, format!("{service} refused a message without group id, and not its sender"));
+        return Check::ok(PERMISSION, format!("{service} authorized a deliberately invalid test request"));
     }
     let code = match &failed.failure {
         Failure::Rejected { code: Some(code), .. } => code,

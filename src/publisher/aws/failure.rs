@@ -53,9 +53,9 @@ impl Failed {
         }
     }
 
-    /// The request could not be put together: a bug of ours, and no message is to die for it.
+    /// The request could not be built: a bug of ours, and no message is to die for it.
     pub(crate) fn not_built(step: &str, error: &dyn Error) -> Self {
-        Self { failure: Failure::NotBuilt, text: format!("{step} could not be put together: {error}") }
+        Self { failure: Failure::NotBuilt, text: format!("{step} could not be built: {error}") }
     }
 
     /// Nothing came back in time.
@@ -64,10 +64,7 @@ impl Failed {
     }
 
     fn garbled(step: &str, error: &(dyn Error + 'static)) -> Self {
-        Self {
-            failure: Failure::Garbled,
-            text: describe(step, Some("a reply that cannot be read"), Some(&root(error))),
-        }
+        Self { failure: Failure::Garbled, text: describe(step, Some("malformed response"), Some(&root(error))) }
     }
 }
 

@@ -51,7 +51,7 @@ pub(crate) fn outcomes(
         }
     }
     if unknown > 0 {
-        repeated!(strays, warn, unknown, service, "a reply names entries that were not sent");
+        repeated!(strays, warn, unknown, service, "response contains unknown entry ids");
     }
     let judged: Vec<_> = ids.iter().map(|id| judge(service, rejection, by_id.remove(id).unwrap_or_default())).collect();
     let some_accepted = judged.iter().any(|judged| matches!(judged, Ok(Outcome::Published { .. })));
@@ -80,8 +80,8 @@ fn judge(service: &str, rejection: Rejection, results: Vec<EntryResult>) -> Resu
     };
     let mut results = results.into_iter();
     match (results.next(), results.next()) {
-        (None, _) => unconfirmed("replied without a word on this message"),
-        (Some(_), Some(_)) => unconfirmed("replied more than once on this message"),
+        (None, _) => unconfirmed("returned no result for this message"),
+        (Some(_), Some(_)) => unconfirmed("returned multiple results for this message"),
         (Some(EntryResult::Accepted { message_id, sequence }), None) => {
             Ok(Outcome::Published { broker_message_id: Some(message_id), broker_sequence: sequence })
         }

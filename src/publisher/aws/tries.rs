@@ -18,19 +18,16 @@ pub(crate) fn check(retries: Option<&RetryConfig>, times: Option<&TimeoutConfig>
     let tries = retries.map_or(1, RetryConfig::max_attempts);
     let times = times.map(|times| (times.operation_timeout(), times.operation_attempt_timeout()));
     let Some((Some(whole), Some(one))) = times else {
-        return Check::problem(
-            RETRIES,
-            "requests of the SDK have no time limit: this is a defect of the publisher, report it",
-        );
+        return Check::problem(RETRIES, "SDK requests have no timeout: report this as a bug");
     };
     let [shown_whole, shown_one, shown_timeout] = [whole, one, publish_timeout].map(format_duration);
-    let finding = format!("{tries} tries of {shown_one} within {shown_whole}, publish timeout {shown_timeout}");
+    let finding = format!("{tries} attempts of {shown_one} within {shown_whole}, publish timeout {shown_timeout}");
     if whole >= publish_timeout {
-        let finding = format!("{finding}: a try could outlive it, which is a defect of the publisher, report it");
+        let finding = format!("{finding}: a request could exceed it; report this as a bug");
         return Check::problem(RETRIES, &finding);
     }
     if one < SHORT_TRY {
-        let finding = format!("{finding}: SQS may need longer to reply, choose a publish timeout of 2s or more");
+        let finding = format!("{finding}: AWS may need longer to respond; choose a publish timeout of 2s or more");
         return Check::new(RETRIES, State::Warning, finding);
     }
     Check::ok(RETRIES, finding)

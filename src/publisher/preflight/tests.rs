@@ -67,7 +67,7 @@ fn a_body_holds_the_characters_of_xml_and_no_other() {
         let reason = refused(|m| m.payload = format!("\"é{bad}\""));
         assert_eq!(reason, format!("payload holds {bad:?} at byte 3: SQS takes no such character"));
     }
-    assert_eq!(refused(|m| m.payload.clear()), "payload is empty: SQS takes a body of at least 1 character");
+    assert_eq!(refused(|m| m.payload.clear()), "payload is empty: SQS requires a body of at least 1 character");
 }
 
 #[test]
@@ -85,19 +85,19 @@ fn a_header_name_that_sqs_would_refuse_is_refused() {
         assert_eq!(header_refused(good, "v"), None, "{good}");
     }
     for (bad, problem) in [
-        ("", "does not have 1 to 256 characters"),
-        (&*"n".repeat(257), "does not have 1 to 256 characters"),
-        ("trace parent", "holds another character"),
-        ("größe", "holds another character"),
-        ("AWS.Trace", "begins with a name that AWS reserves"),
-        ("aws.trace", "begins with a name that AWS reserves"),
-        ("Amazon.x", "begins with a name that AWS reserves"),
+        ("", "must have 1 to 256 characters"),
+        (&*"n".repeat(257), "must have 1 to 256 characters"),
+        ("trace parent", "may contain only letters"),
+        ("größe", "may contain only letters"),
+        ("AWS.Trace", "starts with a prefix reserved by AWS"),
+        ("aws.trace", "starts with a prefix reserved by AWS"),
+        ("Amazon.x", "starts with a prefix reserved by AWS"),
         (".a", "begins or ends with a dot"),
         ("a.", "begins or ends with a dot"),
         ("a..b", "begins or ends with a dot"),
-        ("outbox-id", "is an attribute of the outbox's own"),
-        ("event-type", "is an attribute of the outbox's own"),
-        ("aggregate-type", "is an attribute of the outbox's own"),
+        ("outbox-id", "is reserved by the outbox"),
+        ("event-type", "is reserved by the outbox"),
+        ("aggregate-type", "is reserved by the outbox"),
     ] {
         let reason = header_refused(bad, "v").unwrap_or_default();
         assert!(reason.contains(problem), "{bad}: {reason}");
@@ -122,7 +122,7 @@ fn a_message_may_be_as_large_as_the_queue_takes_and_not_a_byte_larger() {
     assert!(check(&message, LIMIT).is_ok());
     message.payload.push('1');
     let reason = check(&message, LIMIT).unwrap_err().to_string();
-    assert_eq!(reason, "1048577 bytes with attributes: the queue takes 1048576");
+    assert_eq!(reason, "1048577 bytes with attributes: the queue allows 1048576");
 }
 
 #[test]

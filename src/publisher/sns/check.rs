@@ -117,12 +117,13 @@ async fn topic(
 
 fn throughput(attributes: &Attributes, expected_rate: Option<u32>) -> Check {
     if attributes.get("FifoThroughputScope") == Some("MessageGroup") {
-        return Check::ok(THROUGHPUT, "high throughput mode: the quota of the region");
+        return Check::ok(THROUGHPUT, "high throughput mode: the regional quota applies");
     }
     match expected_rate {
         Some(rate) if rate > MESSAGES_PER_SECOND => {
             let finding = format!(
-                "{rate} messages a second are expected and the topic takes {MESSAGES_PER_SECOND}: set FifoThroughputScope=MessageGroup"
+                "{rate} messages per second are expected, but the topic allows \
+                 {MESSAGES_PER_SECOND}: set FifoThroughputScope=MessageGroup"
             );
             Check::problem(THROUGHPUT, &finding)
         }

@@ -12,10 +12,10 @@ pub enum SnsError {
     #[error(transparent)]
     Start(#[from] SqsError),
     /// The routes name no topic.
-    #[error("no topic is routed: give one topic ARN, or one per aggregate type")]
+    #[error("no topic is configured: specify one topic ARN, or one per aggregate type")]
     NoRoutes,
     /// The topic ARN is malformed.
-    #[error("topic ARN {arn:?} {problem}: give it as arn:aws:sns:REGION:ACCOUNT:NAME.fifo")]
+    #[error("topic ARN {arn:?} {problem}: use the form arn:aws:sns:REGION:ACCOUNT:NAME.fifo")]
     MalformedArn {
         /// The configured ARN.
         arn: String,
@@ -33,7 +33,7 @@ pub enum SnsError {
         configured: String,
     },
     /// The destination is not FIFO, so it does not preserve order.
-    #[error("{0} is a standard topic, which keeps no order: create a FIFO topic, whose name ends in .fifo")]
+    #[error("{0} is a standard topic, which does not preserve order: create a FIFO topic, whose name ends in .fifo")]
     StandardTopic(String),
     /// There is no such topic.
     #[error("there is no topic {arn} ({code}): create it, or correct region, account and name in the ARN")]
@@ -44,7 +44,7 @@ pub enum SnsError {
         code: String,
     },
     /// SNS does not accept the credentials.
-    #[error("SNS does not accept the AWS credentials ({0}): renew them, and check the clock of this machine")]
+    #[error("SNS rejected the AWS credentials ({0}): renew them, and check the system clock")]
     CredentialsRefused(String),
     /// The credentials lack a required permission.
     #[error("access to topic {arn} is denied ({code}): allow sns:GetTopicAttributes and sns:Publish on it")]
@@ -63,7 +63,7 @@ pub enum SnsError {
         problem: String,
     },
     /// Any other failure to read the destination's attributes.
-    #[error("topic {arn} could not be checked ({problem}): correct that, or start again if it may pass")]
+    #[error("topic {arn} could not be checked ({problem}): fix the cause, or retry if it is transient")]
     Check {
         /// The topic's ARN.
         arn: String,

@@ -24,7 +24,7 @@ pub(super) fn obstacle(policy: &str, aggregate_types: Option<&[String]>) -> Opti
         if ![OUTBOX_ID, EVENT_TYPE, AGGREGATE_TYPE, CREATED_AT].contains(&name.as_str()) {
             let may_be_missing = wanted.iter().any(|wanted| wanted["exists"] == Value::Bool(false));
             return (!may_be_missing).then(|| {
-                format!("asks for an attribute {name:?}, which only messages with a header of that name have; every one has {EVENT_TYPE} and {AGGREGATE_TYPE}")
+                format!("requires the attribute {name:?}, which only messages with a header of that name have; every message has {EVENT_TYPE} and {AGGREGATE_TYPE}")
             });
         }
         let can_pass = |wanted: &Value| match wanted {
@@ -38,8 +38,8 @@ pub(super) fn obstacle(policy: &str, aggregate_types: Option<&[String]>) -> Opti
         };
         (!wanted.iter().any(can_pass)).then(|| {
             let types = aggregate_types.filter(|_| name == AGGREGATE_TYPE);
-            let types = types.map(|types| format!("; this topic gets {}", types.join(", "))).unwrap_or_default();
-            format!("asks for values of {name} that no message has{types}")
+            let types = types.map(|types| format!("; this topic receives {}", types.join(", "))).unwrap_or_default();
+            format!("requires values of {name} that no message has{types}")
         })
     })
 }
@@ -100,7 +100,7 @@ mod tests {
     fn the_obstacle_says_what_would_do() {
         let types = ["order".to_owned()];
         let said = obstacle(r#"{"aggregate-type": ["payment"]}"#, Some(&types));
-        assert_eq!(said.unwrap(), "asks for values of aggregate-type that no message has; this topic gets order");
-        assert!(obstacle(r#"{"type": ["OrderPlaced"]}"#, None).unwrap().contains("every one has event-type"));
+        assert_eq!(said.unwrap(), "requires values of aggregate-type that no message has; this topic receives order");
+        assert!(obstacle(r#"{"type": ["OrderPlaced"]}"#, None).unwrap().contains("every message has event-type"));
     }
 }

@@ -27,7 +27,7 @@ pub(super) async fn checks(
     topic_bytes: usize,
 ) -> Vec<Check> {
     if subscriptions.is_empty() {
-        let finding = "nobody is subscribed, so that messages are accepted and reach nobody: subscribe a FIFO queue";
+        let finding = "the topic has no subscriptions, so accepted messages are not delivered: subscribe a FIFO queue";
         return vec![Check::new(SUBSCRIPTIONS, State::Warning, finding)];
     }
     let asked = subscriptions.iter().map(|subscription| of(config, subscription, aggregate_types, topic_bytes));
@@ -36,7 +36,7 @@ pub(super) async fn checks(
         return found;
     }
     let queues: Vec<_> = subscriptions.iter().map(Subscription::queue).collect();
-    vec![Check::ok(SUBSCRIPTIONS, format!("in order, and as they were sent, messages reach {}", queues.join(", ")))]
+    vec![Check::ok(SUBSCRIPTIONS, format!("messages are delivered unchanged and in order to {}", queues.join(", ")))]
 }
 
 async fn of(
@@ -47,8 +47,9 @@ async fn of(
 ) -> Vec<Check> {
     if !subscription.is_confirmed() {
         let (queue, arn) = (subscription.queue(), &subscription.arn);
-        let finding =
-            format!("{queue} gets nothing, its subscription is {arn}: confirm it by its token, or subscribe again");
+        let finding = format!(
+            "{queue} receives nothing while its subscription is {arn}: confirm it by its token, or subscribe again"
+        );
         return vec![Check::new(SUBSCRIPTIONS, State::Warning, finding)];
     }
     let own =
@@ -65,8 +66,8 @@ pub(super) fn unread(failed: &Failed) -> Check {
         if cause(code) == Some(Cause::Trouble(Trouble::Access)));
     if is_denied {
         // a dispatcher does without
-        let finding = "who is subscribed may not be read: allow sns:ListSubscriptionsByTopic and sns:GetSubscriptionAttributes, or check \
-                       with a login that has them";
+        let finding = "access to the subscriptions is denied: allow sns:ListSubscriptionsByTopic and sns:GetSubscriptionAttributes, or check \
+                       with credentials that have them";
         return Check::new(SUBSCRIPTIONS, State::Warning, finding);
     }
     Check::new(SUBSCRIPTIONS, State::Unknown, format!("{}: check again", failed.text))
@@ -81,20 +82,21 @@ fn judge(subscription: &Subscription, aggregate_types: Option<&[String]>) -> Vec
         warn(
             RAW,
             format!(
-                "{queue} gets each message in an envelope, and its attributes inside: set RawMessageDelivery=true, or let its \
-                 consumer open the envelope"
+                "{queue} receives each message and its attributes wrapped in an SNS envelope: set \
+                 RawMessageDelivery=true, or unwrap it in the consumer"
             ),
         );
     }
     if queue.rsplit_once('.').is_none_or(|(_, suffix)| suffix != "fifo") {
-        warn(ORDER, format!("{queue} is a standard queue, which keeps no order: subscribe a FIFO queue"));
+        warn(ORDER, format!("{queue} is a standard queue, which does not preserve order: subscribe a FIFO queue"));
     }
     if subscription.get("RedrivePolicy").is_none() {
         warn(
             DEAD_LETTERS,
             format!(
-                "what SNS cannot deliver to {queue} is lost, as when the queue is deleted or does not let SNS in: set a RedrivePolicy \
-                 that names another FIFO queue"
+                "any message that SNS cannot deliver to {queue} is lost, for example if the queue \
+                 is deleted or denies SNS access: set a RedrivePolicy that names another FIFO \
+                 queue"
             ),
         );
     }
@@ -109,7 +111,7 @@ fn judge(subscription: &Subscription, aggregate_types: Option<&[String]>) -> Vec
         );
     }
     if let Some(obstacle) = obstacle(policy, aggregate_types) {
-        warn(FILTER, format!("{queue} may get nothing, since its FilterPolicy {obstacle}: correct the policy"));
+        warn(FILTER, format!("{queue} may receive nothing, because its FilterPolicy {obstacle}: correct the policy"));
     }
     warn(
         UNSAFE,

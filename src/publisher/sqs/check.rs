@@ -68,7 +68,7 @@ pub(super) async fn waiting(url: &str) -> Result<u64, SqsError> {
     check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, parsed)?;
     let (client, endpoint) = (client(&config, PATIENCE), endpoints.of_queue(parsed));
     let asked = tokio::time::timeout(PATIENCE, Attributes::read(&client, url, check_config(endpoint.as_deref()))).await;
-    let unreachable = |_| SqsError::Unreachable { url: url.to_owned(), problem: "no answer".to_owned() };
+    let unreachable = |_| SqsError::Unreachable { url: url.to_owned(), problem: "no response".to_owned() };
     let attributes = asked.map_err(unreachable)?.map_err(|failed| SqsError::of_queue(failed, url))?;
     let count = |name: &QueueAttributeName| attributes.number(name).unwrap_or(0);
     Ok([
@@ -154,11 +154,10 @@ fn elsewhere(url: &str, endpoint: Option<&str>) -> String {
 /// Either scope will do: a row has one id and one group for ever.
 fn deduplication(attributes: &Attributes) -> Check {
     match attributes.get(&QueueAttributeName::DeduplicationScope) {
-        None => Check::ok(DEDUPLICATION, "not given, so the default: the whole queue"),
+        None => Check::ok(DEDUPLICATION, "not set; defaults to the whole queue"),
         Some(scope @ ("queue" | "messageGroup")) => Check::ok(DEDUPLICATION, scope),
         Some(other) => {
-            let finding =
-                format!("{other} is none that this was made for: set DeduplicationScope to queue or messageGroup");
+            let finding = format!("{other} is not a known scope: set DeduplicationScope to queue or messageGroup");
             Check::new(DEDUPLICATION, State::Unknown, finding)
         }
     }
@@ -170,21 +169,22 @@ fn throughput(attributes: &Attributes, expected_rate: Option<u32>) -> Check {
         && attributes.get(&QueueAttributeName::DeduplicationScope) == Some("messageGroup");
     let rate = expected_rate.unwrap_or(0);
     if is_high {
-        return Check::ok(THROUGHPUT, "high throughput mode: the quota of the region");
+        return Check::ok(THROUGHPUT, "high throughput mode: the regional quota applies");
     }
-    let limit = format!("{REQUESTS_PER_SECOND} requests a second of up to {MAX_ENTRIES} messages");
+    let limit = format!("{REQUESTS_PER_SECOND} requests per second of up to {MAX_ENTRIES} messages");
     if rate <= REQUESTS_PER_SECOND {
         return Check::ok(THROUGHPUT, limit);
     }
     let fill = rate.div_ceil(REQUESTS_PER_SECOND);
     if usize::try_from(fill).is_ok_and(|fill| fill <= MAX_ENTRIES) {
         let finding = format!(
-            "{rate} messages a second are expected and the queue takes {limit}, so each has to carry {fill}, of as many \
-             aggregates: set {HIGH} to be free of that"
+            "{rate} messages per second are expected, but the queue allows {limit}, so each \
+             request needs {fill} messages from different aggregates: set {HIGH} to lift this \
+             limit"
         );
         return Check::new(THROUGHPUT, State::Warning, finding);
     }
-    let finding = format!("{rate} messages a second are expected and the queue takes {limit}: set {HIGH}");
+    let finding = format!("{rate} messages per second are expected, but the queue allows {limit}: set {HIGH}");
     Check::problem(THROUGHPUT, &finding)
 }
 

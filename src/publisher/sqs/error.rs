@@ -9,15 +9,15 @@ use crate::publisher::preflight::MAX_SOURCE_BYTES;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SqsError {
     /// The routes name no queue.
-    #[error("no queue is routed: give one queue URL, or one per aggregate type")]
+    #[error("no queue is configured: specify one queue URL, or one per aggregate type")]
     NoRoutes,
     /// The source name cannot be part of a deduplication id.
     #[error(
-        "source name {0:?} is not usable: choose 1 to {MAX_SOURCE_BYTES} ASCII letters, digits and punctuation, no space"
+        "source name {0:?} is invalid: choose 1 to {MAX_SOURCE_BYTES} ASCII letters, digits and punctuation, no space"
     )]
     Source(String),
     /// The queue URL is malformed.
-    #[error("queue URL {url:?} {problem}: give it as https://sqs.REGION.amazonaws.com/ACCOUNT/NAME.fifo")]
+    #[error("queue URL {url:?} {problem}: use the form https://sqs.REGION.amazonaws.com/ACCOUNT/NAME.fifo")]
     MalformedUrl {
         /// The URL, with user name, password and query removed.
         url: String,
@@ -28,7 +28,7 @@ pub enum SqsError {
     #[error("no AWS region is configured: set AWS_REGION, or a region in the AWS profile")]
     NoRegion,
     /// The URL has an AWS host but no region.
-    #[error("queue URL {0} does not name its region: give it as https://sqs.REGION.amazonaws.com/ACCOUNT/NAME.fifo")]
+    #[error("queue URL {0} does not name its region: use the form https://sqs.REGION.amazonaws.com/ACCOUNT/NAME.fifo")]
     RegionUnknown(String),
     /// The destination is not in the configured region.
     #[error("queue URL {url} is in region {actual}, but {configured} is configured: set AWS_REGION={actual}")]
@@ -41,7 +41,7 @@ pub enum SqsError {
         configured: String,
     },
     /// The destination is not FIFO, so it does not preserve order.
-    #[error("{0} is a standard queue, which keeps no order: create a FIFO queue, whose name ends in .fifo")]
+    #[error("{0} is a standard queue, which does not preserve order: create a FIFO queue, whose name ends in .fifo")]
     StandardQueue(String),
     /// There is no such queue.
     #[error("there is no queue {url} ({code}): create it, or correct account, region and name in the URL")]
@@ -53,18 +53,18 @@ pub enum SqsError {
     },
     /// No trusted CA certificates were found. The SDK requires at least one.
     #[error(
-        "this system trusts no certificate authority: install its certificates (Debian: apt-get install ca-certificates), or name \
-         a file of them in SSL_CERT_FILE"
+        "no trusted CA certificates found: install them (Debian: apt-get install ca-certificates), \
+         or set SSL_CERT_FILE to a CA bundle"
     )]
     NoAuthorities,
     /// The AWS default chain finds no credentials.
     #[error(
-        "no AWS credentials could be loaded: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or attach \
-         a role; `aws sts get-caller-identity` shows what is found"
+        "no AWS credentials could be loaded: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
+         AWS_PROFILE, or attach a role; `aws sts get-caller-identity` shows what is found"
     )]
     NoCredentials,
     /// SQS does not accept the credentials.
-    #[error("SQS does not accept the AWS credentials ({0}): renew them, and check the clock of this machine")]
+    #[error("SQS rejected the AWS credentials ({0}): renew them, and check the system clock")]
     CredentialsRefused(String),
     /// The credentials lack a required permission.
     #[error("access to queue {url} is denied ({code}): allow sqs:GetQueueAttributes and sqs:SendMessage on it")]
@@ -83,7 +83,7 @@ pub enum SqsError {
         problem: String,
     },
     /// Any other failure to read the destination's attributes.
-    #[error("queue {url} could not be checked ({problem}): correct that, or start again if it may pass")]
+    #[error("queue {url} could not be checked ({problem}): fix the cause, or retry if it is transient")]
     Check {
         /// The queue's URL.
         url: String,

@@ -131,7 +131,7 @@ async fn credentials_that_expire_are_renewed_in_mid_run_and_a_broken_provider_he
     end(dispatcher).await;
     outbox.assert_untouched_by_it().await;
     let log = credentials.log();
-    assert!(log.contains("its breaker is closed") && !log.contains(SECRET), "{log}");
+    assert!(log.contains("circuit breaker closed") && !log.contains(SECRET), "{log}");
 }
 
 // P7

@@ -143,9 +143,9 @@ async fn the_log_says_of_an_outage_when_it_began_and_ended_what_it_is_and_nothin
     let text = log.text();
     let told: Vec<_> = text.lines().filter(|line| line.contains(QUEUE)).collect();
     let (first, last) = (told[0], told[told.len() - 1]);
-    assert!(first.contains("its breaker is open") && first.contains(r#"trouble="kms""#), "{text}");
+    assert!(first.contains("circuit breaker open") && first.contains(r#"trouble="kms""#), "{text}");
     assert!(first.contains("KmsAccessDenied"), "{text}");
-    assert!(last.contains("its breaker is closed"), "{text}");
+    assert!(last.contains("circuit breaker closed"), "{text}");
     for probe in &told[1..told.len() - 1] {
         assert!(probe.contains("still unavailable") && probe.contains(r#"trouble="kms""#), "{text}");
     }

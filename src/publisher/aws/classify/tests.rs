@@ -175,13 +175,13 @@ fn a_code_counts_the_same_in_every_spelling() {
 fn reference() -> Vec<(String, Option<Cause>)> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/failures.md");
     let failures = std::fs::read_to_string(path).unwrap();
-    let (_, table) = failures.split_once("| code | what AWS says | whose fault it is here |\n|---|---|---|\n").unwrap();
+    let (_, table) = failures.split_once("| code | meaning | classification |\n|---|---|---|\n").unwrap();
     let rows = table.lines().take_while(|line| line.starts_with('|')).map(|line| {
         let [code, _, fault] = line.trim_matches('|').split('|').collect::<Vec<_>>()[..] else { panic!("{line}") };
         let cause = match fault.trim() {
-            "the message's" => Some(Cause::Content),
+            "message" => Some(Cause::Content),
             "`internal`" => Some(Cause::Internal),
-            "this program's" => None,
+            "unclassified" => None,
             name => {
                 let of_that_name = |trouble: &Trouble| name.trim_matches('`') == trouble.as_str();
                 Some(Cause::Trouble(Trouble::ALL.into_iter().find(of_that_name).unwrap_or_else(|| panic!("{line}"))))
