@@ -133,6 +133,8 @@ pub mod dispatcher;
 pub mod migrate;
 #[cfg(feature = "dispatcher")]
 mod model;
+#[cfg(feature = "sqs")]
+pub mod operator;
 #[cfg(feature = "dispatcher")]
 pub mod publisher;
 #[cfg(feature = "dispatcher")]

@@ -207,11 +207,11 @@ async fn adopting_copies_what_waits_forwards_what_is_written_and_can_be_taken_ba
     payload            coalesce("payload"::jsonb, 'null')
     headers            '{}'::jsonb
     sorted by          "id"
-    a row waits if     ("sent_at" IS NULL)
+    unsent if          ("sent_at" IS NULL)
     marked as sent by  "sent_at" = now()
 
-    waiting rows copied: 3
-    from now on, every new row is a message, in the transaction that writes it
+    unsent rows copied: 3
+    from now on, each new row is enqueued in the transaction that inserts it
     next: do not start the old sender again; let consumers empty its queue, then start `outbox run`
     exit 0
     "#);
@@ -236,7 +236,7 @@ async fn adopting_copies_what_waits_forwards_what_is_written_and_can_be_taken_ba
     execute(&store, insert).await;
     assert_eq!((waiting(&store).await, messages(&store).await.len()), (3, 6));
     // and once more: only what was written meanwhile
-    assert!(run(&[]).contains("waiting rows copied: 3"));
+    assert!(run(&[]).contains("unsent rows copied: 3"));
     assert_eq!(messages(&store).await.len(), 9);
 }
 
@@ -276,26 +276,26 @@ async fn a_payload_that_is_no_json_is_reported_before_anything_changes() {
     payload            coalesce("payload"::jsonb, 'null')
     headers            '{}'::jsonb
     sorted by          "id"
-    a row waits if     ("sent_at" IS NULL)
+    unsent if          ("sent_at" IS NULL)
     marked as sent by  "sent_at" = now()
 
-    waiting rows: 5
+    unsent rows: 5
 
     of the last 1000 rows:
-    rows  for example  would be refused, since
+    rows  for example  reason for rejection
     1     4            aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space
     1     5            invalid input syntax for type json
     once the table is adopted, an INSERT of such a row fails
-    stderr: outbox: not everything can be adopted: do what the report says
+    stderr: outbox: not everything can be adopted: apply the remedies in the report
     exit 1
-    stderr: outbox: of the last 1000 rows, 2 would be refused, and INSERTs like them would fail (aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space): see --dry-run, and correct the producers, or add --accept-refusals
+    stderr: outbox: of the last 1000 rows, 2 would be rejected, and INSERTs like them would fail (aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space): see --dry-run, and correct the producers, or add --accept-refusals
     exit 1
     stderr: outbox: the outbox would refuse waiting rows (row 4: aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space; row 5: invalid input syntax for type json): correct these or mark them as sent, then repeat this
     exit 1
     "#);
     assert_eq!((waiting(&store).await, messages(&store).await.len()), (5, 0));
     execute(&store, "DELETE FROM events WHERE aggregate_id = 'order 1'").await;
-    assert!(run(&["--payload-as", "text"]).contains("waiting rows copied: 4"));
+    assert!(run(&["--payload-as", "text"]).contains("unsent rows copied: 4"));
     let payload = "SELECT payload #>> '{}' FROM outbox WHERE event_type = 'e'";
     let payload: String = sqlx::query_scalar(payload).fetch_one(store.pool()).await.unwrap();
     assert_eq!(payload, "hello");
@@ -313,7 +313,7 @@ async fn messages_without_a_known_order_are_named_and_left_alone_until_somebody_
     stderr: outbox: nothing in the table tells the order of some waiting messages (aggregates: 1, as order-3): let the program that sends them do so first, name a column that sorts them by --order-by, or take them as they are stored by --stored-order
     exit 1
     ");
-    assert!(run(&["--unsent=true", "--mark=delete", "--stored-order"]).contains("waiting rows copied: 4"));
+    assert!(run(&["--unsent=true", "--mark=delete", "--stored-order"]).contains("unsent rows copied: 4"));
     let events: Vec<_> = messages(&store).await.into_iter().map(|(_, event)| event).collect();
     assert_eq!(events, ["e1", "e2", "e3", "e4"]);
 }
@@ -332,7 +332,7 @@ async fn names_with_capitals_blanks_and_quotes_work_in_any_schema_and_with_parti
     let more =
         ["--aggregate-id", "it's \"the\" key", "--unsent", "\"isSent\" IS NOT TRUE", "--mark", "\"isSent\" = true"];
     let ran = Outbox::on(&database).run(&[&["adopt", name], &more[..]].concat());
-    assert!(ran.stdout.contains("waiting rows copied: 9"), "{ran}");
+    assert!(ran.stdout.contains("unsent rows copied: 9"), "{ran}");
     execute(&store, r#"INSERT INTO "My Shop"."Outbox ""Events'" ("aggregateType", "it's ""the"" key", "type", payload) VALUES ('order', 'order-0', 'e10', '{}')"#).await;
     // as pg-boss does: the trigger of the whole does not see it
     execute(&store, r#"INSERT INTO p2 ("The Id", "aggregateType", "it's ""the"" key", "type", payload) OVERRIDING SYSTEM VALUE VALUES (99, 'order', 'order-0', 'e11', '{}')"#).await;
@@ -378,7 +378,7 @@ async fn what_cannot_be_adopted_is_refused_with_the_remedy() {
     exit 1
     stderr: outbox: the table has no column `order`: write one of `id`, `aggregate_type`, `aggregate_id`, `event_type`, `payload`, `sent_at`, or an SQL expression in parentheses, as "('order')"
     exit 1
-    stderr: outbox: invalid value 'sent' for '--mark <SQL>': write it as "column = value", `delete` or `nothing`
+    stderr: outbox: invalid value 'sent' for '--mark <SQL>': expected "column = value", `delete` or `nothing`
     exit 2
     stderr: outbox: rows that were marked as sent by `event_type = 'x'` still wait by `("sent_at" IS NULL)`: correct --mark or --unsent
     exit 1

@@ -13,7 +13,7 @@ async fn a_retried_message_goes_again_with_its_attempts_afresh() {
     die(&store, "boom").await;
     let retry = |args: &[&str]| Outbox::on(&database).run(args).to_string();
     insta::assert_snapshot!([retry(&["retry", "1"]), retry(&["retry", "3", "--json"])].join("\n"), @r#"
-    message 1 is retried: a dispatcher sends it as soon as it can, its attempts afresh, and it dies again if the cause is still there
+    message 1 is retried: it is pending with its attempts reset, and will fail again if the cause persists
     exit 0
     {"id":3,"status":"pending"}
     exit 0
@@ -94,13 +94,13 @@ async fn a_skip_needs_a_reason() {
     insta::assert_snapshot!(
         [skip(&["skip", "1"]), skip(&["skip", "1", "--reason", ""]), skip(&["skip", "1", "--reason", " \t"])].join("\n"),
         @r"
-        stderr: outbox: the following required arguments were not provided: --reason <TEXT>; see `outbox skip --help`
-        exit 2
-        stderr: outbox: invalid value '' for '--reason <TEXT>': it is empty: write at least one word
-        exit 2
-        stderr: outbox: invalid value ' ' for '--reason <TEXT>': it is empty: write at least one word
-        exit 2
-        "
+    stderr: outbox: the following required arguments were not provided: --reason <TEXT>; see `outbox skip --help`
+    exit 2
+    stderr: outbox: invalid value '' for '--reason <TEXT>': must not be empty
+    exit 2
+    stderr: outbox: invalid value ' \t' for '--reason <TEXT>': must not be empty
+    exit 2
+    "
     );
     assert_eq!(rows(&store).await, before);
 }
@@ -117,7 +117,7 @@ async fn a_replaced_message_goes_with_the_payload_of_a_file_and_show_keeps_the_o
     let told = [answer(&replace), answer(&replace), answer(&["show", "1"]), answer(&["show", "1", "--payload"])];
     filtered(|| {
         insta::assert_snapshot!(told.join("\n"), @r#"
-        message 1 is replaced, but it may have arrived before, and then its consumer drops the new contents as a duplicate: ask there, and enqueue them as a new message if they are missing
+        message 1 is replaced, but it may have arrived before, in which case the new contents are dropped as a duplicate: check the consumer, and enqueue them as a new message if they are missing
         exit 0
         stderr: outbox: message 1 is pending, not dead: only a dead one can be retried, replaced or skipped, and a pending one skipped if it has no route or its aggregate is held (`outbox hold`); see `outbox show 1`
         exit 1
@@ -134,11 +134,11 @@ async fn a_replaced_message_goes_with_the_payload_of_a_file_and_show_keeps_the_o
         lease version  1
         last error     boom
 
-        history                           what         by   why                it was
-        TIME  created      -    -                  -
-        TIME  first tried  -    -                  -
-        TIME  died         -    -                  -
-        TIME  replace      ann  total was missing  dead after 1 attempt: boom
+        history                           event          by   reason             previous state
+        TIME  created        -    -                  -
+        TIME  first attempt  -    -                  -
+        TIME  died           -    -                  -
+        TIME  replace        ann  total was missing  dead after 1 attempt: boom
         exit 0
         id             1
         aggregate      order-1
@@ -155,11 +155,11 @@ async fn a_replaced_message_goes_with_the_payload_of_a_file_and_show_keeps_the_o
         headers        {}
         payload        {"total": 12.50}
 
-        history                           what         by   why                it was
-        TIME  created      -    -                  -
-        TIME  first tried  -    -                  -
-        TIME  died         -    -                  -
-        TIME  replace      ann  total was missing  dead after 1 attempt: boom, payload {"event": "a"}
+        history                           event          by   reason             previous state
+        TIME  created        -    -                  -
+        TIME  first attempt  -    -                  -
+        TIME  died           -    -                  -
+        TIME  replace        ann  total was missing  dead after 1 attempt: boom, payload {"event": "a"}
         exit 0
         "#);
     });
@@ -197,11 +197,11 @@ async fn headers_of_a_file_replace_those_of_a_message_and_show_keeps_the_old_one
         exit 2
         stderr: outbox: the new headers are refused: headers are no JSON object of texts: write {"name": "value"}
         exit 1
-        stderr: outbox: this sends 1 dead message, the head of 1 aggregate, each with the same new headers: repeat it with --yes, or try it first with --dry-run
+        stderr: outbox: this sends 1 dead message, the head of 1 aggregate, each with the same new headers: confirm with --yes, or preview with --dry-run
         exit 2
-        stderr: outbox: this sends 1 dead message, the head of 1 aggregate, each without the header `a b`: repeat it with --yes, or try it first with --dry-run
+        stderr: outbox: this sends 1 dead message, the head of 1 aggregate, each without the header `a b`: confirm with --yes, or preview with --dry-run
         exit 2
-        message 1 is replaced: a dispatcher sends it as soon as it can, its attempts afresh; what it said before is kept
+        message 1 is replaced: it is pending with its attempts reset; the previous contents are archived
         exit 0
         id             1
         aggregate      order-1
@@ -218,11 +218,11 @@ async fn headers_of_a_file_replace_those_of_a_message_and_show_keeps_the_old_one
         headers        {"a-b": "c"}
         payload        {"event": "a"}
 
-        history                           what         by   why  it was
-        TIME  created      -    -    -
-        TIME  first tried  -    -    -
-        TIME  died         -    -    -
-        TIME  replace      ann  x    dead after 1 attempt: SQS cannot take this message: header name "a b" holds a blank, headers {"a b": "c"}
+        history                           event          by   reason  previous state
+        TIME  created        -    -       -
+        TIME  first attempt  -    -       -
+        TIME  died           -    -       -
+        TIME  replace        ann  x       dead after 1 attempt: SQS cannot take this message: header name "a b" holds a blank, headers {"a b": "c"}
         exit 0
         {"id":1,"aggregate_type":"order","aggregate_id":"order-1","event_type":"a","status":"pending","attempts":0,"created_at":"TIME","available_at":"TIME","first_tried_at":"TIME","lease_owner":null,"lease_until":null,"lease_version":1,"last_error":"SQS cannot take this message: header name \"a b\" holds a blank","died_at":null,"done_at":null,"skip_reason":null,"broker_message_id":null,"broker_sequence":null,"queue":null,"waits_behind":null,"held":null,"history":[{"id":1,"answered_at":"TIME","answered_by":"ann","login":"outbox","action":"replace","kind":"message","name":"1","aggregate_id":"order-1","reason":"x","before":{"attempts":1,"died_at":"TIME","last_error":"SQS cannot take this message: header name \"a b\" holds a blank","size_bytes":26,"status":"dead"},"after":{"attempts":0,"size_bytes":26,"status":"pending"}}],"replaced":[{"audit_id":1,"headers":{"a b": "c"}}],"headers":{"a-b": "c"},"payload":{"event": "a"}}
         exit 0
@@ -258,7 +258,7 @@ async fn a_replacement_warns_of_a_duplicate_only_where_the_message_may_have_been
     assert!(replace("4"));
     // a retry says the same thing once more
     insta::assert_snapshot!(Outbox::on(&database).run(&["retry", "5"]), @r"
-    message 5 is retried, but SQS refused what it says, and does so again unless the queue has changed: `outbox replace` gives it other contents
+    message 5 is retried, but its contents were rejected, and will be again unless the destination has changed: correct them with `outbox replace`
     exit 0
     ");
 }
@@ -282,7 +282,7 @@ async fn who_waits_for_an_answer_learns_what_became_of_the_message() {
     ];
     insta::assert_snapshot!(told.join("\n"), @r#"
     message 3 is retried
-    stderr: outbox: message 3 is retried, but it is not sent after 1ms: no dispatcher has taken it: does one run?
+    stderr: outbox: message 3 is retried, but it is not sent after 1ms: no dispatcher has claimed it: check that one is running
     exit 1
     message 1 is retried and sent
     exit 0
@@ -322,12 +322,12 @@ async fn an_answer_says_what_still_keeps_its_message_from_being_sent() {
     exit 0
     message 2 is skipped, its aggregate continues
     exit 0
-    aggregate order-2 is held by ann: what is claimed already is still sent, and nothing more
+    aggregate order-2 is held by ann: only messages already claimed will still be sent
     exit 0
     {"id":4,"status":"pending"}
     exit 0
     held           its aggregate, by ann: look first
-    aggregate order-20 is held by ann; none of its messages waits just now
+    aggregate order-20 is held by ann; it has no unsent messages
     exit 0
     "#);
     execute(&store, "UPDATE outbox SET status = 'dead' WHERE id = 4").await;

@@ -44,8 +44,8 @@ async fn gates_of_one_cause_are_retried_and_only_their_heads_are_released() {
     let store = database.store().await;
     assert_eq!(ids(&store.claim(&request("w", 100)).await.unwrap().messages), [1, 3], "what is behind them waits on");
     filtered(|| {
-        insta::assert_snapshot!(run(&database, &["audit"]), @r"
-        id  at                    by   action  what     name  aggregate  reason
+        insta::assert_snapshot!(run(&database, &["audit"]), @"
+        id  at                    by   action  kind     name  aggregate  reason
         2   TIME  ann  retry   message  3     order-3    customers are back
         1   TIME  ann  retry   message  1     order-1    customers are back
         exit 0
@@ -70,7 +70,7 @@ async fn an_interrupted_answer_says_how_many_were_answered() {
     let told = String::from_utf8(output.stderr).unwrap();
     // a second lies between two of them
     let so_far = if answered == 1 { "1 message".to_owned() } else { format!("{answered} messages") };
-    assert_eq!(told, format!("outbox: {so_far} retried before it was interrupted, run it again for the others\n"));
+    assert_eq!(told, format!("outbox: {so_far} retried before it was interrupted, run it again for the rest\n"));
     assert_eq!(output.status.code(), Some(1));
 }
 
@@ -144,11 +144,11 @@ async fn many_are_not_answered_without_a_person_who_has_seen_their_number() {
         run(&database, &["skip", "--aggregate", "order-2", "--reason", "x", "--json"]),
     ];
     insta::assert_snapshot!(told.join("\n"), @r#"
-    stderr: outbox: this sends 4 dead messages, the heads of 4 aggregates, again: repeat it with --yes, or try it first with --dry-run
+    stderr: outbox: this sends 4 dead messages, the heads of 4 aggregates, again: confirm with --yes, or preview with --dry-run
     exit 2
-    stderr: outbox: this skips 1 dead message, the head of 1 aggregate, without ever sending it: repeat it with --yes, or try it first with --dry-run
+    stderr: outbox: this skips 1 dead message, the head of 1 aggregate, without ever sending it: confirm with --yes, or preview with --dry-run
     exit 2
-    stderr: {"error":"this skips 1 dead message, the head of 1 aggregate, without ever sending it: repeat it with --yes, or try it first with --dry-run"}
+    stderr: {"error":"this skips 1 dead message, the head of 1 aggregate, without ever sending it: confirm with --yes, or preview with --dry-run"}
     exit 2
     "#);
     assert_eq!(statuses(&database).await, NONE_ANSWERED);
@@ -193,13 +193,13 @@ async fn those_that_must_not_be_sent_any_more_are_left_and_named_and_the_others_
     ];
     insta::assert_snapshot!(told.join("\n"), @r#"
     would be retried: 2 messages (1, 4)
-    refused: message 6, which comes after message 2 in its aggregate, was sent already: to send 2 now would break the order; skip it, and enqueue a new message if its contents are still needed
-    refused: message 7, which comes after message 3 in its aggregate, is under a lease and may be on its way: try again when that is over, as `outbox show 7` tells
+    rejected: message 6, which comes after message 2 in its aggregate, was sent already: to send 2 now would break the order; skip it, and enqueue a new message if its contents are still needed
+    rejected: message 7, which comes after message 3 in its aggregate, is under a lease and may be on its way: try again when that is over, as `outbox show 7` tells
     stderr: outbox: 2 of 4 messages were not retried: see above
     exit 1
     retried: 2 messages (1, 4)
-    refused: message 6, which comes after message 2 in its aggregate, was sent already: to send 2 now would break the order; skip it, and enqueue a new message if its contents are still needed
-    refused: message 7, which comes after message 3 in its aggregate, is under a lease and may be on its way: try again when that is over, as `outbox show 7` tells
+    rejected: message 6, which comes after message 2 in its aggregate, was sent already: to send 2 now would break the order; skip it, and enqueue a new message if its contents are still needed
+    rejected: message 7, which comes after message 3 in its aggregate, is under a lease and may be on its way: try again when that is over, as `outbox show 7` tells
     stderr: outbox: 2 of 4 messages were not retried: see above
     exit 1
     {"matched":2,"answered":[],"changed":[],"refused":[{"id":2,"reason":"message 6, which comes after message 2 in its aggregate, was sent already: to send 2 now would break the order; skip it, and enqueue a new message if its contents are still needed"},{"id":3,"reason":"message 7, which comes after message 3 in its aggregate, is under a lease and may be on its way: try again when that is over, as `outbox show 7` tells"}],"dry_run":false}
@@ -245,7 +245,7 @@ fn a_target_that_is_none_or_two_and_a_rate_of_nothing_are_bad_usage() {
         ]
         .join("\n"),
         @r"
-        stderr: outbox: which messages? give the id of one, or say which gates by --aggregate, --aggregate-type, --event-type, --fingerprint or --older-than
+        stderr: outbox: no messages selected: pass a message id, or select gates with --aggregate, --aggregate-type, --event-type, --fingerprint or --older-than
         exit 2
         stderr: outbox: the argument '[ID]' cannot be used with '--aggregate <ID>'; see `outbox retry --help`
         exit 2
@@ -255,9 +255,9 @@ fn a_target_that_is_none_or_two_and_a_rate_of_nothing_are_bad_usage() {
         exit 2
         stderr: outbox: cannot read the payload from /no/such/file: No such file or directory (os error 2)
         exit 1
-        stderr: outbox: invalid value '0/s' for '--rate <MESSAGES/s>': write messages in a second from 1/s to 1000000/s, for example 100/s
+        stderr: outbox: invalid value '0/s' for '--rate <MESSAGES/s>': expected a rate from 1/s to 1000000/s, for example 100/s
         exit 2
-        stderr: outbox: invalid value '10/min' for '--rate <MESSAGES/s>': write messages in a second from 1/s to 1000000/s, for example 100/s
+        stderr: outbox: invalid value '10/min' for '--rate <MESSAGES/s>': expected a rate from 1/s to 1000000/s, for example 100/s
         exit 2
         "
     );

@@ -101,7 +101,7 @@ async fn every_problem_is_in_one_report_with_its_remedy() {
         problem  queue             there is no queue URL (AWS.SimpleQueueService.NonExistentQueue): create it, or correct account, region and name in the URL
 
         18 checks: 11 ok, 2 unknown, 5 problems
-        stderr: outbox: 18 checks: 11 ok, 2 unknown, 5 problems: do what the report says, then check again
+        stderr: outbox: 18 checks: 11 ok, 2 unknown, 5 problems: apply the remedies in the report, then check again
         exit 1
         "#);
     });

@@ -24,8 +24,7 @@ async fn without_a_database_url_every_subcommand_says_how_to_give_one() {
         &["skip", "1", "--reason=x"],
         &["purge", "--older-than=1d"],
     ];
-    let told = "outbox: DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or name a \
-                file that holds it by --database-url-file\n";
+    let told = "outbox: DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or use --database-url-file\n";
     for command in commands {
         let ran = Outbox::new().with_aws().run(command);
         assert_eq!((ran.code, ran.stdout.as_str(), ran.stderr.as_str()), (2, "", told), "{command:?}");
@@ -46,7 +45,7 @@ fn a_database_url_that_cannot_be_used_is_reported_without_its_password() {
     assert!(!told.contains("hunter2"), "{told}");
     filtered(|| {
         insta::assert_snapshot!(told, @r"
-    stderr: outbox: DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or name a file that holds it by --database-url-file
+    stderr: outbox: DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or use --database-url-file
     exit 2
     stderr: outbox: DATABASE_URL is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database (percent-encode special characters of the password)
     exit 2
@@ -81,7 +80,7 @@ async fn the_url_can_come_from_a_file_which_goes_before_the_variable() {
     let by_flag = Outbox::new().env("DATABASE_URL", &unreachable()).run(&["gates", "--database-url-file", file.path()]);
     let by_variable = Outbox::new().env("DATABASE_URL_FILE", file.path()).run(&["gates"]);
     for ran in [by_flag, by_variable] {
-        assert_eq!(ran.to_string(), "no gates: no aggregate waits for a person\nexit 0");
+        assert_eq!(ran.to_string(), "no gates: no aggregate needs an operator\nexit 0");
     }
     let set_to_nothing = Outbox::on(&database).env("DATABASE_URL_FILE", "").run(&["gates"]);
     assert_eq!(set_to_nothing.code, 0, "{set_to_nothing}");
@@ -128,9 +127,9 @@ fn a_url_file_that_cannot_be_used_is_named_with_what_is_wrong_in_it_and_without_
         exit 2
         stderr: outbox: the database URL in FILE has the parameter `sslmod`, which is not known: use sslmode, sslrootcert, sslcert and sslkey
         exit 2
-        stderr: outbox: FILE has more than one line: leave nothing but the database URL in it
+        stderr: outbox: FILE has more than one line: it must contain only the database URL
         exit 2
-        stderr: outbox: FILE is UTF-16, as Windows saves it: save it as UTF-8
+        stderr: outbox: FILE is UTF-16: save it as UTF-8
         exit 2
         "
     );
@@ -172,13 +171,13 @@ async fn an_unmigrated_database_is_refused_until_it_is_migrated() {
         exit 1
         stderr: outbox: database DATABASE has no outbox in schema public: run `outbox migrate` first
         exit 1
-        the schema went from version 0 to 18
+        migrated the schema from version 0 to 18
         exit 0
         the schema is up to date at version 18
         exit 0
         {"from":18,"to":18}
         exit 0
-        no gates: no aggregate waits for a person
+        no gates: no aggregate needs an operator
         exit 0
         "#
     );

@@ -95,9 +95,9 @@ async fn a_message_that_is_not_fit_is_refused_and_nothing_is_written() {
         exit 1
         stderr: outbox: payload holds \u0000, which PostgreSQL cannot store: leave it out
         exit 1
-        stderr: outbox: payload holds half a character, as where an emoji was cut in two: write it whole
+        stderr: outbox: payload contains an unpaired UTF-16 surrogate, such as a truncated emoji: complete or remove it
         exit 1
-        stderr: outbox: invalid value '' for '--aggregate-id <ID>': it is empty: write at least one word
+        stderr: outbox: invalid value '' for '--aggregate-id <ID>': must not be empty
         exit 2
         stderr: outbox: aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space
         exit 1
@@ -175,9 +175,9 @@ fn a_message_half_given_or_given_twice_is_bad_usage() {
         exit 2
         stderr: outbox: the argument '--payload <JSON>' cannot be used with '--payload-file <PATH>'; see `outbox enqueue --help`
         exit 2
-        stderr: outbox: invalid value 'x' for '--header <NAME=VALUE>': write it as NAME=VALUE
+        stderr: outbox: invalid value 'x' for '--header <NAME=VALUE>': expected NAME=VALUE
         exit 2
-        stderr: outbox: invalid value 'tomorrow' for '--available-at <TIME>': write it with its offset from UTC, as 2027-01-31T08:00:00Z
+        stderr: outbox: invalid value 'tomorrow' for '--available-at <TIME>': include the UTC offset, for example 2027-01-31T08:00:00Z
         exit 2
         stderr: outbox: the argument '--aggregate-type <NAME>' cannot be used with '--stdin'; see `outbox enqueue --help`
         exit 2

@@ -66,5 +66,5 @@ async fn a_boolean_is_taken_by_any_of_its_names() {
         assert_eq!(ran.code, 0, "{value}: {ran}");
     }
     let ran = drain(&database, &queue, &[("OUTBOX_WAKE_UP", "perhaps")]);
-    assert!(ran.code == 2 && ran.json_error().ends_with("write true or false"), "{ran}");
+    assert!(ran.code == 2 && ran.json_error().ends_with("expected true or false"), "{ran}");
 }

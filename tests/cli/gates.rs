@@ -34,7 +34,7 @@ async fn gates_are_listed_newest_first_with_what_waits_behind_each() {
         2   order-2    order  a      1         AGE   2        AGE           bd5151c3     order 2 is not \u{1b}[31mvalid xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…
         1   order-1    order  a      1         AGE   0        -            bd5151c3     order 1 is not \u{1b}[31mvalid xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…
 
-        answer by `outbox retry`, `replace` or `skip`; all of one: `outbox show ID`; by cause: --by-fingerprint
+        resolve with `outbox retry`, `replace` or `skip`; details: `outbox show ID`; by cause: --by-fingerprint
         exit 0
         ");
     });
@@ -62,36 +62,36 @@ async fn gates_are_listed_page_by_page_in_each_order() {
             5   order-3    order  b      1         AGE   0        -            e03be705     customer 4711 is unknown
             2   order-2    order  a      1         AGE   2        AGE           bd5151c3     order 2 is not \u{1b}[31mvalid xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…
 
-            more: the same with --after 2; by cause: `outbox gates --by-fingerprint`
+            more: repeat with --after 2; by cause: `outbox gates --by-fingerprint`
             exit 0
             id  aggregate  type   event  attempts  age  waiting  waiting for  fingerprint  error
             1   order-1    order  a      1         AGE   0        -            bd5151c3     order 1 is not \u{1b}[31mvalid xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…
 
-            answer by `outbox retry`, `replace` or `skip`; all of one: `outbox show ID`; by cause: --by-fingerprint
+            resolve with `outbox retry`, `replace` or `skip`; details: `outbox show ID`; by cause: --by-fingerprint
             exit 0
             id  aggregate  type   event  attempts  age  waiting  waiting for  fingerprint  error
             1   order-1    order  a      1         AGE   0        -            bd5151c3     order 1 is not \u{1b}[31mvalid xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…
             2   order-2    order  a      1         AGE   2        AGE           bd5151c3     order 2 is not \u{1b}[31mvalid xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…
 
-            more: the same with --after 2; by cause: `outbox gates --by-fingerprint`
+            more: repeat with --after 2; by cause: `outbox gates --by-fingerprint`
             exit 0
             id  aggregate  type   event  attempts  age  waiting  waiting for  fingerprint  error
             5   order-3    order  b      1         AGE   0        -            e03be705     customer 4711 is unknown
 
-            answer by `outbox retry`, `replace` or `skip`; all of one: `outbox show ID`; by cause: --by-fingerprint
+            resolve with `outbox retry`, `replace` or `skip`; details: `outbox show ID`; by cause: --by-fingerprint
             exit 0
             id  aggregate  type   event  attempts  age  waiting  waiting for  fingerprint  error
             2   order-2    order  a      1         AGE   2        AGE           bd5151c3     order 2 is not \u{1b}[31mvalid xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…
 
-            more: the same with --after 2:2; by cause: `outbox gates --by-fingerprint`
+            more: repeat with --after 2:2; by cause: `outbox gates --by-fingerprint`
             exit 0
             id  aggregate  type   event  attempts  age  waiting  waiting for  fingerprint  error
             1   order-1    order  a      1         AGE   0        -            bd5151c3     order 1 is not \u{1b}[31mvalid xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…
             5   order-3    order  b      1         AGE   0        -            e03be705     customer 4711 is unknown
 
-            answer by `outbox retry`, `replace` or `skip`; all of one: `outbox show ID`; by cause: --by-fingerprint
+            resolve with `outbox retry`, `replace` or `skip`; details: `outbox show ID`; by cause: --by-fingerprint
             exit 0
-            no gates like that: `outbox gates` lists all
+            no matching gates: `outbox gates` lists all
             exit 0
             "
         );
@@ -109,7 +109,7 @@ async fn gates_are_grouped_by_the_fingerprint_of_their_error() {
             bd5151c3     2      2        AGE      a 2     1       order * is not \u{1b}[* xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…
             e03be705     1      0        AGE      b 1     5       customer * is unknown
 
-            answer a group by `outbox retry`, `replace` or `skip`, for example: `outbox retry --fingerprint bd5151c3 --dry-run`
+            resolve a group with `outbox retry`, `replace` or `skip`, for example: `outbox retry --fingerprint bd5151c3 --dry-run`
             exit 0
             {"groups":[{"fingerprint":"bd5151c3","text":"order * is not \u001b[* xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx","gates":2,"waiting":2,"event_types":{"a":2},"oldest_seconds":SECONDS,"sample_id":1,"sample_error":"order 1\nis not \u001b[31mvalid xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"},{"fingerprint":"e03be705","text":"customer * is unknown","gates":1,"waiting":0,"event_types":{"b":1},"oldest_seconds":SECONDS,"sample_id":5,"sample_error":"customer 4711 is unknown"}]}
             exit 0
@@ -138,24 +138,24 @@ async fn filters_choose_which_gates_are_listed_and_grouped() {
             id  aggregate  type   event  attempts  age  waiting  waiting for  fingerprint  error
             5   order-3    order  b      1         AGE   0        -            e03be705     customer 4711 is unknown
 
-            answer by `outbox retry`, `replace` or `skip`; all of one: `outbox show ID`; by cause: --by-fingerprint
+            resolve with `outbox retry`, `replace` or `skip`; details: `outbox show ID`; by cause: --by-fingerprint
             exit 0
             id  aggregate  type   event  attempts  age  waiting  waiting for  fingerprint  error
             5   order-3    order  b      1         AGE   0        -            e03be705     customer 4711 is unknown
 
-            answer by `outbox retry`, `replace` or `skip`; all of one: `outbox show ID`; by cause: --by-fingerprint
+            resolve with `outbox retry`, `replace` or `skip`; details: `outbox show ID`; by cause: --by-fingerprint
             exit 0
             fingerprint  gates  waiting  oldest  events  sample  error
             bd5151c3     2      2        AGE      a 2     1       order * is not \u{1b}[* xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…
 
-            answer a group by `outbox retry`, `replace` or `skip`, for example: `outbox retry --fingerprint bd5151c3 --dry-run`
+            resolve a group with `outbox retry`, `replace` or `skip`, for example: `outbox retry --fingerprint bd5151c3 --dry-run`
             exit 0
             id  aggregate  type   event  attempts  age  waiting  waiting for  fingerprint  error
             2   order-2    order  a      1         AGE   2        AGE           bd5151c3     order 2 is not \u{1b}[31mvalid xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…
 
-            answer by `outbox retry`, `replace` or `skip`; all of one: `outbox show ID`; by cause: --by-fingerprint
+            resolve with `outbox retry`, `replace` or `skip`; details: `outbox show ID`; by cause: --by-fingerprint
             exit 0
-            no gates like that: `outbox gates` lists all
+            no matching gates: `outbox gates` lists all
             exit 0
             {"groups":[]}
             exit 0
@@ -173,11 +173,11 @@ async fn no_gates_at_all_reads_differently_from_none_that_match() {
             &[&["gates"], &["gates", "--by-fingerprint"], &["gates", "--aggregate", "order-1"], &["gates", "--json"]]
         ),
         @r#"
-        no gates: no aggregate waits for a person
+        no gates: no aggregate needs an operator
         exit 0
-        no gates: no aggregate waits for a person
+        no gates: no aggregate needs an operator
         exit 0
-        no gates like that: `outbox gates` lists all
+        no matching gates: `outbox gates` lists all
         exit 0
         {"gates":[],"next_after":null}
         exit 0
@@ -219,29 +219,29 @@ fn a_page_of_no_gates_or_too_many_or_of_another_order_is_bad_usage() {
             refused(&["gates", "--older-than", "yesterday"]),
         ]
         .join("\n"),
-        @r"
-        stderr: outbox: invalid value '0' for '--limit <GATES>': 0 is not in 1..=10000
-        exit 2
-        stderr: outbox: invalid value '10001' for '--limit <GATES>': 10001 is not in 1..=10000
-        exit 2
-        stderr: outbox: invalid value '-1' for '--after <PLACE>': write what the page before it said, for example 4711, or 120:4711 with --sort widest
-        exit 2
-        stderr: outbox: invalid value 'x' for '--after <PLACE>': write what the page before it said, for example 4711, or 120:4711 with --sort widest
-        exit 2
-        stderr: outbox: invalid value '3:x' for '--after <PLACE>': write what the page before it said, for example 4711, or 120:4711 with --sort widest
-        exit 2
-        stderr: outbox: --after 3:4 is a place in another order: give the --sort of the page it is from
-        exit 2
-        stderr: outbox: --after 3 is a place in another order: give the --sort of the page it is from
-        exit 2
-        stderr: outbox: invalid value 'oldes' for '--sort <ORDER>' [possible values: newest, oldest, widest]; a similar value exists: 'oldest'
-        exit 2
-        stderr: outbox: the argument '--by-fingerprint' cannot be used with '--after <PLACE>'; see `outbox gates --help`
-        exit 2
-        stderr: outbox: invalid value ' ' for '--aggregate <ID>': it is empty: write at least one word
-        exit 2
-        stderr: outbox: invalid value 'yesterday' for '--older-than <DURATION>': write a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
-        exit 2
-        "
+        @"
+    stderr: outbox: invalid value '0' for '--limit <GATES>': 0 is not in 1..=10000
+    exit 2
+    stderr: outbox: invalid value '10001' for '--limit <GATES>': 10001 is not in 1..=10000
+    exit 2
+    stderr: outbox: invalid value '-1' for '--after <CURSOR>': use the cursor from the previous page, for example 4711, or 120:4711 with --sort widest
+    exit 2
+    stderr: outbox: invalid value 'x' for '--after <CURSOR>': use the cursor from the previous page, for example 4711, or 120:4711 with --sort widest
+    exit 2
+    stderr: outbox: invalid value '3:x' for '--after <CURSOR>': use the cursor from the previous page, for example 4711, or 120:4711 with --sort widest
+    exit 2
+    stderr: outbox: --after 3:4 is a cursor for another sort order: use the same --sort as the previous page
+    exit 2
+    stderr: outbox: --after 3 is a cursor for another sort order: use the same --sort as the previous page
+    exit 2
+    stderr: outbox: invalid value 'oldes' for '--sort <ORDER>' [possible values: newest, oldest, widest]; a similar value exists: 'oldest'
+    exit 2
+    stderr: outbox: the argument '--by-fingerprint' cannot be used with '--after <CURSOR>'; see `outbox gates --help`
+    exit 2
+    stderr: outbox: invalid value ' ' for '--aggregate <ID>': must not be empty
+    exit 2
+    stderr: outbox: invalid value 'yesterday' for '--older-than <DURATION>': expected a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
+    exit 2
+    "
     );
 }

@@ -1,5 +1,8 @@
 //! `--help`: units, defaults and exit codes, as people read them.
 
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
 use crate::outbox::Outbox;
 
 #[test]
@@ -32,6 +35,22 @@ fn the_values_of_the_environment_are_not_shown() {
 }
 
 #[test]
+fn a_renamed_binary_points_to_its_own_help() {
+    for subcommand in ["", " status", " consumer late"] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
+        command.env_clear().arg0("/opt/bin/relay").args(subcommand.split_whitespace()).arg("--jsno");
+        let stderr = String::from_utf8(command.output().unwrap().stderr).unwrap();
+        assert!(stderr.ends_with(&format!("; see `relay{subcommand} --help`\n")), "{stderr}");
+    }
+}
+
+#[test]
+fn an_invalid_value_is_quoted_verbatim() {
+    let ran = Outbox::new().run(&["show", "a  tip: b"]);
+    assert!(ran.stderr.contains("invalid value 'a  tip: b'"), "{ran}");
+}
+
+#[test]
 fn the_version_is_the_packages() {
     let ran = Outbox::new().run(&["--version"]);
     assert_eq!(ran.to_string(), format!("outbox {}\nexit 0", env!("CARGO_PKG_VERSION")));
@@ -43,7 +62,7 @@ fn a_command_line_that_is_not_understood_is_bad_usage() {
     insta::assert_snapshot!(
         [refused(&[]), refused(&["stauts"]), refused(&["status", "--jsno"]), refused(&["skip", "7", "--json"])].join("\n"),
         @r#"
-    stderr: outbox: 'outbox' requires a subcommand but one was not provided [subcommands: migrate, adopt, check, run, enqueue, status, gates, show, history, retry, replace, skip, hold, unhold, holds, audit, verify, purge, recover, source, consumer, help]; see `outbox --help`
+    stderr: outbox: 'outbox' requires a subcommand [subcommands: migrate, adopt, check, run, enqueue, status, gates, show, history, retry, replace, skip, hold, unhold, holds, audit, verify, purge, recover, source, consumer, help]; see `outbox --help`
     exit 2
     stderr: outbox: unrecognized subcommand 'stauts'; some similar subcommands exist: 'audit', 'status'; see `outbox --help`
     exit 2
@@ -66,16 +85,16 @@ fn a_value_that_begins_with_a_hyphen_is_refused_with_a_remedy_that_works() {
             refused(&["skip", "7", "--raeson", "x"]),
         ]
         .join("\n"),
-        @r"
-        stderr: outbox: unexpected argument '- ' found; if it begins the value of an option, write = between them, for example --reason='- x'; see `outbox skip --help`
-        exit 2
-        stderr: outbox: unexpected argument '-5' found; if it begins the value of an option, write = between them, for example --reason='- x'; see `outbox gates --help`
-        exit 2
-        stderr: outbox: DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or name a file that holds it by --database-url-file
-        exit 2
-        stderr: outbox: unexpected argument '--raeson' found; a similar argument exists: '--reason'; see `outbox skip --help`
-        exit 2
-        "
+        @"
+    stderr: outbox: unexpected argument '- ' found; to pass a value that starts with a hyphen, use =, for example --reason='- x'; see `outbox skip --help`
+    exit 2
+    stderr: outbox: unexpected argument '-5' found; to pass a value that starts with a hyphen, use =, for example --reason='- x'; see `outbox gates --help`
+    exit 2
+    stderr: outbox: DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or use --database-url-file
+    exit 2
+    stderr: outbox: unexpected argument '--raeson' found; a similar argument exists: '--reason'; see `outbox skip --help`
+    exit 2
+    "
     );
 }
 

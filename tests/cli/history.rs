@@ -34,8 +34,8 @@ async fn each_message_of_an_aggregate_is_listed_in_order_with_what_became_of_it(
     outbox(&["hold", "order-1", "--reason=look first", "--by=bob"]);
     told.push(outbox(&["history", "order-1", "--limit=2"]));
     filtered(|| {
-        insta::assert_snapshot!(told.join("\n"), @r"
-        id  written               event     what became of it
+        insta::assert_snapshot!(told.join("\n"), @"
+        id  created               event     state
         1   TIME  Placed    sent TIME, sequence 42
         3   TIME  Priced    replaced by ann, sent TIME, sequence 42
         4   TIME  Paid      retried by ann, sent TIME, sequence 42
@@ -43,19 +43,19 @@ async fn each_message_of_an_aggregate_is_listed_in_order_with_what_became_of_it(
         6   TIME  Packed    waits, due TIME
         7   TIME  Shipped   waits behind message 6, which is pending
         exit 0
-        id  written               event    what became of it
-        6   TIME  Packed   on its way, under a lease until TIME
+        id  created               event    state
+        6   TIME  Packed   in flight, leased until TIME
         7   TIME  Shipped  waits behind message 6, which is processing
 
         more: --before 6
         exit 0
-        id  written               event    what became of it
+        id  created               event    state
         6   TIME  Packed   dead since TIME: too large
         7   TIME  Shipped  waits behind message 6, which is dead
 
         more: --before 6
         exit 0
-        id  written               event    what became of it
+        id  created               event    state
         6   TIME  Packed   retried by ann, waits: its aggregate is held by bob: look first
         7   TIME  Shipped  waits behind message 6, which is pending
 
@@ -72,16 +72,16 @@ async fn where_there_is_nothing_to_list_it_says_what_that_means() {
     let history = |args: &[&str]| Outbox::on(&database).run(&[&["history"], args].concat()).to_string();
     insta::assert_snapshot!(
         [history(&["order-7"]), history(&["order-1", "--before=1"]), history(&["order-1", "--since=0s"]), history(&[""])].join("\n"),
-        @r"
-        there is no message of order-7: is the id right? Or all of them were purged
-        exit 0
-        there is no such message of order-1
-        exit 0
-        there is no such message of order-1
-        exit 0
-        stderr: outbox: invalid value '' for '<AGGREGATE>': it is empty: write at least one word
-        exit 2
-        "
+        @"
+    no messages for order-7: the id is wrong, or they were purged
+    exit 0
+    no matching messages for order-1
+    exit 0
+    no matching messages for order-1
+    exit 0
+    stderr: outbox: invalid value '' for '<AGGREGATE>': must not be empty
+    exit 2
+    "
     );
 }
 

@@ -34,9 +34,9 @@ async fn what_is_held_is_listed_with_who_and_why_until_it_is_released() {
         insta::assert_snapshot!(told.join("\n"), @r#"
         nothing is held
         exit 0
-        aggregate order-1 is held by ann: what is claimed already is still sent, and nothing more
+        aggregate order-1 is held by ann: only messages already claimed will still be sent
         exit 0
-        aggregate type payment is held by ann: what is claimed already is still sent, and nothing more
+        aggregate type payment is held by ann: only messages already claimed will still be sent
         exit 0
         {"held":true,"held_by":"ann","kind":"queue","name":"payments.fifo","reason":"the consumer is broken"}
         exit 0
@@ -82,7 +82,7 @@ async fn a_hold_without_a_reason_or_of_nothing_or_of_two_things_is_bad_usage() {
         exit 2
         stderr: outbox: the argument '[AGGREGATE]' cannot be used with '--queue <NAME>'; see `outbox hold --help`
         exit 2
-        stderr: outbox: invalid value ' ' for '--reason <TEXT>': it is empty: write at least one word
+        stderr: outbox: invalid value ' ' for '--reason <TEXT>': must not be empty
         exit 2
         stderr: outbox: the following required arguments were not provided: <AGGREGATE|--aggregate-type <TYPE>|--queue <NAME>>; see `outbox unhold --help`
         exit 2
@@ -106,18 +106,18 @@ async fn the_record_says_who_answered_what_and_why_newest_first() {
     }
     let told = [empty, run(&["audit"]), run(&["audit", "--message", "3"]), run(&["audit", "--limit", "1"])];
     filtered(|| {
-        insta::assert_snapshot!(told.join("\n"), @r"
-        no answers on record
+        insta::assert_snapshot!(told.join("\n"), @"
+        no audit entries
         exit 0
-        id  at                    by   action  what       name     aggregate  reason
+        id  at                    by   action  kind       name     aggregate  reason
         3   TIME  ann  hold    aggregate  order-2  order-2    look first
         2   TIME  bob  skip    message    3        order-2    a duplicate
         1   TIME  ann  retry   message    1        order-1    the queue is back
         exit 0
-        id  at                    by   action  what     name  aggregate  reason
+        id  at                    by   action  kind     name  aggregate  reason
         2   TIME  bob  skip    message  3     order-2    a duplicate
         exit 0
-        id  at                    by   action  what       name     aggregate  reason
+        id  at                    by   action  kind       name     aggregate  reason
         3   TIME  ann  hold    aggregate  order-2  order-2    look first
 
         more: --before 3
@@ -200,24 +200,24 @@ async fn a_hold_of_a_name_that_nothing_has_is_refused_and_names_what_may_be_mean
         run(&["hold", "--queue", "arn:aws:sqs:eu-west-1:123456789012:hv-orders.fifo"]),
         run(&["unhold", "--queue", "https://sqs.eu-west-1.amazonaws.com/123456789012/hv-orders.fifo"]),
     ];
-    insta::assert_snapshot!(told.join("\n"), @r"
-    stderr: outbox: no queue `orders.fifo` is known: correct it, or add --in-advance to hold one that is still to come
+    insta::assert_snapshot!(told.join("\n"), @"
+    stderr: outbox: no queue `orders.fifo` is known: correct it, or add --in-advance if it does not exist yet
     exit 1
-    stderr: outbox: no queue `hv-orders` is known: write `hv-orders.fifo`, or add --in-advance to hold one that is still to come
+    stderr: outbox: no queue `hv-orders` is known: use `hv-orders.fifo`, or add --in-advance if it does not exist yet
     exit 1
-    stderr: outbox: no aggregate type `Order` is known: write `order`, or add --in-advance to hold one that is still to come
+    stderr: outbox: no aggregate type `Order` is known: use `order`, or add --in-advance if it does not exist yet
     exit 1
-    stderr: outbox: no aggregate `Order-1` is known: write `order-1` or `order-2`, or add --in-advance to hold one that is still to come
+    stderr: outbox: no aggregate `Order-1` is known: use `order-1` or `order-2`, or add --in-advance if it does not exist yet
     exit 1
-    stderr: outbox: no aggregate `customer-7` is known: correct it, or add --in-advance to hold one that is still to come
+    stderr: outbox: no aggregate `customer-7` is known: correct it, or add --in-advance if it does not exist yet
     exit 1
-    aggregate customer-7 is held by ann; none of its messages waits just now
+    aggregate customer-7 is held by ann; it has no unsent messages
     exit 0
-    aggregate order-1 is held by ann; none of its messages waits just now
+    aggregate order-1 is held by ann; it has no unsent messages
     exit 0
-    aggregate type refund is held by ann: what is claimed already is still sent, and nothing more
+    aggregate type refund is held by ann: only messages already claimed will still be sent
     exit 0
-    queue hv-orders.fifo is held by ann: what is claimed already is still sent, and nothing more
+    queue hv-orders.fifo is held by ann: only messages already claimed will still be sent
     exit 0
     queue hv-orders.fifo is no longer held
     exit 0

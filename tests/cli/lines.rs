@@ -62,13 +62,13 @@ async fn lines_and_a_queue_are_not_both_asked_for_and_what_cannot_be_written_is_
         ]
         .join("\n"),
         @"
-    stderr: outbox: --to writes messages in place of sending them to a queue: leave out --queue-url and --route, or leave out --to
+    stderr: outbox: --to replaces queues and topics: remove either --to, or --queue-url and --route
     exit 2
-    stderr: outbox: --to writes messages in place of sending them to a queue: leave out --queue-url and --route, or leave out --to
+    stderr: outbox: --to replaces queues and topics: remove either --to, or --queue-url and --route
     exit 2
-    stderr: outbox: invalid value '' for '--to <stdout|FILE>': write `stdout`, or name a file
+    stderr: outbox: invalid value '' for '--to <stdout|FILE>': expected `stdout` or a file path
     exit 2
-    stderr: outbox: --to: /no/such/folder cannot be opened (No such file or directory (os error 2)): name a file that you may write to
+    stderr: outbox: --to: /no/such/folder cannot be opened (No such file or directory (os error 2)): choose a writable file
     exit 2
     "
     );
@@ -83,7 +83,10 @@ async fn who_takes_messages_away_from_a_queue_is_warned() {
     )
     .await;
     let ran = Outbox::on(&database).run(&["run", "--drain", "--log=warn", "--to=stdout"]);
-    assert!(ran.stderr.contains("these queues do not get them") && ran.stderr.contains("orders.fifo"), "{ran}");
+    assert!(
+        ran.stderr.contains("these destinations will not receive them") && ran.stderr.contains("orders.fifo"),
+        "{ran}"
+    );
     assert_eq!(ran.stdout, "");
 }
 

@@ -20,6 +20,7 @@ mod lines;
 mod logins;
 mod logs;
 mod monitoring;
+mod operator;
 mod outbox;
 mod pgbouncer;
 mod pipes;

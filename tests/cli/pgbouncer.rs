@@ -91,7 +91,7 @@ async fn dispatchers_share_two_connections_of_pgbouncer_and_send_everything_in_o
             let told = String::from_utf8_lossy(&ran.stderr).into_owned();
             assert!(ran.status.success(), "PostgreSQL {major}: {told}");
             let warnings: Vec<_> = told.lines().filter(|line| line.contains("WARN")).collect();
-            assert!(warnings.len() == 1 && warnings[0].contains("found by polls alone"), "PostgreSQL {major}: {told}");
+            assert!(warnings.len() == 1 && warnings[0].contains("found only by polling"), "PostgreSQL {major}: {told}");
         }
         // Each dispatcher closes the connection it tried first, and those of its pool. One that goes away without a word leaves
         // replies to others, whose next statement fails then, now and again.
@@ -119,7 +119,7 @@ async fn a_pooler_in_transaction_mode_is_noticed_and_no_setting_stays_on_its_con
     let bouncer = PgBouncer::start(&database, "transaction", 1).await;
     let ran = bouncer.outbox(&["run", "--drain"], &queue);
     let told = String::from_utf8_lossy(&ran.stderr);
-    assert!(ran.status.success() && told.contains("found by polls alone"), "{told}");
+    assert!(ran.status.success() && told.contains("found only by polling"), "{told}");
     assert!(rows(&store).await.iter().all(|(_, status, _)| status == "done"));
     // the only connection there is
     let options: PgConnectOptions = bouncer.url.parse().unwrap();
@@ -129,7 +129,7 @@ async fn a_pooler_in_transaction_mode_is_noticed_and_no_setting_stays_on_its_con
     assert_eq!(left.as_deref().unwrap_or_default().replace("DateStyle", "").replace("TimeZone", "").trim(), "");
     let migrate = Command::new(env!("CARGO_BIN_EXE_outbox")).arg("migrate").env("DATABASE_URL", &bouncer.url).output();
     let told = String::from_utf8(migrate.unwrap().stderr).unwrap();
-    assert!(told.contains("give the URL of PostgreSQL itself"), "{told}");
+    assert!(told.contains("connect directly to PostgreSQL"), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -46,7 +46,7 @@ async fn a_dispatcher_whose_lines_nobody_reads_ends_and_what_it_could_not_write_
         let (code, told) = unread(database.url(), args);
         assert_eq!(code, Some(1));
         insta::allow_duplicates! {
-            insta::assert_snapshot!(told, @"outbox: nobody reads stdout any more: what was not written waits in the outbox, so run this again to get it");
+            insta::assert_snapshot!(told, @"outbox: the reader closed stdout: unwritten messages remain in the outbox, run again to get them");
         }
         assert_eq!(rows(&store).await, [(1, "pending".to_owned(), 0), (2, "pending".to_owned(), 0)]);
     }

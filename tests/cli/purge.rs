@@ -64,13 +64,13 @@ fn an_age_or_a_batch_that_makes_no_sense_is_bad_usage() {
         @r"
         stderr: outbox: the following required arguments were not provided: --older-than <DURATION>; see `outbox purge --help`
         exit 2
-        stderr: outbox: invalid value '7' for '--older-than <DURATION>': write a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
+        stderr: outbox: invalid value '7' for '--older-than <DURATION>': expected a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
         exit 2
-        stderr: outbox: invalid value '-7d' for '--older-than <DURATION>': write a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
+        stderr: outbox: invalid value '-7d' for '--older-than <DURATION>': expected a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
         exit 2
         stderr: outbox: invalid value '5M' for '--older-than <DURATION>': `M` could be minutes or months: write minutes as 5m, and months as days, for example 150d
         exit 2
-        stderr: outbox: invalid value '1000y' for '--older-than <DURATION>': choose 100 years or less
+        stderr: outbox: invalid value '1000y' for '--older-than <DURATION>': must be at most 100 years
         exit 2
         stderr: outbox: invalid value '0' for '--batch-size <MESSAGES>': 0 is not in 1..=100000
         exit 2

@@ -21,14 +21,14 @@ async fn a_recovery_says_where_ids_continue_and_which_messages_may_have_a_used_o
     let _hidden = settings.bind_to_scope();
     filtered(|| {
         insta::assert_snapshot!(told.join("\n"), @r#"
-        message ids continue from ID, ahead of all that were ever used
+        message ids continue from ID, above every id used before
         exit 0
-        message ids continue from ID, ahead of all that were ever used
-        2 messages never tried, with ids from ID to ID: if you restored data on a running server and wrote any of them since, that one may be dropped as a duplicate; write it again
+        message ids continue from ID, above every id used before
+        2 messages never attempted, with ids from ID to ID: if you restored data on a running server and enqueued any of them afterwards, those may be dropped as duplicates; enqueue them again
         exit 0
         {"next_id":ID,"untried":{"messages":2,"first_id":ID,"last_id":ID}}
         exit 0
-        id  at                    by   action   what    name    aggregate  reason
+        id  at                    by   action   kind    name    aggregate  reason
         3   TIME  ann  recover  outbox  outbox  -          -
         2   TIME  ann  recover  outbox  outbox  -          ticket 91
         1   TIME  ann  recover  outbox  outbox  -          -

@@ -266,7 +266,7 @@ async fn who_may_not_create_roles_learns_what_an_administrator_has_to_run() {
         insta::allow_duplicates! {
             insta::assert_snapshot!(migrate().to_string().replace(prefix, "PREFIX"), @r"
             the schema is up to date at version 18
-            these roles have their rights, GRANT them to who logs in: PREFIX_producer, PREFIX_dispatcher, PREFIX_operator, PREFIX_reader, PREFIX_housekeeper
+            privileges are up to date; GRANT these roles to your login roles: PREFIX_producer, PREFIX_dispatcher, PREFIX_operator, PREFIX_reader, PREFIX_housekeeper
             exit 0
             ");
         }

@@ -35,13 +35,13 @@ async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_mes
     assert_eq!(store.sample(std::time::Duration::ZERO).await.unwrap().unrouted_types, 2);
 
     let status = run(&["status"]).stdout;
-    let (_, troubles) = status.split_once("\nin trouble").unwrap();
+    let (_, troubles) = status.split_once("\nfailing").unwrap();
     let mut troubles: Vec<_> = troubles.lines().skip(1).filter(|line| !line.is_empty()).collect();
     troubles.sort_unstable();
     filtered(|| {
-        insta::assert_snapshot!(troubles.join("\n"), @r"
-        aggregate type payment  AGE   w1           route    no route for aggregate type `payment`: add one and start again
-        aggregate type refund   AGE   w1           route    no route for aggregate type `refund`: add one and start again
+        insta::assert_snapshot!(troubles.join("\n"), @"
+        aggregate type payment  AGE   w1           route  no route for aggregate type `payment`: add one and start again
+        aggregate type refund   AGE   w1           route  no route for aggregate type `refund`: add one and start again
         waiting for a route for `payment`: payment-1, payment-2
         waiting for a route for `refund`: refund-1
         ");
@@ -54,7 +54,7 @@ async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_mes
             run(&["skip", "1", "--reason", "written by mistake"]),
             run(&["skip", "3", "--reason", "written by mistake"]),
         ];
-        insta::assert_snapshot!(told.map(|ran| ran.to_string()).join("\n"), @r"
+        insta::assert_snapshot!(told.map(|ran| ran.to_string()).join("\n"), @"
         no gates
 
         messages of aggregate type `payment`, `refund` wait for a route: see `outbox status`
@@ -63,7 +63,7 @@ async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_mes
 
         messages of aggregate type `payment`, `refund` wait for a route: see `outbox status`
         exit 0
-        id  written               event  what became of it
+        id  created               event  state
         1   TIME  a      waits: no route for its aggregate type `payment`, see `outbox status`
         2   TIME  b      waits behind message 1, which is pending
         exit 0

@@ -93,34 +93,34 @@ fn values_that_make_no_sense_are_bad_usage() {
             refused(&[QUEUE, "--log=ordered_outbox=loud"]),
         ]
         .join("\n"),
-        @r#"
-        stderr: outbox: invalid value '0s' for '--lease <DURATION>': choose more than zero
-        exit 2
-        stderr: outbox: invalid value '-5s' for '--lease <DURATION>': write a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
-        exit 2
-        stderr: outbox: invalid value '60' for '--lease <DURATION>': write a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
-        exit 2
-        stderr: outbox: invalid value '0s' for '--publish-timeout <DURATION>': choose more than zero
-        exit 2
-        stderr: outbox: invalid value '0ms' for '--poll-interval <DURATION>': choose more than zero
-        exit 2
-        stderr: outbox: invalid value '0s' for '--backoff-base <DURATION>': choose more than zero
-        exit 2
-        stderr: outbox: invalid value '584554530000y' for '--backoff-cap <DURATION>': write a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
-        exit 2
-        stderr: outbox: invalid value '-1' for '--batch-size <MESSAGES>': write a whole number from 0 to 4294967295
-        exit 2
-        stderr: outbox: invalid value 'many' for '--batch-size <MESSAGES>': write a whole number from 0 to 4294967295
-        exit 2
-        stderr: outbox: invalid value '' for '--owner <NAME>': it is empty: write at least one word
-        exit 2
-        stderr: outbox: invalid value ' ' for '--source <NAME>': it is empty: write at least one word
-        exit 2
-        stderr: outbox: invalid value '2' for '--database-connections <CONNECTIONS>': 2 is not in 3..=1000
-        exit 2
-        stderr: outbox: log filter `ordered_outbox=loud` cannot be read, `loud` is no level: write error, warn, info, debug, trace or off, or `warn,ordered_outbox=debug` for more of one part
-        exit 2
-        "#
+        @"
+    stderr: outbox: invalid value '0s' for '--lease <DURATION>': must be greater than zero
+    exit 2
+    stderr: outbox: invalid value '-5s' for '--lease <DURATION>': expected a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
+    exit 2
+    stderr: outbox: invalid value '60' for '--lease <DURATION>': expected a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
+    exit 2
+    stderr: outbox: invalid value '0s' for '--publish-timeout <DURATION>': must be greater than zero
+    exit 2
+    stderr: outbox: invalid value '0ms' for '--poll-interval <DURATION>': must be greater than zero
+    exit 2
+    stderr: outbox: invalid value '0s' for '--backoff-base <DURATION>': must be greater than zero
+    exit 2
+    stderr: outbox: invalid value '584554530000y' for '--backoff-cap <DURATION>': expected a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
+    exit 2
+    stderr: outbox: invalid value '-1' for '--batch-size <MESSAGES>': expected an integer from 0 to 4294967295
+    exit 2
+    stderr: outbox: invalid value 'many' for '--batch-size <MESSAGES>': expected an integer from 0 to 4294967295
+    exit 2
+    stderr: outbox: invalid value '' for '--owner <NAME>': must not be empty
+    exit 2
+    stderr: outbox: invalid value ' ' for '--source <NAME>': must not be empty
+    exit 2
+    stderr: outbox: invalid value '2' for '--database-connections <CONNECTIONS>': 2 is not in 3..=1000
+    exit 2
+    stderr: outbox: log filter `ordered_outbox=loud` is invalid, `loud` is not a log level: use error, warn, info, debug, trace or off, or `warn,ordered_outbox=debug` to set a level per module
+    exit 2
+    "
     );
 }
 
@@ -143,17 +143,17 @@ async fn exactly_one_way_of_routing_is_required() {
         ]
         .join("\n"),
         @r"
-        stderr: outbox: no queue is given: name one for all messages by --queue-url, or one per aggregate type by --route
+        stderr: outbox: no destination is set: use --queue-url or --topic-arn for all messages, or --route per aggregate type
         exit 2
-        stderr: outbox: invalid value 'orders.fifo' for '--queue-url <URL>': give the queue's URL, as `aws sqs get-queue-url` prints it, or the topic's ARN, as `aws sns list-topics` does
+        stderr: outbox: invalid value 'orders.fifo' for '--queue-url <URL>': expected a queue URL (see `aws sqs get-queue-url`) or a topic ARN (see `aws sns list-topics`)
         exit 2
-        stderr: outbox: invalid value 'order' for '--route <AGGREGATE_TYPE=URL>': write it as AGGREGATE_TYPE=URL, for example order=https://sqs.eu-west-1.amazonaws.com/123/orders.fifo
+        stderr: outbox: invalid value 'order' for '--route <AGGREGATE_TYPE=URL>': expected AGGREGATE_TYPE=URL, for example order=https://sqs.eu-west-1.amazonaws.com/123/orders.fifo
         exit 2
-        stderr: outbox: invalid value '=http://sqs/1/orders.fifo' for '--route <AGGREGATE_TYPE=URL>': write it as AGGREGATE_TYPE=URL, for example order=https://sqs.eu-west-1.amazonaws.com/123/orders.fifo
+        stderr: outbox: invalid value '=http://sqs/1/orders.fifo' for '--route <AGGREGATE_TYPE=URL>': expected AGGREGATE_TYPE=URL, for example order=https://sqs.eu-west-1.amazonaws.com/123/orders.fifo
         exit 2
-        stderr: outbox: invalid value 'order=' for '--route <AGGREGATE_TYPE=URL>': write it as AGGREGATE_TYPE=URL, for example order=https://sqs.eu-west-1.amazonaws.com/123/orders.fifo
+        stderr: outbox: invalid value 'order=' for '--route <AGGREGATE_TYPE=URL>': expected AGGREGATE_TYPE=URL, for example order=https://sqs.eu-west-1.amazonaws.com/123/orders.fifo
         exit 2
-        stderr: outbox: invalid value 'order=orders.fifo' for '--route <AGGREGATE_TYPE=URL>': give the queue's URL, as `aws sqs get-queue-url` prints it, or the topic's ARN, as `aws sns list-topics` does
+        stderr: outbox: invalid value 'order=orders.fifo' for '--route <AGGREGATE_TYPE=URL>': expected a queue URL (see `aws sqs get-queue-url`) or a topic ARN (see `aws sns list-topics`)
         exit 2
         stderr: outbox: aggregate type `order` has two routes, one to http://sqs/1/a.fifo: keep one of them
         exit 2
@@ -180,7 +180,7 @@ async fn the_environment_is_refused_as_the_command_line_is() {
         @r"
         stderr: outbox: lease 10m is not far below the 5 minutes for which SQS drops duplicates: choose 150s or less
         exit 2
-        stderr: outbox: invalid value 'soon' for '--publish-timeout <DURATION>': write a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
+        stderr: outbox: invalid value 'soon' for '--publish-timeout <DURATION>': expected a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
         exit 2
         stderr: outbox: batch size 0 is not usable: choose 1 to 10000 rows
         exit 2
@@ -188,7 +188,7 @@ async fn the_environment_is_refused_as_the_command_line_is() {
         exit 2
         stderr: outbox: --queue-url and --route are both given (OUTBOX_QUEUE_URL and OUTBOX_ROUTES count too): keep one of them
         exit 2
-        stderr: outbox: no queue is given: name one for all messages by --queue-url, or one per aggregate type by --route
+        stderr: outbox: no destination is set: use --queue-url or --topic-arn for all messages, or --route per aggregate type
         exit 2
         "
     );
@@ -219,8 +219,8 @@ async fn all_problems_are_reported_together_and_only_bad_usage_of_all_of_them_is
     let ran = Outbox::new().run(&["run", "--lease=4m", "--json"]).to_string();
     insta::assert_snapshot!(ran, @r#"
         stderr: {"error":"lease 4m is not far below the 5 minutes for which SQS drops duplicates: choose 150s or less"}
-        stderr: {"error":"no queue is given: name one for all messages by --queue-url, or one per aggregate type by --route"}
-        stderr: {"error":"DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or name a file that holds it by --database-url-file"}
+        stderr: {"error":"no destination is set: use --queue-url or --topic-arn for all messages, or --route per aggregate type"}
+        stderr: {"error":"DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or use --database-url-file"}
         exit 2
         "#);
 }
@@ -244,13 +244,13 @@ async fn a_drain_that_leaves_something_dead_or_tried_fails_only_where_it_was_ask
     execute(&store, "DELETE FROM outbox WHERE id = 4").await;
     told.push(drain(&["--fail-if-left"]));
     insta::assert_snapshot!(told.join("\n"), @r"
-    claimed 2: 0 published, 1 dead, 1 handed back
-    stderr: outbox: not everything is sent: 1 dead, 0 to be tried again; see `outbox gates` and `outbox status`
+    claimed 2: 0 published, 1 dead, 1 released
+    stderr: outbox: unsent messages remain: 1 dead, 0 waiting for a retry; see `outbox gates` and `outbox status`
     exit 1
     claimed 0: 0 published
     exit 0
     claimed 1: 1 published
-    stderr: outbox: not everything is sent: 0 dead, 1 to be tried again; see `outbox gates` and `outbox status`
+    stderr: outbox: unsent messages remain: 0 dead, 1 waiting for a retry; see `outbox gates` and `outbox status`
     exit 1
     claimed 0: 0 published
     exit 0

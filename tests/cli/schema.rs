@@ -26,17 +26,17 @@ async fn an_outbox_in_a_schema_of_its_own_is_made_found_and_never_confused_with_
         insta::assert_snapshot!(
             ran.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n").replace(&id, "ID"),
             @r#"
-            the schema went from version 0 to 18
+            migrated the schema from version 0 to 18
             exit 0
             stderr: outbox: database DATABASE has no outbox in schema public, but schema My outbox has one: use --schema="My outbox"
             exit 1
-            stderr: outbox: schema My outbox of database DATABASE has an outbox already: use --schema="My outbox" to migrate that, or --another to make one more here
+            stderr: outbox: schema My outbox of database DATABASE has an outbox already: use --schema="My outbox" to migrate it, or --another to create a second one here
             exit 1
             enqueued message ID of order-1
             exit 0
             claimed 1: 1 published
             exit 0
-            the schema went from version 0 to 18
+            migrated the schema from version 0 to 18
             exit 0
             stderr: outbox: there is no message ID: it never existed, or it was purged
             exit 1
@@ -52,7 +52,7 @@ async fn a_table_of_that_name_that_is_somebody_elses_is_left_alone() {
     execute(&database.store().await, "CREATE TABLE outbox (id uuid PRIMARY KEY)").await;
     filtered(|| {
         insta::assert_snapshot!(Outbox::on(&database).run(&["migrate"]), @"
-        stderr: outbox: database DATABASE, schema public has a table named `outbox` that this program did not make: give the outbox a schema of its own, as --schema=messages, or rename that table
+        stderr: outbox: database DATABASE, schema public has a table named `outbox` that this program did not create: use a separate schema, for example --schema=messages, or rename that table
         exit 1
         ");
     });
@@ -84,7 +84,7 @@ async fn a_consumer_gets_its_table_and_function_with_and_without_an_outbox_besid
                         @r#"
                     the consumer schema is up to date: GRANT EXECUTE ON FUNCTION outbox_deduplicate, outbox_admitted to its role
                     exit 0
-                    stderr: outbox: schema My consumer of database DATABASE has the marks of a consumer already: use --schema="My consumer" to add the function there, or --another for one more consumer here
+                    stderr: outbox: schema My consumer of database DATABASE already has a consumer's high-water marks: use --schema="My consumer" to add the function there, or --another to install a second consumer schema here
                     exit 1
                     {"consumer":true}
                     exit 0

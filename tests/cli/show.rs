@@ -13,7 +13,7 @@ async fn a_waiting_message_is_shown_with_the_head_it_waits_behind() {
     die(&store, "illegal character").await;
     let show = |id| Outbox::on(&database).run(&["show", id]).to_string();
     filtered(|| {
-        insta::assert_snapshot!([show("1"), show("2")].join("\n"), @r"
+        insta::assert_snapshot!([show("1"), show("2")].join("\n"), @"
         id             1
         aggregate      order-1
         type           order
@@ -27,10 +27,10 @@ async fn a_waiting_message_is_shown_with_the_head_it_waits_behind() {
         lease version  1
         last error     illegal character
 
-        history                           what         by  why  it was
-        TIME  created      -   -    -
-        TIME  first tried  -   -    -
-        TIME  died         -   -    -
+        history                           event          by  reason  previous state
+        TIME  created        -   -       -
+        TIME  first attempt  -   -       -
+        TIME  died           -   -       -
         exit 0
         id             2
         aggregate      order-1
@@ -44,8 +44,8 @@ async fn a_waiting_message_is_shown_with_the_head_it_waits_behind() {
         held           no
         lease version  0
 
-        history                           what     by  why  it was
-        TIME  created  -   -    -
+        history                           event    by  reason  previous state
+        TIME  created  -   -       -
         exit 0
         ");
     });
@@ -58,7 +58,7 @@ async fn a_published_message_is_shown_with_what_the_broker_said() {
     seed(&store, &[("order-1", "a")]).await;
     publish_heads(&store).await;
     filtered(|| {
-        insta::assert_snapshot!(Outbox::on(&database).run(&["show", "1"]), @r"
+        insta::assert_snapshot!(Outbox::on(&database).run(&["show", "1"]), @"
         id                 1
         aggregate          order-1
         type               order
@@ -74,10 +74,10 @@ async fn a_published_message_is_shown_with_what_the_broker_said() {
         broker message id  m-1
         broker sequence    42
 
-        history                           what         by  why  it was
-        TIME  created      -   -    -
-        TIME  first tried  -   -    -
-        TIME  done         -   -    -
+        history                           event          by  reason  previous state
+        TIME  created        -   -       -
+        TIME  first attempt  -   -       -
+        TIME  done           -   -       -
         exit 0
         ");
     });
@@ -102,26 +102,26 @@ async fn payload_and_headers_are_shown_only_when_asked_for_and_with_every_digit(
         insta::assert_snapshot!(
             [show(&["show", "1", "--payload"]), show(&["show", "1", "--payload", "--json"])].join("\n"),
             @r#"
-            id             1
-            aggregate      order-1
-            type           order
-            event          OrderPlaced
-            status         pending
-            attempts       0
-            created at     TIME
-            available at   TIME
-            waits behind   nothing
-            held           no
-            lease version  0
-            headers        {"trace": "00-abc"}
-            payload        {"d": 0.123456789012345678901234567890, "n": 9007199254740993, "name": "Ada"}
+        id             1
+        aggregate      order-1
+        type           order
+        event          OrderPlaced
+        status         pending
+        attempts       0
+        created at     TIME
+        available at   TIME
+        waits behind   nothing
+        held           no
+        lease version  0
+        headers        {"trace": "00-abc"}
+        payload        {"d": 0.123456789012345678901234567890, "n": 9007199254740993, "name": "Ada"}
 
-            history                           what     by  why  it was
-            TIME  created  -   -    -
-            exit 0
-            {"id":1,"aggregate_type":"order","aggregate_id":"order-1","event_type":"OrderPlaced","status":"pending","attempts":0,"created_at":"TIME","available_at":"TIME","first_tried_at":null,"lease_owner":null,"lease_until":null,"lease_version":0,"last_error":null,"died_at":null,"done_at":null,"skip_reason":null,"broker_message_id":null,"broker_sequence":null,"queue":null,"waits_behind":null,"held":null,"history":[],"replaced":[],"headers":{"trace": "00-abc"},"payload":{"d": 0.123456789012345678901234567890, "n": 9007199254740993, "name": "Ada"}}
-            exit 0
-            "#
+        history                           event    by  reason  previous state
+        TIME  created  -   -       -
+        exit 0
+        {"id":1,"aggregate_type":"order","aggregate_id":"order-1","event_type":"OrderPlaced","status":"pending","attempts":0,"created_at":"TIME","available_at":"TIME","first_tried_at":null,"lease_owner":null,"lease_until":null,"lease_version":0,"last_error":null,"died_at":null,"done_at":null,"skip_reason":null,"broker_message_id":null,"broker_sequence":null,"queue":null,"waits_behind":null,"held":null,"history":[],"replaced":[],"headers":{"trace": "00-abc"},"payload":{"d": 0.123456789012345678901234567890, "n": 9007199254740993, "name": "Ada"}}
+        exit 0
+        "#
         );
     });
 }
@@ -148,8 +148,7 @@ fn an_id_that_is_no_id_is_bad_usage() {
             assert_eq!(
                 ran.stderr,
                 format!(
-                    "outbox: invalid value '{id}' for '{name}': a message id is a whole number from 1; `outbox gates \
-                     --aggregate ID` shows that of an aggregate's gate\n"
+                    "outbox: invalid value '{id}' for '{name}': a message id is a positive integer; find an aggregate's gate with `outbox gates --aggregate ID`\n"
                 )
             );
         }

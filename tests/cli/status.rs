@@ -29,25 +29,25 @@ async fn mixed() -> Database {
 async fn the_status_says_how_much_waits_and_why() {
     let database = mixed().await;
     filtered(|| {
-        insta::assert_snapshot!(Outbox::on(&database).run(&["status"]), @r"
-    status      messages
-    pending     5
-    processing  1
-    done        0
-    dead        1
+        insta::assert_snapshot!(Outbox::on(&database).run(&["status"]), @"
+        status      messages
+        pending     5
+        processing  1
+        done        0
+        dead        1
 
-    oldest undelivered                     AGE
-    not yet due (backoff, deferral)        1
-    waiting behind a head not yet due      1
-    gated aggregates (see `outbox gates`)  1
-    waiting behind gates                   2
-    expired leases                         1
+        oldest undelivered                     AGE
+        not yet due (backoff, deferral)        1
+        waiting behind a head not yet due      1
+        gated aggregates (see `outbox gates`)  1
+        waiting behind gates                   2
+        expired leases                         1
 
-    attempts spent  undelivered messages
-    0               5
-    1               1
-    exit 0
-    ");
+        attempts  undelivered messages
+        0         5
+        1         1
+        exit 0
+        ");
     });
 }
 
@@ -71,10 +71,10 @@ async fn the_status_names_queues_that_are_down_with_the_reason_and_since_when_an
                  ('queue', 'refunds.fifo', 'host-2', 'network', 'refused', now() - interval '2 hours', now() - interval '1 s')";
     execute(&database.store().await, found).await;
     let ran = Outbox::on(&database).run(&["status"]);
-    let (_, troubles) = ran.stdout.split_once("in trouble").unwrap();
-    insta::assert_snapshot!(format!("in trouble{troubles}"), @r"
-    in trouble           for    reported by  trouble  error
-    queue payments.fifo  2h 5m  host-2       kms      KmsAccessDenied: no
+    let (_, troubles) = ran.stdout.split_once("failing").unwrap();
+    insta::assert_snapshot!(format!("failing{troubles}"), @"
+    failing              for    reported by  cause  error
+    queue payments.fifo  2h 5m  host-2       kms    KmsAccessDenied: no
     ");
 }
 

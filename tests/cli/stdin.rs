@@ -57,9 +57,9 @@ async fn a_bad_line_stops_with_its_number_and_the_rest_can_be_resumed() {
         ]
         .join("\n"),
         @r"
-        stderr: outbox: line 4: it is not JSON (EOF while parsing an object at column 1): write one JSON object a line; lines 1 to 2 are written, continue with --skip-lines 2
+        stderr: outbox: line 4: it is not JSON (EOF while parsing an object at column 1): write one JSON object per line; lines 1 to 2 are written, continue with --skip-lines 2
         exit 1
-        stderr: outbox: line 4: it is not JSON (EOF while parsing an object at column 1): write one JSON object a line; nothing was written
+        stderr: outbox: line 4: it is not JSON (EOF while parsing an object at column 1): write one JSON object per line; nothing was written
         exit 1
         enqueued 3 messages, ids 3 to 5
         exit 0
@@ -94,17 +94,17 @@ async fn each_kind_of_bad_line_is_reported_in_one_sentence_and_nothing_is_writte
         ]
         .join("\n"),
         @r"
-        stderr: outbox: line 2: it is not JSON (expected ident at column 2): write one JSON object a line; nothing was written
+        stderr: outbox: line 2: it is not JSON (expected ident at column 2): write one JSON object per line; nothing was written
         exit 1
-        stderr: outbox: line 2: it is not JSON (expected value at column 79): write one JSON object a line; nothing was written
+        stderr: outbox: line 2: it is not JSON (expected value at column 79): write one JSON object per line; nothing was written
         exit 1
-        stderr: outbox: line 2: it is JSON, and no object: write one JSON object a line; nothing was written
+        stderr: outbox: line 2: it is not a JSON object: write one JSON object per line; nothing was written
         exit 1
         stderr: outbox: line 2: the key `aggregate_type` is missing; nothing was written
         exit 1
-        stderr: outbox: line 2: the key `header` is not known: use aggregate_type, aggregate_id, event_type, payload, headers, available_at, ordered; nothing was written
+        stderr: outbox: line 2: the key `header` is unknown: use aggregate_type, aggregate_id, event_type, payload, headers, available_at, ordered; nothing was written
         exit 1
-        stderr: outbox: line 2: `headers.n` is a number: write it as text, in quotes; nothing was written
+        stderr: outbox: line 2: `headers.n` is a number: use a quoted string; nothing was written
         exit 1
         stderr: outbox: line 2: aggregate_id is empty: give it a name; nothing was written
         exit 1
@@ -112,11 +112,11 @@ async fn each_kind_of_bad_line_is_reported_in_one_sentence_and_nothing_is_writte
         exit 1
         stderr: outbox: line 2: payload holds \u0000, which PostgreSQL cannot store: leave it out; nothing was written
         exit 1
-        stderr: outbox: line 2: it holds half a character at `payload`, as where an emoji was cut in two: write it whole; nothing was written
+        stderr: outbox: line 2: it contains an unpaired UTF-16 surrogate at `payload`, such as a truncated emoji: complete or remove it; nothing was written
         exit 1
         stderr: outbox: line 2: insert into outbox: value overflows numeric format; nothing was written
         exit 1
-        stderr: outbox: line 2: `aggregate_id` is a number: write it as text, in quotes; nothing was written
+        stderr: outbox: line 2: `aggregate_id` is a number: use a quoted string; nothing was written
         exit 1
         stderr: outbox: line 2: it is not UTF-8 from byte 2 on: save it as UTF-8; nothing was written
         exit 1
@@ -146,13 +146,13 @@ async fn a_byte_order_mark_costs_no_message_and_what_is_no_utf_8_is_named() {
         @r"
         enqueued 3 messages, ids 1 to 3
         exit 0
-        stderr: outbox: standard input holds no message: write one JSON object a line
+        stderr: outbox: standard input contains no messages: write one JSON object per line
         exit 1
-        stderr: outbox: line 1: it is UTF-16, as Windows saves it: save it as UTF-8; nothing was written
+        stderr: outbox: line 1: it is UTF-16: save it as UTF-8; nothing was written
         exit 1
-        stderr: outbox: line 2: it is UTF-16, as Windows saves it: save it as UTF-8; nothing was written
+        stderr: outbox: line 2: it is UTF-16: save it as UTF-8; nothing was written
         exit 1
-        stderr: outbox: line 1: it is compressed by gzip: unpack it first; nothing was written
+        stderr: outbox: line 1: it is compressed with gzip: decompress it first; nothing was written
         exit 1
         "
     );
@@ -195,7 +195,7 @@ async fn a_line_of_fifty_megabytes_is_refused_and_can_be_passed_over() {
     insta::assert_snapshot!(
         [run(&["enqueue", "-", "--chunk-size", "1"]), run(&["enqueue", "-", "--skip-lines", "2"])].join("\n"),
         @r"
-        stderr: outbox: line 2: it is longer than 8 MiB: SQS takes 1 MiB; line 1 is written, continue with --skip-lines 1
+        stderr: outbox: line 2: it is longer than 8 MiB: the SQS limit is 1 MiB; line 1 is written, continue with --skip-lines 1
         exit 1
         enqueued 1 message, ids 2 to 2
         exit 0
@@ -216,11 +216,11 @@ async fn standard_input_without_a_message_is_refused() {
         ]
         .join("\n"),
         @r"
-        stderr: outbox: standard input holds no message: write one JSON object a line
+        stderr: outbox: standard input contains no messages: write one JSON object per line
         exit 1
-        stderr: outbox: standard input holds no message: write one JSON object a line
+        stderr: outbox: standard input contains no messages: write one JSON object per line
         exit 1
-        stderr: outbox: standard input holds no message after line 9: use a smaller --skip-lines
+        stderr: outbox: standard input contains no messages after line 9: use a smaller --skip-lines
         exit 1
         "
     );

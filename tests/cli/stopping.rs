@@ -79,7 +79,7 @@ async fn a_stop_waits_for_a_late_broker_and_hands_back_the_rest_and_reports_each
     eventually("it is ready", || async { get("/readyz").await == (200, "ok\n".to_owned()) }).await;
 
     process.signal("-TERM").await;
-    assert_eq!(process.tells("stopping: requests in flight finish").await["signal"], "SIGTERM");
+    assert_eq!(process.tells("stopping: finishing in-flight requests").await["signal"], "SIGTERM");
     assert_eq!(process.tells("stopping: nothing more is claimed").await["held"], 30);
     assert_eq!(get("/readyz").await, (503, "stopping\n".to_owned()));
     assert_eq!(get("/healthz").await, (200, "ok\n".to_owned()));
@@ -130,7 +130,7 @@ async fn a_second_signal_ends_it_at_once_whatever_is_in_flight() {
     process.signal("-TERM").await;
     process.tells("stopping: nothing more is claimed").await;
     process.signal("-INT").await;
-    process.tells("ending at once").await;
+    process.tells("exiting immediately").await;
     assert_eq!(process.ends_at_once().await, (Some(1), Value::Null));
     assert_eq!(rows(&store).await, [(1, "processing".to_owned(), 1)]);
 }

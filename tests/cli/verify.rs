@@ -45,18 +45,18 @@ async fn every_kind_of_finding_is_named_with_its_rows_and_what_to_do_and_a_viola
         late           9        order-7    10
         sent again     11       order-8    12
 
-        1 out of order: accepted by the queue behind a later message of its aggregate; ask its consumer whether it applied both
-        1 overtaken: not sent, and a later message is; inform its consumer, `outbox skip` it if it is dead, `outbox hold` its aggregate if it must not go any more
-        1 orphan lease: nobody takes it over; start a dispatcher, or see by `outbox check` why those that run take nothing
-        1 stranded head: parked with nothing in front of it; start a dispatcher, which makes it ready, or report it if one runs
-        1 late: no violation: it was committed when a later message had been claimed; write by `outbox_enqueue`, or put the order guard around every INSERT (`outbox migrate --order-guard`)
-        1 sent again: no violation: it was sent more than once, and the first time may have been in order; its consumer may have a duplicate
+        1 out of order: accepted by the destination after a later message of its aggregate; check whether the consumer applied both
+        1 overtaken: unsent, although a later message was sent; inform its consumer, `outbox skip` it if it is dead, `outbox hold` its aggregate if it must no longer be sent
+        1 orphan lease: no dispatcher has reclaimed it; start one, or run `outbox check` to see why the running ones claim nothing
+        1 stranded head: parked although nothing blocks it; start a dispatcher to unpark it, or report a bug if one is running
+        1 late: not a violation: it was committed after a later message was claimed; use `outbox_enqueue`, or serialize INSERTs per aggregate (`outbox migrate --order-guard`)
+        1 sent again: not a violation: it was sent more than once, and the first time may have been in order; its consumer may have a duplicate
 
         12 messages verified, 1 of them sent without a sequence number to compare
-        stderr: outbox: 4 violations: do what the report says
+        stderr: outbox: 4 violations: apply the remedies in the report
         exit 1
         {"ok":false,"dead":0,"messages":12,"without_sequence":1,"findings":{"out_of_order":{"total":1,"first":[{"id":1,"aggregate_id":"order-1","later_id":2}]},"overtaken":{"total":1,"first":[{"id":3,"aggregate_id":"order-2","later_id":4}]},"orphan_lease":{"total":1,"first":[{"id":5,"aggregate_id":"order-3","later_id":null}]},"stranded_head":{"total":1,"first":[{"id":6,"aggregate_id":"order-4","later_id":null}]},"late":{"total":1,"first":[{"id":9,"aggregate_id":"order-7","later_id":10}]},"sent_again":{"total":1,"first":[{"id":11,"aggregate_id":"order-8","later_id":12}]}},"queue_changes":{"total":0,"first":[]}}
-        stderr: {"error":"4 violations: do what the report says"}
+        stderr: {"error":"4 violations: apply the remedies in the report"}
         exit 1
         "#
     );
@@ -110,7 +110,7 @@ fn a_patience_or_a_limit_that_makes_no_sense_is_bad_usage() {
         @r"
         stderr: outbox: invalid value '0' for '--limit <FINDINGS>': 0 is not in 1..=10000
         exit 2
-        stderr: outbox: invalid value 'long' for '--patience <DURATION>': write a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
+        stderr: outbox: invalid value 'long' for '--patience <DURATION>': expected a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
         exit 2
         "
     );

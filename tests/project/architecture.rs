@@ -1,4 +1,4 @@
-//! Arrows point one way: bin -> dispatcher -> store, publisher -> vocabulary.
+//! Arrows point one way: bin -> dispatcher, operator -> store, publisher -> vocabulary.
 
 use std::path::Path;
 
@@ -21,7 +21,7 @@ fn offenders(word: &str, except: &[&str]) -> Vec<String> {
 
 #[test]
 fn sql_is_spoken_only_by_the_store_the_sides_of_producer_and_consumer_and_the_migrations() {
-    // the log names what it leaves out
+    // The last three only name the driver's log targets and error types.
     let allowed = [
         "src/store.rs",
         "src/store",
@@ -32,6 +32,8 @@ fn sql_is_spoken_only_by_the_store_the_sides_of_producer_and_consumer_and_the_mi
         "src/migrate.rs",
         "src/migrate",
         "src/bin/outbox/logging.rs",
+        "src/bin/outbox/errors/sentence.rs",
+        "src/database_error.rs",
     ];
     assert_eq!(offenders("sqlx::", &allowed), [""; 0]);
 }
@@ -51,6 +53,13 @@ fn aws_is_named_only_by_the_publishers_to_queues_and_topics_and_what_they_share(
 }
 
 #[test]
+fn operator_actions_go_through_the_operator_module() {
+    for method in ["answer", "retry", "replace", "replace_contents", "skip", "hold", "unhold"] {
+        assert_eq!(offenders(&format!("store.{method}("), &["src/operator"]), [""; 0]);
+    }
+}
+
+#[test]
 fn anyhow_stays_in_the_program() {
     assert_eq!(offenders("anyhow", &["src/bin"]), [""; 0]);
 }
@@ -60,10 +69,10 @@ fn the_store_and_the_publishers_know_nothing_of_the_dispatcher_nor_of_each_other
     let others = ["src/lib.rs", "src/telemetry/http.rs", "src/dispatcher.rs", "src/dispatcher", "src/bin"];
     assert_eq!(offenders("crate::dispatcher", &others), [""; 0]);
     let mut not_publisher = others.to_vec();
-    not_publisher.extend(["src/store.rs", "src/store"]);
+    not_publisher.extend(["src/store.rs", "src/store", "src/operator"]);
     assert_eq!(offenders("crate::store", &not_publisher), [""; 0]);
     let mut not_store = others.to_vec();
-    not_store.extend(["src/publisher.rs", "src/publisher"]);
+    not_store.extend(["src/publisher.rs", "src/publisher", "src/operator"]);
     assert_eq!(offenders("crate::publisher", &not_store), [""; 0]);
 }
 

@@ -1,6 +1,7 @@
 //! The command line: subcommands, and what they share.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 
 use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -15,16 +16,16 @@ use crate::output::log_format::LogFormat;
 
 /// Below the help of every subcommand.
 const AFTER_HELP: &str = "\
-Database: set DATABASE_URL=postgres://user:password@host:5432/database, or name a file that holds it; it is never an \
-argument, because every user of the machine can read those.
+Database: set DATABASE_URL=postgres://user:password@host:5432/database, or use --database-url-file. The \
+URL is never an argument, because other users of the machine can read arguments.
 
-Exit codes: 0 done; 1 failed or refused; 2 bad usage: the command line or the environment has to change.";
+Exit codes: 0 success; 1 failed or rejected; 2 invalid command line or environment.";
 
-/// Ordered per-aggregate transactional outbox: PostgreSQL to Amazon SQS FIFO
+/// Transactional outbox with per-aggregate ordering: PostgreSQL to Amazon SQS and SNS FIFO
 #[derive(Debug, Parser)]
 #[command(name = "outbox", version, max_term_width = 100, arg_required_else_help = false)]
 pub(crate) struct Cli {
-    /// What every subcommand takes.
+    /// Options shared by all subcommands.
     #[command(flatten)]
     pub(crate) global: Global,
     /// What to do.
@@ -32,18 +33,18 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// What every subcommand takes.
+/// Options shared by all subcommands.
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
     /// Write one JSON document to standard output; errors and logs are JSON lines on standard error
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// What to log, for example `debug` or `info,ordered_outbox=debug`
+    /// Log filter, for example `debug` or `info,ordered_outbox=debug`
     #[arg(long, global = true, env = "OUTBOX_LOG", hide_env_values = true, value_name = "FILTER")]
     #[arg(default_value = "info")]
     pub(crate) log: String,
-    /// How logs and errors are written; by default `json` with --json, otherwise `human`
+    /// Format of logs and errors [default: `json` with --json, otherwise `human`]
     #[arg(
         long,
         global = true,
@@ -59,7 +60,7 @@ pub(crate) struct Global {
 }
 
 impl Global {
-    /// As asked for; otherwise as results are written.
+    /// The explicit format, or else the format of the results.
     pub(crate) fn log_format(&self) -> LogFormat {
         let by_default = if self.json { LogFormat::Json } else { LogFormat::Human };
         self.log_format.unwrap_or(by_default)
@@ -69,47 +70,47 @@ impl Global {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Create or upgrade the schema, and repair schema drift; safe to repeat
+    /// Create or upgrade the schema, and repair schema drift; idempotent
     Migrate(migrate::MigrateArgs),
-    /// Take over an outbox table that your service has: producers stay as they are
+    /// Take over an existing outbox table without changing its producers
     Adopt(adopt::AdoptArgs),
-    /// Check settings, database and queues, and report every problem with its remedy; sends nothing
+    /// Check settings, database, queues and topics, and report each problem; sends nothing
     Check(check::CheckArgs),
-    /// Dispatch messages to SQS FIFO queues until SIGTERM or SIGINT
+    /// Dispatch messages to SQS FIFO queues and SNS FIFO topics until SIGTERM or SIGINT
     Run(run::RunArgs),
     /// Write messages into the outbox
     Enqueue(enqueue::EnqueueArgs),
-    /// Show how much waits, and what blocks it
+    /// Show the backlog and what blocks it
     Status,
-    /// List the gates: dead heads, why they died, and how much waits behind each
+    /// List gates (dead messages that block their aggregate), with their errors and backlog
     Gates(gates::GatesArgs),
-    /// Show one message, its history, and what it waits behind
+    /// Show one message, its history, and what blocks it
     Show(show::ShowArgs),
-    /// List the messages of an aggregate in order, and what became of each
+    /// List an aggregate's messages in order, with the state of each
     History(history::HistoryArgs),
-    /// Send dead messages again, their attempts afresh: one, or all that filters match
+    /// Resend dead messages with their attempts reset, by id or by filter
     Retry(retry::RetryArgs),
-    /// Send a dead message with another payload or other headers, and keep those it had
+    /// Resend dead messages with a new payload or headers; the originals are kept
     Replace(replace::ReplaceArgs),
-    /// Never send a message that is dead or blocked, and let its aggregate continue
+    /// Mark dead or blocked messages as done without sending them
     Skip(skip::SkipArgs),
-    /// Pause an aggregate, an aggregate type or a queue: nothing of it is claimed
+    /// Pause dispatch for an aggregate, aggregate type, queue or topic
     Hold(hold::HoldArgs),
-    /// End a hold
+    /// Release a hold
     Unhold(unhold::UnholdArgs),
-    /// List what is held, by whom and why
+    /// List holds, with their operators and reasons
     Holds(holds::HoldsArgs),
-    /// List what people answered: who did what, when and why
+    /// Show the audit log of operator actions
     Audit(audit::AuditArgs),
-    /// Prove from the record that order was kept, and find what is stuck; changes nothing
+    /// Check that messages were sent in order, and find stuck ones; read-only
     Verify(verify::VerifyArgs),
-    /// Delete messages that have been done for long enough
+    /// Delete old sent and skipped messages
     Purge(purge::PurgeArgs),
-    /// After a restore: make message ids jump ahead of all that were ever used; safe to repeat
+    /// After a restore, advance message ids past every id used before; safe to repeat
     Recover(recover::RecoverArgs),
-    /// Show the identity of this outbox, or give a copy of the database its own
+    /// Show or change the source: this outbox's name, which prefixes its deduplication ids
     Source(source::SourceArgs),
-    /// In a consumer's database: list, admit or dismiss late messages, and assign legacy marks
+    /// Manage late messages and deduplication state in a consumer's database
     #[command(arg_required_else_help = false)]
     Consumer(consumer::ConsumerArgs),
 }
@@ -118,7 +119,7 @@ pub(crate) enum Command {
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let args: Vec<_> = args.into_iter().collect();
     let command = recursively(Cli::command(), |command| command.after_help(AFTER_HELP));
-    // an option goes before a variable, also before that of another option which it takes the place of
+    // `--to` takes precedence over the environment variables of the options that it replaces.
     let is_to = |arg: &OsString| arg.to_str().is_some_and(|arg| arg == "--to" || arg.starts_with("--to="));
     let has_to = args.iter().any(is_to);
     let without_replaced = move |arg: Arg| {
@@ -140,12 +141,21 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, cla
     }
 }
 
+/// The program and subcommands as invoked, such as `outbox consumer late`, ignoring usage errors.
+pub(crate) fn command_path() -> String {
+    let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    let mut path = vec![program.file_name().and_then(|name| name.to_str()).unwrap_or("outbox")];
+    let matches = Cli::command().ignore_errors(true).try_get_matches().unwrap_or_default();
+    path.extend(std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand()).map(|(name, _)| name));
+    path.join(" ")
+}
+
 /// Changes a command and its subcommands at every depth.
 fn recursively(command: clap::Command, change: impl Fn(clap::Command) -> clap::Command + Copy) -> clap::Command {
     change(command).mut_subcommands(|command| recursively(command, change))
 }
 
-/// A variable that is set to nothing is how a compose file says "not set".
+/// Treats an empty variable as unset, as Compose files expect.
 fn without_empty_variable(arg: Arg) -> Arg {
     let value = arg.get_env().and_then(std::env::var_os);
     let is_empty = value.is_some_and(|value| value.to_str().is_some_and(|value| bare(value).is_empty()));

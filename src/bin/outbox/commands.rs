@@ -1,4 +1,4 @@
-//! A subcommand a file.
+//! One module per subcommand.
 
 pub(crate) mod adopt;
 pub(crate) mod audit;

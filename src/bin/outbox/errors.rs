@@ -2,3 +2,4 @@
 
 pub(crate) mod failure;
 pub(crate) mod sentence;
+mod usage;

@@ -22,8 +22,8 @@ const QUIET: &str = "sqlx=warn,sqlx::query=error,sqlx::postgres::notice=error,sq
 pub(crate) fn init(wanted: &str, format: LogFormat) -> Result<(), BadUsage> {
     let refused = |reason: String| {
         BadUsage::new(format!(
-            "log filter `{wanted}` cannot be read, {reason}: write error, warn, info, debug, trace or off, or \
-             `warn,ordered_outbox=debug` for more of one part"
+            "log filter `{wanted}` is invalid, {reason}: use error, warn, info, debug, trace or off, or \
+             `warn,ordered_outbox=debug` to set a level per module"
         ))
     };
     let directives = directives(&Filter::read(wanted).map_err(refused)?);

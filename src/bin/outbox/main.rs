@@ -1,19 +1,19 @@
-//! `outbox`: runs a dispatcher, and answers the questions of the people who run one.
+//! `outbox`: the dispatcher and the operator's commands.
 //!
-//! `cli` reads the command line, and `commands` has a file for each subcommand. These use `answers` to dead messages, `options`,
-//! `errors` and `output`, each of which uses only what comes after it.
+//! `cli` parses the command line, and `commands` has a module per subcommand. They use `resolve`,
+//! `options`, `errors` and `output`, each of which depends only on those after it.
 //!
 //! Results go to standard output, everything else to standard error.
 
 use std::process::ExitCode;
 
-mod answers;
 mod cli;
 mod commands;
 mod errors;
 mod logging;
 mod options;
 mod output;
+mod resolve;
 mod signals;
 #[cfg(feature = "opentelemetry")]
 mod traces;
@@ -29,7 +29,7 @@ use output::Output;
 fn main() -> ExitCode {
     let cli = match cli::parse(std::env::args_os()) {
         Ok(cli) => cli,
-        Err(error) => return failure::usage(&error),
+        Err(error) => return failure::usage(&error, &cli::command_path()),
     };
     let (output, log_format) = (Output::new(cli.global.json), cli.global.log_format());
     match start(cli, output) {
@@ -45,7 +45,7 @@ fn start(cli: Cli, output: Output) -> anyhow::Result<()> {
     let _exporting = if matches!(cli.command, Command::Run(_)) { traces::export()? } else { None };
     let runtime = tokio::runtime::Runtime::new()?;
     let result = runtime.block_on(execute(cli, output));
-    // a dispatcher that ran out of its grace period leaves tasks behind, and nothing may wait for them
+    // Do not wait for tasks that outlived the dispatcher's grace period.
     runtime.shutdown_background();
     result
 }

@@ -5,7 +5,6 @@ pub(crate) mod database;
 pub(crate) mod dispatch;
 pub(crate) mod filter;
 pub(crate) mod held;
-pub(crate) mod json;
 pub(crate) mod payload;
 pub(crate) mod rds_iam;
 pub(crate) mod routing;

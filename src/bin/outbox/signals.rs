@@ -1,4 +1,4 @@
-//! Signals: the first one asks for a clean stop, the second one ends at once.
+//! Signals: the first starts a graceful shutdown, the second exits immediately.
 
 use anyhow::Context as _;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -15,11 +15,11 @@ pub(crate) fn stop_token() -> anyhow::Result<CancellationToken> {
         let name = signals.next().await;
         info!(
             signal = name,
-            "stopping: requests in flight finish, the rest is handed back; a second signal ends at once"
+            "stopping: finishing in-flight requests and releasing other messages; a second signal exits immediately"
         );
         token.cancel();
         let name = signals.next().await;
-        warn!(signal = name, "ending at once: leases run out by themselves");
+        warn!(signal = name, "exiting immediately: leases will expire");
         std::process::exit(1);
     });
     Ok(stop)

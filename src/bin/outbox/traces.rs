@@ -8,8 +8,8 @@ use opentelemetry_sdk::trace::SdkTracerProvider;
 
 use crate::errors::failure::BadUsage;
 
-/// Longest wait at the end for a collector that does not answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// Maximum wait at exit for an unresponsive collector.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Sends what is left when it is dropped.
 pub(crate) struct Exporting(SdkTracerProvider);
@@ -23,7 +23,7 @@ pub(crate) fn export() -> anyhow::Result<Option<Exporting>> {
     // the exporter's client takes the TLS library of the process; nobody else sets one
     let _is_set = rustls::crypto::ring::default_provider().install_default();
     let exporter = SpanExporter::builder().with_http().build().map_err(|error| {
-        BadUsage::new(format!("spans cannot be exported ({error}): correct the variables OTEL_EXPORTER_OTLP_..."))
+        BadUsage::new(format!("spans cannot be exported ({error}): check the OTEL_EXPORTER_OTLP_* variables"))
     })?;
     let mut resource = Resource::builder();
     if !is_set("OTEL_SERVICE_NAME") {
@@ -36,7 +36,7 @@ pub(crate) fn export() -> anyhow::Result<Option<Exporting>> {
 
 impl Drop for Exporting {
     fn drop(&mut self) {
-        if let Err(error) = self.0.shutdown_with_timeout(PATIENCE) {
+        if let Err(error) = self.0.shutdown_with_timeout(SHUTDOWN_TIMEOUT) {
             tracing::warn!(%error, "the last spans were not exported");
         }
     }

@@ -10,70 +10,73 @@ use crate::options::database::DatabaseArgs;
 use crate::options::values::{not_blank, pair};
 use crate::output::{self, Output, messages, one_line, progress};
 
-/// Which table, and what its names do not show.
+/// The table to adopt, and how.
 #[derive(Args, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command line")]
 pub(crate) struct AdoptArgs {
-    /// The table that your service writes its messages to, as `outbox_events` or `shop.outbox_events`
+    /// Your service's outbox table, for example `outbox_events` or `shop.outbox_events`
     #[arg(value_name = "TABLE", value_parser = not_blank)]
     table: String,
-    /// Show the SQL, and change nothing
+    /// Print the SQL without running it
     #[arg(long, conflicts_with = "dry_run")]
     print: bool,
-    /// Go through the last 1,000 rows and those that wait, say what would be refused and why, and change nothing
+    /// Report which unsent rows, and which of the last 1,000, would be rejected and why; changes
+    /// nothing
     #[arg(long, conflicts_with = "drop")]
     dry_run: bool,
-    /// Take it back: mark the rows that are in the outbox as sent, and remove the trigger
+    /// Undo the adoption: mark rows already in the outbox as sent, and drop the trigger
     #[arg(long)]
     drop: bool,
-    /// Adopt although some of the last 1,000 rows would be refused. From then on, an INSERT of such a row fails
+    /// Adopt even if some of the last 1,000 rows would be rejected; inserting such a row will then fail
     #[arg(long)]
     accept_refusals: bool,
-    /// Where nothing tells the order of an aggregate's messages, take them as PostgreSQL has stored them
+    /// Use physical row order where no column determines the order of an aggregate's messages
     #[arg(long)]
     stored_order: bool,
-    /// The queue that the messages went to so far: refuse to adopt while there is something in it
+    /// The old sender's queue; adoption fails unless it is empty
     #[arg(long, value_name = "URL", conflicts_with_all = ["print", "drop"])]
     old_queue: Option<String>,
     #[command(flatten)]
     columns: Columns,
 }
 
-/// What its names do not show.
+/// Overrides for the detected column mapping.
 #[derive(Args, Debug)]
-#[command(next_help_heading = "Columns (a name, or an SQL expression in parentheses; usual names are found without)")]
+#[command(next_help_heading = "Columns (a name, or an SQL expression in parentheses; common names are detected)")]
 struct Columns {
-    /// Kind of aggregate, for example "('order')"
+    /// Aggregate type, for example "('order')"
     #[arg(long, value_name = "COLUMN", value_parser = not_blank)]
     aggregate_type: Option<String>,
-    /// What messages keep their order by, for example "('order-' || id)"
+    /// Aggregate id (the ordering key), for example "('order-' || id)"
     #[arg(long, value_name = "COLUMN", value_parser = not_blank)]
     aggregate_id: Option<String>,
-    /// What happened
+    /// Event type
     #[arg(long, value_name = "COLUMN", value_parser = not_blank)]
     event_type: Option<String>,
-    /// The body
+    /// Message body
     #[arg(long, value_name = "COLUMN", value_parser = not_blank)]
     payload: Option<String>,
-    /// What a payload of text or bytes is: JSON, or what becomes a JSON string, as it is or in base64
-    #[arg(long, value_name = "WAY", default_value = "json")]
+    /// How to convert a text or bytea payload: parse it as JSON, or wrap it in a JSON string as text or
+    /// base64
+    #[arg(long, value_name = "ENCODING", default_value = "json")]
     payload_as: PayloadAs,
     /// A JSON object of message attributes
     #[arg(long, value_name = "COLUMN", value_parser = not_blank)]
     headers: Option<String>,
-    /// A further message attribute; repeat it for more
+    /// Additional message attribute; repeatable
     #[arg(long, value_name = "NAME=COLUMN", value_parser = pair)]
     header: Vec<(String, String)>,
-    /// What rows are sorted by; repeat it for more
+    /// Column that orders the rows; repeatable
     #[arg(long, value_name = "COLUMN", value_parser = not_blank)]
     order_by: Vec<String>,
-    /// Condition of a row that waits, for example "status = 'new'"; "false" copies none
+    /// Condition that selects unsent rows, for example "status = 'new'"; "false" copies none
     #[arg(long, value_name = "SQL", value_parser = not_blank)]
     unsent: Option<String>,
-    /// How a row is marked as sent, for example "status = 'sent'"; `delete` if it is deleted, `nothing` if the table does not say it
+    /// How to mark a row as sent: an assignment such as "status = 'sent'", `delete`, or `nothing` if
+    /// the table does not track it
     #[arg(long, value_name = "SQL", value_parser = mark)]
     mark: Option<Mark>,
-    /// Condition of a row that is a message, if not all are
+    /// Condition that selects the rows that are messages [default: all rows]
     #[arg(long, value_name = "SQL", value_parser = not_blank)]
     only: Option<String>,
 }
@@ -91,7 +94,7 @@ fn mark(text: &str) -> Result<Mark, String> {
         "delete" => Mark::Delete,
         "nothing" => Mark::Nothing,
         set if set.contains('=') => Mark::Set(set.to_owned()),
-        _ => return Err("write it as \"column = value\", `delete` or `nothing`".to_owned()),
+        _ => return Err("expected \"column = value\", `delete` or `nothing`".to_owned()),
     })
 }
 
@@ -121,13 +124,13 @@ impl AdoptArgs {
     }
 }
 
-/// Adopts a table, or says what that would do, or takes it back.
+/// Adopts a table, previews the adoption, or undoes it.
 pub(crate) async fn execute(args: AdoptArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = if args.print || args.dry_run { database.open().await? } else { database.open_to_write().await? };
     if store.is_pooled() {
         bail!(
-            "the database URL leads to a pooler in transaction mode, which keeps no settings: give the URL of PostgreSQL itself, or of a \
-             pool in session mode"
+            "the database URL points to a pooler in transaction mode, which does not preserve session \
+             settings: connect directly to PostgreSQL, or use session mode"
         );
     }
     let pool = store.pool();
@@ -164,7 +167,7 @@ pub(crate) async fn execute(args: AdoptArgs, database: &DatabaseArgs, output: Ou
         output.write(&document, || report(&proposal, &trial, old.map(|(_, waiting)| waiting)))?;
         return match problems(&trial) {
             0 => Ok(()),
-            _ => bail!("not everything can be adopted: do what the report says"),
+            _ => bail!("not everything can be adopted: apply the remedies in the report"),
         };
     }
     if let Some((url, waiting @ 1..)) = old {
@@ -179,7 +182,8 @@ pub(crate) async fn execute(args: AdoptArgs, database: &DatabaseArgs, output: Ou
     {
         let rows: i64 = trial.refused.iter().map(|refused| refused.rows).sum();
         bail!(
-            "of the last {LAST_ROWS} rows, {rows} would be refused, and INSERTs like them would fail ({}): see --dry-run, and correct the \
+            "of the last {LAST_ROWS} rows, {rows} would be rejected, and INSERTs like them would fail \
+             ({}): see --dry-run, and correct the \
              producers, or add --accept-refusals",
             first.reason
         );
@@ -193,7 +197,8 @@ pub(crate) async fn execute(args: AdoptArgs, database: &DatabaseArgs, output: Ou
             None => "do not start the old sender again; let consumers empty its queue, then start `outbox run`",
         };
         format!(
-            "{}\n\nwaiting rows copied: {copied}\nfrom now on, every new row is a message, in the transaction that writes it\nnext: {first}",
+            "{}\n\nunsent rows copied: {copied}\nfrom now on, each new row is enqueued in the \
+             transaction that inserts it\nnext: {first}",
             columns(&proposal)
         )
     })
@@ -202,7 +207,7 @@ pub(crate) async fn execute(args: AdoptArgs, database: &DatabaseArgs, output: Ou
 fn columns(proposal: &Proposal) -> String {
     let Proposal { table, aggregate_type, aggregate_id, event_type, payload, headers, order_by, unsent, mark } =
         proposal;
-    let order_by = if order_by.is_empty() { "nothing: no column tells it".to_owned() } else { order_by.join(", ") };
+    let order_by = if order_by.is_empty() { "none: no ordering column found".to_owned() } else { order_by.join(", ") };
     output::fields([
         ("table", one_line(table)),
         ("aggregate type", one_line(aggregate_type)),
@@ -211,7 +216,7 @@ fn columns(proposal: &Proposal) -> String {
         ("payload", one_line(payload)),
         ("headers", one_line(headers)),
         ("sorted by", one_line(&order_by)),
-        ("a row waits if", one_line(unsent)),
+        ("unsent if", one_line(unsent)),
         ("marked as sent by", one_line(mark)),
     ])
 }
@@ -222,23 +227,24 @@ fn problems(trial: &Trial) -> usize {
 }
 
 fn report(proposal: &Proposal, trial: &Trial, old_queue: Option<u64>) -> String {
-    let mut parts = vec![columns(proposal), format!("waiting rows: {}", trial.waiting)];
+    let mut parts = vec![columns(proposal), format!("unsent rows: {}", trial.waiting)];
     if trial.unsorted.aggregates > 0 {
         parts.push(format!(
-            "nothing in the table tells the order of some waiting messages (aggregates: {}, as {}): let the old sender send them first, name a \
-             column that sorts them by --order-by, or take them as they are stored by --stored-order",
+            "the order of some unsent messages is ambiguous (aggregates: {}, for example {}): let the \
+             old sender send them first, name an ordering column with --order-by, or accept physical \
+             row order with --stored-order",
             trial.unsorted.aggregates,
             one_line(&trial.unsorted.examples.join(", "))
         ));
     }
     if trial.refused.is_empty() {
-        parts.push(format!("none of the last {LAST_ROWS} rows would be refused"));
+        parts.push(format!("none of the last {LAST_ROWS} rows would be rejected"));
     } else {
         let rows = trial
             .refused
             .iter()
             .map(|it| [it.rows.to_string(), one_line(&it.examples.join(", ")), one_line(&it.reason)]);
-        let table = output::wrapped(["rows", "for example", "would be refused, since"], rows);
+        let table = output::wrapped(["rows", "for example", "reason for rejection"], rows);
         parts.push(format!(
             "of the last {LAST_ROWS} rows:\n{table}\nonce the table is adopted, an INSERT of such a row fails"
         ));

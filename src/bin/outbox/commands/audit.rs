@@ -9,24 +9,24 @@ use crate::options::database::DatabaseArgs;
 use crate::options::values::{message_id, name};
 use crate::output::{self, Output, one_line};
 
-/// Which answers to list.
+/// Which audit entries to list.
 #[derive(Args, Debug)]
 pub(crate) struct AuditArgs {
-    /// Only about this message
+    /// Only entries for this message
     #[arg(long, value_name = "ID", value_parser = message_id, allow_negative_numbers = true)]
     message: Option<MessageId>,
-    /// Only about this aggregate and its messages
+    /// Only entries for this aggregate and its messages
     #[arg(long, value_name = "ID", value_parser = name, conflicts_with = "message")]
     aggregate: Option<String>,
-    /// List the answers before this one
+    /// List entries before this entry id
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i64).range(1..))]
     before: Option<i64>,
-    /// Most answers to list, 1 to 10000
-    #[arg(long, value_name = "ANSWERS", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    /// Maximum entries to list, 1 to 10000
+    #[arg(long, value_name = "ENTRIES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
 }
 
-/// A page of answers, newest first.
+/// A page of audit entries, newest first.
 #[derive(Serialize)]
 struct Page {
     answers: Vec<Answered>,
@@ -34,7 +34,7 @@ struct Page {
     next_before: Option<i64>,
 }
 
-/// Prints a page of answers.
+/// Prints a page of the audit log.
 pub(crate) async fn execute(args: AuditArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let filter = AuditFilter { before: args.before, message: args.message, aggregate: args.aggregate.as_deref() };
     // one more than asked for shows whether there is a next page
@@ -48,7 +48,7 @@ pub(crate) async fn execute(args: AuditArgs, database: &DatabaseArgs, output: Ou
 
 fn text(page: &Page) -> String {
     if page.answers.is_empty() {
-        return "no answers on record".to_owned();
+        return "no audit entries".to_owned();
     }
     let rows = page.answers.iter().map(|answer| {
         [
@@ -62,7 +62,7 @@ fn text(page: &Page) -> String {
             one_line(answer.reason.as_deref().unwrap_or("-")),
         ]
     });
-    let table = output::table(["id", "at", "by", "action", "what", "name", "aggregate", "reason"], rows);
+    let table = output::table(["id", "at", "by", "action", "kind", "name", "aggregate", "reason"], rows);
     match page.next_before {
         Some(before) => format!("{table}\n\nmore: --before {before}"),
         None => table,

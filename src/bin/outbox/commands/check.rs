@@ -11,7 +11,7 @@ use crate::options::database::DatabaseArgs;
 use crate::options::dispatch::DispatchArgs;
 use crate::output::{self, Output};
 
-/// What to check: the very options of the `run` it is for. With a login for other work they are not needed.
+/// The options of the `run` to check. Roles other than the dispatcher's do not need them.
 #[derive(Args, Debug)]
 pub(crate) struct CheckArgs {
     #[command(flatten)]
@@ -20,7 +20,7 @@ pub(crate) struct CheckArgs {
     _of_run: OfRun,
 }
 
-/// Options of `run` with nothing to check. Taken, so that its command line can be used as it is.
+/// Accepted and ignored, so that the command line of `run` works unchanged.
 #[derive(Args, Debug)]
 struct OfRun {
     #[arg(long, hide = true)]
@@ -33,10 +33,10 @@ struct OfRun {
 
 /// Reports every problem; fails unless everything is known to be fine.
 pub(crate) async fn execute(args: CheckArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
-    let asked = args.dispatch.read(database);
-    let (checks, more) = match asked.check_work().await {
-        Some(checks) => (checks, "\n\nfor a dispatcher, check with the login that it has"),
-        None => (asked.check().await.checks, ""),
+    let setup = args.dispatch.read(database);
+    let (checks, more) = match setup.check_work().await {
+        Some(checks) => (checks, "\n\nto check a dispatcher, connect with its role"),
+        None => (setup.check().await.checks, ""),
     };
     let checks: Vec<_> = checks.into_iter().map(Check::strict).collect();
     let failed = count(&checks, State::Problem) + count(&checks, State::Unknown);
@@ -44,7 +44,7 @@ pub(crate) async fn execute(args: CheckArgs, database: &DatabaseArgs, output: Ou
     if failed == 0 {
         Ok(())
     } else {
-        Err(anyhow::anyhow!("{}: do what the report says, then check again", sum(&checks)))
+        Err(anyhow::anyhow!("{}: apply the remedies in the report, then check again", sum(&checks)))
     }
 }
 

@@ -21,7 +21,8 @@ pub(crate) struct ConsumerArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List late and unknown messages that are not yet applied or dismissed; exits with 1 if there are any
+    /// List out-of-order messages (late, or unknown if possibly duplicates) not yet applied or
+    /// dismissed; exits with 1 if there are any
     Late(late::LateArgs),
     /// Let the consumer apply late messages, out of order
     Admit {
@@ -33,11 +34,12 @@ enum Command {
     },
     /// Never apply these late messages, and delete their stored copies
     Dismiss(resolve::ResolveArgs),
-    /// Assign the marks of `outbox_consume` and `is_new` to a consumer and a source
+    /// Assign the legacy high-water marks of `outbox_consume` and `is_new` to a consumer and a source
+    /// (a producing outbox)
     Assign(assign::AssignArgs),
     /// Show or set how long the ids of applied messages are kept
     Retention(retention::RetentionArgs),
-    /// List what operators did, when and why
+    /// Show the audit log of operator actions
     Audit(audit::AuditArgs),
 }
 

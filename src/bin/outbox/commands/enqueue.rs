@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use anyhow::{Context as _, anyhow, bail};
 use chrono::{DateTime, Utc};
 use clap::Args;
+use ordered_outbox::operator::check_json;
 use ordered_outbox::{MessageId, NewMessage, Store};
 
 use crate::errors::failure::BadUsage;
 use crate::options::database::DatabaseArgs;
-use crate::options::json::check;
 use crate::options::payload::read_payload;
 use crate::options::values::{name, pair, time};
 use crate::output::Output;
@@ -26,29 +26,31 @@ use written::Written;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "One message")]
 pub(crate) struct EnqueueArgs {
-    /// Kind of aggregate, for example `order`; routes the message to a queue
+    /// Aggregate type, for example `order`; selects the queue or topic
     #[arg(long, value_name = "NAME", value_parser = name, required_unless_present_any = ["stdin", "dash"])]
     aggregate_type: Option<String>,
-    /// Order key and SQS message group id, for example `order-42`; 1-128 ASCII letters, digits and punctuation
+    /// Ordering key and message group id, for example `order-42`; 1-128 ASCII letters, digits and
+    /// punctuation
     #[arg(long, value_name = "ID", value_parser = name, required_unless_present_any = ["stdin", "dash"])]
     aggregate_id: Option<String>,
-    /// What happened, for example `OrderPlaced`
+    /// Event type, for example `OrderPlaced`
     #[arg(long, value_name = "NAME", value_parser = name, required_unless_present_any = ["stdin", "dash"])]
     event_type: Option<String>,
-    /// The body, one JSON value
+    /// Message body, as one JSON value
     #[arg(long, value_name = "JSON", required_unless_present_any = ["stdin", "dash", "payload_file"])]
     #[arg(allow_hyphen_values = true, conflicts_with = "payload_file")]
     payload: Option<String>,
-    /// File that holds the body; `-` is standard input
+    /// Read the body from this file; `-` is standard input
     #[arg(long, value_name = "PATH")]
     payload_file: Option<PathBuf>,
-    /// A message attribute; repeat it for more
+    /// Message attribute; repeatable
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     header: Vec<(String, String)>,
-    /// Do not send it before this time, for example `2027-01-31T08:00:00Z`; what comes after it in its aggregate waits, too
+    /// Earliest time to send, for example `2027-01-31T08:00:00Z`; also delays the aggregate's later
+    /// messages
     #[arg(long, value_name = "TIME", value_parser = time)]
     available_at: Option<DateTime<Utc>>,
-    /// Let it wait for no earlier message of its aggregate, and no later one for it
+    /// Exempt the message from ordering: it neither waits for nor blocks others of its aggregate
     #[arg(long)]
     unordered: bool,
     #[command(flatten)]
@@ -62,7 +64,7 @@ pub(crate) async fn execute(args: EnqueueArgs, database: &DatabaseArgs, output: 
     }
     let message = args.message()?;
     message.validate()?;
-    check(&message.payload).map_err(|reason| anyhow!("payload {reason}"))?;
+    check_json(&message.payload).map_err(|reason| anyhow!("payload {reason}"))?;
     let id = write_one(&database.open_to_write().await?, &message).await?;
     output.write(&Written { enqueued: 1, first_id: Some(id), last_id: Some(id) }, || {
         format!("enqueued message {id} of {}", message.aggregate_id)
@@ -73,7 +75,7 @@ async fn write_one(store: &Store, message: &NewMessage) -> anyhow::Result<Messag
     let mut tx = store.pool().begin().await.context("begin")?;
     // there is one message, so its place in the call is no news
     let id = ordered_outbox::enqueue(&mut tx, message).await.context("the message was not written")?;
-    tx.commit().await.context("whether the message was written is unknown, check before you repeat it: commit")?;
+    tx.commit().await.context("the message may have been written, check before retrying: commit")?;
     Ok(id)
 }
 

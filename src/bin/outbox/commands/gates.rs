@@ -9,9 +9,9 @@ use crate::options::database::DatabaseArgs;
 use crate::options::filter::FilterArgs;
 use crate::output::{self, Output, age, one_line, shortened};
 
-mod place;
+mod cursor;
 
-use place::{Place, Sort, order, place};
+use cursor::{Cursor, Sort, cursor, order};
 
 /// Longest error text in the table, in characters; `outbox show` prints all of it.
 const ERROR_CHARS: usize = 80;
@@ -19,18 +19,18 @@ const ERROR_CHARS: usize = 80;
 /// Which gates to list.
 #[derive(Args, Debug)]
 pub(crate) struct GatesArgs {
-    /// Group them by the fingerprint of their error: its text without ids, numbers and quoted parts
+    /// Group by fingerprint: the error message without ids, numbers and quoted strings
     #[arg(long, conflicts_with_all = ["sort", "after", "limit"])]
     by_fingerprint: bool,
     #[command(flatten)]
     filter: FilterArgs,
-    /// Which to list first; the widest are those with most messages behind them, where 1000 count as much as more
+    /// Sort order; `widest` sorts by the number of blocked messages, with counts capped at 1000
     #[arg(long, value_name = "ORDER", value_enum, default_value_t = Sort::Newest)]
     sort: Sort,
-    /// List those after this one, as the page before it says
-    #[arg(long, value_name = "PLACE", value_parser = place)]
-    after: Option<Place>,
-    /// Most gates to list, 1 to 10000
+    /// Continue from the cursor printed by the previous page
+    #[arg(long, value_name = "CURSOR", value_parser = cursor)]
+    after: Option<Cursor>,
+    /// Maximum gates to list, 1 to 10000
     #[arg(long, value_name = "GATES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
 }
@@ -64,7 +64,7 @@ pub(crate) async fn execute(args: GatesArgs, database: &DatabaseArgs, output: Ou
     output.write(&page, || text(&page, is_all, &unrouted))
 }
 
-/// What waits for a person and is no gate, since nothing died.
+/// Aggregate types without a route also need an operator, but are not gates.
 async fn unrouted(store: &Store) -> anyhow::Result<String> {
     let troubles = store.troubles().await?;
     let types = troubles.iter().filter(|known| known.kind == HoldKind::AggregateType);
@@ -84,17 +84,17 @@ async fn read(store: &Store, filter: &GateFilter, order: GateOrder, limit: u32) 
     let more = gates.len() > limit as usize;
     gates.truncate(limit as usize);
     let next_after = gates.last().filter(|_| more).map(|gate| match order.after(gate) {
-        GateOrder::Newest(id) | GateOrder::Oldest(id) => Place { waiting: None, id }.to_string(),
-        GateOrder::Widest(waiting, id) => Place { waiting: Some(waiting), id }.to_string(),
+        GateOrder::Newest(id) | GateOrder::Oldest(id) => Cursor { waiting: None, id }.to_string(),
+        GateOrder::Widest(waiting, id) => Cursor { waiting: Some(waiting), id }.to_string(),
     });
     Ok(Page { gates, next_after })
 }
 
 fn none(is_all: bool, unrouted: &str) -> String {
     match is_all {
-        true if unrouted.is_empty() => "no gates: no aggregate waits for a person".to_owned(),
+        true if unrouted.is_empty() => "no gates: no aggregate needs an operator".to_owned(),
         true => format!("no gates{unrouted}"),
-        false => "no gates like that: `outbox gates` lists all".to_owned(),
+        false => "no matching gates: `outbox gates` lists all".to_owned(),
     }
 }
 
@@ -120,9 +120,9 @@ fn text(page: &Page, is_all: bool, unrouted: &str) -> String {
         ["id", "aggregate", "type", "event", "attempts", "age", "waiting", "waiting for", "fingerprint", "error"];
     let table = output::fitted(header, rows.collect(), &["attempts", "waiting for", "type", "age", "event", "waiting"]);
     let next = match &page.next_after {
-        Some(after) => format!("more: the same with --after {after}; by cause: `outbox gates --by-fingerprint`"),
+        Some(after) => format!("more: repeat with --after {after}; by cause: `outbox gates --by-fingerprint`"),
         None => {
-            "answer by `outbox retry`, `replace` or `skip`; all of one: `outbox show ID`; by cause: --by-fingerprint"
+            "resolve with `outbox retry`, `replace` or `skip`; details: `outbox show ID`; by cause: --by-fingerprint"
                 .to_owned()
         }
     };
@@ -149,7 +149,8 @@ fn groups_text(groups: &[GateGroup], is_all: bool, unrouted: &str) -> String {
     let header = ["fingerprint", "gates", "waiting", "oldest", "events", "sample", "error"];
     let table = output::fitted(header, rows.collect(), &["sample", "oldest", "events"]);
     format!(
-        "{table}\n\nanswer a group by `outbox retry`, `replace` or `skip`, for example: `outbox retry --fingerprint {} --dry-run`{unrouted}",
+        "{table}\n\nresolve a group with `outbox retry`, `replace` or `skip`, for example: `outbox \
+         retry --fingerprint {} --dry-run`{unrouted}",
         groups[0].fingerprint
     )
 }

@@ -16,16 +16,17 @@ pub(crate) struct HistoryArgs {
     /// The aggregate id, for example order-42
     #[arg(value_parser = not_blank)]
     aggregate: String,
-    /// Only messages written in the last so much time, for example 2h
+    /// Only messages created within this duration, for example 2h
     #[arg(long, value_name = "DURATION", value_parser = Span::any)]
     since: Option<Span>,
-    /// List those before this one, as the page before it says
+    /// List messages before this id, as printed by the previous page
     #[arg(long, value_name = "ID", value_parser = message_id, allow_negative_numbers = true)]
     before: Option<MessageId>,
-    /// Most messages to list, 1 to 10000
+    /// Maximum messages to list, 1 to 10000
     #[arg(long, value_name = "MESSAGES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
-    /// How long to scan backwards for sent messages, which no index finds; a page that ends early says how to continue
+    /// Time limit of the backward scan for sent messages, which are not indexed; a partial page shows
+    /// how to continue
     #[arg(long, value_name = "DURATION", default_value = "50ms", value_parser = Span::any)]
     within: Span,
 }
@@ -64,11 +65,12 @@ fn text(history: &History, aggregate: &str, is_all: bool, unrouted: &[String]) -
                 one_line(&story(row, answers, unrouted)),
             ]
         });
-        parts.push(output::fitted(["id", "written", "event", "what became of it"], rows.collect(), &["event"]));
+        parts.push(output::fitted(["id", "created", "event", "state"], rows.collect(), &["event"]));
     }
     if let Some(PassedOver { after, before }) = history.passed_over {
         parts.push(format!(
-            "between messages {after} and {before} only those that wait were searched for: `outbox verify` shows whether a later one \
+            "between messages {after} and {before} only unsent messages were searched: `outbox verify` \
+             shows whether a later one \
              was sent before them"
         ));
     }
@@ -79,10 +81,8 @@ fn text(history: &History, aggregate: &str, is_all: bool, unrouted: &[String]) -
         )),
         (Some(before), None) => Some(format!("more: --before {before}")),
         (None, _) if !history.messages.is_empty() => None,
-        (None, _) if is_all => {
-            Some(format!("there is no message of {aggregate}: is the id right? Or all of them were purged"))
-        }
-        (None, _) => Some(format!("there is no such message of {aggregate}")),
+        (None, _) if is_all => Some(format!("no messages for {aggregate}: the id is wrong, or they were purged")),
+        (None, _) => Some(format!("no matching messages for {aggregate}")),
     });
     parts.join("\n\n")
 }
@@ -91,7 +91,7 @@ fn time(at: DateTime<Utc>) -> String {
     at.to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
-/// What people did to it, and where it stands.
+/// Operator actions on the message, then its current state.
 fn story<'a>(row: &Row, answers: impl Iterator<Item = &'a Answered>, unrouted: &[String]) -> String {
     let mut story = Vec::new();
     let mut skipped_by = None;
@@ -133,8 +133,8 @@ fn state(row: &Row, unrouted: &[String]) -> String {
             error(&format!("dead{since}"))
         }
         (Status::Processing, ..) => {
-            let until = row.lease_until.map_or_else(String::new, |at| format!(", under a lease until {}", time(at)));
-            format!("on its way{until}")
+            let until = row.lease_until.map_or_else(String::new, |at| format!(", leased until {}", time(at)));
+            format!("in flight{until}")
         }
         (Status::Pending, Some(head), _) => format!("waits behind message {}, which is {}", head.id, head.status),
         (Status::Pending, None, Some(held)) => {

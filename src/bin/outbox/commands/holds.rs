@@ -13,7 +13,7 @@ const PAGE: u32 = 1_000;
 /// How many to list.
 #[derive(Args, Debug)]
 pub(crate) struct HoldsArgs {
-    /// Most holds to list, 1 to 10000
+    /// Maximum holds to list, 1 to 10000
     #[arg(long, value_name = "HOLDS", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
 }

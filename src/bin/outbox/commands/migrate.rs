@@ -15,18 +15,19 @@ mod consumer;
 /// What to do beside the tables.
 #[derive(Args, Debug)]
 pub(crate) struct MigrateArgs {
-    /// Also create the roles `PREFIX_producer`, `_dispatcher`, `_operator`, `_reader` and `_housekeeper`, or renew their
-    /// rights; without a prefix it is `outbox`
+    /// Also create the roles `PREFIX_producer`, `_dispatcher`, `_operator`, `_reader` and
+    /// `_housekeeper`, or refresh their privileges; the default prefix is `outbox`
     #[arg(long, value_name = "PREFIX", num_args = 0..=1, default_missing_value = "outbox")]
     roles: Option<RolePrefix>,
-    /// Also put the order guard around every INSERT into the outbox. The library and `outbox_enqueue` have it anyway. To take it away
-    /// again: `DROP TRIGGER outbox_guard ON outbox`
+    /// Also install the order guard, a trigger that serializes plain INSERTs per aggregate, as the
+    /// library and `outbox_enqueue` already do. Remove it with `DROP TRIGGER outbox_guard ON outbox`
     #[arg(long)]
     order_guard: bool,
-    /// Create what a consumer needs in its own database, and no outbox: the function `outbox_deduplicate` and its tables
+    /// Install the consumer schema instead of an outbox: the function `outbox_deduplicate` and its
+    /// tables
     #[arg(long, conflicts_with_all = ["roles", "order_guard"])]
     consumer: bool,
-    /// Make one here although another schema of this database has one
+    /// Install in this schema even if another schema of the database already has an installation
     #[arg(long)]
     another: bool,
 }
@@ -36,8 +37,8 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
     let store = database.open_unchecked().await?;
     if store.is_pooled() {
         anyhow::bail!(
-            "the database URL leads to a pooler in transaction mode, which loses the lock that keeps two migrations apart: give the URL \
-             of PostgreSQL itself, or of a pool in session mode"
+            "the database URL points to a pooler in transaction mode, which cannot keep the migration \
+             lock: connect directly to PostgreSQL, or use session mode"
         );
     }
     store.check_writable().await?;
@@ -47,8 +48,8 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
     let surroundings = store.surroundings().await?;
     if surroundings.has_foreign_table {
         anyhow::bail!(
-            "{} has a table named `outbox` that this program did not make: give the outbox a schema of its own, as --schema=messages, \
-             or rename that table",
+            "{} has a table named `outbox` that this program did not create: use a separate schema, for \
+             example --schema=messages, or rename that table",
             surroundings.place()
         );
     }
@@ -57,7 +58,8 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
         && let [other, ..] = &surroundings.others[..]
     {
         anyhow::bail!(
-            "schema {other} of database {} has an outbox already: use --schema={other:?} to migrate that, or --another to make one more here",
+            "schema {other} of database {} has an outbox already: use --schema={other:?} to migrate it, \
+             or --another to create a second one here",
             surroundings.database
         );
     }
@@ -66,18 +68,19 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
     let mut text = if migrated.from == migrated.to {
         format!("the schema is up to date at version {}", migrated.to)
     } else {
-        format!("the schema went from version {} to {}", migrated.from, migrated.to)
+        format!("migrated the schema from version {} to {}", migrated.from, migrated.to)
     };
     // First: the order guard and the roles need the functions.
     let (mut repaired, mut remaining) = repair(&store).await;
     if args.order_guard {
-        store.guard_inserts().await.context("put the order guard around inserts")?;
-        text = format!("{text}\nevery insert waits for others of its aggregate");
+        store.guard_inserts().await.context("install the order guard")?;
+        text = format!("{text}\norder guard installed: inserts are serialized per aggregate");
         document["order_guard"] = json!(true);
     }
     if let Some(prefix) = args.roles {
         let roles = store.grant_roles(&prefix).await?;
-        text = format!("{text}\nthese roles have their rights, GRANT them to who logs in: {}", roles.join(", "));
+        text =
+            format!("{text}\nprivileges are up to date; GRANT these roles to your login roles: {}", roles.join(", "));
         document["roles"] = json!(roles);
         if !remaining.is_empty() {
             // Granting the roles also revokes privileges from PUBLIC.

@@ -11,10 +11,10 @@ use crate::output::{Output, messages, progress};
 /// What to delete.
 #[derive(Args, Debug)]
 pub(crate) struct PurgeArgs {
-    /// Delete messages that have been done for longer than this, for example 12h or 7d
+    /// Delete messages sent or skipped longer ago than this, for example 12h or 7d
     #[arg(long, value_name = "DURATION", value_parser = Span::any, allow_hyphen_values = true)]
     older_than: Span,
-    /// Messages deleted by one transaction, 1 to 100000
+    /// Messages to delete per transaction, 1 to 100000
     #[arg(long, value_name = "MESSAGES", default_value_t = 1_000)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100_000))]
     batch_size: u32,
@@ -29,7 +29,7 @@ pub(crate) async fn execute(args: PurgeArgs, database: &DatabaseArgs, output: Ou
         let batch = store
             .purge(from, args.batch_size, args.older_than.0)
             .await
-            .with_context(|| format!("purged {} before it failed, run it again for the others", messages(purged)))?;
+            .with_context(|| format!("purged {} before it failed, run it again for the rest", messages(purged)))?;
         purged += batch.rows;
         progress.set_position(purged);
         if batch.ended {

@@ -8,10 +8,10 @@ use crate::options::database::DatabaseArgs;
 use crate::options::values::not_blank;
 use crate::output::{Output, messages};
 
-/// Why, and who says so.
+/// Details for the audit log.
 #[derive(Args, Debug)]
 pub(crate) struct RecoverArgs {
-    /// Why; kept on record
+    /// Reason, for the audit log
     #[arg(long, value_name = "TEXT", value_parser = not_blank)]
     reason: Option<String>,
     #[command(flatten)]
@@ -25,13 +25,13 @@ pub(crate) async fn execute(args: RecoverArgs, database: &DatabaseArgs, output: 
 }
 
 fn text(recovered: &Recovered) -> String {
-    let next = format!("message ids continue from {}, ahead of all that were ever used", recovered.next_id);
+    let next = format!("message ids continue from {}, above every id used before", recovered.next_id);
     let Untried { messages: count, first_id: Some(first), last_id: Some(last) } = recovered.untried else {
         return next;
     };
     format!(
-        "{next}\n{} never tried, with ids from {first} to {last}: if you restored data on a running server and wrote any of them \
-         since, that one may be dropped as a duplicate; write it again",
+        "{next}\n{} never attempted, with ids from {first} to {last}: if you restored data on a running \
+         server and enqueued any of them afterwards, those may be dropped as duplicates; enqueue them again",
         messages(count as u64)
     )
 }

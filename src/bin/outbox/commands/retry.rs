@@ -1,22 +1,22 @@
 //! `outbox retry`
 
 use clap::Args;
-use ordered_outbox::store::Answer;
+use ordered_outbox::operator::Action;
 
-use crate::answers::Given;
 use crate::options::by::By;
 use crate::options::database::DatabaseArgs;
 use crate::options::target::Target;
 use crate::options::values::not_blank;
 use crate::options::wait::Wait;
 use crate::output::Output;
+use crate::resolve;
 
 /// Which dead messages to send again.
 #[derive(Args, Debug)]
 pub(crate) struct RetryArgs {
     #[command(flatten)]
     target: Target,
-    /// Why it can be sent now; kept on record
+    /// Reason, for the audit log
     #[arg(long, value_name = "TEXT", value_parser = not_blank)]
     reason: Option<String>,
     #[command(flatten)]
@@ -28,6 +28,5 @@ pub(crate) struct RetryArgs {
 /// Sends dead messages again.
 pub(crate) async fn execute(args: RetryArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let RetryArgs { target, reason, by, wait } = args;
-    let given = Given { answer: Answer::Retry, by: &by.name(), reason: reason.as_deref(), wait: wait.most() };
-    given.execute(target, database, output).await
+    resolve::execute(Action::retry(&by.name(), reason.as_deref()), target, wait.timeout(), database, output).await
 }

@@ -11,7 +11,7 @@ use ordered_outbox::{Dispatcher, DispatcherConfig, Health, Publisher as _, Store
 use tracing::{info, warn};
 
 use crate::options::database::DatabaseArgs;
-use crate::options::dispatch::{Asked, DispatchArgs};
+use crate::options::dispatch::{DispatchArgs, Setup};
 use crate::options::routing::{To, Way};
 use crate::output::Output;
 use crate::signals;
@@ -30,13 +30,13 @@ const LOG: &str = "outbox::run";
 /// How to run a dispatcher.
 #[derive(Args, Debug)]
 pub(crate) struct RunArgs {
-    /// End when nothing due is left, instead of waiting for more
+    /// Exit once no messages are due
     #[arg(long)]
     drain: bool,
-    /// With --drain: fail if a message is left that is dead or waits for another try
+    /// With --drain, fail if any message is dead or waiting for a retry
     #[arg(long, requires = "drain")]
     fail_if_left: bool,
-    /// Where /metrics, /healthz and /readyz are answered; `off`: nowhere
+    /// Address that serves /metrics, /healthz and /readyz; `off` disables them
     #[arg(
         long,
         env = "OUTBOX_LISTEN",
@@ -53,27 +53,31 @@ pub(crate) struct RunArgs {
 pub(crate) async fn execute(args: RunArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let drain = args.drain;
     let stop = signals::stop_token()?;
-    // before anything else, so that whoever watches sees it start
-    let answering = listen::listen(args.listen).await?;
-    let address = answering.as_ref().map_or(Listen::Off, |answering| Listen::On(answering.address));
-    let monitor = answering.as_ref().map(|answering| &*answering.monitor);
-    let asked = args.dispatch.read(database);
-    let report = |summary: &Summary| report(summary, &asked, output);
-    // whoever asks for a drain waits for it, and is shown at once what is wrong; so is bad usage, with all else that is wrong
-    let is_patient = !drain && asked.problems() == 0;
+    // Listen first, so that probes can observe the startup.
+    let server = listen::listen(args.listen).await?;
+    let address = server.as_ref().map_or(Listen::Off, |server| Listen::On(server.address));
+    let monitor = server.as_ref().map(|server| &*server.monitor);
+    let setup = args.dispatch.read(database);
+    let report = |summary: &Summary| report(summary, &setup, output);
+    // A drain or a usage error fails immediately with all problems. Otherwise startup retries.
+    let should_retry = !drain && setup.problems() == 0;
     let mut waiting = Waiting::new(monitor);
     let starting = async {
-        if is_patient { start::patiently(&asked, &mut waiting).await } else { start::at_once(asked.clone()).await }
+        if should_retry {
+            start::with_retries(&setup, &mut waiting).await
+        } else {
+            start::without_retries(setup.clone()).await
+        }
     };
     let started = tokio::select! {
         started = starting => started?,
         () = stop.cancelled() => return report(&Summary::default()),
     };
     let Started { store, source, publisher, config } = started;
-    let queues = asked.way.as_ref().map(queues).unwrap_or_default();
+    let queues = setup.way.as_ref().map(queues).unwrap_or_default();
     let outbox = store.surroundings().await.map(|surroundings| surroundings.place()).unwrap_or_default();
     announce(&config, &outbox, &queues, &source, address);
-    if let Some(Way::Lines(_)) = asked.way {
+    if let Some(Way::Lines(_)) = setup.way {
         warn_of_queues(&store, &publisher).await;
     }
     let lease = config.lease;
@@ -97,8 +101,8 @@ pub(crate) async fn execute(args: RunArgs, database: &DatabaseArgs, output: Outp
         std::future::pending().await
     };
     let reaching = async {
-        if is_patient {
-            start::reach(&asked, &publisher, waiting).await;
+        if should_retry {
+            start::reach(&setup, &publisher, waiting).await;
         }
         std::future::pending().await
     };
@@ -115,12 +119,12 @@ pub(crate) async fn execute(args: RunArgs, database: &DatabaseArgs, output: Outp
     let summary = ended?;
     report(&summary)?;
     if publisher.is_unread() {
-        bail!("nobody reads {queues} any more: what was not written waits in the outbox, so run this again to get it");
+        bail!("the reader closed {queues}: unwritten messages remain in the outbox, run again to get them");
     }
     match left? {
         Left { dead: 0, tried: 0 } => Ok(()),
         Left { dead, tried } => bail!(
-            "not everything is sent: {dead} dead, {tried} to be tried again; see `outbox gates` and `outbox status`"
+            "unsent messages remain: {dead} dead, {tried} waiting for a retry; see `outbox gates` and `outbox status`"
         ),
     }
 }
@@ -136,9 +140,9 @@ async fn blocked(health: &Health, lease: Duration) -> String {
 }
 
 /// To standard output, unless messages are written there.
-fn report(summary: &Summary, asked: &Asked, output: Output) -> anyhow::Result<()> {
-    if asked.way == Some(Way::Lines(To::Stdout)) {
-        info!(target: LOG, summary = text(summary), "ended");
+fn report(summary: &Summary, setup: &Setup, output: Output) -> anyhow::Result<()> {
+    if setup.way == Some(Way::Lines(To::Stdout)) {
+        info!(target: LOG, summary = text(summary), "finished");
         return Ok(());
     }
     output.write(summary, || text(summary))
@@ -178,14 +182,14 @@ fn announce(config: &DispatcherConfig, outbox: &str, queues: &str, source: &str,
     );
 }
 
-/// Whoever tries this on an outbox in use takes messages away from its consumers.
+/// On a live outbox, `--to` diverts messages from its consumers.
 async fn warn_of_queues(store: &Store, publisher: &Target) {
     let own = publisher.destinations();
     let mut queues = store.known(HoldKind::Queue, "").await.unwrap_or_default();
     queues.retain(|queue| own.iter().all(|own| own.label() != queue));
     if !queues.is_empty() {
         let queues = queues.join(",");
-        warn!(target: LOG, queues, "messages written here count as sent: these queues do not get them");
+        warn!(target: LOG, queues, "messages written here count as sent: these destinations will not receive them");
     }
 }
 
@@ -195,7 +199,7 @@ fn text(summary: &Summary) -> String {
         ("backed off", summary.backoff),
         ("deferred", summary.deferred),
         ("dead", summary.dead),
-        ("handed back", summary.released),
+        ("released", summary.released),
         ("unavailable", summary.unavailable),
         ("outages", summary.outages),
         ("unclassified", summary.unclassified),
@@ -217,6 +221,6 @@ mod tests {
         assert_eq!(text(&Summary::default()), "claimed 0: 0 published");
         let summary =
             Summary { claimed: 9, published: 7, backoff: 1, released: 1, order_gaps: 1, ..Summary::default() };
-        assert_eq!(text(&summary), "claimed 9: 7 published, 1 backed off, 1 handed back, 1 order gaps");
+        assert_eq!(text(&summary), "claimed 9: 7 published, 1 backed off, 1 released, 1 order gaps");
     }
 }

@@ -19,22 +19,22 @@ pub(crate) struct ShowArgs {
     /// The message id
     #[arg(value_parser = message_id, allow_negative_numbers = true)]
     id: MessageId,
-    /// Show payload and headers too; they may be personal data
+    /// Include payload and headers, which may contain personal data
     #[arg(long)]
     payload: bool,
 }
 
-/// Most answers that are shown, the latest ones.
-const ANSWERS: u32 = 100;
+/// Maximum audit entries to show; the latest are kept.
+const ENTRIES: u32 = 100;
 
 /// The row, its history, and its contents when they were asked for.
 #[derive(Serialize)]
 struct Document<'a> {
     #[serde(flatten)]
     row: &'a Row,
-    /// What people answered, oldest first.
+    /// Operator actions, oldest first.
     history: &'a [Answered],
-    /// What people replaced, oldest first.
+    /// Replaced contents, oldest first.
     #[serde(skip_serializing_if = "Option::is_none")]
     replaced: Option<Vec<Before<'a>>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -43,10 +43,10 @@ struct Document<'a> {
     payload: Option<&'a RawValue>,
 }
 
-/// What a person replaced.
+/// The contents before a replacement.
 #[derive(Serialize)]
 struct Before<'a> {
-    /// The answer that did.
+    /// The audit entry of the replacement.
     audit_id: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
     payload: Option<&'a RawValue>,
@@ -58,7 +58,7 @@ struct Before<'a> {
 pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open().await?;
     let row = store.show(args.id).await?.ok_or(AnswerError::Unknown(args.id))?;
-    let mut history = store.audit(AuditFilter { message: Some(args.id), ..AuditFilter::default() }, ANSWERS).await?;
+    let mut history = store.audit(AuditFilter { message: Some(args.id), ..AuditFilter::default() }, ENTRIES).await?;
     history.reverse();
     let (contents, replaced) = if args.payload {
         (store.contents(args.id).await?, store.replaced_contents(args.id).await?)
@@ -82,7 +82,7 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
         let mut whole =
             whole.into_iter().flatten().chain(replaced.iter().flat_map(|old| old.payload.iter().chain(&old.headers)));
         let cut = if whole.any(|text| output::excerpt(text) != *text) {
-            format!("\n\nsome of it is cut to fit this terminal: `outbox show {} --payload --json` has all", row.id)
+            format!("\n\ntruncated to fit this terminal: `outbox show {} --payload --json` prints everything", row.id)
         } else {
             String::new()
         };
@@ -99,7 +99,7 @@ fn json(text: Option<&String>) -> anyhow::Result<Option<&RawValue>> {
 fn story(row: &Row, history: &[Answered], replaced: &[Replaced]) -> String {
     let by_itself = |at, what: &str| (at, [what, "-", "-", "-"].map(str::to_owned));
     let mut events = vec![by_itself(row.created_at, "created")];
-    events.extend(row.first_tried_at.map(|at| by_itself(at, "first tried")));
+    events.extend(row.first_tried_at.map(|at| by_itself(at, "first attempt")));
     let answered = history.iter().filter_map(|answered| answered.before["died_at"].as_str()?.parse().ok());
     events.extend(answered.chain(row.died_at).map(|at| by_itself(at, "died")));
     events
@@ -116,7 +116,7 @@ fn story(row: &Row, history: &[Answered], replaced: &[Replaced]) -> String {
     }));
     events.sort_by_key(|(at, _)| *at);
     let lines = events.into_iter().map(|(at, [what, by, why, was])| [time(at), what, by, why, was]);
-    output::table(["history", "what", "by", "why", "it was"], lines)
+    output::table(["history", "event", "by", "reason", "previous state"], lines)
 }
 
 /// As PostgreSQL keeps it, and always as long, so that columns stay aligned.
@@ -124,7 +124,7 @@ fn time(at: DateTime<Utc>) -> String {
     at.to_rfc3339_opts(SecondsFormat::Micros, false)
 }
 
-/// How it was before an answer.
+/// The message's state before an operator action.
 fn before(before: &Value) -> String {
     let error = before["last_error"].as_str().map_or_else(String::new, |error| format!(": {error}"));
     let attempts = match before["attempts"].as_u64() {

@@ -1,21 +1,21 @@
 //! `outbox skip`
 
 use clap::Args;
-use ordered_outbox::store::Answer;
+use ordered_outbox::operator::Action;
 
-use crate::answers::Given;
 use crate::options::by::By;
 use crate::options::database::DatabaseArgs;
 use crate::options::target::Target;
 use crate::options::values::not_blank;
 use crate::output::Output;
+use crate::resolve;
 
 /// Which messages are never sent.
 #[derive(Args, Debug)]
 pub(crate) struct SkipArgs {
     #[command(flatten)]
     target: Target,
-    /// Why it is never sent; kept with the message for those who ask later
+    /// Reason, stored with the message and in the audit log
     #[arg(long, value_name = "TEXT", value_parser = not_blank)]
     reason: String,
     #[command(flatten)]
@@ -25,6 +25,5 @@ pub(crate) struct SkipArgs {
 /// Declares messages done without sending them.
 pub(crate) async fn execute(args: SkipArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let SkipArgs { target, reason, by } = args;
-    let given = Given { answer: Answer::Skip, by: &by.name(), reason: Some(&reason), wait: None };
-    given.execute(target, database, output).await
+    resolve::execute(Action::skip(&by.name(), &reason), target, None, database, output).await
 }

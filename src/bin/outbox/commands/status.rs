@@ -49,10 +49,10 @@ fn text(Document { stats, troubles, waiting_for_route, route_conflicts, late_mes
     let mut parts = vec![output::table(["status", "messages"], depth), output::fields(waiting)];
     if !stats.attempts.is_empty() {
         let attempts = stats.attempts.iter().map(|spent| [spent.attempts.to_string(), spent.count.to_string()]);
-        parts.push(output::table(["attempts spent", "undelivered messages"], attempts));
+        parts.push(output::table(["attempts", "undelivered messages"], attempts));
     }
     if !troubles.is_empty() {
-        parts.push(in_trouble(troubles));
+        parts.push(failures(troubles));
     }
     parts.extend(waiting_for_route.iter().map(without_route));
     parts.extend(route_conflicts.iter().map(|RouteConflict { dispatcher, reason, .. }| {
@@ -62,7 +62,7 @@ fn text(Document { stats, troubles, waiting_for_route, route_conflicts, late_mes
     parts.join("\n\n")
 }
 
-fn in_trouble(troubles: &[InTrouble]) -> String {
+fn failures(troubles: &[InTrouble]) -> String {
     let rows = troubles.iter().map(|known| {
         [
             format!("{} {}", known.kind, one_line(&known.name)),
@@ -72,7 +72,7 @@ fn in_trouble(troubles: &[InTrouble]) -> String {
             one_line(&known.error),
         ]
     });
-    output::wrapped(["in trouble", "for", "reported by", "trouble", "error"], rows)
+    output::wrapped(["failing", "for", "reported by", "cause", "error"], rows)
 }
 
 fn without_route(of: &WaitsForRoute) -> String {

@@ -1,7 +1,6 @@
 //! `outbox unhold`
 
 use clap::Args;
-use ordered_outbox::store::HoldError;
 use serde_json::json;
 
 use crate::options::by::By;
@@ -15,28 +14,20 @@ use crate::output::{Output, one_line};
 pub(crate) struct UnholdArgs {
     #[command(flatten)]
     what: What,
-    /// Why; kept on record
+    /// Reason, for the audit log
     #[arg(long, value_name = "TEXT", value_parser = not_blank)]
     reason: Option<String>,
     #[command(flatten)]
     by: By,
 }
 
-/// Releases.
+/// Releases a hold.
 pub(crate) async fn execute(args: UnholdArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let UnholdArgs { what, reason, by } = args;
-    let (written, (kind, mut name), by) = (what.queue_as_written(), what.named(), by.name());
+    let (target, by) = (what.target(), by.name());
     let store = database.open_to_write().await?;
-    match (store.unhold(kind, &name, &by, reason.as_deref()).await, written) {
-        (Err(HoldError::NotHeld { .. }), Some(written)) => {
-            name = written;
-            store.unhold(kind, &name, &by, reason.as_deref()).await?;
-        }
-        (released, _) => {
-            released?;
-        }
-    }
+    let (kind, name) = (target.kind(), target.unhold(&store, &by, reason.as_deref()).await?);
     output.write(&json!({ "kind": kind, "name": name, "held": false, "released_by": by }), || {
-        format!("{kind} {} is no longer held", one_line(&name))
+        format!("{kind} {} is no longer held", one_line(name))
     })
 }

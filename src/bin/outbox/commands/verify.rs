@@ -11,10 +11,10 @@ use crate::output::{self, Output, messages, one_line, progress};
 /// How to check.
 #[derive(Args, Debug)]
 pub(crate) struct VerifyArgs {
-    /// Most findings of each kind to list, 1 to 10000; all are counted
+    /// Maximum findings to list per kind, 1 to 10000; all are counted
     #[arg(long, value_name = "FINDINGS", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
-    /// How long dispatchers get to find by themselves what seems to be stuck, before it is a violation
+    /// Grace period for dispatchers to recover a stuck message before it counts as a violation
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = Span::any)]
     patience: Span,
 }
@@ -43,8 +43,8 @@ pub(crate) async fn execute(args: VerifyArgs, database: &DatabaseArgs, output: O
     output.write(&Document { ok: violations == 0, dead, report: &report }, || text(&report, dead))?;
     match violations {
         0 => Ok(()),
-        1 => Err(anyhow::anyhow!("1 violation: do what the report says")),
-        _ => Err(anyhow::anyhow!("{violations} violations: do what the report says")),
+        1 => Err(anyhow::anyhow!("1 violation: apply the remedies in the report")),
+        _ => Err(anyhow::anyhow!("{violations} violations: apply the remedies in the report")),
     }
 }
 
@@ -98,7 +98,7 @@ fn changes(QueueChanges { total, first, .. }: &QueueChanges) -> String {
 fn unsent(dead: i64) -> String {
     match dead {
         0 => String::new(),
-        _ => format!("\nnot sent: {dead} dead, and what waits behind them; see `outbox gates`"),
+        _ => format!("\nnot sent: {dead} dead, and the messages they block; see `outbox gates`"),
     }
 }
 
@@ -106,24 +106,27 @@ fn unsent(dead: i64) -> String {
 const fn remedy(finding: Finding) -> &'static str {
     match finding {
         Finding::OutOfOrder => {
-            "accepted by the queue behind a later message of its aggregate; ask its consumer whether it applied both"
+            "accepted by the destination after a later message of its aggregate; check whether the \
+             consumer applied both"
         }
         Finding::Overtaken => {
-            "not sent, and a later message is; inform its consumer, `outbox skip` it if it is dead, `outbox hold` its \
-             aggregate if it must not go any more"
+            "unsent, although a later message was sent; inform its consumer, `outbox skip` it if it is \
+             dead, `outbox hold` its \
+             aggregate if it must no longer be sent"
         }
         Finding::OrphanLease => {
-            "nobody takes it over; start a dispatcher, or see by `outbox check` why those that run take nothing"
+            "no dispatcher has reclaimed it; start one, or run `outbox check` to see why the running ones claim nothing"
         }
         Finding::StrandedHead => {
-            "parked with nothing in front of it; start a dispatcher, which makes it ready, or report it if one runs"
+            "parked although nothing blocks it; start a dispatcher to unpark it, or report a bug if one is running"
         }
         Finding::Late => {
-            "no violation: it was committed when a later message had been claimed; write by `outbox_enqueue`, or put the \
-             order guard around every INSERT (`outbox migrate --order-guard`)"
+            "not a violation: it was committed after a later message was claimed; use `outbox_enqueue`, \
+             or serialize INSERTs per aggregate (`outbox migrate --order-guard`)"
         }
         Finding::SentAgain => {
-            "no violation: it was sent more than once, and the first time may have been in order; its consumer may have a \
+            "not a violation: it was sent more than once, and the first time may have been in order; \
+             its consumer may have a \
              duplicate"
         }
     }

@@ -1,4 +1,4 @@
-//! How the program fails: one sentence on standard error, and an exit code that says whose turn it is.
+//! Failure reporting: one line on standard error, and an exit code.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -7,11 +7,12 @@ use clap::ValueEnum as _;
 use clap::error::ErrorKind;
 use ordered_outbox::{ConfigError, StoreError};
 
-use crate::errors::sentence::{safe, sentence, usage_sentence};
+use crate::errors::sentence::{safe, sentence};
+use crate::errors::usage::describe;
 use crate::output;
 use crate::output::log_format::LogFormat;
 
-/// Failed or refused.
+/// The command failed or was rejected.
 const FAILED: u8 = 1;
 /// The command line or the environment has to change.
 const BAD_USAGE: u8 = 2;
@@ -28,19 +29,19 @@ impl BadUsage {
     }
 }
 
-/// A start was refused, for every reason there is.
+/// Startup failed, with all problems found.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", problems.join("; "))]
-pub(crate) struct Refused {
+pub(crate) struct StartupFailed {
     /// Each is a sentence that names the remedy.
     pub(crate) problems: Vec<String>,
-    /// The command line and the environment are to blame for all of them.
+    /// All problems are usage errors.
     pub(crate) is_bad_usage: bool,
 }
 
 /// Reports an error and gives its exit code.
 pub(crate) fn report(error: &anyhow::Error, format: LogFormat) -> ExitCode {
-    if let Some(Refused { problems, is_bad_usage }) = error.downcast_ref() {
+    if let Some(StartupFailed { problems, is_bad_usage }) = error.downcast_ref() {
         for problem in problems {
             print(problem, format);
         }
@@ -54,21 +55,21 @@ pub(crate) fn report(error: &anyhow::Error, format: LogFormat) -> ExitCode {
 }
 
 /// Reports what `clap` found, or prints the help that was asked for.
-pub(crate) fn usage(error: &clap::Error) -> ExitCode {
+pub(crate) fn usage(error: &clap::Error, command: &str) -> ExitCode {
     if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
         return match error.print().map_err(output::closed) {
             Ok(()) | Err(None) => ExitCode::SUCCESS,
             Err(Some(_)) => ExitCode::from(FAILED),
         };
     }
-    // the command line was not understood, so only the raw arguments show how to answer
+    // Parsing failed, so the log format must come from the raw arguments.
     let arguments: Vec<_> = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
     let variable = std::env::var("OUTBOX_LOG_FORMAT").unwrap_or_default();
-    print(&usage_sentence(error), wanted_format(&arguments, &variable));
+    print(&describe(error, command), wanted_format(&arguments, &variable));
     ExitCode::from(BAD_USAGE)
 }
 
-/// As the whole command line would have it: the option, else the variable, else as results are written.
+/// The option takes precedence over the variable, and the variable over `--json`.
 fn wanted_format(arguments: &[String], variable: &str) -> LogFormat {
     let read = |name: &str| LogFormat::from_str(name.trim(), true).ok();
     let behind = arguments.iter().skip_while(|argument| *argument != "--log-format").nth(1);
@@ -85,6 +86,6 @@ fn print(sentence: &str, format: LogFormat) {
         LogFormat::Json => serde_json::json!({ "error": sentence }).to_string(),
         LogFormat::Human => format!("outbox: {sentence}"),
     };
-    // when standard error is closed there is nobody left to report to; the exit code still speaks
+    // If standard error is closed, only the exit code reports the failure.
     writeln!(io::stderr(), "{line}").ok();
 }

@@ -17,7 +17,7 @@ impl Filter {
         if parts.is_empty() {
             parts.push("info".to_owned());
         } else if parts.iter().all(|part| level(part).is_none()) {
-            // whoever asks for more of one part, or misspells its name, does not mean to miss an error of the others
+            // whoever asks to set a level per module, or misspells its name, does not mean to miss an error of the others
             parts.insert(0, "error".to_owned());
         }
         Ok(Self { parts })
@@ -46,11 +46,11 @@ fn read_part(part: &str) -> Result<String, String> {
     match part.split_once('=') {
         Some((name, "")) => Ok(format!("{}=trace", target(name))),
         Some((name, wanted)) => {
-            let level = level(wanted.trim()).ok_or_else(|| format!("`{}` is no level", wanted.trim()))?;
+            let level = level(wanted.trim()).ok_or_else(|| format!("`{}` is not a log level", wanted.trim()))?;
             Ok(format!("{}={level}", target(name)))
         }
         None if is_known(&target(part)) => Ok(format!("{}=trace", target(part))),
-        None => Err(format!("`{part}` is no level")),
+        None => Err(format!("`{part}` is not a log level")),
     }
 }
 
@@ -135,7 +135,7 @@ mod tests {
             ("a=b=c", "b=c"),
             ("ordered_outbox:debug", "ordered_outbox:debug"),
         ] {
-            assert_eq!(Filter::read(text), Err(format!("`{word}` is no level")), "{text:?}");
+            assert_eq!(Filter::read(text), Err(format!("`{word}` is not a log level")), "{text:?}");
         }
     }
 }

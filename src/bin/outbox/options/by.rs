@@ -1,13 +1,13 @@
-//! Who answers.
+//! The operator's name.
 
 use clap::Args;
 
 use crate::options::values::name;
 
-/// For the record.
+/// For the audit log.
 #[derive(Args, Debug)]
 pub(crate) struct By {
-    /// Who answers, for the record; by default the user of the operating system
+    /// Operator name for the audit log [default: the operating system user]
     #[arg(long, env = "OUTBOX_BY", hide_env_values = true, value_name = "NAME", value_parser = name)]
     by: Option<String>,
 }

@@ -21,14 +21,16 @@ const CONNECTIONS: u32 = 1;
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct DatabaseArgs {
-    /// File that holds the database URL, for example a mounted secret; goes before `DATABASE_URL`
+    /// File containing the database URL, for example a mounted secret; takes precedence over
+    /// `DATABASE_URL`
     #[arg(long, global = true, env = "DATABASE_URL_FILE", hide_env_values = true, value_name = "PATH")]
     database_url_file: Option<OsString>,
-    /// How to log in to the database: `password`, with that of the URL, or `rds-iam`, with a token signed by the AWS credentials
-    #[arg(long, global = true, env = "OUTBOX_DATABASE_AUTH", hide_env_values = true, value_name = "WAY")]
+    /// Database authentication: `password` (from the URL) or `rds-iam` (a token signed with the AWS
+    /// credentials)
+    #[arg(long, global = true, env = "OUTBOX_DATABASE_AUTH", hide_env_values = true, value_name = "METHOD")]
     #[arg(value_parser = Auth::parse, default_value = "password")]
     database_auth: Auth,
-    /// The schema that the outbox is in; goes before `?schema=` in the URL and the role's `search_path`
+    /// Schema of the outbox; takes precedence over `?schema=` in the URL and the role's `search_path`
     #[arg(long, global = true, env = "OUTBOX_SCHEMA", hide_env_values = true, value_name = "SCHEMA")]
     schema: Option<String>,
 }
@@ -46,7 +48,7 @@ impl Auth {
             // a set but empty variable is how a compose file says "not set"
             "password" | "" => Ok(Self::Password),
             "rds-iam" => Ok(Self::RdsIam),
-            _ => Err("write `password` or `rds-iam`"),
+            _ => Err("expected `password` or `rds-iam`"),
         }
     }
 }
@@ -62,14 +64,14 @@ impl DatabaseArgs {
             if let Some(missing) = surroundings.missing() {
                 anyhow::bail!(missing);
             }
-            // people have several databases, and several windows
+            // Show which database this terminal is connected to.
             writeln!(io::stderr(), "outbox: {}", one_line(&surroundings.place())).ok();
         }
         checked?;
         Ok(store)
     }
 
-    /// The same, to write into it: not a server that only reads.
+    /// Like `open`, but rejects a read-only server.
     pub(crate) async fn open_to_write(&self) -> anyhow::Result<Store> {
         let store = self.open_unchecked().await?;
         store.check_writable().await?;
@@ -82,7 +84,7 @@ impl DatabaseArgs {
         Ok(Store::log_in_by(self.login()?, CONNECTIONS).await?)
     }
 
-    /// How to get there. Files are read again, and tokens are signed anew, whenever the server wants another login.
+    /// The credentials. Files are reread and tokens signed again when the server requires new ones.
     pub(crate) fn login(&self) -> anyhow::Result<Login> {
         self.url()?;
         let args = self.clone();
@@ -112,8 +114,8 @@ impl DatabaseArgs {
                 Err(BadUsage::new("DATABASE_URL is not UTF-8: set it again").into())
             }
             _ => Err(BadUsage::new(
-                "DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or name a file that \
-                 holds it by --database-url-file",
+                "DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or use \
+                 --database-url-file",
             )
             .into()),
         }

@@ -17,16 +17,18 @@ use crate::options::values::{boolean, name, number};
 /// What a dispatcher needs to know.
 #[derive(Args, Debug)]
 pub(crate) struct DispatchArgs {
-    /// Prefix of every deduplication id [default: the stored source, see `outbox source`]
+    /// Name of this outbox, the prefix of every deduplication id [default: the stored name, see `outbox
+    /// source`]
     #[arg(long, env = "OUTBOX_SOURCE", hide_env_values = true, value_name = "NAME", value_parser = name)]
     source: Option<String>,
-    /// Most database connections: one claims, one writes results, and maintenance needs one
+    /// Maximum database connections; at least 3, for claims, results and maintenance
     #[arg(long, value_name = "CONNECTIONS", default_value_t = 4, value_parser = clap::value_parser!(u32).range(3..=1_000))]
     database_connections: u32,
-    /// The database URL leads to a pooler in transaction mode, as PgBouncer: no prepared statements, no LISTEN
+    /// Connect through a transaction-mode pooler such as PgBouncer; disables prepared statements and
+    /// LISTEN
     #[arg(long, env = "OUTBOX_PGBOUNCER", hide_env_values = true, action = clap::ArgAction::SetTrue, value_parser = boolean)]
     pgbouncer: bool,
-    /// Messages a second that the busiest queue or topic is expected to get, to be checked against its throughput limit
+    /// Expected messages per second to the busiest queue or topic, checked against its throughput limit
     #[arg(long, env = "OUTBOX_EXPECTED_RATE", hide_env_values = true, value_name = "MESSAGES", value_parser = number)]
     expected_rate: Option<u32>,
     /// Send attributes to topics in a form that filter policies do not drop: values with quotes, backslashes,
@@ -61,7 +63,7 @@ pub(crate) struct Ready {
 
 /// What the command line and the environment say, before anybody is asked.
 #[derive(Clone)]
-pub(crate) struct Asked {
+pub(crate) struct Setup {
     /// What is wrong with it.
     checks: Vec<Check>,
     pub(crate) config: DispatcherConfig,
@@ -75,7 +77,7 @@ pub(crate) struct Asked {
 
 impl DispatchArgs {
     /// Checks the command line and the environment alone.
-    pub(crate) fn read(self, database: &DatabaseArgs) -> Asked {
+    pub(crate) fn read(self, database: &DatabaseArgs) -> Setup {
         let mut config = self.settings.config();
         let mut checks = config.checks();
         let way = self.routing.way().map_err(|error| checks.push(problem("routes", error))).ok();
@@ -86,11 +88,11 @@ impl DispatchArgs {
         let login = database.login().map_err(|error| checks.push(problem("database URL", error))).ok();
         let login = login.map(|login| if self.pgbouncer { login.through_pooler() } else { login });
         let Self { source, database_connections, expected_rate, sns_safe_attributes, .. } = self;
-        Asked { checks, config, way, login, source, database_connections, expected_rate, sns_safe_attributes }
+        Setup { checks, config, way, login, source, database_connections, expected_rate, sns_safe_attributes }
     }
 }
 
-impl Asked {
+impl Setup {
     /// How many problems there are already.
     pub(crate) fn problems(&self) -> usize {
         self.checks.iter().filter(|check| check.state == State::Problem).count()
@@ -153,8 +155,9 @@ impl Asked {
         let is_pooled = store.is_pooled();
         let mut checks = Vec::new();
         if is_pooled {
-            let finding = "new messages and answers are found by polls alone, since a pooler in transaction mode passes no notifications on: \
-                           connect to PostgreSQL itself to be woken by them";
+            let finding = "new messages and operator actions are found only by polling, because a \
+                pooler in transaction mode does not forward notifications: connect directly to \
+                PostgreSQL to receive them";
             checks.push(Check::new("pooler", State::Warning, finding));
         }
         checks.extend(store.checks().await);

@@ -19,10 +19,11 @@ pub(crate) struct FilterArgs {
     /// Gates whose dead message is of this event type
     #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = name)]
     event_type: Option<String>,
-    /// Gates whose error has this fingerprint: the eight digits that `outbox gates` prints, or its text
+    /// Gates with this error fingerprint (the error without ids, numbers and quoted strings): its text,
+    /// or the 8-digit key from `outbox gates`
     #[arg(long, help_heading = FILTERS, value_name = "FINGERPRINT", value_parser = name)]
     fingerprint: Option<String>,
-    /// Gates whose dead message was written longer ago than this, for example 2h
+    /// Gates whose dead message is older than this, for example 2h
     #[arg(long, help_heading = FILTERS, value_name = "DURATION", value_parser = Span::any)]
     older_than: Option<Span>,
 }

@@ -30,7 +30,7 @@ fn read(what: &str, path: &Path) -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     input.take(MAX_BYTES + 1).read_to_end(&mut bytes).with_context(cannot_read)?;
     if bytes.len() as u64 > MAX_BYTES {
-        bail!("the {what} in {place} is longer than {} MiB: SQS takes 1 MiB", MAX_BYTES >> 20);
+        bail!("the {what} in {place} is longer than {} MiB: the SQS limit is 1 MiB", MAX_BYTES >> 20);
     }
     let text = decoded(&bytes).map_err(|reason| anyhow!("the {what} in {place} {reason}"))?;
     Ok(text.to_owned())

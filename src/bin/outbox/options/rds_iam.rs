@@ -1,4 +1,4 @@
-//! The password of a login that Amazon RDS knows by its AWS identity: a signed request that is never sent.
+//! RDS IAM authentication: the password is a presigned request.
 
 use std::time::{Duration, SystemTime};
 
@@ -7,15 +7,16 @@ use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{SignableBody, SignableRequest, SignatureLocation, SigningSettings, sign};
 use aws_sigv4::sign::v4::SigningParams;
 use ordered_outbox::publisher::sqs::{SqsError, identity};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// For how long RDS takes a token, which is asked for at login only: a connection outlives it.
+/// Token lifetime. RDS checks it only when a connection is opened.
 const VALID: Duration = Duration::from_mins(15);
 
 /// A password for `user` at this RDS endpoint, by the credentials of the AWS default chain.
 ///
 /// `host` has to be the name that RDS gave the endpoint: it is part of what is signed.
 pub(crate) async fn token(host: &str, port: u16, user: &str) -> anyhow::Result<String> {
-    // RDS writes them so, and people may not
+    // RDS endpoint names are lowercase.
     let host = host.to_ascii_lowercase();
     let (credentials, configured) = identity().await?;
     let region = region(&host).map(str::to_owned).or(configured).ok_or(SqsError::NoRegion)?;
@@ -53,7 +54,7 @@ fn signed(
     let url = format!("https://{token}");
     let request = SignableRequest::new("GET", &url, std::iter::empty(), SignableBody::empty());
     let signature = request.and_then(|request| sign(request, &params)).map_err(|_| {
-        anyhow!("database host {host:?} cannot be signed for RDS: give the endpoint's name as RDS shows it")
+        anyhow!("database host {host:?} cannot be signed for RDS: use the endpoint hostname that RDS shows")
     })?;
     for (name, value) in signature.output().params() {
         token.extend(["&", name, "=", &escaped(value)]);
@@ -61,13 +62,10 @@ fn signed(
     Ok(token)
 }
 
-/// As AWS asks for it: all but letters, digits and four signs.
+/// Percent-encodes everything but the unreserved characters of RFC 3986, as AWS requires.
 fn escaped(text: &str) -> String {
-    let escape = |byte: u8| match byte {
-        b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(escape).collect()
+    const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, ENCODED).to_string()
 }
 
 #[cfg(test)]
@@ -149,7 +147,7 @@ mod tests {
         let error = signed(credentials, "eu-west-1", SystemTime::UNIX_EPOCH, "/run/postgresql", 5432, "x").unwrap_err();
         assert_eq!(
             error.to_string(),
-            "database host \"/run/postgresql\" cannot be signed for RDS: give the endpoint's name as RDS shows it"
+            "database host \"/run/postgresql\" cannot be signed for RDS: use the endpoint hostname that RDS shows"
         );
     }
 }

@@ -11,18 +11,19 @@ use crate::options::values::bare;
 
 /// Which queue or topic a message goes to.
 #[derive(Args, Debug)]
-#[command(next_help_heading = "Queues and topics (choose one way)")]
+#[command(next_help_heading = "Queues and topics (choose one)")]
 pub(crate) struct RoutingArgs {
-    /// Send every message to this SQS FIFO queue, or to the SNS FIFO topic of this ARN
+    /// Send all messages to this SQS FIFO queue URL or SNS FIFO topic ARN
     #[arg(long, visible_alias = "topic-arn", value_name = "URL", env = "OUTBOX_QUEUE_URL", hide_env_values = true)]
     #[arg(value_parser = place)]
     queue_url: Option<String>,
-    /// Send messages of this aggregate type to this SQS FIFO queue, or to the SNS FIFO topic of this ARN; repeat it, or separate by commas
+    /// Route an aggregate type to an SQS FIFO queue URL or SNS FIFO topic ARN; repeatable or
+    /// comma-separated
     #[arg(long, value_name = "AGGREGATE_TYPE=URL", env = "OUTBOX_ROUTES", hide_env_values = true)]
     #[arg(value_parser = routes)]
     route: Vec<Few>,
-    /// For tests and laptops: write each message as a line of JSON to `stdout` or to the end of a file. It counts as sent, and no queue
-    /// gets it
+    /// For development and tests: append messages as JSON lines to `stdout` or a file. They count as
+    /// sent, and reach no queue or topic
     #[arg(long, value_name = "stdout|FILE", value_parser = to)]
     to: Option<To>,
 }
@@ -48,9 +49,9 @@ impl RoutingArgs {
     /// The way, if exactly one was chosen.
     pub(crate) fn way(self) -> Result<Way, BadUsage> {
         match self.to {
-            Some(_) if self.queue_url.is_some() || !self.route.is_empty() => Err(BadUsage::new(
-                "--to writes messages in place of sending them to a queue: leave out --queue-url and --route, or leave out --to",
-            )),
+            Some(_) if self.queue_url.is_some() || !self.route.is_empty() => {
+                Err(BadUsage::new("--to replaces queues and topics: remove either --to, or --queue-url and --route"))
+            }
             Some(to) => Ok(Way::Lines(to)),
             None => self.routes().map(Way::Routes),
         }
@@ -70,10 +71,11 @@ impl RoutingArgs {
             (Some(url), true) => Ok(Routes::All(url)),
             (None, false) => Ok(Routes::ByAggregateType(routes)),
             (None, true) => Err(BadUsage::new(
-                "no queue is given: name one for all messages by --queue-url, or one per aggregate type by --route",
+                "no destination is set: use --queue-url or --topic-arn for all messages, or --route per aggregate type",
             )),
             (Some(_), false) => Err(BadUsage::new(
-                "--queue-url and --route are both given (OUTBOX_QUEUE_URL and OUTBOX_ROUTES count too): keep one of them",
+                "--queue-url and --route are both given (OUTBOX_QUEUE_URL and OUTBOX_ROUTES count too): \
+                 keep one of them",
             )),
         }
     }
@@ -81,7 +83,7 @@ impl RoutingArgs {
 
 fn to(text: &str) -> Result<To, String> {
     match bare(text) {
-        "" => Err("write `stdout`, or name a file".to_owned()),
+        "" => Err("expected `stdout` or a file path".to_owned()),
         "stdout" | "-" => Ok(To::Stdout),
         path => Ok(To::File(path.into())),
     }
@@ -95,8 +97,7 @@ fn place(text: &str) -> Result<String, String> {
     if text.is_empty() || is_place && !is_arn_of_queue(place) {
         return Ok(place.to_owned());
     }
-    Err("give the queue's URL, as `aws sqs get-queue-url` prints it, or the topic's ARN, as `aws sns list-topics` does"
-        .to_owned())
+    Err("expected a queue URL (see `aws sqs get-queue-url`) or a topic ARN (see `aws sns list-topics`)".to_owned())
 }
 
 /// Whether this is what a queue is called in policies.
@@ -113,7 +114,7 @@ fn route(text: &str) -> Result<(String, String), String> {
     let (aggregate_type, url) = (bare(aggregate_type), bare(url));
     if aggregate_type.is_empty() || url.is_empty() {
         return Err(
-            "write it as AGGREGATE_TYPE=URL, for example order=https://sqs.eu-west-1.amazonaws.com/123/orders.fifo"
+            "expected AGGREGATE_TYPE=URL, for example order=https://sqs.eu-west-1.amazonaws.com/123/orders.fifo"
                 .to_owned(),
         );
     }

@@ -1,4 +1,4 @@
-//! The dispatcher's settings, as the command line says them. Defaults are the library's.
+//! Dispatcher settings on the command line. Defaults come from the library.
 
 use clap::Args;
 use ordered_outbox::DispatcherConfig;
@@ -16,78 +16,82 @@ fn default<T>(setting: impl FnOnce(DispatcherConfig) -> T) -> T {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Dispatching (durations like 500ms, 60s, 15m, 24h)")]
 pub(crate) struct SettingsArgs {
-    /// Name in `lease_owner`, for people [default: HOSTNAME-PID]
+    /// Dispatcher name, stored in `lease_owner` for diagnosis [default: HOSTNAME-PID]
     #[arg(long, env = "OUTBOX_OWNER", hide_env_values = true, value_name = "NAME", value_parser = name)]
     owner: Option<String>,
-    /// How long claimed messages are this dispatcher's, 2s to 150s
+    /// How long claimed messages are reserved for this dispatcher, 2s to 150s
     #[arg(long, env = "OUTBOX_LEASE", hide_env_values = true, value_name = "DURATION", allow_hyphen_values = true)]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.lease)))]
     lease: Span,
-    /// How long a publish request may take; at most half of the lease
+    /// Timeout of a publish request; at most half the lease
     #[arg(long, env = "OUTBOX_PUBLISH_TIMEOUT", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.publish_timeout)), allow_hyphen_values = true)]
     pub(crate) publish_timeout: Span,
-    /// Most messages of one claim, 1 to 10000
+    /// Maximum messages per claim, 1 to 10000
     #[arg(long, env = "OUTBOX_BATCH_SIZE", hide_env_values = true, value_name = "MESSAGES")]
     #[arg(value_parser = number, default_value_t = default(|c| c.batch_size))]
     batch_size: u32,
-    /// Most bytes of payload and headers in one claim; twice as many are held at most
+    /// Maximum bytes of payload and headers per claim; up to twice this is kept in memory
     #[arg(long, env = "OUTBOX_BATCH_BYTES", hide_env_values = true, value_name = "BYTES")]
     #[arg(value_parser = number, default_value_t = default(|c| c.batch_bytes))]
     batch_bytes: u32,
-    /// Most messages of one aggregate in one claim; they are sent in order
+    /// Maximum messages of one aggregate per claim; they are sent in order
     #[arg(long, env = "OUTBOX_RUN_LENGTH", hide_env_values = true, value_name = "MESSAGES")]
     #[arg(value_parser = number, default_value_t = default(|c| c.run_length))]
     run_length: u32,
-    /// Most messages of one aggregate in one request, 1 to 10; 1 keeps strict order, more risks gaps in it
+    /// Maximum messages of one aggregate per request, 1 to 10; above 1, a partial failure can break the
+    /// order
     #[arg(long, env = "OUTBOX_GROUP_BATCHING", hide_env_values = true, value_name = "MESSAGES")]
     #[arg(value_parser = number, default_value_t = default(|c| c.group_batching))]
     group_batching: u32,
-    /// Most publish requests in flight
+    /// Maximum publish requests in flight
     #[arg(long, env = "OUTBOX_CONCURRENCY", hide_env_values = true, value_name = "REQUESTS")]
     #[arg(value_parser = number, default_value_t = default(|c| c.concurrency))]
     concurrency: u32,
-    /// Longest time between two searches for due messages when there were none
+    /// Maximum interval between polls when idle
     #[arg(long, env = "OUTBOX_POLL_INTERVAL", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.poll_interval)), allow_hyphen_values = true)]
     poll_interval: Span,
-    /// Whether PostgreSQL notifies of new messages and answers at once; `false`: they are found by polls alone
+    /// Use LISTEN/NOTIFY to pick up new messages and operator actions immediately; `false` only polls
     #[arg(long, env = "OUTBOX_WAKE_UP", hide_env_values = true, value_name = "BOOLEAN")]
     #[arg(action = clap::ArgAction::Set, value_parser = boolean, default_value_t = default(|c| c.wake_up))]
     wake_up: bool,
-    /// Attempts after which a failing message is dead
+    /// Maximum attempts before a failing message is marked dead
     #[arg(long, env = "OUTBOX_MAX_ATTEMPTS", hide_env_values = true, value_name = "ATTEMPTS")]
     #[arg(value_parser = number, default_value_t = default(|c| c.patience.max_attempts))]
     max_attempts: u32,
-    /// Longest wait after the first attempt, doubled by each further one
+    /// Base of the retry backoff: the wait after attempt n is random, up to base * 2^n, so the first is
+    /// up to twice the base
     #[arg(long, env = "OUTBOX_BACKOFF_BASE", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.patience.backoff.base)), allow_hyphen_values = true)]
     backoff_base: Span,
-    /// Longest wait between two attempts
+    /// Maximum wait between attempts
     #[arg(long, env = "OUTBOX_BACKOFF_CAP", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.patience.backoff.cap)), allow_hyphen_values = true)]
     backoff_cap: Span,
-    /// Age after which a deferred message is dead
+    /// Age after which a message that the publisher defers is marked dead
     #[arg(long, env = "OUTBOX_MAX_DEFER_AGE", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.patience.max_defer_age)), allow_hyphen_values = true)]
     max_defer_age: Span,
-    /// Longest pause before a destination that is down is tried again, doubled by each failed try
+    /// Circuit breaker: maximum wait before the first probe of an unavailable queue or topic; doubles
+    /// after each failed probe
     #[arg(long, env = "OUTBOX_BREAKER_BASE", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.breaker.base)), allow_hyphen_values = true)]
     breaker_base: Span,
-    /// Longest pause between two tries of a destination that is down
+    /// Circuit breaker: maximum wait between probes
     #[arg(long, env = "OUTBOX_BREAKER_CAP", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.breaker.cap)), allow_hyphen_values = true)]
     breaker_cap: Span,
-    /// How often metrics of the table are sampled, by all dispatchers of an outbox together
+    /// Interval between samples of the table's metrics, shared by all dispatchers of an outbox
     #[arg(long, env = "OUTBOX_SAMPLE_INTERVAL", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.sample_interval)), allow_hyphen_values = true)]
     sample_interval: Span,
-    /// Delete messages that have been done for longer than this, at least 5m, for example 7d [default: keep them]
+    /// Delete messages sent or skipped longer ago than this, for example 7d; at least 5m [default: keep
+    /// them]
     #[arg(long, env = "OUTBOX_RETENTION", hide_env_values = true, value_name = "DURATION", allow_hyphen_values = true)]
     #[arg(value_parser = Span::positive)]
     retention: Option<Span>,
-    /// How long a stop waits for requests in flight and for the database
+    /// How long shutdown waits for in-flight requests and the database
     #[arg(long, env = "OUTBOX_SHUTDOWN_GRACE", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::any, default_value_t = Span(default(|c| c.shutdown_grace)), allow_hyphen_values = true)]
     shutdown_grace: Span,
@@ -120,7 +124,7 @@ impl SettingsArgs {
     }
 }
 
-/// Shows people which process of which machine holds a lease.
+/// Identifies the host and process that own a lease.
 fn default_owner() -> String {
     // shells know HOSTNAME but seldom export it
     let host = std::env::var("HOSTNAME").or_else(|_| std::fs::read_to_string("/proc/sys/kernel/hostname"));

@@ -1,4 +1,4 @@
-//! Which dead messages are answered: one, or those that filters match.
+//! The messages to resolve: one by id, or many by filter.
 
 use clap::Args;
 use ordered_outbox::MessageId;
@@ -22,19 +22,19 @@ pub(crate) struct Target {
 /// The options of [`FilterArgs`].
 pub(crate) const FILTERS: [&str; 5] = ["aggregate", "aggregate_type", "event_type", "fingerprint", "older_than"];
 
-// said of each option: of a whole struct it would hold for what a command has behind it, too
-const MANY: &str = "Many at once";
+// Set per option: a heading on the struct would also apply to the options after it.
+const MANY: &str = "Bulk actions";
 
-/// How many are answered at once.
+/// Options of a bulk action.
 #[derive(Args, Debug)]
 pub(crate) struct Bulk {
-    /// Report what would be answered, and change nothing
+    /// Show what would be resolved, without changing anything
     #[arg(long, help_heading = MANY)]
     pub(crate) dry_run: bool,
-    /// Answer all that the filters match without asking
+    /// Skip the confirmation prompt
     #[arg(long, help_heading = MANY)]
     pub(crate) yes: bool,
-    /// Most messages to answer in a second, so that a recovery is no stampede
+    /// Maximum messages to resolve per second, to avoid a load spike
     #[arg(long, help_heading = MANY, value_name = "MESSAGES/s", value_parser = Rate::parse, default_value = "100/s")]
     pub(crate) rate: Rate,
 }

@@ -16,11 +16,11 @@ pub(crate) fn without_mark(bytes: &[u8]) -> &[u8] {
 pub(crate) fn decoded(bytes: &[u8]) -> Result<&str, String> {
     let bytes = without_mark(bytes);
     if let Some((_, by)) = COMPRESSED.iter().find(|(begin, _)| bytes.starts_with(begin)) {
-        return Err(format!("is compressed by {by}: unpack it first"));
+        return Err(format!("is compressed with {by}: decompress it first"));
     }
     // its own mark, or a letter whose other half is zero
     if let [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [0, _, ..] | [_, 0, ..] = bytes {
-        return Err("is UTF-16, as Windows saves it: save it as UTF-8".to_owned());
+        return Err("is UTF-16: save it as UTF-8".to_owned());
     }
     std::str::from_utf8(bytes)
         .map_err(|error| format!("is not UTF-8 from byte {} on: save it as UTF-8", error.valid_up_to() + 1))

@@ -28,7 +28,7 @@ fn only_url(text: &str) -> Result<&str, &'static str> {
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     let line = lines.next().ok_or("is empty: write the database URL into it")?;
     if lines.next().is_some() {
-        return Err("has more than one line: leave nothing but the database URL in it");
+        return Err("has more than one line: it must contain only the database URL");
     }
     let setting = line.strip_prefix("export ").unwrap_or(line).trim_start().strip_prefix("DATABASE_URL");
     let value = setting.and_then(|rest| rest.trim_start().strip_prefix('='));

@@ -1,12 +1,11 @@
 //! Values of options: durations, ids, names.
 
 use std::fmt;
-use std::num::NonZeroUsize;
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use ordered_outbox::MessageId;
-use ordered_outbox::publisher::Destination;
 
 /// Longer than anything sensible, and far inside PostgreSQL's range of dates.
 const LONGEST: Duration = Duration::from_hours(100 * 365 * 24);
@@ -21,7 +20,7 @@ const UNITS: [(&str, u128); 6] = [
     ("ns", 1),
 ];
 
-/// A duration as people write it, for example `500ms`, `60s` or `7d`.
+/// A duration such as `500ms`, `60s` or `7d`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Span(pub(crate) Duration);
 
@@ -39,16 +38,16 @@ impl Span {
     /// Any duration, zero included.
     pub(crate) fn any(text: &str) -> Result<Self, String> {
         let text = bare(text);
-        // the parser's months; whoever deletes by age must not wait for the wrong ones
+        // humantime reads `M` as months, but the user may mean minutes.
         if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
             return Err(
                 "`M` could be minutes or months: write minutes as 5m, and months as days, for example 150d".to_owned()
             );
         }
         let duration = humantime::parse_duration(text)
-            .map_err(|_| "write a number and a unit, for example 500ms, 60s, 15m, 12h or 7d".to_owned())?;
+            .map_err(|_| "expected a number and a unit, for example 500ms, 60s, 15m, 12h or 7d".to_owned())?;
         if duration > LONGEST {
-            return Err("choose 100 years or less".to_owned());
+            return Err("must be at most 100 years".to_owned());
         }
         Ok(Self(duration))
     }
@@ -56,34 +55,29 @@ impl Span {
     /// A duration that is not zero.
     pub(crate) fn positive(text: &str) -> Result<Self, String> {
         match Self::any(text)? {
-            Self(Duration::ZERO) => Err("choose more than zero".to_owned()),
+            Self(Duration::ZERO) => Err("must be greater than zero".to_owned()),
             span => Ok(span),
         }
     }
 }
 
-/// So many messages in a second, written `100/s`.
+/// Messages per second, written `100/s`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Rate(u32);
+pub(crate) struct Rate(NonZeroU32);
 
 impl Rate {
     /// A whole number from 1, with or without `/s`.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let text = bare(text);
-        let number = text.strip_suffix("/s").unwrap_or(text).parse();
+        let number = text.strip_suffix("/s").unwrap_or(text).parse::<NonZeroU32>();
         match number {
-            Ok(rate @ 1..=1_000_000) => Ok(Self(rate)),
-            _ => Err("write messages in a second from 1/s to 1000000/s, for example 100/s".to_owned()),
+            Ok(rate) if rate.get() <= 1_000_000 => Ok(Self(rate)),
+            _ => Err("expected a rate from 1/s to 1000000/s, for example 100/s".to_owned()),
         }
     }
 
-    pub(crate) const fn per_second(self) -> usize {
-        self.0 as usize
-    }
-
-    /// The time from one turn to the next, of so many messages each.
-    pub(crate) fn every(self, messages: NonZeroUsize) -> Duration {
-        Duration::from_secs_f64(messages.get() as f64 / f64::from(self.0))
+    pub(crate) const fn per_second(self) -> NonZeroU32 {
+        self.0
     }
 }
 
@@ -97,62 +91,50 @@ impl fmt::Display for Rate {
 pub(crate) fn message_id(text: &str) -> Result<MessageId, String> {
     match bare(text).parse::<MessageId>() {
         Ok(id) if id > 0 => Ok(id),
-        _ => Err(
-            "a message id is a whole number from 1; `outbox gates --aggregate ID` shows that of an aggregate's gate"
-                .to_owned(),
-        ),
+        _ => Err("a message id is a positive integer; find an aggregate's gate with `outbox gates --aggregate ID`"
+            .to_owned()),
     }
 }
 
-/// The text without blanks and quotes around it. A shell takes quotes away, and many that read a file of variables do not.
+/// Strips surrounding whitespace and quotes. Unlike a shell, many env file readers keep quotes.
 pub(crate) fn bare(text: &str) -> &str {
     let text = text.trim();
     let between = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote).filter(|inner| !inner.contains(quote));
     between('"').or_else(|| between('\'')).map_or(text, str::trim)
 }
 
-/// A name, of which blanks and quotes around it are no part.
+/// A name, without surrounding whitespace and quotes.
 pub(crate) fn name(text: &str) -> Result<String, String> {
     not_blank(bare(text))
 }
 
-/// Yes or no, as people and other programs write it.
+/// A boolean in any common spelling.
 pub(crate) fn boolean(text: &str) -> Result<bool, String> {
     match bare(text).to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "1" => Ok(true),
         "false" | "no" | "off" | "0" => Ok(false),
-        _ => Err("write true or false".to_owned()),
+        _ => Err("expected true or false".to_owned()),
     }
 }
 
-/// How many of something.
+/// A count.
 pub(crate) fn number(text: &str) -> Result<u32, String> {
-    bare(text).parse().map_err(|_| format!("write a whole number from 0 to {}", u32::MAX))
+    bare(text).parse().map_err(|_| format!("expected an integer from 0 to {}", u32::MAX))
 }
 
-/// Text that says something.
+/// A string that is not empty or all whitespace.
 pub(crate) fn not_blank(text: &str) -> Result<String, String> {
     if text.trim().is_empty() {
-        return Err("it is empty: write at least one word".to_owned());
+        return Err("must not be empty".to_owned());
     }
     Ok(text.to_owned())
-}
-
-/// The name of a queue, which is the last part of its URL or ARN; of a topic, which has `sns:` in front.
-pub(crate) fn queue_name(text: &str) -> Result<String, String> {
-    let text = name(text)?;
-    let place = Destination::new(text.trim_end_matches('/'));
-    if place.label().starts_with("sns:") {
-        return Ok(place.label().to_owned());
-    }
-    not_blank(place.label().rsplit(':').next().unwrap_or_default())
 }
 
 /// `NAME=VALUE`, split at the first `=`.
 pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !bare(name).is_empty() => Ok((bare(name).to_owned(), value.to_owned())),
-        _ => Err("write it as NAME=VALUE".to_owned()),
+        _ => Err("expected NAME=VALUE".to_owned()),
     }
 }
 
@@ -161,7 +143,7 @@ pub(crate) fn time(text: &str) -> Result<DateTime<Utc>, String> {
     let text = bare(text);
     let as_psql_prints_it = |_| DateTime::parse_from_str(text, "%Y-%m-%d %H:%M:%S%.f%#z").map(|time| time.to_utc());
     let time = text.parse().or_else(as_psql_prints_it);
-    time.map_err(|_| "write it with its offset from UTC, as 2027-01-31T08:00:00Z".to_owned())
+    time.map_err(|_| "include the UTC offset, for example 2027-01-31T08:00:00Z".to_owned())
 }
 
 #[cfg(test)]
@@ -186,7 +168,7 @@ mod tests {
     #[test]
     fn a_value_is_read_from_a_file_of_variables_that_keeps_its_quotes() {
         assert_eq!(Span::any("\"90s\""), Ok(Span(Duration::from_secs(90))));
-        assert_eq!(Rate::parse("'100/s'"), Ok(Rate(100)));
+        assert_eq!(Rate::parse("'100/s'"), Ok(Rate(NonZeroU32::new(100).unwrap())));
         assert_eq!((number("\"100\""), message_id(" 7 ")), (Ok(100), Ok(7)));
         assert!(number("-1").is_err() && number("many").is_err());
     }
@@ -220,23 +202,6 @@ mod tests {
         }
         assert_eq!(Span::any("5m"), Ok(Span(Duration::from_mins(5))));
         assert_eq!(Span::any("2 months"), Span::any("60d 21h 7m 12s"));
-    }
-
-    #[test]
-    fn a_queue_is_named_by_its_name_its_url_or_its_arn() {
-        for text in [
-            "orders.fifo",
-            " orders.fifo ",
-            "https://sqs.eu-west-1.amazonaws.com/123456789012/orders.fifo",
-            "http://127.0.0.1:4566/000000000000/orders.fifo/",
-            "arn:aws:sqs:eu-west-1:123456789012:orders.fifo",
-        ] {
-            assert_eq!(queue_name(text), Ok("orders.fifo".to_owned()), "{text}");
-        }
-        for text in ["sns:orders.fifo", "arn:aws:sns:eu-west-1:123456789012:orders.fifo"] {
-            assert_eq!(queue_name(text), Ok("sns:orders.fifo".to_owned()), "{text}");
-        }
-        assert!(queue_name(" ").is_err() && queue_name("/").is_err());
     }
 
     proptest! {

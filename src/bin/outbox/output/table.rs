@@ -10,7 +10,7 @@ use super::text::shortened;
 const LEAST_CUT: usize = 20;
 
 /// Lines of a terminal that one long text may take.
-const MOST_LINES: usize = 8;
+const MAX_LINES: usize = 8;
 
 /// Columns apart by blanks, one line per row, so that `grep` and `awk` work on it.
 pub(crate) fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
@@ -70,7 +70,7 @@ fn wrap<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N
 /// The begin of a long text on a terminal, which it would flood; all of it anywhere else.
 pub(crate) fn excerpt(text: &str) -> String {
     match Table::new().width() {
-        Some(width) => shortened(text, MOST_LINES * usize::from(width)),
+        Some(width) => shortened(text, MAX_LINES * usize::from(width)),
         None => text.to_owned(),
     }
 }

@@ -17,10 +17,10 @@ pub(super) struct AssignArgs {
     /// The producer's source: a deduplication id without its last hyphen and number
     #[arg(long, value_name = "NAME", value_parser = name, required_unless_present = "none")]
     source: Option<String>,
-    /// Assign no marks: the consumer is new, or with --source, that source is new to it
+    /// Assign no high-water marks: the consumer is new, or with --source, that source is new to it
     #[arg(long)]
     none: bool,
-    /// Why, for the audit trail
+    /// Reason, for the audit log
     #[arg(long, value_name = "TEXT", value_parser = not_blank)]
     reason: String,
     #[command(flatten)]

@@ -29,7 +29,7 @@ pub(super) async fn execute(args: AuditArgs, store: &Store, output: Output) -> a
 
 fn text(actions: &[AuditRecord], next_before: Option<i64>) -> String {
     if actions.is_empty() {
-        return "no actions on record".to_owned();
+        return "no audit entries".to_owned();
     }
     let rows = actions.iter().map(|record| {
         let (id, at) = (record.id.to_string(), record.acted_at.to_rfc3339_opts(SecondsFormat::Secs, true));

@@ -12,10 +12,10 @@ use crate::output::{Output, messages};
 
 #[derive(Args, Debug)]
 pub(super) struct ResolveArgs {
-    /// Entries as `outbox consumer late` lists them; all are resolved, or none
+    /// Entry numbers from `outbox consumer late`; resolved atomically
     #[arg(required = true, value_name = "ENTRY", value_parser = clap::value_parser!(i64).range(1..))]
     entries: Vec<i64>,
-    /// Why, for the audit trail
+    /// Reason, for the audit log
     #[arg(long, value_name = "TEXT", value_parser = not_blank)]
     reason: String,
     #[command(flatten)]

@@ -13,7 +13,7 @@ pub(super) struct RetentionArgs {
     /// The new retention for all consumers of this schema, for example `14d`
     #[arg(value_parser = Span::positive, requires = "reason")]
     duration: Option<Span>,
-    /// Why, for the audit trail
+    /// Reason, for the audit log
     #[arg(long, value_name = "TEXT", value_parser = not_blank, requires = "duration")]
     reason: Option<String>,
     #[command(flatten)]

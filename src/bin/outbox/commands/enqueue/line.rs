@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 
 use ordered_outbox::NewMessage;
+use ordered_outbox::operator::check_json;
 use serde_json::value::RawValue;
 
-use crate::options::json;
 use crate::options::text::decoded;
 use crate::options::values::time;
+use crate::output::shortened;
 
-/// What a line may hold.
+/// Longer keys are truncated in errors.
+const MAX_KEY_CHARS: usize = 64;
+
+/// The keys that a line may contain.
 const KEYS: [&str; 7] =
     ["aggregate_type", "aggregate_id", "event_type", "payload", "headers", "available_at", "ordered"];
 
@@ -20,9 +24,9 @@ type Members<'a> = BTreeMap<String, &'a RawValue>;
 pub(super) fn message(line: &[u8]) -> Result<NewMessage, String> {
     let line = decoded(line).map_err(|reason| format!("it {reason}"))?;
     let members: Members<'_> = serde_json::from_str(line).map_err(|error| explained(&error))?;
-    json::check(line).map_err(|reason| format!("it {reason}"))?;
+    check_json(line).map_err(|reason| format!("it {reason}"))?;
     if let Some(key) = members.keys().find(|key| !KEYS.contains(&key.as_str())) {
-        return Err(format!("the key `{}` is not known: use {}", json::shown(key), KEYS.join(", ")));
+        return Err(format!("the key `{}` is unknown: use {}", shortened(key, MAX_KEY_CHARS), KEYS.join(", ")));
     }
     let value = |key: &str| members.get(key).copied().ok_or_else(|| format!("the key `{key}` is missing"));
     let name = |key| text(key, value(key)?);
@@ -30,11 +34,11 @@ pub(super) fn message(line: &[u8]) -> Result<NewMessage, String> {
     let given = |key| members.get(key).map(|value| value.get()).filter(|value| *value != "null");
     let available_at = given("available_at").map(|value| {
         let value: String = serde_json::from_str(value).unwrap_or_default();
-        time(&value).map_err(|remedy| format!("`available_at` is no time: {remedy}"))
+        time(&value).map_err(|remedy| format!("`available_at` is not a timestamp: {remedy}"))
     });
     let ordered = given("ordered").map(|value| {
         serde_json::from_str(value)
-            .map_err(|_| "`ordered` is no boolean: write true or false, without quotes".to_owned())
+            .map_err(|_| "`ordered` is not a boolean: use true or false, without quotes".to_owned())
     });
     let message = NewMessage {
         aggregate_type: name("aggregate_type")?,
@@ -51,9 +55,9 @@ pub(super) fn message(line: &[u8]) -> Result<NewMessage, String> {
 
 fn headers(value: &str) -> Result<BTreeMap<String, String>, String> {
     let headers: Members<'_> = serde_json::from_str(value)
-        .map_err(|_| r#"`headers` is no object: write it as {"NAME": "TEXT"}"#.to_owned())?;
+        .map_err(|_| r#"`headers` is not an object: expected {"NAME": "VALUE"}"#.to_owned())?;
     let read = |(name, value): (String, _)| {
-        let value = text(&format!("headers.{}", json::shown(&name)), value)?;
+        let value = text(&format!("headers.{}", shortened(&name, MAX_KEY_CHARS)), value)?;
         Ok((name, value))
     };
     headers.into_iter().map(read).collect()
@@ -61,17 +65,17 @@ fn headers(value: &str) -> Result<BTreeMap<String, String>, String> {
 
 fn text(key: &str, value: &RawValue) -> Result<String, String> {
     let is_number = value.get().starts_with(|c: char| c == '-' || c.is_ascii_digit());
-    let what = if is_number { "a number" } else { "no text" };
-    serde_json::from_str(value.get()).map_err(|_| format!("`{key}` is {what}: write it as text, in quotes"))
+    let what = if is_number { "a number" } else { "not a string" };
+    serde_json::from_str(value.get()).map_err(|_| format!("`{key}` is {what}: use a quoted string"))
 }
 
 /// For `serde_json` every line is line 1.
 fn explained(error: &serde_json::Error) -> String {
     if error.is_data() {
-        return "it is JSON, and no object: write one JSON object a line".to_owned();
+        return "it is not a JSON object: write one JSON object per line".to_owned();
     }
     let text = error.to_string().replace(&format!(" at line {} column", error.line()), " at column");
-    format!("it is not JSON ({text}): write one JSON object a line")
+    format!("it is not JSON ({text}): write one JSON object per line")
 }
 
 #[cfg(test)]
@@ -106,23 +110,23 @@ mod tests {
     fn an_error_names_the_key_that_is_to_blame() {
         for (changes, expected) in [
             ("", "the key `payload` is missing"),
-            (r#","payload":1,"header":{}"#, "the key `header` is not known"),
-            (r#","payload":1,"headers":[]"#, "`headers` is no object"),
+            (r#","payload":1,"header":{}"#, "the key `header` is unknown"),
+            (r#","payload":1,"headers":[]"#, "`headers` is not an object"),
             (r#","payload":1,"headers":{"n":1}"#, "`headers.n` is a number"),
-            (r#","payload":1,"headers":{"n":true}"#, "`headers.n` is no text"),
+            (r#","payload":1,"headers":{"n":true}"#, "`headers.n` is not a string"),
             (
                 r#","payload":1,"available_at":"2026-12-01 09:30:00""#,
-                "`available_at` is no time: write it with its offset",
+                "`available_at` is not a timestamp: include the UTC offset",
             ),
-            (r#","payload":1,"available_at":1764581400"#, "`available_at` is no time"),
-            (r#","payload":1,"ordered":"no""#, "`ordered` is no boolean"),
-            (r#","payload":{"note":["\ud83c"]}"#, "it holds half a character at `note`"),
+            (r#","payload":1,"available_at":1764581400"#, "`available_at` is not a timestamp"),
+            (r#","payload":1,"ordered":"no""#, "`ordered` is not a boolean"),
+            (r#","payload":{"note":["\ud83c"]}"#, "it contains an unpaired UTF-16 surrogate at `note`"),
             (r#","payload":1,"payload":2"#, "it has the key `payload` twice"),
         ] {
             let error = read(changes).unwrap_err();
             assert!(error.starts_with(expected), "{error}");
         }
         let number = message(br#"{"aggregate_type":"order","aggregate_id":42,"event_type":"e","payload":1}"#);
-        assert_eq!(number.unwrap_err(), "`aggregate_id` is a number: write it as text, in quotes");
+        assert_eq!(number.unwrap_err(), "`aggregate_id` is a number: use a quoted string");
     }
 }

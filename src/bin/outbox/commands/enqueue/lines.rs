@@ -92,7 +92,7 @@ impl<R: BufRead> Lines<R> {
         }
         self.line += 1;
         if read as u64 > MAX_BYTES {
-            return Err(self.refused(format!("it is longer than {} MiB: SQS takes 1 MiB", MAX_BYTES >> 20)));
+            return Err(self.refused(format!("it is longer than {} MiB: the SQS limit is 1 MiB", MAX_BYTES >> 20)));
         }
         Ok(true)
     }
@@ -155,7 +155,7 @@ mod tests {
     fn a_line_of_fifty_megabytes_is_refused_without_being_held() {
         let mut lines = Lines::new(BufReader::new(std::io::repeat(b'x').take(50_000_000)), 0);
         let error = lines.next_chunk(9).unwrap_err();
-        assert_eq!(error, LineError { line: 1, reason: "it is longer than 8 MiB: SQS takes 1 MiB".into() });
+        assert_eq!(error, LineError { line: 1, reason: "it is longer than 8 MiB: the SQS limit is 1 MiB".into() });
         assert!(lines.buffer.capacity() < 20_000_000);
     }
 

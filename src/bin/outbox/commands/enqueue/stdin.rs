@@ -8,6 +8,7 @@ use ordered_outbox::{EnqueueError, MessageId, NewMessage, Store, enqueue_many};
 
 use super::lines::{Chunk, LineError, Lines};
 use super::written::Written;
+use crate::errors::sentence::sentence;
 use crate::options::database::DatabaseArgs;
 use crate::output::{Output, messages, progress};
 
@@ -19,19 +20,20 @@ const ONE_MESSAGE: [&str; 8] =
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Many messages")]
 pub(crate) struct StdinArgs {
-    /// Read one JSON object per line from standard input: `{"aggregate_type": TEXT, "aggregate_id": TEXT, "event_type": TEXT,
-    /// "payload": JSON, "headers": {NAME: TEXT}, "available_at": TIME, "ordered": BOOLEAN}`; the last three are optional
+    /// Read one JSON object per line from standard input: `{"aggregate_type": STRING, "aggregate_id":
+    /// STRING, "event_type": STRING, "payload": JSON, "headers": {NAME: STRING}, "available_at": TIME,
+    /// "ordered": BOOLEAN}`; the last three are optional
     #[arg(long, conflicts_with_all = ONE_MESSAGE)]
     stdin: bool,
-    /// The same as --stdin
+    /// Same as --stdin
     #[arg(value_name = "-", value_parser = ["-"], hide_possible_values = true)]
     #[arg(conflicts_with_all = ONE_MESSAGE)]
     dash: Option<String>,
-    /// Most messages of one transaction, 1 to 10000; all of them are written or none
+    /// Maximum messages per transaction, 1 to 10000
     #[arg(long, value_name = "MESSAGES", default_value_t = 1_000)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
     chunk_size: u32,
-    /// Pass over the first lines, to continue after a line that was refused
+    /// Skip this many lines, to resume after a rejected line
     #[arg(long, value_name = "LINES", default_value_t = 0)]
     skip_lines: u64,
 }
@@ -78,8 +80,8 @@ pub(crate) async fn execute(args: &StdinArgs, database: &DatabaseArgs, output: O
     result.map_err(|error| stopped(error, args.skip_lines, committed))?;
     if done.enqueued == 0 {
         return Err(match args.skip_lines {
-            0 => anyhow!("standard input holds no message: write one JSON object a line"),
-            skipped => anyhow!("standard input holds no message after line {skipped}: use a smaller --skip-lines"),
+            0 => anyhow!("standard input contains no messages: write one JSON object per line"),
+            skipped => anyhow!("standard input contains no messages after line {skipped}: use a smaller --skip-lines"),
         });
     }
     output.write(&done, || match (done.first_id, done.last_id) {
@@ -99,7 +101,7 @@ async fn write(store: &Store, chunk: &Chunk) -> Result<Vec<MessageId>, ChunkErro
             Ok(ids)
         }
         Err(error) => {
-            // given back before the culprit is searched for: the pool has one connection
+            // Release the pool's only connection before searching for the invalid message.
             drop(tx);
             match culprit(store, &chunk.messages).await {
                 Some((index, reason)) => {
@@ -111,8 +113,8 @@ async fn write(store: &Store, chunk: &Chunk) -> Result<Vec<MessageId>, ChunkErro
     }
 }
 
-/// PostgreSQL refuses some legal JSON (a number of 200,000 digits) and a statement of a
-/// thousand rows does not say which one. Tries them one by one and writes none.
+/// Finds the message that PostgreSQL rejects although it is valid JSON (a number with 200,000 digits,
+/// say). A multi-row insert does not identify it, so this inserts one at a time and rolls back.
 async fn culprit(store: &Store, messages: &[NewMessage]) -> Option<(usize, EnqueueError)> {
     let mut tx = store.pool().begin().await.ok()?;
     for (index, message) in messages.iter().enumerate() {
@@ -132,9 +134,9 @@ fn stopped(error: ChunkError, skipped: u64, committed: u64) -> anyhow::Error {
     };
     match error {
         ChunkError::Line(LineError { line, reason }) => anyhow!("line {line}: {reason}; {safe}"),
-        ChunkError::Failed(error) => anyhow!("{error:#}; {safe}"),
+        ChunkError::Failed(error) => anyhow!("{}; {safe}", sentence(&error)),
         ChunkError::Unknown(error) => {
-            anyhow!("{error:#}; whether it was written is unknown, check first; before it, {safe}")
+            anyhow!("{}; the commit may have succeeded, check before retrying; before it, {safe}", sentence(&error))
         }
     }
 }

@@ -14,12 +14,13 @@ pub(super) async fn execute(store: &Store, another: bool, output: Output) -> any
         && let [other, ..] = &marks.others[..]
     {
         anyhow::bail!(
-            "schema {other} of database {} has the marks of a consumer already: use --schema={other:?} to add the function there, or \
-             --another for one more consumer here",
+            "schema {other} of database {} already has a consumer's high-water marks: use \
+             --schema={other:?} to add the function there, or \
+             --another to install a second consumer schema here",
             marks.database
         );
     }
-    store.migrate_consumer().await.context("create what a consumer needs")?;
+    store.migrate_consumer().await.context("create the consumer schema")?;
     output.write(&json!({ "consumer": true }), || {
         "the consumer schema is up to date: GRANT EXECUTE ON FUNCTION outbox_deduplicate, outbox_admitted to its role"
             .to_owned()

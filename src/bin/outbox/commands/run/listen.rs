@@ -1,4 +1,4 @@
-//! Where `run` answers over HTTP, and what.
+//! The HTTP listener of `run`.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ impl FromStr for Listen {
         }
         text.parse()
             .map(Self::On)
-            .map_err(|_| "write an address and a port, for example 127.0.0.1:9464 or [::1]:9464, or `off`")
+            .map_err(|_| "expected an address and port, for example 127.0.0.1:9464 or [::1]:9464, or `off`")
     }
 }
 
@@ -42,8 +42,8 @@ impl fmt::Display for Listen {
     }
 }
 
-/// Answers for as long as it is kept.
-pub(crate) struct Answering {
+/// Serves until dropped.
+pub(crate) struct Server {
     /// Gets the dispatcher once there is one.
     pub(crate) monitor: Arc<Monitor>,
     /// Where; a port of 0 was chosen by the system.
@@ -51,12 +51,13 @@ pub(crate) struct Answering {
     _tasks: JoinSet<()>,
 }
 
-/// Begins to answer. `None`: it is off.
-pub(crate) async fn listen(on: Listen) -> anyhow::Result<Option<Answering>> {
+/// Starts the server, unless it is disabled.
+pub(crate) async fn listen(on: Listen) -> anyhow::Result<Option<Server>> {
     let Listen::On(address) = on else { return Ok(None) };
     let listener = TcpListener::bind(address).await.map_err(|error| {
         BadUsage::new(format!(
-            "cannot listen on {address} for metrics and health ({error}): choose another address with --listen, or `off`"
+            "cannot listen on {address} for metrics and health ({error}): choose another address with \
+             --listen, or `off`"
         ))
     })?;
     let address = listener.local_addr()?;
@@ -65,7 +66,7 @@ pub(crate) async fn listen(on: Listen) -> anyhow::Result<Option<Answering>> {
     let mut tasks = JoinSet::new();
     tasks.spawn(exporter.upkeep());
     tasks.spawn(Arc::clone(&monitor).serve(listener));
-    Ok(Some(Answering { monitor, address, _tasks: tasks }))
+    Ok(Some(Server { monitor, address, _tasks: tasks }))
 }
 
 #[cfg(test)]

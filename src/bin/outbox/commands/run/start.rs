@@ -1,4 +1,4 @@
-//! The start of a dispatcher. What can heal by itself is waited for; only what can never work ends it.
+//! Dispatcher startup: retries transient failures, and exits on permanent ones.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use tracing::{info, warn};
 
 use super::LOG;
 use super::target::Target;
-use crate::errors::failure::Refused;
+use crate::errors::failure::StartupFailed;
 use crate::errors::sentence::safe;
-use crate::options::dispatch::{Asked, Ready};
+use crate::options::dispatch::{Ready, Setup};
 
 /// Between two checks of what is waited for.
 const PAUSE: Backoff = Backoff { base: Duration::from_millis(500), cap: Duration::from_secs(5) };
@@ -28,31 +28,31 @@ pub(super) struct Started {
     pub(super) config: DispatcherConfig,
 }
 
-/// With everything in place, or not at all: for one piece of work that somebody waits for.
-pub(super) async fn at_once(asked: Asked) -> anyhow::Result<Started> {
-    let checked = asked.clone().check().await;
+/// Starts only if every check passes on the first attempt.
+pub(super) async fn without_retries(setup: Setup) -> anyhow::Result<Started> {
+    let checked = setup.clone().check().await;
     let problems = problems(&checked.checks);
     let config = checked.config;
     let Some(Ready { store, way, source }) = checked.ready.filter(|_| problems.is_empty()) else {
         let is_bad_usage = problems.len() == checked.bad_usage;
-        return Err(Refused { problems, is_bad_usage }.into());
+        return Err(StartupFailed { problems, is_bad_usage }.into());
     };
     warn_of(&checked.checks);
     // the check has asked every queue
-    let publisher = Target::open(way, &source, &asked).await?;
+    let publisher = Target::open(way, &source, &setup).await?;
     Ok(Started { store, source, publisher, config })
 }
 
 /// As soon as the database can be used. Queues are left to [`reach`].
-pub(super) async fn patiently(asked: &Asked, waiting: &mut Waiting<'_>) -> anyhow::Result<Started> {
-    let way = || asked.way.clone().context("no queue is given");
-    let mut config = asked.config.clone();
+pub(super) async fn with_retries(setup: &Setup, waiting: &mut Waiting<'_>) -> anyhow::Result<Started> {
+    let way = || setup.way.clone().context("no destination is set");
+    let mut config = setup.config.clone();
     // what no waiting heals is refused first; the name in front of deduplication ids may have to come from the database
-    let name = asked.source.as_deref().unwrap_or("outbox");
-    Target::open(way()?, name, asked).await?;
+    let name = setup.source.as_deref().unwrap_or("outbox");
+    Target::open(way()?, name, setup).await?;
     let mut tries = 0;
     let (store, source) = loop {
-        let outbox = asked.check_outbox().await;
+        let outbox = setup.check_outbox().await;
         let problems = problems(&outbox.checks);
         match (outbox.opened, problems.first()) {
             (Some(opened), None) => {
@@ -61,10 +61,10 @@ pub(super) async fn patiently(asked: &Asked, waiting: &mut Waiting<'_>) -> anyho
                 break opened;
             }
             _ if outbox.is_newer || outbox.is_bad_usage => {
-                return Err(Refused { problems, is_bad_usage: outbox.is_bad_usage }.into());
+                return Err(StartupFailed { problems, is_bad_usage: outbox.is_bad_usage }.into());
             }
             (opened, problem) => {
-                waiting.on(Some(problem.map_or("the database does not answer", String::as_str)));
+                waiting.on(Some(problem.map_or("the database is not responding", String::as_str)));
                 if let Some((store, _)) = opened {
                     store.close().await;
                 }
@@ -75,13 +75,13 @@ pub(super) async fn patiently(asked: &Asked, waiting: &mut Waiting<'_>) -> anyho
     };
     waiting.on(None);
     // until each was there once
-    waiting.set_monitor(Some("the queues have not answered yet".into()));
-    let publisher = Target::open(way()?, &source, asked).await?;
+    waiting.set_monitor(Some("the destinations have not responded yet".into()));
+    let publisher = Target::open(way()?, &source, setup).await?;
     Ok(Started { store, source, publisher, config })
 }
 
 /// Asks for every queue until each was there once. Messages go to those that are, meanwhile.
-pub(super) async fn reach(asked: &Asked, publisher: &Target, mut waiting: Waiting<'_>) {
+pub(super) async fn reach(setup: &Setup, publisher: &Target, mut waiting: Waiting<'_>) {
     let mut tries = 0;
     while let [(_, error), ..] = &publisher.reach().await[..] {
         waiting.on(Some(&error.to_string()));
@@ -89,8 +89,8 @@ pub(super) async fn reach(asked: &Asked, publisher: &Target, mut waiting: Waitin
         tries += 1;
     }
     waiting.on(None);
-    if let Some(routes) = asked.routes() {
-        warn_of(&asked.check_queues(routes).await);
+    if let Some(routes) = setup.routes() {
+        warn_of(&setup.check_queues(routes).await);
     }
 }
 
@@ -129,11 +129,11 @@ impl<'m> Waiting<'m> {
         match (obstacle, &self.logged) {
             (Some(obstacle), Some((logged, at))) if obstacle == *logged && at.elapsed() < REPORT_EVERY => {}
             (Some(obstacle), _) => {
-                warn!(target: LOG, "not ready, and trying again: {obstacle}");
+                warn!(target: LOG, "not ready, retrying: {obstacle}");
                 self.logged = Some((obstacle, Instant::now()));
             }
             (None, Some(_)) => {
-                info!(target: LOG, "what the start waited for is there");
+                info!(target: LOG, "startup dependency is now available");
                 self.logged = None;
             }
             (None, None) => {}

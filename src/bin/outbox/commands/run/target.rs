@@ -5,7 +5,7 @@ use ordered_outbox::publisher::{Destination, Limits, LinePublisher, RoutedPublis
 use ordered_outbox::{Message, Outcome, Publisher};
 
 use crate::errors::failure::BadUsage;
-use crate::options::dispatch::Asked;
+use crate::options::dispatch::Setup;
 use crate::options::routing::{To, Way};
 
 /// A publisher of either kind.
@@ -17,11 +17,11 @@ pub(super) enum Target {
 
 impl Target {
     /// Refuses what can never work; no queue or topic is asked.
-    pub(super) async fn open(way: Way, source: &str, asked: &Asked) -> anyhow::Result<Self> {
+    pub(super) async fn open(way: Way, source: &str, setup: &Setup) -> anyhow::Result<Self> {
         let lines = match way {
             Way::Routes(routes) => {
-                let publisher = RoutedPublisher::connect_lazy(&routes, source, asked.config.publish_timeout).await?;
-                return Ok(Self::Routed(if asked.sns_safe_attributes {
+                let publisher = RoutedPublisher::connect_lazy(&routes, source, setup.config.publish_timeout).await?;
+                return Ok(Self::Routed(if setup.sns_safe_attributes {
                     publisher.with_safe_attributes()
                 } else {
                     publisher
@@ -30,7 +30,7 @@ impl Target {
             Way::Lines(To::Stdout) => LinePublisher::to_stdout(),
             Way::Lines(To::File(path)) => LinePublisher::to_file(&path).map_err(|error| {
                 let path = path.display();
-                std::io::Error::other(format!("{path} cannot be opened ({error}): name a file that you may write to"))
+                std::io::Error::other(format!("{path} cannot be opened ({error}): choose a writable file"))
             }),
         };
         Ok(Self::Lines(lines.map_err(|error| BadUsage::new(format!("--to: {error}")))?))

@@ -1,4 +1,4 @@
-//! Many are answered only if a person means so many.
+//! Confirmation of bulk actions.
 
 use std::io::{self, BufRead, IsTerminal as _, Write};
 
@@ -9,24 +9,24 @@ use super::words::{past, question};
 use crate::errors::failure::BadUsage;
 use crate::options::target::Bulk;
 
-/// Goes on only if a person means so many.
-pub(crate) fn confirm(answer: Answer<'_>, count: usize, bulk: &Bulk) -> anyhow::Result<()> {
+/// Succeeds with `--yes`, or if the operator types the count.
+pub(crate) fn confirm(resolution: Answer<'_>, count: usize, bulk: &Bulk) -> anyhow::Result<()> {
     if bulk.yes {
         return Ok(());
     }
-    let question = question(answer, count);
+    let question = question(resolution, count);
     if !io::stdin().is_terminal() {
-        return Err(BadUsage::new(format!("{question}: repeat it with --yes, or try it first with --dry-run")).into());
+        return Err(BadUsage::new(format!("{question}: confirm with --yes, or preview with --dry-run")).into());
     }
     if is_confirmed(&question, count, &mut io::stdin().lock(), &mut io::stderr())? {
         return Ok(());
     }
-    bail!("nothing was {}: {count} was not typed", past(answer));
+    bail!("nothing was {}: {count} was not entered", past(resolution));
 }
 
 /// Asks for the count: a `y` is typed too fast.
 fn is_confirmed(question: &str, count: usize, input: &mut impl BufRead, to: &mut impl Write) -> io::Result<bool> {
-    write!(to, "{question}. To continue, type their number ({count}): ")?;
+    write!(to, "{question}. To continue, type the count ({count}): ")?;
     to.flush()?;
     let mut line = String::new();
     input.read_line(&mut line)?;
@@ -42,7 +42,7 @@ mod tests {
         let confirmed = |typed: &str| {
             let mut asked = Vec::new();
             let is_confirmed = is_confirmed("this skips 12", 12, &mut typed.as_bytes(), &mut asked).unwrap();
-            assert_eq!(String::from_utf8(asked).unwrap(), "this skips 12. To continue, type their number (12): ");
+            assert_eq!(String::from_utf8(asked).unwrap(), "this skips 12. To continue, type the count (12): ");
             is_confirmed
         };
         assert!(confirmed("12\n"));

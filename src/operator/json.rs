@@ -1,9 +1,9 @@
-//! JSON text that PostgreSQL would refuse, or drop a part of without a word.
+//! JSON text that PostgreSQL would reject, or silently drop part of.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-/// An object that is not at its end.
+/// An object that is still open.
 #[derive(Default)]
 struct Object<'a> {
     keys: HashSet<Cow<'a, str>>,
@@ -11,10 +11,11 @@ struct Object<'a> {
     key: Cow<'a, str>,
 }
 
-/// Whether every key is there once in its object, and every character whole. Of equal keys `jsonb` keeps the last.
+/// Checks valid JSON for duplicate keys, of which `jsonb` keeps the last, and unpaired surrogates.
 ///
-/// `json` has to be JSON. The error is a sentence without its subject.
-pub(crate) fn check(json: &str) -> Result<(), String> {
+/// # Errors
+/// A description that follows a subject, as in "the payload ...".
+pub fn check(json: &str) -> Result<(), String> {
     let mut objects: Vec<Object<'_>> = Vec::new();
     let mut rest = json;
     while let Some(at) = rest.find(['{', '}', '"']) {
@@ -26,7 +27,7 @@ pub(crate) fn check(json: &str) -> Result<(), String> {
             _ => {
                 let (text, end) = behind.split_at(length(behind));
                 rest = end.get(1..).unwrap_or_default();
-                let text = unescaped(text).ok_or_else(|| half(objects.last()))?;
+                let text = unescaped(text).ok_or_else(|| unpaired_surrogate(objects.last()))?;
                 let is_key = rest.trim_ascii_start().starts_with(':');
                 if let Some(object) = objects.last_mut().filter(|_| is_key) {
                     if !object.keys.insert(text.clone()) {
@@ -43,14 +44,14 @@ pub(crate) fn check(json: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// As much of a key as an error has room for.
-pub(crate) fn shown(key: &str) -> String {
+/// Truncates a key for an error message.
+fn shown(key: &str) -> String {
     key.chars().take(64).collect()
 }
 
-fn half(object: Option<&Object<'_>>) -> String {
+fn unpaired_surrogate(object: Option<&Object<'_>>) -> String {
     let place = object.map_or_else(String::new, |object| format!(" at `{}`", shown(&object.key)));
-    format!("holds half a character{place}, as where an emoji was cut in two: write it whole")
+    format!("contains an unpaired UTF-16 surrogate{place}, such as a truncated emoji: complete or remove it")
 }
 
 /// Up to the quote that ends this string.
@@ -107,11 +108,11 @@ mod tests {
     }
 
     #[test]
-    fn half_a_character_is_found_with_its_key() {
+    fn an_unpaired_surrogate_is_found_with_its_key() {
         for (text, place) in [
-            (r#""\ud83c""#, "character,"),
-            (r#"{"a":{"b":1},"c":"x\udf81"}"#, "character at `c`,"),
-            (r#"{"a":[{"b":1},"\ud83c\ud83c"]}"#, "character at `a`,"),
+            (r#""\ud83c""#, "surrogate,"),
+            (r#"{"a":{"b":1},"c":"x\udf81"}"#, "surrogate at `c`,"),
+            (r#"{"a":[{"b":1},"\ud83c\ud83c"]}"#, "surrogate at `a`,"),
         ] {
             assert!(check(text).unwrap_err().contains(place), "{text}");
         }

@@ -1,12 +1,12 @@
-//! How answers are reported.
+//! The wording of resolutions.
 
 use ordered_outbox::store::{Answer, NewContents};
 
 use crate::output::one_line;
 
 /// What was done to a message.
-pub(crate) const fn past(answer: Answer<'_>) -> &'static str {
-    match answer {
+pub(crate) const fn past(resolution: Answer<'_>) -> &'static str {
+    match resolution {
         Answer::Retry => "retried",
         Answer::Replace(_) | Answer::ReplaceContents(_) => "replaced",
         Answer::Skip => "skipped",
@@ -14,8 +14,8 @@ pub(crate) const fn past(answer: Answer<'_>) -> &'static str {
 }
 
 /// What of a message is replaced.
-pub(crate) const fn new(answer: Answer<'_>) -> &'static str {
-    match answer.new_contents() {
+pub(crate) const fn new(resolution: Answer<'_>) -> &'static str {
+    match resolution.new_contents() {
         Some(NewContents { payload: None, .. }) => "headers",
         Some(NewContents { headers: None, without_headers: [], .. }) | None => "payload",
         Some(_) => "payload and headers",
@@ -23,29 +23,27 @@ pub(crate) const fn new(answer: Answer<'_>) -> &'static str {
 }
 
 /// What will become of a message.
-pub(crate) const fn outcome(answer: Answer<'_>) -> &'static str {
-    match answer {
-        Answer::Retry => {
-            "is retried: a dispatcher sends it as soon as it can, its attempts afresh, and it dies again if the cause is still there"
-        }
+pub(crate) const fn outcome(resolution: Answer<'_>) -> &'static str {
+    match resolution {
+        Answer::Retry => "is retried: it is pending with its attempts reset, and will fail again if the cause persists",
         Answer::Replace(_) | Answer::ReplaceContents(_) => {
-            "is replaced: a dispatcher sends it as soon as it can, its attempts afresh; what it said before is kept"
+            "is replaced: it is pending with its attempts reset; the previous contents are archived"
         }
         Answer::Skip => "is skipped, its aggregate continues",
     }
 }
 
-/// What an answer to so many would do.
-pub(crate) fn question(answer: Answer<'_>, count: usize) -> String {
+/// Describes a bulk action for confirmation.
+pub(crate) fn question(resolution: Answer<'_>, count: usize) -> String {
     let what = format!("{}, the {} of {}", dead_messages(count), heads(count), aggregates(count));
-    match answer {
+    match resolution {
         Answer::Retry => format!("this sends {what}, again"),
         Answer::ReplaceContents(NewContents { payload: None, headers: None, without_headers }) => {
             let names: Vec<_> = without_headers.iter().map(|name| format!("`{}`", one_line(name))).collect();
             format!("this sends {what}, each without the header {}", names.join(", "))
         }
         Answer::Replace(_) | Answer::ReplaceContents(_) => {
-            format!("this sends {what}, each with the same new {}", new(answer))
+            format!("this sends {what}, each with the same new {}", new(resolution))
         }
         Answer::Skip => {
             format!("this skips {what}, without ever sending {}", if count == 1 { "it" } else { "them" })

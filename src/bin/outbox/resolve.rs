@@ -1,0 +1,131 @@
+//! The terminal front end of `retry`, `replace` and `skip`: confirms an action and prints its result.
+
+use std::time::Duration;
+
+use anyhow::{anyhow, bail};
+use ordered_outbox::operator::{Action, Applied, OperatorError, Plan, Progress, Risk, Stopped, wait_until_sent};
+use ordered_outbox::store::{Answer, GateFilter};
+use ordered_outbox::{MessageId, Store};
+use serde_json::json;
+
+use crate::errors::failure::BadUsage;
+use crate::options::database::DatabaseArgs;
+use crate::options::target::{Bulk, Target};
+use crate::options::values::Rate;
+use crate::output::{Output, messages, one_line, progress};
+
+mod confirm;
+mod report;
+mod words;
+
+use confirm::confirm;
+use report::{Rejection, Report};
+use words::{outcome, past, were};
+
+/// Applies the action to the target. `wait` is the timeout for a single message to be sent.
+pub(crate) async fn execute(
+    action: Action<'_>,
+    target: Target,
+    wait: Option<Duration>,
+    database: &DatabaseArgs,
+    output: Output,
+) -> anyhow::Result<()> {
+    let Target { id, filter, bulk } = target;
+    let filter = filter.filter();
+    if id.is_none() && filter == GateFilter::default() {
+        let sentence = "no messages selected: pass a message id, or select gates with --aggregate, --aggregate-type, \
+                        --event-type, --fingerprint or --older-than";
+        return Err(BadUsage::new(sentence).into());
+    }
+    let store = if bulk.dry_run { database.open().await? } else { database.open_to_write().await? };
+    match id {
+        Some(id) if bulk.dry_run => {
+            action.dry_run(&store, id).await?;
+            output.write(&json!({ "id": id, "dry_run": true }), || {
+                format!("message {id} would be {}", past(action.resolution()))
+            })
+        }
+        Some(id) => one(action, &store, id, wait, output).await,
+        None => many(action, &store, &filter, &bulk, output).await,
+    }
+}
+
+async fn one(
+    action: Action<'_>,
+    store: &Store,
+    id: MessageId,
+    wait: Option<Duration>,
+    output: Output,
+) -> anyhow::Result<()> {
+    let Applied { status, obstacle, risk, .. } = action.apply(store, id).await?;
+    let done = format!("message {id} is {}", past(action.resolution()));
+    let Some(timeout) = wait else {
+        let mut document = json!({ "id": id, "status": status });
+        if action.resolution() == Answer::Skip {
+            document["skip_reason"] = json!(action.reason());
+        }
+        return output.write(&document, || match (obstacle, risk) {
+            (Some(obstacle), _) => one_line(&format!("{done}, but {obstacle}")),
+            (None, Some(risk)) => format!("{done}, but {risk}"),
+            (None, None) => format!("message {id} {}", outcome(action.resolution())),
+        });
+    };
+    let waited = wait_until_sent(store, id, timeout).await?;
+    output.write(&json!({ "id": id, "status": waited.status }), || match (&waited.sent, risk) {
+        (Err(_), _) => done.clone(),
+        (Ok(()), None | Some(Risk::RejectedAgain)) => format!("{done} and sent"),
+        (Ok(()), Some(risk)) => format!("{done} and sent, but {risk}"),
+    })?;
+    waited.sent.map_err(|cause| anyhow!("{done}, but {cause}"))
+}
+
+async fn many(
+    action: Action<'_>,
+    store: &Store,
+    filter: &GateFilter,
+    bulk: &Bulk,
+    output: Output,
+) -> anyhow::Result<()> {
+    let verb = past(action.resolution());
+    let plan = match Plan::new(store, action, filter).await {
+        Err(OperatorError::NoMatch) => bail!("no gate matches, nothing was {verb}: see `outbox gates`"),
+        plan => plan?,
+    };
+    let rejected: Vec<_> =
+        plan.rejected().iter().map(|cause| Rejection { id: cause.id(), reason: cause.to_string() }).collect();
+    let accepted = plan.accepted().len();
+    let matched = accepted + rejected.len();
+    let (resolved, changed) = if bulk.dry_run || accepted == 0 {
+        (plan.accepted().collect(), Vec::new())
+    } else {
+        confirm(action.resolution(), accepted, bulk)?;
+        let progress = execute_plan(plan, store, bulk.rate, verb).await?;
+        (progress.resolved, progress.changed)
+    };
+    let report = Report { matched, resolved, changed, rejected, dry_run: bulk.dry_run };
+    output.write(&report, || report.text(action.resolution()))?;
+    match matched - report.resolved.len() {
+        0 => Ok(()),
+        left => bail!("{left} of {} {} not {verb}: see above", messages(matched as u64), were(left)),
+    }
+}
+
+/// Shows a progress bar, and cancels on Ctrl-C.
+async fn execute_plan(plan: Plan<'_>, store: &Store, rate: Rate, verb: &'static str) -> anyhow::Result<Progress> {
+    let interrupt = async {
+        if tokio::signal::ctrl_c().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    };
+    let bar = progress::bar(plan.accepted().len() as u64, verb);
+    let show = |progress: &Progress| bar.set_position((progress.resolved.len() + progress.changed.len()) as u64);
+    let result = plan.execute(store, rate.per_second(), interrupt, show).await;
+    bar.finish_and_clear();
+    result.map_err(|Stopped { progress, failure, .. }| {
+        let done = format!("{} {verb}", messages(progress.resolved.len() as u64));
+        match failure {
+            Some(error) => anyhow!(error).context(format!("{done} before it failed, run it again for the rest")),
+            None => anyhow!("{done} before it was interrupted, run it again for the rest"),
+        }
+    })
+}

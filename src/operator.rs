@@ -1,0 +1,29 @@
+//! Operator actions: resolve gates, and place or release holds.
+//!
+//! This is the code behind `outbox retry`, `replace`, `skip`, `hold` and `unhold`. A front end
+//! only collects input, asks for confirmation and shows the result.
+//!
+//! * One message: [`Action::apply`], then optionally [`wait_until_sent`].
+//! * Many gates: [`Plan::new`], then [`Plan::execute`].
+//! * Holds: [`HoldTarget`].
+//!
+//! Results and errors contain names and error messages from the database. Escape them for the
+//! terminal or page that shows them.
+
+mod action;
+mod bulk;
+mod error;
+mod hold;
+mod json;
+mod obstacle;
+mod wait;
+
+pub use action::{Action, Applied};
+pub use bulk::{Plan, Progress, Stopped};
+pub use error::OperatorError;
+pub use hold::HoldTarget;
+// Shared with `outbox enqueue`.
+#[doc(hidden)]
+pub use json::check as check_json;
+pub use obstacle::{Obstacle, Risk};
+pub use wait::{Delay, NotSent, Waited, wait_until_sent};

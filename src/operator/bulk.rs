@@ -1,0 +1,141 @@
+//! Bulk actions: select the gates first, then resolve them at a limited rate.
+
+use std::collections::HashSet;
+use std::num::NonZeroU32;
+use std::pin::pin;
+use std::time::Duration;
+
+use tokio::time::MissedTickBehavior;
+
+use super::action::Action;
+use super::error::OperatorError;
+use crate::message::MessageId;
+use crate::store::{Answer, Death, GateFilter, Overtaken, Store, StoreError};
+
+/// Maximum messages per transaction.
+const MAX_BATCH: u32 = 500;
+
+/// Target transaction rate: high enough to spread the messages evenly.
+const BATCHES_PER_SECOND: u32 = 10;
+
+/// The gates that a bulk action will resolve.
+///
+/// The selection is fixed, so an operator confirms exactly what is executed. Gates that appear
+/// later are left alone, and so are messages that have since failed again.
+#[derive(Debug)]
+pub struct Plan<'a> {
+    action: Action<'a>,
+    accepted: Vec<Death>,
+    rejected: Vec<Overtaken>,
+}
+
+/// What a bulk action has committed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Progress {
+    /// Messages that it resolved.
+    pub resolved: Vec<MessageId>,
+    /// Messages left alone because they were resolved, or failed again, after planning.
+    pub changed: Vec<MessageId>,
+}
+
+/// A bulk action stopped early. Plan it again to resolve the remaining gates.
+#[derive(Debug, thiserror::Error)]
+#[error("the bulk action stopped early, with {} resolved", progress.resolved.len())]
+#[non_exhaustive]
+pub struct Stopped {
+    /// What is known to be committed.
+    pub progress: Progress,
+    /// The database failure, or `None` if the action was cancelled.
+    #[source]
+    pub failure: Option<StoreError>,
+}
+
+impl<'a> Plan<'a> {
+    /// Selects the gates that match the filter. Read-only.
+    ///
+    /// # Errors
+    /// The filter is empty or matches nothing, or the database failed.
+    pub async fn new(store: &Store, action: Action<'a>, filter: &GateFilter) -> Result<Self, OperatorError> {
+        if *filter == GateFilter::default() {
+            return Err(OperatorError::NoFilter);
+        }
+        let mut accepted = store.deaths(filter).await?;
+        if accepted.is_empty() {
+            return Err(OperatorError::NoMatch);
+        }
+        let rejected =
+            if action.resolution() == Answer::Skip { Vec::new() } else { store.overtaken(&accepted).await? };
+        let rejected_ids: HashSet<_> = rejected.iter().map(Overtaken::id).collect();
+        accepted.retain(|death| !rejected_ids.contains(&death.id));
+        Ok(Self { action, accepted, rejected })
+    }
+
+    /// The messages to resolve.
+    #[must_use]
+    pub fn accepted(&self) -> impl ExactSizeIterator<Item = MessageId> {
+        self.accepted.iter().map(|death| death.id)
+    }
+
+    /// Matching messages that are excluded because they would be sent out of order.
+    #[must_use]
+    pub fn rejected(&self) -> &[Overtaken] {
+        &self.rejected
+    }
+
+    /// Resolves up to `rate` messages per second, calling `on_progress` after each transaction.
+    ///
+    /// # Errors
+    /// The database failed, or `cancel` completed. Cancellation takes effect between transactions.
+    pub async fn execute(
+        self,
+        store: &Store,
+        rate: NonZeroU32,
+        cancel: impl Future<Output = ()>,
+        mut on_progress: impl FnMut(&Progress),
+    ) -> Result<Progress, Stopped> {
+        let Self { action, accepted, .. } = self;
+        let (batch_size, period) = pace(rate);
+        let mut ticks = tokio::time::interval(period);
+        // Do not burst to catch up after a slow transaction.
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut cancel = pin!(cancel);
+        let mut progress = Progress::default();
+        for batch in accepted.chunks(batch_size) {
+            tokio::select! {
+                biased;
+                () = &mut cancel => return Err(Stopped { progress, failure: None }),
+                _ = ticks.tick() => {}
+            }
+            let resolved = match store.answer(batch, action.resolution(), action.by, action.reason()).await {
+                Ok(resolved) => resolved,
+                Err(error) => return Err(Stopped { progress, failure: Some(error) }),
+            };
+            progress
+                .changed
+                .extend(batch.iter().map(|death| death.id).filter(|id| resolved.binary_search(id).is_err()));
+            progress.resolved.extend(resolved);
+            on_progress(&progress);
+        }
+        Ok(progress)
+    }
+}
+
+/// The batch size, and the interval between batches.
+fn pace(rate: NonZeroU32) -> (usize, Duration) {
+    let size = (rate.get() / BATCHES_PER_SECOND).clamp(1, MAX_BATCH);
+    (size as usize, Duration::from_secs(size.into()) / rate.get())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rate_is_split_into_small_batches() {
+        let paces = [1, 3, 100, 1_000, 100_000].map(|rate| pace(NonZeroU32::new(rate).unwrap()));
+        let paces = paces.map(|(size, period)| (size, period.as_millis()));
+        assert_eq!(paces, [(1, 1_000), (1, 333), (10, 100), (100, 100), (500, 5)]);
+        assert!(!pace(NonZeroU32::MAX).1.is_zero());
+    }
+}

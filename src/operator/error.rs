@@ -1,0 +1,65 @@
+//! Why an action was rejected or failed.
+
+use crate::store::{AnswerError, HoldError, HoldKind, StoreError};
+
+/// An operator's action was rejected, or the database failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OperatorError {
+    /// PostgreSQL would reject the replacement, or silently drop part of it.
+    #[error("the new {part} {reason}")]
+    #[non_exhaustive]
+    InvalidJson {
+        /// `payload` or `headers object`.
+        part: &'static str,
+        /// The cause and its remedy.
+        reason: String,
+    },
+    /// A bulk action without a filter would resolve every gate.
+    #[error("a bulk action needs at least one filter")]
+    NoFilter,
+    /// The filter matches no gate.
+    #[error("no gate matches: see `outbox gates`")]
+    NoMatch,
+    /// The name of a hold's target is empty.
+    #[error("the name must not be empty")]
+    EmptyName,
+    /// A hold on this name would have no effect.
+    #[error("unknown {kind} `{}`: correct the name, or hold it in advance", name.escape_debug())]
+    #[non_exhaustive]
+    UnknownName {
+        /// The kind of target.
+        kind: HoldKind,
+        /// The name that was not found.
+        name: String,
+        /// Similar known names, best match first.
+        suggestions: Vec<String>,
+    },
+    /// The message cannot be resolved this way.
+    #[error(transparent)]
+    Resolve(AnswerError),
+    /// The target is already held, or is not held.
+    #[error(transparent)]
+    Hold(HoldError),
+    /// The database failed. No other variant contains a [`StoreError`].
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl From<AnswerError> for OperatorError {
+    fn from(error: AnswerError) -> Self {
+        match error {
+            AnswerError::Store(error) => Self::Store(error),
+            rejection => Self::Resolve(rejection),
+        }
+    }
+}
+
+impl From<HoldError> for OperatorError {
+    fn from(error: HoldError) -> Self {
+        match error {
+            HoldError::Store(error) => Self::Store(error),
+            rejection => Self::Hold(rejection),
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! What can keep a resolved message from its consumer.
+
+use std::fmt;
+
+use crate::message::{MessageId, Status};
+use crate::publisher::sqs::is_refusal;
+use crate::store::{AuditFilter, Head, HeldBy, Store, StoreError};
+
+/// Maximum audit entries to read for one message.
+const MAX_ENTRIES: u32 = 100;
+
+/// Why no dispatcher can claim a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Obstacle {
+    /// After a skip, the aggregate's new head is also dead.
+    NextDead(MessageId),
+    /// An earlier message of the aggregate is unfinished.
+    Behind(Head),
+    /// A hold applies.
+    Held(HeldBy),
+    /// This aggregate type has no route.
+    NoRoute(String),
+}
+
+impl Obstacle {
+    pub(super) async fn find(store: &Store, id: MessageId) -> Result<Option<Self>, StoreError> {
+        let Some(row) = store.show(id).await? else { return Ok(None) };
+        if let Some(obstacle) = row.waits_behind.map(Self::Behind).or(row.held.map(Self::Held)) {
+            return Ok(Some(obstacle));
+        }
+        Ok(store.is_unrouted(&row.aggregate_type).await?.then_some(Self::NoRoute(row.aggregate_type)))
+    }
+
+    pub(super) async fn after_skip(store: &Store, skipped: MessageId) -> Result<Option<Self>, StoreError> {
+        let Some(row) = store.show(skipped).await? else { return Ok(None) };
+        match store.head(&row.aggregate_id).await? {
+            Some(head) if head.status == Status::Dead => Ok(Some(Self::NextDead(head.id))),
+            Some(head) => Self::find(store, head.id).await,
+            None => Ok(None),
+        }
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NextDead(id) => write!(f, "message {id} of its aggregate is dead, too: see `outbox show {id}`"),
+            Self::Behind(Head { id, status, .. }) => {
+                write!(f, "it waits behind message {id}, which is {status}: see `outbox show {id}`")
+            }
+            Self::Held(hold) => write!(f, "its {} is held by {}: see `outbox holds`", hold.kind, hold.held_by),
+            Self::NoRoute(name) => write!(f, "its aggregate type `{name}` has no route: see `outbox status`"),
+        }
+    }
+}
+
+/// Why a message's contents may not reach the consumer, judging by its earlier failures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Risk {
+    /// A retry sends the same contents that the destination rejected.
+    RejectedAgain,
+    /// A replacement keeps the message id, so it is deduplicated if the original was delivered.
+    Deduplicated,
+}
+
+impl Risk {
+    pub(super) async fn after_retry(store: &Store, id: MessageId) -> Result<Option<Self>, StoreError> {
+        Ok((rejections(store, id).await?.first() == Some(&true)).then_some(Self::RejectedAgain))
+    }
+
+    pub(super) async fn after_replace(store: &Store, id: MessageId) -> Result<Option<Self>, StoreError> {
+        Ok(rejections(store, id).await?.contains(&false).then_some(Self::Deduplicated))
+    }
+}
+
+/// For each resolved failure, newest first: whether it was a definite rejection of the contents.
+async fn rejections(store: &Store, id: MessageId) -> Result<Vec<bool>, StoreError> {
+    let entries = store.audit(AuditFilter { message: Some(id), ..AuditFilter::default() }, MAX_ENTRIES).await?;
+    Ok(entries.iter().map(|entry| entry.before["last_error"].as_str().is_some_and(is_refusal)).collect())
+}
+
+impl fmt::Display for Risk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::RejectedAgain => {
+                "its contents were rejected, and will be again unless the destination has changed: \
+                 correct them with `outbox replace`"
+            }
+            Self::Deduplicated => {
+                "it may have arrived before, in which case the new contents are dropped as a duplicate: \
+                 check the consumer, and enqueue them as a new message if they are missing"
+            }
+        })
+    }
+}
