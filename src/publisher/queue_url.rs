@@ -1,73 +1,79 @@
 //! Validates SQS queue URLs and derives their region and endpoint.
 
-/// A URL that could name a queue.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct QueueUrl<'a> {
-    /// Scheme, host and port.
-    origin: &'a str,
-    host: &'a str,
-    path: &'a str,
-}
+use url::{ParseError, Position, Url};
 
-impl<'a> QueueUrl<'a> {
+/// A syntactically valid queue URL.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct QueueUrl(Url);
+
+impl QueueUrl {
     /// The error is a sentence fragment that describes the problem.
-    pub(crate) fn parse(url: &'a str) -> Result<Self, &'static str> {
+    pub(crate) fn parse(url: &str) -> Result<Self, &'static str> {
         let Some(rest) = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")) else {
             return Err("does not begin with https:// or http://");
         };
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let host = authority.split_once(':').map_or(authority, |(host, _)| host);
-        let (account, name) = path.rsplit_once('/').unwrap_or_default();
+        // `Url` would silently repair these, but SQS receives the original string.
         if !url.bytes().all(|b| b.is_ascii_graphic()) {
-            Err("contains whitespace or a non-ASCII character")
-        } else if rest.contains('@') {
-            Err("contains a user name or password")
-        } else if path.contains(['?', '#']) {
+            return Err("contains whitespace or a non-ASCII character");
+        }
+        // An unescaped slash in a password would make the rest of it part of the path.
+        if rest.contains('@') {
+            return Err("contains a user name or password");
+        }
+        // `Url` skips extra slashes, and would take the account for the host.
+        let parsed = if rest.starts_with('/') { Err(ParseError::EmptyHost) } else { Url::parse(url) };
+        let url = parsed.map_err(|error| match error {
+            ParseError::EmptyHost => "names no host",
+            _ => "has an invalid host or port",
+        })?;
+        let (account, name) = url.path().strip_prefix('/').and_then(|path| path.rsplit_once('/')).unwrap_or_default();
+        if url.query().is_some() || url.fragment().is_some() {
             Err("contains a query or a fragment")
-        } else if host.is_empty() {
-            Err("names no host")
         } else if account.is_empty() || name.is_empty() {
             Err("lacks the account or queue name")
         } else {
-            let origin = &url[..url.len() - path.len() - 1];
-            Ok(Self { origin, host, path })
+            Ok(Self(url))
         }
     }
 
+    fn host(&self) -> &str {
+        self.0.host_str().unwrap_or_default()
+    }
+
     /// Whether the name is one that only a FIFO queue can have, and every FIFO queue has.
-    pub(crate) fn is_fifo(self) -> bool {
-        self.path.rsplit_once('.').is_some_and(|(_, suffix)| suffix == "fifo")
+    pub(crate) fn is_fifo(&self) -> bool {
+        self.0.path().rsplit_once('.').is_some_and(|(_, suffix)| suffix == "fifo")
     }
 
     /// Whether it is a host of AWS, of whatever kind.
-    pub(crate) fn is_at_aws(self) -> bool {
-        [".amazonaws.com", ".amazonaws.com.cn", ".api.aws"].iter().any(|domain| self.host.ends_with(domain))
+    pub(crate) fn is_at_aws(&self) -> bool {
+        [".amazonaws.com", ".amazonaws.com.cn", ".api.aws"].iter().any(|domain| self.host().ends_with(domain))
     }
 
     /// The endpoint the URL names by its host: a VPC endpoint, one for FIPS or dual-stack, or one that is not at AWS. `None` for
     /// the standard host of a region, new or old, which says no more than the region.
-    pub(crate) fn endpoint(self) -> Option<&'a str> {
-        let host = self.host.strip_suffix(".cn").unwrap_or(self.host);
+    pub(crate) fn endpoint(&self) -> Option<&str> {
+        let host = self.host().strip_suffix(".cn").unwrap_or(self.host());
         let is_standard = host == WITHOUT_REGION
             || host.strip_suffix(".amazonaws.com").is_some_and(|name| match name.split_once('.') {
                 Some(("sqs", region) | (region, "queue")) => looks_like_a_region(region),
                 _ => false,
             });
-        (!is_standard).then_some(self.origin)
+        (!is_standard).then_some(&self.0[..Position::BeforePath])
     }
 
     /// The region the URL names, if it names one.
-    pub(crate) fn region(self) -> Option<&'a str> {
-        let mut path = self.path.split('/');
+    pub(crate) fn region(&self) -> Option<&str> {
+        let mut path = self.0.path_segments()?;
         if path.next() == Some("queue")
             && let Some(region) = path.next().filter(|text| looks_like_a_region(text))
         {
             return Some(region);
         }
-        if self.host == WITHOUT_REGION {
+        if self.host() == WITHOUT_REGION {
             return Some("us-east-1");
         }
-        let labels: Vec<_> = self.host.split('.').collect();
+        let labels: Vec<_> = self.host().split('.').collect();
         labels.windows(2).find_map(|pair| match *pair {
             ["sqs" | "sqs-fips", region] | [region, "queue"] if looks_like_a_region(region) => Some(region),
             _ => None,
@@ -109,6 +115,7 @@ mod tests {
             ("arn:aws:sqs:us-east-1:1:orders.fifo", "does not begin with https:// or http://"),
             ("https:///1/orders.fifo", "names no host"),
             ("https://:80/1/orders.fifo", "names no host"),
+            ("https://host:port/1/orders.fifo", "has an invalid host or port"),
             ("https://sqs.us-east-1.amazonaws.com", "lacks the account or queue name"),
             ("https://sqs.us-east-1.amazonaws.com/", "lacks the account or queue name"),
             ("https://sqs.us-east-1.amazonaws.com/orders.fifo", "lacks the account or queue name"),

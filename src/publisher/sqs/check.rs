@@ -65,8 +65,8 @@ pub(super) async fn waiting(url: &str) -> Result<u64, SqsError> {
     check_authorities()?;
     let config = load(None, parsed.region()).await;
     let endpoints = Endpoints::of(&config).await;
-    check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, parsed)?;
-    let (client, endpoint) = (client(&config, PATIENCE), endpoints.of_queue(parsed));
+    check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, &parsed)?;
+    let (client, endpoint) = (client(&config, PATIENCE), endpoints.of_queue(&parsed));
     let asked = tokio::time::timeout(PATIENCE, Attributes::read(&client, url, check_config(endpoint.as_deref()))).await;
     let unreachable = |_| SqsError::Unreachable { url: url.to_owned(), problem: "no response".to_owned() };
     let attributes = asked.map_err(unreachable)?.map_err(|failed| SqsError::of_queue(failed, url))?;
@@ -100,9 +100,9 @@ async fn queue(
         Ok(parsed) => parsed,
         Err(error) => return vec![Check::problem(if is_about_fifo(&error) { FIFO } else { QUEUE }, &error)],
     };
-    let endpoint = endpoints.of_queue(parsed);
+    let endpoint = endpoints.of_queue(&parsed);
     let endpoint = endpoint.as_deref();
-    let region = match check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, parsed) {
+    let region = match check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, &parsed) {
         Ok(region) => Check::ok(REGION, region + &elsewhere(url, endpoint)),
         // another region has no such queue, or another one of the same name
         Err(error) => return vec![Check::problem(REGION, &error)],

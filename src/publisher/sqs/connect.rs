@@ -32,13 +32,13 @@ pub(super) async fn connect_lazy(
     let config = load(endpoint, region_of(&queues)).await;
     let endpoints = Endpoints::of(&config).await;
     for (url, queue) in urls.iter().zip(&queues) {
-        check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, *queue)?;
+        check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, queue)?;
     }
 
     let client = Arc::new(Renewing::new(config, move |config| client(config, publish_timeout)));
     let queues = urls
         .iter()
-        .zip(queues)
+        .zip(&queues)
         .map(|(url, queue)| (Destination::new(url), Queue::new(Arc::clone(&client), url, endpoints.of_queue(queue))));
     let queues = queues.collect();
     let shared = Shared { targets: Targets::of(routes), batches: Batches::new(Queues { client, queues }, source) };
@@ -58,8 +58,8 @@ pub(super) async fn connect(
 }
 
 /// The region of the first queue whose URL names one.
-pub(super) fn region_of<'a>(queues: &[QueueUrl<'a>]) -> Option<&'a str> {
-    queues.iter().find_map(|queue| queue.region())
+pub(super) fn region_of(queues: &[QueueUrl]) -> Option<&str> {
+    queues.iter().find_map(QueueUrl::region)
 }
 
 pub(crate) fn check_source(source: &str) -> Result<(), SqsError> {
@@ -70,7 +70,7 @@ pub(super) fn check_authorities() -> Result<(), SqsError> {
     if has_authorities() { Ok(()) } else { Err(SqsError::NoAuthorities) }
 }
 
-pub(super) fn parse_url(url: &str) -> Result<QueueUrl<'_>, SqsError> {
+pub(super) fn parse_url(url: &str) -> Result<QueueUrl, SqsError> {
     let queue = QueueUrl::parse(url).map_err(|problem| SqsError::MalformedUrl { url: shown(url), problem })?;
     if queue.is_fifo() { Ok(queue) } else { Err(SqsError::StandardQueue(url.to_owned())) }
 }
@@ -80,7 +80,7 @@ pub(super) fn check_region(
     configured: Option<&str>,
     has_endpoint: bool,
     url: &str,
-    queue: QueueUrl<'_>,
+    queue: &QueueUrl,
 ) -> Result<String, SqsError> {
     let configured = configured.ok_or(SqsError::NoRegion)?.to_owned();
     match queue.region() {
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     fn check(configured: Option<&str>, has_endpoint: bool, url: &str) -> Result<String, SqsError> {
-        check_region(configured, has_endpoint, url, parse_url(url)?)
+        check_region(configured, has_endpoint, url, &parse_url(url)?)
     }
 
     #[test]

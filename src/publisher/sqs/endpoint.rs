@@ -51,7 +51,7 @@ impl Endpoints {
     }
 
     /// The endpoint for this queue. `None`: the SDK knows none, and says why when it is asked to send.
-    pub(super) fn of_queue(&self, queue: QueueUrl<'_>) -> Option<String> {
+    pub(super) fn of_queue(&self, queue: &QueueUrl) -> Option<String> {
         self.configured.clone().or_else(|| queue.endpoint().map(str::to_owned)).or_else(|| self.of_region.clone())
     }
 }
@@ -100,7 +100,7 @@ mod tests {
 
     async fn endpoint(params: ParamsBuilder, url: &str) -> String {
         let params = params.region("eu-west-1").build().unwrap();
-        Endpoints::reported_by(&params).await.of_queue(QueueUrl::parse(url).unwrap()).unwrap()
+        Endpoints::reported_by(&params).await.of_queue(&QueueUrl::parse(url).unwrap()).unwrap()
     }
 
     #[tokio::test]
