@@ -76,7 +76,8 @@ tests:
             exp_annotations: &too_old
               summary: The oldest undelivered message has waited for more than 5m 15s.
               description: >-
-                It should be on its queue within 5 minutes. A queue, the database, a failing message, or too few dispatchers.
+                The delivery target is 5 minutes. Check destinations, the database, failing messages
+                and capacity.
               runbook_url: docs/operations/runbook.md#outboxoldestpendingtooold
 
   - name: a message that waits for exactly the promise, or was born old and is gone at once, does not
@@ -122,7 +123,7 @@ tests:
           - exp_labels: {severity: ticket, job: outbox, instance: b}
             exp_annotations:
               summary: b is 23m 0s behind the newest sample of the table.
-              description: This dispatcher gets no answer from the database, and others do.
+              description: This dispatcher cannot query the database, but others can.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
 
   - name: a database that is down for everybody lets the last age grow, whatever it was
@@ -153,7 +154,8 @@ tests:
             exp_annotations:
               summary: The oldest undelivered message has waited for more than 5m 50s.
               description: >-
-                It should be on its queue within 5 minutes. A queue, the database, a failing message, or too few dispatchers.
+                The delivery target is 5 minutes. Check destinations, the database, failing messages
+                and capacity.
               runbook_url: docs/operations/runbook.md#outboxoldestpendingtooold
 
   # ---------------------------------------------------------------------------------------------------------------------
@@ -172,8 +174,10 @@ tests:
         exp_alerts: &one_gate
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: 'Gated aggregates: 1. Nothing of them moves until a person answers.'
-              description: All others flow. Each needs a retry or a skip; `outbox gates` tells the reasons.
+              summary: 'Gated aggregates: 1. An operator must resolve them.'
+              description: >-
+                Other aggregates continue. Run `outbox gates`, then retry, replace or skip each dead
+                message.
               runbook_url: docs/operations/runbook.md#outboxgateopened
       - {eval_time: 20m, alertname: OutboxGateOpened, exp_alerts: *one_gate}
       - {eval_time: 26m, alertname: OutboxGateOpened}
@@ -190,8 +194,10 @@ tests:
         exp_alerts: &twelve_gates
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: 'Gated aggregates: 12. Nothing of them moves until a person answers.'
-              description: All others flow. Each needs a retry or a skip; `outbox gates` tells the reasons.
+              summary: 'Gated aggregates: 12. An operator must resolve them.'
+              description: >-
+                Other aggregates continue. Run `outbox gates`, then retry, replace or skip each dead
+                message.
               runbook_url: docs/operations/runbook.md#outboxgateopened
       - {eval_time: 12m45s, alertname: OutboxGateOpened, exp_alerts: *twelve_gates}
       - {eval_time: 14m, alertname: OutboxGateOpened, exp_alerts: *twelve_gates}
@@ -201,8 +207,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: A gate is unanswered, and its message is 45m 0s old.
-              description: Nothing of its aggregate moves, and nothing will until a person retries or skips the dead message.
+              summary: A gate is unresolved, and its message is 45m 0s old.
+              description: >-
+                Its aggregate is blocked until an operator retries, replaces or skips the dead
+                message.
               runbook_url: docs/operations/runbook.md#outboxgatetooold
 
   - name: ten new gates within a quarter of an hour page, nine do not, nor do old ones
@@ -220,21 +228,25 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: 'Gated aggregates: 39. Nothing of them moves until a person answers.'
-              description: All others flow. Each needs a retry or a skip; `outbox gates` tells the reasons.
+              summary: 'Gated aggregates: 39. An operator must resolve them.'
+              description: >-
+                Other aggregates continue. Run `outbox gates`, then retry, replace or skip each dead
+                message.
               runbook_url: docs/operations/runbook.md#outboxgateopened
       - eval_time: 25m15s
         alertname: OutboxGateOpened
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations: &forty
-              summary: 'Gated aggregates: 40. Nothing of them moves until a person answers.'
-              description: All others flow. Each needs a retry or a skip; `outbox gates` tells the reasons.
+              summary: 'Gated aggregates: 40. An operator must resolve them.'
+              description: >-
+                Other aggregates continue. Run `outbox gates`, then retry, replace or skip each dead
+                message.
               runbook_url: docs/operations/runbook.md#outboxgateopened
           - exp_labels: {severity: page}
             exp_annotations: &dying
-              summary: 'Aggregates gated within 15 minutes: 10. Messages are dying in numbers.'
-              description: Look for one reason behind all of them, and stop it at its source, before answering any.
+              summary: 'Aggregates gated within 15 minutes: 10.'
+              description: Find and fix the common cause before resolving the gates.
               runbook_url: docs/operations/runbook.md#outboxgateopened
       - eval_time: 34m45s
         alertname: OutboxGateOpened
@@ -259,8 +271,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: A gate is unanswered, and its message is 45m 15s old.
-              description: Nothing of its aggregate moves, and nothing will until a person retries or skips the dead message.
+              summary: A gate is unresolved, and its message is 45m 15s old.
+              description: >-
+                Its aggregate is blocked until an operator retries, replaces or skips the dead
+                message.
               runbook_url: docs/operations/runbook.md#outboxgatetooold
 
   - name: an old message that dies and is answered within ten minutes does not page
@@ -286,8 +300,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: 'Leases have kept expiring for 10 minutes. Most at a time: 40.'
-              description: Dispatchers are dying again and again, or cannot claim.
+              summary: 'Leases have kept expiring for 10 minutes. Peak: 40.'
+              description: Dispatchers are crashing repeatedly, or cannot claim.
               runbook_url: docs/operations/runbook.md#outboxexpiredleases
 
   - name: a death every four minutes is a ticket, and one or two deaths are none
@@ -303,8 +317,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: 'Leases have kept expiring for 10 minutes. Most at a time: 1.'
-              description: Dispatchers are dying again and again, or cannot claim.
+              summary: 'Leases have kept expiring for 10 minutes. Peak: 1.'
+              description: Dispatchers are crashing repeatedly, or cannot claim.
               runbook_url: docs/operations/runbook.md#outboxexpiredleases
 
   # ---------------------------------------------------------------------------------------------------------------------
@@ -320,8 +334,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: 'Leases have been lost again and again for 10 minutes. In the last 5: 2.'
-              description: Results come after the lease. Too short a lease, processes that pause, or requests that hang.
+              summary: 'Leases have been lost repeatedly for 10 minutes. In the last 5: 2.'
+              description: Check for a short lease, paused processes or hanging requests.
               runbook_url: docs/operations/runbook.md#outboxleaselost
 
   - name: five hundred leases lost at once, as after a lost reply to a commit, are none
@@ -349,8 +363,9 @@ tests:
         exp_alerts: &nothing_published
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: No message was accepted by any queue for over 2 minutes, although messages are due.
-              description: Delivery stands still. A queue, the database, or dispatchers that live and do nothing.
+              summary: No message was accepted by any destination for over 2 minutes, although messages are due.
+              description: >-
+                Delivery has stopped. Check destinations, the database and dispatcher health.
               runbook_url: docs/operations/runbook.md#outboxnotpublishing
 
   - name: nothing is published in an outage of a busy queue, in which each refused message is due anew
@@ -410,8 +425,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, queue: orders.fifo}
             exp_annotations:
-              summary: 'Queue orders.fifo accepts nothing. Dispatchers whose breaker is open: 1.'
-              description: Nothing is lost, no attempt is spent, and it goes on by itself once the cause is mended.
+              summary: 'Destination orders.fifo accepts nothing. Dispatchers with an open circuit breaker: 1.'
+              description: >-
+                Messages are safe and use no attempts. Delivery resumes once the cause is fixed.
               runbook_url: docs/operations/runbook.md#outboxbreakeropen
 
   - name: an outage of a minute and a half does not, nor does what it leaves half open
@@ -466,8 +482,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, queue: orders.fifo, instance: b}
             exp_annotations:
-              summary: Queue orders.fifo accepts messages, but the breaker of b opens again and again.
-              description: This dispatcher has a trouble of its own, or the queue has short ones.
+              summary: Destination orders.fifo accepts messages, but the circuit breaker of b opens repeatedly.
+              description: >-
+                Check this dispatcher's credentials, network and clock, or look for intermittent
+                outages.
               runbook_url: docs/operations/runbook.md#outboxbreakeropen
 
   - name: a breaker that opened once and stays half open for want of a message is no ticket
@@ -508,15 +526,15 @@ tests:
           - exp_labels: {severity: ticket}
             exp_annotations:
               summary: 'Stranded heads found within an hour: 1.'
-              description: They go on already. Find out who changes rows of the outbox by hand.
+              description: They have been unparked. Look for manual changes to outbox rows.
               runbook_url: docs/operations/runbook.md#outboxstrandedheads
       - eval_time: 5m15s
         alertname: OutboxDuplicatesPossible
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: 'Messages sent again after SQS had forgotten them, within an hour: 1.'
-              description: A consumer may have seen copies of these. One that keeps a high-water mark has dropped them.
+              summary: 'Messages resent after the deduplication window, within an hour: 1.'
+              description: Consumers that do not deduplicate may have applied these messages twice.
               runbook_url: docs/operations/runbook.md#outboxduplicatespossible
       - eval_time: 5m15s
         alertname: OutboxUnclassified
@@ -524,7 +542,9 @@ tests:
           - exp_labels: {severity: ticket}
             exp_annotations:
               summary: 'Unclassified failures within an hour: 1.'
-              description: Each message goes again after its lease, with an attempt spent. After the last it is dead.
+              description: >-
+                Each counts as an attempt. The message is retried when its lease expires, up to the
+                attempt limit.
               runbook_url: docs/operations/runbook.md#outboxunclassified
       - eval_time: 5m15s
         alertname: OutboxOrderGap
@@ -532,7 +552,9 @@ tests:
           - exp_labels: {severity: page}
             exp_annotations:
               summary: 'Messages overtaken by a later one of their aggregate, within an hour: 1.'
-              description: A consumer with a strict high-water mark drops the overtaken message. Only with group batching.
+              description: >-
+                Caused by group batching. Consumers store late messages until an operator admits
+                them; legacy consumers drop them.
               runbook_url: docs/operations/runbook.md#outboxordergap
       - eval_time: 5m15s
         alertname: OutboxOrderInversion
@@ -540,7 +562,9 @@ tests:
           - exp_labels: {severity: page}
             exp_annotations:
               summary: 'Messages committed after a later one of their aggregate was sent, within an hour: 1.'
-              description: A consumer with a strict high-water mark drops such a message. Its producer writes without the order guard.
+              description: >-
+                A producer writes without the order guard. Consumers store late messages until an
+                operator admits them; legacy consumers drop them.
               runbook_url: docs/operations/runbook.md#outboxorderinversion
       - eval_time: 64m
         alertname: OutboxStrandedHeads
@@ -548,15 +572,15 @@ tests:
           - exp_labels: {severity: ticket}
             exp_annotations:
               summary: 'Stranded heads found within an hour: 2.'
-              description: They go on already. Find out who changes rows of the outbox by hand.
+              description: They have been unparked. Look for manual changes to outbox rows.
               runbook_url: docs/operations/runbook.md#outboxstrandedheads
       - eval_time: 64m
         alertname: OutboxDuplicatesPossible
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: 'Messages sent again after SQS had forgotten them, within an hour: 2.'
-              description: A consumer may have seen copies of these. One that keeps a high-water mark has dropped them.
+              summary: 'Messages resent after the deduplication window, within an hour: 2.'
+              description: Consumers that do not deduplicate may have applied these messages twice.
               runbook_url: docs/operations/runbook.md#outboxduplicatespossible
       - eval_time: 64m
         alertname: OutboxUnclassified
@@ -564,7 +588,9 @@ tests:
           - exp_labels: {severity: ticket}
             exp_annotations:
               summary: 'Unclassified failures within an hour: 2.'
-              description: Each message goes again after its lease, with an attempt spent. After the last it is dead.
+              description: >-
+                Each counts as an attempt. The message is retried when its lease expires, up to the
+                attempt limit.
               runbook_url: docs/operations/runbook.md#outboxunclassified
       - eval_time: 64m
         alertname: OutboxOrderGap
@@ -572,7 +598,9 @@ tests:
           - exp_labels: {severity: page}
             exp_annotations:
               summary: 'Messages overtaken by a later one of their aggregate, within an hour: 2.'
-              description: A consumer with a strict high-water mark drops the overtaken message. Only with group batching.
+              description: >-
+                Caused by group batching. Consumers store late messages until an operator admits
+                them; legacy consumers drop them.
               runbook_url: docs/operations/runbook.md#outboxordergap
       - eval_time: 64m
         alertname: OutboxOrderInversion
@@ -580,7 +608,9 @@ tests:
           - exp_labels: {severity: page}
             exp_annotations:
               summary: 'Messages committed after a later one of their aggregate was sent, within an hour: 2.'
-              description: A consumer with a strict high-water mark drops such a message. Its producer writes without the order guard.
+              description: >-
+                A producer writes without the order guard. Consumers store late messages until an
+                operator admits them; legacy consumers drop them.
               runbook_url: docs/operations/runbook.md#outboxorderinversion
       - {eval_time: 73m, alertname: OutboxStrandedHeads}
       - {eval_time: 73m, alertname: OutboxDuplicatesPossible}
@@ -605,8 +635,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: The slowest hundredth of claims takes 259.6ms or more.
-              description: Most often a transaction that somebody left open, which keeps vacuum from its work.
+              summary: The slowest 1% of claims take 259.6ms or more.
+              description: Usually a long transaction is blocking vacuum.
               runbook_url: docs/operations/runbook.md#outboxclaimslow
 
   - name: a few slow claims every eight minutes are a ticket
@@ -622,8 +652,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: The slowest hundredth of claims takes 397.5ms or more.
-              description: Most often a transaction that somebody left open, which keeps vacuum from its work.
+              summary: The slowest 1% of claims take 397.5ms or more.
+              description: Usually a long transaction is blocking vacuum.
               runbook_url: docs/operations/runbook.md#outboxclaimslow
 
   - name: two minutes of slow claims are none
@@ -664,8 +694,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: A message has spent 9 attempts and will soon be dead.
-              description: Then its aggregate is gated. It may pass yet, if its cause is mended in time.
+              summary: A message has used 9 attempts and may soon be dead.
+              description: Fix the cause in its `last_error` before it blocks its aggregate.
               runbook_url: docs/operations/runbook.md#outboxattemptsnearlimit
 
   - name: where two are all there is, the second is a ticket
@@ -681,8 +711,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: A message has spent 2 attempts and will soon be dead.
-              description: Then its aggregate is gated. It may pass yet, if its cause is mended in time.
+              summary: A message has used 2 attempts and may soon be dead.
+              description: Fix the cause in its `last_error` before it blocks its aggregate.
               runbook_url: docs/operations/runbook.md#outboxattemptsnearlimit
 
   - name: where one attempt is all there is, a message on its way is none
@@ -711,7 +741,9 @@ tests:
           - exp_labels: {severity: ticket}
             exp_annotations:
               summary: The oldest done message is 8d 2h 0m 15s old; a purge should have deleted it.
-              description: No dispatcher has a retention and the scheduled outbox purge does not run, or the purge fails.
+              description: >-
+                The purge is failing, or neither --retention nor a scheduled `outbox purge` is
+                active.
               runbook_url: docs/operations/runbook.md#outboxpurgestopped
 
   # ---------------------------------------------------------------------------------------------------------------------
@@ -736,7 +768,7 @@ tests:
           - exp_labels: {severity: ticket}
             exp_annotations:
               summary: The backlog has grown for 45 minutes, to about 4k messages.
-              description: Producers write faster than dispatchers deliver. Messages get older from here on.
+              description: Producers write faster than dispatchers deliver, so latency will rise.
               runbook_url: docs/operations/runbook.md#outboxbackloggrowing
 
   - name: a thousand, a nightly batch, one that stays as it is, and what waits behind gates are none
@@ -768,8 +800,8 @@ tests:
         exp_alerts: &absent
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: No dispatcher has been at work for 3 minutes.
-              description: None runs, none gets through its start, or Prometheus cannot reach them.
+              summary: No dispatcher has been active for 3 minutes.
+              description: None is running, none completes startup, or Prometheus cannot reach them.
               runbook_url: docs/operations/runbook.md#outboxdispatcherabsent
 
   - name: a dispatcher that is started again and again and never gets to work is absent
@@ -810,7 +842,7 @@ tests:
           - exp_labels: {severity: page}
             exp_annotations:
               summary: The table was last sampled 5m 1s ago.
-              description: Dispatchers live, but get no answer from the database. Metrics of the table are old.
+              description: Dispatchers cannot query the database. Table metrics are stale.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
       - eval_time: 20m
         alertname: OutboxSampleStale
@@ -818,7 +850,7 @@ tests:
           - exp_labels: {severity: page}
             exp_annotations:
               summary: The table was last sampled 15m 1s ago.
-              description: Dispatchers live, but get no answer from the database. Metrics of the table are old.
+              description: Dispatchers cannot query the database. Table metrics are stale.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
 
   - name: a sample that is two minutes old exactly is not stale yet
@@ -833,7 +865,7 @@ tests:
           - exp_labels: {severity: page}
             exp_annotations:
               summary: The table was last sampled 5m 15s ago.
-              description: Dispatchers live, but get no answer from the database. Metrics of the table are old.
+              description: Dispatchers cannot query the database. Table metrics are stale.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
 
   - name: a failover of the database of four minutes does not, and nor do samples two minutes apart
@@ -859,12 +891,12 @@ tests:
           - exp_labels: {severity: ticket, job: outbox, instance: behind}
             exp_annotations:
               summary: behind is 2m 1s behind the newest sample of the table.
-              description: This dispatcher gets no answer from the database, and others do.
+              description: This dispatcher cannot query the database, but others can.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
           - exp_labels: {severity: ticket, job: outbox, instance: never}
             exp_annotations:
               summary: never has never seen a sample of the table.
-              description: This dispatcher gets no answer from the database, and others do.
+              description: This dispatcher cannot query the database, but others can.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
 
   # ---------------------------------------------------------------------------------------------------------------------
@@ -884,7 +916,8 @@ tests:
           - exp_labels: {severity: page}
             exp_annotations:
               summary: "Aggregate types without a route: 2. Their messages wait until one is added."
-              description: A dispatcher was started without a --route for them, or a producer writes a wrong type. `outbox status` names them.
+              description: >-
+                A --route is missing, or a producer writes the wrong type. Run `outbox status`.
               runbook_url: docs/operations/runbook.md#outboxnoroute
 
   # ---------------------------------------------------------------------------------------------------------------------
@@ -964,7 +997,9 @@ tests:
           - exp_labels: {severity: ticket}
             exp_annotations:
               summary: "Routes on which dispatchers have disagreed for 10 minutes: 2."
-              description: Running dispatchers route one aggregate type to different destinations. Give all the same routes.
+              description: >-
+                Running dispatchers route one aggregate type to different destinations. Give all the
+                same routes.
               runbook_url: docs/operations/runbook.md#outboxrouteconflict
       - {eval_time: 13m, alertname: OutboxRouteConflict}
 
@@ -981,7 +1016,8 @@ tests:
           - exp_labels: {severity: page, queue: "sns:a"}
             exp_annotations:
               summary: "Subscribers of sns:a may have missed messages within the last hour."
-              description: SNS accepted unsafe attribute values, and a subscription filters on attributes.
+              description: >-
+                SNS accepted unsafe attribute values, and a subscription filters on attributes.
               runbook_url: docs/operations/runbook.md#outboxunsafeattributes
       - {eval_time: 126m, alertname: OutboxUnsafeAttributes}
 
@@ -997,7 +1033,8 @@ tests:
           - exp_labels: {severity: page, queue: "sns:a"}
             exp_annotations:
               summary: "Subscribers of sns:a may have missed messages within the last hour."
-              description: SNS accepted unsafe attribute values, and a subscription filters on attributes.
+              description: >-
+                SNS accepted unsafe attribute values, and a subscription filters on attributes.
               runbook_url: docs/operations/runbook.md#outboxunsafeattributes
       - {eval_time: 61m, alertname: OutboxUnsafeAttributes}
 
@@ -1015,12 +1052,14 @@ tests:
           - exp_labels: {severity: ticket, queue: "sns:a"}
             exp_annotations:
               summary: "Subscribers of sns:a may have missed messages within the last hour."
-              description: SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
+              description: >-
+                SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
               runbook_url: docs/operations/runbook.md#outboxunsafeattributes
           - exp_labels: {severity: ticket, queue: "sns:b"}
             exp_annotations:
               summary: "Subscribers of sns:b may have missed messages within the last hour."
-              description: SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
+              description: >-
+                SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
               runbook_url: docs/operations/runbook.md#outboxunsafeattributes
 
   - name: unsafe messages without a filter, or of another job, are no alert
