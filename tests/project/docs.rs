@@ -1,7 +1,7 @@
-//! The documents name tests, files and flags; what they name is there.
+//! The tests, files, headings and flags that the docs refer to exist.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use yaml_rust2::YamlLoader;
 
@@ -9,7 +9,7 @@ fn read(path: &str) -> String {
     std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
-/// Every text in backticks.
+/// Every string in backticks.
 fn quoted(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }
@@ -25,34 +25,25 @@ fn rust_sources(folder: &Path, into: &mut String) {
     }
 }
 
-const DOCUMENTS: [&str; 24] = [
-    "README.md",
-    "CONTRIBUTING.md",
-    "docs/guides/adopting.md",
-    "docs/reference/configuration.md",
-    "docs/guides/consuming.md",
-    "docs/operations/deploying.md",
-    "docs/guides/embedding.md",
-    "docs/operations/gates.md",
-    "docs/reference/glossary.md",
-    "docs/reference/guarantees.md",
-    "docs/reference/logs.md",
-    "docs/operations/maintenance.md",
-    "docs/guides/producing.md",
-    "docs/reference/schema.md",
-    "docs/internals/architecture.md",
-    "docs/reference/assumptions.md",
-    "docs/internals/testing.md",
-    "docs/reference/failures.md",
-    "docs/reference/metrics.md",
-    "docs/reference/performance.md",
-    "docs/operations/runbook.md",
-    "docs/operations/security.md",
-    "docs/guides/taking-over.md",
-    "docs/guides/topics.md",
-];
+/// The README, CONTRIBUTING and every Markdown page under `docs/`.
+fn documents() -> Vec<String> {
+    let mut pages = vec!["README.md".to_owned(), "CONTRIBUTING.md".to_owned()];
+    let mut directories = vec![PathBuf::from("docs")];
+    while let Some(directory) = directories.pop() {
+        for entry in std::fs::read_dir(directory).unwrap() {
+            let path = entry.unwrap().path();
+            if path.is_dir() {
+                directories.push(path);
+            } else if path.extension().is_some_and(|extension| extension == "md") {
+                pages.push(path.to_str().unwrap().to_owned());
+            }
+        }
+    }
+    pages.sort();
+    pages
+}
 
-/// Every text in double quotes between two texts.
+/// Every string in double quotes between two markers.
 fn strings_between<'a>(text: &'a str, from: &str, to: &str) -> Vec<&'a str> {
     let (_, rest) = text.split_once(from).unwrap();
     let (part, _) = rest.split_once(to).unwrap();
@@ -123,7 +114,7 @@ fn every_test_that_a_document_names_exists() {
         rust_sources(Path::new(folder), &mut sources);
     }
     let mut named = 0;
-    for document in DOCUMENTS {
+    for document in &documents() {
         let text = read(document);
         // a test's name is a sentence; what begins with outbox_ or process_ is a constraint or a metric
         for name in quoted(&text).filter(|name| {
@@ -141,10 +132,10 @@ fn every_test_that_a_document_names_exists() {
 
 #[test]
 fn the_link_of_a_test_leads_to_the_file_that_has_it() {
-    let architecture = read("docs/internals/architecture.md");
-    let links = architecture.match_indices("`](../../").map(|(at, between)| {
-        let name = architecture[..at].rsplit('`').next().unwrap();
-        (name, architecture[at + between.len()..].split(')').next().unwrap())
+    let assumptions = read("docs/reference/assumptions.md");
+    let links = assumptions.match_indices("`](../../").map(|(at, between)| {
+        let name = assumptions[..at].rsplit('`').next().unwrap();
+        (name, assumptions[at + between.len()..].split(')').next().unwrap())
     });
     let links: Vec<_> = links.collect();
     assert!(links.len() > 40, "{links:?}");
@@ -155,7 +146,7 @@ fn the_link_of_a_test_leads_to_the_file_that_has_it() {
 
 #[test]
 fn every_file_that_a_document_names_exists() {
-    for document in DOCUMENTS {
+    for document in &documents() {
         let text = read(document);
         for name in quoted(&text) {
             let of_ours = ["src/", "tests/", "docs/", "migrations/", "localstack/", "examples/", "benches/", ".ci/"];
@@ -178,7 +169,8 @@ fn headings(text: &str) -> BTreeSet<String> {
 #[test]
 fn every_link_leads_to_a_file_and_a_heading_that_are_there() {
     let mut links = 0;
-    for document in DOCUMENTS.into_iter().chain(["dashboards/README.md", "examples/recipes/README.md"]) {
+    let others = ["CHANGELOG.md", "dashboards/README.md", "examples/recipes/README.md"];
+    for document in documents().iter().map(String::as_str).chain(others) {
         let text = read(document);
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             let (path, heading) = link.split_once('#').unwrap_or((link, ""));
