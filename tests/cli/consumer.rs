@@ -104,3 +104,14 @@ async fn the_source_arrives_through_a_topic_raw_or_enveloped() {
     assert_eq!(deliveries[0], deliveries[1]);
     assert_eq!(deliveries[0].deduplication_id, format!("{}-{id}", store.source().await.unwrap()));
 }
+
+#[tokio::test]
+async fn drift_is_reported_in_a_database_without_an_outbox() {
+    let database = Database::unmigrated(test_support::Postgres::Latest).await;
+    assert_eq!(Outbox::on(&database).run(&["migrate", "--consumer"]).stderr, "");
+    test_support::execute(&database.store().await, "ALTER TABLE outbox_consumer_marks SET UNLOGGED").await;
+    for args in [["migrate", "--consumer"], ["consumer", "late"]] {
+        let ran = Outbox::on(&database).run(&args);
+        assert!(ran.stderr.contains("outbox_consumer_marks is unlogged"), "{ran}");
+    }
+}

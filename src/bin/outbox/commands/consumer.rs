@@ -1,10 +1,11 @@
 //! `outbox consumer`: commands for a consumer's database, which needs no outbox.
 
 use clap::{Args, Subcommand};
+use ordered_outbox::Store;
 use ordered_outbox::consumer::Resolution;
 
 use crate::options::database::DatabaseArgs;
-use crate::output::Output;
+use crate::output::{Output, one_line};
 
 mod assign;
 mod audit;
@@ -57,6 +58,7 @@ pub(crate) async fn execute(args: ConsumerArgs, database: &DatabaseArgs, output:
             marks.database
         );
     }
+    warn_of_drift(&store).await?;
     match args.command {
         Command::Late(args) => late::execute(args, &store, output).await,
         Command::Admit { args, allow_unknown } => {
@@ -68,4 +70,12 @@ pub(crate) async fn execute(args: ConsumerArgs, database: &DatabaseArgs, output:
         Command::Retention(args) => retention::execute(args, &store, output).await,
         Command::Audit(args) => audit::execute(args, &store, output).await,
     }
+}
+
+/// `outbox check` needs an outbox, which a consumer's database may not have.
+pub(super) async fn warn_of_drift(store: &Store) -> anyhow::Result<()> {
+    for check in store.consumer_drift().await? {
+        tracing::warn!(check = check.name, "{}", one_line(&check.finding));
+    }
+    Ok(())
 }

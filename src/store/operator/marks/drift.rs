@@ -15,7 +15,7 @@ impl Store {
             .map(|row| {
                 Check::new(if row.is_broken { DRIFT } else { "consumer functions" }, State::Warning, row.finding)
             })
-            .fetch_all(self.line())
+            .fetch_all(self.executor())
             .await
             .map_err(failed("compare the consumer schema"))
     }

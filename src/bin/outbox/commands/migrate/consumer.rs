@@ -4,6 +4,7 @@ use anyhow::Context as _;
 use ordered_outbox::Store;
 use serde_json::json;
 
+use crate::commands::consumer::warn_of_drift;
 use crate::output::Output;
 
 /// Creates what is a consumer's. Marks elsewhere are not left behind unnoticed: without them, every duplicate is new.
@@ -21,6 +22,7 @@ pub(super) async fn execute(store: &Store, another: bool, output: Output) -> any
         );
     }
     store.migrate_consumer().await.context("create the consumer schema")?;
+    warn_of_drift(store).await?;
     output.write(&json!({ "consumer": true }), || {
         "the consumer schema is up to date: GRANT EXECUTE ON FUNCTION outbox_deduplicate, outbox_admitted to its role"
             .to_owned()
