@@ -73,6 +73,7 @@
 //! | Queues and topics together | [`RoutedPublisher`](publisher::RoutedPublisher) |
 //! | Another broker | [`Publisher`] |
 //! | Metrics and health probes | [`Monitor`] |
+//! | Retry, replace, skip and hold | [`operator`] |
 //! | Tests | [`RecordingPublisher`](publisher::RecordingPublisher), [`Dispatcher::drain`] |
 //!
 //! # Promises
@@ -115,7 +116,7 @@
 //! if the URL requires TLS.
 //!
 //! * `dispatcher`: `Dispatcher`, `Store`, migrations and the `Publisher` trait
-//! * `sqs`: `SqsPublisher`
+//! * `sqs`: `SqsPublisher`, and the `operator` module
 //! * `sns`: `SnsPublisher` and `RoutedPublisher`
 //! * `monitoring`: `Monitor` and `Exporter`, for metrics and health over HTTP
 //! * `cli`: the `outbox` binary and all of the above

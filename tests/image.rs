@@ -67,7 +67,7 @@ async fn it_migrates_checks_enqueues_and_drains_on_a_disk_that_only_reads() {
     let outbox = Outbox::new().await;
     let run = |arguments: &[&str]| outbox.run(&["--rm"], arguments);
     assert_eq!(run(&["--version"]), format!("outbox {}", env!("CARGO_PKG_VERSION")));
-    assert!(run(&["migrate"]).starts_with("the schema went from version 0 to "));
+    assert!(run(&["migrate"]).starts_with("migrated the schema from version 0 to "));
     assert!(run(&["check"]).contains("permission to send"));
     let message = ["--aggregate-type=order", "--aggregate-id=order-1", "--event-type=OrderPlaced", "--payload={}"];
     run(&[&["enqueue"], &message[..]].concat());

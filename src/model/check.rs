@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 /// The timeout of one check, far above any healthy response time.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
+pub(crate) const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// What is wrong with a database that takes no writes.
 pub(crate) const READ_ONLY: &str = "the server is read-only and may be a standby: point the \

@@ -223,14 +223,14 @@ async fn adopting_copies_what_waits_forwards_what_is_written_and_can_be_taken_ba
         |order: &str| written.iter().filter(|(id, _)| id == order).map(|(_, event)| event.as_str()).collect::<String>();
     assert_eq!((of("order-1"), of("order-2")), ("be".to_owned(), "acdf".to_owned()));
 
-    insta::assert_snapshot!([run(&[]), run(&["--drop"]), run(&["--drop"])].join("\n"), @r"
-    stderr: outbox: public.events is adopted already: to do it in another way, take it back first by `outbox adopt public.events --drop`
+    insta::assert_snapshot!([run(&[]), run(&["--drop"]), run(&["--drop"])].join("\n"), @"
+    stderr: outbox: public.events is already adopted: to change the mapping, first run `outbox adopt public.events --drop`
     exit 1
     events is no longer adopted
     rows marked as sent, since they are in the outbox: 3
     next: `outbox run --drain --fail-if-left`, let consumers empty the queue, then start the old sender
     exit 0
-    stderr: outbox: public.events is not adopted: there is nothing to take back
+    stderr: outbox: public.events is not adopted: there is nothing to undo
     exit 1
     ");
     execute(&store, insert).await;
@@ -290,7 +290,7 @@ async fn a_payload_that_is_no_json_is_reported_before_anything_changes() {
     exit 1
     stderr: outbox: of the last 1000 rows, 2 would be rejected, and INSERTs like them would fail (aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space): see --dry-run, and correct the producers, or add --accept-refusals
     exit 1
-    stderr: outbox: the outbox would refuse waiting rows (row 4: aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space; row 5: invalid input syntax for type json): correct these or mark them as sent, then repeat this
+    stderr: outbox: the outbox would reject waiting rows (row 4: aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space; row 5: invalid input syntax for type json): correct them or mark them as sent, then retry
     exit 1
     "#);
     assert_eq!((waiting(&store).await, messages(&store).await.len()), (5, 0));
@@ -307,10 +307,10 @@ async fn messages_without_a_known_order_are_named_and_left_alone_until_somebody_
     execute(&store, "INSERT INTO events (aggregatetype, aggregateid, type, payload) SELECT 'order', 'order-' || least(n, 3), 'e' || n, '1' FROM generate_series(1, 4) AS n").await;
     let run = |args: &[&str]| Outbox::on(&database).run(&[&["adopt", "events"], args].concat()).to_string();
     let told = [run(&[]), run(&["--unsent=true", "--mark=delete"])];
-    insta::assert_snapshot!(told.join("\n"), @r"
-    stderr: outbox: the names of public.events do not tell everything: say it by --unsent, --mark (`--unsent false` copies no row, and takes over what is written from now on). It has the columns `id`, `aggregatetype`, `aggregateid`, `type`, `payload`
+    insta::assert_snapshot!(told.join("\n"), @"
+    stderr: outbox: cannot infer the full column mapping of public.events: specify --unsent, --mark (`--unsent false` copies no existing rows and adopts only new ones). Its columns are `id`, `aggregatetype`, `aggregateid`, `type`, `payload`
     exit 1
-    stderr: outbox: nothing in the table tells the order of some waiting messages (aggregates: 1, as order-3): let the program that sends them do so first, name a column that sorts them by --order-by, or take them as they are stored by --stored-order
+    stderr: outbox: cannot determine the order of some waiting messages (aggregates: 1, such as order-3): let the old sender drain them first, specify a sort column with --order-by, or accept their physical order with --stored-order
     exit 1
     ");
     assert!(run(&["--unsent=true", "--mark=delete", "--stored-order"]).contains("unsent rows copied: 4"));
@@ -364,23 +364,23 @@ async fn what_cannot_be_adopted_is_refused_with_the_remedy() {
     insta::assert_snapshot!(told.join("\n"), @r#"
     stderr: outbox: there is no table `event` in this database: write it as TABLE or SCHEMA.TABLE, without quotes
     exit 1
-    stderr: outbox: public.seen is no table, and triggers of views see no rows that were written: adopt the table that they are stored in
+    stderr: outbox: public.seen is not a table, and a trigger on a view misses writes to the underlying table: adopt that table
     exit 1
-    stderr: outbox: public.part is a part of public.whole: adopt public.whole, with all of its parts
+    stderr: outbox: public.part is a partition of public.whole: adopt public.whole, which includes all partitions
     exit 1
     stderr: outbox: other tables inherit from public.parent, and its trigger would not see what is written to them: adopt each of these
     exit 1
-    stderr: outbox: several tables are meant: write app.other or shop.other
+    stderr: outbox: the table name is ambiguous: use app.other or shop.other
     exit 1
-    stderr: outbox: the names of shop.other do not tell everything: say it by --aggregate-type, --aggregate-id, --event-type, --payload, --unsent, --mark (`--unsent false` copies no row, and takes over what is written from now on). It has the columns `id`
+    stderr: outbox: cannot infer the full column mapping of shop.other: specify --aggregate-type, --aggregate-id, --event-type, --payload, --unsent, --mark (`--unsent false` copies no existing rows and adopts only new ones). Its columns are `id`
     exit 1
-    stderr: outbox: public.outbox is the outbox of this program: name the table that it is to take over from
+    stderr: outbox: public.outbox is this program's own outbox: specify the existing table to adopt
     exit 1
     stderr: outbox: the table has no column `order`: write one of `id`, `aggregate_type`, `aggregate_id`, `event_type`, `payload`, `sent_at`, or an SQL expression in parentheses, as "('order')"
     exit 1
     stderr: outbox: invalid value 'sent' for '--mark <SQL>': expected "column = value", `delete` or `nothing`
     exit 2
-    stderr: outbox: rows that were marked as sent by `event_type = 'x'` still wait by `("sent_at" IS NULL)`: correct --mark or --unsent
+    stderr: outbox: rows that were marked as sent by `event_type = 'x'` still match `("sent_at" IS NULL)`: correct --mark or --unsent
     exit 1
     "#);
     assert_eq!((waiting(&store).await, messages(&store).await.len()), (3, 0));

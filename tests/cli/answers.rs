@@ -195,7 +195,7 @@ async fn headers_of_a_file_replace_those_of_a_message_and_show_keeps_the_old_one
         insta::assert_snapshot!(told.join("\n"), @r#"
         stderr: outbox: the following required arguments were not provided: <--payload-file <PATH>|--headers-file <PATH>|--remove-header <NAME>>; see `outbox replace --help`
         exit 2
-        stderr: outbox: the new headers are refused: headers are no JSON object of texts: write {"name": "value"}
+        stderr: outbox: the new headers are invalid: headers must be a JSON object of strings: write {"name": "value"}
         exit 1
         stderr: outbox: this sends 1 dead message, the head of 1 aggregate, each with the same new headers: confirm with --yes, or preview with --dry-run
         exit 2
@@ -287,10 +287,10 @@ async fn who_waits_for_an_answer_learns_what_became_of_the_message() {
     message 1 is retried and sent
     exit 0
     message 2 is retried
-    stderr: outbox: message 2 is retried, but it is dead again: SQS cannot take this message: attribute "event-type" holds '\u{1}': SQS takes no such character
+    stderr: outbox: message 2 is retried, but it is dead again: PreflightRejected: attribute "event-type" holds '\u{1}': SQS takes no such character
     exit 1
     {"id":2,"status":"dead"}
-    stderr: {"error":"message 2 is retried, but it is dead again: SQS cannot take this message: attribute \"event-type\" holds '\\u{1}': SQS takes no such character"}
+    stderr: {"error":"message 2 is retried, but it is dead again: PreflightRejected: attribute \"event-type\" holds '\\u{1}': SQS takes no such character"}
     exit 1
     stderr: outbox: the argument '--aggregate <ID>' cannot be used with '--wait[=<DURATION>]'; see `outbox retry --help`
     exit 2
@@ -358,9 +358,9 @@ async fn a_file_that_is_not_json_or_would_lose_a_part_replaces_nothing() {
         Outbox::on(&database).run(&["replace", "1", "--payload-file", twice.path(), "--reason", "x"]).to_string(),
     ];
     insta::assert_snapshot!(told.join("\n"), @r#"
-    stderr: outbox: the new payload is refused: payload is not JSON (EOF while parsing a value at line 1 column 10): give one JSON value
+    stderr: outbox: the new payload is invalid: payload is not JSON (EOF while parsing a value at line 1 column 10): give one JSON value
     exit 1
-    stderr: {"error":"the new payload is refused: payload is not JSON (EOF while parsing a value at line 1 column 0): give one JSON value"}
+    stderr: {"error":"the new payload is invalid: payload is not JSON (EOF while parsing a value at line 1 column 0): give one JSON value"}
     exit 1
     stderr: outbox: the new payload has the key `total` twice in one object, and one would be lost: keep one
     exit 1

@@ -194,15 +194,15 @@ async fn those_that_must_not_be_sent_any_more_are_left_and_named_and_the_others_
     insta::assert_snapshot!(told.join("\n"), @r#"
     would be retried: 2 messages (1, 4)
     rejected: message 6, which comes after message 2 in its aggregate, was sent already: to send 2 now would break the order; skip it, and enqueue a new message if its contents are still needed
-    rejected: message 7, which comes after message 3 in its aggregate, is under a lease and may be on its way: try again when that is over, as `outbox show 7` tells
+    rejected: message 7, which comes after message 3 in its aggregate, is leased and may be in flight: retry once the lease has ended; see `outbox show 7`
     stderr: outbox: 2 of 4 messages were not retried: see above
     exit 1
     retried: 2 messages (1, 4)
     rejected: message 6, which comes after message 2 in its aggregate, was sent already: to send 2 now would break the order; skip it, and enqueue a new message if its contents are still needed
-    rejected: message 7, which comes after message 3 in its aggregate, is under a lease and may be on its way: try again when that is over, as `outbox show 7` tells
+    rejected: message 7, which comes after message 3 in its aggregate, is leased and may be in flight: retry once the lease has ended; see `outbox show 7`
     stderr: outbox: 2 of 4 messages were not retried: see above
     exit 1
-    {"matched":2,"answered":[],"changed":[],"refused":[{"id":2,"reason":"message 6, which comes after message 2 in its aggregate, was sent already: to send 2 now would break the order; skip it, and enqueue a new message if its contents are still needed"},{"id":3,"reason":"message 7, which comes after message 3 in its aggregate, is under a lease and may be on its way: try again when that is over, as `outbox show 7` tells"}],"dry_run":false}
+    {"matched":2,"answered":[],"changed":[],"refused":[{"id":2,"reason":"message 6, which comes after message 2 in its aggregate, was sent already: to send 2 now would break the order; skip it, and enqueue a new message if its contents are still needed"},{"id":3,"reason":"message 7, which comes after message 3 in its aggregate, is leased and may be in flight: retry once the lease has ended; see `outbox show 7`"}],"dry_run":false}
     stderr: {"error":"2 of 2 messages were not retried: see above"}
     exit 1
     stderr: outbox: message 6, which comes after message 2 in its aggregate, was sent already: to send 2 now would break the order; skip it, and enqueue a new message if its contents are still needed

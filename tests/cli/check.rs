@@ -28,34 +28,34 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
     seed(&store, &[("order-1", "a")]).await;
     let before = rows(&store).await;
     stable(|| {
-        insta::assert_snapshot!(check(&database, &queue, &["--listen=127.0.0.1:9464", "--drain"]), @r"
+        insta::assert_snapshot!(check(&database, &queue, &["--listen=127.0.0.1:9464", "--drain"]), @"
         state  check                found
         ok     lease                publish timeout 10s, lease 1m, SQS drops duplicates for 5m
-        ok     settings             100 rows a claim, 16 requests in flight
+        ok     settings             100 rows per claim, 16 requests in flight
         ok     connection           outbox@HOST:PORT/DATABASE
         ok     database version     PostgreSQL 18.X
-        ok     writable             the server takes writes
+        ok     writable             the server accepts writes
         ok     isolation level      read committed
-        ok     planner settings     as the statements need them
-        ok     pool size            4 connections: one claims, one writes results, others maintain; N more are free
+        ok     planner settings     set as required
+        ok     pool size            4 connections: one for claims, one for results, the rest for maintenance; N more are free
         ok     clock skew           N apart, give or take N
         ok     schema version       18, in schema public
-        ok     privileges           all that a dispatcher does to the tables of the outbox
+        ok     privileges           the role has all privileges that a dispatcher needs
         ok     indexes              7 present and valid
         ok     schema drift         none
         ok     statements           PostgreSQL accepts those that this role may run
         ok     identity             the source was set in this database
         ok     route conflicts      no running dispatcher uses another destination
         ok     source name          SOURCE
-        ok     SDK retries          2 tries of 4s 450ms within 9s, publish timeout 10s
+        ok     SDK retries          2 attempts of 4s 450ms within 9s, publish timeout 10s
         ok     credentials          found by the AWS default chain
         ok     region               us-east-1
-        ok     queue                exists, and takes messages of up to 1048576 bytes
+        ok     queue                exists, and accepts messages of up to 1048576 bytes
         ok     FIFO                 keeps order
         ok     deduplication scope  queue
-        ok     throughput limit     300 requests a second of up to 10 messages
+        ok     throughput limit     300 requests per second of up to 10 messages
         ok     encryption           no KMS key is needed
-        ok     permission to send   SQS refused a message without group id, and not its sender
+        ok     permission to send   SQS authorized a deliberately invalid test request
 
         26 checks: 26 ok
         exit 0
@@ -81,21 +81,21 @@ async fn every_problem_is_in_one_report_with_its_remedy() {
     stable(|| {
         insta::assert_snapshot!(ran.to_string().replace(queue.url(), "URL"), @r#"
         state    check             found
-        problem  lease             publish timeout 3m is not well under the lease 4m: choose at most half of it, for example 10s and 60s
-        problem  lease             lease 4m is not far below the 5 minutes for which SQS drops duplicates: choose 150s or less
-        ok       settings          100 rows a claim, 16 requests in flight
+        problem  lease             publish timeout 3m is too long for the lease 4m: choose at most half of it, for example 10s and 60s
+        problem  lease             lease 4m exceeds half the 5-minute SQS deduplication window: choose 150s or less
+        ok       settings          100 rows per claim, 16 requests in flight
         ok       connection        outbox@HOST:PORT/DATABASE
         ok       database version  PostgreSQL 18.X
-        ok       writable          the server takes writes
+        ok       writable          the server accepts writes
         ok       isolation level   read committed
-        ok       planner settings  as the statements need them
-        ok       pool size         4 connections: one claims, one writes results, others maintain; N more are free
+        ok       planner settings  set as required
+        ok       pool size         4 connections: one for claims, one for results, the rest for maintenance; N more are free
         ok       clock skew        N apart, give or take N
         problem  schema version    database DATABASE has no outbox in schema public: run `outbox migrate` first
-        unknown  privileges        see the schema version first, then check again
-        unknown  indexes           see the schema version first, then check again
-        problem  source name       source name "größe" is not usable: choose 1 to 107 ASCII letters, digits and punctuation, no space
-        ok       SDK retries       2 tries of 1m 20s 950ms within 2m 42s, publish timeout 3m
+        unknown  privileges        fix the schema version first, then check again
+        unknown  indexes           fix the schema version first, then check again
+        problem  source name       source name "größe" is invalid: choose 1 to 107 ASCII letters, digits and punctuation, no space
+        ok       SDK retries       2 attempts of 1m 20s 950ms within 2m 42s, publish timeout 3m
         ok       credentials       found by the AWS default chain
         ok       region            us-east-1
         problem  queue             there is no queue URL (AWS.SimpleQueueService.NonExistentQueue): create it, or correct account, region and name in the URL
@@ -130,7 +130,7 @@ async fn what_nobody_can_know_fails_a_check_and_is_a_warning_in_the_log_of_a_run
     assert!(ran.stdout.contains("unknown  permission to send"), "{ran}");
     let ran = outbox().run(&["run", "--drain", "--queue-url", &url]);
     assert_eq!(ran.code, 0, "{ran}");
-    assert!(ran.stderr.contains("SQS said NeverHeardOf") && ran.stderr.contains("WARN"), "{ran}");
+    assert!(ran.stderr.contains("HTTP 400: NeverHeardOf") && ran.stderr.contains("WARN"), "{ran}");
 }
 
 #[tokio::test]
@@ -176,7 +176,7 @@ async fn a_system_without_certificate_authorities_is_a_problem_with_a_remedy_and
     let outbox = Outbox::on(&database).with_aws().env("SSL_CERT_FILE", "/dev/null");
     let ran = outbox.run(&["run", "--drain", "--queue-url", queue.url()]);
     insta::assert_snapshot!(ran, @r"
-    stderr: outbox: this system trusts no certificate authority: install its certificates (Debian: apt-get install ca-certificates), or name a file of them in SSL_CERT_FILE
+    stderr: outbox: no trusted CA certificates found: install them (Debian: apt-get install ca-certificates), or set SSL_CERT_FILE to a CA bundle
     exit 1
     ");
 }

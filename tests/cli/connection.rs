@@ -44,18 +44,18 @@ fn a_database_url_that_cannot_be_used_is_reported_without_its_password() {
     .join("\n");
     assert!(!told.contains("hunter2"), "{told}");
     filtered(|| {
-        insta::assert_snapshot!(told, @r"
-    stderr: outbox: DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or use --database-url-file
-    exit 2
-    stderr: outbox: DATABASE_URL is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database (percent-encode special characters of the password)
-    exit 2
-    stderr: outbox: DATABASE_URL is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database (percent-encode special characters of the password)
-    exit 2
-    stderr: outbox: DATABASE_URL is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database (percent-encode special characters of the password)
-    exit 2
-    stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/outbox: error communicating with database: Connection refused (os error 111); check host and port, and that the server runs
-    exit 1
-    ");
+        insta::assert_snapshot!(told, @"
+        stderr: outbox: DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or use --database-url-file
+        exit 2
+        stderr: outbox: DATABASE_URL is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database (percent-encode special characters of the password)
+        exit 2
+        stderr: outbox: DATABASE_URL is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database (percent-encode special characters of the password)
+        exit 2
+        stderr: outbox: DATABASE_URL is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database (percent-encode special characters of the password)
+        exit 2
+        stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/outbox: error communicating with database: Connection refused (os error 111); check host and port, and that the server is running
+        exit 1
+        ");
     });
 }
 
@@ -67,9 +67,9 @@ async fn a_wrong_password_is_reported_and_not_repeated() {
     assert!(!ran.stderr.contains("hunter2"), "{ran}");
     filtered(|| {
         insta::assert_snapshot!(ran, @r#"
-    stderr: {"error":"cannot connect to PostgreSQL at outbox@HOST:PORT/DATABASE: password authentication failed for user \"outbox\"; check user and password in DATABASE_URL, or, where a token of RDS is the password, that the role is a member of rds_iam and that the AWS identity may rds-db:connect as it"}
-    exit 1
-    "#);
+        stderr: {"error":"cannot connect to PostgreSQL at outbox@HOST:PORT/DATABASE: password authentication failed for user \"outbox\"; check user and password in DATABASE_URL; with RDS IAM authentication, check that the role is a member of rds_iam and that the AWS identity has rds-db:connect for it"}
+        exit 1
+        "#);
     });
 }
 
@@ -120,18 +120,18 @@ fn a_url_file_that_cannot_be_used_is_named_with_what_is_wrong_in_it_and_without_
             told(utf_16),
         ]
         .join("\n"),
-        @r"
-        stderr: outbox: the database URL in FILE is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database (percent-encode special characters of the password)
-        exit 2
-        stderr: outbox: the database URL in FILE is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database (percent-encode special characters of the password)
-        exit 2
-        stderr: outbox: the database URL in FILE has the parameter `sslmod`, which is not known: use sslmode, sslrootcert, sslcert and sslkey
-        exit 2
-        stderr: outbox: FILE has more than one line: it must contain only the database URL
-        exit 2
-        stderr: outbox: FILE is UTF-16: save it as UTF-8
-        exit 2
-        "
+        @"
+    stderr: outbox: the database URL in FILE is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database (percent-encode special characters of the password)
+    exit 2
+    stderr: outbox: the database URL in FILE is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database (percent-encode special characters of the password)
+    exit 2
+    stderr: outbox: the database URL in FILE has the parameter `sslmod`, which is not supported: use sslmode, sslrootcert, sslcert and sslkey
+    exit 2
+    stderr: outbox: FILE has more than one line: it must contain only the database URL
+    exit 2
+    stderr: outbox: FILE is UTF-16: save it as UTF-8
+    exit 2
+    "
     );
 }
 
@@ -192,9 +192,9 @@ async fn a_newer_schema_is_refused_even_by_migrate() {
     execute(&database.store().await, "DROP FUNCTION outbox_oldest_program").await;
     let outbox = |args: &[&str]| Outbox::on(&database).run(args).to_string();
     insta::assert_snapshot!([outbox(&["status"]), outbox(&["migrate"])].join("\n"), @r"
-    stderr: outbox: the database has schema version 99, this program knows up to 18: use the newer program
+    stderr: outbox: the database has schema version 99, this program supports up to 18: use the newer program
     exit 1
-    stderr: outbox: the database has schema version 99, this program knows up to 18: use the newer program, migrations only go forward
+    stderr: outbox: the database has schema version 99, this program supports up to 18: use the newer program, migrations only go forward
     exit 1
     ");
 }

@@ -93,7 +93,7 @@ async fn a_message_that_is_not_fit_is_refused_and_nothing_is_written() {
         exit 1
         stderr: outbox: payload is not JSON (trailing characters at line 1 column 4): give one JSON value
         exit 1
-        stderr: outbox: payload holds \u0000, which PostgreSQL cannot store: leave it out
+        stderr: outbox: payload contains \u0000, which PostgreSQL cannot store: remove it
         exit 1
         stderr: outbox: payload contains an unpaired UTF-16 surrogate, such as a truncated emoji: complete or remove it
         exit 1

@@ -40,7 +40,7 @@ async fn what_is_held_is_listed_with_who_and_why_until_it_is_released() {
         exit 0
         {"held":true,"held_by":"ann","kind":"queue","name":"payments.fifo","reason":"the consumer is broken"}
         exit 0
-        stderr: outbox: aggregate `order-1` is held already: see `outbox holds`
+        stderr: outbox: aggregate `order-1` is already held: see `outbox holds`
         exit 1
         kind            name           waiting  age  by   reason
         aggregate       order-1        2        AGE   ann  wrong totals
@@ -53,7 +53,7 @@ async fn what_is_held_is_listed_with_who_and_why_until_it_is_released() {
         exit 0
         aggregate order-1 is no longer held
         exit 0
-        stderr: outbox: aggregate `order-1` is not held: see `outbox holds` for what is
+        stderr: outbox: aggregate `order-1` is not held: list current holds with `outbox holds`
         exit 1
         {"held":false,"kind":"queue","name":"payments.fifo","released_by":"ann"}
         exit 0

@@ -162,7 +162,7 @@ async fn a_dispatcher_is_healthy_and_ready_and_a_database_that_hangs_makes_it_un
     let mut lock = store.pool().begin().await.unwrap();
     sqlx::raw_sql("LOCK TABLE outbox_migrations, outbox, outbox_sample").execute(&mut *lock).await.unwrap();
     let unready = running.get("/readyz").await;
-    assert_eq!((unready.status, unready.body.as_str()), (503, "the database does not answer\n"));
+    assert_eq!((unready.status, unready.body.as_str()), (503, "the database does not respond\n"));
     assert_eq!(running.get("/healthz").await.status, 200);
     assert!(running.metrics().await.contains("outbox_claims_total"), "nor does it hang a scrape");
     lock.rollback().await.unwrap();
@@ -185,7 +185,7 @@ async fn a_database_that_only_reads_makes_a_dispatcher_unready_with_the_reason_u
         sqlx::raw_sql(cut).execute(by_hand).await.unwrap();
     };
     turn(&mut by_hand, "on").await;
-    let reason = "the server only reads, as a standby does: name the primary in the database URL\n";
+    let reason = "the server is read-only and may be a standby: point the database URL at the primary\n";
     eventually("it is unready", || async {
         let answer = running.get("/readyz").await;
         answer.status == 503 && answer.body == reason
@@ -216,7 +216,7 @@ async fn what_is_not_there_and_what_is_not_a_get_is_refused() {
     let queue = Queue::fifo().await;
     let running = Running::start(&database, queue.url()).await;
     let lost = running.get("/").await;
-    assert_eq!((lost.status, lost.body.as_str()), (404, "there is /metrics, /healthz and /readyz\n"));
+    assert_eq!((lost.status, lost.body.as_str()), (404, "not found: use /metrics, /healthz or /readyz\n"));
     let posted = ask(&running.address, "POST /metrics HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n").await;
     assert_eq!(posted.status, 405);
     assert!(posted.head.contains("allow: get, head"), "{posted:?}");
@@ -289,7 +289,7 @@ fn every_metric_is_in_the_document_as_it_is_declared_and_the_document_names_no_o
     for name in named {
         assert!(ALL.iter().any(|metric| metric.name == name), "{name} is documented and does not exist");
     }
-    let families = document.split_once("## Of the table").unwrap();
+    let families = document.split_once("## Table metrics").unwrap();
     for metric in ALL {
         let part = if metric.family == Family::Table { families.1 } else { families.0 };
         assert!(part.contains(&format!("| `{}` |", metric.name)), "{} is in the wrong part", metric.name);

@@ -88,7 +88,7 @@ async fn a_message_is_one_line_with_its_identity_and_nothing_of_its_payload_and_
         json!(fields.map(|field| line[field].clone()))
     };
     assert_eq!(told(1), json!(["DEBUG", "published", "order-1", 1, 1]));
-    let dead = "message is dead; its aggregate is gated until a person decides";
+    let dead = "message is dead; its aggregate is gated until an operator resolves it";
     assert_eq!(told(2), json!(["ERROR", dead, "order-2", 1, 1]));
 }
 

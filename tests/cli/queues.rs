@@ -25,7 +25,7 @@ async fn a_queue_that_keeps_no_order_or_is_not_there_is_refused_and_no_row_is_to
         ran.to_string().replace(url, "URL")
     };
     insta::assert_snapshot!([run(standard.url()), run(missing.url())].join("\n"), @r"
-    stderr: outbox: URL is a standard queue, which keeps no order: create a FIFO queue, whose name ends in .fifo
+    stderr: outbox: URL is a standard queue, which does not preserve order: create a FIFO queue, whose name ends in .fifo
     exit 1
     stderr: outbox: there is no queue URL (AWS.SimpleQueueService.NonExistentQueue): create it, or correct account, region and name in the URL
     exit 1

@@ -103,12 +103,12 @@ async fn a_check_with_a_login_for_other_work_says_what_it_is_for_and_checks_that
         let rights = format!("REVOKE DELETE ON outbox_hold FROM {}", logins.role("operator"));
         logins.execute(&rights).await;
         insta::allow_duplicates! {
-            insta::assert_snapshot!([&told[..], &[check("operator")]].concat().join("\n"), @r"
-            0 ok     login             PREFIX_operator_login is for people on call: retry, replace, skip, hold, unhold, recover, and all that only reads
+            insta::assert_snapshot!([&told[..], &[check("operator")]].concat().join("\n"), @"
+            0 ok     login             PREFIX_operator_login is for operators: retry, replace, skip, hold, unhold, recover, and all read-only commands
             0 ok     login             PREFIX_housekeeper_login is for jobs that delete old messages: purge
             0 ok     login             PREFIX_producer_login is for services that write messages: enqueue
-            0 ok     login             PREFIX_reader_login is for people and programs that only read: status, gates, show, history, holds, audit, verify
-            1 problem  login             PREFIX_operator_login is for people on call: retry, replace, skip, hold, unhold, recover, and all that only reads; but it lacks some of the rights: repeat `outbox migrate --roles` as the owner of the tables
+            0 ok     login             PREFIX_reader_login is for read-only access: status, gates, show, history, holds, audit, verify
+            1 problem  login             PREFIX_operator_login is for operators: retry, replace, skip, hold, unhold, recover, and all read-only commands; but it lacks some privileges: repeat `outbox migrate --roles` as the owner of the tables
             ");
         }
     }
@@ -196,12 +196,12 @@ async fn a_reader_sees_everything_but_payloads_and_learns_why() {
             assert_eq!((ran.code, ran.stderr.as_str()), (0, ""), "{args:?}: {ran}");
         }
         insta::allow_duplicates! {
-            insta::assert_snapshot!(logins.run("reader", &["show", "1", "--payload"]), @r"
-            stderr: outbox: show the contents: permission denied for table outbox; log in as a member of a role that may, see docs/operations/security.md
+            insta::assert_snapshot!(logins.run("reader", &["show", "1", "--payload"]), @"
+            stderr: outbox: show the contents: permission denied for table outbox; connect as a role that has this privilege, see docs/operations/security.md
             exit 1
             ");
-            insta::assert_snapshot!(logins.run("reader", &["skip", "1", "--reason=x"]), @r"
-            stderr: outbox: skip: permission denied for table outbox; log in as a member of a role that may, see docs/operations/security.md
+            insta::assert_snapshot!(logins.run("reader", &["skip", "1", "--reason=x"]), @"
+            stderr: outbox: skip: permission denied for table outbox; connect as a role that has this privilege, see docs/operations/security.md
             exit 1
             ");
         }
@@ -256,8 +256,8 @@ async fn who_may_not_create_roles_learns_what_an_administrator_has_to_run() {
         let refused = migrate();
         assert_eq!(refused.code, 1);
         insta::allow_duplicates! {
-            insta::assert_snapshot!(refused.to_string().replace(prefix, "PREFIX"), @r"
-            stderr: outbox: role PREFIX_owner_login may not create roles: let an administrator run `CREATE ROLE PREFIX_producer NOLOGIN; CREATE ROLE PREFIX_dispatcher NOLOGIN; CREATE ROLE PREFIX_operator NOLOGIN; CREATE ROLE PREFIX_reader NOLOGIN; CREATE ROLE PREFIX_housekeeper NOLOGIN`, then repeat `outbox migrate --roles`
+            insta::assert_snapshot!(refused.to_string().replace(prefix, "PREFIX"), @"
+            stderr: outbox: role PREFIX_owner_login may not create roles: ask an administrator to run `CREATE ROLE PREFIX_producer NOLOGIN; CREATE ROLE PREFIX_dispatcher NOLOGIN; CREATE ROLE PREFIX_operator NOLOGIN; CREATE ROLE PREFIX_reader NOLOGIN; CREATE ROLE PREFIX_housekeeper NOLOGIN`, then repeat `outbox migrate --roles`
             exit 1
             ");
         }
@@ -284,8 +284,8 @@ async fn who_does_not_own_the_tables_learns_who_does() {
         ))
         .await;
     let refused = logins.run("other", &["migrate", "--roles", logins.prefix()]);
-    insta::assert_snapshot!(refused.to_string().replace(logins.prefix(), "PREFIX"), @r"
-    stderr: outbox: role PREFIX_other_login does not own the outbox and can grant nothing: repeat `outbox migrate --roles` as outbox
+    insta::assert_snapshot!(refused.to_string().replace(logins.prefix(), "PREFIX"), @"
+    stderr: outbox: role PREFIX_other_login does not own the outbox and cannot grant privileges: run `outbox migrate --roles` as outbox
     exit 1
     ");
 }
@@ -309,8 +309,8 @@ async fn the_roles_work_in_a_schema_that_nobody_else_may_use() {
 #[test]
 fn a_prefix_that_would_need_quotes_is_refused() {
     let ran = Outbox::new().run(&["migrate", "--roles", "x; DROP TABLE outbox"]);
-    insta::assert_snapshot!(ran, @r"
-    stderr: outbox: invalid value 'x; DROP TABLE outbox' for '--roles [<PREFIX>]': take 1 to 50 small letters, digits and _, a letter first, and not pg_, which PostgreSQL keeps for itself
+    insta::assert_snapshot!(ran, @"
+    stderr: outbox: invalid value 'x; DROP TABLE outbox' for '--roles [<PREFIX>]': use 1 to 50 lowercase letters, digits and _, starting with a letter and not with the reserved prefix pg_
     exit 2
     ");
 }

@@ -21,7 +21,7 @@ async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_mes
         outbox.env("OUTBOX_ROUTES", &routes).env("OUTBOX_OWNER", "w1").env("OUTBOX_BY", "ann").run(args)
     };
     let checked = run(&["check"]);
-    let finding = "messages wait whose aggregate type has no route here (`payment`, `refund`): add one, as --route 'payment=URL', \
+    let finding = "waiting messages have no route for their aggregate type (`payment`, `refund`): add one with --route 'payment=URL', \
                    or skip them";
     assert!(checked.code == 0 && checked.stdout.contains(finding), "{checked}");
 
@@ -40,8 +40,8 @@ async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_mes
     troubles.sort_unstable();
     filtered(|| {
         insta::assert_snapshot!(troubles.join("\n"), @"
-        aggregate type payment  AGE   w1           route  no route for aggregate type `payment`: add one and start again
-        aggregate type refund   AGE   w1           route  no route for aggregate type `refund`: add one and start again
+        aggregate type payment  AGE   w1           route  no route for aggregate type `payment`: add one and restart
+        aggregate type refund   AGE   w1           route  no route for aggregate type `refund`: add one and restart
         waiting for a route for `payment`: payment-1, payment-2
         waiting for a route for `refund`: refund-1
         ");

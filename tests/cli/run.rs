@@ -50,15 +50,15 @@ async fn settings_that_would_break_a_promise_are_bad_usage() {
         ]
         .join("\n"),
         @r"
-        stderr: outbox: publish timeout 1m is not well under the lease 1m: choose at most half of it, for example 10s and 60s
+        stderr: outbox: publish timeout 1m is too long for the lease 1m: choose at most half of it, for example 10s and 60s
         exit 2
-        stderr: outbox: publish timeout 2m is not well under the lease 1m: choose at most half of it, for example 10s and 60s
+        stderr: outbox: publish timeout 2m is too long for the lease 1m: choose at most half of it, for example 10s and 60s
         exit 2
-        stderr: outbox: lease 4m is not far below the 5 minutes for which SQS drops duplicates: choose 150s or less
+        stderr: outbox: lease 4m exceeds half the 5-minute SQS deduplication window: choose 150s or less
         exit 2
-        stderr: outbox: batch size 0 is not usable: choose 1 to 10000 rows
+        stderr: outbox: batch size 0 is invalid: choose 1 to 10000 rows
         exit 2
-        stderr: outbox: batch size 10001 is not usable: choose 1 to 10000 rows
+        stderr: outbox: batch size 10001 is invalid: choose 1 to 10000 rows
         exit 2
         stderr: outbox: run length is 0: choose 1 or more
         exit 2
@@ -66,9 +66,9 @@ async fn settings_that_would_break_a_promise_are_bad_usage() {
         exit 2
         stderr: outbox: max attempts is 0: choose 1 or more
         exit 2
-        stderr: outbox: group batching 0 is not usable: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
+        stderr: outbox: group batching 0 is invalid: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
         exit 2
-        stderr: outbox: group batching 11 is not usable: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
+        stderr: outbox: group batching 11 is invalid: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
         exit 2
         "
     );
@@ -178,13 +178,13 @@ async fn the_environment_is_refused_as_the_command_line_is() {
         ]
         .join("\n"),
         @r"
-        stderr: outbox: lease 10m is not far below the 5 minutes for which SQS drops duplicates: choose 150s or less
+        stderr: outbox: lease 10m exceeds half the 5-minute SQS deduplication window: choose 150s or less
         exit 2
         stderr: outbox: invalid value 'soon' for '--publish-timeout <DURATION>': expected a number and a unit, for example 500ms, 60s, 15m, 12h or 7d
         exit 2
-        stderr: outbox: batch size 0 is not usable: choose 1 to 10000 rows
+        stderr: outbox: batch size 0 is invalid: choose 1 to 10000 rows
         exit 2
-        stderr: outbox: group batching 11 is not usable: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
+        stderr: outbox: group batching 11 is invalid: choose 1 to keep strict order, or up to 10 messages of an aggregate in one request
         exit 2
         stderr: outbox: --queue-url and --route are both given (OUTBOX_QUEUE_URL and OUTBOX_ROUTES count too): keep one of them
         exit 2
@@ -210,15 +210,15 @@ async fn all_problems_are_reported_together_and_only_bad_usage_of_all_of_them_is
     let ran = Outbox::on(&database).with_aws().run(&args).to_string();
     let told = ran.replace(missing.url(), "URL").replace(database.name(), "DATABASE");
     insta::assert_snapshot!(told, @r"
-        stderr: outbox: lease 4m is not far below the 5 minutes for which SQS drops duplicates: choose 150s or less
-        stderr: outbox: batch size 0 is not usable: choose 1 to 10000 rows
+        stderr: outbox: lease 4m exceeds half the 5-minute SQS deduplication window: choose 150s or less
+        stderr: outbox: batch size 0 is invalid: choose 1 to 10000 rows
         stderr: outbox: database DATABASE has no outbox in schema public: run `outbox migrate` first
         stderr: outbox: there is no queue URL (AWS.SimpleQueueService.NonExistentQueue): create it, or correct account, region and name in the URL
         exit 1
         ");
     let ran = Outbox::new().run(&["run", "--lease=4m", "--json"]).to_string();
     insta::assert_snapshot!(ran, @r#"
-        stderr: {"error":"lease 4m is not far below the 5 minutes for which SQS drops duplicates: choose 150s or less"}
+        stderr: {"error":"lease 4m exceeds half the 5-minute SQS deduplication window: choose 150s or less"}
         stderr: {"error":"no destination is set: use --queue-url or --topic-arn for all messages, or --route per aggregate type"}
         stderr: {"error":"DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or use --database-url-file"}
         exit 2

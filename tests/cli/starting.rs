@@ -61,7 +61,7 @@ async fn what_can_never_work_ends_a_start() {
     for (url, told) in [
         (queue.url(), "use the newer program"),
         ("http://127.0.0.1:1/1/orders", "is a standard queue"),
-        ("https://127.0.0.1:1/orders.fifo", "names no account and queue"),
+        ("https://127.0.0.1:1/orders.fifo", "lacks the account or queue name"),
     ] {
         let ran = run(url);
         assert!(ran.code == 1 && ran.stderr.contains(told), "{ran}");

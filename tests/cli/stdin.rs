@@ -110,7 +110,7 @@ async fn each_kind_of_bad_line_is_reported_in_one_sentence_and_nothing_is_writte
         exit 1
         stderr: outbox: line 2: aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space; nothing was written
         exit 1
-        stderr: outbox: line 2: payload holds \u0000, which PostgreSQL cannot store: leave it out; nothing was written
+        stderr: outbox: line 2: payload contains \u0000, which PostgreSQL cannot store: remove it; nothing was written
         exit 1
         stderr: outbox: line 2: it contains an unpaired UTF-16 surrogate at `payload`, such as a truncated emoji: complete or remove it; nothing was written
         exit 1

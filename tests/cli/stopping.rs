@@ -80,13 +80,13 @@ async fn a_stop_waits_for_a_late_broker_and_hands_back_the_rest_and_reports_each
 
     process.signal("-TERM").await;
     assert_eq!(process.tells("stopping: finishing in-flight requests").await["signal"], "SIGTERM");
-    assert_eq!(process.tells("stopping: nothing more is claimed").await["held"], 30);
+    assert_eq!(process.tells("stopping: no longer claiming").await["held"], 30);
     assert_eq!(get("/readyz").await, (503, "stopping\n".to_owned()));
     assert_eq!(get("/healthz").await, (200, "ok\n".to_owned()));
     door.open().await;
-    let phase = process.tells("stopping: nothing is in flight any more").await;
+    let phase = process.tells("stopping: no requests in flight").await;
     assert_eq!((&phase["published"], &phase["handed_back"]), (&10.into(), &20.into()));
-    assert!(process.tells("stopping: everything is written").await["since_seconds"].is_number());
+    assert!(process.tells("stopping: all results written").await["since_seconds"].is_number());
 
     let (code, summary) = process.ends_at_once().await;
     assert_eq!((code, &summary["published"], &summary["released"]), (Some(0), &10.into(), &20.into()));
@@ -108,11 +108,11 @@ async fn when_broker_and_database_hang_a_stop_ends_with_its_grace_and_counts_wha
     let mut person = store.pool().begin().await.unwrap();
     sqlx::raw_sql("LOCK TABLE outbox").execute(&mut *person).await.unwrap();
     process.signal("-TERM").await;
-    let told = process.tells("not everything").await;
+    let told = process.tells("shutdown did not complete").await;
     assert_eq!(
         told["error"],
-        "not everything could be finalized within the shutdown grace of 1s; messages left to their lease, to be sent \
-         again when it ends: 2"
+        "shutdown did not complete within the grace period of 1s; messages to be retried \
+         when their lease expires: 2"
     );
     assert_eq!(process.ends_at_once().await, (Some(1), Value::Null));
     person.rollback().await.unwrap();
@@ -128,7 +128,7 @@ async fn a_second_signal_ends_it_at_once_whatever_is_in_flight() {
     let mut process = Process::start(database.url(), &sqs, &["--publish-timeout", "30s"]);
     door.arrived().await;
     process.signal("-TERM").await;
-    process.tells("stopping: nothing more is claimed").await;
+    process.tells("stopping: no longer claiming").await;
     process.signal("-INT").await;
     process.tells("exiting immediately").await;
     assert_eq!(process.ends_at_once().await, (Some(1), Value::Null));
@@ -159,7 +159,7 @@ async fn a_signal_while_the_database_is_away_ends_it_in_order_if_nothing_is_held
          SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = '{name}'"
     );
     sqlx::raw_sql(AssertSqlSafe(close)).execute(&mut admin).await.unwrap();
-    process.tells("claim failed; trying again").await;
+    process.tells("claim failed; retrying").await;
     process.signal("-TERM").await;
     assert_eq!(process.ends_at_once().await.0, Some(0));
 }

@@ -27,19 +27,19 @@ async fn a_server_is_believed_by_a_certificate_for_its_name_from_a_known_authori
             ]
             .join("\n"),
             @r#"
-            migrated the schema from version 0 to 18
-            exit 0
-            stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/postgres: error communicating with database: invalid peer certificate: certificate not valid for name "127.0.0.1"; certificate is only valid for DnsName("localhost"); name the host as its certificate does, and give the authority that signed it by sslrootcert
-            exit 1
-            stderr: outbox: cannot connect to PostgreSQL at outbox@localhost:PORT/postgres: error communicating with database: invalid peer certificate: UnknownIssuer; name the host as its certificate does, and give the authority that signed it by sslrootcert
-            exit 1
-            stderr: outbox: cannot connect to PostgreSQL at outbox@localhost:PORT/postgres: error communicating with database: invalid peer certificate: UnknownIssuer; name the host as its certificate does, and give the authority that signed it by sslrootcert
-            exit 1
-            stderr: outbox: cannot connect to PostgreSQL at outbox@localhost:PORT/postgres: error communicating with database: No such file or directory (os error 2); see that the files or the socket that DATABASE_URL names are there
-            exit 1
-            stderr: outbox: cannot connect to PostgreSQL at outbox@localhost:PORT/postgres: no pg_hba.conf entry for host "127.0.0.1", user "outbox", database "postgres", no encryption; set sslmode=verify-full in DATABASE_URL
-            exit 1
-            "#
+        migrated the schema from version 0 to 18
+        exit 0
+        stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/postgres: error communicating with database: invalid peer certificate: certificate not valid for name "127.0.0.1"; certificate is only valid for DnsName("localhost"); use the host name in the server's certificate, and set sslrootcert to the CA that signed it
+        exit 1
+        stderr: outbox: cannot connect to PostgreSQL at outbox@localhost:PORT/postgres: error communicating with database: invalid peer certificate: UnknownIssuer; use the host name in the server's certificate, and set sslrootcert to the CA that signed it
+        exit 1
+        stderr: outbox: cannot connect to PostgreSQL at outbox@localhost:PORT/postgres: error communicating with database: invalid peer certificate: UnknownIssuer; use the host name in the server's certificate, and set sslrootcert to the CA that signed it
+        exit 1
+        stderr: outbox: cannot connect to PostgreSQL at outbox@localhost:PORT/postgres: error communicating with database: No such file or directory (os error 2); check that the files or the socket named in DATABASE_URL exist
+        exit 1
+        stderr: outbox: cannot connect to PostgreSQL at outbox@localhost:PORT/postgres: no pg_hba.conf entry for host "127.0.0.1", user "outbox", database "postgres", no encryption; set sslmode=verify-full in DATABASE_URL
+        exit 1
+        "#
         );
     });
 }
@@ -61,12 +61,12 @@ async fn a_client_shows_a_certificate_where_the_server_wants_one() {
         let told = Outbox::new().env("DATABASE_URL", url).run(&["migrate"]).to_string();
         told.replace(&server.port.to_string(), "PORT")
     };
-    insta::assert_snapshot!([migrate(&as_ann), migrate(&shown)].join("\n"), @r#"
-    stderr: outbox: cannot connect to PostgreSQL at ann@localhost:PORT/postgres: connection requires a valid client certificate; give one by sslcert and sslkey
+    insta::assert_snapshot!([migrate(&as_ann), migrate(&shown)].join("\n"), @"
+    stderr: outbox: cannot connect to PostgreSQL at ann@localhost:PORT/postgres: connection requires a valid client certificate; provide one with sslcert and sslkey
     exit 1
     migrated the schema from version 0 to 18
     exit 0
-    "#);
+    ");
 }
 
 #[tokio::test]
@@ -79,14 +79,14 @@ async fn a_server_without_tls_gets_nothing_from_who_wants_it_and_a_misspelled_wi
     filtered(|| {
         insta::assert_snapshot!(
             [status("sslmode=verify-full"), status("ssl_mode=verify-full"), status("sslmode=verify")].join("\n"),
-            @r"
-            stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/DATABASE: error occurred while attempting to establish a TLS connection: server does not support TLS; switch it on in the server (ssl = on)
-            exit 1
-            stderr: outbox: DATABASE_URL has the parameter `ssl_mode`, which is not known: use sslmode, sslrootcert, sslcert and sslkey
-            exit 2
-            stderr: outbox: DATABASE_URL is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database (percent-encode special characters of the password)
-            exit 2
-            "
+            @"
+        stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/DATABASE: error occurred while attempting to establish a TLS connection: server does not support TLS; check that the server has ssl = on, and any certificate files in DATABASE_URL
+        exit 1
+        stderr: outbox: DATABASE_URL has the parameter `ssl_mode`, which is not supported: use sslmode, sslrootcert, sslcert and sslkey
+        exit 2
+        stderr: outbox: DATABASE_URL is not a PostgreSQL URL: write it as postgres://user:password@host:5432/database (percent-encode special characters of the password)
+        exit 2
+        "
         );
     });
 }
@@ -117,13 +117,13 @@ async fn a_token_of_rds_is_sent_through_tls_or_not_at_all() {
             ]
             .join("\n"),
             @r#"
-            stderr: outbox: cannot connect to PostgreSQL at bob@localhost:PORT/postgres: password authentication failed for user "bob"; check user and password in DATABASE_URL, or, where a token of RDS is the password, that the role is a member of rds_iam and that the AWS identity may rds-db:connect as it
-            exit 1
-            stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/DATABASE: error occurred while attempting to establish a TLS connection: server does not support TLS; switch it on in the server (ssl = on)
-            exit 1
-            stderr: outbox: cannot connect to PostgreSQL at outbox@localhost:PORT/postgres: no AWS credentials could be loaded: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or attach a role; `aws sts get-caller-identity` shows what is found
-            exit 1
-            "#
+        stderr: outbox: cannot connect to PostgreSQL at bob@localhost:PORT/postgres: password authentication failed for user "bob"; check user and password in DATABASE_URL; with RDS IAM authentication, check that the role is a member of rds_iam and that the AWS identity has rds-db:connect for it
+        exit 1
+        stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/DATABASE: error occurred while attempting to establish a TLS connection: server does not support TLS; check that the server has ssl = on, and any certificate files in DATABASE_URL
+        exit 1
+        stderr: outbox: cannot connect to PostgreSQL at outbox@localhost:PORT/postgres: no AWS credentials could be loaded: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or attach a role; `aws sts get-caller-identity` shows what is found
+        exit 1
+        "#
         );
     });
 }

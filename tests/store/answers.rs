@@ -113,7 +113,7 @@ async fn a_replacement_that_is_not_fit_to_be_written_changes_nothing() {
         ("", "the new payload is invalid: payload is not JSON (EOF while parsing a value"),
         (
             r#""\u0000""#,
-            "the new payload is invalid: payload holds \\u0000, which PostgreSQL cannot store: leave it out",
+            "the new payload is invalid: payload contains \\u0000, which PostgreSQL cannot store: remove it",
         ),
         (&large, "the new payload is invalid: at least 2097154 bytes with attributes: SQS takes 1048576"),
     ] {
@@ -122,7 +122,7 @@ async fn a_replacement_that_is_not_fit_to_be_written_changes_nothing() {
         assert!(error.to_string().starts_with(says), "{error}");
     }
     for (unfit, says) in [
-        ("[]", r#"the new headers are invalid: headers are no JSON object of texts: write {"name": "value"}"#),
+        ("[]", r#"the new headers are invalid: headers must be a JSON object of strings: write {"name": "value"}"#),
         (r#"{"secret": ""}"#, "the new headers are invalid: attribute \"secret\" is empty"),
     ] {
         let contents = NewContents { headers: Some(unfit), ..NewContents::default() };

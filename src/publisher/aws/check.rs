@@ -9,7 +9,7 @@ use super::batches::Service;
 use super::classify::{Cause, Failure, Fault, cause, request_fault};
 use super::client;
 use super::failure::Failed;
-use crate::model::check::{Check, PATIENCE, State};
+use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::model::outcome::Trouble;
 
 pub(crate) const AUTHORITIES: &str = "certificate authorities";
@@ -36,7 +36,7 @@ pub(crate) fn exists<S: Service>(max_bytes: usize) -> Check {
 }
 
 pub(crate) fn timed_out<S: Service>(name: &'static str) -> Check {
-    let (service, timeout) = (S::NAME, format_duration(PATIENCE));
+    let (service, timeout) = (S::NAME, format_duration(CHECK_TIMEOUT));
     let finding =
         format!("no response from {service} within {timeout}: check network, region and AWS_ENDPOINT_URL_{service}");
     Check::new(name, State::Unknown, finding)
@@ -59,7 +59,7 @@ pub(crate) async fn permission<S: Service>(
     probe: impl Future<Output = Result<Option<String>, Failed>>,
 ) -> Check {
     let (service, kind) = (S::NAME, S::KIND);
-    let failed = match tokio::time::timeout(PATIENCE, probe).await {
+    let failed = match tokio::time::timeout(CHECK_TIMEOUT, probe).await {
         Err(_) => return timed_out::<S>(PERMISSION),
         Ok(Ok(None)) => {
             let finding = format!(

@@ -14,7 +14,7 @@ use aws_smithy_http_client::{Builder, Connector};
 use aws_smithy_runtime_api::client::http::SharedHttpClient;
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 
-use crate::model::check::PATIENCE;
+use crate::model::check::CHECK_TIMEOUT;
 
 /// Tries of one request, the first included. The second is for a connection that went stale; the dispatcher paces
 /// the others.
@@ -23,7 +23,7 @@ const ATTEMPTS: u32 = 2;
 const RETRY_WAIT: Duration = Duration::from_millis(100);
 
 /// A check may take this long, however short the publish timeout is: nothing is claimed yet.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Region, credentials and endpoint by the AWS default chain. If it finds no region, `region`, where messages go: credentials can depend
 /// on it, too.
@@ -70,7 +70,7 @@ pub(crate) fn has_authorities() -> bool {
 /// What the AWS default chain finds. The SDK's own limit is far beyond anybody's patience; the cause of a failure is not passed on: it can
 /// quote what a credential process printed.
 pub(crate) async fn credentials(config: &SdkConfig) -> Option<Credentials> {
-    let found = tokio::time::timeout(PATIENCE, config.credentials_provider()?.provide_credentials()).await;
+    let found = tokio::time::timeout(CHECK_TIMEOUT, config.credentials_provider()?.provide_credentials()).await;
     found.ok().and_then(Result::ok)
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn retries() -> RetryConfig {
 
 /// Timeouts for checks.
 pub(crate) fn check_timeouts() -> TimeoutConfig {
-    timeouts(CHECK_TIMEOUT)
+    timeouts(LOOKUP_TIMEOUT)
 }
 
 /// Requests end, tries and waits included, before this limit does: so the SDK's word on what went wrong arrives, and no try is left

@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 use super::classify::{Fault, request_fault};
 use super::client::load_in;
 use super::failure::Failed;
-use crate::model::check::PATIENCE;
+use crate::model::check::CHECK_TIMEOUT;
 use crate::model::outcome::Trouble;
 
 /// Keeps one client for all requests.
@@ -53,7 +53,7 @@ impl<C: Clone> Renewing<C> {
     where
         F: Future<Output = Result<T, Failed>>,
     {
-        let response = tokio::time::timeout(PATIENCE, async { request(self.get().await).await }).await;
+        let response = tokio::time::timeout(CHECK_TIMEOUT, async { request(self.get().await).await }).await;
         response.unwrap_or_else(|_| Err(Failed::timed_out(operation))).inspect_err(|failed| self.learn_from(failed))
     }
 

@@ -13,7 +13,7 @@ use super::connect::{check_region, parse_arn};
 use super::subscription::Subscription;
 use super::topic::{Topics, reclassify_invalid_arn};
 use super::{SnsError, subscriptions};
-use crate::model::check::{Check, PATIENCE, State};
+use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::publisher::Destination;
 use crate::publisher::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
 use crate::publisher::aws::client::{has_authorities, load};
@@ -84,7 +84,7 @@ async fn topic(
     let Some(client) = client else {
         return vec![region, check::skipped::<Topics>()];
     };
-    let attributes = match tokio::time::timeout(PATIENCE, Attributes::read(client, arn)).await {
+    let attributes = match tokio::time::timeout(CHECK_TIMEOUT, Attributes::read(client, arn)).await {
         Ok(Ok(attributes)) => attributes,
         Ok(Err(failed)) => {
             return vec![region, Check::problem(TOPIC, &SnsError::of_topic(reclassify_invalid_arn(failed), arn))];
@@ -105,7 +105,7 @@ async fn topic(
         archive(&attributes),
         check::permission::<Topics>(arn, Box::pin(probe(client, arn))).await,
     ];
-    match tokio::time::timeout(2 * PATIENCE, Subscription::list(client, arn)).await {
+    match tokio::time::timeout(2 * CHECK_TIMEOUT, Subscription::list(client, arn)).await {
         Ok(Ok(listed)) => {
             found.extend(subscriptions::checks(config, &listed, aggregate_types, attributes.max_bytes()).await);
         }

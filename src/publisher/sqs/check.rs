@@ -14,7 +14,7 @@ use super::durability::Account;
 use super::endpoint::Endpoints;
 use super::queue::Queues;
 use super::{Routes, SqsError};
-use crate::model::check::{Check, PATIENCE, State};
+use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::publisher::aws::MAX_ENTRIES;
 use crate::publisher::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
 use crate::publisher::aws::client::load;
@@ -66,8 +66,9 @@ pub(super) async fn waiting(url: &str) -> Result<u64, SqsError> {
     let config = load(None, parsed.region()).await;
     let endpoints = Endpoints::of(&config).await;
     check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, &parsed)?;
-    let (client, endpoint) = (client(&config, PATIENCE), endpoints.of_queue(&parsed));
-    let asked = tokio::time::timeout(PATIENCE, Attributes::read(&client, url, check_config(endpoint.as_deref()))).await;
+    let (client, endpoint) = (client(&config, CHECK_TIMEOUT), endpoints.of_queue(&parsed));
+    let asked =
+        tokio::time::timeout(CHECK_TIMEOUT, Attributes::read(&client, url, check_config(endpoint.as_deref()))).await;
     let unreachable = |_| SqsError::Unreachable { url: url.to_owned(), problem: "no response".to_owned() };
     let attributes = asked.map_err(unreachable)?.map_err(|failed| SqsError::of_queue(failed, url))?;
     let count = |name: &QueueAttributeName| attributes.number(name).unwrap_or(0);
@@ -110,11 +111,12 @@ async fn queue(
     let Some(client) = client else {
         return vec![region, check::skipped::<Queues>()];
     };
-    let attributes = match tokio::time::timeout(PATIENCE, Attributes::read(client, url, check_config(endpoint))).await {
-        Ok(Ok(attributes)) => attributes,
-        Ok(Err(failed)) => return vec![region, Check::problem(QUEUE, &SqsError::of_queue(failed, url))],
-        Err(_) => return vec![region, check::timed_out::<Queues>(QUEUE)],
-    };
+    let attributes =
+        match tokio::time::timeout(CHECK_TIMEOUT, Attributes::read(client, url, check_config(endpoint))).await {
+            Ok(Ok(attributes)) => attributes,
+            Ok(Err(failed)) => return vec![region, Check::problem(QUEUE, &SqsError::of_queue(failed, url))],
+            Err(_) => return vec![region, check::timed_out::<Queues>(QUEUE)],
+        };
     let exists = check::exists::<Queues>(attributes.max_bytes());
     if !attributes.is_fifo() {
         // skip the permission probe: without FIFO, its message would be accepted

@@ -7,7 +7,7 @@ use super::attributes::Attributes;
 use super::client::client;
 use super::durability::{Account, DEAD_LETTERS, Redrive, dead_letters};
 use super::endpoint::Endpoints;
-use crate::model::check::{Check, PATIENCE, State};
+use crate::model::check::{CHECK_TIMEOUT, Check, State};
 
 const SUBSCRIBED: &str = "subscribed queue";
 
@@ -40,7 +40,7 @@ async fn locate<'a>(config: &SdkConfig, arn: &'a str) -> Option<(Account, &'a st
     let config = config.to_builder().region(Region::new(region.to_owned())).build();
     let endpoint = Box::pin(Endpoints::of(&config)).await.into_default()?;
     let url = format!("{}/{account}", endpoint.trim_end_matches('/'));
-    Some((Account { client: client(&config, PATIENCE), endpoint: Some(endpoint), url }, queue))
+    Some((Account { client: client(&config, CHECK_TIMEOUT), endpoint: Some(endpoint), url }, queue))
 }
 
 fn not_located(arn: &str) -> Check {

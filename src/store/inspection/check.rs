@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::database_error::describe;
 use crate::migrate::{self, POSTGRES_VERSIONS, SchemaError};
-use crate::model::check::{Check, PATIENCE, READ_ONLY, State};
+use crate::model::check::{CHECK_TIMEOUT, Check, READ_ONLY, State};
 use crate::model::config::{ConfigError, MIN_CONNECTIONS};
 use crate::store::Store;
 use crate::store::connection::url::target;
@@ -48,7 +48,7 @@ impl Store {
     /// Do not start a dispatcher if a check reports a problem. Schema drift that does not prevent
     /// dispatching is a warning.
     pub async fn checks(&self) -> Vec<Check> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + CHECK_TIMEOUT;
         let mut checks = match self.check_session(deadline).await {
             Ok(checks) => checks,
             Err(problem) => return vec![Check::problem(CONNECTION, &problem)],
@@ -236,7 +236,7 @@ impl Store {
     /// Read-only, with a 15 s timeout.
     pub async fn check_retention(&self) -> Check {
         let query = sqlx::query_file!("src/store/inspection/sql/check_privileges.sql").fetch_one(self.executor());
-        match answer(Instant::now() + PATIENCE, query).await {
+        match answer(Instant::now() + CHECK_TIMEOUT, query).await {
             Err(failed) => failed.of(RETENTION),
             Ok(found) if found.may_purge => Check::ok(RETENTION, "DELETE on outbox, outbox_guard and outbox_replaced"),
             Ok(found) => {
@@ -255,7 +255,7 @@ impl Store {
     pub async fn check_routes(&self, aggregate_types: &[String]) -> Check {
         let query = sqlx::query_file_scalar!("src/store/inspection/sql/check_routes.sql", aggregate_types)
             .fetch_all(self.executor());
-        let unrouted = match answer(Instant::now() + PATIENCE, query).await {
+        let unrouted = match answer(Instant::now() + CHECK_TIMEOUT, query).await {
             Ok(unrouted) => unrouted,
             Err(failed) => return failed.of(ROUTES),
         };
@@ -322,7 +322,7 @@ impl Failed {
     }
 
     fn late() -> Self {
-        let timeout = format_duration(PATIENCE);
+        let timeout = format_duration(CHECK_TIMEOUT);
         let finding =
             format!("no response from PostgreSQL within {timeout}: inspect pg_stat_activity, then check again");
         Self { state: State::Unknown, finding }

@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use super::{PATIENCE, WRITABLE, answer};
+use super::{CHECK_TIMEOUT, WRITABLE, answer};
 use crate::model::check::{Check, State};
 use crate::store::Store;
 
@@ -24,7 +24,7 @@ impl Store {
     /// checks where somebody `wants_to_dispatch` by it. Changes nothing.
     #[doc(hidden)]
     pub async fn check_work(&self, wants_to_dispatch: bool) -> Option<Vec<Check>> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + CHECK_TIMEOUT;
         let query = sqlx::query_file!("src/store/inspection/sql/check_work.sql").fetch_all(self.executor());
         let work = answer(deadline, query).await.ok()?.into_iter().find(|work| work.is_meant)?;
         if work.name == "dispatcher" || work.name == "reader" && wants_to_dispatch {

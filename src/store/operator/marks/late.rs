@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use crate::consumer::{LateMessage, Refusal, Resolution};
 use crate::database_error::describe;
 use crate::migrate::quoted;
-use crate::model::check::{Check, PATIENCE, State};
+use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::store::connection::pool::with_timeout;
 use crate::store::{Store, StoreError, failed};
 
@@ -53,7 +53,7 @@ impl Store {
     /// Never worse than a warning: a consumer's backlog must not keep a dispatcher from starting.
     #[doc(hidden)]
     pub async fn late_checks(&self) -> Vec<Check> {
-        self.late_checks_until(Instant::now() + PATIENCE).await
+        self.late_checks_until(Instant::now() + CHECK_TIMEOUT).await
     }
 
     pub(in crate::store) async fn late_checks_until(&self, deadline: Instant) -> Vec<Check> {
