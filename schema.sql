@@ -561,24 +561,24 @@ DECLARE
     size bigint := octet_length(payload::text);
     header record;
 BEGIN
-    IF aggregate_type = '' THEN RETURN 'aggregate_type is empty: give it a name'; END IF;
-    IF aggregate_id = '' THEN RETURN 'aggregate_id is empty: give it a name'; END IF;
-    IF event_type = '' THEN RETURN 'event_type is empty: give it a name'; END IF;
+    IF aggregate_type = '' THEN RETURN 'aggregate_type is empty: provide a value'; END IF;
+    IF aggregate_id = '' THEN RETURN 'aggregate_id is empty: provide a value'; END IF;
+    IF event_type = '' THEN RETURN 'event_type is empty: provide a value'; END IF;
     IF aggregate_id COLLATE "C" ~ '[^!-~]' THEN
-        RETURN format('aggregate_id holds ''%s'': SQS takes ASCII letters, digits and punctuation, and no space',
+        RETURN format('aggregate_id contains ''%s'': SQS allows only ASCII letters, digits and punctuation',
                       substring(aggregate_id COLLATE "C" FROM '[^!-~]'));
     END IF;
     IF length(aggregate_id) > longest THEN
-        RETURN format('aggregate_id has %s characters: SQS takes a message group id of 1 to 128%s', length(aggregate_id),
+        RETURN format('aggregate_id has %s characters: SQS requires a message group id of 1 to 128%s', length(aggregate_id),
                       CASE WHEN NOT ordered THEN ', of which an unordered message needs 20 for its own id' ELSE '' END);
     END IF;
-    IF payload::text ~ '[\uFFFE\uFFFF]' THEN RETURN 'payload holds U+FFFE or U+FFFF: SQS takes no such character'; END IF;
-    IF event_type ~ no_character THEN RETURN 'attribute "event-type" holds a character that SQS does not take'; END IF;
-    IF aggregate_type ~ no_character THEN RETURN 'attribute "aggregate-type" holds a character that SQS does not take'; END IF;
+    IF payload::text ~ '[\uFFFE\uFFFF]' THEN RETURN 'payload contains U+FFFE or U+FFFF: SQS does not allow this character'; END IF;
+    IF event_type ~ no_character THEN RETURN 'attribute "event-type" contains a character that SQS does not allow'; END IF;
+    IF aggregate_type ~ no_character THEN RETURN 'attribute "aggregate-type" contains a character that SQS does not allow'; END IF;
     IF headers <> '{}' THEN
-        IF jsonb_typeof(headers) <> 'object' THEN RETURN 'headers are no JSON object: write {"name": "value"}'; END IF;
+        IF jsonb_typeof(headers) <> 'object' THEN RETURN 'headers must be a JSON object: write {"name": "value"}'; END IF;
         IF (SELECT count(*) > 7 FROM jsonb_object_keys(headers)) THEN
-            RETURN format('%s headers: SQS takes 10 attributes, and 3 are the outbox''s own',
+            RETURN format('%s headers: SQS allows 10 attributes, and the outbox uses 3',
                           (SELECT count(*) FROM jsonb_object_keys(headers)));
         END IF;
         FOR header IN
@@ -587,18 +587,18 @@ BEGIN
             size := size + octet_length(header.name) + octet_length(coalesce(header.value, 'null'));
             IF header.name !~ '^[A-Za-z0-9_.-]+$' OR length(header.name) > 256 OR header.name ~* '^(aws|amazon)\.' OR header.name ~ '^\.|\.$|\.\.'
                 OR header.name IN ('outbox-id', 'event-type', 'aggregate-type') THEN
-                RETURN format('header name "%s" is not one that SQS takes, or one of the outbox''s own', left(header.name, 64));
+                RETURN format('header name "%s" is invalid in SQS, or reserved by the outbox', left(header.name, 64));
             END IF;
             IF header.value = '' THEN
-                RETURN format('attribute "%s" is empty: SQS takes values of at least 1 character', header.name);
+                RETURN format('attribute "%s" is empty: SQS requires at least 1 character', header.name);
             END IF;
             IF header.value ~ no_character THEN
-                RETURN format('attribute "%s" holds a character that SQS does not take', header.name);
+                RETURN format('attribute "%s" contains a character that SQS does not allow', header.name);
             END IF;
         END LOOP;
     END IF;
     IF size > 1048576 THEN
-        RETURN format('at least %s bytes with attributes: SQS takes 1048576; store it elsewhere and send where it is', size);
+        RETURN format('at least %s bytes with attributes: the SQS maximum is 1048576; store the payload elsewhere and send a reference', size);
     END IF;
     RETURN NULL;
 END

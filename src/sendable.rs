@@ -34,19 +34,19 @@ pub const MAX_AGGREGATE_ID_CHARS: usize = 128;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidMessage {
     /// A required string is empty.
-    #[error("{0} is empty: give it a name")]
+    #[error("{0} is empty: provide a value")]
     Empty(&'static str),
     /// The aggregate id is longer than SQS allows.
-    #[error("aggregate_id has {0} characters: SQS takes a message group id of 1 to 128")]
+    #[error("aggregate_id has {0} characters: SQS requires a message group id of 1 to 128")]
     AggregateIdTooLong(usize),
     /// The aggregate id is too long for the suffix that an unordered message needs.
     #[error(
-        "aggregate_id has {0} characters: SQS takes a message group id of 1 to 128, of which an \
+        "aggregate_id has {0} characters: SQS requires a message group id of 1 to 128, of which an \
          unordered message needs 20 for its own id"
     )]
     UnorderedIdTooLong(usize),
     /// The aggregate id contains a character that SQS rejects.
-    #[error("aggregate_id holds {0:?}: SQS takes ASCII letters, digits and punctuation, and no space")]
+    #[error("aggregate_id contains {0:?}: SQS allows only ASCII letters, digits and punctuation")]
     AggregateIdCharacter(char),
     /// The payload is not JSON.
     #[error("payload is not JSON ({0}): give one JSON value")]
@@ -56,13 +56,13 @@ pub enum InvalidMessage {
     NulCharacter(&'static str),
     /// The payload contains a character that SQS rejects, literally or as an escape that PostgreSQL
     /// decodes.
-    #[error("payload holds {0:?}: SQS takes no such character")]
+    #[error("payload contains {0:?}: SQS does not allow this character")]
     PayloadCharacter(char),
     /// The headers are not a JSON object with string values.
     #[error(r#"headers must be a JSON object of strings: write {{"name": "value"}}"#)]
     HeadersNotTexts,
     /// There are more headers than SQS allows.
-    #[error("{0} headers: SQS takes {MAX_ATTRIBUTES} attributes, and 3 are the outbox's own")]
+    #[error("{0} headers: SQS allows {MAX_ATTRIBUTES} attributes, and the outbox uses 3")]
     TooManyHeaders(usize),
     /// A header name is invalid or reserved.
     #[error("header name {name:?} {problem}")]
@@ -73,10 +73,10 @@ pub enum InvalidMessage {
         problem: &'static str,
     },
     /// An attribute value is empty.
-    #[error("attribute {0:?} is empty: SQS takes values of at least 1 character")]
+    #[error("attribute {0:?} is empty: SQS requires at least 1 character")]
     EmptyAttribute(String),
     /// An attribute value contains a character that SQS rejects.
-    #[error("attribute {name:?} holds {character:?}: SQS takes no such character")]
+    #[error("attribute {name:?} contains {character:?}: SQS does not allow this character")]
     AttributeCharacter {
         /// The header name, `event-type` or `aggregate-type`.
         name: String,
@@ -84,7 +84,9 @@ pub enum InvalidMessage {
         character: char,
     },
     /// The message exceeds the SQS maximum. A queue's own lower limit is checked at send time.
-    #[error("at least {size} bytes with attributes: SQS takes {MAX_BYTES}; store it elsewhere and send where it is")]
+    #[error(
+        "at least {size} bytes with attributes: the SQS maximum is {MAX_BYTES}; store the payload elsewhere and send a reference"
+    )]
     TooLarge {
         /// A lower bound of the size in bytes.
         size: usize,

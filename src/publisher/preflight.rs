@@ -40,7 +40,7 @@ pub(crate) enum Unsendable {
     Invalid(#[from] InvalidMessage),
     #[error("payload is empty: SQS requires a body of at least 1 character")]
     EmptyBody,
-    #[error("payload holds {character:?} at byte {at}: SQS takes no such character")]
+    #[error("payload contains {character:?} at byte {at}: SQS does not allow this character")]
     BodyCharacter { character: char, at: usize },
     #[error("headers are not a JSON object")]
     Headers,

@@ -283,14 +283,14 @@ async fn a_payload_that_is_no_json_is_reported_before_anything_changes() {
 
     of the last 1000 rows:
     rows  for example  reason for rejection
-    1     4            aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space
+    1     4            aggregate_id contains ' ': SQS allows only ASCII letters, digits and punctuation
     1     5            invalid input syntax for type json
     once the table is adopted, an INSERT of such a row fails
     stderr: outbox: not everything can be adopted: apply the remedies in the report
     exit 1
-    stderr: outbox: of the last 1000 rows, 2 would be rejected, and INSERTs like them would fail (aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space): see --dry-run, and correct the producers, or add --accept-refusals
+    stderr: outbox: of the last 1000 rows, 2 would be rejected, and INSERTs like them would fail (aggregate_id contains ' ': SQS allows only ASCII letters, digits and punctuation): see --dry-run, and correct the producers, or add --accept-refusals
     exit 1
-    stderr: outbox: the outbox would reject waiting rows (row 4: aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space; row 5: invalid input syntax for type json): correct them or mark them as sent, then retry
+    stderr: outbox: the outbox would reject waiting rows (row 4: aggregate_id contains ' ': SQS allows only ASCII letters, digits and punctuation; row 5: invalid input syntax for type json): correct them or mark them as sent, then retry
     exit 1
     "#);
     assert_eq!((waiting(&store).await, messages(&store).await.len()), (5, 0));

@@ -287,10 +287,10 @@ async fn who_waits_for_an_answer_learns_what_became_of_the_message() {
     message 1 is retried and sent
     exit 0
     message 2 is retried
-    stderr: outbox: message 2 is retried, but it is dead again: PreflightRejected: attribute "event-type" holds '\u{1}': SQS takes no such character
+    stderr: outbox: message 2 is retried, but it is dead again: PreflightRejected: attribute "event-type" contains '\u{1}': SQS does not allow this character
     exit 1
     {"id":2,"status":"dead"}
-    stderr: {"error":"message 2 is retried, but it is dead again: PreflightRejected: attribute \"event-type\" holds '\\u{1}': SQS takes no such character"}
+    stderr: {"error":"message 2 is retried, but it is dead again: PreflightRejected: attribute \"event-type\" contains '\\u{1}': SQS does not allow this character"}
     exit 1
     stderr: outbox: the argument '--aggregate <ID>' cannot be used with '--wait[=<DURATION>]'; see `outbox retry --help`
     exit 2

@@ -99,9 +99,9 @@ async fn a_message_that_is_not_fit_is_refused_and_nothing_is_written() {
         exit 1
         stderr: outbox: invalid value '' for '--aggregate-id <ID>': must not be empty
         exit 2
-        stderr: outbox: aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space
+        stderr: outbox: aggregate_id contains ' ': SQS allows only ASCII letters, digits and punctuation
         exit 1
-        stderr: outbox: aggregate_id has 129 characters: SQS takes a message group id of 1 to 128
+        stderr: outbox: aggregate_id has 129 characters: SQS requires a message group id of 1 to 128
         exit 1
         stderr: outbox: cannot read the payload from /nowhere/payload: No such file or directory (os error 2)
         exit 1

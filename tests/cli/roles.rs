@@ -68,7 +68,7 @@ async fn a_producer_writes_by_the_model_of_an_orm_and_sees_no_message_but_its_ow
             cannot update view "outbox_new_message"
             cannot delete from view "outbox_new_message"
             id is given: leave it to the outbox, which gives ids in the order of the messages
-            aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space
+            aggregate_id contains ' ': SQS allows only ASCII letters, digits and punctuation
             "#);
         }
         let rows = rows(&logins.database().store().await).await;

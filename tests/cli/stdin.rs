@@ -106,9 +106,9 @@ async fn each_kind_of_bad_line_is_reported_in_one_sentence_and_nothing_is_writte
         exit 1
         stderr: outbox: line 2: `headers.n` is a number: use a quoted string; nothing was written
         exit 1
-        stderr: outbox: line 2: aggregate_id is empty: give it a name; nothing was written
+        stderr: outbox: line 2: aggregate_id is empty: provide a value; nothing was written
         exit 1
-        stderr: outbox: line 2: aggregate_id holds ' ': SQS takes ASCII letters, digits and punctuation, and no space; nothing was written
+        stderr: outbox: line 2: aggregate_id contains ' ': SQS allows only ASCII letters, digits and punctuation; nothing was written
         exit 1
         stderr: outbox: line 2: payload contains \u0000, which PostgreSQL cannot store: remove it; nothing was written
         exit 1

@@ -115,7 +115,7 @@ async fn a_replacement_that_is_not_fit_to_be_written_changes_nothing() {
             r#""\u0000""#,
             "the new payload is invalid: payload contains \\u0000, which PostgreSQL cannot store: remove it",
         ),
-        (&large, "the new payload is invalid: at least 2097154 bytes with attributes: SQS takes 1048576"),
+        (&large, "the new payload is invalid: at least 2097154 bytes with attributes: the SQS maximum is 1048576"),
     ] {
         let error = store.replace(1, unfit, "ann", "why").await.unwrap_err();
         assert!(matches!(error, AnswerError::Payload(_)), "{error:?}");

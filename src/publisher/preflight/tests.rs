@@ -49,11 +49,17 @@ fn an_aggregate_id_is_a_group_id_or_refused_and_never_mangled() {
     longest.aggregate_id = "a".repeat(128);
     assert!(check(&longest, LIMIT).is_ok());
     let refused = |id: &str| refused(|m| m.aggregate_id = id.into());
-    assert_eq!(refused(&"a".repeat(129)), "aggregate_id has 129 characters: SQS takes a message group id of 1 to 128");
-    assert_eq!(refused(&"a".repeat(400)), "aggregate_id has 400 characters: SQS takes a message group id of 1 to 128");
-    assert!(refused("order 7").starts_with("aggregate_id holds ' '"));
-    assert!(refused("order-🎁").starts_with("aggregate_id holds '🎁'"));
-    assert_eq!(refused(""), "aggregate_id is empty: give it a name");
+    assert_eq!(
+        refused(&"a".repeat(129)),
+        "aggregate_id has 129 characters: SQS requires a message group id of 1 to 128"
+    );
+    assert_eq!(
+        refused(&"a".repeat(400)),
+        "aggregate_id has 400 characters: SQS requires a message group id of 1 to 128"
+    );
+    assert!(refused("order 7").starts_with("aggregate_id contains ' '"));
+    assert!(refused("order-🎁").starts_with("aggregate_id contains '🎁'"));
+    assert_eq!(refused(""), "aggregate_id is empty: provide a value");
 }
 
 #[test]
@@ -65,7 +71,7 @@ fn a_body_holds_the_characters_of_xml_and_no_other() {
     }
     for bad in ['\u{0}', '\u{8}', '\u{B}', '\u{C}', '\u{E}', '\u{1F}', '\u{FFFE}', '\u{FFFF}'] {
         let reason = refused(|m| m.payload = format!("\"é{bad}\""));
-        assert_eq!(reason, format!("payload holds {bad:?} at byte 3: SQS takes no such character"));
+        assert_eq!(reason, format!("payload contains {bad:?} at byte 3: SQS does not allow this character"));
     }
     assert_eq!(refused(|m| m.payload.clear()), "payload is empty: SQS requires a body of at least 1 character");
 }
@@ -76,7 +82,7 @@ fn seven_headers_are_the_most_beside_the_outboxs_own_attributes() {
     let headers: Vec<_> = names.iter().map(|name| (name.as_str(), "v")).collect();
     assert_eq!(check(&message(&headers[..7]), LIMIT).unwrap().len(), 7);
     let reason = check(&message(&headers), LIMIT).unwrap_err().to_string();
-    assert_eq!(reason, "8 headers: SQS takes 10 attributes, and 3 are the outbox's own");
+    assert_eq!(reason, "8 headers: SQS allows 10 attributes, and the outbox uses 3");
 }
 
 #[test]
@@ -108,9 +114,9 @@ fn a_header_name_that_sqs_would_refuse_is_refused() {
 #[test]
 fn an_attribute_value_is_neither_empty_nor_of_other_characters() {
     assert!(header_refused("trace", "").unwrap().starts_with("attribute \"trace\" is empty"));
-    assert!(header_refused("trace", "a\u{1}").unwrap().starts_with("attribute \"trace\" holds '\\u{1}'"));
+    assert!(header_refused("trace", "a\u{1}").unwrap().starts_with("attribute \"trace\" contains '\\u{1}'"));
     assert!(refused(|m| m.event_type.clear()).starts_with("attribute \"event-type\" is empty"));
-    assert!(refused(|m| m.aggregate_type = "\u{FFFF}".into()).starts_with("attribute \"aggregate-type\" holds"));
+    assert!(refused(|m| m.aggregate_type = "\u{FFFF}".into()).starts_with("attribute \"aggregate-type\" contains"));
     assert_eq!(refused(|m| m.headers_json = "[]".into()), "headers are not a JSON object");
 }
 
