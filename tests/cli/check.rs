@@ -15,7 +15,7 @@ fn check(database: &Database, queue: &Queue, args: &[&str]) -> Ran {
 fn stable(assert: impl FnOnce()) {
     let mut settings = insta::Settings::clone_current();
     settings.add_filter(r"PostgreSQL 18\.\d+", "PostgreSQL 18.X");
-    settings.add_filter(r"\d+m?s apart, give or take \d+ms", "N apart, give or take N");
+    settings.add_filter(r"\d+m?s apart, accurate to \d+ms", "N apart, accurate to N");
     settings.add_filter(r"\d+ more are free", "N more are free");
     settings.add_filter(r"\b[0-9a-f]{12}\b", "SOURCE");
     settings.bind(|| filtered(assert));
@@ -38,12 +38,12 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
         ok     isolation level      read committed
         ok     planner settings     set as required
         ok     pool size            4 connections: one for claims, one for results, the rest for maintenance; N more are free
-        ok     clock skew           N apart, give or take N
+        ok     clock skew           N apart, accurate to N
         ok     schema version       18, in schema public
         ok     privileges           the role has all privileges that a dispatcher needs
         ok     indexes              7 present and valid
         ok     schema drift         none
-        ok     statements           PostgreSQL accepts those that this role may run
+        ok     statements           all statements of this role succeed in a dry run
         ok     identity             the source was set in this database
         ok     route conflicts      no running dispatcher uses another destination
         ok     source name          SOURCE
@@ -90,7 +90,7 @@ async fn every_problem_is_in_one_report_with_its_remedy() {
         ok       isolation level   read committed
         ok       planner settings  set as required
         ok       pool size         4 connections: one for claims, one for results, the rest for maintenance; N more are free
-        ok       clock skew        N apart, give or take N
+        ok       clock skew        N apart, accurate to N
         problem  schema version    database DATABASE has no outbox in schema public: run `outbox migrate` first
         unknown  privileges        fix the schema version first, then check again
         unknown  indexes           fix the schema version first, then check again

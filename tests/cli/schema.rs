@@ -82,7 +82,7 @@ async fn a_consumer_gets_its_table_and_function_with_and_without_an_outbox_besid
                         .map(|ran| ran.to_string())
                         .join("\n"),
                         @r#"
-                    the consumer schema is up to date: GRANT EXECUTE ON FUNCTION outbox_deduplicate, outbox_admitted to its role
+                    the consumer schema is up to date: GRANT EXECUTE ON FUNCTION outbox_deduplicate, outbox_admitted TO <role>
                     exit 0
                     stderr: outbox: schema My consumer of database DATABASE already has a consumer's high-water marks: use --schema="My consumer" to add the function there, or --another to install a second consumer schema here
                     exit 1

@@ -285,7 +285,7 @@ fn skew(ahead: TimeDelta, within: TimeDelta) -> Check {
         |time: TimeDelta| format_duration(Duration::from_millis(time.num_milliseconds().unsigned_abs())).to_string();
     let least = apart - within;
     if least < CLOCKS_APART {
-        return Check::ok(CLOCK, format!("{} apart, give or take {}", shown(apart), shown(within)));
+        return Check::ok(CLOCK, format!("{} apart, accurate to {}", shown(apart), shown(within)));
     }
     let side = if ahead > TimeDelta::zero() { "ahead of" } else { "behind" };
     let finding = format!(
@@ -374,9 +374,9 @@ mod tests {
             found(-300_000, 0),
         ];
         insta::assert_snapshot!(lines.join("\n"), @r"
-            ok: 12ms apart, give or take 3ms
-            ok: 999ms apart, give or take 0s
-            ok: 1s 900ms apart, give or take 1s
+            ok: 12ms apart, accurate to 3ms
+            ok: 999ms apart, accurate to 0s
+            ok: 1s 900ms apart, accurate to 1s
             warning: this machine's clock is 1s behind the database's, so log timestamps will be misleading: synchronize both with NTP
             warning: this machine's clock is 5m 1s ahead of the database's, so log timestamps will be misleading: synchronize both with NTP
             warning: this machine's clock is 5m ahead of the database's, so log timestamps will be misleading: synchronize both with NTP

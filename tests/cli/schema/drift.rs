@@ -89,7 +89,7 @@ async fn every_role_sees_drift_and_no_false_alarm() {
         for role in ROLES {
             let ran = check(role);
             assert!(ran.code == 0 && !ran.stdout.contains("schema review"), "{ran}");
-            assert_eq!(ran.stdout.contains("PostgreSQL accepts"), role != "reader", "{ran}");
+            assert_eq!(ran.stdout.contains("succeed in a dry run"), role != "reader", "{ran}");
         }
         logins.execute("ALTER SEQUENCE outbox_id_seq CACHE 20").await;
         for ran in ROLES.map(check) {

@@ -35,7 +35,7 @@ enum Command {
     },
     /// Never apply these late messages, and delete their stored copies
     Dismiss(resolve::ResolveArgs),
-    /// Assign the legacy high-water marks of `outbox_consume` and `is_new` to a consumer and a source
+    /// Assign the highest applied ids that `outbox_consume` and `is_new` stored to a consumer and a source
     /// (a producing outbox)
     Assign(assign::AssignArgs),
     /// Show or set how long the ids of applied messages are kept

@@ -20,7 +20,7 @@ pub(crate) struct FilterArgs {
     #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = name)]
     event_type: Option<String>,
     /// Gates with this error fingerprint (the error without ids, numbers and quoted strings): its text,
-    /// or the 8-digit key from `outbox gates`
+    /// or the hex key from `outbox gates`
     #[arg(long, help_heading = FILTERS, value_name = "FINGERPRINT", value_parser = name)]
     fingerprint: Option<String>,
     /// Gates whose dead message is older than this, for example 2h

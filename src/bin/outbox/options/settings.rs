@@ -19,7 +19,7 @@ pub(crate) struct SettingsArgs {
     /// Dispatcher name, stored in `lease_owner` for diagnosis [default: HOSTNAME-PID]
     #[arg(long, env = "OUTBOX_OWNER", hide_env_values = true, value_name = "NAME", value_parser = name)]
     owner: Option<String>,
-    /// How long claimed messages are reserved for this dispatcher, 2s to 150s
+    /// How long a claim (a batch that this dispatcher takes to send) is reserved for it, 2s to 150s
     #[arg(long, env = "OUTBOX_LEASE", hide_env_values = true, value_name = "DURATION", allow_hyphen_values = true)]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.lease)))]
     lease: Span,
@@ -69,7 +69,7 @@ pub(crate) struct SettingsArgs {
     #[arg(long, env = "OUTBOX_BACKOFF_CAP", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.patience.backoff.cap)), allow_hyphen_values = true)]
     backoff_cap: Span,
-    /// Age after which a message that the publisher defers is marked dead
+    /// Age after which a message that a custom publisher keeps postponing is marked dead
     #[arg(long, env = "OUTBOX_MAX_DEFER_AGE", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.patience.max_defer_age)), allow_hyphen_values = true)]
     max_defer_age: Span,

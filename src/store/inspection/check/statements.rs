@@ -60,7 +60,7 @@ impl Store {
         }
         tx.rollback().await?;
         if checks.is_empty() && passed > 0 {
-            checks.push(Check::ok(STATEMENTS, "PostgreSQL accepts those that this role may run"));
+            checks.push(Check::ok(STATEMENTS, "all statements of this role succeed in a dry run"));
         }
         Ok(checks)
     }

@@ -24,7 +24,7 @@ pub(super) async fn execute(store: &Store, another: bool, output: Output) -> any
     store.migrate_consumer().await.context("create the consumer schema")?;
     warn_of_drift(store).await?;
     output.write(&json!({ "consumer": true }), || {
-        "the consumer schema is up to date: GRANT EXECUTE ON FUNCTION outbox_deduplicate, outbox_admitted to its role"
+        "the consumer schema is up to date: GRANT EXECUTE ON FUNCTION outbox_deduplicate, outbox_admitted TO <role>"
             .to_owned()
     })
 }
