@@ -6,7 +6,6 @@ use std::sync::Arc;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 
-#[doc(hidden)]
 pub mod batch;
 pub mod recording;
 
