@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use crate::model::backoff::Backoff;
+#[doc(inline)]
+pub use crate::model::backoff::Backoff;
 use crate::model::check::Check;
-use crate::model::outcome::Patience;
+#[doc(inline)]
+pub use crate::model::outcome::Patience;
 
 /// SQS FIFO drops a duplicate of a message for this long after it accepted the first. Source: the SQS developer guide,
 /// "Using the message deduplication ID".
