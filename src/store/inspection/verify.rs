@@ -37,7 +37,7 @@ impl Store {
     /// Scans every message, and lists the first `listed` findings of each kind. Changes nothing, and may run beside
     /// dispatchers: what they are at work on is no finding.
     ///
-    /// Reads the table in short statements, and keeps at most some 100 MB, however large it is. What seems to be stuck is
+    /// Reads the table in short statements, and keeps at most some 120 MB, however large it is. What seems to be stuck is
     /// scanned again after at least `patience`: a dispatcher takes a lease over, or finds a stranded head, within
     /// seconds. `progress` is given how far it is, and of how much.
     ///
