@@ -90,6 +90,10 @@ ALTER TABLE outbox ADD CONSTRAINT outbox_lease_while_processing
 ALTER TABLE outbox ADD CONSTRAINT outbox_pkey
     PRIMARY KEY (id);
 
+--- constraint outbox_placeholder_not_sent on outbox
+ALTER TABLE outbox ADD CONSTRAINT outbox_placeholder_not_sent
+    CHECK ((headers ->> 'outbox:body'::text) = 'text'::text OR (status = ANY (ARRAY['dead'::text, 'done'::text])));
+
 --- constraint outbox_size_bounded on outbox
 ALTER TABLE outbox ADD CONSTRAINT outbox_size_bounded
     CHECK (size_bytes <= 4194304);
@@ -159,7 +163,7 @@ ALTER SEQUENCE outbox_audit_id_seq SET LOGGED;
 
 --- constraint outbox_audit_action_known on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_action_known
-    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text]));
+    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text]));
 
 --- constraint outbox_audit_by_not_empty on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_by_not_empty
@@ -268,8 +272,16 @@ CREATE TABLE outbox_replaced (
     message_id bigint NOT NULL,
     audit_id bigint NOT NULL,
     payload jsonb,
-    headers jsonb
+    headers jsonb,
+    original_fields jsonb,
+    original_payload text,
+    original_headers text
 );
+
+--- constraint outbox_replaced_needs_newer_program on outbox_replaced
+ALTER TABLE outbox_replaced ADD CONSTRAINT outbox_replaced_needs_newer_program
+    CHECK ((headers ->> 'outbox:body'::text) IS NULL OR (headers ->> 'outbox:body'::text) = 'text'::text
+        AND payload IS NOT NULL);
 
 --- constraint outbox_replaced_pkey on outbox_replaced
 ALTER TABLE outbox_replaced ADD CONSTRAINT outbox_replaced_pkey
@@ -393,6 +405,23 @@ BEGIN
 END
 $function$;
 
+--- function outbox_delete_replaced()
+CREATE OR REPLACE FUNCTION outbox_delete_replaced()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    IF TG_OP = 'TRUNCATE' THEN
+        DELETE FROM outbox_replaced WHERE true;
+    ELSIF EXISTS (SELECT FROM outbox_replaced) THEN
+        DELETE FROM outbox_replaced AS r WHERE r.message_id IN (SELECT d.id FROM deleted AS d);
+    END IF;
+    RETURN NULL;
+END
+$function$;
+
 --- function outbox_enqueue(text, text, text, jsonb, jsonb, timestamp with time zone, boolean)
 CREATE OR REPLACE FUNCTION outbox_enqueue(aggregate_type text, aggregate_id text, event_type text, payload jsonb, headers jsonb DEFAULT '{}'::jsonb, available_at timestamp with time zone DEFAULT now(), ordered boolean DEFAULT true)
  RETURNS bigint
@@ -422,6 +451,119 @@ BEGIN
             outbox_enqueue.headers, outbox_enqueue.available_at, outbox_enqueue.ordered)
     RETURNING id INTO new_id;
     RETURN new_id;
+END
+$function$;
+
+--- function outbox_enqueue_or_gate(text, text, text, text, text, timestamp with time zone, boolean, boolean, text)
+CREATE OR REPLACE FUNCTION outbox_enqueue_or_gate(aggregate_type text, aggregate_id text, event_type text, payload text, headers text, available_at timestamp with time zone, ordered boolean, is_text boolean, problem text DEFAULT NULL::text)
+ RETURNS bigint
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    -- Arguments inherit the collation of the caller's columns, which may not support patterns.
+    key text COLLATE "default" := nullif(aggregate_id COLLATE "C", '');
+    is_ordered boolean := coalesce(ordered, true);
+    due timestamptz := coalesce(available_at, now());
+    parsed record;
+    error text;
+    new_id bigint;
+BEGIN
+    parsed := outbox_parse(
+        aggregate_type COLLATE "default", coalesce(key, CASE WHEN NOT is_ordered THEN 'no-key' END),
+        event_type, payload, headers, '{}', is_ordered, is_text);
+    error := 'InvalidContent: ' || coalesce(
+        left(problem, 400) || '; correct it with `outbox replace` and --payload-file', parsed.problem);
+    IF error IS NOT NULL THEN
+        parsed.payload := 'null'::jsonb;
+        parsed.headers := '{"outbox:body": "invalid"}'::jsonb;
+    END IF;
+    IF due < '0001-01-01 00:00:00+00' OR due >= '10000-01-01 00:00:00+00' THEN
+        due := now();
+        error := concat_ws('. ', error, 'InvalidTime: available_at is outside the years 1 to 9999: '
+                                        '`outbox retry` or `replace` sends the message now');
+    END IF;
+
+    IF key IS NULL THEN
+        -- The trigger outbox_unordered appends the id.
+        key := 'no-key';
+        is_ordered := false;
+    ELSIF length(key) > 256 THEN
+        -- Fits an index entry, stays invalid, and keeps equal keys in one aggregate.
+        key := left(key, 128) || '...' || md5(key);
+    END IF;
+    IF is_ordered AND current_setting('lock_timeout') = '0' THEN
+        INSERT INTO outbox_guard (aggregate_id) VALUES (key)
+        ON CONFLICT ON CONSTRAINT outbox_guard_pkey
+        DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+    ELSIF is_ordered THEN
+        PERFORM outbox_guard_in_time(key);
+    END IF;
+
+    IF error IS NULL THEN
+        INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers,
+                            available_at, ordered)
+        VALUES (aggregate_type, key, event_type, parsed.payload, parsed.headers, due, is_ordered)
+        RETURNING id INTO new_id;
+        RETURN new_id;
+    END IF;
+
+    -- newest_at_death is 0: nothing can have overtaken a message that was never pending.
+    INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, available_at,
+                        ordered, status, last_error, died_at, newest_at_death)
+    VALUES (coalesce(nullif(left(aggregate_type, 1048576), ''), '(missing)'), key,
+            coalesce(nullif(left(event_type, 1048576), ''), '(missing)'),
+            parsed.payload, parsed.headers, due, is_ordered, 'dead', error, now(), 0)
+    RETURNING id INTO new_id;
+    INSERT INTO outbox_replaced (message_id, audit_id, original_payload, original_headers,
+                                 original_fields)
+    VALUES (new_id, 0, payload, headers, jsonb_build_object(
+        'aggregate_type', left(aggregate_type, 1048576), 'aggregate_id', left(aggregate_id, 1048576),
+        'event_type', left(event_type, 1048576), 'available_at', available_at,
+        'ordered', coalesce(ordered, true), 'is_text', coalesce(is_text, false),
+        'problem', left(problem, 1000)));
+    RETURN new_id;
+END
+$function$;
+
+--- function outbox_erase(bigint[], text, text)
+CREATE OR REPLACE FUNCTION outbox_erase(ids bigint[], operator_name text, why text)
+ RETURNS SETOF bigint
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    next_id bigint;
+    was record;
+    audited_key text;
+BEGIN
+    FOREACH next_id IN ARRAY ids LOOP
+        SELECT o.aggregate_id, o.status, o.attempts INTO was
+        FROM outbox AS o WHERE o.id = next_id FOR UPDATE;
+        IF was.status <> 'done' THEN
+            RAISE EXCEPTION 'message % is %: only a sent or skipped message can be erased',
+                next_id, was.status USING ERRCODE = 'object_not_in_prerequisite_state';
+        END IF;
+        UPDATE outbox AS o
+        SET payload = 'null', headers = '{"outbox:body": "erased"}', last_error = NULL
+        WHERE o.id = next_id;
+        DELETE FROM outbox_replaced AS r WHERE r.message_id = next_id;
+        WITH redacted AS (
+            UPDATE outbox_audit AS a SET before = a.before - 'last_error'
+            WHERE a.kind = 'message' AND a.name = next_id::text AND a.before ? 'last_error'
+            RETURNING a.aggregate_id)
+        SELECT max(r.aggregate_id) INTO audited_key FROM redacted AS r;
+        CONTINUE WHEN was.status IS NULL AND audited_key IS NULL;
+        INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
+        VALUES (operator_name, 'erase', 'message', next_id::text,
+                coalesce(was.aggregate_id, audited_key), why,
+                jsonb_build_object('status', coalesce(was.status, 'purged'), 'attempts', was.attempts),
+                jsonb_build_object('status', coalesce(was.status, 'purged')));
+        RETURN NEXT next_id;
+    END LOOP;
 END
 $function$;
 
@@ -492,6 +634,52 @@ BEGIN
 END
 $function$;
 
+--- function outbox_move_refusal(record, text)
+CREATE OR REPLACE FUNCTION outbox_move_refusal(message record, target text)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    is_valid_key CONSTANT boolean := message.aggregate_id ~ '^[!-~]{1,128}$';
+    other bigint;
+BEGIN
+    IF EXISTS (SELECT FROM outbox_hold AS h
+               WHERE h.kind = 'aggregate' AND h.name = message.aggregate_id) THEN
+        RETURN 'its aggregate is held, and the hold would not move with it: run `outbox unhold` first';
+    END IF;
+    SELECT o.id INTO other
+    FROM outbox AS o
+    WHERE (o.aggregate_id, o.id) > (message.aggregate_id, 0::bigint)
+      AND (o.aggregate_id, o.id) <= (message.aggregate_id, 9223372036854775807)
+      AND o.status IN ('pending', 'processing', 'dead')
+      AND (o.id < message.id OR o.id > message.id AND (is_valid_key OR o.status = 'processing'))
+    ORDER BY o.aggregate_id, o.id
+    LIMIT 1;
+    IF other < message.id THEN
+        RETURN format('it could overtake message %s of its aggregate: resolve that one first', other);
+    ELSIF other > message.id THEN
+        RETURN format('message %s waits behind it and could overtake it: keep the aggregate id, '
+                      'or skip it and enqueue a new message', other);
+    END IF;
+    -- Pending messages count too: a claim with an older snapshot may be about to take one.
+    other := coalesce(
+        (SELECT o.id FROM outbox AS o
+         WHERE (o.aggregate_id, o.id) > (target, message.id)
+           AND (o.aggregate_id, o.id) <= (target, 9223372036854775807)
+           AND o.status IN ('pending', 'processing', 'dead')
+         ORDER BY o.aggregate_id, o.id LIMIT 1),
+        (SELECT o.id FROM outbox AS o
+         WHERE (o.aggregate_id, o.id) > (target, message.id)
+           AND (o.aggregate_id, o.id) <= (target, 9223372036854775807)
+           AND o.status = 'done' AND (o.skip_reason IS NULL OR o.first_tried_at IS NOT NULL)
+         ORDER BY o.aggregate_id, o.id LIMIT 1));
+    RETURN 'the new aggregate already has the later message ' || other || ', so consumers could '
+        'see this one as late: choose another aggregate id, or skip it and enqueue a new message';
+END
+$function$;
+
 --- function outbox_new_message_insert()
 CREATE OR REPLACE FUNCTION outbox_new_message_insert()
  RETURNS trigger
@@ -536,6 +724,57 @@ BEGIN
 END
 $function$;
 
+--- function outbox_parse(text, text, text, text, text, text[], boolean, boolean)
+CREATE OR REPLACE FUNCTION outbox_parse(aggregate_type text, aggregate_id text, event_type text, raw_payload text, raw_headers text, without_headers text[], ordered boolean, is_text boolean, OUT payload jsonb, OUT headers jsonb, OUT problem text)
+ RETURNS record
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    part text := 'headers';
+BEGIN
+    BEGIN
+        headers := coalesce(nullif(nullif(raw_headers, '')::jsonb, 'null'), '{}');
+        IF jsonb_typeof(headers) = 'object' THEN
+            headers := headers - without_headers;
+        END IF;
+        part := 'payload';
+        IF headers ? 'outbox:body' THEN
+            problem := 'header name "outbox:body" is reserved by the outbox';
+        ELSIF coalesce(raw_payload, '') = '' THEN
+            problem := 'payload is empty: provide a value';
+        ELSIF octet_length(raw_payload) > 16777216 THEN
+            problem := 'payload is over 16 MiB: the SQS maximum is 1 MiB';
+        ELSIF is_text THEN
+            payload := to_jsonb(raw_payload);
+            headers := headers || '{"outbox:body": "text"}';
+        ELSE
+            payload := raw_payload::jsonb;
+        END IF;
+        problem := coalesce(problem, outbox_refusal(
+            coalesce(aggregate_type, ''), coalesce(aggregate_id, ''), coalesce(event_type, ''),
+            payload, headers, ordered));
+    -- The server's own message can quote the input.
+    EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
+        problem := part || ' cannot be stored as JSON: ' || CASE
+            WHEN SQLSTATE = '54001' THEN 'nested too deeply'
+            WHEN SQLSTATE LIKE '54%' THEN 'too large'
+            WHEN SQLSTATE = '22003' THEN 'a number is out of range'
+            WHEN SQLSTATE = '22P02' THEN 'invalid syntax, or an unpaired UTF-16 surrogate'
+            ELSE 'an escape such as \u0000 is not supported' END;
+    END;
+    problem := problem || '; correct it with `outbox replace` and ' || CASE
+        WHEN problem ~ '^aggregate_id' THEN '--set-aggregate-id'
+        WHEN problem ~ '^(attribute ")?aggregate.type[" ]' THEN '--set-aggregate-type'
+        WHEN problem ~ '^(attribute ")?event.type[" ]' THEN '--set-event-type'
+        WHEN problem ~ '^payload cannot' THEN '--payload-file, or --text to send it unchanged'
+        WHEN problem ~ '^(payload|at least)' THEN '--payload-file'
+        WHEN problem ~ '^headers' THEN '--headers-file'
+        ELSE '--remove-header or --headers-file' END;
+END
+$function$;
+
 --- function outbox_recover()
 CREATE OR REPLACE FUNCTION outbox_recover()
  RETURNS bigint
@@ -555,39 +794,70 @@ CREATE OR REPLACE FUNCTION outbox_refusal(aggregate_type text, aggregate_id text
  IMMUTABLE
 AS $function$
 DECLARE
-    -- what XML 1.0 does not have
+    -- SQS allows the characters of XML 1.0.
     no_character CONSTANT text := '[\u0001-\u0008\u000B\u000C\u000E-\u001F\uFFFE\uFFFF]';
     longest CONSTANT integer := CASE WHEN ordered THEN 128 ELSE 108 END;
-    size bigint := octet_length(payload::text);
+    body text;
+    size bigint;
     header record;
 BEGIN
     IF aggregate_type = '' THEN RETURN 'aggregate_type is empty: provide a value'; END IF;
     IF aggregate_id = '' THEN RETURN 'aggregate_id is empty: provide a value'; END IF;
     IF event_type = '' THEN RETURN 'event_type is empty: provide a value'; END IF;
     IF aggregate_id COLLATE "C" ~ '[^!-~]' THEN
-        RETURN format('aggregate_id contains ''%s'': SQS allows only ASCII letters, digits and punctuation',
-                      substring(aggregate_id COLLATE "C" FROM '[^!-~]'));
+        RETURN format(
+            'aggregate_id contains ''%s'': SQS allows only ASCII letters, digits and punctuation',
+            substring(aggregate_id COLLATE "C" FROM '[^!-~]'));
     END IF;
     IF length(aggregate_id) > longest THEN
-        RETURN format('aggregate_id has %s characters: SQS requires a message group id of 1 to 128%s', length(aggregate_id),
-                      CASE WHEN NOT ordered THEN ', of which an unordered message needs 20 for its own id' ELSE '' END);
+        RETURN format(
+            'aggregate_id has %s characters: SQS requires a message group id of 1 to 128%s',
+            length(aggregate_id),
+            CASE WHEN NOT ordered THEN ', of which an unordered message needs 20 for its own id' END);
     END IF;
-    IF payload::text ~ '[\uFFFE\uFFFF]' THEN RETURN 'payload contains U+FFFE or U+FFFF: SQS does not allow this character'; END IF;
-    IF event_type ~ no_character THEN RETURN 'attribute "event-type" contains a character that SQS does not allow'; END IF;
-    IF aggregate_type ~ no_character THEN RETURN 'attribute "aggregate-type" contains a character that SQS does not allow'; END IF;
+    IF headers ->> 'outbox:body' = 'text' THEN
+        IF jsonb_typeof(payload) <> 'string' THEN
+            RETURN 'a text body must be a JSON string: pass to_jsonb(body::text)';
+        END IF;
+        body := payload #>> '{}';
+        headers := headers - 'outbox:body';
+        IF body = '' THEN RETURN 'payload is empty: provide a value'; END IF;
+        IF body COLLATE "C" ~ no_character THEN
+            RETURN 'payload contains a control character, U+FFFE or U+FFFF: SQS does not allow it';
+        END IF;
+    ELSE
+        body := payload::text;
+        IF body COLLATE "C" ~ '[\uFFFE\uFFFF]' THEN
+            RETURN 'payload contains U+FFFE or U+FFFF: SQS does not allow this character';
+        END IF;
+    END IF;
+    IF event_type ~ no_character THEN
+        RETURN 'attribute "event-type" contains a character that SQS does not allow';
+    END IF;
+    IF aggregate_type ~ no_character THEN
+        RETURN 'attribute "aggregate-type" contains a character that SQS does not allow';
+    END IF;
+    -- 67 bytes: the names and types of the outbox's three attributes, and an id of 16 digits.
+    size := 67::bigint + octet_length(body) + octet_length(event_type) + octet_length(aggregate_type);
     IF headers <> '{}' THEN
-        IF jsonb_typeof(headers) <> 'object' THEN RETURN 'headers must be a JSON object: write {"name": "value"}'; END IF;
+        IF jsonb_typeof(headers) <> 'object' THEN
+            RETURN 'headers must be a JSON object: write {"name": "value"}';
+        END IF;
         IF (SELECT count(*) > 7 FROM jsonb_object_keys(headers)) THEN
             RETURN format('%s headers: SQS allows 10 attributes, and the outbox uses 3',
                           (SELECT count(*) FROM jsonb_object_keys(headers)));
         END IF;
         FOR header IN
-            SELECT h.name, h.value #>> '{}' AS value FROM jsonb_each(headers) AS h (name, value) ORDER BY h.name COLLATE "C"
+            SELECT h.name, coalesce(h.value #>> '{}', 'null') AS value
+            FROM jsonb_each(headers) AS h (name, value)
+            ORDER BY h.name COLLATE "C"
         LOOP
-            size := size + octet_length(header.name) + octet_length(coalesce(header.value, 'null'));
-            IF header.name !~ '^[A-Za-z0-9_.-]+$' OR length(header.name) > 256 OR header.name ~* '^(aws|amazon)\.' OR header.name ~ '^\.|\.$|\.\.'
+            size := size + octet_length(header.name) + length('String') + octet_length(header.value);
+            IF header.name !~ '^[A-Za-z0-9_.-]+$' OR length(header.name) > 256
+                OR header.name ~* '^(aws|amazon)\.' OR header.name ~ '^\.|\.$|\.\.'
                 OR header.name IN ('outbox-id', 'event-type', 'aggregate-type') THEN
-                RETURN format('header name "%s" is invalid in SQS, or reserved by the outbox', left(header.name, 64));
+                RETURN format('header name "%s" is invalid in SQS, or reserved by the outbox',
+                              left(header.name, 64));
             END IF;
             IF header.value = '' THEN
                 RETURN format('attribute "%s" is empty: SQS requires at least 1 character', header.name);
@@ -598,9 +868,154 @@ BEGIN
         END LOOP;
     END IF;
     IF size > 1048576 THEN
-        RETURN format('at least %s bytes with attributes: the SQS maximum is 1048576; store the payload elsewhere and send a reference', size);
+        RETURN format('at least %s bytes with attributes: the SQS maximum is 1048576; '
+                      'store the payload elsewhere and send a reference', size);
     END IF;
     RETURN NULL;
+END
+$function$;
+
+--- function outbox_repair(bigint, bigint, jsonb, text, text, boolean)
+CREATE OR REPLACE FUNCTION outbox_repair(gate_id bigint, gate_version bigint, changes jsonb, operator_name text, why text, is_dry_run boolean, OUT repaired bigint[], OUT problem text)
+ RETURNS record
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    gate outbox;
+    was outbox;
+    fixed outbox;
+    result record;
+    target text := changes ->> 'aggregate_id';
+    next_id bigint;
+    entry bigint;
+    time_error text;
+BEGIN
+    repaired := '{}';
+    IF NOT is_dry_run THEN
+        IF length(target) <= 128 THEN
+            PERFORM outbox_guard_in_time(target);
+        END IF;
+        PERFORM FROM outbox AS o WHERE o.id = gate_id FOR UPDATE;
+    END IF;
+    SELECT * INTO gate FROM outbox AS o WHERE o.id = gate_id;
+    IF (gate.status, gate.lease_version) IS DISTINCT FROM ('dead', gate_version) THEN
+        RETURN;
+    END IF;
+    result := outbox_repaired(gate, changes);
+    target := nullif((result.stored).aggregate_id, gate.aggregate_id);
+    IF target IS NOT NULL THEN
+        -- Read before the check below, so that a message committed in between does not move.
+        repaired := ARRAY(
+            SELECT o.id FROM outbox AS o
+            WHERE (o.aggregate_id, o.id) > (gate.aggregate_id, gate.id)
+              AND (o.aggregate_id, o.id) <= (gate.aggregate_id, 9223372036854775807)
+              AND o.status IN ('pending', 'processing', 'dead')
+            ORDER BY o.aggregate_id, o.id);
+        problem := outbox_move_refusal(gate, target);
+    END IF;
+    problem := coalesce(result.problem, problem);
+    repaired := CASE WHEN problem IS NULL THEN gate_id || repaired ELSE '{}' END;
+    IF is_dry_run THEN
+        RETURN;
+    END IF;
+
+    FOREACH next_id IN ARRAY repaired LOOP
+        SELECT * INTO was FROM outbox AS o WHERE o.id = next_id FOR UPDATE;
+        CONTINUE WHEN NOT FOUND OR was.status = 'done';
+        IF was.id <> gate_id THEN
+            result := outbox_repaired(was, jsonb_build_object('aggregate_id', target));
+            -- An infinite delay may mean "never", which needs its own decision.
+            time_error := substring(was.last_error FROM 'InvalidTime: .*');
+        END IF;
+        IF result.problem IS NULL THEN
+            fixed := result.stored;
+            UPDATE outbox AS o
+            SET aggregate_type = fixed.aggregate_type, aggregate_id = fixed.aggregate_id,
+                event_type = fixed.event_type, payload = fixed.payload, headers = fixed.headers,
+                ordered = fixed.ordered, parked = false, attempts = 0,
+                available_at = greatest(o.available_at, now()), last_error = time_error,
+                status = CASE WHEN time_error IS NULL THEN 'pending' ELSE o.status END,
+                died_at = CASE WHEN time_error IS NOT NULL THEN o.died_at END
+            WHERE o.id = was.id
+            RETURNING * INTO fixed;
+        ELSE
+            UPDATE outbox AS o
+            SET aggregate_id = target, parked = false,
+                last_error = CASE WHEN o.headers ->> 'outbox:body' = 'invalid'
+                                  THEN concat_ws('. ', 'InvalidContent: ' || result.problem, time_error)
+                                  ELSE o.last_error END
+            WHERE o.id = was.id
+            RETURNING * INTO fixed;
+        END IF;
+        INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
+        VALUES (operator_name, 'replace', 'message', was.id::text, fixed.aggregate_id, why,
+                jsonb_build_object(
+                    'status', was.status, 'attempts', was.attempts, 'last_error', was.last_error,
+                    'died_at', was.died_at, 'size_bytes', was.size_bytes,
+                    'aggregate_type', was.aggregate_type, 'aggregate_id', was.aggregate_id,
+                    'event_type', was.event_type),
+                jsonb_build_object(
+                    'status', fixed.status, 'attempts', fixed.attempts, 'size_bytes', fixed.size_bytes,
+                    'aggregate_type', fixed.aggregate_type, 'aggregate_id', fixed.aggregate_id,
+                    'event_type', fixed.event_type))
+        RETURNING id INTO entry;
+        IF was.id = gate_id AND coalesce(was.headers ->> 'outbox:body', 'text') = 'text' THEN
+            INSERT INTO outbox_replaced (message_id, audit_id, payload, headers)
+            VALUES (was.id, entry, was.payload, was.headers);
+        END IF;
+    END LOOP;
+END
+$function$;
+
+--- function outbox_repaired(anyelement, jsonb)
+CREATE OR REPLACE FUNCTION outbox_repaired(INOUT stored anyelement, changes jsonb, OUT problem text)
+ RETURNS record
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    message record := stored;
+    is_text boolean := message.headers ->> 'outbox:body' = 'text';
+    body text := CASE WHEN is_text THEN message.payload #>> '{}' ELSE message.payload::text END;
+    raw_headers text := message.headers - 'outbox:body';
+    fields jsonb;
+    parsed record;
+BEGIN
+    IF message.headers ->> 'outbox:body' <> 'text' THEN
+        SELECT r.original_payload, r.original_headers, r.original_fields
+        INTO body, raw_headers, fields
+        FROM outbox_replaced AS r
+        WHERE r.message_id = message.id AND r.audit_id = 0;
+        IF fields ->> 'problem' IS NOT NULL AND changes ->> 'payload' IS NULL THEN
+            problem := 'its producer could not build a payload: provide one with --payload-file';
+            RETURN;
+        END IF;
+        is_text := fields ->> 'is_text';
+        message.aggregate_type := fields ->> 'aggregate_type';
+        message.event_type := fields ->> 'event_type';
+        IF (fields ->> 'ordered')::boolean AND NOT message.ordered THEN
+            -- It had no key.
+            message.aggregate_id := NULL;
+            message.ordered := true;
+        END IF;
+    END IF;
+    message.aggregate_type := coalesce(changes ->> 'aggregate_type', message.aggregate_type);
+    message.event_type := coalesce(changes ->> 'event_type', message.event_type);
+    message.aggregate_id := coalesce(
+        changes ->> 'aggregate_id' || CASE WHEN message.ordered THEN '' ELSE '#' || message.id END,
+        message.aggregate_id);
+    parsed := outbox_parse(
+        message.aggregate_type, message.aggregate_id, message.event_type,
+        coalesce(changes ->> 'payload', body), coalesce(changes ->> 'headers', raw_headers),
+        ARRAY(SELECT jsonb_array_elements_text(changes -> 'without_headers')), true,
+        is_text OR (changes ->> 'is_text')::boolean);
+    message.payload := parsed.payload;
+    message.headers := parsed.headers;
+    stored := message;
+    problem := parsed.problem;
 END
 $function$;
 
@@ -675,6 +1090,11 @@ CREATE OR REPLACE FUNCTION outbox_enqueue_text(aggregate_type text, aggregate_id
  LANGUAGE sql
 RETURN outbox_enqueue(aggregate_type, aggregate_id, event_type, (payload)::jsonb, (headers)::jsonb, available_at, ordered);
 
+--- trigger outbox_delete_replaced on outbox
+CREATE OR REPLACE TRIGGER outbox_delete_replaced AFTER DELETE ON outbox REFERENCING OLD TABLE AS deleted
+    FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox_delete_replaced();
+
 --- trigger outbox_guard on outbox (optional)
 CREATE OR REPLACE TRIGGER outbox_guard BEFORE INSERT ON outbox
     FOR EACH ROW WHEN (new.ordered)
@@ -695,6 +1115,11 @@ CREATE OR REPLACE TRIGGER outbox_truncate_before BEFORE TRUNCATE ON outbox
     FOR EACH STATEMENT
     EXECUTE FUNCTION outbox_truncate();
 
+--- trigger outbox_truncate_replaced on outbox
+CREATE OR REPLACE TRIGGER outbox_truncate_replaced AFTER TRUNCATE ON outbox
+    FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox_delete_replaced();
+
 --- trigger outbox_unordered on outbox
 CREATE OR REPLACE TRIGGER outbox_unordered BEFORE INSERT ON outbox
     FOR EACH ROW WHEN (NOT new.ordered)
@@ -706,8 +1131,13 @@ CREATE OR REPLACE TRIGGER outbox_wake AFTER INSERT ON outbox
     EXECUTE FUNCTION outbox_wake();
 
 --- trigger outbox_audit_is_kept on outbox_audit
-CREATE OR REPLACE TRIGGER outbox_audit_is_kept BEFORE DELETE OR UPDATE OR TRUNCATE ON outbox_audit
+CREATE OR REPLACE TRIGGER outbox_audit_is_kept BEFORE DELETE OR TRUNCATE ON outbox_audit
     FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox_audit_is_kept();
+
+--- trigger outbox_audit_is_unchanged on outbox_audit
+CREATE OR REPLACE TRIGGER outbox_audit_is_unchanged BEFORE UPDATE ON outbox_audit
+    FOR EACH ROW WHEN (to_jsonb(new.*) <> (to_jsonb(old.*) #- '{before,last_error}'::text[]))
     EXECUTE FUNCTION outbox_audit_is_kept();
 
 --- trigger outbox_new_message_insert on outbox_new_message
@@ -718,11 +1148,20 @@ CREATE OR REPLACE TRIGGER outbox_new_message_insert INSTEAD OF INSERT ON outbox_
 --- revoke EXECUTE on outbox_advance_ids(boolean)
 REVOKE EXECUTE ON FUNCTION outbox_advance_ids(boolean) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_delete_replaced()
+REVOKE EXECUTE ON FUNCTION outbox_delete_replaced() FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_enqueue(text, text, text, jsonb, jsonb, timestamp with time zone, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_enqueue(text, text, text, jsonb, jsonb, timestamp with time zone, boolean) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_enqueue_or_gate(text, text, text, text, text, timestamp with time zone, boolean, boolean, text)
+REVOKE EXECUTE ON FUNCTION outbox_enqueue_or_gate(text, text, text, text, text, timestamp with time zone, boolean, boolean, text) FROM PUBLIC;
+
 --- grant EXECUTE on outbox_enqueue_text(text, text, text, text, text, timestamp with time zone, boolean)
 GRANT EXECUTE ON FUNCTION outbox_enqueue_text(text, text, text, text, text, timestamp with time zone, boolean) TO PUBLIC;
+
+--- revoke EXECUTE on outbox_erase(bigint[], text, text)
+REVOKE EXECUTE ON FUNCTION outbox_erase(bigint[], text, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_guard_in_time(text)
 REVOKE EXECUTE ON FUNCTION outbox_guard_in_time(text) FROM PUBLIC;
@@ -733,8 +1172,20 @@ GRANT SELECT ON outbox_identity TO PUBLIC;
 --- grant EXECUTE on outbox_location()
 GRANT EXECUTE ON FUNCTION outbox_location() TO PUBLIC;
 
+--- revoke EXECUTE on outbox_move_refusal(record, text)
+REVOKE EXECUTE ON FUNCTION outbox_move_refusal(record, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_parse(text, text, text, text, text, text[], boolean, boolean)
+REVOKE EXECUTE ON FUNCTION outbox_parse(text, text, text, text, text, text[], boolean, boolean) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_recover()
 REVOKE EXECUTE ON FUNCTION outbox_recover() FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_repair(bigint, bigint, jsonb, text, text, boolean)
+REVOKE EXECUTE ON FUNCTION outbox_repair(bigint, bigint, jsonb, text, text, boolean) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_repaired(anyelement, jsonb)
+REVOKE EXECUTE ON FUNCTION outbox_repaired(anyelement, jsonb) FROM PUBLIC;
 
 --- grant SELECT on outbox_server
 GRANT SELECT ON outbox_server TO PUBLIC;

@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 18 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 19 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_replaced,
                       outbox_sample
@@ -26,6 +26,8 @@ $$;
 REVOKE ALL ON FUNCTION outbox_audit_is_kept, outbox_guard_in_time, outbox_guard_insert, outbox_new_message_insert, outbox_other_server,
     outbox_recover, outbox_refusal, outbox_truncate, outbox_unordered, outbox_wake,
     outbox_advance_ids, outbox_server_key FROM PUBLIC;
+REVOKE ALL ON FUNCTION outbox_delete_replaced, outbox_enqueue_or_gate, outbox_erase,
+    outbox_move_refusal, outbox_parse, outbox_repair, outbox_repaired FROM PUBLIC;
 
 -- Every insert reads these, whoever writes it. A dump that was restored without rights has lost that.
 GRANT SELECT ON SEQUENCE outbox_server, outbox_sleep TO PUBLIC;
@@ -40,7 +42,7 @@ GRANT INSERT (aggregate_type, aggregate_id, event_type, payload, headers, availa
     TO outbox_producer;
 GRANT SELECT, INSERT, UPDATE ON outbox_guard TO outbox_producer;
 -- Everybody may call outbox_enqueue_text, which works for who may call this.
-GRANT EXECUTE ON FUNCTION outbox_enqueue TO outbox_producer;
+GRANT EXECUTE ON FUNCTION outbox_enqueue, outbox_enqueue_or_gate TO outbox_producer;
 GRANT SELECT, INSERT ON outbox_new_message TO outbox_producer;
 
 -- Dispatchers: where a message stands, never what it says. `outbox run`, `check`, `verify`
@@ -63,7 +65,7 @@ GRANT SELECT, INSERT (answered_by, action, kind, name, aggregate_id, reason, bef
 GRANT SELECT, INSERT ON outbox_replaced TO outbox_operator;
 GRANT SELECT ON outbox_destination, outbox_sample TO outbox_operator;
 GRANT SELECT (aggregate_id) ON outbox_guard TO outbox_operator;
-GRANT EXECUTE ON FUNCTION outbox_recover TO outbox_operator;
+GRANT EXECUTE ON FUNCTION outbox_erase, outbox_recover, outbox_repair TO outbox_operator;
 
 -- People and programs who only read: everything but payloads and headers. `outbox status`, `gates`, `show`, `history`,
 -- `holds`, `audit`, `verify`

@@ -157,6 +157,9 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
     outbox_replaced.audit_id
     outbox_replaced.payload
     outbox_replaced.headers
+    outbox_replaced.original_fields
+    outbox_replaced.original_payload
+    outbox_replaced.original_headers
     ");
 }
 

@@ -438,6 +438,8 @@ async fn a_purge_does_not_wait_for_who_has_locked_a_replaced_payload() {
     let mut other = connect(&database).await;
     let mut erasing = other.begin().await.unwrap();
     sqlx::query("SELECT FROM outbox_replaced FOR UPDATE").execute(&mut *erasing).await.unwrap();
+    assert_eq!(purge(&store, 9).await, 0, "the replaced payload must not outlive its message");
+    erasing.rollback().await.unwrap();
     assert_eq!(purge(&store, 9).await, 1);
 }
 

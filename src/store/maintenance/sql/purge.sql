@@ -1,5 +1,5 @@
 -- Called by Store::purge. Scans up to $2 done rows older than $1 seconds, oldest first, from the position ($3, $4) on, and deletes them, with the payloads that people replaced and the guard rows of their aggregates.
--- Locks done rows by done_at, then guard rows, then replaced payloads, FOR UPDATE SKIP LOCKED: waits for nobody, and several purges share the work.
+-- Locks done rows by done_at, then replaced payloads, then guard rows, FOR UPDATE SKIP LOCKED: waits for nobody, and several purges share the work.
 -- Never zero rows: always one, how far it scanned and what was deleted.
 --
 -- A position, because a scan from the front steps over the index entries of everything deleted since the last vacuum.
@@ -15,13 +15,24 @@ WITH old AS MATERIALIZED (
     ORDER BY o.done_at, o.id
     LIMIT $2::bigint
     FOR UPDATE OF o SKIP LOCKED
+), replaced AS MATERIALIZED (
+    SELECT r.ctid, r.message_id
+    FROM outbox_replaced AS r
+    WHERE r.message_id = ANY (ARRAY(SELECT d.id FROM old AS d))
+    FOR UPDATE OF r SKIP LOCKED
+), busy AS MATERIALIZED (
+    -- These wait for the next purge: the trigger outbox_delete_replaced would block on their locks.
+    SELECT r.message_id
+    FROM outbox_replaced AS r
+    WHERE r.message_id = ANY (ARRAY(SELECT d.id FROM old AS d))
+      AND r.ctid <> ALL (ARRAY(SELECT l.ctid FROM replaced AS l))
 ), purged AS (
     DELETE FROM outbox AS o
     -- a join to the ids could become a walk through the whole primary key; each row is locked and was checked then
     WHERE o.id = ANY (ARRAY(
         SELECT d.id
         FROM old AS d
-        WHERE NOT EXISTS (
+        WHERE d.id <> ALL (ARRAY(SELECT b.message_id FROM busy AS b)) AND NOT EXISTS (
             SELECT FROM (
                 SELECT FROM outbox AS prev
                 WHERE (prev.aggregate_id, prev.id) >= (d.aggregate_id, 0::bigint)
@@ -39,15 +50,10 @@ WITH old AS MATERIALIZED (
 ), released AS (
     DELETE FROM outbox_guard AS g
     WHERE g.ctid = ANY (ARRAY(SELECT u.ctid FROM unguarded AS u))
-), replaced AS MATERIALIZED (
-    -- what somebody else has locked is being erased by them
-    SELECT r.ctid
-    FROM outbox_replaced AS r
-    WHERE r.message_id = ANY (ARRAY(SELECT p.id FROM purged AS p))
-    FOR UPDATE OF r SKIP LOCKED
 ), forgotten AS (
     DELETE FROM outbox_replaced AS r
-    WHERE r.ctid = ANY (ARRAY(SELECT l.ctid FROM replaced AS l))
+    WHERE r.ctid = ANY (ARRAY(
+        SELECT l.ctid FROM replaced AS l WHERE l.message_id = ANY (ARRAY(SELECT p.id FROM purged AS p))))
 )
 SELECT (SELECT count(*) FROM old) < $2::bigint AS "ended!",
        ARRAY(SELECT p.id FROM purged AS p ORDER BY p.id) AS "purged!",

@@ -6,5 +6,6 @@ SELECT r.audit_id AS "audit_id!",
        r.headers::text AS headers
 FROM outbox_replaced AS r
 WHERE r.message_id = $1::bigint
+  AND r.audit_id > 0
 ORDER BY r.message_id, r.audit_id
 LIMIT 1000
