@@ -4,8 +4,8 @@ use chrono::{DateTime, Utc};
 use sqlx::{Postgres, Transaction};
 
 use crate::database_error::describe;
-use crate::message::{MessageId, NewMessage};
-use crate::sendable::{MAX_BYTES, check_attributes, payload_size};
+use crate::message::{BODY_HEADER, MessageId, NewMessage, TEXT_BODY};
+use crate::sendable::{MAX_BYTES, attributes_size, check_attributes, payload_size, text_body_size};
 
 pub use crate::sendable::{InvalidMessage, MAX_AGGREGATE_ID_CHARS, check_aggregate_id, check_headers, check_payload};
 
@@ -23,9 +23,22 @@ pub enum EnqueueError {
         /// What is wrong with it.
         source: InvalidMessage,
     },
-    /// The statement failed; the transaction is aborted.
-    #[error("insert into outbox: {}", describe(.0))]
+    /// The statement failed; the transaction is aborted. The source has the SQLSTATE, such as
+    /// 55P03 for a lock timeout.
+    #[error("insert into outbox: {}{}", describe(.0), explain(.0))]
     Insert(#[source] sqlx::Error),
+}
+
+/// Cause and remedy, where the server's message has neither.
+fn explain(error: &sqlx::Error) -> &'static str {
+    match error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() {
+        Some("55P03") => {
+            "; another open transaction has enqueued for the same aggregate, or has locked the table: \
+             retry yours, and enqueue last, right before the commit"
+        }
+        Some("54001") => "; the payload is nested too deeply for this server: flatten it, or send it as a text body",
+        _ => "",
+    }
 }
 
 impl NewMessage {
@@ -50,13 +63,21 @@ impl NewMessage {
         if !self.ordered && self.aggregate_id.len() > MAX_AGGREGATE_ID_CHARS - OWN_ID_CHARS {
             return Err(InvalidMessage::UnorderedIdTooLong(self.aggregate_id.len()));
         }
-        let payload_size = payload_size(&self.payload)?;
+        let headers = self.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let headers: Vec<_> = headers.filter(|header| *header != (BODY_HEADER, TEXT_BODY)).collect();
+        let is_text = headers.len() < self.headers.len();
+        let attributes_size = attributes_size(&self.event_type, &self.aggregate_type, headers.iter().copied());
+        let payload_size = if is_text {
+            let not_a_string = |_| InvalidMessage::PayloadNotJson("a text body must be a JSON string".to_owned());
+            text_body_size(&serde_json::from_str::<String>(&self.payload).map_err(not_a_string)?)?
+        } else {
+            payload_size(&self.payload, MAX_BYTES.saturating_sub(attributes_size))?
+        };
         if self.headers.iter().any(|(name, value)| name.contains('\0') || value.contains('\0')) {
             return Err(InvalidMessage::NulCharacter("headers"));
         }
-        let headers = self.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        check_attributes(&self.event_type, &self.aggregate_type, headers.clone())?;
-        let size = payload_size + headers.map(|(name, value)| name.len() + value.len()).sum::<usize>();
+        check_attributes(&self.event_type, &self.aggregate_type, headers.into_iter())?;
+        let size = payload_size + attributes_size;
         if size > MAX_BYTES { Err(InvalidMessage::TooLarge { size }) } else { Ok(()) }
     }
 }

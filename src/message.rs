@@ -12,6 +12,12 @@ use serde_json::value::RawValue;
 /// A message's row id. Ids increase within an aggregate, and consumers deduplicate by them.
 pub type MessageId = i64;
 
+/// The reserved header that says what the column `payload` holds. SQS rejects this name, so a
+/// dispatcher that does not know it cannot send a wrong body.
+pub(crate) const BODY_HEADER: &str = "outbox:body";
+/// The value of [`BODY_HEADER`] if the body is the content of the JSON string in `payload`.
+pub(crate) const TEXT_BODY: &str = "text";
+
 /// A message to deliver. [`enqueue`](fn@crate::enqueue) validates and writes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewMessage {
@@ -51,6 +57,20 @@ impl NewMessage {
             available_at: None,
             ordered: true,
         }
+    }
+
+    /// Creates a message whose body is sent byte for byte, such as XML or signed JSON.
+    ///
+    /// `payload` holds the body as a JSON string, and `headers` gets the reserved entry
+    /// `outbox:body`. Keep that entry: without it, the body is sent in quotes.
+    pub fn from_text(
+        aggregate_type: impl Into<String>,
+        aggregate_id: impl Into<String>,
+        event_type: impl Into<String>,
+        body: impl Into<String>,
+    ) -> Self {
+        let payload = serde_json::Value::String(body.into()).to_string();
+        Self::from_json(aggregate_type, aggregate_id, event_type, payload).header(BODY_HEADER, TEXT_BODY)
     }
 
     /// A message whose body is `payload`, serialized to JSON.
@@ -104,7 +124,7 @@ pub struct Message {
     pub aggregate_id: String,
     /// The event type.
     pub event_type: String,
-    /// The body, exactly as PostgreSQL returns it.
+    /// The body: JSON exactly as PostgreSQL returns it, or a [text body](NewMessage::from_text).
     pub payload: String,
     /// The headers as JSON text; see [`Message::headers`].
     pub headers_json: String,
@@ -118,7 +138,22 @@ pub struct Message {
 }
 
 impl Message {
-    /// Bytes of payload and headers, as the column `size_bytes` counts them.
+    /// Unquotes a stored text body, and removes its reserved header. A malformed one keeps the
+    /// header, which fails validation before sending.
+    #[cfg(feature = "dispatcher")]
+    pub(crate) fn decoded(mut self) -> Self {
+        if self.headers_json.contains(BODY_HEADER)
+            && let Ok(mut headers) = serde_json::from_str::<BTreeMap<String, &RawValue>>(&self.headers_json)
+            && let Some(kind) = headers.remove(BODY_HEADER)
+            && matches!(serde_json::from_str(kind.get()), Ok(TEXT_BODY))
+            && let (Ok(body), Ok(headers)) = (serde_json::from_str(&self.payload), serde_json::to_string(&headers))
+        {
+            (self.payload, self.headers_json) = (body, headers);
+        }
+        self
+    }
+
+    /// Bytes of payload and headers. For a JSON body, this equals the column `size_bytes`.
     #[must_use]
     pub const fn size_bytes(&self) -> usize {
         self.payload.len() + self.headers_json.len()

@@ -9,7 +9,9 @@ mod payload;
 
 pub use headers::check_headers;
 pub use payload::check_payload;
-pub(crate) use payload::payload_size;
+#[cfg(feature = "dispatcher")]
+pub(crate) use payload::has_surrogate_escape;
+pub(crate) use payload::{payload_size, text_body_size};
 
 /// Attribute that holds the row id.
 pub(crate) const OUTBOX_ID: &str = "outbox-id";
@@ -48,8 +50,8 @@ pub enum InvalidMessage {
     /// The aggregate id contains a character that SQS rejects.
     #[error("aggregate_id contains {0:?}: SQS allows only ASCII letters, digits and punctuation")]
     AggregateIdCharacter(char),
-    /// The payload is not JSON.
-    #[error("payload is not JSON ({0}): give one JSON value")]
+    /// The payload is not JSON, or is nested more than 20,000 levels deep.
+    #[error("{}", payload::describe_invalid(.0))]
     PayloadNotJson(String),
     /// The JSON contains a NUL character, which `jsonb` cannot store.
     #[error("{0} contains \\u0000, which PostgreSQL cannot store: remove it")]
@@ -141,6 +143,19 @@ pub(crate) fn check_attributes<'a>(
         check_value(name, value)?;
     }
     Ok(())
+}
+
+/// The bytes that attributes add to a message: names, types and values, including our own three.
+pub(crate) fn attributes_size<'a>(
+    event_type: &'a str,
+    aggregate_type: &'a str,
+    headers: impl Iterator<Item = (&'a str, &'a str)>,
+) -> usize {
+    // The id is not known yet. Ids follow the clock in microseconds.
+    const ID_DIGITS: usize = 16;
+    let strings = headers.chain([(EVENT_TYPE, event_type), (AGGREGATE_TYPE, aggregate_type)]);
+    let strings: usize = strings.map(|(name, value)| name.len() + "String".len() + value.len()).sum();
+    strings + OUTBOX_ID.len() + "Number".len() + ID_DIGITS
 }
 
 fn check_value(name: &str, value: &str) -> Result<(), InvalidMessage> {

@@ -16,12 +16,13 @@ use tokio_util::sync::CancellationToken;
 use super::{Destination, Limits, Publisher, preflight};
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
-use crate::sendable::MAX_BYTES;
+use crate::sendable::{MAX_BYTES, has_surrogate_escape};
 
 /// Writes one JSON object per message, after applying the validation rules of SQS.
 ///
 /// The keys are `id`, `aggregate_id`, `aggregate_type`, `event_type`, `created_at`, `headers` and
-/// `payload`. Clones share the output.
+/// `payload`. A body that is not one line of JSON is a string under `text` instead of `payload`.
+/// Clones share the output.
 #[derive(Clone, Debug)]
 pub struct LinePublisher {
     destination: Destination,
@@ -37,8 +38,11 @@ struct Line<'a> {
     event_type: &'a str,
     created_at: String,
     headers: serde_json::Map<String, serde_json::Value>,
-    /// As PostgreSQL holds it, with every digit.
-    payload: &'a RawValue,
+    /// The body, byte for byte.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload: Option<&'a RawValue>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<&'a str>,
 }
 
 impl LinePublisher {
@@ -103,17 +107,20 @@ fn append(file: &mut File, lines: &[u8]) -> io::Result<()> {
 /// The message as a line; or why SQS could never accept it.
 fn line(message: &Message) -> Result<Vec<u8>, Outcome> {
     let headers = preflight::check(message, MAX_BYTES, "queue").map_err(|unsendable| unsendable.outcome())?;
-    let payload = serde_json::from_str(&message.payload);
-    let line = payload.and_then(|payload| {
-        serde_json::to_vec(&Line {
-            id: message.id,
-            aggregate_id: &message.aggregate_id,
-            aggregate_type: &message.aggregate_type,
-            event_type: &message.event_type,
-            created_at: message.created_at.to_rfc3339_opts(SecondsFormat::Micros, true),
-            headers: headers.into_iter().map(|(name, value)| (name, value.into())).collect(),
-            payload,
-        })
+    let body = message.payload.as_str();
+    // Many JSON parsers reject an unpaired surrogate. PostgreSQL never prints a surrogate escape.
+    let is_embeddable =
+        body.trim_ascii().len() == body.len() && !body.contains(['\n', '\r']) && !has_surrogate_escape(body);
+    let payload = serde_json::from_str::<&RawValue>(body).ok().filter(|_| is_embeddable);
+    let line = serde_json::to_vec(&Line {
+        id: message.id,
+        aggregate_id: &message.aggregate_id,
+        aggregate_type: &message.aggregate_type,
+        event_type: &message.event_type,
+        created_at: message.created_at.to_rfc3339_opts(SecondsFormat::Micros, true),
+        headers: headers.into_iter().map(|(name, value)| (name, value.into())).collect(),
+        payload,
+        text: payload.is_none().then_some(body),
     });
     let mut line = line
         .map_err(|error| Outcome::Unclassified { error: format!("cannot serialize the message as JSON: {error}") })?;

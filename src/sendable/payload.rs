@@ -2,27 +2,76 @@
 
 use super::{InvalidMessage, MAX_BYTES, refused_character};
 
+/// With the default `max_stack_depth`, PostgreSQL fails at about 15,000 levels, depending on the
+/// build. This limit is higher, so that nothing is rejected that such a server stores.
+const MAX_DEPTH: usize = 20_000;
+const TOO_DEEP: &str = "nested too deeply";
+
 /// Validates a payload, independently of the headers.
 ///
 /// # Errors
 /// It is not a single JSON value, contains a character that PostgreSQL or SQS rejects, or exceeds
 /// the maximum SQS message size.
 pub fn check_payload(payload: &str) -> Result<(), InvalidMessage> {
-    let size = payload_size(payload)?;
+    let size = payload_size(payload, MAX_BYTES)?;
     if size > MAX_BYTES { Err(InvalidMessage::TooLarge { size }) } else { Ok(()) }
 }
 
-/// The least size of a payload that can be stored.
-pub(crate) fn payload_size(payload: &str) -> Result<usize, InvalidMessage> {
+/// Validates a JSON payload. Returns a lower bound of its size, or 0 if it clearly fits in `room`.
+pub(crate) fn payload_size(payload: &str, room: usize) -> Result<usize, InvalidMessage> {
     serde_json::from_str::<serde::de::IgnoredAny>(payload)
         .map_err(|error| InvalidMessage::PayloadNotJson(error.to_string()))?;
+    if payload.len() > 2 * MAX_DEPTH && depth(payload) > MAX_DEPTH {
+        return Err(InvalidMessage::PayloadNotJson(TOO_DEEP.to_owned()));
+    }
     if has_nul_escape(payload) {
         return Err(InvalidMessage::NulCharacter("payload"));
     }
     if let Some(character) = refused_in_json(payload) {
         return Err(InvalidMessage::PayloadCharacter(character));
     }
-    Ok(least_size(payload))
+    Ok(least_size(payload, room))
+}
+
+/// Validates the characters of a text body, and returns its size.
+pub(crate) fn text_body_size(body: &str) -> Result<usize, InvalidMessage> {
+    match refused_character(body) {
+        Some((_, character)) => Err(InvalidMessage::PayloadCharacter(character)),
+        None if body.is_empty() => Err(InvalidMessage::Empty("payload")),
+        None => Ok(body.len()),
+    }
+}
+
+/// The text of [`InvalidMessage::PayloadNotJson`].
+pub(super) fn describe_invalid(cause: &str) -> String {
+    if cause == TOO_DEEP {
+        format!("payload is nested more than {MAX_DEPTH} levels deep: flatten it, or send it as a text body")
+    } else {
+        format!("payload is not JSON ({cause}): give one JSON value")
+    }
+}
+
+/// The maximum nesting of valid JSON.
+fn depth(json: &str) -> usize {
+    let (mut depth, mut deepest, mut in_string) = (0_usize, 0, false);
+    let mut bytes = json.bytes();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => in_string = !in_string,
+            b'[' | b'{' if !in_string => depth += 1,
+            b']' | b'}' if !in_string => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        deepest = deepest.max(depth);
+    }
+    deepest
+}
+
+/// Whether JSON text has an escaped UTF-16 surrogate, paired or not.
+#[cfg(feature = "dispatcher")]
+pub(crate) fn has_surrogate_escape(json: &str) -> bool {
+    escapes(json).any(|code| matches!(code, 0xD800..=0xDFFF))
 }
 
 /// Whether JSON text has the escape `\u0000`: legal JSON, refused by `jsonb`.
@@ -51,9 +100,9 @@ fn escapes(json: &str) -> impl Iterator<Item = u32> + '_ {
 
 /// The fewest bytes that the text of this `jsonb` value can have: never more than it has, so that nothing is refused
 /// that would fit. PostgreSQL drops white space and all but the last of equal keys, and writes numbers in its own way.
-fn least_size(json: &str) -> usize {
+fn least_size(json: &str, room: usize) -> usize {
     // it adds at most a space to each comma and colon
-    if json.len() <= MAX_BYTES / 2 {
+    if json.len() <= room / 2 {
         return 0;
     }
     serde_json::from_str(json).map_or(0, |value| least_size_of(&value))
@@ -65,7 +114,7 @@ fn least_size_of(value: &serde_json::Value) -> usize {
     match value {
         Null | Bool(true) => 4,
         Bool(false) => 5,
-        Number(_) => 1,
+        Number(number) => number.as_i64().map_or(1, |integer| integer.to_string().len()),
         String(text) => text_size(text),
         Array(items) => 2 + between(items.len()) + items.iter().map(least_size_of).sum::<usize>(),
         Object(members) => {

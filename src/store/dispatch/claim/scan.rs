@@ -65,6 +65,7 @@ macro_rules! message {
                 created_at: row.created_at?,
                 age: since(row.age?),
             })
+            .map(Message::decoded)
         })()
     };
 }

@@ -18,8 +18,11 @@ WITH dead AS MATERIALIZED (
 ), answered AS (
     UPDATE outbox AS o
     SET status = 'pending',
-        payload = coalesce($5::text::jsonb, o.payload),
-        headers = coalesce($6::text::jsonb, o.headers) - $7::text[],
+        -- A text body stays one, and the reserved header is never removed.
+        payload = coalesce(CASE WHEN o.headers ? 'outbox:body' THEN to_jsonb($5::text) ELSE $5::text::jsonb END,
+                           o.payload),
+        headers = (coalesce($6::text::jsonb, o.headers) - $7::text[])
+            || jsonb_strip_nulls(jsonb_build_object('outbox:body', o.headers -> 'outbox:body')),
         -- it was parked only if a person declared it dead by hand
         parked = false,
         attempts = 0,
@@ -39,7 +42,9 @@ WITH dead AS MATERIALIZED (
     RETURNING id, name
 ), kept AS (
     INSERT INTO outbox_replaced (message_id, audit_id, payload, headers)
-    SELECT d.id, r.id, CASE WHEN $5::text IS NOT NULL THEN d.payload END, CASE WHEN $6::text IS NOT NULL OR $7::text[] <> '{}' THEN d.headers END
+    SELECT d.id, r.id,
+           CASE WHEN $5::text IS NOT NULL OR d.headers ? 'outbox:body' THEN d.payload END,
+           CASE WHEN $6::text IS NOT NULL OR $7::text[] <> '{}' THEN d.headers END
     FROM recorded AS r
     JOIN dead AS d ON d.id = r.name::bigint
 )
