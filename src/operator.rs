@@ -1,10 +1,11 @@
-//! Operator actions: resolve gates, and place or release holds.
+//! Operator actions: resolve gates, erase data, and place or release holds.
 //!
-//! This is the code behind `outbox retry`, `replace`, `skip`, `hold` and `unhold`. A front end
-//! only collects input, asks for confirmation and shows the result.
+//! This is the code behind `outbox retry`, `replace`, `skip`, `erase`, `hold` and `unhold`. A front
+//! end only collects input, asks for confirmation and shows the result.
 //!
 //! * One message: [`Action::apply`], then optionally [`wait_until_sent`].
 //! * Many gates: [`Plan::new`], then [`Plan::execute`].
+//! * Personal data: [`Erasure`].
 //! * Holds: [`HoldTarget`].
 //!
 //! Results and errors contain names and error messages from the database. Escape them for the
@@ -12,6 +13,7 @@
 
 mod action;
 mod bulk;
+mod erase;
 mod error;
 mod hold;
 mod json;
@@ -20,6 +22,7 @@ mod wait;
 
 pub use action::{Action, Applied};
 pub use bulk::{Plan, Progress, Stopped};
+pub use erase::{EraseTarget, Erased, Erasure};
 pub use error::OperatorError;
 pub use hold::HoldTarget;
 // Shared with `outbox enqueue`.

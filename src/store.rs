@@ -28,6 +28,8 @@ pub use inspection::show::{Head, HeldBy};
 pub use operator::answer::{Answer, AnswerError, Death, NewContents, Overtaken, Replaced};
 pub use operator::audit::{Answered, AuditFilter};
 pub use operator::hold::{Hold, HoldError, HoldKind};
+#[cfg(feature = "sqs")]
+pub use operator::repair::Repair;
 
 // Internals of the dispatcher and the binary. Released paths stay reachable.
 #[doc(hidden)]
@@ -42,7 +44,7 @@ pub use {
     inspection::history::{History, HistoryPart, PassedOver},
     inspection::inversion::Inversions,
     inspection::left::Left,
-    inspection::show::{Contents, Row},
+    inspection::show::{Contents, Original, Row},
     inspection::stats::{AttemptsCount, Stats, StatusCount},
     inspection::surroundings::Surroundings,
     inspection::verify::{Finding, Found, FoundOfAKind, QueueChange, QueueChanges, Verification, Verified},
@@ -57,6 +59,8 @@ pub use {
 pub(crate) use dispatch::destination::FoundTrouble;
 pub(crate) use dispatch::finalize::Recorded;
 pub(crate) use dispatch::route_lease::{RouteLease, RouteTable};
+#[cfg(feature = "sqs")]
+pub(crate) use operator::{erase::Erasable, repair::Repaired};
 
 /// A dispatcher's statements take milliseconds. Without a timeout, one that the network silently
 /// dropped would wait forever.

@@ -1,15 +1,19 @@
 //! A validated resolution, applied to one message.
 
+use std::collections::HashSet;
+
 use super::error::OperatorError;
 use super::json;
 use super::obstacle::{Obstacle, Risk};
 use crate::message::{MessageId, Status};
-use crate::store::{Answer, NewContents, Store};
+use crate::sendable::text_body_size;
+use crate::store::{Answer, AnswerError, Death, NewContents, Repair, Repaired, Store, StoreError};
 
 /// A retry, replacement or skip, with the operator's name and reason for the audit log.
 #[derive(Clone, Copy, Debug)]
 pub struct Action<'a> {
     resolution: Answer<'a>,
+    pub(super) repair: Option<Repair<'a>>,
     pub(super) by: &'a str,
     reason: Option<&'a str>,
 }
@@ -27,19 +31,21 @@ pub struct Applied {
     pub obstacle: Option<Obstacle>,
     /// Why the contents may still not reach the consumer.
     pub risk: Option<Risk>,
+    /// Later messages that moved with it to a new aggregate.
+    pub moved: Vec<MessageId>,
 }
 
 impl<'a> Action<'a> {
     /// Sends a dead message again, with its attempts reset.
     #[must_use]
     pub const fn retry(by: &'a str, reason: Option<&'a str>) -> Self {
-        Self { resolution: Answer::Retry, by, reason }
+        Self { resolution: Answer::Retry, repair: None, by, reason }
     }
 
     /// Marks a message as done without sending it.
     #[must_use]
     pub const fn skip(by: &'a str, reason: &'a str) -> Self {
-        Self { resolution: Answer::Skip, by, reason: Some(reason) }
+        Self { resolution: Answer::Skip, repair: None, by, reason: Some(reason) }
     }
 
     /// Retries a dead message with new contents, and keeps the old ones.
@@ -51,7 +57,25 @@ impl<'a> Action<'a> {
         for (part, text) in [("payload", contents.payload), ("headers object", contents.headers)] {
             text.map_or(Ok(()), json::check).map_err(|reason| OperatorError::InvalidJson { part, reason })?;
         }
-        Ok(Self { resolution: Answer::ReplaceContents(contents), by, reason: Some(reason) })
+        Ok(Self { resolution: Answer::ReplaceContents(contents), repair: None, by, reason: Some(reason) })
+    }
+
+    /// Like [`replace`](Self::replace), but can also change aggregate and event type, and send text.
+    ///
+    /// # Errors
+    /// As for [`replace`](Self::replace).
+    pub fn repair(
+        contents: NewContents<'a>,
+        repair: Repair<'a>,
+        by: &'a str,
+        reason: &'a str,
+    ) -> Result<Self, OperatorError> {
+        let mut json = contents;
+        if let Some(body) = json.payload.take_if(|_| repair.is_text) {
+            text_body_size(body).map_err(AnswerError::Payload)?;
+        }
+        let repair = (repair != Repair::default()).then_some(repair);
+        Ok(Self { resolution: Answer::ReplaceContents(contents), repair, ..Self::replace(json, by, reason)? })
     }
 
     /// What the action does to a message.
@@ -66,35 +90,83 @@ impl<'a> Action<'a> {
         self.reason
     }
 
-    /// Checks that [`apply`](Self::apply) would accept the message. Read-only.
+    /// Checks that [`apply`](Self::apply) would accept the message, and returns the later messages
+    /// that would move with it. Read-only.
     ///
     /// # Errors
     /// As for [`apply`](Self::apply).
-    pub async fn dry_run(&self, store: &Store, id: MessageId) -> Result<(), OperatorError> {
-        store.death(id, self.resolution).await?;
-        Ok(())
+    pub async fn dry_run(&self, store: &Store, id: MessageId) -> Result<Vec<MessageId>, OperatorError> {
+        let death = store.death(id, self.resolution).await?;
+        Ok(self.repair_if_needed(store, &death, true).await?.unwrap_or_default())
     }
 
     /// Resolves one dead message. A skip also accepts a pending one that is held or has no route.
     ///
     /// # Errors
-    /// The message is unknown, has another status, would be sent out of order or was resolved
-    /// concurrently; or the database failed.
+    /// The message is unknown, has another status, would be invalid or out of order, or was
+    /// resolved concurrently; or the database failed.
     pub async fn apply(&self, store: &Store, id: MessageId) -> Result<Applied, OperatorError> {
         let reason = self.reason.unwrap_or_default();
         if self.resolution == Answer::Skip {
             store.skip(id, self.by, reason).await?;
             let obstacle = Obstacle::after_skip(store, id).await.ok().flatten();
-            return Ok(Applied { status: Status::Done, obstacle, risk: None });
+            return Ok(Applied { status: Status::Done, obstacle, risk: None, moved: Vec::new() });
         }
-        let risk = if let Some(contents) = self.resolution.new_contents() {
-            store.replace_contents(id, contents, self.by, reason).await?;
-            Risk::after_replace(store, id).await
-        } else {
-            store.retry(id, self.by, self.reason).await?;
+        let death = store.death(id, self.resolution).await?;
+        let moved = self.repair_if_needed(store, &death, false).await?;
+        if moved.is_none() && store.answer(&[death], self.resolution, self.by, self.reason).await?.is_empty() {
+            return Err(AnswerError::Changed(id).into());
+        }
+        let risk = if self.resolution == Answer::Retry {
             Risk::after_retry(store, id).await
+        } else {
+            Risk::after_replace(store, id).await
         };
         let obstacle = Obstacle::find(store, id).await.ok().flatten();
-        Ok(Applied { status: Status::Pending, obstacle, risk: risk.ok().flatten() })
+        Ok(Applied { status: Status::Pending, obstacle, risk: risk.ok().flatten(), moved: moved.unwrap_or_default() })
+    }
+
+    /// Returns the messages that moved, or `None` if the plain resolution applies instead.
+    async fn repair_if_needed(
+        &self,
+        store: &Store,
+        death: &Death,
+        is_dry_run: bool,
+    ) -> Result<Option<Vec<MessageId>>, OperatorError> {
+        let id = death.id;
+        if !self.needs_repair(store, std::slice::from_ref(death)).await?.contains(&id) {
+            return Ok(None);
+        }
+        match self.repair_one(store, death, is_dry_run).await? {
+            Repaired::Done { moved } => Ok(Some(moved)),
+            Repaired::Rejected(reason) => Err(OperatorError::Unsendable { id, reason }),
+            Repaired::Changed => Err(AnswerError::Changed(id).into()),
+        }
+    }
+
+    /// The gates that must go through [`repair_one`](Self::repair_one).
+    pub(super) async fn needs_repair(&self, store: &Store, deaths: &[Death]) -> Result<HashSet<MessageId>, StoreError> {
+        let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
+        Ok(match (self.resolution, self.repair) {
+            (Answer::Skip, _) => HashSet::new(),
+            (_, Some(_)) => ids.into_iter().collect(),
+            (_, None) => store.placeholders(&ids).await?.into_iter().collect(),
+        })
+    }
+
+    pub(super) async fn repair_one(
+        &self,
+        store: &Store,
+        death: &Death,
+        is_dry_run: bool,
+    ) -> Result<Repaired, StoreError> {
+        let Some(contents) = self.resolution.new_contents() else {
+            return Ok(Repaired::Rejected(format!(
+                "it was invalid when it was written, so it needs `outbox replace`: see `outbox show {}`",
+                death.id
+            )));
+        };
+        let audit = (!is_dry_run).then_some((self.by, self.reason.unwrap_or_default()));
+        store.repair_gate(death, contents, self.repair.unwrap_or_default(), audit).await
     }
 }

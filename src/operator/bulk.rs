@@ -10,7 +10,7 @@ use tokio::time::MissedTickBehavior;
 use super::action::Action;
 use super::error::OperatorError;
 use crate::message::MessageId;
-use crate::store::{Answer, Death, GateFilter, Overtaken, Store, StoreError};
+use crate::store::{Answer, Death, GateFilter, Overtaken, Repaired, Store, StoreError};
 
 /// Maximum messages per transaction.
 const MAX_BATCH: u32 = 500;
@@ -27,6 +27,8 @@ pub struct Plan<'a> {
     action: Action<'a>,
     accepted: Vec<Death>,
     rejected: Vec<Overtaken>,
+    unsendable: Vec<(MessageId, String)>,
+    needs_repair: HashSet<MessageId>,
 }
 
 /// What a bulk action has committed.
@@ -55,10 +57,13 @@ impl<'a> Plan<'a> {
     /// Selects the gates that match the filter. Read-only.
     ///
     /// # Errors
-    /// The filter is empty or matches nothing, or the database failed.
+    /// The filter is empty or matches nothing, the action sets an aggregate id, or the database failed.
     pub async fn new(store: &Store, action: Action<'a>, filter: &GateFilter) -> Result<Self, OperatorError> {
         if *filter == GateFilter::default() {
             return Err(OperatorError::NoFilter);
+        }
+        if action.repair.is_some_and(|repair| repair.aggregate_id.is_some()) {
+            return Err(OperatorError::BulkMove);
         }
         let mut accepted = store.deaths(filter).await?;
         if accepted.is_empty() {
@@ -66,9 +71,18 @@ impl<'a> Plan<'a> {
         }
         let rejected =
             if action.resolution() == Answer::Skip { Vec::new() } else { store.overtaken(&accepted).await? };
-        let rejected_ids: HashSet<_> = rejected.iter().map(Overtaken::id).collect();
+        let mut rejected_ids: HashSet<_> = rejected.iter().map(Overtaken::id).collect();
+        let needs_repair = action.needs_repair(store, &accepted).await?;
+        let mut unsendable = Vec::new();
+        for death in accepted.iter().filter(|death| needs_repair.contains(&death.id)) {
+            if let Repaired::Rejected(reason) = action.repair_one(store, death, true).await?
+                && rejected_ids.insert(death.id)
+            {
+                unsendable.push((death.id, reason));
+            }
+        }
         accepted.retain(|death| !rejected_ids.contains(&death.id));
-        Ok(Self { action, accepted, rejected })
+        Ok(Self { action, accepted, rejected, unsendable, needs_repair })
     }
 
     /// The messages to resolve.
@@ -83,10 +97,16 @@ impl<'a> Plan<'a> {
         &self.rejected
     }
 
-    /// Resolves up to `rate` messages per second, calling `on_progress` after each transaction.
+    /// Matching messages that are excluded because they would still be invalid, with the reasons.
+    #[must_use]
+    pub fn unsendable(&self) -> &[(MessageId, String)] {
+        &self.unsendable
+    }
+
+    /// Resolves up to `rate` messages per second, calling `on_progress` after each batch.
     ///
     /// # Errors
-    /// The database failed, or `cancel` completed. Cancellation takes effect between transactions.
+    /// The database failed, or `cancel` completed. Cancellation takes effect between batches.
     pub async fn execute(
         self,
         store: &Store,
@@ -94,7 +114,7 @@ impl<'a> Plan<'a> {
         cancel: impl Future<Output = ()>,
         mut on_progress: impl FnMut(&Progress),
     ) -> Result<Progress, Stopped> {
-        let Self { action, accepted, .. } = self;
+        let Self { action, accepted, needs_repair, .. } = self;
         let (batch_size, period) = pace(rate);
         let mut ticks = tokio::time::interval(period);
         // Do not burst to catch up after a slow transaction.
@@ -107,7 +127,16 @@ impl<'a> Plan<'a> {
                 () = &mut cancel => return Err(Stopped { progress, failure: None }),
                 _ = ticks.tick() => {}
             }
-            let resolved = match store.answer(batch, action.resolution(), action.by, action.reason()).await {
+            let (repairs, batch): (Vec<_>, Vec<_>) =
+                batch.iter().cloned().partition(|death| needs_repair.contains(&death.id));
+            for death in &repairs {
+                match action.repair_one(store, death, false).await {
+                    Ok(Repaired::Done { .. }) => progress.resolved.push(death.id),
+                    Ok(Repaired::Changed | Repaired::Rejected(_)) => progress.changed.push(death.id),
+                    Err(error) => return Err(Stopped { progress, failure: Some(error) }),
+                }
+            }
+            let resolved = match store.answer(&batch, action.resolution(), action.by, action.reason()).await {
                 Ok(resolved) => resolved,
                 Err(error) => return Err(Stopped { progress, failure: Some(error) }),
             };

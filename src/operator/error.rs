@@ -1,5 +1,6 @@
 //! Why an action was rejected or failed.
 
+use crate::message::{MessageId, Status};
 use crate::store::{AnswerError, HoldError, HoldKind, StoreError};
 
 /// An operator's action was rejected, or the database failed.
@@ -15,6 +16,33 @@ pub enum OperatorError {
         /// The cause and its remedy.
         reason: String,
     },
+    /// The message would still be invalid, or a new aggregate id would break the order.
+    #[error("message {id} is unchanged: {reason}")]
+    #[non_exhaustive]
+    Unsendable {
+        /// The message.
+        id: MessageId,
+        /// The cause and its remedy.
+        reason: String,
+    },
+    /// A bulk action with a new aggregate id would merge aggregates.
+    #[error("a new aggregate id applies to one message: pass its id instead of filters")]
+    BulkMove,
+    /// The aggregate to erase has no message.
+    #[error("no message of this aggregate is stored: check its id; purged messages need no erasure")]
+    NothingToErase,
+    /// Erasing this message would lose it.
+    #[error("message {id} is {status} and not sent: erase it after it is sent, or discard it with --skip-unsent")]
+    #[non_exhaustive]
+    Unsent {
+        /// The message.
+        id: MessageId,
+        /// Pending or dead.
+        status: Status,
+    },
+    /// A message to erase is leased to a dispatcher.
+    #[error("message {0} is leased and may be in flight: repeat this once a dispatcher has finished it")]
+    InFlight(MessageId),
     /// A bulk action without a filter would resolve every gate.
     #[error("a bulk action needs at least one filter")]
     NoFilter,

@@ -9,6 +9,10 @@ use crate::store::{AuditFilter, Head, HeldBy, Store, StoreError};
 /// Maximum audit entries to read for one message.
 const MAX_ENTRIES: u32 = 100;
 
+/// Errors of messages that were never sent, and whose contents no destination has rejected: those
+/// of `outbox_enqueue_or_gate`, and that of an older dispatcher for a text body.
+const HARMLESS: [&str; 3] = ["InvalidContent:", "InvalidTime:", r#"PreflightRejected: header name "outbox:body""#];
+
 /// Why no dispatcher can claim a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -78,7 +82,8 @@ impl Risk {
 /// For each resolved failure, newest first: whether it was a definite rejection of the contents.
 async fn rejections(store: &Store, id: MessageId) -> Result<Vec<bool>, StoreError> {
     let entries = store.audit(AuditFilter { message: Some(id), ..AuditFilter::default() }, MAX_ENTRIES).await?;
-    Ok(entries.iter().map(|entry| entry.before["last_error"].as_str().is_some_and(is_refusal)).collect())
+    let errors = entries.iter().map(|entry| entry.before["last_error"].as_str().unwrap_or_default());
+    Ok(errors.filter(|error| !HARMLESS.iter().any(|start| error.starts_with(start))).map(is_refusal).collect())
 }
 
 impl fmt::Display for Risk {

@@ -2,7 +2,11 @@
 
 pub(super) mod answer;
 pub(super) mod audit;
+#[cfg(feature = "sqs")]
+pub(super) mod erase;
 pub(super) mod hold;
 pub(super) mod marks;
 pub(super) mod recover;
+#[cfg(feature = "sqs")]
+pub(super) mod repair;
 pub(super) mod source;

@@ -193,7 +193,7 @@ async fn headers_of_a_file_replace_those_of_a_message_and_show_keeps_the_old_one
     ];
     filtered(|| {
         insta::assert_snapshot!(told.join("\n"), @r#"
-        stderr: outbox: the following required arguments were not provided: <--payload-file <PATH>|--headers-file <PATH>|--remove-header <NAME>>; see `outbox replace --help`
+        stderr: outbox: the following required arguments were not provided: <--payload-file <PATH>|--headers-file <PATH>|--remove-header <NAME>|--text|--set-aggregate-id <ID>|--set-aggregate-type <NAME>|--set-event-type <NAME>>; see `outbox replace --help`
         exit 2
         stderr: outbox: the new headers are invalid: headers must be a JSON object of strings: write {"name": "value"}
         exit 1

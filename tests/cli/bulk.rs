@@ -244,21 +244,21 @@ fn a_target_that_is_none_or_two_and_a_rate_of_nothing_are_bad_usage() {
             refused(&["retry", "--aggregate", "order-1", "--rate", "10/min"]),
         ]
         .join("\n"),
-        @r"
-        stderr: outbox: no messages selected: pass a message id, or select gates with --aggregate, --aggregate-type, --event-type, --fingerprint or --older-than
-        exit 2
-        stderr: outbox: the argument '[ID]' cannot be used with '--aggregate <ID>'; see `outbox retry --help`
-        exit 2
-        stderr: outbox: the following required arguments were not provided: --reason <TEXT>; see `outbox skip --help`
-        exit 2
-        stderr: outbox: the following required arguments were not provided: <--payload-file <PATH>|--headers-file <PATH>|--remove-header <NAME>>; see `outbox replace --help`
-        exit 2
-        stderr: outbox: cannot read the payload from /no/such/file: No such file or directory (os error 2)
-        exit 1
-        stderr: outbox: invalid value '0/s' for '--rate <MESSAGES/s>': expected a rate from 1/s to 1000000/s, for example 100/s
-        exit 2
-        stderr: outbox: invalid value '10/min' for '--rate <MESSAGES/s>': expected a rate from 1/s to 1000000/s, for example 100/s
-        exit 2
-        "
+        @"
+    stderr: outbox: no messages selected: pass a message id, or select gates with --aggregate, --aggregate-type, --event-type, --fingerprint or --older-than
+    exit 2
+    stderr: outbox: the argument '[ID]' cannot be used with '--aggregate <ID>'; see `outbox retry --help`
+    exit 2
+    stderr: outbox: the following required arguments were not provided: --reason <TEXT>; see `outbox skip --help`
+    exit 2
+    stderr: outbox: the following required arguments were not provided: <--payload-file <PATH>|--headers-file <PATH>|--remove-header <NAME>|--text|--set-aggregate-id <ID>|--set-aggregate-type <NAME>|--set-event-type <NAME>>; see `outbox replace --help`
+    exit 2
+    stderr: outbox: cannot read the payload from /no/such/file: No such file or directory (os error 2)
+    exit 1
+    stderr: outbox: invalid value '0/s' for '--rate <MESSAGES/s>': expected a rate from 1/s to 1000000/s, for example 100/s
+    exit 2
+    stderr: outbox: invalid value '10/min' for '--rate <MESSAGES/s>': expected a rate from 1/s to 1000000/s, for example 100/s
+    exit 2
+    "
     );
 }

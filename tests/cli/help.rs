@@ -9,7 +9,7 @@ use crate::outbox::Outbox;
 fn the_help_of_every_subcommand_is_as_recorded() {
     for command in [
         "", "migrate", "adopt", "check", "run", "enqueue", "status", "gates", "show", "history", "retry", "replace",
-        "skip", "hold", "unhold", "holds", "audit", "verify", "purge", "recover", "source",
+        "skip", "hold", "unhold", "holds", "audit", "verify", "purge", "erase", "recover", "source",
     ] {
         let mut args: Vec<_> = command.split_whitespace().collect();
         args.push("--help");
@@ -21,7 +21,7 @@ fn the_help_of_every_subcommand_is_as_recorded() {
 
 #[test]
 fn the_help_of_the_consumer_commands_is_as_recorded() {
-    let helps = ["--help", "late", "admit", "dismiss", "assign", "retention", "audit"].map(|command| {
+    let helps = ["--help", "late", "admit", "dismiss", "erase", "assign", "retention", "audit"].map(|command| {
         let help = Outbox::new().run(&["consumer", command, "--help"]).stdout;
         help.split_once("Global options").unwrap().0.to_owned()
     });
@@ -62,7 +62,7 @@ fn a_command_line_that_is_not_understood_is_bad_usage() {
     insta::assert_snapshot!(
         [refused(&[]), refused(&["stauts"]), refused(&["status", "--jsno"]), refused(&["skip", "7", "--json"])].join("\n"),
         @r#"
-    stderr: outbox: 'outbox' requires a subcommand [subcommands: migrate, adopt, check, run, enqueue, status, gates, show, history, retry, replace, skip, hold, unhold, holds, audit, verify, purge, recover, source, consumer, help]; see `outbox --help`
+    stderr: outbox: 'outbox' requires a subcommand [subcommands: migrate, adopt, check, run, enqueue, status, gates, show, history, retry, replace, skip, hold, unhold, holds, audit, verify, purge, erase, recover, source, consumer, help]; see `outbox --help`
     exit 2
     stderr: outbox: unrecognized subcommand 'stauts'; some similar subcommands exist: 'audit', 'status'; see `outbox --help`
     exit 2

@@ -4,6 +4,7 @@ mod answers;
 mod check;
 mod claim;
 mod consumer;
+mod content;
 mod enqueue;
 mod finalize;
 mod gates;

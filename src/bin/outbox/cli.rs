@@ -7,8 +7,8 @@ use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::commands::{
-    adopt, audit, check, consumer, enqueue, gates, history, hold, holds, migrate, purge, recover, replace, retry, run,
-    show, skip, source, unhold, verify,
+    adopt, audit, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, purge, recover, replace,
+    retry, run, show, skip, source, unhold, verify,
 };
 use crate::options::database::DatabaseArgs;
 use crate::options::values::bare;
@@ -90,7 +90,7 @@ pub(crate) enum Command {
     History(history::HistoryArgs),
     /// Resend dead messages with their attempts reset, by id or by filter
     Retry(retry::RetryArgs),
-    /// Resend dead messages with a new payload or headers; the originals are kept
+    /// Resend dead messages with a new payload, headers, type or aggregate; the originals are kept
     Replace(replace::ReplaceArgs),
     /// Mark dead or blocked messages as done without sending them
     Skip(skip::SkipArgs),
@@ -106,6 +106,8 @@ pub(crate) enum Command {
     Verify(verify::VerifyArgs),
     /// Delete old sent and skipped messages
     Purge(purge::PurgeArgs),
+    /// Erase the contents of one aggregate's messages, or of given messages; audited
+    Erase(erase::EraseArgs),
     /// After a restore, advance message ids past every id used before; safe to repeat
     Recover(recover::RecoverArgs),
     /// Show or change the source: this outbox's name, which prefixes its deduplication ids

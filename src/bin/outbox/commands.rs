@@ -5,6 +5,7 @@ pub(crate) mod audit;
 pub(crate) mod check;
 pub(crate) mod consumer;
 pub(crate) mod enqueue;
+pub(crate) mod erase;
 pub(crate) mod gates;
 pub(crate) mod history;
 pub(crate) mod hold;

@@ -6,7 +6,7 @@ use anyhow::{anyhow, bail};
 use ordered_outbox::operator::{Action, Applied, OperatorError, Plan, Progress, Risk, Stopped, wait_until_sent};
 use ordered_outbox::store::{Answer, GateFilter};
 use ordered_outbox::{MessageId, Store};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::errors::failure::BadUsage;
 use crate::options::database::DatabaseArgs;
@@ -18,9 +18,10 @@ mod confirm;
 mod report;
 mod words;
 
-use confirm::confirm;
+pub(crate) use confirm::confirm;
+pub(crate) use report::listed;
 use report::{Rejection, Report};
-use words::{outcome, past, were};
+use words::{outcome, past, question, were};
 
 /// Applies the action to the target. `wait` is the timeout for a single message to be sent.
 pub(crate) async fn execute(
@@ -40,8 +41,8 @@ pub(crate) async fn execute(
     let store = if bulk.dry_run { database.open().await? } else { database.open_to_write().await? };
     match id {
         Some(id) if bulk.dry_run => {
-            action.dry_run(&store, id).await?;
-            output.write(&json!({ "id": id, "dry_run": true }), || {
+            let moved = action.dry_run(&store, id).await?;
+            write(output, json!({ "id": id, "dry_run": true }), &moved, || {
                 format!("message {id} would be {}", past(action.resolution()))
             })
         }
@@ -57,26 +58,46 @@ async fn one(
     wait: Option<Duration>,
     output: Output,
 ) -> anyhow::Result<()> {
-    let Applied { status, obstacle, risk, .. } = action.apply(store, id).await?;
+    let Applied { status, obstacle, risk, moved, .. } = action.apply(store, id).await?;
     let done = format!("message {id} is {}", past(action.resolution()));
     let Some(timeout) = wait else {
         let mut document = json!({ "id": id, "status": status });
         if action.resolution() == Answer::Skip {
             document["skip_reason"] = json!(action.reason());
         }
-        return output.write(&document, || match (obstacle, risk) {
+        return write(output, document, &moved, || match (obstacle, risk) {
             (Some(obstacle), _) => one_line(&format!("{done}, but {obstacle}")),
             (None, Some(risk)) => format!("{done}, but {risk}"),
             (None, None) => format!("message {id} {}", outcome(action.resolution())),
         });
     };
     let waited = wait_until_sent(store, id, timeout).await?;
-    output.write(&json!({ "id": id, "status": waited.status }), || match (&waited.sent, risk) {
+    write(output, json!({ "id": id, "status": waited.status }), &moved, || match (&waited.sent, risk) {
         (Err(_), _) => done.clone(),
         (Ok(()), None | Some(Risk::RejectedAgain)) => format!("{done} and sent"),
         (Ok(()), Some(risk)) => format!("{done} and sent, but {risk}"),
     })?;
     waited.sent.map_err(|cause| anyhow!("{done}, but {cause}"))
+}
+
+/// Prints the result for one message, and the messages that move with it.
+fn write(
+    output: Output,
+    mut document: Value,
+    moved: &[MessageId],
+    text: impl FnOnce() -> String,
+) -> anyhow::Result<()> {
+    if moved.is_empty() {
+        return output.write(&document, text);
+    }
+    document["moved"] = json!(moved);
+    output.write(&document, || {
+        let moved = messages(moved.len() as u64) + &listed(moved);
+        format!(
+            "{}\nthe new aggregate id also applies to {moved} behind it; any with another problem stay dead",
+            text()
+        )
+    })
 }
 
 async fn many(
@@ -91,14 +112,18 @@ async fn many(
         Err(OperatorError::NoMatch) => bail!("no gate matches, nothing was {verb}: see `outbox gates`"),
         plan => plan?,
     };
-    let rejected: Vec<_> =
+    let mut rejected: Vec<_> =
         plan.rejected().iter().map(|cause| Rejection { id: cause.id(), reason: cause.to_string() }).collect();
+    let unsendable = plan.unsendable().iter();
+    rejected.extend(unsendable.map(|(id, reason)| Rejection { id: *id, reason: format!("message {id}: {reason}") }));
     let accepted = plan.accepted().len();
     let matched = accepted + rejected.len();
     let (resolved, changed) = if bulk.dry_run || accepted == 0 {
         (plan.accepted().collect(), Vec::new())
     } else {
-        confirm(action.resolution(), accepted, bulk)?;
+        if !bulk.yes {
+            confirm(&question(action.resolution(), accepted), accepted, verb)?;
+        }
         let progress = execute_plan(plan, store, bulk.rate, verb).await?;
         (progress.resolved, progress.changed)
     };

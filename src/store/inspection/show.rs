@@ -62,6 +62,24 @@ pub struct Contents {
     pub payload: String,
 }
 
+/// An invalid message as its producer wrote it. `None` is SQL NULL.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Original {
+    /// The aggregate type.
+    pub aggregate_type: Option<String>,
+    /// The aggregate id.
+    pub aggregate_id: Option<String>,
+    /// The event type.
+    pub event_type: Option<String>,
+    /// As text, since it may be infinite.
+    pub available_at: Option<String>,
+    /// Not necessarily JSON.
+    pub headers: Option<String>,
+    /// Not necessarily JSON.
+    pub payload: Option<String>,
+}
+
 /// The oldest unfinished row of an aggregate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Head {
@@ -157,6 +175,18 @@ impl Store {
             })
         });
         rows.collect()
+    }
+
+    /// What the producer wrote, if the message became a gate when it was enqueued.
+    ///
+    /// # Errors
+    /// The statement failed.
+    #[doc(hidden)]
+    pub async fn original(&self, id: MessageId) -> Result<Option<Original>, StoreError> {
+        sqlx::query_file_as!(Original, "src/store/inspection/sql/original.sql", id)
+            .fetch_optional(self.executor())
+            .await
+            .map_err(failed("show the original"))
     }
 
     /// The contents of the row with this id, or `None`.

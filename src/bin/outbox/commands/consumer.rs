@@ -9,6 +9,7 @@ use crate::output::{Output, one_line};
 
 mod assign;
 mod audit;
+mod erase;
 mod late;
 mod resolve;
 mod retention;
@@ -35,6 +36,8 @@ enum Command {
     },
     /// Never apply these late messages, and delete their stored copies
     Dismiss(resolve::ResolveArgs),
+    /// Dismiss all late messages of one aggregate, to erase their stored copies
+    Erase(erase::EraseArgs),
     /// Assign the highest applied ids that `outbox_consume` and `is_new` stored to a consumer and a source
     /// (a producing outbox)
     Assign(assign::AssignArgs),
@@ -66,6 +69,7 @@ pub(crate) async fn execute(args: ConsumerArgs, database: &DatabaseArgs, output:
             resolve::execute(args, resolution, &store, output).await
         }
         Command::Dismiss(args) => resolve::execute(args, Resolution::Dismiss, &store, output).await,
+        Command::Erase(args) => erase::execute(args, &store, output).await,
         Command::Assign(args) => assign::execute(args, &store, output).await,
         Command::Retention(args) => retention::execute(args, &store, output).await,
         Command::Audit(args) => audit::execute(args, &store, output).await,

@@ -103,6 +103,7 @@ fn story<'a>(row: &Row, answers: impl Iterator<Item = &'a Answered>, unrouted: &
             }
             "retry" => "retried",
             "replace" => "replaced",
+            "erase" => "erased",
             other => other,
         };
         story.push(format!("{what} by {}", answer.answered_by));

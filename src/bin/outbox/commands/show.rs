@@ -4,7 +4,7 @@ use anyhow::Context as _;
 use chrono::{DateTime, SecondsFormat, Utc};
 use clap::Args;
 use ordered_outbox::MessageId;
-use ordered_outbox::store::{AnswerError, Answered, AuditFilter, Contents, Head, HeldBy, Replaced, Row};
+use ordered_outbox::store::{AnswerError, Answered, AuditFilter, Contents, Head, HeldBy, Original, Replaced, Row};
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -34,6 +34,9 @@ struct Document<'a> {
     row: &'a Row,
     /// Operator actions, oldest first.
     history: &'a [Answered],
+    /// What the producer wrote, if that was invalid.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    original: Option<&'a Original>,
     /// Replaced contents, oldest first.
     #[serde(skip_serializing_if = "Option::is_none")]
     replaced: Option<Vec<Before<'a>>>,
@@ -60,10 +63,10 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
     let row = store.show(args.id).await?.ok_or(AnswerError::Unknown(args.id))?;
     let mut history = store.audit(AuditFilter { message: Some(args.id), ..AuditFilter::default() }, ENTRIES).await?;
     history.reverse();
-    let (contents, replaced) = if args.payload {
-        (store.contents(args.id).await?, store.replaced_contents(args.id).await?)
+    let (contents, replaced, original) = if args.payload {
+        (store.contents(args.id).await?, store.replaced_contents(args.id).await?, store.original(args.id).await?)
     } else {
-        (None, Vec::new())
+        (None, Vec::new(), None)
     };
     let headers = json(contents.as_ref().map(|contents| &contents.headers))?;
     let payload = json(contents.as_ref().map(|contents| &contents.payload))?;
@@ -75,18 +78,29 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
         })
     });
     let old = old.collect::<anyhow::Result<Vec<_>>>()?;
-    let document = Document { row: &row, history: &history, replaced: args.payload.then_some(old), headers, payload };
+    let document = Document {
+        row: &row,
+        history: &history,
+        original: original.as_ref(),
+        replaced: args.payload.then_some(old),
+        headers,
+        payload,
+    };
     output.write(&document, || {
+        let written = original.as_ref().map(written).unwrap_or_default();
         let whole =
             [contents.as_ref().map(|contents| &contents.payload), contents.as_ref().map(|contents| &contents.headers)];
-        let mut whole =
-            whole.into_iter().flatten().chain(replaced.iter().flat_map(|old| old.payload.iter().chain(&old.headers)));
+        let mut whole = whole
+            .into_iter()
+            .flatten()
+            .chain(replaced.iter().flat_map(|old| old.payload.iter().chain(&old.headers)))
+            .chain(written.iter().map(|(_, text)| text));
         let cut = if whole.any(|text| output::excerpt(text) != *text) {
             format!("\n\ntruncated to fit this terminal: `outbox show {} --payload --json` prints everything", row.id)
         } else {
             String::new()
         };
-        format!("{}\n\n{}{cut}", text(&row, contents.as_ref()), story(&row, &history, &replaced))
+        format!("{}\n\n{}{cut}", text(&row, contents.as_ref(), &written), story(&row, &history, &replaced))
     })
 }
 
@@ -109,6 +123,11 @@ fn story(row: &Row, history: &[Answered], replaced: &[Replaced]) -> String {
         if let Some(old) = replaced.iter().find(|old| old.audit_id == answered.id) {
             for (what, text) in [("payload", &old.payload), ("headers", &old.headers)] {
                 was += &text.as_ref().map_or_else(String::new, |text| format!(", {what} {}", output::excerpt(text)));
+            }
+        }
+        for name in ["aggregate_type", "aggregate_id", "event_type"] {
+            if answered.before[name] != answered.after[name] {
+                was += &one_line(&format!(", {name} {}", answered.before[name]));
             }
         }
         let why = one_line(answered.reason.as_deref().unwrap_or("-"));
@@ -134,7 +153,30 @@ fn before(before: &Value) -> String {
     format!("{} after {attempts}{error}", before["status"].as_str().unwrap_or("unknown"))
 }
 
-fn text(row: &Row, contents: Option<&Contents>) -> String {
+/// As JSON strings, so that NULL, empty text and line breaks can be told apart.
+fn written(original: &Original) -> Vec<(&'static str, String)> {
+    let fields = [
+        ("original aggregate", &original.aggregate_id),
+        ("original type", &original.aggregate_type),
+        ("original event", &original.event_type),
+        ("original available at", &original.available_at),
+        ("original headers", &original.headers),
+        ("original payload", &original.payload),
+    ];
+    fields.map(|(name, text)| (name, Value::from(text.as_deref()).to_string())).into()
+}
+
+/// Explains the reserved header.
+fn body(contents: &Contents) -> Option<&'static str> {
+    match serde_json::from_str::<Value>(&contents.headers).ok()?["outbox:body"].as_str()? {
+        "text" => Some("text: the content of the payload string, sent byte for byte"),
+        "invalid" => Some("none until it is replaced; the original is below"),
+        "erased" => Some("erased"),
+        _ => None,
+    }
+}
+
+fn text(row: &Row, contents: Option<&Contents>, written: &[(&'static str, String)]) -> String {
     let mut fields = vec![
         ("id", row.id.to_string()),
         ("aggregate", one_line(&row.aggregate_id)),
@@ -157,10 +199,12 @@ fn text(row: &Row, contents: Option<&Contents>) -> String {
         ("broker message id", row.broker_message_id.clone()),
         ("broker sequence", row.broker_sequence.clone()),
         ("queue", row.queue.clone()),
+        ("body", contents.and_then(body).map(str::to_owned)),
         ("headers", contents.map(|contents| output::excerpt(&contents.headers))),
         ("payload", contents.map(|contents| output::excerpt(&contents.payload))),
     ];
     fields.extend(optional.into_iter().filter_map(|(name, value)| Some((name, one_line(&value?)))));
+    fields.extend(written.iter().map(|(name, text)| (*name, one_line(&output::excerpt(text)))));
     output::fields(fields)
 }
 

@@ -3,25 +3,18 @@
 use std::io::{self, BufRead, IsTerminal as _, Write};
 
 use anyhow::bail;
-use ordered_outbox::store::Answer;
 
-use super::words::{past, question};
 use crate::errors::failure::BadUsage;
-use crate::options::target::Bulk;
 
-/// Succeeds with `--yes`, or if the operator types the count.
-pub(crate) fn confirm(resolution: Answer<'_>, count: usize, bulk: &Bulk) -> anyhow::Result<()> {
-    if bulk.yes {
-        return Ok(());
-    }
-    let question = question(resolution, count);
+/// Succeeds if the operator types the count. `verb` is the action's past participle.
+pub(crate) fn confirm(question: &str, count: usize, verb: &str) -> anyhow::Result<()> {
     if !io::stdin().is_terminal() {
         return Err(BadUsage::new(format!("{question}: confirm with --yes, or preview with --dry-run")).into());
     }
-    if is_confirmed(&question, count, &mut io::stdin().lock(), &mut io::stderr())? {
+    if is_confirmed(question, count, &mut io::stdin().lock(), &mut io::stderr())? {
         return Ok(());
     }
-    bail!("nothing was {}: {count} was not entered", past(resolution));
+    bail!("nothing was {verb}: {count} was not entered");
 }
 
 /// Asks for the count: a `y` is typed too fast.

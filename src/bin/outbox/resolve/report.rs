@@ -5,7 +5,7 @@ use ordered_outbox::store::Answer;
 use serde::Serialize;
 
 use super::words::{new, past};
-use crate::output::messages;
+use crate::output::{messages, one_line};
 
 /// Maximum ids in text output; JSON has them all.
 const LISTED: usize = 10;
@@ -20,7 +20,7 @@ pub(crate) struct Report {
     pub(crate) resolved: Vec<MessageId>,
     /// Resolved by another operator, or dead again, since planning.
     pub(crate) changed: Vec<MessageId>,
-    /// Would be sent out of order.
+    /// Would be invalid, or sent out of order.
     #[serde(rename = "refused")]
     pub(crate) rejected: Vec<Rejection>,
     pub(crate) dry_run: bool,
@@ -53,7 +53,9 @@ impl Report {
                 listed(changed)
             ));
         }
-        lines.extend(self.rejected.iter().take(LISTED).map(|rejection| format!("rejected: {}", rejection.reason)));
+        lines.extend(
+            self.rejected.iter().take(LISTED).map(|rejection| format!("rejected: {}", one_line(&rejection.reason))),
+        );
         if self.rejected.len() > LISTED {
             lines.push(format!("rejected: {} more, use --json to list all", self.rejected.len() - LISTED));
         }
@@ -61,7 +63,8 @@ impl Report {
     }
 }
 
-fn listed(ids: &[MessageId]) -> String {
+/// The first ids, in parentheses.
+pub(crate) fn listed(ids: &[MessageId]) -> String {
     let first: Vec<_> = ids.iter().take(LISTED).map(ToString::to_string).collect();
     match ids.len() {
         0 => String::new(),

@@ -16,6 +16,7 @@ pub(crate) const fn past(resolution: Answer<'_>) -> &'static str {
 /// What of a message is replaced.
 pub(crate) const fn new(resolution: Answer<'_>) -> &'static str {
     match resolution.new_contents() {
+        Some(NewContents { payload: None, headers: None, without_headers: [] }) => "type or body format",
         Some(NewContents { payload: None, .. }) => "headers",
         Some(NewContents { headers: None, without_headers: [], .. }) | None => "payload",
         Some(_) => "payload and headers",
@@ -38,7 +39,11 @@ pub(crate) fn question(resolution: Answer<'_>, count: usize) -> String {
     let what = format!("{}, the {} of {}", dead_messages(count), heads(count), aggregates(count));
     match resolution {
         Answer::Retry => format!("this sends {what}, again"),
-        Answer::ReplaceContents(NewContents { payload: None, headers: None, without_headers }) => {
+        Answer::ReplaceContents(NewContents {
+            payload: None,
+            headers: None,
+            without_headers: without_headers @ [_, ..],
+        }) => {
             let names: Vec<_> = without_headers.iter().map(|name| format!("`{}`", one_line(name))).collect();
             format!("this sends {what}, each without the header {}", names.join(", "))
         }

@@ -1,0 +1,70 @@
+//! `outbox erase`
+
+use anyhow::Context as _;
+use clap::{ArgGroup, Args};
+use ordered_outbox::MessageId;
+use ordered_outbox::operator::{EraseTarget, Erased, Erasure};
+use serde_json::json;
+
+use crate::options::by::By;
+use crate::options::database::DatabaseArgs;
+use crate::options::values::{message_id, not_blank};
+use crate::output::{Output, messages};
+use crate::resolve::{confirm, listed};
+
+const REMAINS: &str = "not erased: aggregate ids, types and reasons in the outbox and its audit log; copies in \
+                       backups, logs, adopted tables, queues and consumers (see `outbox consumer erase`)";
+
+/// Which messages to erase.
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("messages").required(true)))]
+pub(crate) struct EraseArgs {
+    /// Message ids
+    #[arg(value_name = "ID", value_parser = message_id, allow_negative_numbers = true, group = "messages")]
+    ids: Vec<MessageId>,
+    /// All messages with exactly this aggregate id, including its unordered ones
+    #[arg(long, value_name = "ID", value_parser = not_blank, group = "messages")]
+    aggregate: Option<String>,
+    /// Also erase pending and dead messages, which are then never sent
+    #[arg(long)]
+    skip_unsent: bool,
+    /// Reason, for the audit log; keep personal data out of it
+    #[arg(long, value_name = "TEXT", value_parser = not_blank)]
+    reason: String,
+    #[command(flatten)]
+    by: By,
+    /// Show what would be erased, without changing anything
+    #[arg(long)]
+    dry_run: bool,
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Erases the contents of messages, after confirmation.
+pub(crate) async fn execute(args: EraseArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let EraseArgs { ids, aggregate, skip_unsent, reason, by, dry_run, yes } = args;
+    let store = if dry_run { database.open().await? } else { database.open_to_write().await? };
+    let target = aggregate.as_deref().map_or(EraseTarget::Messages(&ids), EraseTarget::Aggregate);
+    let erasure = Erasure::new(&store, target, skip_unsent).await.context("nothing was erased")?;
+    let planned = erasure.planned();
+    let Erased { erased, skipped, .. } = if dry_run || planned.erased.is_empty() {
+        planned.clone()
+    } else {
+        if !yes {
+            let (count, unsent) = (planned.erased.len(), planned.skipped.len());
+            let question =
+                format!("this permanently erases the contents of {} ({unsent} unsent)", messages(count as u64));
+            confirm(&question, count, "erased")?;
+        }
+        erasure.execute(&store, &by.name(), &reason).await.context("the erasure is incomplete, run it again")?
+    };
+    output.write(&json!({ "erased": erased, "skipped": skipped, "dry_run": dry_run }), || {
+        let would_be = if dry_run { "would be " } else { "" };
+        let line = |verb, ids: &[MessageId]| format!("{would_be}{verb}: {}{}", messages(ids.len() as u64), listed(ids));
+        let mut lines = vec![if erased.is_empty() { "already erased".to_owned() } else { line("erased", &erased) }];
+        lines.extend((!skipped.is_empty()).then(|| line("skipped, never to be sent", &skipped)));
+        lines.push(REMAINS.to_owned());
+        lines.join("\n")
+    })
+}
