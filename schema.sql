@@ -141,6 +141,29 @@ CREATE INDEX outbox_ready ON outbox USING btree (available_at, id)
 CREATE INDEX outbox_unfinished ON outbox USING btree (aggregate_id, id)
     WHERE (status = ANY (ARRAY['pending'::text, 'processing'::text, 'dead'::text]));
 
+--- table outbox_adopt_dropped
+CREATE TABLE outbox_adopt_dropped (
+    name text COLLATE "C" NOT NULL,
+    later_rows text
+);
+
+--- constraint outbox_adopt_dropped_pkey on outbox_adopt_dropped
+ALTER TABLE outbox_adopt_dropped ADD CONSTRAINT outbox_adopt_dropped_pkey
+    PRIMARY KEY (name);
+
+--- table outbox_adopt_forwarded
+CREATE TABLE outbox_adopt_forwarded (
+    fingerprint text COLLATE "C" NOT NULL,
+    recorded_at timestamp with time zone NOT NULL DEFAULT now()
+);
+
+--- constraint outbox_adopt_forwarded_pkey on outbox_adopt_forwarded
+ALTER TABLE outbox_adopt_forwarded ADD CONSTRAINT outbox_adopt_forwarded_pkey
+    PRIMARY KEY (fingerprint);
+
+--- index outbox_adopt_forwarded_age on outbox_adopt_forwarded
+CREATE INDEX outbox_adopt_forwarded_age ON outbox_adopt_forwarded USING btree (recorded_at);
+
 --- table outbox_audit
 CREATE TABLE outbox_audit (
     id bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
@@ -345,6 +368,113 @@ CREATE OR REPLACE VIEW outbox_new_message AS
     NULL::boolean AS ordered,
     NULL::timestamp with time zone AS created_at
   WHERE false;
+
+--- function outbox_adopt_is_new(text, text, text)
+CREATE OR REPLACE FUNCTION outbox_adopt_is_new(operation text, old_state text, new_state text)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    -- An UPDATE that moves a row to another partition fires AFTER DELETE, then AFTER INSERT.
+    -- A real INSERT fires BEFORE INSERT in between, which clears this setting.
+    IF operation = 'DELETE' THEN
+        PERFORM set_config('outbox.adopt_deleted', '-' || old_state, true);
+        RETURN false;
+    ELSIF operation = 'INSERT' THEN
+        old_state := substr(nullif(current_setting('outbox.adopt_deleted', true), ''), 2);
+        IF old_state IS NULL THEN
+            RETURN new_state <> '';
+        END IF;
+        PERFORM set_config('outbox.adopt_deleted', '', true);
+        IF old_state <> '' AND new_state <> '' THEN
+            RETURN old_state <> new_state;
+        END IF;
+    END IF;
+
+    IF old_state = '' AND new_state <> '' THEN
+        RETURN NOT EXISTS (SELECT FROM outbox_adopt_forwarded AS f WHERE f.fingerprint = new_state);
+    ELSIF old_state NOT IN ('', '?') AND new_state = '' THEN
+        INSERT INTO outbox_adopt_forwarded (fingerprint) VALUES (old_state)
+        ON CONFLICT (fingerprint) DO UPDATE SET recorded_at = now();
+        -- At stricter levels, this could cause a serialization failure.
+        IF current_setting('transaction_isolation') = 'read committed' THEN
+            DELETE FROM outbox_adopt_forwarded
+            WHERE fingerprint = ANY (ARRAY(
+                SELECT f.fingerprint FROM outbox_adopt_forwarded AS f
+                WHERE f.recorded_at < now() - interval '30 days'
+                ORDER BY f.recorded_at LIMIT 10 FOR UPDATE SKIP LOCKED));
+        END IF;
+    END IF;
+    RETURN false;
+END
+$function$;
+
+--- function outbox_adopt_lock(text[])
+CREATE OR REPLACE FUNCTION outbox_adopt_lock(aggregate_ids text[])
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    INSERT INTO outbox_guard (aggregate_id)
+    SELECT DISTINCT a.id COLLATE "C"
+    FROM unnest(aggregate_ids) AS a (id)
+    WHERE octet_length(a.id) BETWEEN 1 AND 512
+    ORDER BY 1
+    ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+END
+$function$;
+
+--- function outbox_adopt_map(regclass, text, text[])
+CREATE OR REPLACE FUNCTION outbox_adopt_map(source regclass, written text, expressions text[], OUT parts text[], OUT problem text)
+ RETURNS record
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    expression text;
+BEGIN
+    EXECUTE format('SELECT ARRAY[(%s)::text] FROM unnest(ARRAY[$1::%s]) AS r',
+                   array_to_string(expressions, ')::text, ('), source)
+    INTO parts USING written;
+EXCEPTION WHEN transaction_rollback THEN
+    RAISE;
+WHEN OTHERS OR assert_failure THEN
+    -- Other errors can quote the row's content.
+    problem := CASE left(SQLSTATE, 2)
+        WHEN '42' THEN SQLERRM
+        WHEN '22' THEN regexp_replace(SQLERRM, '["«»:].*', '...')
+        ELSE 'SQLSTATE ' || SQLSTATE END;
+    IF cardinality(expressions) > 1 THEN
+        FOREACH expression IN ARRAY expressions LOOP
+            parts := parts || (outbox_adopt_map(source, written, ARRAY[expression])).parts[1];
+        END LOOP;
+    END IF;
+END
+$function$;
+
+--- function outbox_adopt_row(regclass, text, text[])
+CREATE OR REPLACE FUNCTION outbox_adopt_row(source regclass, written text, expressions text[])
+ RETURNS bigint
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    parts text[];
+    problem text;
+BEGIN
+    SELECT m.parts, m.problem INTO parts, problem
+    FROM outbox_adopt_map(source, written, expressions) AS m;
+    IF parts[9] = 'false' THEN
+        RETURN NULL;
+    END IF;
+    IF problem IS NOT NULL THEN
+        problem := format('the mapping of %s failed (%s), so the whole row was kept', source, problem);
+        parts[4] := coalesce((outbox_adopt_map(source, written, '{to_json(r.*)}')).parts[1], written);
+    END IF;
+    RETURN outbox_enqueue_or_gate(
+        parts[1], parts[2], parts[3], parts[4], coalesce(parts[5], '{}'),
+        coalesce(parts[6]::timestamptz, now()), coalesce(parts[7]::boolean, true),
+        parts[8]::boolean, problem);
+END
+$function$;
 
 --- function outbox_advance_ids(boolean)
 CREATE OR REPLACE FUNCTION outbox_advance_ids(is_forced boolean)
@@ -1144,6 +1274,18 @@ CREATE OR REPLACE TRIGGER outbox_audit_is_unchanged BEFORE UPDATE ON outbox_audi
 CREATE OR REPLACE TRIGGER outbox_new_message_insert INSTEAD OF INSERT ON outbox_new_message
     FOR EACH ROW
     EXECUTE FUNCTION outbox_new_message_insert();
+
+--- revoke EXECUTE on outbox_adopt_is_new(text, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_adopt_is_new(text, text, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_adopt_lock(text[])
+REVOKE EXECUTE ON FUNCTION outbox_adopt_lock(text[]) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_adopt_map(regclass, text, text[])
+REVOKE EXECUTE ON FUNCTION outbox_adopt_map(regclass, text, text[]) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_adopt_row(regclass, text, text[])
+REVOKE EXECUTE ON FUNCTION outbox_adopt_row(regclass, text, text[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_advance_ids(boolean)
 REVOKE EXECUTE ON FUNCTION outbox_advance_ids(boolean) FROM PUBLIC;
