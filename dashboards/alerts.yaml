@@ -165,6 +165,21 @@ groups:
           description: A --route is missing, or a producer writes the wrong type. Run `outbox status`.
           runbook_url: docs/operations/runbook.md#outboxnoroute
 
+      # A page: rows that never reach the outbox fire no other alert. No `for`, because a trigger that
+      # is disabled only briefly misses rows too.
+      - alert: OutboxAdoptionBroken
+        expr: |
+          max(
+            outbox_broken_adoptions{job="outbox"}
+            and on (instance) topk(1, outbox_sample_timestamp_seconds{job="outbox"})
+          ) > 0
+        labels:
+          severity: page
+        annotations:
+          summary: "Adopted tables whose new rows are not all forwarded: {{ $value }}."
+          description: A trigger, column or table has changed. Run `outbox status`.
+          runbook_url: docs/operations/runbook.md#outboxadoptionbroken
+
       # Expected while a new route is rolled out; 10 minutes let that finish. A ticket, because the other
       # dispatcher keeps sending. The maximum drops `instance`, so a replaced pod does not reset `for`.
       - alert: OutboxRouteConflict

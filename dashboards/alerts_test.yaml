@@ -1071,3 +1071,22 @@ tests:
         values: '0+5x3'
     alert_rule_test:
       - {eval_time: 3m, alertname: OutboxUnsafeAttributes}
+
+  - name: a broken adoption pages until it is repaired, whatever a stale dispatcher reports
+    interval: 1m
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '0+60x5'}
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="b"}', values: '0 60 120x3'}
+      - {series: 'outbox_broken_adoptions{job="outbox", instance="a"}', values: '0 0 1 1 0 0'}
+      - {series: 'outbox_broken_adoptions{job="outbox", instance="b"}', values: '0 0 1x3'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: OutboxAdoptionBroken}
+      - eval_time: 2m
+        alertname: OutboxAdoptionBroken
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations:
+              summary: "Adopted tables whose new rows are not all forwarded: 1."
+              description: A trigger, column or table has changed. Run `outbox status`.
+              runbook_url: docs/operations/runbook.md#outboxadoptionbroken
+      - {eval_time: 5m, alertname: OutboxAdoptionBroken}

@@ -8,15 +8,34 @@
 use serde::Serialize;
 use sqlx::PgPool;
 
+mod change;
+mod columns;
 mod copy;
+mod findings;
+mod installed;
+mod mapping;
+mod names;
+mod plan;
 mod proposal;
+mod query;
+mod removal;
+mod rows;
 mod script;
 mod table;
+mod text;
 mod trial;
+mod trigger;
 
-pub use copy::{take_back, take_back_script};
-use script::literal;
-use table::Table;
+#[doc(hidden)]
+pub use self::{
+    findings::Findings,
+    mapping::{Decisions, Encoding, Mapping},
+    plan::Plan,
+    removal::Removal,
+};
+pub(crate) use installed::Installed;
+pub use removal::{take_back, take_back_script};
+use table::{Dropped, Table};
 pub use trial::{Refused, Unsorted};
 
 use super::limited;
@@ -49,6 +68,24 @@ pub enum Mark {
     Delete,
     /// It does not say so.
     Nothing,
+}
+
+impl Mark {
+    fn parse(text: &str) -> Self {
+        match text {
+            "delete" => Self::Delete,
+            "nothing" => Self::Nothing,
+            set => Self::Set(set.to_owned()),
+        }
+    }
+
+    fn text(&self) -> String {
+        match self {
+            Self::Set(set) => set.clone(),
+            Self::Delete => "delete".to_owned(),
+            Self::Nothing => "nothing".to_owned(),
+        }
+    }
 }
 
 /// What is known of a table. Of each column, its name or an SQL expression in parentheses; what is left out is found by the usual names.
@@ -101,12 +138,21 @@ pub struct Adoption {
     aggregate_id: String,
     event_type: String,
     payload: String,
+    /// The payload as text, before `jsonb` can reject it.
+    body: String,
     headers: String,
+    available_at: String,
+    ordered: String,
     order: Vec<Key>,
     unsent: String,
+    /// Whether `unsent` also applies to new rows.
+    filters_new_rows: bool,
     mark: Mark,
-    only: Option<String>,
-    takes_stored_order: bool,
+    mapping: Mapping,
+    decisions: Decisions,
+    /// The adoption that this one replaces.
+    previous: Option<Installed>,
+    dropped: Option<Dropped>,
 }
 
 /// A table cannot be adopted, or was not. Everything is as before, but for waiting rows that were copied already.
@@ -138,7 +184,7 @@ pub enum AdoptError {
         parent: String,
     },
     /// There is a trigger already.
-    #[error("{0} is already adopted: to change the mapping, first run `outbox adopt {0} --drop`")]
+    #[error("{0} is already adopted: to change the mapping, run `outbox adopt {0}` with the options that differ")]
     Adopted(String),
     /// There is no trigger.
     #[error("{0} is not adopted: there is nothing to undo")]
@@ -184,7 +230,7 @@ pub enum AdoptError {
     #[error("waiting rows changed during the copy: stop the old sender, then retry")]
     Changing,
     /// A statement failed.
-    #[error("{step}: {}", describe(.source))]
+    #[error("{step}: {}{}", describe(.source), hint(.source))]
     Query {
         /// What it was for.
         step: &'static str,
@@ -195,6 +241,20 @@ pub enum AdoptError {
 
 fn failed(step: &'static str) -> impl Fn(sqlx::Error) -> AdoptError {
     move |source| AdoptError::Query { step, source }
+}
+
+/// A failure that the released variants do not cover.
+fn rejected(step: &'static str, remedy: String) -> AdoptError {
+    AdoptError::Query { step, source: sqlx::Error::Configuration(remedy.into()) }
+}
+
+fn hint(error: &sqlx::Error) -> &'static str {
+    match error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() {
+        Some("42P01" | "42883" | "42704") => {
+            "; expressions see only the outbox's schema, so write your tables, types and functions as SCHEMA.NAME"
+        }
+        _ => "",
+    }
 }
 
 /// In one sentence.
@@ -243,12 +303,20 @@ pub struct Trial {
 impl Adoption {
     /// Looks at the table, and decides which column is what. Changes nothing.
     ///
+    /// Unlike `outbox adopt`, this takes the likeliest column where several fit, and its trigger fails
+    /// the INSERT of an invalid row.
+    ///
     /// # Errors
     /// There is no such table, it is none that can be adopted, or its names do not show everything.
     pub async fn propose(pool: &PgPool, outbox: &str, wanted: &Wanted) -> Result<Self, AdoptError> {
-        let table = Table::find(pool, &wanted.table).await?;
+        let table = Table::adoptable(pool, &wanted.table).await?;
         let has_timed_ids = copy::has_timed_ids(pool, &table).await.map_err(failed("read the latest ids"))?;
-        proposal::propose(table, outbox.to_owned(), wanted, has_timed_ids)
+        let mut mapping = Mapping::of(wanted.clone());
+        let missing = proposal::complete(&table, &mut mapping);
+        let decisions =
+            Decisions { stored_order: wanted.takes_stored_order, accept_refusals: true, ..Decisions::default() };
+        let adoption = proposal::propose(table, outbox, mapping, decisions, has_timed_ids)?;
+        missing.map_or(Ok(adoption), Err)
     }
 
     /// What was decided.
@@ -260,15 +328,11 @@ impl Adoption {
             aggregate_type: plain(&self.aggregate_type),
             aggregate_id: plain(&self.aggregate_id),
             event_type: plain(&self.event_type),
-            payload: plain(&self.payload),
+            payload: plain(if self.is_raw() { &self.body } else { &self.payload }),
             headers: plain(&self.headers),
             order_by: self.order.iter().map(|key| plain(&key.sql)).collect(),
             unsent: self.waits(),
-            mark: match &self.mark {
-                Mark::Set(set) => set.clone(),
-                Mark::Delete => "delete".to_owned(),
-                Mark::Nothing => "nothing".to_owned(),
-            },
+            mark: self.mark.text(),
         }
     }
 }

@@ -313,6 +313,8 @@ pub(crate) const PURGED: Metric =
     Metric { kind: Kind::Counter, ..of_table("outbox_purged_total", &[], "Done messages deleted by any process") };
 pub(crate) const UNROUTED_TYPES: Metric =
     of_table("outbox_unrouted_aggregate_types", &[], "Aggregate types of messages for which a dispatcher has no route");
+pub(crate) const BROKEN_ADOPTIONS: Metric =
+    of_table("outbox_broken_adoptions", &[], "Adopted tables whose new rows are not all forwarded");
 pub(crate) const SAMPLED_AT: Metric = of_table(
     "outbox_sample_timestamp_seconds",
     &[],
@@ -322,7 +324,7 @@ pub(crate) const SAMPLE_DURATION: Metric =
     of_table("outbox_sample_duration_seconds", &[], "Duration of the last table sample");
 
 /// Every metric there is.
-pub const ALL: [Metric; 50] = [
+pub const ALL: [Metric; 51] = [
     BUILD_INFO,
     MAX_ATTEMPTS,
     CLAIMS,
@@ -371,6 +373,7 @@ pub const ALL: [Metric; 50] = [
     OLDEST_DONE,
     PURGED,
     UNROUTED_TYPES,
+    BROKEN_ADOPTIONS,
     SAMPLED_AT,
     SAMPLE_DURATION,
 ];

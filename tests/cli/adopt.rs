@@ -14,6 +14,13 @@ use crate::outbox::Outbox;
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, eventually, execute, rows};
 
+mod broken;
+mod changes;
+mod content;
+mod fixture;
+mod questions;
+mod updates;
+
 /// A table as a team has it, and how its producers write to it: `$1` is the aggregate, `$2` the number of the event in it.
 struct Team {
     table: &'static str,
@@ -209,6 +216,15 @@ async fn adopting_copies_what_waits_forwards_what_is_written_and_can_be_taken_ba
     sorted by          "id"
     unsent if          ("sent_at" IS NULL)
     marked as sent by  "sent_at" = now()
+    forwarded if       ("sent_at" IS NULL)
+    invalid rows       become gates
+    unused columns     none
+    rows examined      3
+
+    warning: `aggregate_type`, `aggregate_id`, `event_type` can be NULL: such a row becomes a gate
+    warning: `aggregate_id` can hold more than 128 characters, spaces or non-ASCII: such a row becomes a gate
+    warning: `payload` can hold what is not JSON: such a row becomes a gate
+    warning: `payload` can be NULL: such a row is sent as `null`, even if an UPDATE fills it later
 
     unsent rows copied: 3
     from now on, each new row is enqueued in the transaction that inserts it
@@ -224,7 +240,7 @@ async fn adopting_copies_what_waits_forwards_what_is_written_and_can_be_taken_ba
     assert_eq!((of("order-1"), of("order-2")), ("be".to_owned(), "acdf".to_owned()));
 
     insta::assert_snapshot!([run(&[]), run(&["--drop"]), run(&["--drop"])].join("\n"), @"
-    stderr: outbox: public.events is already adopted: to change the mapping, first run `outbox adopt public.events --drop`
+    stderr: outbox: public.events is already adopted: to change the mapping, run `outbox adopt public.events` with the options that differ
     exit 1
     events is no longer adopted
     rows marked as sent, since they are in the outbox: 3
@@ -278,17 +294,24 @@ async fn a_payload_that_is_no_json_is_reported_before_anything_changes() {
     sorted by          "id"
     unsent if          ("sent_at" IS NULL)
     marked as sent by  "sent_at" = now()
+    forwarded if       ("sent_at" IS NULL)
+    invalid rows       become gates
+    unused columns     none
+    rows examined      5
 
-    unsent rows: 5
-
-    of the last 1000 rows:
-    rows  for example  reason for rejection
+    rows  for example  cannot be sent because
     1     4            aggregate_id contains ' ': SQS allows only ASCII letters, digits and punctuation
     1     5            invalid input syntax for type json
-    once the table is adopted, an INSERT of such a row fails
-    stderr: outbox: not everything can be adopted: apply the remedies in the report
+
+    warning: `aggregate_type`, `aggregate_id`, `event_type` can be NULL: such a row becomes a gate
+    warning: `aggregate_id` can hold more than 128 characters, spaces or non-ASCII: such a row becomes a gate
+    warning: `payload` can hold what is not JSON: such a row becomes a gate
+    warning: `payload` can be NULL: such a row is sent as `null`, even if an UPDATE fills it later
+
+    unsent rows: 5
+    stderr: outbox: some rows cannot be sent (row 4: aggregate_id contains ' ': SQS allows only ASCII letters, digits and punctuation; row 5: invalid input syntax for type json): correct the mapping (--payload-as for a body that is not JSON), or let such rows become gates with --accept-gates
     exit 1
-    stderr: outbox: of the last 1000 rows, 2 would be rejected, and INSERTs like them would fail (aggregate_id contains ' ': SQS allows only ASCII letters, digits and punctuation): see --dry-run, and correct the producers, or add --accept-refusals
+    stderr: outbox: some rows cannot be sent (row 4: aggregate_id contains ' ': SQS allows only ASCII letters, digits and punctuation; row 5: invalid input syntax for type json): correct the mapping (--payload-as for a body that is not JSON), or let such rows become gates with --accept-gates
     exit 1
     stderr: outbox: the outbox would reject waiting rows (row 4: aggregate_id contains ' ': SQS allows only ASCII letters, digits and punctuation; row 5: invalid input syntax for type json): correct them or mark them as sent, then retry
     exit 1
@@ -309,6 +332,7 @@ async fn messages_without_a_known_order_are_named_and_left_alone_until_somebody_
     let told = [run(&[]), run(&["--unsent=true", "--mark=delete"])];
     insta::assert_snapshot!(told.join("\n"), @"
     stderr: outbox: cannot infer the full column mapping of public.events: specify --unsent, --mark (`--unsent false` copies no existing rows and adopts only new ones). Its columns are `id`, `aggregatetype`, `aggregateid`, `type`, `payload`
+    stderr: outbox: cannot determine the order of some waiting messages (aggregates: 1, such as order-3): let the old sender drain them first, specify a sort column with --order-by, or accept their physical order with --stored-order
     exit 1
     stderr: outbox: cannot determine the order of some waiting messages (aggregates: 1, such as order-3): let the old sender drain them first, specify a sort column with --order-by, or accept their physical order with --stored-order
     exit 1

@@ -6,7 +6,7 @@ use rand::RngExt as _;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use crate::store::{Sample, Store};
+use crate::store::{Sample, Store, StoreError};
 use crate::telemetry::health::Pulse;
 use crate::telemetry::metrics::{self, ATTEMPTS_SPENT};
 use crate::telemetry::repeated::{Repeated, repeated};
@@ -26,7 +26,7 @@ pub(crate) async fn run(store: Store, interval: Duration, pulse: Pulse, stop: Ca
         let rest = tokio::time::sleep(pause);
         let next = async {
             rest.await;
-            pulse.during(store.sample(interval)).await
+            pulse.during(sample(&store, interval)).await
         };
         tokio::pin!(next);
         let sampled = loop {
@@ -49,6 +49,12 @@ pub(crate) async fn run(store: Store, interval: Duration, pulse: Pulse, stop: Ca
         }
         pause = interval.mul_f64(rand::rng().random_range(0.8..=1.0));
     }
+}
+
+/// Every dispatcher checks the adoptions itself, since that reads only catalogs.
+async fn sample(store: &Store, interval: Duration) -> Result<Sample, StoreError> {
+    metrics::set(&metrics::BROKEN_ADOPTIONS, store.broken_adoptions().await?.len() as f64);
+    store.sample(interval).await
 }
 
 fn publish(store: &Store, last: Option<&(Sample, Instant)>) {

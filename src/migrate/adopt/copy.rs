@@ -1,10 +1,12 @@
-//! Runs an adoption, and takes it back: each step is a transaction, and none keeps producers waiting for long.
+//! Runs an adoption: each step is a transaction, and none keeps producers waiting for long.
 
 use sqlx::{AssertSqlSafe, Executor as _, PgPool, Postgres, Transaction};
 
-use super::script::{LOCAL_LOCK_TIMEOUT, Range, lock, lock_all_out, mark};
+use super::installed::Record;
+use super::query::{attempt, one};
+use super::script::{Range, lock, lock_all_out};
 use super::table::Table;
-use super::{AdoptError, Adoption, LAST_ROWS, Mark, STEP, Trial, failed, limited};
+use super::{AdoptError, Adoption, LAST_ROWS, Mark, Trial, failed, limited};
 use crate::migrate::{LET_PASS, LOCKED_OUT, is_lock_timeout};
 use crate::telemetry::repeated::repeated;
 
@@ -30,7 +32,7 @@ fn is_to_repeat(error: &AdoptError) -> bool {
 }
 
 /// Lets others pass before it tries again; or this was no matter of locks.
-async fn let_pass(error: AdoptError) -> Result<(), AdoptError> {
+pub(super) async fn let_pass(error: AdoptError) -> Result<(), AdoptError> {
     if !is_to_repeat(&error) {
         return Err(error);
     }
@@ -52,16 +54,31 @@ pub(super) async fn has_timed_ids(pool: &PgPool, table: &Table) -> Result<bool, 
 }
 
 impl Adoption {
-    async fn begin(&self, pool: &PgPool) -> Result<Transaction<'static, Postgres>, AdoptError> {
+    pub(super) async fn begin(&self, pool: &PgPool) -> Result<Transaction<'static, Postgres>, AdoptError> {
         let mut tx = pool.begin().await.map_err(failed("begin"))?;
         tx.execute(AssertSqlSafe(self.settings())).await.map_err(failed("begin"))?;
         Ok(tx)
     }
 
+    fn lock(&self) -> String {
+        if self.previous.is_some() { lock_all_out(&self.table.sql) } else { lock(&self.table.sql) }
+    }
+
+    /// Whether the backlog must be copied in the transaction that installs the trigger.
+    fn is_one_step(&self) -> bool {
+        self.first_key().is_none() || self.mark == Mark::Nothing || self.has_history()
+    }
+
+    fn has_nothing_to_do(&self) -> bool {
+        self.previous.as_ref().map_or(self.table.has_trigger, |previous| {
+            previous.fault.is_none() && self.record() == Record { missed: None, ..previous.record.clone() }
+        })
+    }
+
     /// Nobody else writes to the table until this transaction ends.
     async fn locked(&self, pool: &PgPool) -> Result<Transaction<'static, Postgres>, AdoptError> {
         let mut tx = self.begin(pool).await?;
-        tx.execute(AssertSqlSafe(lock(&self.table.sql))).await.map_err(failed("lock the table"))?;
+        tx.execute(AssertSqlSafe(self.lock())).await.map_err(failed("lock the table"))?;
         Ok(tx)
     }
 
@@ -70,7 +87,7 @@ impl Adoption {
         let select = format!(
             "SELECT count(*) FROM (SELECT FROM {} AS r WHERE {} LIMIT {most}) AS w",
             self.table.sql,
-            self.waits()
+            self.backlog()
         );
         sqlx::query_scalar(AssertSqlSafe(select)).fetch_one(&mut **tx).await.map_err(failed("count waiting rows"))
     }
@@ -82,12 +99,16 @@ impl Adoption {
     pub async fn trial(&self, pool: &PgPool) -> Result<Trial, AdoptError> {
         let own = limited(pool).await.map_err(failed("connect"))?;
         let mut tx = self.begin(&own).await?;
-        let waiting = self.waiting(&mut tx, i64::MAX).await?;
-        let refused = self.refused(&mut tx, &self.last(LAST_ROWS)).await.map_err(failed("validate the latest rows"))?;
-        let unsorted =
-            self.unsorted(&mut tx, &Range::default()).await.map_err(failed("check the order of waiting rows"))?;
+        let trial = self.try_rows(&mut tx, &self.last(LAST_ROWS)).await?;
         tx.rollback().await.map_err(failed("roll back"))?;
         own.close().await;
+        Ok(trial)
+    }
+
+    pub(super) async fn try_rows(&self, tx: &mut Transaction<'_, Postgres>, rows: &str) -> Result<Trial, AdoptError> {
+        let waiting = self.waiting(tx, i64::MAX).await?;
+        let refused = self.refused(tx, rows).await.map_err(failed("validate the latest rows"))?;
+        let unsorted = self.unsorted(tx, &Range::default()).await.map_err(failed("check the order of waiting rows"))?;
         Ok(Trial { waiting, refused, unsorted })
     }
 
@@ -97,17 +118,18 @@ impl Adoption {
     /// A statement failed.
     pub async fn script(&self, pool: &PgPool, step: u32) -> Result<String, AdoptError> {
         let mut tx = self.begin(pool).await?;
-        let last = if self.mark == Mark::Nothing { None } else { self.last_if_many(&mut tx, step).await? };
+        let last = if self.is_one_step() { None } else { self.last_if_many(&mut tx, step).await? };
         tx.rollback().await.map_err(failed("roll back"))?;
-        let (settings, lock, install) = (self.settings(), lock(&self.table.sql), self.install());
+        let (settings, lock, install) = (self.settings(), self.lock(), self.install());
+        let gates = !self.decisions.accept_refusals;
         let steps = last.map(|to| {
-            let copy = self.copy(&Range { from: None, to: Some(to), most: Some(step) });
+            let copy = self.copy(&Range { from: None, to: Some(to), most: Some(step) }, gates);
             format!(
                 "-- Copy the backlog in batches while producers keep running: repeat this until it copies none.\n\
                  BEGIN;\n{settings};\n{copy};\nCOMMIT;\n\n-- Then the rest, and the trigger.\n"
             )
         });
-        let all = self.copy(&Range::default());
+        let all = self.uninstall().map_or_else(String::new, |sql| sql + ";\n\n") + &self.copy(&Range::default(), gates);
         Ok(format!("{}BEGIN;\n{settings};\n{lock};\n\n{all};\n\n{install};\nCOMMIT;", steps.unwrap_or_default()))
     }
 
@@ -117,11 +139,11 @@ impl Adoption {
     /// # Errors
     /// The table is adopted already, a waiting row would be refused or has no known order, or a statement failed.
     pub async fn adopt(&self, pool: &PgPool, step: u32, mut progress: impl FnMut(i64)) -> Result<i64, AdoptError> {
-        if self.table.adopted.is_some() {
+        if self.has_nothing_to_do() {
             return Err(AdoptError::Adopted(self.table.name.clone()));
         }
         let own = limited(pool).await.map_err(failed("connect"))?;
-        let (mut total, mut at_once) = (0, self.first_key().is_none() || self.mark == Mark::Nothing);
+        let (mut total, mut at_once) = (0, self.is_one_step());
         loop {
             match self.install_or_limit(&own, step, at_once).await {
                 Ok(Turn::Installed(copied)) => {
@@ -148,6 +170,10 @@ impl Adoption {
             return Ok(Turn::Until(to));
         }
         let all = Range::default();
+        self.confirm_change(&mut tx).await?;
+        if let Some(uninstall) = self.uninstall() {
+            tx.execute(AssertSqlSafe(uninstall)).await.map_err(failed("remove the old trigger"))?;
+        }
         self.check_order(&mut tx, &all).await?;
         let copied = self.copy_range(&mut tx, &all).await?;
         tx.execute(AssertSqlSafe(self.install())).await.map_err(failed("install the trigger"))?;
@@ -178,7 +204,9 @@ impl Adoption {
     async fn explained(&self, own: &PgPool, range: &Range, error: AdoptError) -> AdoptError {
         let AdoptError::Query { source, .. } = &error else { return error };
         let code = source.as_database_error().and_then(sqlx::error::DatabaseError::code);
-        if !code.is_some_and(|code| ["22", "23", "54"].iter().any(|class| code.starts_with(class))) {
+        if !self.decisions.accept_refusals
+            || !code.is_some_and(|code| ["22", "23", "54"].iter().any(|class| code.starts_with(class)))
+        {
             return error;
         }
         let Ok(mut tx) = self.begin(own).await else { return error };
@@ -189,7 +217,7 @@ impl Adoption {
     }
 
     async fn check_order(&self, tx: &mut Transaction<'_, Postgres>, range: &Range) -> Result<(), AdoptError> {
-        if self.takes_stored_order {
+        if self.decisions.stored_order {
             return Ok(());
         }
         let unsorted = self.unsorted(tx, range).await.map_err(failed("check the order of waiting rows"))?;
@@ -236,8 +264,12 @@ impl Adoption {
     }
 
     async fn copy_range(&self, tx: &mut Transaction<'_, Postgres>, range: &Range) -> Result<Step, AdoptError> {
-        let copied = sqlx::query_as::<_, Step>(AssertSqlSafe(self.copy(range))).fetch_one(&mut **tx).await;
-        let copied = copied.map_err(failed("copy waiting rows"))?;
+        let (gates, copying) = (!self.decisions.accept_refusals, failed("copy waiting rows"));
+        let fast = if gates { attempt(tx, self.copy(range, false)).await.map_err(&copying)? } else { None };
+        let copied: Step = match fast {
+            Some(copied) => copied,
+            None => one(tx, self.copy(range, gates)).await.map_err(&copying)?,
+        };
         if copied.copied != copied.marked {
             return Err(AdoptError::Changing);
         }
@@ -246,85 +278,6 @@ impl Adoption {
             return Err(AdoptError::StillWaiting(set.clone(), self.waits()));
         }
         Ok(copied)
-    }
-}
-
-/// Takes an adoption back: marks every row as sent that is in the outbox, and removes the trigger. Returns how many were marked. Can be
-/// repeated if it was interrupted.
-///
-/// # Errors
-/// The table is not adopted, or a statement failed.
-pub async fn take_back(pool: &PgPool, name: &str, step: u32, mut progress: impl FnMut(i64)) -> Result<i64, AdoptError> {
-    let removal = Removal::of(pool, name, step).await?;
-    let own = limited(pool).await.map_err(failed("connect"))?;
-    let mut total = 0;
-    loop {
-        match removal.step(&own, step).await {
-            // all that wait now are in the outbox, and so is whatever is written until the trigger is gone
-            Ok((marked, false)) => {
-                total += marked;
-                progress(total);
-            }
-            Ok((marked, true)) => {
-                own.close().await;
-                return Ok(total + marked);
-            }
-            Err(error) => let_pass(error).await?,
-        }
-    }
-}
-
-/// The SQL of [`take_back`], where the rows to mark fit into one step.
-///
-/// # Errors
-/// The table is not adopted, or a statement failed.
-pub async fn take_back_script(pool: &PgPool, name: &str) -> Result<String, AdoptError> {
-    let Removal { lock, mark_all, remove, .. } = Removal::of(pool, name, STEP).await?;
-    let mark = mark_all.map_or_else(String::new, |mark| format!("{mark};\n"));
-    Ok(format!("BEGIN;\n{LOCAL_LOCK_TIMEOUT};\n{lock};\n{mark}{remove};\nCOMMIT;"))
-}
-
-/// Its statements.
-struct Removal {
-    lock: String,
-    mark_all: Option<String>,
-    mark_some: Option<String>,
-    /// The function, and with it the triggers.
-    remove: String,
-}
-
-impl Removal {
-    async fn of(pool: &PgPool, name: &str, step: u32) -> Result<Self, AdoptError> {
-        let Table { sql: table, name, adopted, .. } = Table::find(pool, name).await?;
-        let Some(adopted) = adopted else { return Err(AdoptError::NotAdopted(name)) };
-        let [waits, set, ..] = &adopted.arguments[..] else { return Err(AdoptError::NotAdopted(name)) };
-        Ok(Self {
-            lock: lock_all_out(&table),
-            mark_all: mark(&table, waits, set, None),
-            mark_some: mark(&table, waits, set, Some(step)),
-            remove: format!("DROP FUNCTION {} CASCADE", adopted.function),
-        })
-    }
-
-    /// Marks some rows while producers go on; or, if these were the last, removes the trigger while they wait.
-    async fn step(&self, own: &PgPool, step: u32) -> Result<(i64, bool), AdoptError> {
-        let marking = failed("mark rows as sent");
-        let mut marked = 0;
-        if let Some(mark) = &self.mark_some {
-            marked = own.execute(AssertSqlSafe(mark.clone())).await.map_err(&marking)?.rows_affected();
-            if marked >= u64::from(step) {
-                return Ok((marked as i64, false));
-            }
-        }
-        let removing = failed("remove the trigger");
-        let mut tx = own.begin().await.map_err(&removing)?;
-        tx.execute(AssertSqlSafe(self.lock.clone())).await.map_err(failed("lock the table"))?;
-        if let Some(mark) = &self.mark_all {
-            marked += tx.execute(AssertSqlSafe(mark.clone())).await.map_err(&marking)?.rows_affected();
-        }
-        tx.execute(AssertSqlSafe(self.remove.clone())).await.map_err(&removing)?;
-        tx.commit().await.map_err(&removing)?;
-        Ok((marked as i64, true))
     }
 }
 

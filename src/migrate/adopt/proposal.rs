@@ -1,106 +1,66 @@
-//! Which column is what: as asked for, or by the names that Debezium, common libraries and most teams give them.
+//! Completes a mapping from the column names, and turns it into SQL.
 
-use super::table::{Column, Table};
-use super::{AdoptError, Adoption, Key, Mark, PayloadAs, Wanted};
+use super::mapping::{Decisions, Encoding, Mapping};
+use super::table::{Column, Table, listed};
+use super::text::{literal, reads_clock, words};
+use super::{AdoptError, Adoption, Key, Mark, names};
 use crate::migrate::quoted;
 
-/// Names in small letters and without `_`, the likeliest first. Debezium's are `aggregatetype`, `aggregateid`, `type` and `payload`.
-const AGGREGATE_TYPE: &[&str] =
-    &["aggregatetype", "aggregatename", "aggregate", "entitytype", "entityname", "streamtype"];
-const AGGREGATE_ID: &[&str] = &[
-    "aggregateid",
-    "aggregateidentifier",
-    "aggregateuuid",
-    "aggregatekey",
-    "entityid",
-    "streamid",
-    "messagegroupid",
-    "partitionkey",
-    "messagekey",
-];
-const EVENT_TYPE: &[&str] = &["eventtype", "type", "eventname", "messagetype", "event", "kind", "name"];
-const PAYLOAD: &[&str] = &["payload", "eventpayload", "eventdata", "data", "body", "content", "message"];
-const HEADERS: &[&str] = &["headers"];
-const WRITTEN: &[&str] = &[
-    "createdat",
-    "created",
-    "createdon",
-    "createddate",
-    "occurredat",
-    "occurredon",
-    "insertedat",
-    "timestamp",
-    "creationtime",
-    "added",
-];
-const SENT: &[&str] = &[
-    "sent",
-    "published",
-    "processed",
-    "dispatched",
-    "delivered",
-    "sentat",
-    "publishedat",
-    "processedat",
-    "dispatchedat",
-    "deliveredat",
-    "completedat",
-    "senton",
-    "publishedon",
-    "processedon",
-    "processeddate",
-    "completedon",
-];
-
-/// The column that has the likeliest of these names.
-fn known<'t>(table: &'t Table, names: &[&str], fits: impl Fn(&Column) -> bool) -> Option<&'t Column> {
-    let plain = |column: &Column| column.name.replace('_', "").to_lowercase();
-    names.iter().find_map(|name| table.columns.iter().find(|column| plain(column) == *name && fits(column)))
-}
+/// Stands in for an unmapped part, so that the rest can still be reviewed.
+const UNKNOWN: &str = "('?')";
 
 /// As SQL: a column by its name, or an expression in parentheses.
-fn expression(table: &Table, asked: &str) -> Result<String, AdoptError> {
+pub(super) fn expression(table: &Table, asked: &str) -> Result<String, AdoptError> {
     match table.column(asked) {
-        Some(column) => Ok(format!("r.{}", quoted(&column.name))),
+        Some(column) => Ok(column.sql()),
         None if asked.starts_with('(') && asked.ends_with(')') => Ok(asked.to_owned()),
-        None => {
-            let names = table.columns.iter().map(|column| format!("`{}`", column.name)).collect::<Vec<_>>();
-            Err(AdoptError::NoColumn { asked: asked.to_owned(), columns: names.join(", ") })
-        }
+        None => Err(AdoptError::NoColumn { asked: asked.to_owned(), columns: listed(&table.columns) }),
     }
 }
 
-/// How a column says whether a row is sent.
-fn mark_of(column: &Column) -> Option<(String, String)> {
-    let name = quoted(&column.name);
-    match column.kind.as_str() {
-        "boolean" => Some((format!("{name} IS NOT TRUE"), format!("{name} = true"))),
-        _ if column.is_time() => Some((format!("{name} IS NULL"), format!("{name} = now()"))),
-        _ => None,
+/// Columns that say whether a row is sent, each with its condition for an unsent row.
+pub(super) fn sent_columns(table: &Table) -> Vec<(&Column, String)> {
+    let columns = table.named(names::SENT).filter(|column| column.is_time() || column.kind == "boolean");
+    columns
+        .map(|it| (it, format!("{} IS {}", quoted(&it.name), if it.is_time() { "NULL" } else { "NOT TRUE" })))
+        .collect()
+}
+
+/// Fills in what the names show. Returns an error that lists the options still missing, if any.
+pub(super) fn complete(table: &Table, mapping: &mut Mapping) -> Option<AdoptError> {
+    let sent = sent_columns(table);
+    // A table may have both `published` and `published_at`.
+    let marks =
+        sent.iter().map(|(it, _)| format!("{} = {}", quoted(&it.name), if it.is_time() { "now()" } else { "true" }));
+    let mark = if mapping.copies_nothing() { Some(Mark::Nothing.text()) } else { marks.reduce(|a, b| a + ", " + &b) };
+    let first = |names| table.named(names).next().map(|column| column.name.clone());
+    let mut missing = Vec::new();
+    for (flag, option, found) in [
+        ("--aggregate-type", &mut mapping.aggregate_type, first(names::AGGREGATE_TYPE)),
+        ("--aggregate-id", &mut mapping.aggregate_id, first(names::AGGREGATE_ID)),
+        ("--event-type", &mut mapping.event_type, first(names::EVENT_TYPE)),
+        ("--payload", &mut mapping.payload, first(names::PAYLOAD)),
+        ("--unsent", &mut mapping.unsent, sent.first().map(|(_, unsent)| unsent.clone())),
+        ("--mark", &mut mapping.mark, mark),
+    ] {
+        *option = option.take().or(found);
+        missing.extend(option.is_none().then_some(flag));
     }
+    let headers = table.named("headers").find(|it| it.kind.starts_with("json") && !mapping.ignored.contains(&it.name));
+    mapping.headers = mapping.headers.take().or(headers.map(|column| column.name.clone()));
+    mapping.encoding.get_or_insert(Encoding::Json);
+    (!missing.is_empty()).then(|| AdoptError::Missing {
+        table: table.name.clone(),
+        flags: missing.join(", "),
+        columns: listed(&table.columns),
+    })
 }
 
-/// Which rows wait, and how they are marked as sent.
-fn waiting(table: &Table, wanted: &Wanted) -> (Option<String>, Option<Mark>) {
-    let fits = |column: &Column| mark_of(column).is_some();
-    let columns = SENT.iter().filter_map(|name| known(table, &[name], fits)).filter_map(mark_of).collect::<Vec<_>>();
-    let by_default = columns.first().map(|(unsent, _)| unsent.clone());
-    // a table may have both `published` and `published_at`
-    let marks = columns.into_iter().map(|(_, mark)| mark).collect::<Vec<_>>().join(", ");
-    let mark = match (&wanted.mark, &wanted.unsent) {
-        (Some(mark), _) => Some(mark.clone()),
-        (None, Some(unsent)) if unsent.trim().eq_ignore_ascii_case("false") => Some(Mark::Nothing),
-        (None, _) => (!marks.is_empty()).then_some(Mark::Set(marks)),
-    };
-    (wanted.unsent.clone().or(by_default), mark)
-}
-
-/// What tells the order in which rows were written. A sequence does; a time does, but for rows of the same time; of other keys only those
-/// that begin with a time.
+/// What gives the order of writing: a sequence, or else a time and a key that begins with one.
 fn order(table: &Table, asked: &[String], has_timed_ids: bool) -> Result<Vec<Key>, AdoptError> {
     let key = |column: &Column| {
-        let sql = format!("r.{}", quoted(&column.name));
-        // version 7: milliseconds in front, and then chance
+        let sql = column.sql();
+        // UUID version 7: milliseconds, then random bits.
         let known = if column.kind == "uuid" { format!("left({sql}::text, 13)") } else { sql.clone() };
         Key { sql, kind: column.kind.clone(), known }
     };
@@ -114,91 +74,92 @@ fn order(table: &Table, asked: &[String], has_timed_ids: bool) -> Result<Vec<Key
     if let Some(column) = table.columns.iter().find(|column| column.is_counted) {
         return Ok(vec![key(column)]);
     }
-    let written = known(table, WRITTEN, Column::is_time);
+    let written = table.named(names::WRITTEN).find(|column| column.is_time());
     let is_sorting =
         |column: &&Column| column.is_key && (column.is_integer() || column.kind == "uuid" && has_timed_ids);
     Ok(written.into_iter().chain(table.columns.iter().find(is_sorting)).map(key).collect())
 }
 
-/// Puts together what was asked for and what the table's names say.
+/// Whether `unsent` describes the state of a row, rather than a position or a time. Only a state can
+/// filter new rows: no trigger fires when a clock or another table changes.
+fn is_state(table: &Table, unsent: &str, order: &[Key]) -> bool {
+    let read = table.read_by(unsent);
+    let is_position = |column: &&Column| {
+        column.is_key
+            || column.is_counted
+            || column.is_named(names::WRITTEN)
+            || order.iter().any(|key| key.sql == column.sql())
+    };
+    !(read.is_empty()
+        || read.iter().any(is_position)
+        || reads_clock(unsent)
+        || words(unsent).iter().any(|word| word == "select"))
+}
+
 pub(super) fn propose(
     table: Table,
-    outbox: String,
-    wanted: &Wanted,
+    outbox: &str,
+    mapping: Mapping,
+    decisions: Decisions,
     has_timed_ids: bool,
 ) -> Result<Adoption, AdoptError> {
-    let mut missing = Vec::new();
-    let mut choose = |asked: &Option<String>, names: &[&str], flag: &'static str| match asked {
-        Some(asked) => expression(&table, asked),
-        None => Ok(known(&table, names, |_| true).map_or_else(
-            || {
-                missing.push(flag);
-                String::new()
-            },
-            |column| format!("r.{}", quoted(&column.name)),
-        )),
-    };
-    let aggregate_type = choose(&wanted.aggregate_type, AGGREGATE_TYPE, "--aggregate-type")?;
-    let aggregate_id = choose(&wanted.aggregate_id, AGGREGATE_ID, "--aggregate-id")?;
-    let event_type = choose(&wanted.event_type, EVENT_TYPE, "--event-type")?;
-    let payload = choose(&wanted.payload, PAYLOAD, "--payload")?;
-    let (unsent, mark) = waiting(&table, wanted);
-    if unsent.is_none() {
-        missing.push("--unsent");
-    }
-    if mark.is_none() {
-        missing.push("--mark");
-    }
-    let (Some(unsent), Some(mark), []) = (unsent, mark, &missing[..]) else {
-        let columns = table.columns.iter().map(|column| format!("`{}`", column.name)).collect::<Vec<_>>();
-        return Err(AdoptError::Missing { table: table.name, flags: missing.join(", "), columns: columns.join(", ") });
-    };
-    let headers = match &wanted.headers {
-        Some(asked) => Some(expression(&table, asked)?),
-        None => {
-            known(&table, HEADERS, |column| column.kind.starts_with("json")).map(|it| format!("r.{}", quoted(&it.name)))
-        }
-    };
-    let more = wanted.more_headers.iter().map(|(name, asked)| Ok((name.clone(), expression(&table, asked)?)));
-    let more = more.collect::<Result<Vec<_>, AdoptError>>()?;
-    let is_binary =
-        table.columns.iter().any(|column| column.kind == "bytea" && payload == format!("r.{}", quoted(&column.name)));
-    let order = order(&table, &wanted.order_by, has_timed_ids)?;
+    let part = |asked: &Option<String>| expression(&table, asked.as_deref().unwrap_or(UNKNOWN));
+    let payload = expression(&table, mapping.payload.as_deref().unwrap_or("('{}')"))?;
+    let is_binary = table.is_binary(&payload);
+    let encoding = mapping.encoding.unwrap_or(Encoding::Json);
+    let order = order(&table, &mapping.order_by, has_timed_ids)?;
+    let unsent = mapping.unsent.clone().unwrap_or_else(|| "true".to_owned());
+    let ordered = mapping.unordered.as_ref().map(|unordered| format!("(({unordered}) IS NOT TRUE)"));
+    let id = part(&mapping.aggregate_id)?;
     Ok(Adoption {
-        payload: payload_as(&payload, wanted.payload_as, is_binary),
-        headers: headers_with(headers, &more),
-        only: wanted.only.clone(),
-        takes_stored_order: wanted.takes_stored_order,
+        aggregate_type: part(&mapping.aggregate_type)?,
+        aggregate_id: match &ordered {
+            Some(ordered) => {
+                format!("(CASE WHEN {ordered} THEN {id}::text ELSE coalesce(nullif({id}::text, ''), 'unordered') END)")
+            }
+            None => id,
+        },
+        event_type: part(&mapping.event_type)?,
+        payload: encoding.jsonb(&payload, is_binary),
+        body: match encoding {
+            Encoding::Json => format!("coalesce({}, 'null')", encoding.text(&payload, is_binary)),
+            Encoding::Raw => encoding.text(&payload, is_binary),
+            Encoding::Text | Encoding::Base64 => encoding.jsonb(&payload, is_binary),
+        },
+        headers: headers(&table, &mapping)?,
+        available_at: match &mapping.available_at {
+            Some(asked) => format!("greatest({}::timestamptz, now())", expression(&table, asked)?),
+            None => "now()".to_owned(),
+        },
+        ordered: ordered.unwrap_or_else(|| "true".to_owned()),
+        filters_new_rows: is_state(&table, &unsent, &order),
+        mark: mapping.mark.as_deref().map_or(Mark::Nothing, Mark::parse),
+        outbox: outbox.to_owned(),
+        previous: None,
+        dropped: None,
         table,
-        outbox,
-        aggregate_type,
-        aggregate_id,
-        event_type,
         order,
         unsent,
-        mark,
+        mapping,
+        decisions,
     })
 }
 
-/// NULL is JSON's null: a producer that writes it may go on.
-fn payload_as(payload: &str, wanted: PayloadAs, is_binary: bool) -> String {
-    let json = match (wanted, is_binary) {
-        (PayloadAs::Json, true) => format!("convert_from({payload}, 'UTF8')::jsonb"),
-        (PayloadAs::Json, false) => format!("{payload}::jsonb"),
-        (PayloadAs::Text, true) => format!("to_jsonb(convert_from({payload}, 'UTF8'))"),
-        (PayloadAs::Text, false) => format!("to_jsonb({payload}::text)"),
-        (PayloadAs::Base64, true) => format!("to_jsonb(translate(encode({payload}, 'base64'), E'\\n', ''))"),
-        (PayloadAs::Base64, false) => {
-            format!("to_jsonb(translate(encode(convert_to({payload}::text, 'UTF8'), 'base64'), E'\\n', ''))")
-        }
+/// Empty columns add no header.
+fn headers(table: &Table, mapping: &Mapping) -> Result<String, AdoptError> {
+    let decoded = |asked: &str| {
+        expression(table, asked).map(|sql| if table.is_binary(&sql) { Encoding::Raw.text(&sql, true) } else { sql })
     };
-    format!("coalesce({json}, 'null')")
-}
-
-fn headers_with(column: Option<String>, more: &[(String, String)]) -> String {
-    let own = column.map(|column| format!("coalesce({column}::jsonb, '{{}}')"));
-    let pairs = more.iter().map(|(name, value)| format!("{}, {value}::text", super::literal(name))).collect::<Vec<_>>();
-    let more = (!pairs.is_empty()).then(|| format!("jsonb_strip_nulls(jsonb_build_object({}))", pairs.join(", ")));
-    let parts = own.into_iter().chain(more).collect::<Vec<_>>();
-    if parts.is_empty() { "'{}'::jsonb".to_owned() } else { parts.join(" || ") }
+    let mut parts = Vec::new();
+    if let Some(asked) = &mapping.headers {
+        parts.push(format!("coalesce(nullif(nullif({}::text, '')::jsonb, 'null'), '{{}}')", decoded(asked)?));
+    }
+    let mut pairs = Vec::new();
+    for (name, asked) in &mapping.more_headers {
+        pairs.push(format!("{}, nullif({}::text, '')", literal(name), expression(table, asked)?));
+    }
+    if !pairs.is_empty() {
+        parts.push(format!("jsonb_strip_nulls(jsonb_build_object({}))", pairs.join(", ")));
+    }
+    Ok(if parts.is_empty() { "'{}'::jsonb".to_owned() } else { parts.join(" || ") })
 }

@@ -1,13 +1,15 @@
-//! The SQL of an adoption, all of it: what `--print` shows is what is run.
+//! The SQL that maps, copies and marks rows. What `--print` shows is what is run.
 
+use super::mapping::Encoding;
+use super::table::Table;
+use super::text::{array, literal};
 use super::{Adoption, Key, Mark};
 use crate::migrate::quoted;
 
-/// The trigger's name on every adopted table.
-const TRIGGER: &str = "outbox_adopt";
-
-/// How long a transaction waits for others, and others behind it. As long as a migration does.
-pub(super) const LOCAL_LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout = '2s'";
+/// Begins every transaction. It waits for locks as long as a migration does, fails if a policy would
+/// hide rows, and tells the trigger to ignore its marks.
+pub(super) const SETTINGS: &str =
+    "SET LOCAL lock_timeout = '2s';\nSET LOCAL row_security = off;\nSET LOCAL outbox.adopt_marking = 'on'";
 
 /// Waits until nobody writes to the table, and keeps out who would, or who would select rows FOR UPDATE to send them; readers go on.
 pub(super) fn lock(table: &str) -> String {
@@ -19,32 +21,28 @@ pub(super) fn lock_all_out(table: &str) -> String {
     format!("LOCK TABLE {table} IN ACCESS EXCLUSIVE MODE")
 }
 
-/// A text as SQL.
-pub(super) fn literal(text: &str) -> String {
-    let quoted = text.replace('\'', "''");
-    if text.contains('\\') { format!("E'{}'", quoted.replace('\\', "\\\\")) } else { format!("'{quoted}'") }
-}
+/// Whether the message `m` can be inserted as it is.
+pub(super) const IS_VALID: &str = "num_nulls(m.aggregate_type, m.aggregate_id, m.event_type, m.payload) = 0
+        AND m.available_at < '10000-01-01 00:00+00'
+        AND outbox_refusal(m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers, m.ordered) IS NULL";
 
-/// Writes the rows of `message` to the outbox, with the meaning of `outbox_enqueue` but in one statement, which for many rows takes a tenth of
-/// the time; see `src/enqueue/sql/enqueue.sql`. What would be refused is given to that function, so that it says why.
-const GUARDED: &str = "refused AS (
-    SELECT outbox_enqueue(m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers) AS id
+/// Enqueues the message `m`, or fails with the reason.
+pub(super) const ENQUEUE: &str =
+    "outbox_enqueue(m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers, m.available_at, m.ordered)";
+
+/// Writes the rows of `message` like `outbox_enqueue`, but in one statement, which is ten times faster.
+const INSERT: &str = "guarded AS (
+    SELECT outbox_adopt_lock(array_agg(m.aggregate_id))
     FROM message AS m
-    WHERE outbox_refusal(m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers, true) IS NOT NULL
-), guarded AS (
-    INSERT INTO outbox_guard (aggregate_id)
-    SELECT DISTINCT m.aggregate_id COLLATE \"C\"
-    FROM message AS m
-    WHERE (SELECT count(r.id) FROM refused AS r) = 0
-    ORDER BY m.aggregate_id COLLATE \"C\"
-    ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false
-    RETURNING aggregate_id
-)";
-const INSERT: &str = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers)
-    SELECT m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers
+    WHERE m.ordered AND (SELECT count(r.id) FROM refused AS r) = 0
+), copied AS (
+    INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, available_at, ordered)
+    SELECT m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers, m.available_at, m.ordered
     FROM message AS m
     WHERE (SELECT count(*) FROM guarded) >= 0
-    ORDER BY m.place";
+    ORDER BY m.place
+    RETURNING id
+)";
 
 /// Rows from one value of the first order column to another, both included.
 #[derive(Clone, Debug, Default)]
@@ -57,31 +55,65 @@ pub(super) struct Range {
 
 impl Adoption {
     /// Names mean what they mean in the outbox's schema, whoever runs this: also in a function that has the rights of its owner.
-    fn search_path(&self) -> String {
+    pub(super) fn search_path(&self) -> String {
         format!("search_path = {}, pg_temp", quoted(&self.outbox))
     }
 
     /// What every transaction begins with. Others can go on, and wait neither for us nor behind us for long.
     pub(super) fn settings(&self) -> String {
-        format!("{LOCAL_LOCK_TIMEOUT};\nSET LOCAL {}", self.search_path())
+        format!("{SETTINGS};\nSET LOCAL {}", self.search_path())
     }
 
-    fn function(&self) -> String {
-        format!("{}.{}", quoted(&self.outbox), quoted(&self.table.function()))
+    pub(super) fn is_raw(&self) -> bool {
+        self.mapping.encoding == Some(Encoding::Raw)
     }
 
     /// The parts of a message, of a row named `r`.
     pub(super) fn parts(&self) -> String {
-        let Self { aggregate_type, aggregate_id, event_type, payload, headers, .. } = self;
+        let Self { aggregate_type, aggregate_id, event_type, payload, headers, available_at, ordered, .. } = self;
+        let raw = if self.is_raw() { r#" || '{"outbox:body": "text"}'"# } else { "" };
         format!(
-            "{aggregate_type}::text AS aggregate_type, {aggregate_id}::text AS aggregate_id, {event_type}::text AS event_type,\n           \
-             {payload} AS payload, {headers} AS headers"
+            "{aggregate_type}::text AS aggregate_type, {aggregate_id}::text AS aggregate_id,\n           \
+             {event_type}::text AS event_type, {payload} AS payload,\n           \
+             {headers}{raw} AS headers, {available_at} AS available_at, {ordered} AS ordered"
         )
+    }
+
+    fn arguments(&self) -> [&str; 7] {
+        let Self { aggregate_type, aggregate_id, event_type, body, headers, available_at, ordered, .. } = self;
+        [aggregate_type, aggregate_id, event_type, body, headers, available_at, ordered]
+    }
+
+    /// All SQL that a message is made of, to find its columns in.
+    pub(super) fn sources(&self) -> String {
+        self.arguments().join(" ")
+    }
+
+    /// The mapping for `outbox_adopt_row`.
+    pub(super) fn expressions(&self, forwards: &str) -> String {
+        let (is_raw, forwards) = (self.is_raw().to_string(), format!("({forwards}) IS TRUE"));
+        array(&[&self.arguments()[..], &[&is_raw, &forwards]].concat())
+    }
+
+    /// An expression as text, or NULL for a row on which it fails.
+    pub(super) fn or_null(&self, sql: &str) -> String {
+        format!("(outbox_adopt_map({}, ROW(r.*)::text, {})).parts[1]", literal(&self.table.sql), array(&[sql]))
+    }
+
+    /// The aggregate id, or NULL for a row that needs no order.
+    pub(super) fn ordering_key(&self) -> String {
+        format!("CASE WHEN {} THEN {}::text END", self.ordered, self.aggregate_id)
+    }
+
+    /// Which rows are messages.
+    pub(super) fn only(&self) -> String {
+        format!("({})", self.mapping.only.as_deref().unwrap_or("true"))
     }
 
     /// Which rows are messages that wait.
     pub(super) fn waits(&self) -> String {
-        self.only
+        self.mapping
+            .only
             .as_ref()
             .map_or_else(|| format!("({})", self.unsent), |only| format!("({}) AND ({only})", self.unsent))
     }
@@ -111,47 +143,22 @@ impl Adoption {
         limit(">=", &range.from) + &limit("<=", &range.to)
     }
 
-    /// The function and the trigger.
-    ///
-    /// Two statements that lock several aggregates do so in one order, and cannot block each other. Messages have the order in which the
-    /// statement wrote the rows.
-    pub(super) fn install(&self) -> String {
-        let only = self.only.as_ref().map_or_else(String::new, |only| format!("\n    WHERE {only}"));
-        let body = format!(
-            "BEGIN\nWITH message AS MATERIALIZED (\n    SELECT {},\n           row_number() OVER () AS place\n    \
-             FROM written AS r{only}\n), {GUARDED}\n{INSERT};\nRETURN NULL;\nEND",
-            self.parts()
-        );
-        let mut tag = "$outbox$".to_owned();
-        while body.contains(&tag) {
-            tag.insert(1, '_');
-        }
-        let (function, table) = (self.function(), &self.table.sql);
-        let mark = match &self.mark {
-            Mark::Set(set) => set.as_str(),
-            Mark::Delete => "delete",
-            Mark::Nothing => "nothing",
-        };
-        let arguments = format!("{}, {}", literal(&self.waits()), literal(mark));
-        let trigger = |table: &String| {
-            format!(
-                "CREATE TRIGGER {TRIGGER} AFTER INSERT ON {table} REFERENCING NEW TABLE AS written\n    \
-                 FOR EACH STATEMENT EXECUTE FUNCTION {function}({arguments})"
-            )
-        };
-        // a statement fires the trigger of the table that it names, be it the whole or a part
-        let triggers = std::iter::once(table).chain(&self.table.parts).map(trigger).collect::<Vec<_>>().join(";\n");
-        format!(
-            "CREATE FUNCTION {function}() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET {} AS {tag}\n{body}\n{tag};\n\
-             REVOKE ALL ON FUNCTION {function} FROM PUBLIC;\n\
-             -- by its arguments, `outbox adopt --drop` finds the rows that are in the outbox, and marks them\n{triggers}",
-            self.search_path(),
-        )
-    }
-
     /// Copies waiting rows and marks them as sent, in one statement: each is in exactly one of both places. Returns how many were copied,
     /// how many were marked, how many of these still seem to wait, and how far it came.
-    pub(super) fn copy(&self, range: &Range) -> String {
+    /// With `gates`, an invalid row becomes a gate instead of failing the statement, which is slower.
+    pub(super) fn copy(&self, range: &Range, gates: bool) -> String {
+        let (parts, copied) = if gates {
+            let copied = format!(
+                "copied AS (\n    SELECT outbox_adopt_row({}, m.written, {}) AS id\n    \
+                 FROM message AS m ORDER BY m.place\n)",
+                literal(&self.table.sql),
+                self.expressions("true")
+            );
+            ("ROW(r.*)::text AS written".to_owned(), copied)
+        } else {
+            let refused = format!("SELECT {ENQUEUE} AS id\n    FROM message AS m\n    WHERE NOT ({IS_VALID})");
+            (self.parts(), format!("refused AS (\n    {refused}\n), {INSERT}"))
+        };
         let (table, waits, order) = (&self.table.sql, self.waits(), self.sorted(""));
         let reached = self.first_key().map_or("NULL", |(key, _)| key);
         let most = range.most.map_or_else(String::new, |most| format!("\n    LIMIT {most}"));
@@ -168,13 +175,13 @@ impl Adoption {
             }
         };
         format!(
-            "WITH message AS MATERIALIZED (\n    SELECT {},\n           row_number() OVER (ORDER BY {order}) AS place, r.tableoid AS part, \
-             r.ctid AS at, {reached}::text AS reached\n    FROM {table} AS r\n    WHERE {waits}{}\n    ORDER BY {order}{most}\n\
-             ), marked AS (\n    {marked}\n), {GUARDED}, copied AS (\n    {INSERT}\n    RETURNING id\n)\n\
-             SELECT (SELECT count(*) FROM copied) AS copied, (SELECT count(*) FROM marked) AS marked,\n       \
+            "WITH message AS MATERIALIZED (\n    SELECT {parts},\n           row_number() OVER (ORDER BY {order}) AS place, r.tableoid AS part, \
+             r.ctid AS at, {reached}::text AS reached\n    FROM {table} AS r\n    WHERE {}{}\n    ORDER BY {order}{most}\n\
+             ), marked AS (\n    {marked}\n), {copied}\n\
+             SELECT (SELECT count(id) FROM copied) AS copied, (SELECT count(*) FROM marked) AS marked,\n       \
              (SELECT count(*) FROM marked AS m WHERE m.waits) AS still_waiting,\n       \
              (SELECT m.reached FROM message AS m ORDER BY m.place DESC LIMIT 1) AS reached",
-            self.parts(),
+            self.backlog(),
             self.within(range),
         )
     }
@@ -191,7 +198,9 @@ impl Adoption {
 }
 
 /// Marks rows that are in the outbox as sent.
-pub(super) fn mark(table: &str, waits: &str, mark: &str, most: Option<u32>) -> Option<String> {
+pub(super) fn mark(table: &Table, waits: &str, mark: &str, most: Option<u32>) -> Option<String> {
+    // Inheritance children have adoptions of their own.
+    let table = format!("{}{}", if table.is_partitioned { "" } else { "ONLY " }, table.sql);
     let change = match mark {
         "nothing" => return None,
         "delete" => format!("DELETE FROM {table} AS r"),

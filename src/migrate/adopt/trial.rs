@@ -3,6 +3,7 @@
 use serde::Serialize;
 use sqlx::{AssertSqlSafe, Executor as _, PgConnection};
 
+use super::query::{attempt, one};
 use super::script::Range;
 use super::{Adoption, Key};
 use crate::migrate::quoted;
@@ -40,8 +41,13 @@ impl Adoption {
              IF m.aggregate_type IS NULL THEN RETURN 'aggregate_type is NULL'; END IF;\n    \
              IF m.aggregate_id IS NULL THEN RETURN 'aggregate_id is NULL'; END IF;\n    \
              IF m.event_type IS NULL THEN RETURN 'event_type is NULL'; END IF;\n    \
-             RETURN outbox_refusal(m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers, true);\n\
-             EXCEPTION WHEN data_exception OR program_limit_exceeded THEN RETURN SQLERRM;\nEND\n$outbox_why$",
+             IF m.payload IS NULL THEN RETURN 'payload is NULL'; END IF;\n    \
+             IF m.available_at >= '10000-01-01 00:00+00' THEN RETURN 'available_at is out of range'; END IF;\n    \
+             RETURN outbox_refusal(m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers, m.ordered);\n\
+             EXCEPTION WHEN data_exception OR program_limit_exceeded THEN\n    \
+             RETURN regexp_replace(SQLERRM, '[\"«»:].*', '...');\n\
+             WHEN plpgsql_error OR integrity_constraint_violation OR cardinality_violation THEN\n    \
+             RETURN 'SQLSTATE ' || SQLSTATE;\nEND\n$outbox_why$",
             table = self.table.sql,
             parts = self.parts(),
         );
@@ -61,28 +67,32 @@ impl Adoption {
 
     /// The rows written last, sent or not.
     pub(super) fn last(&self, most: u32) -> String {
-        let only = self.only.as_ref().map_or_else(String::new, |only| format!("WHERE {only} "));
-        format!("{only}ORDER BY {} LIMIT {most}", self.sorted(" DESC"))
+        format!("WHERE {} ORDER BY {} LIMIT {most}", self.only(), self.sorted(" DESC"))
     }
 
     /// Waiting rows of a range.
     pub(super) fn of(&self, range: &Range) -> String {
         let most = range.most.map_or_else(String::new, |most| format!(" LIMIT {most}"));
-        format!("WHERE {}{} ORDER BY {}{most}", self.waits(), self.within(range), self.sorted(""))
+        format!("WHERE {}{} ORDER BY {}{most}", self.backlog(), self.within(range), self.sorted(""))
     }
 
     /// Aggregates of which two waiting rows are alike in everything that the table is sorted by.
     pub(super) async fn unsorted(&self, tx: &mut PgConnection, range: &Range) -> Result<Unsorted, sqlx::Error> {
         let keys = self.order.iter().map(|Key { known, .. }| format!(", {known}")).collect::<Vec<_>>().concat();
-        let select = format!(
-            "SELECT count(*) AS aggregates, coalesce((array_agg(a.id ORDER BY a.id))[1:{MOST}], '{{}}') AS examples\n\
+        let select = |id: &str| {
+            format!(
+                "SELECT count(*) AS aggregates, coalesce((array_agg(a.id ORDER BY a.id))[1:{MOST}], '{{}}') AS examples\n\
              FROM (SELECT DISTINCT {id}::text AS id FROM {} AS r WHERE {}{} AND {id} IS NOT NULL\n      \
-             GROUP BY {id}{keys} HAVING count(*) > 1) AS a",
-            self.table.sql,
-            self.waits(),
-            self.within(range),
-            id = self.aggregate_id,
-        );
-        sqlx::query_as(AssertSqlSafe(select)).fetch_one(tx).await
+             GROUP BY 1{keys} HAVING count(*) > 1) AS a",
+                self.table.sql,
+                self.backlog(),
+                self.within(range),
+            )
+        };
+        let key = self.ordering_key();
+        match attempt(tx, select(&key)).await? {
+            Some(unsorted) => Ok(unsorted),
+            None => one(tx, select(&self.or_null(&key))).await,
+        }
     }
 }

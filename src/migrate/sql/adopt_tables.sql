@@ -12,19 +12,11 @@ SELECT c.oid::bigint AS "oid!",
         FROM pg_inherits AS i
         JOIN pg_class AS p ON p.oid = i.inhparent
         JOIN pg_namespace AS pn ON pn.oid = p.relnamespace
-        WHERE i.inhrelid = c.oid
+        WHERE i.inhrelid = c.oid AND c.relispartition
         LIMIT 1) AS parent,
-       ARRAY(SELECT format('%I.%I', pn.nspname, p.relname)
-             FROM pg_partition_tree(c.oid) AS t
-             JOIN pg_class AS p ON p.oid = t.relid
-             JOIN pg_namespace AS pn ON pn.oid = p.relnamespace
-             WHERE c.relkind = 'p' AND t.relid <> c.oid AND p.relkind <> 'f'
-             ORDER BY 1) AS "parts!",
        c.relkind <> 'p' AND EXISTS (SELECT FROM pg_inherits AS i WHERE i.inhparent = c.oid) AS "has_children!",
-       (SELECT t.tgfoid::regprocedure::text
-        FROM pg_trigger AS t
-        WHERE t.tgrelid = c.oid AND t.tgname = 'outbox_adopt') AS function,
-       (SELECT t.tgargs FROM pg_trigger AS t WHERE t.tgrelid = c.oid AND t.tgname = 'outbox_adopt') AS arguments
+       row_security_active(c.oid) AS "hides_rows!",
+       EXISTS (SELECT FROM pg_trigger AS t WHERE t.tgrelid = c.oid AND t.tgname = 'outbox_adopt') AS "has_trigger!"
 FROM pg_class AS c
 JOIN pg_namespace AS n ON n.oid = c.relnamespace
 WHERE c.relkind IN ('r', 'p', 'v', 'm', 'f')

@@ -15,6 +15,7 @@ use crate::model::config::{ConfigError, MIN_CONNECTIONS};
 use crate::store::Store;
 use crate::store::connection::url::target;
 
+mod adoptions;
 mod compare;
 mod drift;
 mod object;
@@ -68,7 +69,7 @@ impl Store {
         checks
     }
 
-    /// Adds drift and statements, as far as the `checks` so far allow.
+    /// Adds drift, adoptions and statements, as far as the `checks` so far allow.
     async fn check_objects(&self, deadline: Instant, version: i64, checks: &mut Vec<Check>) {
         let is_ok = |name| checks.iter().any(|check| check.name == name && check.state == State::Ok);
         let (is_writable, may_dispatch) = (is_ok(WRITABLE), is_ok(PRIVILEGES));
@@ -78,6 +79,7 @@ impl Store {
             let finding = format!("schema version {version} was not checked for drift: that needs the newer program");
             checks.push(Check::new(REVIEW, State::Warning, finding));
         }
+        checks.extend(self.check_adoptions(deadline).await);
         if is_writable {
             checks.extend(self.check_statements(deadline, may_dispatch).await);
         }

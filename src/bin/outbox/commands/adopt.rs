@@ -2,10 +2,12 @@
 
 use anyhow::bail;
 use clap::{Args, ValueEnum};
-use ordered_outbox::migrate::adopt::{self, Adoption, LAST_ROWS, Mark, Proposal, STEP, Trial, Wanted};
+use ordered_outbox::Store;
+use ordered_outbox::migrate::adopt::{Decisions, Encoding, Mapping, Plan, Proposal, Removal, STEP};
 use ordered_outbox::publisher::sqs::SqsPublisher;
 use serde_json::json;
 
+use crate::errors::failure::StartupFailed;
 use crate::options::database::DatabaseArgs;
 use crate::options::values::{not_blank, pair};
 use crate::output::{self, Output, messages, one_line, progress};
@@ -20,14 +22,22 @@ pub(crate) struct AdoptArgs {
     /// Print the SQL without running it
     #[arg(long, conflicts_with = "dry_run")]
     print: bool,
-    /// Report which unsent rows, and which of the last 1,000, would be rejected and why; changes
-    /// nothing
+    /// Test the mapping on existing rows, and report open questions; changes nothing
     #[arg(long, conflicts_with = "drop")]
     dry_run: bool,
     /// Undo the adoption: mark rows already in the outbox as sent, and drop the trigger
     #[arg(long)]
     drop: bool,
-    /// Adopt even if some of the last 1,000 rows would be rejected; inserting such a row will then fail
+    /// Adopt even if existing rows cannot be sent; such rows become gates
+    #[arg(long, conflicts_with = "accept_refusals")]
+    accept_gates: bool,
+    /// Change the key even if new messages could overtake undelivered ones
+    #[arg(long)]
+    accept_reordering: bool,
+    /// Condition that selects the rows that a broken, changed or dropped adoption did not forward
+    #[arg(long, value_name = "SQL", value_parser = not_blank, conflicts_with = "drop")]
+    missed: Option<String>,
+    /// Fail the INSERT of a row that cannot be sent, instead of making it a gate
     #[arg(long)]
     accept_refusals: bool,
     /// Use physical row order where no column determines the order of an aggregate's messages
@@ -56,16 +66,25 @@ struct Columns {
     /// Message body
     #[arg(long, value_name = "COLUMN", value_parser = not_blank)]
     payload: Option<String>,
-    /// How to convert a text or bytea payload: parse it as JSON, or wrap it in a JSON string as text or
-    /// base64
-    #[arg(long, value_name = "ENCODING", default_value = "json")]
-    payload_as: PayloadAs,
+    /// How to convert a text or bytea payload: parse it as JSON, wrap it in a JSON string as text or
+    /// base64, or send it raw, byte for byte
+    #[arg(long, value_name = "ENCODING")]
+    payload_as: Option<PayloadAs>,
     /// A JSON object of message attributes
     #[arg(long, value_name = "COLUMN", value_parser = not_blank)]
     headers: Option<String>,
     /// Additional message attribute; repeatable
     #[arg(long, value_name = "NAME=COLUMN", value_parser = pair)]
     header: Vec<(String, String)>,
+    /// Earliest time to send the message
+    #[arg(long, value_name = "COLUMN", value_parser = not_blank)]
+    available_at: Option<String>,
+    /// Condition that selects rows that need no order, for example "key = '*'"
+    #[arg(long, value_name = "SQL", value_parser = not_blank)]
+    unordered: Option<String>,
+    /// Column to leave unmapped, although it looks like a delay, a header or a status; repeatable
+    #[arg(long, value_name = "COLUMN", value_parser = not_blank)]
+    ignore: Vec<String>,
     /// Column that orders the rows; repeatable
     #[arg(long, value_name = "COLUMN", value_parser = not_blank)]
     order_by: Vec<String>,
@@ -75,52 +94,52 @@ struct Columns {
     /// How to mark a row as sent: an assignment such as "status = 'sent'", `delete`, or `nothing` if
     /// the table does not track it
     #[arg(long, value_name = "SQL", value_parser = mark)]
-    mark: Option<Mark>,
+    mark: Option<String>,
     /// Condition that selects the rows that are messages [default: all rows]
     #[arg(long, value_name = "SQL", value_parser = not_blank)]
     only: Option<String>,
 }
 
-/// How a payload of text or bytes becomes JSON.
+/// How a payload of text or bytes becomes a body.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum PayloadAs {
     Json,
     Text,
     Base64,
+    Raw,
 }
 
-fn mark(text: &str) -> Result<Mark, String> {
-    Ok(match not_blank(text)?.trim() {
-        "delete" => Mark::Delete,
-        "nothing" => Mark::Nothing,
-        set if set.contains('=') => Mark::Set(set.to_owned()),
-        _ => return Err("expected \"column = value\", `delete` or `nothing`".to_owned()),
-    })
+fn mark(text: &str) -> Result<String, String> {
+    match not_blank(text)?.trim() {
+        mark if ["delete", "nothing"].contains(&mark) || mark.contains('=') => Ok(mark.to_owned()),
+        _ => Err("expected \"column = value\", `delete` or `nothing`".to_owned()),
+    }
 }
 
-impl AdoptArgs {
-    fn wanted(&self) -> Wanted {
-        let Columns { aggregate_type, aggregate_id, event_type, payload, headers, unsent, mark, only, .. } =
-            &self.columns;
-        Wanted {
-            table: self.table.clone(),
-            aggregate_type: aggregate_type.clone(),
-            aggregate_id: aggregate_id.clone(),
-            event_type: event_type.clone(),
-            payload: payload.clone(),
-            payload_as: match self.columns.payload_as {
-                PayloadAs::Json => adopt::PayloadAs::Json,
-                PayloadAs::Text => adopt::PayloadAs::Text,
-                PayloadAs::Base64 => adopt::PayloadAs::Base64,
-            },
-            headers: headers.clone(),
-            more_headers: self.columns.header.clone(),
-            order_by: self.columns.order_by.clone(),
-            unsent: unsent.clone(),
-            mark: mark.clone(),
-            only: only.clone(),
-            takes_stored_order: self.stored_order,
-        }
+impl Columns {
+    fn into_mapping(self) -> Mapping {
+        let mut mapping = Mapping::default();
+        mapping.aggregate_type = self.aggregate_type;
+        mapping.aggregate_id = self.aggregate_id;
+        mapping.event_type = self.event_type;
+        mapping.payload = self.payload;
+        mapping.headers = self.headers;
+        mapping.available_at = self.available_at;
+        mapping.unordered = self.unordered;
+        mapping.order_by = self.order_by;
+        mapping.unsent = self.unsent;
+        mapping.mark = self.mark;
+        mapping.only = self.only;
+
+        mapping.more_headers = self.header;
+        mapping.ignored = self.ignore;
+        mapping.encoding = self.payload_as.map(|encoding| match encoding {
+            PayloadAs::Json => Encoding::Json,
+            PayloadAs::Text => Encoding::Text,
+            PayloadAs::Base64 => Encoding::Base64,
+            PayloadAs::Raw => Encoding::Raw,
+        });
+        mapping
     }
 }
 
@@ -135,125 +154,115 @@ pub(crate) async fn execute(args: AdoptArgs, database: &DatabaseArgs, output: Ou
     }
     let pool = store.pool();
     if args.drop {
-        if args.print {
-            let sql = adopt::take_back_script(pool, &args.table).await?;
-            return output.write(&json!({ "sql": sql }), || sql.clone());
-        }
-        let bar = progress::bar(0, "rows marked");
-        let marked = adopt::take_back(pool, &args.table, STEP, |marked| bar.set_position(marked as u64)).await?;
-        bar.finish_and_clear();
-        return output.write(&json!({ "table": args.table, "adopted": false, "marked": marked }), || {
-            format!(
-                "{} is no longer adopted\nrows marked as sent, since they are in the outbox: {marked}\n\
-                 next: `outbox run --drain --fail-if-left`, let consumers empty the queue, then start the old sender",
-                one_line(&args.table)
-            )
-        });
+        return remove(&args, &store, output).await;
     }
     let schema = store.surroundings().await?.schema.unwrap_or_default();
-    let adoption = Adoption::propose(pool, &schema, &args.wanted()).await?;
-    if args.print {
-        let sql = adoption.script(pool, STEP).await?;
-        return output.write(&json!({ "sql": sql }), || sql.clone());
+    let mut decisions = Decisions::default();
+    decisions.stored_order = args.stored_order;
+    decisions.accept_refusals = args.accept_refusals;
+    decisions.accept_gates = args.accept_gates;
+    decisions.accept_reordering = args.accept_reordering;
+    decisions.missed = args.missed;
+    let mut plan = Plan::new(pool, &schema, &args.table, args.columns.into_mapping(), decisions).await?;
+    let mut old_queue = None;
+    if let Some(url) = &args.old_queue
+        && let waiting @ 1.. = *old_queue.insert(SqsPublisher::waiting(url).await?)
+    {
+        let findings = if args.dry_run { &mut plan.findings.warnings } else { &mut plan.findings.questions };
+        findings.push(format!(
+            "about {} in {url}, which new ones could overtake: wait until consumers have emptied it",
+            messages(waiting)
+        ));
     }
-    let proposal = adoption.proposal();
-    let trial = adoption.trial(pool).await?;
-    let old = match &args.old_queue {
-        Some(url) => Some((url, SqsPublisher::waiting(url).await?)),
-        None => None,
+    let Plan { proposal, trial, findings, .. } = &plan;
+    if args.dry_run {
+        let document = json!({ "columns": proposal, "trial": trial, "findings": findings, "old_queue": old_queue });
+        output.write(&document, || format!("{}\n\nunsent rows: {}", report(&plan), trial.waiting))?;
+    }
+    let (Some(adoption), []) = (&plan.adoption, &findings.questions[..]) else {
+        bail!(StartupFailed { problems: findings.questions.clone(), is_bad_usage: false });
     };
     if args.dry_run {
-        let document = json!({ "columns": proposal, "trial": trial, "old_queue": old.map(|(_, waiting)| waiting) });
-        output.write(&document, || report(&proposal, &trial, old.map(|(_, waiting)| waiting)))?;
-        return match problems(&trial) {
-            0 => Ok(()),
-            _ => bail!("not everything can be adopted: apply the remedies in the report"),
-        };
+        if args.accept_refusals && !trial.refused.is_empty() {
+            bail!("some rows would be rejected: correct them, or use --accept-gates instead of --accept-refusals");
+        }
+        return Ok(());
     }
-    if let Some((url, waiting @ 1..)) = old {
-        bail!(
-            "about {} in {}, which new ones could overtake: wait until consumers have emptied it",
-            messages(waiting),
-            one_line(url)
-        );
-    }
-    if let [first, ..] = &trial.refused[..]
-        && !args.accept_refusals
-    {
-        let rows: i64 = trial.refused.iter().map(|refused| refused.rows).sum();
-        bail!(
-            "of the last {LAST_ROWS} rows, {rows} would be rejected, and INSERTs like them would fail \
-             ({}): see --dry-run, and correct the \
-             producers, or add --accept-refusals",
-            first.reason
-        );
+    if args.print {
+        return print(&adoption.script(pool, STEP).await?, &findings.warnings, output);
     }
     let bar = progress::bar(trial.waiting as u64, "rows copied");
     let copied = adoption.adopt(pool, STEP, |copied| bar.set_position(copied as u64)).await?;
     bar.finish_and_clear();
-    output.write(&json!({ "columns": proposal, "adopted": true, "copied": copied }), || {
-        let first = match old {
+    output.write(&json!({ "columns": proposal, "findings": findings, "adopted": true, "copied": copied }), || {
+        let first = match old_queue {
             Some(_) => "start `outbox run`, and do not start the old sender again",
             None => "do not start the old sender again; let consumers empty its queue, then start `outbox run`",
         };
         format!(
             "{}\n\nunsent rows copied: {copied}\nfrom now on, each new row is enqueued in the \
              transaction that inserts it\nnext: {first}",
-            columns(&proposal)
+            report(&plan)
         )
     })
 }
 
-fn columns(proposal: &Proposal) -> String {
+async fn remove(args: &AdoptArgs, store: &Store, output: Output) -> anyhow::Result<()> {
+    let removal = Removal::new(store.pool(), &args.table).await?;
+    let warnings = Vec::from_iter(removal.warning().map(str::to_owned));
+    if args.print {
+        return print(&removal.script(), &warnings, output);
+    }
+    let bar = progress::bar(0, "rows marked");
+    let marked = removal.run(store.pool(), STEP, |marked| bar.set_position(marked as u64)).await?;
+    bar.finish_and_clear();
+    output.write(&json!({ "table": args.table, "adopted": false, "marked": marked, "warnings": warnings }), || {
+        let result = match removal.warning() {
+            Some(warning) => format!("warning: {warning}"),
+            None => format!("rows marked as sent, since they are in the outbox: {marked}"),
+        };
+        format!(
+            "{} is no longer adopted\n{result}\n\
+             next: `outbox run --drain --fail-if-left`, let consumers empty the queue, then start the old sender",
+            one_line(&args.table)
+        )
+    })
+}
+
+fn print(sql: &str, warnings: &[String], output: Output) -> anyhow::Result<()> {
+    output.write(&json!({ "sql": sql, "warnings": warnings }), || {
+        let comments = warnings.iter().map(|warning| format!("-- warning: {}", one_line(warning)));
+        comments.chain([sql.to_owned()]).collect::<Vec<_>>().join("\n")
+    })
+}
+
+fn report(Plan { proposal, details, trial, findings, .. }: &Plan) -> String {
     let Proposal { table, aggregate_type, aggregate_id, event_type, payload, headers, order_by, unsent, mark } =
         proposal;
-    let order_by = if order_by.is_empty() { "none: no ordering column found".to_owned() } else { order_by.join(", ") };
-    output::fields([
-        ("table", one_line(table)),
-        ("aggregate type", one_line(aggregate_type)),
-        ("aggregate id", one_line(aggregate_id)),
-        ("event type", one_line(event_type)),
-        ("payload", one_line(payload)),
-        ("headers", one_line(headers)),
-        ("sorted by", one_line(&order_by)),
-        ("unsent if", one_line(unsent)),
-        ("marked as sent by", one_line(mark)),
-    ])
-}
-
-/// Reasons not to adopt.
-fn problems(trial: &Trial) -> usize {
-    trial.refused.len() + usize::from(trial.unsorted.aggregates > 0)
-}
-
-fn report(proposal: &Proposal, trial: &Trial, old_queue: Option<u64>) -> String {
-    let mut parts = vec![columns(proposal), format!("unsent rows: {}", trial.waiting)];
-    if trial.unsorted.aggregates > 0 {
-        parts.push(format!(
-            "the order of some unsent messages is ambiguous (aggregates: {}, for example {}): let the \
-             old sender send them first, name an ordering column with --order-by, or accept physical \
-             row order with --stored-order",
-            trial.unsorted.aggregates,
-            one_line(&trial.unsorted.examples.join(", "))
-        ));
-    }
-    if trial.refused.is_empty() {
-        parts.push(format!("none of the last {LAST_ROWS} rows would be rejected"));
-    } else {
+    let list = |items: &[String]| if items.is_empty() { "none".to_owned() } else { items.join(", ") };
+    let (order_by, unused, examined) = (list(order_by), list(&findings.unused_columns), findings.examined.to_string());
+    let mut fields = vec![
+        ("table", table),
+        ("aggregate type", aggregate_type),
+        ("aggregate id", aggregate_id),
+        ("event type", event_type),
+        ("payload", payload),
+        ("headers", headers),
+        ("sorted by", &order_by),
+        ("unsent if", unsent),
+        ("marked as sent by", mark),
+    ];
+    fields.extend(details.iter().map(|(label, value)| (*label, value)));
+    fields.extend([("unused columns", &unused), ("rows examined", &examined)]);
+    let mut parts = vec![output::fields(fields.into_iter().map(|(label, value)| (label, one_line(value))))];
+    if !trial.refused.is_empty() {
         let rows = trial
             .refused
             .iter()
             .map(|it| [it.rows.to_string(), one_line(&it.examples.join(", ")), one_line(&it.reason)]);
-        let table = output::wrapped(["rows", "for example", "reason for rejection"], rows);
-        parts.push(format!(
-            "of the last {LAST_ROWS} rows:\n{table}\nonce the table is adopted, an INSERT of such a row fails"
-        ));
+        parts.push(output::wrapped(["rows", "for example", "cannot be sent because"], rows));
     }
-    if let Some(waiting @ 1..) = old_queue {
-        parts.push(format!(
-            "about {} in the old queue, which new ones could overtake: wait until consumers have emptied it",
-            messages(waiting)
-        ));
-    }
+    let warnings = findings.warnings.iter().map(|warning| format!("warning: {}", one_line(warning)));
+    parts.extend(warnings.reduce(|lines, line| lines + "\n" + &line));
     parts.join("\n\n")
 }

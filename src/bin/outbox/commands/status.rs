@@ -20,6 +20,8 @@ struct Document {
     /// Of consumers in this database.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     late_messages: Vec<Check>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    broken_adoptions: Vec<String>,
 }
 
 /// Prints the state of the outbox.
@@ -31,12 +33,21 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
     let waiting_for_route = if unrouted.is_empty() { Vec::new() } else { store.waiting_for_route(&unrouted).await? };
     let route_conflicts = store.route_conflicts().await?;
     let late_messages = store.late_checks().await;
-    let document =
-        Document { troubles, waiting_for_route, route_conflicts, late_messages, stats: store.stats().await? };
+    let broken_adoptions = store.broken_adoptions().await?;
+    let document = Document {
+        troubles,
+        waiting_for_route,
+        route_conflicts,
+        late_messages,
+        broken_adoptions,
+        stats: store.stats().await?,
+    };
     output.write(&document, || text(&document))
 }
 
-fn text(Document { stats, troubles, waiting_for_route, route_conflicts, late_messages }: &Document) -> String {
+fn text(
+    Document { stats, troubles, waiting_for_route, route_conflicts, late_messages, broken_adoptions }: &Document,
+) -> String {
     let depth = stats.depth.iter().map(|depth| [depth.status.clone(), depth.count.to_string()]);
     let waiting = [
         ("oldest undelivered", stats.oldest_undelivered_seconds.map_or_else(|| "none".to_owned(), age)),
@@ -59,6 +70,7 @@ fn text(Document { stats, troubles, waiting_for_route, route_conflicts, late_mes
         one_line(&format!("route conflict, {dispatcher} waits: {reason}"))
     }));
     parts.extend(late_messages.iter().map(|late| format!("{}: {}", late.name, one_line(&late.finding))));
+    parts.extend(broken_adoptions.iter().map(|fault| format!("broken adoption: {}", one_line(fault))));
     parts.join("\n\n")
 }
 

@@ -1,0 +1,85 @@
+-- Body of the trigger function of an adopted table; migrate::adopt fills in the placeholders.
+-- Locks the order guards of the rows' aggregates, in key order.
+-- Zero rows: nothing is forwarded.
+#variable_conflict use_column
+DECLARE
+    outbox_old text;
+    outbox_new text;
+    outbox_keys text;
+    outbox_batch record;
+    outbox_is_valid boolean;
+BEGIN
+    -- Partitioned tables have row triggers only. Collect the statement's keys to lock them in order.
+    IF TG_WHEN = 'BEFORE' THEN
+        PERFORM set_config('outbox.adopt_deleted', '', true);
+        BEGIN
+            outbox_keys := coalesce(current_setting('outbox.adopt_keys', true), '');
+            PERFORM set_config('outbox.adopt_keys', outbox_keys || ' ' || k.id, true)
+            FROM (SELECT @key@ AS id FROM @new@) AS k
+            WHERE k.id <> '' AND octet_length(outbox_keys) < 65536;
+        EXCEPTION WHEN OTHERS OR assert_failure THEN
+            NULL; -- The AFTER trigger meets the same error, and handles it.
+        END;
+        RETURN NEW;
+    END IF;
+
+    IF TG_LEVEL = 'ROW' THEN
+        IF current_setting('outbox.adopt_marking', true) = 'on' AND pg_trigger_depth() = 1 THEN
+            RETURN NULL;
+        END IF;
+        BEGIN
+            IF TG_OP <> 'INSERT' THEN
+                SELECT @state@ INTO outbox_old FROM @old@;
+            END IF;
+            IF TG_OP <> 'DELETE' THEN
+                SELECT @state@ INTO outbox_new FROM @new@;
+            END IF;
+        EXCEPTION WHEN OTHERS OR assert_failure THEN
+            SELECT CASE o.parts[1] WHEN 'false' THEN '' ELSE coalesce(o.parts[2], '?') END,
+                   CASE n.parts[1] WHEN 'false' THEN '' ELSE coalesce(n.parts[2], '?') END
+            INTO outbox_old, outbox_new
+            FROM outbox_adopt_map(TG_RELID, OLD::text, @state_expressions@) AS o,
+                 outbox_adopt_map(TG_RELID, NEW::text, @state_expressions@) AS n;
+        END;
+        IF NOT outbox_adopt_is_new(TG_OP, outbox_old, outbox_new) THEN
+            RETURN NULL;
+        END IF;
+        outbox_keys := current_setting('outbox.adopt_keys', true);
+        IF outbox_keys <> '' THEN
+            PERFORM outbox_adopt_lock(string_to_array(outbox_keys, ' ')),
+                    set_config('outbox.adopt_keys', '', true);
+        END IF;
+    END IF;
+
+    -- This block only reads, so its subtransaction takes no transaction id.
+    BEGIN
+        IF TG_LEVEL = 'ROW' THEN
+            SELECT @batch@ INTO outbox_batch
+            FROM (SELECT @parts@ FROM @new@ OFFSET 0) AS m;
+        ELSE
+            SELECT @batch@ INTO outbox_batch
+            FROM (SELECT @parts@ FROM written AS r WHERE @forwards@ OFFSET 0) AS m;
+        END IF;
+        outbox_is_valid := outbox_batch.is_valid;
+    EXCEPTION WHEN OTHERS OR assert_failure THEN
+        outbox_is_valid := false;
+    END;
+
+    IF outbox_is_valid IS NULL THEN
+        RETURN NULL;
+    ELSIF outbox_is_valid THEN
+        PERFORM outbox_adopt_lock(outbox_batch.keys);
+        INSERT INTO outbox
+            (aggregate_type, aggregate_id, event_type, payload, headers, available_at, ordered)
+        SELECT * FROM unnest(outbox_batch.types, outbox_batch.ids, outbox_batch.events,
+                             outbox_batch.payloads, outbox_batch.headers, outbox_batch.times,
+                             outbox_batch.ordered);
+    ELSIF TG_LEVEL = 'ROW' THEN
+        @invalid_row@;
+    ELSE
+        PERFORM outbox_adopt_lock(array_agg(m.parts[1]))
+        FROM written AS r, outbox_adopt_map(TG_RELID, ROW(r.*)::text, @key_expression@) AS m;
+        @invalid_rows@;
+    END IF;
+    RETURN NULL;
+END

@@ -1,0 +1,128 @@
+//! Where a table allows two readings, the command stops and names the option.
+
+use super::fixture::{BY_STATUS, STATUS, Shop, TIMESTAMP, table};
+use crate::outbox::Outbox;
+
+#[tokio::test]
+async fn all_questions_come_in_one_run() {
+    let shop = Shop::new("payload text, body text, state int, sent_at timestamp, run_at timestamp, meta json").await;
+    shop.sql("ALTER TABLE events DROP event_type").await;
+    shop.asks(&[], &["--event-type", "`payload`, `body`", "--payload-as", "--mark", "--available-at", "--headers"]);
+}
+
+#[tokio::test]
+async fn an_explicit_command_gets_warnings_instead() {
+    let shop = Shop::new("payload text, status text, start_after timestamptz, metadata json").await;
+    let parts = ["--aggregate-type=('a')", "--aggregate-id=aggregate_id", "--event-type=('b')", "--payload=payload"];
+    assert!(shop.adopt(&[&parts, BY_STATUS].concat()).contains("warning: `start_after` may delay"));
+}
+
+#[tokio::test]
+async fn bytes_without_rows_need_an_encoding() {
+    let shop = Shop::new("payload bytea, sent_at timestamp").await;
+    shop.asks(&["--dry-run"], &["--payload-as"]);
+    assert_eq!(shop.run(&["adopt", "events", "--dry-run", "--json"]).json()["findings"]["examined"], 0);
+}
+
+#[tokio::test]
+async fn a_failed_attempt_is_not_taken_for_sent() {
+    let shop = Shop::new(&format!("{STATUS}, processed_at timestamp")).await;
+    shop.sql("INSERT INTO events (aggregate_id, processed_at) VALUES ('a', now()), ('a', NULL)").await;
+    shop.asks(&[], &["--unsent"]);
+    shop.adopt(BY_STATUS);
+    assert_eq!(shop.keys().await, ["a", "a"]);
+}
+
+#[tokio::test]
+async fn a_status_column_needs_its_mark() {
+    let shop = Shop::new(&format!("{STATUS}, completed_at timestamp")).await;
+    shop.asks(&BY_STATUS[..1], &["--mark"]);
+    shop.adopt(BY_STATUS);
+    shop.write("a").await;
+    shop.adopt(&["--drop"]);
+    assert_eq!(shop.texts("SELECT status FROM events").await, ["sent"]);
+}
+
+#[tokio::test]
+async fn a_sent_row_after_an_unsent_one_is_questioned() {
+    let shop = Shop::new(TIMESTAMP).await;
+    shop.sql("INSERT INTO events (aggregate_id, sent_at) VALUES ('a', NULL), ('a', now())").await;
+    shop.asks(&[], &["follow an unsent row"]);
+}
+
+#[tokio::test]
+async fn two_orders_need_a_choice() {
+    let shop = Shop::new(&format!("{TIMESTAMP}, version int")).await;
+    shop.sql("INSERT INTO events (aggregate_id, version, payload) VALUES ('a', 2, '2'), ('a', 1, '1')").await;
+    shop.asks(&[], &["--order-by"]);
+    shop.adopt(&["--order-by=version"]);
+    assert_eq!(shop.texts("SELECT payload::text FROM outbox ORDER BY id").await, ["1", "2"]);
+}
+
+#[tokio::test]
+async fn delays_and_headers_are_mapped() {
+    let shop = Shop::new(&format!("{TIMESTAMP}, due timestamptz, headers text, traceparent text, meta json")).await;
+    let insert =
+        r#"INSERT INTO events (aggregate_id, due, headers, traceparent) VALUES ('a', '2999-01-01', '{"h":"1"}', 't')"#;
+    shop.sql(insert).await;
+    shop.asks(&[], &["--available-at due", "--headers headers", "--header traceparent=", "--ignore meta"]);
+    let report = shop.adopt(&["--available-at=due", "--headers=headers", "--header=t=traceparent", "--ignore=meta"]);
+    assert!(report.contains("unused columns     meta\n"), "{report}");
+    shop.sql(insert).await;
+    let delayed = shop.texts("SELECT headers::text FROM outbox WHERE available_at = '2999-01-01'").await;
+    assert_eq!(delayed, [r#"{"h": "1", "t": "t"}"#; 2]);
+}
+
+#[tokio::test]
+async fn rows_that_are_not_due_are_not_left_behind() {
+    let shop = Shop::new(&format!("{TIMESTAMP}, due timestamptz DEFAULT '2999-01-01'")).await;
+    shop.write("a").await;
+    shop.asks(&["--unsent=sent_at IS NULL AND due < now()", "--available-at=due"], &["never be copied"]);
+}
+
+#[tokio::test]
+async fn unordered_rows_do_not_block_each_other() {
+    let shop = Shop::new(TIMESTAMP).await;
+    shop.write("*").await;
+    shop.asks(&[], &["--unordered"]);
+    shop.adopt(&["--unordered=aggregate_id = '*'"]);
+    let mut open = shop.store.pool().begin().await.unwrap();
+    sqlx::query("INSERT INTO events (aggregate_id) VALUES ('*')").execute(&mut *open).await.unwrap();
+    shop.sql("SET LOCAL lock_timeout = '1s'; INSERT INTO events (aggregate_id) VALUES ('*'), ('a')").await;
+    open.commit().await.unwrap();
+    assert_eq!(shop.keys().await, ["*#", "*#", "*#", "a"]);
+}
+
+#[tokio::test]
+async fn a_typo_fails_on_an_empty_table() {
+    Shop::new(TIMESTAMP).await.asks(&["--event-type=(upper(typo))"], &["\"typo\" does not exist"]);
+}
+
+#[tokio::test]
+async fn an_unqualified_table_gets_a_hint() {
+    Shop::new(TIMESTAMP).await.asks(&["--unsent=id > (TABLE progress)"], &["SCHEMA.NAME"]);
+}
+
+#[tokio::test]
+async fn a_table_named_outbox_is_found() {
+    let shop = Shop::new(TIMESTAMP).await;
+    shop.sql(&format!("CREATE SCHEMA app; {}", table(TIMESTAMP).replace("events", "app.outbox"))).await;
+    let ran = shop.run(&["adopt", "outbox"]);
+    assert!(ran.code == 0 && ran.stdout.contains("app.outbox"), "{ran}");
+}
+
+#[tokio::test]
+async fn forced_row_security_is_an_error() {
+    let shop = Shop::new(TIMESTAMP).await;
+    shop.adopt(&[]);
+    shop.sql(
+        "GRANT ALL ON ALL TABLES IN SCHEMA public TO pg_monitor; \
+         ALTER TABLE events OWNER TO pg_monitor, ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY",
+    )
+    .await;
+    let url = format!("{}?options=-c%20role%3Dpg_monitor", shop.database.url());
+    for option in ["--only=true", "--drop"] {
+        let ran = Outbox::new().env("DATABASE_URL", &url).run(&["adopt", "events", option]);
+        assert!(ran.code == 1 && ran.stderr.contains("NO FORCE ROW LEVEL SECURITY"), "{ran}");
+    }
+}
