@@ -377,3 +377,14 @@ fn methods_and_constants_exist() {
     members! { store::Surroundings => missing, place }
     members! { store::Verified => violations }
 }
+
+/// The length of an array is part of its type.
+#[test]
+fn released_arrays_keep_their_length() {
+    use ordered_outbox::metrics::{ALL, CATALOG, Metric};
+    use ordered_outbox::outcome::Trouble;
+
+    let _: [Trouble; 10] = Trouble::ALL;
+    let released: [Metric; 48] = ALL;
+    assert!(released.iter().all(|old| CATALOG.iter().any(|metric| metric.name == old.name)));
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_process::Collector;
 
-use crate::telemetry::metrics::{ALL, Kind};
+use crate::telemetry::metrics::{CATALOG, Kind};
 
 /// How often samples of histograms are folded into their buckets: between two scrapes, or without any, they take no memory.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -29,13 +29,13 @@ impl Exporter {
     /// A recorder is already installed.
     pub fn install() -> Result<Self, ExporterError> {
         let mut builder = PrometheusBuilder::new();
-        for metric in ALL {
+        for metric in CATALOG {
             if let Kind::Histogram(buckets) = metric.kind {
                 builder = builder.set_buckets_for_metric(Matcher::Full(metric.name.to_owned()), buckets)?;
             }
         }
         let handle = builder.install_recorder()?;
-        for metric in ALL {
+        for metric in CATALOG {
             match metric.kind {
                 Kind::Counter => metrics::describe_counter!(metric.name, metric.help),
                 Kind::Gauge => metrics::describe_gauge!(metric.name, metric.help),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
-use ordered_outbox::metrics::{ALL, Family, Kind, Values};
+use ordered_outbox::metrics::{CATALOG, Family, Kind, Values};
 use tokio::net::TcpStream;
 
 use test_support::queue::Queue;
@@ -36,7 +36,7 @@ async fn every_metric_and_every_label_value_is_there_before_the_first_message() 
     let running = Running::start(&database, queue.url()).await;
     let name = queue.url().rsplit('/').next().unwrap();
     let scrape = running.metrics().await;
-    for metric in ALL {
+    for metric in CATALOG {
         let kind = match metric.kind {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",
@@ -73,7 +73,7 @@ async fn what_is_exported_is_what_is_declared_and_nothing_else() {
         scrape.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
     let of_the_process = |name: &&str| name.starts_with("process_");
     for name in exported.iter().filter(|name| !of_the_process(name)) {
-        assert!(ALL.iter().any(|metric| metric.name == *name), "{name} is not declared");
+        assert!(CATALOG.iter().any(|metric| metric.name == *name), "{name} is not declared");
     }
     let documented =
         include_str!("../../docs/reference/metrics.md").split('`').filter(of_the_process).collect::<BTreeSet<_>>();
@@ -267,7 +267,7 @@ async fn an_address_that_is_taken_is_refused_before_anything_else_and_off_answer
 #[test]
 fn every_metric_is_in_the_document_as_it_is_declared_and_the_document_names_no_other() {
     let document = include_str!("../../docs/reference/metrics.md");
-    for metric in ALL {
+    for metric in CATALOG {
         let row = document.lines().find(|line| line.starts_with(&format!("| `{}` |", metric.name)));
         let row = row.unwrap_or_else(|| panic!("{} is not documented", metric.name));
         for label in metric.labels {
@@ -287,10 +287,10 @@ fn every_metric_is_in_the_document_as_it_is_declared_and_the_document_names_no_o
     }
     let named = document.split('`').filter(|word| word.starts_with("outbox_") && !word.contains(' '));
     for name in named {
-        assert!(ALL.iter().any(|metric| metric.name == name), "{name} is documented and does not exist");
+        assert!(CATALOG.iter().any(|metric| metric.name == name), "{name} is documented and does not exist");
     }
     let families = document.split_once("## Table metrics").unwrap();
-    for metric in ALL {
+    for metric in CATALOG {
         let part = if metric.family == Family::Table { families.1 } else { families.0 };
         assert!(part.contains(&format!("| `{}` |", metric.name)), "{} is in the wrong part", metric.name);
     }

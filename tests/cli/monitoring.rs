@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
-use ordered_outbox::metrics::{ALL, Kind};
+use ordered_outbox::metrics::{CATALOG, Kind};
 use serde_json::Value;
 
 use test_support::prometheus::{DASHBOARDS, Folder, Prometheus, assert_every_panel_has_data, has, queries, read};
@@ -32,7 +32,7 @@ fn metrics_in(text: &str) -> BTreeSet<String> {
 
 /// Whether a scrape can have a sample of this name.
 fn is_exported(name: &str) -> bool {
-    let is_ours = ALL.iter().any(|metric| match metric.kind {
+    let is_ours = CATALOG.iter().any(|metric| match metric.kind {
         Kind::Histogram(_) => {
             ["_bucket", "_sum", "_count"].iter().any(|part| name.strip_suffix(part) == Some(metric.name))
         }
@@ -55,7 +55,7 @@ fn every_metric_that_a_dashboard_an_alert_or_the_runbook_names_is_exported() {
         let others = ["outbox_", "outbox_sample", "outbox_migrations", "outbox_operator"];
         for name in metrics_in(&read(file)).iter().filter(|name| !others.contains(&name.as_str())) {
             let is_a_family =
-                ALL.iter().any(|metric| metric.name == name || metric.name.starts_with(&format!("{name}_")));
+                CATALOG.iter().any(|metric| metric.name == name || metric.name.starts_with(&format!("{name}_")));
             assert!(is_exported(name) || is_a_family, "{file}: {name}");
         }
     }
@@ -65,7 +65,7 @@ fn every_metric_that_a_dashboard_an_alert_or_the_runbook_names_is_exported() {
 fn every_metric_is_on_a_dashboard() {
     let shown: BTreeSet<_> =
         DASHBOARDS.iter().flat_map(|dashboard| queries(dashboard)).flat_map(|(_, q)| metrics_in(&q)).collect();
-    for metric in ALL {
+    for metric in CATALOG {
         let is_shown = shown.iter().any(|name| {
             name == metric.name
                 || name.strip_prefix(metric.name).is_some_and(|rest| ["_bucket", "_sum", "_count"].contains(&rest))

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 
 use super::{
-    ALL, ATTEMPTS_SPENT_TOTAL, BREAKER_OPENINGS, BREAKER_STATE, BUILD_INFO, CLAIM_DURATION, CLAIMED, CLAIMS,
+    ATTEMPTS_SPENT_TOTAL, BREAKER_OPENINGS, BREAKER_STATE, BUILD_INFO, CATALOG, CLAIM_DURATION, CLAIMED, CLAIMS,
     CONCURRENCY, CONNECTIONS, CONNECTIONS_MAX, DEDUP_WINDOW_EXCEEDED, DESTINATION_TROUBLE, END_TO_END,
     FINALIZE_DURATION, FINALIZE_ROWS, HELD, IN_FLIGHT, Kind, LAST_PUBLISH, LEASE_LOST, MAX_ATTEMPTS, MESSAGE_ATTEMPTS,
     Metric, ORDER_GAPS, ORDER_INVERSIONS, OUTCOMES, PARKED, PUBLISH_DURATION, REAPED, RELEASED, REQUEST_BYTES,
@@ -15,7 +15,7 @@ use crate::model::outcome::Trouble;
 
 /// Every series that does not depend on the queues, at zero.
 pub(crate) fn start(max_attempts: u32) {
-    for metric in ALL.iter().filter(|metric| !is_by_queue(metric)) {
+    for metric in CATALOG.iter().filter(|metric| !is_by_queue(metric)) {
         register(metric, "");
     }
     gauge!(BUILD_INFO.name, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
@@ -25,7 +25,7 @@ pub(crate) fn start(max_attempts: u32) {
 
 /// Every series of this queue, at zero.
 pub(crate) fn queue_known(queue: &str) {
-    for metric in ALL.iter().filter(|metric| is_by_queue(metric)) {
+    for metric in CATALOG.iter().filter(|metric| is_by_queue(metric)) {
         register(metric, queue);
     }
 }
