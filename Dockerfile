@@ -1,6 +1,6 @@
 # The program with the libraries and certificates it needs; no shell, no root. `make image` builds it.
-ARG RUST_IMAGE=rust:1.95-slim-bookworm
-ARG BASE_IMAGE=gcr.io/distroless/cc-debian12
+ARG RUST_IMAGE=rust:1.95-slim-trixie
+ARG BASE_IMAGE=gcr.io/distroless/cc-debian13
 
 FROM ${RUST_IMAGE} AS build
 WORKDIR /build

@@ -59,11 +59,14 @@ import() {
         docker import "${changes[@]}" - "$image" >/dev/null
 }
 
-# base_image IMAGE BINARY: only the binary's shared libraries and the CA certificates.
+# runtime_files BINARY: the paths of its shared libraries and of the CA certificates.
+runtime_files() {
+    libraries "$1"
+    echo /etc/ssl/certs/ca-certificates.crt
+}
+
+# base_image IMAGE BINARY: only those files, from the host.
 base_image() {
     mkdir "$folder/$1"
-    {
-        libraries "$2"
-        echo /etc/ssl/certs/ca-certificates.crt
-    } | import "$1"
+    runtime_files "$2" | import "$1"
 }

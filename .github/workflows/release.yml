@@ -27,7 +27,7 @@ jobs:
             echo "::error::The tag is $GITHUB_REF_NAME, but Cargo.toml has version $version: tag v$version, or change the version."
             exit 1
           fi
-      # Compiled on Debian 12, because a binary requires the glibc that it was built with
+      # Compiled on Debian 12, so that the package runs there. The image's base is Debian 13.
       - run: make dist RUST_IMAGE=rust:1.95-slim-bookworm
       - name: Install the package
         run: |
