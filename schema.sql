@@ -525,6 +525,33 @@ BEGIN
 END
 $function$;
 
+--- function outbox_audit_advance_ids()
+CREATE OR REPLACE FUNCTION outbox_audit_advance_ids()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    ids CONSTANT regclass := pg_get_serial_sequence('outbox_audit', 'id');
+    used CONSTANT bigint := (SELECT max(a.id) FROM outbox_audit AS a);
+BEGIN
+    -- `outbox check` changes nothing, and its rollback would not undo this.
+    IF used > coalesce(pg_sequence_last_value(ids), 0)
+        AND current_setting('outbox.dry_run', true) IS DISTINCT FROM 'on' THEN
+        BEGIN
+            -- Without the lock, a second setval() could move the sequence backward.
+            PERFORM pg_advisory_xact_lock(hashtextextended('outbox audit ids', 0));
+            PERFORM setval(ids, used) WHERE used > coalesce(pg_sequence_last_value(ids), 0);
+            -- The rollback releases the lock. The sequence keeps its value.
+            RAISE SQLSTATE 'OBOX1';
+        EXCEPTION WHEN SQLSTATE 'OBOX1' THEN
+        END;
+    END IF;
+    RETURN NULL;
+END
+$function$;
+
 --- function outbox_audit_is_kept()
 CREATE OR REPLACE FUNCTION outbox_audit_is_kept()
  RETURNS trigger
@@ -1209,6 +1236,16 @@ CREATE OR REPLACE FUNCTION outbox_wake()
 AS $function$
 BEGIN
     PERFORM setval('outbox_sleep', 1, false);
+    -- PREPARE TRANSACTION fails after a NOTIFY. If the server allows two-phase commit, notify only
+    -- while a dispatcher listens. Each listener holds this advisory lock.
+    IF current_setting('max_prepared_transactions') <> '0' THEN
+        PERFORM FROM pg_locks AS l
+        JOIN pg_database AS d ON d.oid = l.database AND d.datname = current_database()
+        WHERE l.locktype = 'advisory' AND l.classid = 1868722040 AND l.objid = TG_RELID;
+        IF NOT FOUND THEN
+            RETURN NULL;
+        END IF;
+    END IF;
     PERFORM pg_notify('outbox_enqueued', '');
     RETURN NULL;
 END
@@ -1260,6 +1297,11 @@ CREATE OR REPLACE TRIGGER outbox_wake AFTER INSERT ON outbox
     FOR EACH STATEMENT WHEN (pg_sequence_last_value('outbox_sleep'::regclass) IS NOT NULL)
     EXECUTE FUNCTION outbox_wake();
 
+--- trigger outbox_audit_advance_ids on outbox_audit
+CREATE OR REPLACE TRIGGER outbox_audit_advance_ids BEFORE INSERT ON outbox_audit
+    FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox_audit_advance_ids();
+
 --- trigger outbox_audit_is_kept on outbox_audit
 CREATE OR REPLACE TRIGGER outbox_audit_is_kept BEFORE DELETE OR TRUNCATE ON outbox_audit
     FOR EACH STATEMENT
@@ -1289,6 +1331,9 @@ REVOKE EXECUTE ON FUNCTION outbox_adopt_row(regclass, text, text[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_advance_ids(boolean)
 REVOKE EXECUTE ON FUNCTION outbox_advance_ids(boolean) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_audit_advance_ids()
+REVOKE EXECUTE ON FUNCTION outbox_audit_advance_ids() FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_delete_replaced()
 REVOKE EXECUTE ON FUNCTION outbox_delete_replaced() FROM PUBLIC;

@@ -157,7 +157,7 @@ impl<P: Publisher> Dispatcher<P> {
         maintenance.spawn(Arc::clone(&parker).park(health.enter("parker"), maintenance_stop.clone()));
         let sweep = Arc::clone(&parker).sweep(Arc::clone(&wakeup), health.enter("sweeper"), maintenance_stop.clone());
         maintenance.spawn(sweep);
-        if config.wake_up {
+        if config.wake_up && !store.is_pooled() {
             maintenance.spawn(listener::run(store.clone(), Arc::clone(&wakeup), maintenance_stop.clone()));
         }
         let sampler = health.enter("sampler");

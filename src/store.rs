@@ -10,6 +10,7 @@ use sqlx::{PgConnection, PgPool, Postgres, Transaction};
 
 use connection::executor::{Begin, StoreExecutor, To};
 use connection::login::Renewal;
+use connection::pooler::needs_session;
 use error::failed;
 
 use crate::migrate::{self, MigrateError, Migrated, RolePrefix, RolesError, SchemaError};
@@ -127,7 +128,17 @@ impl Store {
         reason = "two statements: the second needs a snapshot younger than the locks of the first"
     )]
     async fn begin(&self) -> Result<Transaction<'static, Postgres>, sqlx::Error> {
-        self.pool.begin_with(self.begin.sql()).await
+        self.log_in(|| self.pool.begin_with(self.begin.sql())).await
+    }
+
+    /// A transaction in the outbox's schema. Through a pooler, one from [`pool`](Self::pool) has
+    /// the role's `search_path` instead.
+    ///
+    /// # Errors
+    /// The database is unavailable.
+    #[doc(hidden)]
+    pub async fn transaction(&self) -> Result<Transaction<'static, Postgres>, sqlx::Error> {
+        Box::pin(self.begin()).await
     }
 
     /// An executor for this transaction.
@@ -145,8 +156,17 @@ impl Store {
     /// missing.
     ///
     /// # Errors
-    /// As [`migrate::run`].
+    /// As [`migrate::run`], or a migration is pending and the connection goes through a pooler in
+    /// transaction mode.
     pub async fn migrate(&self) -> Result<Migrated, MigrateError> {
+        if self.shares_backends().await? {
+            return match migrate::installed(self.executor()).await? {
+                Some(schema) if self.check_schema().await.is_ok() => {
+                    Ok(Migrated { from: schema.version, to: schema.version })
+                }
+                _ => Err(MigrateError::Failed(needs_session().into())),
+            };
+        }
         if let Some(schema) = &self.schema {
             migrate::create_schema(&self.pool, schema).await?;
         }
@@ -170,6 +190,9 @@ impl Store {
     /// # Errors
     /// As [`migrate::guard_inserts`].
     pub async fn guard_inserts(&self) -> Result<(), sqlx::Error> {
+        if self.shares_backends().await? {
+            return Err(needs_session());
+        }
         migrate::guard_inserts(&self.pool).await
     }
 

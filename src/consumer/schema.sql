@@ -121,6 +121,50 @@ BEGIN
 END
 $$;
 
+-- Logical replication copies rows but no sequence. The argument is the identity column.
+CREATE OR REPLACE FUNCTION outbox_consumer_advance_ids()
+RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    ids  regclass := pg_get_serial_sequence(TG_RELID::regclass::text, TG_ARGV[0]);
+    used bigint;
+BEGIN
+    EXECUTE format('SELECT max(%I) FROM %s', TG_ARGV[0], TG_RELID::regclass) INTO used;
+    IF used > coalesce(pg_sequence_last_value(ids), 0) THEN
+        BEGIN
+            -- Without the lock, a second setval() could move the sequence backward.
+            PERFORM pg_advisory_xact_lock(hashtextextended('outbox consumer ids', 0));
+            PERFORM setval(ids, used) WHERE used > coalesce(pg_sequence_last_value(ids), 0);
+            -- The rollback releases the lock. The sequence keeps its value.
+            RAISE SQLSTATE 'OBOX1';
+        EXCEPTION WHEN SQLSTATE 'OBOX1' THEN
+        END;
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+DO $$
+DECLARE
+    missing record;
+BEGIN
+    FOR missing IN
+        SELECT * FROM (VALUES
+            ('outbox_consumer_audit'::regclass, 'id', 'true'),
+            ('outbox_consumer_late', 'entry', 'true'),
+            -- Every message writes here, so the function runs only while the sequence is unused.
+            ('outbox_consumer_marks', 'mark', format('pg_sequence_last_value(%L) IS NULL',
+                pg_get_serial_sequence('outbox_consumer_marks', 'mark')))
+        ) AS t (relation, id, condition)
+        WHERE NOT EXISTS (SELECT FROM pg_trigger
+                          WHERE tgrelid = t.relation AND tgname = 'outbox_consumer_advance_ids')
+    LOOP
+        EXECUTE format('CREATE TRIGGER outbox_consumer_advance_ids BEFORE INSERT ON %s '
+                       'FOR EACH STATEMENT WHEN (%s) EXECUTE FUNCTION outbox_consumer_advance_ids(%L)',
+                       missing.relation, missing.condition, missing.id);
+    END LOOP;
+END
+$$;
+
 -- What one mark knows of an id: new, duplicate, late or unknown.
 CREATE OR REPLACE FUNCTION outbox_consumer_lookup(m outbox_consumer_marks, message_id bigint)
 RETURNS text LANGUAGE plpgsql AS $$
@@ -464,7 +508,7 @@ BEGIN
             'outbox_deduplicate', 'outbox_admitted', 'outbox_late_count', 'outbox_consume',
             'outbox_consumer_lookup', 'outbox_consumer_lookup_legacy', 'outbox_consumer_record',
             'outbox_consumer_lookup_redriven', 'outbox_consumer_raise_legacy',
-            'outbox_consumer_report')
+            'outbox_consumer_report', 'outbox_consumer_advance_ids')
     LOOP
         EXECUTE format('ALTER FUNCTION %s OWNER TO %s', object.name, owner);
         EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', object.name);

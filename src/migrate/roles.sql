@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 20 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 21 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_replaced,
                       outbox_sample
@@ -25,7 +25,7 @@ $$;
 -- PostgreSQL lets everybody call a new function.
 REVOKE ALL ON FUNCTION outbox_audit_is_kept, outbox_guard_in_time, outbox_guard_insert, outbox_new_message_insert, outbox_other_server,
     outbox_recover, outbox_refusal, outbox_truncate, outbox_unordered, outbox_wake,
-    outbox_advance_ids, outbox_server_key FROM PUBLIC;
+    outbox_advance_ids, outbox_audit_advance_ids, outbox_server_key FROM PUBLIC;
 REVOKE ALL ON FUNCTION outbox_delete_replaced, outbox_enqueue_or_gate, outbox_erase,
     outbox_move_refusal, outbox_parse, outbox_repair, outbox_repaired FROM PUBLIC;
 

@@ -15,6 +15,8 @@ pub struct HoldTarget {
     name: String,
     /// Earlier releases stored a hold on a queue under the input as typed.
     input: String,
+    /// The input before whitespace and quotes were stripped, if it had any.
+    verbatim: Option<String>,
 }
 
 impl HoldTarget {
@@ -27,7 +29,26 @@ impl HoldTarget {
         if name.trim().is_empty() {
             return Err(OperatorError::EmptyName);
         }
-        Ok(Self { kind, name, input: input.to_owned() })
+        Ok(Self { kind, name, input: input.to_owned(), verbatim: None })
+    }
+
+    /// Records the name before whitespace and quotes were stripped. They may be part of it.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn typed_as(self, verbatim: &str) -> Self {
+        Self { verbatim: (verbatim != self.input).then(|| verbatim.to_owned()), ..self }
+    }
+
+    /// Switches to the name as typed, if messages have it.
+    ///
+    /// # Errors
+    /// The database failed.
+    #[doc(hidden)]
+    pub async fn resolve(self, store: &Store) -> Result<Self, OperatorError> {
+        match &self.verbatim {
+            Some(name) if store.has_messages(self.kind, name).await? => Self::new(self.kind, name),
+            _ => Ok(self),
+        }
     }
 
     /// The kind of target.
@@ -42,13 +63,15 @@ impl HoldTarget {
         &self.name
     }
 
-    /// Places a hold. Rejects unknown names, because a typo would silently hold nothing.
+    /// Places a hold. Rejects unknown names, because a typo would silently hold nothing. Any queue
+    /// is accepted until a dispatcher has reported one, which those of version 0.1.0 never do.
     ///
     /// # Errors
     /// The target is unknown or already held, or the database failed.
     pub async fn hold(&self, store: &Store, by: &str, reason: &str) -> Result<(), OperatorError> {
         let known = store.known(self.kind, &self.name).await?;
-        if !known.contains(&self.name) {
+        let can_verify = self.kind != HoldKind::Queue || !known.is_empty();
+        if can_verify && !known.contains(&self.name) {
             let suggestions = similar(&self.name, known);
             return Err(OperatorError::UnknownName { kind: self.kind, name: self.name.clone(), suggestions });
         }
@@ -68,6 +91,14 @@ impl HoldTarget {
     /// # Errors
     /// The target is not held, or the database failed.
     pub async fn unhold(&self, store: &Store, by: &str, reason: Option<&str>) -> Result<&str, OperatorError> {
+        if let Some(name) = &self.verbatim {
+            match store.unhold(self.kind, name, by, reason).await {
+                Ok(_) => return Ok(name),
+                // A repeated command must not release the hold on a different, similar name.
+                Err(HoldError::NotHeld { .. }) if !store.has_messages(self.kind, name).await? => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
         match store.unhold(self.kind, &self.name, by, reason).await {
             Ok(_) => Ok(&self.name),
             Err(HoldError::NotHeld { .. }) if self.input != self.name => {

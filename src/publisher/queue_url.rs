@@ -1,10 +1,18 @@
 //! Validates SQS queue URLs and derives their region and endpoint.
 
-use url::{ParseError, Position, Url};
+use url::{ParseError, Url};
 
 /// A syntactically valid queue URL.
+///
+/// With a configured endpoint the URL only names the queue, and its host and port can be anything.
+/// [`Url`] would reject some of those.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct QueueUrl(Url);
+pub(crate) struct QueueUrl {
+    /// Scheme, host and port.
+    origin: String,
+    host: String,
+    path: String,
+}
 
 impl QueueUrl {
     /// The error is a sentence fragment that describes the problem.
@@ -12,7 +20,6 @@ impl QueueUrl {
         let Some(rest) = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")) else {
             return Err("does not begin with https:// or http://");
         };
-        // `Url` would silently repair these, but SQS receives the original string.
         if !url.bytes().all(|b| b.is_ascii_graphic()) {
             return Err("contains whitespace or a non-ASCII character");
         }
@@ -20,60 +27,60 @@ impl QueueUrl {
         if rest.contains('@') {
             return Err("contains a user name or password");
         }
-        // `Url` skips extra slashes, and would take the account for the host.
-        let parsed = if rest.starts_with('/') { Err(ParseError::EmptyHost) } else { Url::parse(url) };
-        let url = parsed.map_err(|error| match error {
-            ParseError::EmptyHost => "names no host",
-            _ => "has an invalid host or port",
-        })?;
-        let (account, name) = url.path().strip_prefix('/').and_then(|path| path.rsplit_once('/')).unwrap_or_default();
-        if url.query().is_some() || url.fragment().is_some() {
+        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let host = authority.split_once(':').map_or(authority, |(host, _)| host);
+        let (account, name) = path.rsplit_once('/').unwrap_or_default();
+        if rest.contains(['?', '#']) {
             Err("contains a query or a fragment")
+        } else if host.is_empty() {
+            Err("names no host")
         } else if account.is_empty() || name.is_empty() {
             Err("lacks the account or queue name")
         } else {
-            Ok(Self(url))
+            let origin = url[..url.len() - path.len() - 1].to_owned();
+            Ok(Self { origin, host: host.to_ascii_lowercase(), path: path.to_owned() })
         }
     }
 
-    fn host(&self) -> &str {
-        self.0.host_str().unwrap_or_default()
+    /// Whether the URL names an endpoint whose port no request can reach.
+    pub(crate) fn has_invalid_port(&self) -> bool {
+        self.endpoint().is_some_and(|endpoint| Url::parse(endpoint) == Err(ParseError::InvalidPort))
     }
 
     /// Whether the name is one that only a FIFO queue can have, and every FIFO queue has.
     pub(crate) fn is_fifo(&self) -> bool {
-        self.0.path().rsplit_once('.').is_some_and(|(_, suffix)| suffix == "fifo")
+        self.path.rsplit_once('.').is_some_and(|(_, suffix)| suffix == "fifo")
     }
 
     /// Whether it is a host of AWS, of whatever kind.
     pub(crate) fn is_at_aws(&self) -> bool {
-        [".amazonaws.com", ".amazonaws.com.cn", ".api.aws"].iter().any(|domain| self.host().ends_with(domain))
+        [".amazonaws.com", ".amazonaws.com.cn", ".api.aws"].iter().any(|domain| self.host.ends_with(domain))
     }
 
     /// The endpoint the URL names by its host: a VPC endpoint, one for FIPS or dual-stack, or one that is not at AWS. `None` for
     /// the standard host of a region, new or old, which says no more than the region.
     pub(crate) fn endpoint(&self) -> Option<&str> {
-        let host = self.host().strip_suffix(".cn").unwrap_or(self.host());
+        let host = self.host.strip_suffix(".cn").unwrap_or(&self.host);
         let is_standard = host == WITHOUT_REGION
             || host.strip_suffix(".amazonaws.com").is_some_and(|name| match name.split_once('.') {
                 Some(("sqs", region) | (region, "queue")) => looks_like_a_region(region),
                 _ => false,
             });
-        (!is_standard).then_some(&self.0[..Position::BeforePath])
+        (!is_standard).then_some(&self.origin)
     }
 
     /// The region the URL names, if it names one.
     pub(crate) fn region(&self) -> Option<&str> {
-        let mut path = self.0.path_segments()?;
+        let mut path = self.path.split('/');
         if path.next() == Some("queue")
             && let Some(region) = path.next().filter(|text| looks_like_a_region(text))
         {
             return Some(region);
         }
-        if self.host() == WITHOUT_REGION {
+        if self.host == WITHOUT_REGION {
             return Some("us-east-1");
         }
-        let labels: Vec<_> = self.host().split('.').collect();
+        let labels: Vec<_> = self.host.split('.').collect();
         labels.windows(2).find_map(|pair| match *pair {
             ["sqs" | "sqs-fips", region] | [region, "queue"] if looks_like_a_region(region) => Some(region),
             _ => None,
@@ -115,7 +122,6 @@ mod tests {
             ("arn:aws:sqs:us-east-1:1:orders.fifo", "does not begin with https:// or http://"),
             ("https:///1/orders.fifo", "names no host"),
             ("https://:80/1/orders.fifo", "names no host"),
-            ("https://host:port/1/orders.fifo", "has an invalid host or port"),
             ("https://sqs.us-east-1.amazonaws.com", "lacks the account or queue name"),
             ("https://sqs.us-east-1.amazonaws.com/", "lacks the account or queue name"),
             ("https://sqs.us-east-1.amazonaws.com/orders.fifo", "lacks the account or queue name"),

@@ -9,7 +9,7 @@ use crate::model::check::READ_ONLY;
 use crate::telemetry::health::Obstacle;
 
 /// PgBouncer uses this SQLSTATE for all errors of its own.
-const PROTOCOL_VIOLATION: &str = "08P01";
+pub(super) const PROTOCOL_VIOLATION: &str = "08P01";
 const UNKNOWN_PREPARED_STATEMENT: &str = "26000";
 const INVALID_AUTHORIZATION: &str = "28000";
 const INVALID_PASSWORD: &str = "28P01";
@@ -29,11 +29,8 @@ pub enum StoreError {
          (percent-encode special characters of the password)"
     )]
     Url,
-    /// The URL has a TLS parameter that the driver does not support.
-    #[error(
-        "DATABASE_URL has the parameter `{0}`, which is not supported: use sslmode, \
-        sslrootcert, sslcert and sslkey"
-    )]
+    /// The URL has a TLS parameter that would have no effect, or a parameter with an invalid value.
+    #[error("DATABASE_URL {}", parameter_problem(.0))]
     UrlProtection(String),
     /// No connection could be opened.
     #[error("cannot connect to PostgreSQL at {target}: {}{}", describe(.source), connect_remedy(.source))]
@@ -98,6 +95,26 @@ fn detail(error: &sqlx::Error) -> String {
     if parts.is_empty() { String::new() } else { format!(" ({})", parts.join(" ")) }
 }
 
+/// Why a parameter of the URL was rejected. Its value is never shown.
+fn parameter_problem(name: &str) -> String {
+    let remedy = match name {
+        "sslmode" | "ssl-mode" => "use disable, allow, prefer, require, verify-ca or verify-full",
+        "port" => "use a number up to 65535",
+        "hostaddr" => "use an IP address",
+        "statement-cache-capacity" => "use a whole number",
+        "sslrootcert" | "ssl-root-cert" | "ssl-ca" | "sslcert" | "ssl-cert" | "sslkey" | "ssl-key" => {
+            "name a PEM file of at most 8 MiB"
+        }
+        "#" => return "has a TLS parameter after a `#`, where it has no effect: write the `#` as %23".to_owned(),
+        _ => {
+            return format!(
+                "has the parameter `{name}`, which is not supported: use sslmode, sslrootcert, sslcert and sslkey"
+            );
+        }
+    };
+    format!("has an invalid value for `{name}`: {remedy}")
+}
+
 /// The remedy for a connection that could not be opened.
 fn connect_remedy(error: &sqlx::Error) -> &'static str {
     match error {
@@ -130,6 +147,7 @@ fn rejection_remedy(message: &str) -> &'static str {
             "; this pooler is in statement mode: set its pool_mode to transaction or session",
         ),
         ("authentication failed", CHECK_CREDENTIALS),
+        ("no such user", CHECK_CREDENTIALS),
     ];
     remedies.into_iter().find(|(cause, _)| message.contains(cause)).map_or(CHECK_SERVER, |(_, remedy)| remedy)
 }

@@ -195,7 +195,7 @@ async fn headers_of_a_file_replace_those_of_a_message_and_show_keeps_the_old_one
         insta::assert_snapshot!(told.join("\n"), @r#"
         stderr: outbox: the following required arguments were not provided: <--payload-file <PATH>|--headers-file <PATH>|--remove-header <NAME>|--text|--set-aggregate-id <ID>|--set-aggregate-type <NAME>|--set-event-type <NAME>>; see `outbox replace --help`
         exit 2
-        stderr: outbox: the new headers are invalid: headers must be a JSON object of strings: write {"name": "value"}
+        stderr: outbox: the headers are not JSON (EOF while parsing an object at line 1 column 1): expected {"NAME": "VALUE"}
         exit 1
         stderr: outbox: this sends 1 dead message, the head of 1 aggregate, each with the same new headers: confirm with --yes, or preview with --dry-run
         exit 2

@@ -195,7 +195,7 @@ async fn those_that_must_not_be_sent_any_more_are_left_and_named_and_the_others_
     would be retried: 2 messages (1, 4)
     rejected: message 6, which comes after message 2 in its aggregate, was sent already: to send 2 now would break the order; skip it, and enqueue a new message if its contents are still needed
     rejected: message 7, which comes after message 3 in its aggregate, is leased and may be in flight: retry once the lease has ended; see `outbox show 7`
-    stderr: outbox: 2 of 4 messages were not retried: see above
+    stderr: outbox: 2 of 4 messages would not be retried: see above
     exit 1
     retried: 2 messages (1, 4)
     rejected: message 6, which comes after message 2 in its aggregate, was sent already: to send 2 now would break the order; skip it, and enqueue a new message if its contents are still needed

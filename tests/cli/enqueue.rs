@@ -181,7 +181,7 @@ fn a_message_half_given_or_given_twice_is_bad_usage() {
         exit 2
         stderr: outbox: the argument '--aggregate-type <NAME>' cannot be used with '--stdin'; see `outbox enqueue --help`
         exit 2
-        stderr: outbox: invalid value 'x' for '[-]' [possible values: -]
+        stderr: outbox: cannot read messages from x: No such file or directory (os error 2)
         exit 2
         "
     );

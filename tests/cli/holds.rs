@@ -201,8 +201,8 @@ async fn a_hold_of_a_name_that_nothing_has_is_refused_and_names_what_may_be_mean
         run(&["unhold", "--queue", "https://sqs.eu-west-1.amazonaws.com/123456789012/hv-orders.fifo"]),
     ];
     insta::assert_snapshot!(told.join("\n"), @"
-    stderr: outbox: no queue `orders.fifo` is known: correct it, or add --in-advance if it does not exist yet
-    exit 1
+    queue orders.fifo is held by ann; no dispatcher has reported its queues yet, so check the spelling
+    exit 0
     stderr: outbox: no queue `hv-orders` is known: use `hv-orders.fifo`, or add --in-advance if it does not exist yet
     exit 1
     stderr: outbox: no aggregate type `Order` is known: use `order`, or add --in-advance if it does not exist yet

@@ -4,10 +4,13 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output};
 
+use ordered_outbox::Store;
+use ordered_outbox::store::Login;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection as _, Executor as _, PgConnection, Row as _};
 use tokio::net::TcpStream;
 
+use crate::outbox::{Outbox, TempFile};
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, eventually, rows, seed};
 
@@ -37,6 +40,10 @@ fn is_installed() -> bool {
 impl PgBouncer {
     /// In front of this database, as installed but for the mode, with as many connections to it.
     async fn start(database: &Database, mode: &str, connections: u32) -> Self {
+        Self::with_settings(database, mode, connections, "").await
+    }
+
+    async fn with_settings(database: &Database, mode: &str, connections: u32, extra: &str) -> Self {
         let (user, server) = database.url().strip_prefix("postgres://").unwrap().split_once('@').unwrap();
         let (user, password) = user.split_once(':').unwrap();
         let (address, name) = server.split_once('/').unwrap();
@@ -45,7 +52,7 @@ impl PgBouncer {
         let settings = format!(
             "[databases]\n{name} = host={host} port={port} user={user} password={password}\n\
              [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {own_port}\nunix_socket_dir =\nauth_type = any\n\
-             pool_mode = {mode}\ndefault_pool_size = {connections}\n"
+             pool_mode = {mode}\ndefault_pool_size = {connections}\n{extra}\n"
         );
         let path = std::env::temp_dir().join(format!("outbox-pgbouncer-{own_port}.ini"));
         std::fs::write(&path, settings).unwrap();
@@ -59,6 +66,30 @@ impl PgBouncer {
         eventually("it answers", || async { TcpStream::connect(("127.0.0.1", own_port)).await.is_ok() }).await;
         std::fs::remove_file(&path).unwrap();
         bouncer
+    }
+
+    /// Clients in open transactions, each on its own server connection.
+    async fn occupy(&self, connections: u32) -> Vec<PgConnection> {
+        let options = self.url.parse::<PgConnectOptions>().unwrap().extra_float_digits(None);
+        let mut clients = Vec::new();
+        for _ in 0..connections {
+            let mut client = PgConnection::connect_with(&options).await.unwrap();
+            client.execute("BEGIN").await.unwrap();
+            clients.push(client);
+        }
+        clients
+    }
+
+    /// Opens all server connections. PgBouncer itself manages the excluded settings.
+    async fn assert_no_session_state(&self, connections: u32) {
+        let state = "SELECT name FROM pg_settings \
+                     WHERE source = 'session' AND name NOT IN ('application_name', 'DateStyle', 'TimeZone') \
+                     UNION ALL SELECT name FROM pg_prepared_statements";
+        for mut client in self.occupy(connections).await {
+            let left: Vec<String> = client.fetch_all(state).await.unwrap().iter().map(|row| row.get(0)).collect();
+            assert!(left.is_empty(), "{left:?}");
+            client.execute("COMMIT").await.unwrap();
+        }
     }
 
     fn outbox(&self, args: &[&str], queue: &Queue) -> Output {
@@ -164,5 +195,71 @@ async fn check_finds_drift_and_failing_statements_through_a_pooler() {
         database.store().await.pool().execute(changes).await.unwrap();
         let report = String::from_utf8(bouncer.outbox(&["check"], &queue).stdout).unwrap();
         assert!(report.contains("REPLICA IDENTITY DEFAULT") && report.contains("row of outbox_sample"), "{report}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_round_robin_pooler_keeps_no_session_state() {
+    if !is_installed() {
+        return;
+    }
+    let database = Database::new().await;
+    for connections in [2, 3, 4] {
+        let bouncer = PgBouncer::with_settings(&database, "transaction", connections, "server_round_robin = 1").await;
+        bouncer.assert_no_session_state(connections).await;
+        for (args, code) in [(&["run", "--drain", "--to=stdout"][..], 0), (&["status"], 0), (&["migrate"], 1)] {
+            let ran = Outbox::new().env("DATABASE_URL", &bouncer.url).run(args);
+            assert_eq!(ran.code, code, "{ran}");
+        }
+        bouncer.assert_no_session_state(connections).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_library_starts_no_session_through_a_pooler() {
+    if !is_installed() {
+        return;
+    }
+    let database = Database::unmigrated(Postgres::Latest).await;
+    let bouncer = PgBouncer::start(&database, "transaction", 1).await;
+    let store = Store::connect(&bouncer.url, 1).await.unwrap();
+    assert!(store.migrate().await.unwrap_err().to_string().contains("connect directly"));
+    database.store().await.migrate().await.unwrap();
+    store.migrate().await.unwrap();
+    assert!(store.listen().await.is_err() && store.guard_inserts().await.is_err());
+    bouncer.assert_no_session_state(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_use_the_selected_schema_through_a_pooler() {
+    if !is_installed() {
+        return;
+    }
+    let database = Database::unmigrated(Postgres::Latest).await;
+    assert_eq!(Outbox::on(&database).run(&["migrate", "--schema=messages"]).code, 0);
+    let bouncer = PgBouncer::start(&database, "transaction", 1).await;
+    let enqueue = ["enqueue", "--aggregate-type=order", "--aggregate-id=a", "--event-type=e", "--payload=1"];
+    for args in [&enqueue[..], &["status"], &["verify"], &["gates"]] {
+        let ran = Outbox::new().env("DATABASE_URL", &bouncer.url).env("OUTBOX_SCHEMA", "messages").run(args);
+        assert_eq!(ran.code, 0, "{args:?}: {ran}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn credentials_that_pgbouncer_rejects_are_reread() {
+    if !is_installed() {
+        return;
+    }
+    let (database, users) = (Database::new().await, TempFile::new("\"outbox\" \"current\"\n"));
+    for method in ["md5", "scram-sha-256"] {
+        let settings = format!("auth_type = {method}\nauth_file = {}", users.path());
+        let bouncer = PgBouncer::with_settings(&database, "transaction", 1, &settings).await;
+        for (user, password) in [("outbox", "rotated"), ("rotated", "current")] {
+            let url = bouncer.url.replace('@', ":current@");
+            let store = Store::log_in_by(Login::new(move || Ok(url.clone())), 1).await.unwrap();
+            let stale = (*store.pool().connect_options()).clone().username(user).password(password);
+            store.pool().set_connect_options(stale);
+            store.check_schema().await.unwrap();
+        }
     }
 }

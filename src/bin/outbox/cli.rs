@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use clap::builder::EnumValueParser;
 use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
@@ -11,7 +12,7 @@ use crate::commands::{
     retry, run, show, skip, source, unhold, verify,
 };
 use crate::options::database::DatabaseArgs;
-use crate::options::values::bare;
+use crate::options::values::{Bare, bare};
 use crate::output::log_format::LogFormat;
 
 /// Below the help of every subcommand.
@@ -51,6 +52,7 @@ pub(crate) struct Global {
         env = "OUTBOX_LOG_FORMAT",
         hide_env_values = true,
         value_name = "FORMAT",
+        value_parser = Bare(EnumValueParser::<LogFormat>::new()),
         ignore_case = true
     )]
     pub(crate) log_format: Option<LogFormat>,

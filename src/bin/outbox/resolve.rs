@@ -32,8 +32,7 @@ pub(crate) async fn execute(
     output: Output,
 ) -> anyhow::Result<()> {
     let Target { id, filter, bulk } = target;
-    let filter = filter.filter();
-    if id.is_none() && filter == GateFilter::default() {
+    if id.is_none() && filter.is_empty() {
         let sentence = "no messages selected: pass a message id, or select gates with --aggregate, --aggregate-type, \
                         --event-type, --fingerprint or --older-than";
         return Err(BadUsage::new(sentence).into());
@@ -47,7 +46,7 @@ pub(crate) async fn execute(
             })
         }
         Some(id) => one(action, &store, id, wait, output).await,
-        None => many(action, &store, &filter, &bulk, output).await,
+        None => many(action, &store, &filter.filter(&store).await?, &bulk, output).await,
     }
 }
 
@@ -131,6 +130,7 @@ async fn many(
     output.write(&report, || report.text(action.resolution()))?;
     match matched - report.resolved.len() {
         0 => Ok(()),
+        left if bulk.dry_run => bail!("{left} of {} would not be {verb}: see above", messages(matched as u64)),
         left => bail!("{left} of {} {} not {verb}: see above", messages(matched as u64), were(left)),
     }
 }

@@ -82,6 +82,9 @@ pub(super) fn check_region(
     url: &str,
     queue: &QueueUrl,
 ) -> Result<String, SqsError> {
+    if !has_endpoint && queue.has_invalid_port() {
+        return Err(SqsError::MalformedUrl { url: shown(url), problem: "has an invalid port" });
+    }
     let configured = configured.ok_or(SqsError::NoRegion)?.to_owned();
     match queue.region() {
         Some(actual) if actual == configured => Ok(configured),
@@ -117,5 +120,12 @@ mod tests {
         assert_eq!(check(here, false, url), Err(SqsError::RegionUnknown(url.into())));
         assert_eq!(check(here, true, url), Ok("eu-west-1".into()));
         assert_eq!(check(here, false, "http://127.0.0.1:4566/000000000000/q.fifo"), Ok("eu-west-1".into()));
+    }
+
+    #[test]
+    fn an_invalid_port_matters_only_without_an_endpoint() {
+        let (here, url) = (Some("eu-west-1"), "http://sqs:port/1/q.fifo");
+        assert!(check(here, true, url).is_ok());
+        assert!(matches!(check(here, false, url), Err(SqsError::MalformedUrl { .. })));
     }
 }

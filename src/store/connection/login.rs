@@ -11,8 +11,10 @@ use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use tokio::time::Instant;
 use tracing::subscriber::NoSubscriber;
 
+use super::schema::SchemaChoice;
 use super::url;
 use crate::store::StoreError;
+use crate::store::error::PROTOCOL_VIOLATION;
 
 /// The result of a URL or password callback. The error is displayed, so it must not contain a
 /// secret.
@@ -41,7 +43,7 @@ pub struct Login {
     url: Arc<Url>,
     password: Option<Arc<Password>>,
     pub(in crate::store) is_pooled: bool,
-    pub(in crate::store) schema: Option<String>,
+    pub(super) schema: SchemaChoice,
 }
 
 /// Omits the URL and password.
@@ -63,7 +65,7 @@ impl Login {
 
     /// Calls `url` on connect, and again whenever the server rejects the credentials.
     pub fn new(url: impl Fn() -> Said<String> + Send + Sync + 'static) -> Self {
-        Self { url: Arc::new(url), password: None, is_pooled: false, schema: None }
+        Self { url: Arc::new(url), password: None, is_pooled: false, schema: SchemaChoice::default() }
     }
 
     /// Uses a short-lived password, such as an RDS IAM token. It is refreshed after 10 minutes and
@@ -84,15 +86,31 @@ impl Login {
 
     /// Uses the outbox in this schema. Takes precedence over the URL and the role's `search_path`.
     #[must_use]
-    pub fn in_schema(self, schema: impl Into<String>) -> Self {
-        Self { schema: Some(schema.into()), ..self }
+    pub fn in_schema(mut self, schema: impl Into<String>) -> Self {
+        self.schema.explicit = Some(schema.into());
+        self
     }
 
-    /// The connection options and the configured schema.
+    /// Uses this schema instead of any other, if it already contains an outbox or a consumer.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn preferring_schema(mut self, schema: impl Into<String>) -> Self {
+        self.schema.preferred = Some(schema.into());
+        self
+    }
+
+    /// Uses the URL's schema even if the database's only outbox is in another one.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn without_schema_fallback(mut self) -> Self {
+        self.schema.is_strict = true;
+        self
+    }
+
+    /// The connection options and the URL's schema.
     pub(in crate::store) async fn options(&self) -> Result<(PgConnectOptions, Option<String>), StoreError> {
         let unknown = |source| StoreError::Connect { target: "?".into(), source: sqlx::Error::Configuration(source) };
         let (options, schema) = url::read(&(self.url)().map_err(unknown)?)?;
-        let schema = self.schema.clone().or(schema);
         // Poolers reject extra_float_digits as a startup parameter, and no query needs it.
         let options = options.application_name("outbox").extra_float_digits(None);
         let Some(password) = &self.password else { return Ok((options, schema)) };
@@ -137,7 +155,12 @@ impl Renewal {
     }
 }
 
-/// Whether authentication failed (SQLSTATE class 28).
+/// Whether authentication failed. PostgreSQL reports SQLSTATE class 28. PgBouncer has one SQLSTATE
+/// for all its errors, so only the message identifies these.
 pub(in crate::store) fn is_refused(error: &sqlx::Error) -> bool {
-    error.as_database_error().and_then(sqlx::error::DatabaseError::code).is_some_and(|code| code.starts_with("28"))
+    let Some(error) = error.as_database_error() else { return false };
+    let code = error.code().unwrap_or_default();
+    let is_about_credentials =
+        ["auth", "login", "password", "no such user"].iter().any(|word| error.message().contains(word));
+    code.starts_with("28") || code == PROTOCOL_VIOLATION && is_about_credentials
 }

@@ -66,7 +66,11 @@ impl Store {
         let opening = async {
             let (options, schema) = login.options().await?;
             let is_pooled = probe(&options).await? || login.is_pooled;
-            Ok(Self::open(login, options, schema.as_deref(), max_connections, is_pooled))
+            // Pools connect lazily, so this one costs nothing unless it is queried.
+            let catalog = Self::open(login.clone(), options.clone(), None, 1, is_pooled).with_query_timeout();
+            let schema = login.schema.select(schema, &catalog).await;
+            catalog.close().await;
+            Ok(Self::open(login, options, schema?.as_deref(), max_connections, is_pooled))
         };
         Box::pin(opening).await
     }
@@ -142,6 +146,13 @@ impl Store {
             }
             opened => opened,
         }
+    }
+
+    /// Whether a session setting would leak to other clients. A pooler that was only assumed may
+    /// not exist.
+    pub(in crate::store) async fn shares_backends(&self) -> Result<bool, sqlx::Error> {
+        let options = self.pool.connect_options();
+        Ok(self.is_pooled && Box::pin(with_timeout(ACQUIRE_TIMEOUT, pooler::detect(&options))).await?)
     }
 
     /// A connection of the pool.

@@ -1,8 +1,12 @@
 //! Parses the database URL without ever printing a part that may be secret.
 
-use sqlx::ConnectOptions as _;
-use sqlx::postgres::PgConnectOptions;
-use url::{Position, Url};
+use std::fs::File;
+use std::io::{self, Read as _, Seek as _};
+use std::net::IpAddr;
+use std::path::Path;
+
+use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use url::form_urlencoded;
 
 use crate::store::StoreError;
 
@@ -28,40 +32,94 @@ const KNOWN: [&str; 17] = [
     "statement-cache-capacity",
 ];
 
+/// The limit for a certificate or key file. The driver would read any amount.
+const MAX_PEM_BYTES: u64 = 8 << 20;
+
 /// Returns the connection options and the `schema` parameter, a convention from Prisma.
+///
+/// The driver parses what is left after filtering. A URL parser cannot do the filtering: it rejects
+/// libpq's empty host, and ends the query at a `#` in the value of another tool's parameter.
 pub(in crate::store) fn read(url: &str) -> Result<(PgConnectOptions, Option<String>), StoreError> {
-    let url = Url::parse(url).map_err(|_| StoreError::Url)?;
-    let is_postgres = matches!(url.scheme(), "postgres" | "postgresql") && url.has_authority();
+    let (protocol, rest) = url.trim().split_once("://").ok_or(StoreError::Url)?;
+    let (authority, rest) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
     // An @ after the host means that an unescaped character in the password ended the authority
     // early. The rest of the password would show up in errors as a port, database or parameter.
-    let splits_password = url[Position::BeforePath..].contains('@');
-    // Parameters after an unescaped #, such as sslmode, would be silently ignored.
-    let hides_parameters = url.fragment().is_some_and(|fragment| fragment.contains('='));
-    if !is_postgres || splits_password || hides_parameters {
+    if !matches!(&*protocol.to_ascii_lowercase(), "postgres" | "postgresql") || rest.contains('@') {
         return Err(StoreError::Url);
     }
-    let (mut for_driver, mut schema) = (url.clone(), None);
-    for_driver.set_query(None);
-    for (name, value) in url.query_pairs() {
+    let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (authority, mut parameters) = without_empty_host(authority);
+    let (mut schema, mut is_in_fragment) = (None, path.contains('#'));
+    for parameter in query.split('&') {
+        let Some((name, value)) = form_urlencoded::parse(before_hash(parameter).as_bytes()).next() else { continue };
+        let is_known = KNOWN.contains(&&*name) || name.starts_with("options");
+        let is_tls = name.to_ascii_lowercase().starts_with("ssl");
         if name == "schema" {
             schema = Some(value.into_owned()).filter(|schema| !schema.is_empty());
-        } else if KNOWN.contains(&&*name) || name.starts_with("options") {
-            for_driver.query_pairs_mut().append_pair(&name, &value);
-        } else if name.to_ascii_lowercase().starts_with("ssl") {
+        } else if is_known && !is_in_fragment {
+            if !is_valid(&name, &value) {
+                return Err(StoreError::UrlProtection(name.into_owned()));
+            }
+            parameters.push(before_hash(parameter).to_owned());
+            is_in_fragment = parameter.contains('#');
+        } else if is_tls && !is_known {
             // A misspelled sslmode must not result in an unencrypted connection.
             return Err(StoreError::UrlProtection(name.escape_debug().to_string()));
+        } else if is_tls && !matches!(&*value, "disable" | "allow" | "prefer") {
+            return Err(StoreError::UrlProtection("#".to_owned()));
+        } else if is_known {
+            tracing::warn!(parameter = &*name, "ignoring a parameter after a # in the database URL");
         } else {
             tracing::warn!(parameter = &*name, "ignoring an unknown parameter in the database URL");
         }
     }
-    let options = PgConnectOptions::from_url(&for_driver).map_err(|_| StoreError::Url)?;
-    Ok((options, schema))
+    let for_driver = format!("postgres://{authority}{}?{}", before_hash(path), parameters.join("&"));
+    Ok((for_driver.parse().map_err(|_| StoreError::Url)?, schema))
 }
 
-/// `user@host:port/database`, without the password.
+fn before_hash(text: &str) -> &str {
+    text.split_once('#').map_or(text, |(before, _)| before)
+}
+
+/// libpq allows a user, password and port without a host. The driver needs them as parameters.
+fn without_empty_host(authority: &str) -> (&str, Vec<String>) {
+    let (credentials, address) = authority.rsplit_once('@').unwrap_or(("", authority));
+    let ("", port) = address.split_once(':').unwrap_or((address, "")) else { return (authority, Vec::new()) };
+    let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
+    let given =
+        [("user", user), ("password", password), ("port", port)].into_iter().filter(|(_, value)| !value.is_empty());
+    ("", given.map(|(name, value)| format!("{name}={}", value.replace('+', "%2B").replace('&', "%26"))).collect())
+}
+
+/// The driver's own errors do not name the parameter, and may quote its value.
+fn is_valid(name: &str, value: &str) -> bool {
+    match name {
+        "sslmode" | "ssl-mode" => value.parse::<PgSslMode>().is_ok(),
+        "port" => value.parse::<u16>().is_ok(),
+        "hostaddr" => value.parse::<IpAddr>().is_ok(),
+        "statement-cache-capacity" => value.parse::<usize>().is_ok(),
+        // The driver reports a file that cannot be read.
+        _ if name.starts_with("ssl") => !is_too_large(value).unwrap_or(false),
+        _ => true,
+    }
+}
+
+fn is_too_large(path: &str) -> io::Result<bool> {
+    let mut file = File::open(path)?;
+    // Fails for a pipe, whose contents must be left to the driver.
+    file.seek(io::SeekFrom::Start(MAX_PEM_BYTES))?;
+    Ok(file.read(&mut [0])? > 0)
+}
+
+/// `user@host:port/database` or `user@[socket]/database`, without the password.
 pub(in crate::store) fn target(options: &PgConnectOptions) -> String {
     let (user, host, port) = (options.get_username(), options.get_host(), options.get_port());
-    format!("{user}@{host}:{port}/{}", options.get_database().unwrap_or(user))
+    let database = options.get_database().unwrap_or(user);
+    let directory = options.get_socket().map(AsRef::as_ref).or_else(|| host.starts_with('/').then(|| Path::new(host)));
+    match directory {
+        Some(directory) => format!("{user}@[{}/.s.PGSQL.{port}]/{database}", directory.display()),
+        None => format!("{user}@{host}:{port}/{database}"),
+    }
 }
 
 #[cfg(test)]
@@ -100,8 +158,36 @@ mod tests {
     }
 
     #[test]
-    fn parameters_after_a_hash_are_rejected() {
-        assert!(matches!(read("postgres://db/shop?tag=a#b&sslmode=require"), Err(StoreError::Url)));
+    fn a_hash_in_an_unknown_parameter_hides_nothing() {
+        let (options, schema) = read("postgres://db/shop?tag=a#b&sslmode=require&schema=app").unwrap();
+        assert!(matches!(options.get_ssl_mode(), PgSslMode::Require));
+        assert_eq!(schema.as_deref(), Some("app"));
+    }
+
+    #[test]
+    fn a_fragment_is_ignored() {
+        for end in ["#env=prod", "?sslmode=require#env=prod", "?port=1#&dbname=old", "#?sslmode=disable"] {
+            assert_eq!(target(&read(&format!("postgres://ann@db:1/shop{end}")).unwrap().0), "ann@db:1/shop");
+        }
+    }
+
+    #[test]
+    fn a_fragment_may_not_hide_tls() {
+        assert!(refused("postgres://db/shop?application_name=a#1&sslmode=require").contains("%23"));
+    }
+
+    #[test]
+    fn an_invalid_value_is_reported_by_its_parameter() {
+        for name in ["sslmode", "port", "hostaddr", "statement-cache-capacity"] {
+            let error = refused(&format!("postgres://db/shop?{name}=hunter2"));
+            assert!(error.contains(&format!("invalid value for `{name}`")) && !error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn credentials_and_a_port_need_no_host() {
+        let (options, _) = read("postgres://a+b&c%40:p@:6543/shop?host=/tmp").unwrap();
+        assert_eq!(target(&options), "a+b&c@@[/tmp/.s.PGSQL.6543]/shop");
     }
 
     #[test]

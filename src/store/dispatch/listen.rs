@@ -7,6 +7,7 @@ use sqlx::postgres::{PgListener, PgPoolOptions};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::store::connection::pool::ACQUIRE_TIMEOUT;
+use crate::store::connection::pooler::needs_session;
 use crate::store::{Session, Store, StoreError, failed};
 
 /// The channel that `sql/wake.sql` notifies.
@@ -42,12 +43,16 @@ pub struct Listener {
 impl Store {
     /// Listens from now on. The connection does not come from the pool, which has none to spare.
     ///
-    /// Nothing comes through a pooler in transaction mode: what is heard is for speed only.
-    ///
     /// # Errors
-    /// No connection could be opened, or the statement failed.
+    /// No connection could be opened, it goes through a pooler in transaction mode, or a statement
+    /// failed.
     #[doc(hidden)]
     pub async fn listen(&self) -> Result<Listener, StoreError> {
+        if self.shares_backends().await.map_err(failed("listen"))? {
+            return Err(failed("listen")(needs_session()));
+        }
+        let outbox = sqlx::query_file_scalar!("src/store/dispatch/sql/outbox_oid.sql").fetch_one(self.executor()).await;
+        let outbox = outbox.map_err(failed("listen"))?;
         let open = || {
             let options = (*self.pool.connect_options()).clone();
             let own =
@@ -58,6 +63,8 @@ impl Store {
         // the caller decides when: it has to search for what it did not hear
         listener.eager_reconnect(false);
         listener.execute(SILENCE).await.map_err(failed("listen"))?;
+        let listening = sqlx::query_file!("src/store/dispatch/sql/listening.sql", outbox);
+        listening.fetch_one(&mut listener).await.map_err(failed("listen"))?;
         listener.listen_all([ANSWERED, ENQUEUED]).await.map_err(failed("listen"))?;
         Ok(Listener { listener, spoke: Instant::now() })
     }

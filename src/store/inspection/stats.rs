@@ -65,6 +65,11 @@ impl Store {
         )
         .await
         .map_err(failed("start the status transaction"))?;
+        if let Some(schema) = &self.schema {
+            // Through a pooler, the session has no search_path.
+            let path = format!("SET LOCAL search_path = {}", crate::migrate::quoted(schema));
+            tx.execute(sqlx::AssertSqlSafe(path)).await.map_err(failed("start the status transaction"))?;
+        }
         let depth = sqlx::query_file_as!(StatusCount, "src/store/inspection/sql/stats_depth.sql")
             .fetch_all(self.within(&mut tx))
             .await

@@ -138,6 +138,22 @@ impl Store {
         Ok(head)
     }
 
+    /// Whether messages have exactly this aggregate id or type. A route for it does not count.
+    ///
+    /// # Errors
+    /// The statement failed.
+    #[doc(hidden)]
+    pub async fn has_messages(&self, kind: HoldKind, name: &str) -> Result<bool, StoreError> {
+        match kind {
+            HoldKind::Aggregate => Ok(self.known(kind, name).await?.iter().any(|known| known == name)),
+            HoldKind::AggregateType => sqlx::query_file_scalar!("src/store/operator/sql/aggregate_type_used.sql", name)
+                .fetch_one(self.executor())
+                .await
+                .map_err(failed("search for the aggregate type")),
+            HoldKind::Queue => Ok(false),
+        }
+    }
+
     /// Up to `limit` of what is held, aggregates first, then types, then queues, each by name; beginning after `after`.
     ///
     /// # Errors

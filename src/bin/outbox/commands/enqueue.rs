@@ -27,17 +27,17 @@ use written::Written;
 #[command(next_help_heading = "One message")]
 pub(crate) struct EnqueueArgs {
     /// Aggregate type, for example `order`; selects the queue or topic
-    #[arg(long, value_name = "NAME", value_parser = name, required_unless_present_any = ["stdin", "dash"])]
+    #[arg(long, value_name = "NAME", value_parser = name, required_unless_present_any = ["stdin", "file"])]
     aggregate_type: Option<String>,
     /// Ordering key and message group id, for example `order-42`; 1-128 ASCII letters, digits and
     /// punctuation
-    #[arg(long, value_name = "ID", value_parser = name, required_unless_present_any = ["stdin", "dash"])]
+    #[arg(long, value_name = "ID", value_parser = name, required_unless_present_any = ["stdin", "file"])]
     aggregate_id: Option<String>,
     /// Event type, for example `OrderPlaced`
-    #[arg(long, value_name = "NAME", value_parser = name, required_unless_present_any = ["stdin", "dash"])]
+    #[arg(long, value_name = "NAME", value_parser = name, required_unless_present_any = ["stdin", "file"])]
     event_type: Option<String>,
     /// Message body, as one JSON value
-    #[arg(long, value_name = "JSON", required_unless_present_any = ["stdin", "dash", "payload_file"])]
+    #[arg(long, value_name = "JSON", required_unless_present_any = ["stdin", "file", "payload_file"])]
     #[arg(allow_hyphen_values = true, conflicts_with = "payload_file")]
     payload: Option<String>,
     /// Read the body from this file; `-` is standard input
@@ -72,7 +72,7 @@ pub(crate) async fn execute(args: EnqueueArgs, database: &DatabaseArgs, output: 
 }
 
 async fn write_one(store: &Store, message: &NewMessage) -> anyhow::Result<MessageId> {
-    let mut tx = store.pool().begin().await.context("begin")?;
+    let mut tx = store.transaction().await.context("begin")?;
     // there is one message, so its place in the call is no news
     let id = ordered_outbox::enqueue(&mut tx, message).await.context("the message was not written")?;
     tx.commit().await.context("the message may have been written, check before retrying: commit")?;

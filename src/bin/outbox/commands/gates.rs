@@ -52,9 +52,9 @@ struct Groups {
 /// Prints a page of gates, or their groups.
 pub(crate) async fn execute(args: GatesArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let order = order(args.sort, args.after)?;
-    let filter = args.filter.filter();
-    let is_all = filter == GateFilter::default() && args.after.is_none();
     let store = database.open().await?;
+    let filter = args.filter.filter(&store).await?;
+    let is_all = filter == GateFilter::default() && args.after.is_none();
     let unrouted = if is_all { unrouted(&store).await? } else { String::new() };
     if args.by_fingerprint {
         let groups = Groups { groups: store.gate_groups(&filter).await? };

@@ -10,7 +10,7 @@ use crate::options::by::By;
 use crate::options::database::DatabaseArgs;
 use crate::options::held::What;
 use crate::options::values::not_blank;
-use crate::output::{Output, one_line};
+use crate::output::{Output, exact_name, one_line};
 
 /// What to hold, and why.
 #[derive(Args, Debug)]
@@ -30,9 +30,10 @@ pub(crate) struct HoldArgs {
 /// Places a hold.
 pub(crate) async fn execute(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let HoldArgs { what, in_advance, reason, by } = args;
-    let (target, by) = (what.target(), by.name());
-    let (kind, name) = (target.kind(), target.name());
     let store = database.open_to_write().await?;
+    let (target, by) = (what.target().resolve(&store).await?, by.name());
+    let (kind, name) = (target.kind(), target.name());
+    let is_unverified = kind == HoldKind::Queue && !in_advance && store.known(kind, name).await?.is_empty();
     if in_advance {
         target.hold_in_advance(&store, &by, &reason).await?;
     } else {
@@ -41,8 +42,10 @@ pub(crate) async fn execute(args: HoldArgs, database: &DatabaseArgs, output: Out
     // The hold is committed, so a failure of this query is not an error.
     let is_idle = kind == HoldKind::Aggregate && matches!(store.head(name).await, Ok(None));
     output.write(&json!({ "kind": kind, "name": name, "held": true, "held_by": by, "reason": reason }), || {
-        let held = format!("{kind} {} is held by {}", one_line(name), one_line(&by));
-        if is_idle {
+        let held = format!("{kind} {} is held by {}", exact_name(name), one_line(&by));
+        if is_unverified {
+            format!("{held}; no dispatcher has reported its queues yet, so check the spelling")
+        } else if is_idle {
             format!("{held}; it has no unsent messages")
         } else {
             format!("{held}: only messages already claimed will still be sent")

@@ -5,7 +5,7 @@ use ordered_outbox::store::Hold;
 use serde::Serialize;
 
 use crate::options::database::DatabaseArgs;
-use crate::output::{self, Output, age, one_line};
+use crate::output::{self, Output, age, exact_name, one_line};
 
 /// Rows read at a time.
 const PAGE: u32 = 1_000;
@@ -52,7 +52,7 @@ fn text(document: &Document, limit: u32) -> String {
     let rows = document.holds.iter().map(|hold| {
         [
             hold.kind.to_string(),
-            one_line(&hold.name),
+            exact_name(&hold.name),
             hold.waiting.map_or_else(|| "-".to_owned(), |waiting| waiting.to_string()),
             age(hold.age_seconds),
             one_line(&hold.held_by),

@@ -34,7 +34,11 @@ pub(crate) struct MigrateArgs {
 
 /// Applies what is missing, and repairs drift.
 pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
-    let store = database.open_unchecked().await?;
+    let store = if args.another || args.consumer {
+        database.open_to_install().await?
+    } else {
+        database.open_unchecked().await?
+    };
     if store.is_pooled() {
         anyhow::bail!(
             "the database URL points to a pooler in transaction mode, which cannot keep the migration \

@@ -5,7 +5,7 @@ use ordered_outbox::store::{HoldKind, InTrouble, RouteConflict, Stats, WaitsForR
 use serde::Serialize;
 
 use crate::options::database::DatabaseArgs;
-use crate::output::{self, Output, age, one_line};
+use crate::output::{self, Output, age, exact_name, one_line};
 
 #[derive(Serialize)]
 struct Document {
@@ -77,7 +77,7 @@ fn text(
 fn failures(troubles: &[InTrouble]) -> String {
     let rows = troubles.iter().map(|known| {
         [
-            format!("{} {}", known.kind, one_line(&known.name)),
+            format!("{} {}", known.kind, exact_name(&known.name)),
             age(known.age_seconds),
             one_line(&known.reported_by),
             known.trouble.clone(),
@@ -93,5 +93,5 @@ fn without_route(of: &WaitsForRoute) -> String {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
-    format!("waiting for a route for `{}`: {}{more}", one_line(&of.aggregate_type), first.join(", "))
+    format!("waiting for a route for `{}`: {}{more}", exact_name(&of.aggregate_type), first.join(", "))
 }

@@ -7,7 +7,7 @@ use crate::options::by::By;
 use crate::options::database::DatabaseArgs;
 use crate::options::held::What;
 use crate::options::values::not_blank;
-use crate::output::{Output, one_line};
+use crate::output::{Output, exact_name};
 
 /// What to release.
 #[derive(Args, Debug)]
@@ -28,6 +28,6 @@ pub(crate) async fn execute(args: UnholdArgs, database: &DatabaseArgs, output: O
     let store = database.open_to_write().await?;
     let (kind, name) = (target.kind(), target.unhold(&store, &by, reason.as_deref()).await?);
     output.write(&json!({ "kind": kind, "name": name, "held": false, "released_by": by }), || {
-        format!("{kind} {} is no longer held", one_line(name))
+        format!("{kind} {} is no longer held", exact_name(name))
     })
 }

@@ -71,7 +71,7 @@ pub(crate) fn usage(error: &clap::Error, command: &str) -> ExitCode {
 
 /// The option takes precedence over the variable, and the variable over `--json`.
 fn wanted_format(arguments: &[String], variable: &str) -> LogFormat {
-    let read = |name: &str| LogFormat::from_str(name.trim(), true).ok();
+    let read = |name: &str| LogFormat::from_str(name.trim().trim_matches(['"', '\'']).trim(), true).ok();
     let behind = arguments.iter().skip_while(|argument| *argument != "--log-format").nth(1);
     let option =
         arguments.iter().find_map(|argument| argument.strip_prefix("--log-format=")).or(behind.map(String::as_str));

@@ -12,6 +12,7 @@ use ordered_outbox::store::Login;
 use crate::errors::failure::BadUsage;
 use crate::errors::sentence::sentence;
 use crate::options::rds_iam;
+use crate::options::values::{bare, database_url};
 use crate::output::one_line;
 
 /// Enough for a command that does one thing at a time.
@@ -44,7 +45,7 @@ enum Auth {
 
 impl Auth {
     fn parse(text: &str) -> Result<Self, &'static str> {
-        match text {
+        match bare(text) {
             // a set but empty variable is how a compose file says "not set"
             "password" | "" => Ok(Self::Password),
             "rds-iam" => Ok(Self::RdsIam),
@@ -84,13 +85,20 @@ impl DatabaseArgs {
         Ok(Store::log_in_by(self.login()?, CONNECTIONS).await?)
     }
 
+    /// Like `open_unchecked`, but stays in the URL's schema even if the only outbox is elsewhere.
+    pub(crate) async fn open_to_install(&self) -> anyhow::Result<Store> {
+        Ok(Store::log_in_by(self.login()?.without_schema_fallback(), CONNECTIONS).await?)
+    }
+
     /// The credentials. Files are reread and tokens signed again when the server requires new ones.
     pub(crate) fn login(&self) -> anyhow::Result<Login> {
         self.url()?;
         let args = self.clone();
         let login = Login::new(move || args.url().map_err(|error| sentence(&error).into()));
-        let login = match self.schema.as_deref().filter(|schema| !schema.is_empty()) {
-            Some(schema) => login.in_schema(schema),
+        let login = match self.schema.as_deref().filter(|schema| !bare(schema).is_empty()) {
+            Some(schema) if schema == bare(schema) => login.in_schema(schema),
+            // Version 0.2.0 kept whitespace and quotes in the name of the schema that it created.
+            Some(schema) => login.in_schema(bare(schema)).preferring_schema(schema),
             None => login,
         };
         Ok(match self.database_auth {
@@ -106,10 +114,12 @@ impl DatabaseArgs {
     fn url(&self) -> anyhow::Result<String> {
         // a set but empty variable is how a compose file says "not set"
         if let Some(path) = self.database_url_file.as_ref().filter(|path| !path.is_empty()) {
-            return super::url_file::read(Path::new(path));
+            let verbatim = Path::new(path);
+            let stripped = path.to_str().filter(|_| !verbatim.exists()).map(bare);
+            return super::url_file::read(stripped.map_or(verbatim, Path::new));
         }
         match std::env::var("DATABASE_URL") {
-            Ok(url) if !url.is_empty() => Ok(url),
+            Ok(url) if !database_url(&url).is_empty() => Ok(database_url(&url).to_owned()),
             Err(std::env::VarError::NotUnicode(_)) => {
                 Err(BadUsage::new("DATABASE_URL is not UTF-8: set it again").into())
             }

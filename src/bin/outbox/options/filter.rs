@@ -1,9 +1,10 @@
 //! Which gates, by what they have in common.
 
 use clap::Args;
-use ordered_outbox::store::GateFilter;
+use ordered_outbox::store::{GateFilter, GateOrder, HoldKind};
+use ordered_outbox::{Store, StoreError};
 
-use crate::options::values::{Span, name};
+use crate::options::values::{Span, bare, name};
 
 const FILTERS: &str = "Filters";
 
@@ -11,13 +12,13 @@ const FILTERS: &str = "Filters";
 #[derive(Args, Debug, Default)]
 pub(crate) struct FilterArgs {
     /// The gate of this aggregate
-    #[arg(long, help_heading = FILTERS, value_name = "ID", value_parser = name)]
+    #[arg(long, help_heading = FILTERS, value_name = "ID", value_parser = verbatim_name)]
     aggregate: Option<String>,
     /// Gates of this aggregate type
-    #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = name)]
+    #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = verbatim_name)]
     aggregate_type: Option<String>,
     /// Gates whose dead message is of this event type
-    #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = name)]
+    #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = verbatim_name)]
     event_type: Option<String>,
     /// Gates with this error fingerprint (the error without ids, numbers and quoted strings): its text,
     /// or the hex key from `outbox gates`
@@ -28,14 +29,38 @@ pub(crate) struct FilterArgs {
     older_than: Option<Span>,
 }
 
+fn verbatim_name(text: &str) -> Result<String, String> {
+    name(text).map(|_| text.to_owned())
+}
+
 impl FilterArgs {
-    pub(crate) fn filter(self) -> GateFilter {
-        GateFilter {
-            aggregate: self.aggregate,
-            aggregate_type: self.aggregate_type,
-            event_type: self.event_type,
-            fingerprint: self.fingerprint,
-            older_than: self.older_than.map(|span| span.0),
+    /// Whether no filter is given.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.read(bare) == GateFilter::default()
+    }
+
+    /// Names lose surrounding whitespace and quotes, unless they exist exactly as typed.
+    pub(crate) async fn filter(&self, store: &Store) -> Result<GateFilter, StoreError> {
+        let (verbatim, mut filter) = (self.read(|name| name), self.read(bare));
+        for (kind, typed, name) in [
+            (HoldKind::Aggregate, verbatim.aggregate, &mut filter.aggregate),
+            (HoldKind::AggregateType, verbatim.aggregate_type, &mut filter.aggregate_type),
+        ] {
+            if typed != *name && store.has_messages(kind, typed.as_deref().unwrap_or_default()).await? {
+                *name = typed;
+            }
         }
+        // A gate may be older than the messages that were searched above.
+        let typed = self.read(|name| name);
+        let by_names = GateFilter { fingerprint: None, older_than: None, ..typed.clone() };
+        let is_gated = typed != filter && !store.gates(&by_names, GateOrder::OLDEST, 1).await?.is_empty();
+        Ok(if is_gated { typed } else { filter })
+    }
+
+    fn read(&self, spelling: fn(&str) -> &str) -> GateFilter {
+        let [aggregate, aggregate_type, event_type] = [&self.aggregate, &self.aggregate_type, &self.event_type]
+            .map(|name| name.as_deref().map(spelling).map(str::to_owned));
+        let (fingerprint, older_than) = (self.fingerprint.clone(), self.older_than.map(|span| span.0));
+        GateFilter { aggregate, aggregate_type, event_type, fingerprint, older_than }
     }
 }

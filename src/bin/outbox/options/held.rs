@@ -4,7 +4,7 @@ use clap::{ArgGroup, Args};
 use ordered_outbox::operator::HoldTarget;
 use ordered_outbox::store::HoldKind;
 
-use crate::options::values::name;
+use crate::options::values::{name, not_blank};
 
 /// What is held or released.
 #[derive(Args, Debug)]
@@ -22,7 +22,10 @@ pub(crate) struct What {
 }
 
 fn parser(kind: HoldKind) -> impl Fn(&str) -> Result<HoldTarget, String> + Clone {
-    move |text| HoldTarget::new(kind, &name(text)?).map_err(|error| error.to_string())
+    move |text| {
+        let name = name(text).or_else(|_| not_blank(text))?;
+        HoldTarget::new(kind, &name).map(|target| target.typed_as(text)).map_err(|error| error.to_string())
+    }
 }
 
 impl What {

@@ -16,9 +16,12 @@ pub(crate) fn read_payload(path: &Path) -> anyhow::Result<String> {
     read("payload", path)
 }
 
-/// Headers out of a file, not yet checked; `-` is standard input.
+/// Headers from a file, checked only for JSON syntax; `-` is standard input.
 pub(crate) fn read_headers(path: &Path) -> anyhow::Result<String> {
-    read("headers", path)
+    let headers = read("headers", path)?;
+    serde_json::from_str::<serde::de::IgnoredAny>(&headers)
+        .map_err(|error| anyhow!(r#"the headers are not JSON ({error}): expected {{"NAME": "VALUE"}}"#))?;
+    Ok(headers)
 }
 
 fn read(what: &str, path: &Path) -> anyhow::Result<String> {

@@ -2,12 +2,14 @@
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::anyhow;
+use anyhow::{Context as _, anyhow, bail};
 use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{SignableBody, SignableRequest, SignatureLocation, SigningSettings, sign};
 use aws_sigv4::sign::v4::SigningParams;
-use ordered_outbox::publisher::sqs::{SqsError, identity};
+use ordered_outbox::publisher::sqs::identity;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::options::values::bare;
 
 /// Token lifetime. RDS checks it only when a connection is opened.
 const VALID: Duration = Duration::from_mins(15);
@@ -19,20 +21,38 @@ pub(crate) async fn token(host: &str, port: u16, user: &str) -> anyhow::Result<S
     // RDS endpoint names are lowercase.
     let host = host.to_ascii_lowercase();
     let (credentials, configured) = identity().await?;
-    let region = region(&host).map(str::to_owned).or(configured).ok_or(SqsError::NoRegion)?;
+    let explicit = std::env::var("OUTBOX_DATABASE_REGION").unwrap_or_default();
+    let region = signing_region(&host, &explicit, configured.as_deref())?;
     #[expect(clippy::disallowed_methods, reason = "AWS compares it with its own clock")]
     let now = SystemTime::now();
-    signed(credentials, &region, now, &host, port, user)
+    signed(credentials, region, now, &host, port, user)
 }
 
-/// The region in the name of an endpoint: `NAME.ID.REGION.rds.amazonaws.com`, or `NAME.ID.rds.REGION.amazonaws.com.cn`.
+/// The endpoint of an Aurora Global Database names no region. Its tokens must be signed for that of
+/// the primary cluster, which may differ from the configured region, that of the queues.
+fn signing_region<'a>(host: &'a str, explicit: &'a str, configured: Option<&'a str>) -> anyhow::Result<&'a str> {
+    let explicit = Some(bare(explicit)).filter(|region| !region.is_empty());
+    if explicit.is_some_and(|region| !is_region(region)) {
+        bail!("OUTBOX_DATABASE_REGION is not a region: use a name such as eu-west-1");
+    }
+    let region = region(host).or(explicit).or(configured);
+    region.context("the database host names no AWS region: set OUTBOX_DATABASE_REGION or AWS_REGION")
+}
+
+/// The region in `NAME.ID.REGION.rds.amazonaws.com` or `NAME.ID.rds.REGION.amazonaws.com.cn`.
 fn region(host: &str) -> Option<&str> {
-    let name = host.strip_suffix(".amazonaws.com").or_else(|| host.strip_suffix(".amazonaws.com.cn"))?;
+    let (name, _top_level) = host.rsplit_once(".amazonaws.")?;
     let mut labels = name.rsplit('.');
     match (labels.next()?, labels.next()?) {
-        ("rds", region) | (region, "rds") => Some(region),
+        ("rds", region) | (region, "rds") if is_region(region) => Some(region),
         _ => None,
     }
+}
+
+fn is_region(text: &str) -> bool {
+    text.rsplit_once('-').is_some_and(|(words, number)| {
+        number.parse::<u8>().is_ok() && words.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-')
+    })
 }
 
 fn signed(
@@ -73,6 +93,8 @@ mod tests {
     use super::*;
 
     const HOST: &str = "orders.abcdefghijkl.eu-west-1.rds.amazonaws.com";
+
+    const GLOBAL: &str = "orders.global-abcdefghijkl.global.rds.amazonaws.com";
 
     /// With the parameters in the order of their names, which differs between signers and means nothing.
     fn sorted(token: &str) -> Vec<&str> {
@@ -134,6 +156,11 @@ mod tests {
             (HOST, Some("eu-west-1")),
             ("pool.proxy-abcdefghijkl.us-gov-west-1.rds.amazonaws.com", Some("us-gov-west-1")),
             ("orders.abcdefghijkl.rds.cn-north-1.amazonaws.com.cn", Some("cn-north-1")),
+            ("orders.abcdefghijkl.cn-north-1.rds.amazonaws.com.cn", Some("cn-north-1")),
+            ("orders.cluster-abcdefghijkl.us-east-2.rds.amazonaws.com.", Some("us-east-2")),
+            ("my-db-1.shardgrp-abcdefghijkl.us-east-2.rds.amazonaws.com", Some("us-east-2")),
+            (GLOBAL, None),
+            ("my-db-1.rds.example.com", None),
             ("orders.example.com", None),
             ("10.0.0.7", None),
         ] {
@@ -149,5 +176,14 @@ mod tests {
             error.to_string(),
             "database host \"/run/postgresql\" cannot be signed for RDS: use the endpoint hostname that RDS shows"
         );
+    }
+
+    #[test]
+    fn a_global_endpoint_is_signed_for_a_real_region() {
+        let queues = Some("us-east-1");
+        assert_eq!(signing_region(GLOBAL, "", queues).unwrap(), "us-east-1");
+        assert_eq!(signing_region(GLOBAL, "'us-west-2'", queues).unwrap(), "us-west-2");
+        assert_eq!(signing_region(HOST, "us-west-2", queues).unwrap(), "eu-west-1");
+        assert!(signing_region(GLOBAL, "", None).is_err() && signing_region(GLOBAL, "global", queues).is_err());
     }
 }

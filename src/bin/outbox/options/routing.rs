@@ -7,7 +7,7 @@ use clap::Args;
 use ordered_outbox::publisher::sqs::Routes;
 
 use crate::errors::failure::BadUsage;
-use crate::options::values::bare;
+use crate::options::values::{bare, unquoted};
 
 /// Which queue or topic a message goes to.
 #[derive(Args, Debug)]
@@ -69,7 +69,7 @@ impl RoutingArgs {
         }
         match (queue_url, routes.is_empty()) {
             (Some(url), true) => Ok(Routes::All(url)),
-            (None, false) => Ok(Routes::ByAggregateType(routes)),
+            (None, false) => Ok(Routes::ByAggregateType(with_stripped_names(&routes))),
             (None, true) => Err(BadUsage::new(
                 "no destination is set: use --queue-url or --topic-arn for all messages, or --route per aggregate type",
             )),
@@ -79,6 +79,20 @@ impl RoutingArgs {
             )),
         }
     }
+}
+
+/// Whitespace and quotes around a name may be syntax, or part of an aggregate type. So a route also
+/// serves the name without them, unless that has its own route or two candidates.
+fn with_stripped_names(typed: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut routes = typed.clone();
+    for strip in [unquoted, bare] {
+        for (name, url) in typed {
+            if typed.iter().all(|(other, other_url)| other_url == url || strip(other) != strip(name)) {
+                routes.entry(strip(name).to_owned()).or_insert_with(|| url.clone());
+            }
+        }
+    }
+    routes
 }
 
 fn to(text: &str) -> Result<To, String> {
@@ -111,8 +125,7 @@ fn routes(text: &str) -> Result<Few, String> {
 
 fn route(text: &str) -> Result<(String, String), String> {
     let (aggregate_type, url) = bare(text).split_once('=').unwrap_or_default();
-    let (aggregate_type, url) = (bare(aggregate_type), bare(url));
-    if aggregate_type.is_empty() || url.is_empty() {
+    if bare(aggregate_type).is_empty() || bare(url).is_empty() {
         return Err(
             "expected AGGREGATE_TYPE=URL, for example order=https://sqs.eu-west-1.amazonaws.com/123/orders.fifo"
                 .to_owned(),
@@ -146,7 +159,7 @@ mod tests {
         let both = BTreeMap::from([("order".to_owned(), order.clone()), ("payment".to_owned(), payment)]);
         for list in [
             "\"order=https://sqs/1/orders.fifo,payment=https://sqs/1/payments.fifo\"",
-            "order = https://sqs/1/orders.fifo/ , payment=\"https://sqs/1/payments.fifo\"",
+            "order= https://sqs/1/orders.fifo/ , payment=\"https://sqs/1/payments.fifo\"",
             "'order=https://sqs/1/orders.fifo','payment=https://sqs/1/payments.fifo'",
         ] {
             assert_eq!(read(&["--route".to_owned(), list.to_owned()]), Routes::ByAggregateType(both.clone()), "{list}");
@@ -159,6 +172,20 @@ mod tests {
         for url in ["https://sqs/1/orders.fifo/", " \"https://sqs/1/orders.fifo\" "] {
             assert_eq!(read(&["--queue-url".to_owned(), url.to_owned()]), Routes::All(order.clone()), "{url}");
         }
+    }
+
+    #[test]
+    fn a_route_serves_its_name_as_typed_and_stripped() {
+        let routed = |list: &str| match read(&[format!("--route={}", list.replace('>', "=http://"))]) {
+            Routes::ByAggregateType(routes) => {
+                routes.iter().map(|(name, url)| format!("{name}>{}", &url[7..])).collect::<Vec<_>>()
+            }
+            Routes::All(_) => unreachable!(),
+        };
+        assert_eq!(routed("order >a"), ["order>a", "order >a"]);
+        assert_eq!(routed("' order '>a"), [" order >a", "' order '>a", "order>a"]);
+        assert_eq!(routed("'order'>a,order>b"), ["'order'>a", "order>b"]);
+        assert_eq!(routed("'order'>a,order >b"), ["'order'>a", "order >b"]);
     }
 
     proptest! {

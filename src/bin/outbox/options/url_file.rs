@@ -1,5 +1,7 @@
 //! The file that holds the URL of the database.
 
+use std::fs::File;
+use std::io::Read as _;
 use std::path::Path;
 
 use anyhow::Context as _;
@@ -7,13 +9,23 @@ use ordered_outbox::store::Login;
 
 use crate::errors::failure::BadUsage;
 use crate::options::text::decoded;
-use crate::options::values::bare;
+use crate::options::values::database_url;
+
+const MAX_BYTES: u64 = 1 << 20;
 
 /// The URL in this file. Errors name the file, and show nothing of what is in it.
 pub(crate) fn read(path: &Path) -> anyhow::Result<String> {
     let file = path.display();
-    let bytes =
-        std::fs::read(path).with_context(|| BadUsage::new(format!("cannot read the database URL from {file}")))?;
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|input| input.take(MAX_BYTES + 1).read_to_end(&mut bytes))
+        .with_context(|| BadUsage::new(format!("cannot read the database URL from {file}")))?;
+    if bytes.len() as u64 > MAX_BYTES {
+        let limit = MAX_BYTES >> 20;
+        return Err(
+            BadUsage::new(format!("{file} is longer than {limit} MiB: it must contain only the database URL")).into()
+        );
+    }
     let url = decoded(&bytes).and_then(|text| only_url(text).map_err(str::to_owned));
     let url = url.map_err(|reason| BadUsage::new(format!("{file} {reason}")))?;
     // its sentence is about the variable
@@ -32,7 +44,7 @@ fn only_url(text: &str) -> Result<&str, &'static str> {
     }
     let setting = line.strip_prefix("export ").unwrap_or(line).trim_start().strip_prefix("DATABASE_URL");
     let value = setting.and_then(|rest| rest.trim_start().strip_prefix('='));
-    match bare(value.unwrap_or(line)) {
+    match database_url(value.unwrap_or(line)) {
         "" => Err("is empty: write the database URL into it"),
         url => Ok(url),
     }
@@ -51,6 +63,8 @@ mod tests {
             format!(" {URL} \r\n\n"),
             format!("\"{URL}\"\n"),
             format!("DATABASE_URL={URL}\r\n"),
+            format!("DATABASE_URL={URL}  # staging"),
+            format!("DATABASE_URL='{URL}'\t#ann's, see ops@example.com"),
             format!("# of the shop\nexport DATABASE_URL = '{URL}'"),
         ] {
             assert_eq!(only_url(&text), Ok(URL), "{text:?}");

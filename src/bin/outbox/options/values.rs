@@ -1,10 +1,12 @@
 //! Values of options: durations, ids, names.
 
+use std::ffi::OsStr;
 use std::fmt;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
+use clap::builder::{PossibleValue, TypedValueParser};
 use ordered_outbox::MessageId;
 
 /// Longer than anything sensible, and far inside PostgreSQL's range of dates.
@@ -98,9 +100,46 @@ pub(crate) fn message_id(text: &str) -> Result<MessageId, String> {
 
 /// Strips surrounding whitespace and quotes. Unlike a shell, many env file readers keep quotes.
 pub(crate) fn bare(text: &str) -> &str {
+    unquoted(text).trim()
+}
+
+/// Like [`bare`], but keeps whitespace inside the quotes.
+pub(crate) fn unquoted(text: &str) -> &str {
     let text = text.trim();
     let between = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote).filter(|inner| !inner.contains(quote));
-    between('"').or_else(|| between('\'')).map_or(text, str::trim)
+    between('"').or_else(|| between('\'')).unwrap_or(text)
+}
+
+/// Applies [`bare`] before one of clap's own parsers.
+#[derive(Clone)]
+pub(crate) struct Bare<P>(pub(crate) P);
+
+impl<P: TypedValueParser> TypedValueParser for Bare<P> {
+    type Value = P::Value;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<P::Value, clap::Error> {
+        self.0.parse_ref(command, arg, value.to_str().map_or(value, |text| bare(text).as_ref()))
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        self.0.possible_values()
+    }
+}
+
+/// A database URL without surrounding whitespace and quotes, or a trailing ` # comment`.
+pub(crate) fn database_url(text: &str) -> &str {
+    let is_comment = |(url, rest): &(&str, &str)| {
+        let is_in_password = rest.contains('@') && !url.contains('@');
+        let has_parameters = rest.contains('&') && rest.contains('=');
+        url.ends_with(char::is_whitespace) && !is_in_password && !has_parameters
+    };
+    let comment = text.match_indices('#').map(|(at, _)| text.split_at(at)).find(is_comment);
+    bare(comment.map_or(text, |(url, _)| url))
 }
 
 /// A name, without surrounding whitespace and quotes.

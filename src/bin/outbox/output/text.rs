@@ -20,6 +20,11 @@ pub(crate) fn one_line(text: &str) -> String {
     line
 }
 
+/// Like [`one_line`], but points out surrounding whitespace, which makes it a different name.
+pub(crate) fn exact_name(name: &str) -> String {
+    if name == name.trim() { one_line(name) } else { one_line(&format!("{name:?} (with whitespace)")) }
+}
+
 /// Control characters, marks of direction, and what breaks a line or has no width. Joiners stay: emoji are made with them.
 fn is_obeyed(c: char) -> bool {
     c.is_control()

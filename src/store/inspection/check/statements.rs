@@ -34,7 +34,7 @@ impl Store {
 
         let (mut passed, mut causes, mut checks) = (0, Vec::new(), Vec::new());
         let mut tx = self.begin().await?;
-        tx.execute("SET LOCAL lock_timeout = '2s'; SAVEPOINT probe").await?;
+        tx.execute("SET LOCAL lock_timeout = '2s'; SET LOCAL outbox.dry_run = on; SAVEPOINT probe").await?;
         for Probe { name, sql, arguments, is_essential } in probes {
             let arguments = arguments.map_err(sqlx::Error::Encode)?.unwrap_or_default();
             let query = sqlx::query_with(AssertSqlSafe(sql), arguments).persistent(false);

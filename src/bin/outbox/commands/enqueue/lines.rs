@@ -102,7 +102,7 @@ impl<R: BufRead> Lines<R> {
     }
 
     fn unreadable(&self, error: &std::io::Error) -> LineError {
-        LineError { line: self.line + 1, reason: format!("standard input cannot be read: {error}") }
+        LineError { line: self.line + 1, reason: format!("the input cannot be read: {error}") }
     }
 }
 

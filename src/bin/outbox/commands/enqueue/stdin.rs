@@ -1,13 +1,16 @@
-//! `outbox enqueue --stdin`: JSON lines, one transaction a chunk.
+//! `outbox enqueue FILE` and `--stdin`: JSON lines, one transaction a chunk.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader};
+use std::path::PathBuf;
 
-use anyhow::anyhow;
+use anyhow::{Context as _, anyhow};
 use clap::Args;
 use ordered_outbox::{EnqueueError, MessageId, NewMessage, Store, enqueue_many};
 
 use super::lines::{Chunk, LineError, Lines};
 use super::written::Written;
+use crate::errors::failure::BadUsage;
 use crate::errors::sentence::sentence;
 use crate::options::database::DatabaseArgs;
 use crate::output::{Output, messages, progress};
@@ -25,10 +28,9 @@ pub(crate) struct StdinArgs {
     /// "ordered": BOOLEAN}`; the last three are optional
     #[arg(long, conflicts_with_all = ONE_MESSAGE)]
     stdin: bool,
-    /// Same as --stdin
-    #[arg(value_name = "-", value_parser = ["-"], hide_possible_values = true)]
-    #[arg(conflicts_with_all = ONE_MESSAGE)]
-    dash: Option<String>,
+    /// File with such lines; `-` is standard input
+    #[arg(value_name = "FILE", conflicts_with_all = ONE_MESSAGE)]
+    file: Option<PathBuf>,
     /// Maximum messages per transaction, 1 to 10000
     #[arg(long, value_name = "MESSAGES", default_value_t = 1_000)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
@@ -39,9 +41,22 @@ pub(crate) struct StdinArgs {
 }
 
 impl StdinArgs {
-    /// Whether messages come from standard input.
+    /// Whether messages come as JSON lines.
     pub(crate) const fn is_chosen(&self) -> bool {
-        self.stdin || self.dash.is_some()
+        self.stdin || self.file.is_some()
+    }
+
+    /// The input, and its name for errors.
+    fn open(&self) -> anyhow::Result<(Box<dyn BufRead>, String)> {
+        let Some(path) = self.file.as_ref().filter(|path| path.as_os_str() != "-") else {
+            return Ok((Box::new(io::stdin().lock()), "standard input".to_owned()));
+        };
+        if self.stdin {
+            return Err(BadUsage::new("a file and --stdin are both given: keep one of them").into());
+        }
+        let place = path.display().to_string();
+        let file = File::open(path).with_context(|| BadUsage::new(format!("cannot read messages from {place}")))?;
+        Ok((Box::new(BufReader::new(file)), place))
     }
 }
 
@@ -57,8 +72,9 @@ enum ChunkError {
 
 /// Writes every line; stops at the first one that is refused.
 pub(crate) async fn execute(args: &StdinArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let (input, place) = args.open()?;
     let store = database.open_to_write().await?;
-    let mut lines = Lines::new(io::stdin().lock(), args.skip_lines);
+    let mut lines = Lines::new(input, args.skip_lines);
     let progress = progress::counter("enqueued");
     let mut done = Written::default();
     let mut committed = args.skip_lines;
@@ -80,8 +96,8 @@ pub(crate) async fn execute(args: &StdinArgs, database: &DatabaseArgs, output: O
     result.map_err(|error| stopped(error, args.skip_lines, committed))?;
     if done.enqueued == 0 {
         return Err(match args.skip_lines {
-            0 => anyhow!("standard input contains no messages: write one JSON object per line"),
-            skipped => anyhow!("standard input contains no messages after line {skipped}: use a smaller --skip-lines"),
+            0 => anyhow!("{place} contains no messages: write one JSON object per line"),
+            skipped => anyhow!("{place} contains no messages after line {skipped}: use a smaller --skip-lines"),
         });
     }
     output.write(&done, || match (done.first_id, done.last_id) {
@@ -92,7 +108,7 @@ pub(crate) async fn execute(args: &StdinArgs, database: &DatabaseArgs, output: O
 
 async fn write(store: &Store, chunk: &Chunk) -> Result<Vec<MessageId>, ChunkError> {
     let failed = |error: anyhow::Error| ChunkError::Failed(error.context(format!("lines {}", chunk.range())));
-    let mut tx = store.pool().begin().await.map_err(|error| failed(error.into()))?;
+    let mut tx = store.transaction().await.map_err(|error| failed(error.into()))?;
     match enqueue_many(&mut tx, &chunk.messages).await {
         Ok(ids) => {
             tx.commit().await.map_err(|error| {
@@ -116,7 +132,7 @@ async fn write(store: &Store, chunk: &Chunk) -> Result<Vec<MessageId>, ChunkErro
 /// Finds the message that PostgreSQL rejects although it is valid JSON (a number with 200,000 digits,
 /// say). A multi-row insert does not identify it, so this inserts one at a time and rolls back.
 async fn culprit(store: &Store, messages: &[NewMessage]) -> Option<(usize, EnqueueError)> {
-    let mut tx = store.pool().begin().await.ok()?;
+    let mut tx = store.transaction().await.ok()?;
     for (index, message) in messages.iter().enumerate() {
         if let Err(error) = ordered_outbox::enqueue(&mut tx, message).await {
             return Some((index, error));

@@ -1,0 +1,13 @@
+-- Called by Store::log_in_by. The schemas that contain an outbox or a consumer's functions.
+-- Locks nothing.
+-- Zero rows: nothing is installed in this database.
+SELECT n.nspname::text AS "schema!", true AS "is_outbox!",
+       pg_table_is_visible(c.oid) AS "is_in_search_path!"
+FROM pg_class AS c
+JOIN pg_namespace AS n ON n.oid = c.relnamespace
+WHERE c.relname = 'outbox_migrations' AND c.relkind = 'r'
+UNION ALL
+SELECT n.nspname::text, false, pg_function_is_visible(p.oid)
+FROM pg_proc AS p
+JOIN pg_namespace AS n ON n.oid = p.pronamespace
+WHERE p.proname = 'outbox_consume'

@@ -1,0 +1,69 @@
+-- What each role may do: run by `outbox migrate --roles`, in one transaction, as the owner of the tables. By hand:
+--   psql --single-transaction --file=roles.sql
+-- Whatever these roles had before, they have exactly this afterwards. Repeat it after an upgrade.
+--
+-- A role that may UPDATE one column of a table may lock its rows; where nothing is to be changed, that column is one that
+-- does no harm.
+
+-- One at a time: catalog rows that two change at once are an error.
+LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
+
+REVOKE ALL ON outbox, outbox_audit, outbox_guard, outbox_hold, outbox_migrations, outbox_replaced, outbox_sample
+    FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
+REVOKE ALL ON SEQUENCE outbox_sleep FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
+
+-- PostgreSQL lets everybody call a new function.
+REVOKE ALL ON FUNCTION outbox_audit_is_kept, outbox_guard_insert, outbox_refusal, outbox_unordered, outbox_wake FROM PUBLIC;
+
+-- Every command looks at the schema version first.
+GRANT SELECT (version, success) ON outbox_migrations
+    TO outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
+
+-- Producers: new messages, the ids they got, and the lock on an aggregate. `outbox enqueue`. The function alone would do, too.
+GRANT INSERT (aggregate_type, aggregate_id, event_type, payload, headers, available_at, ordered), SELECT (id) ON outbox
+    TO outbox_producer;
+GRANT SELECT, INSERT, UPDATE ON outbox_guard TO outbox_producer;
+GRANT EXECUTE ON FUNCTION outbox_enqueue TO outbox_producer;
+
+-- Dispatchers: where a message stands, never what it says. `outbox run`, `check`
+GRANT SELECT, UPDATE (status, available_at, attempts, first_tried_at, lease_owner, lease_until, lease_version, parked,
+                      last_error, died_at, newest_at_death, done_at, broker_message_id, broker_sequence) ON outbox
+    TO outbox_dispatcher;
+GRANT SELECT, UPDATE (held_at) ON outbox_hold TO outbox_dispatcher;
+GRANT SELECT, UPDATE ON outbox_sample TO outbox_dispatcher;
+GRANT UPDATE ON SEQUENCE outbox_sleep TO outbox_dispatcher;
+
+-- People who answer. Who logged in and when is not theirs to write, nor what a broker confirmed. `outbox retry`, `replace`,
+-- `skip`, `hold`, `unhold`, and all that a reader may
+GRANT SELECT, UPDATE (status, payload, available_at, attempts, parked, died_at, done_at, skip_reason) ON outbox TO outbox_operator;
+GRANT SELECT, INSERT (kind, name, reason, held_by), DELETE ON outbox_hold TO outbox_operator;
+GRANT SELECT, INSERT (answered_by, action, kind, name, aggregate_id, reason, before, after) ON outbox_audit
+    TO outbox_operator;
+GRANT SELECT, INSERT ON outbox_replaced TO outbox_operator;
+GRANT SELECT ON outbox_sample TO outbox_operator;
+
+-- People and programs who look: everything but payloads and headers. `outbox status`, `gates`, `show`, `holds`,
+-- `audit`, `verify`
+GRANT SELECT (id, aggregate_type, aggregate_id, event_type, created_at, status, available_at, attempts, first_tried_at,
+              lease_owner, lease_until, lease_version, parked, last_error, died_at, newest_at_death, done_at, skip_reason,
+              broker_message_id, broker_sequence, size_bytes, ordered) ON outbox TO outbox_reader;
+GRANT SELECT ON outbox_audit, outbox_guard, outbox_hold, outbox_sample TO outbox_reader;
+
+-- Who deletes. `outbox purge`, and, beside the rights of a dispatcher, `outbox run --retention`
+GRANT SELECT (id, aggregate_id, status, done_at), UPDATE (parked), DELETE ON outbox TO outbox_housekeeper;
+GRANT SELECT (aggregate_id, ctid), UPDATE (aggregate_id), DELETE ON outbox_guard TO outbox_housekeeper;
+GRANT SELECT (message_id, ctid), UPDATE (message_id), DELETE ON outbox_replaced TO outbox_housekeeper;
+GRANT SELECT (purged), UPDATE (purged) ON outbox_sample TO outbox_housekeeper;
+
+-- Where everybody may use the schema this changes nothing, and whoever migrates may not own it.
+DO $$
+DECLARE
+    schema regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
+BEGIN
+    IF has_schema_privilege(schema, 'USAGE WITH GRANT OPTION')
+        OR NOT has_schema_privilege('outbox_reader', schema, 'USAGE') THEN
+        EXECUTE format('GRANT USAGE ON SCHEMA %s TO outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, '
+                       'outbox_housekeeper', schema);
+    END IF;
+END
+$$;
