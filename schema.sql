@@ -556,9 +556,25 @@ $function$;
 CREATE OR REPLACE FUNCTION outbox_audit_is_kept()
  RETURNS trigger
  LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET row_security TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
 AS $function$
 BEGIN
-    RAISE EXCEPTION 'outbox_audit is append-only: what was answered stays on record';
+    IF TG_OP = 'UPDATE' OR EXISTS (SELECT FROM outbox_audit) THEN
+        RAISE EXCEPTION 'outbox_audit is append-only: entries cannot be changed or deleted'
+            USING HINT = 'In a test suite, exclude outbox_audit from the cleaner.';
+    END IF;
+    -- DELETE removes only rows that the query above sees. TRUNCATE also removes those committed
+    -- after the snapshot, which only READ COMMITTED takes after the table is locked.
+    IF TG_OP = 'TRUNCATE'
+        AND current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
+        AND pg_relation_size(TG_RELID) > 0
+    THEN
+        RAISE EXCEPTION 'outbox_audit is append-only, and may have entries newer than this snapshot'
+            USING HINT = 'In a test suite, use DELETE, or TRUNCATE under READ COMMITTED.';
+    END IF;
+    RETURN NULL;
 END
 $function$;
 

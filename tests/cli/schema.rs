@@ -26,7 +26,7 @@ async fn an_outbox_in_a_schema_of_its_own_is_made_found_and_never_confused_with_
         insta::assert_snapshot!(
             ran.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n").replace(&id, "ID"),
             @r#"
-            migrated the schema from version 0 to 21
+            migrated the schema from version 0 to 22
             exit 0
             stderr: outbox: database DATABASE has no outbox in schema public, but schema My outbox has one: use --schema="My outbox"
             exit 1
@@ -36,7 +36,7 @@ async fn an_outbox_in_a_schema_of_its_own_is_made_found_and_never_confused_with_
             exit 0
             claimed 1: 1 published
             exit 0
-            migrated the schema from version 0 to 21
+            migrated the schema from version 0 to 22
             exit 0
             stderr: outbox: there is no message ID: it never existed, or it was purged
             exit 1
