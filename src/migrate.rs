@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use sqlx::migrate::{MigrateError as SqlxMigrateError, Migrator};
+use sqlx::migrate::MigrateError as SqlxMigrateError;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, PgExecutor, PgPool};
 
@@ -14,11 +14,16 @@ use crate::telemetry::repeated::{Repeated, repeated};
 pub mod adopt;
 mod consumer;
 mod guard;
+mod history;
 mod roles;
+mod script;
 
 pub use consumer::create_consumer;
 pub use guard::guard_inserts;
+pub(crate) use history::RESTORE_SOURCE;
 pub use roles::{InvalidRolePrefix, RolePrefix, RolesError, grant_roles};
+#[doc(hidden)]
+pub use script::Script;
 
 /// Lowest and highest PostgreSQL major version this is tested on.
 pub const POSTGRES_VERSIONS: std::ops::RangeInclusive<i32> = 15..=18;
@@ -69,8 +74,11 @@ pub enum MigrateError {
 /// The database is not at the version this program needs.
 #[derive(Debug, thiserror::Error)]
 pub enum SchemaError {
-    /// No migration was ever applied.
-    #[error("the database has no outbox: run `outbox migrate` first")]
+    /// No migration is recorded.
+    #[error(
+        "the database has no outbox, or a schema-only dump or a test cleaner left its migration history empty: \
+         run `outbox migrate` first"
+    )]
     Unmigrated,
     /// An older release migrated this database.
     #[error("the database has schema version {found}, this program needs {known}: run `outbox migrate`")]
@@ -102,22 +110,15 @@ pub struct Migrated {
     pub to: i64,
 }
 
-/// The outbox lives in an application's database, which may well run sqlx migrations of its own under the default
-/// table name.
-fn migrator() -> Migrator {
-    let mut migrator = sqlx::migrate!();
-    migrator.dangerous_set_table_name("outbox_migrations");
-    migrator
-}
-
 /// The schema version this program was built with.
 #[must_use]
 pub fn known_version() -> i64 {
-    migrator().iter().map(|migration| migration.version).max().unwrap_or(0)
+    history::files().iter().map(|migration| migration.version).max().unwrap_or(0)
 }
 
 /// Applies pending migrations. Concurrent callers are serialized. Waits for long transactions,
 /// blocking other sessions for at most 2 s at a time. A newer, compatible schema is left unchanged.
+/// An empty migration history, as after a schema-only dump, is first restored from the catalog.
 ///
 /// # Errors
 /// The server is too old, the schema requires a newer program, or a statement failed.
@@ -127,14 +128,14 @@ pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
         return Err(MigrateError::ServerTooOld { found });
     }
     let known = known_version();
-    let Installed { version: from, oldest_program } = installed(pool).await?.unwrap_or_default();
+    let Installed { version: mut from, oldest_program } = installed(pool).await?.unwrap_or_default();
     if oldest_program > known {
         return Err(MigrateError::Newer { found: from, known });
     }
     if from > known {
         return Ok(Migrated { from, to: from });
     }
-    while let Err(error) = apply(pool).await {
+    while let Err(error) = apply(pool, &mut from).await {
         if !is_locked_out(&error) {
             return Err(error.into());
         }
@@ -169,9 +170,16 @@ pub(crate) async fn create_schema(pool: &PgPool, schema: &str) -> Result<(), sql
     Ok(())
 }
 
-async fn apply(pool: &PgPool) -> Result<(), SqlxMigrateError> {
+/// Sets `from` if the history had to be restored.
+async fn apply(pool: &PgPool, from: &mut i64) -> Result<(), SqlxMigrateError> {
     let own = limited(pool).await?;
-    let applied = migrator().run(&own).await;
+    let applied = async {
+        if *from == 0 {
+            *from = history::restore(&own).await?.unwrap_or(0);
+        }
+        history::migrator().run(&own).await
+    }
+    .await;
     // a migration that failed left its connection with the lock that keeps other migrations out
     own.close().await;
     applied

@@ -5,7 +5,7 @@ use sqlx::{Executor as _, PgPool};
 use super::{LET_PASS, LOCKED_OUT, is_lock_timeout, limited};
 use crate::telemetry::repeated::repeated;
 
-const TRIGGER: &str = "CREATE OR REPLACE TRIGGER outbox_guard BEFORE INSERT ON outbox \
+pub(super) const TRIGGER: &str = "CREATE OR REPLACE TRIGGER outbox_guard BEFORE INSERT ON outbox \
                        FOR EACH ROW WHEN (NEW.ordered) EXECUTE FUNCTION outbox_guard_insert()";
 
 /// Extends the order guard to plain `INSERT`s: each waits for other transactions that write to the

@@ -87,7 +87,7 @@ fn failed(step: &'static str) -> impl Fn(sqlx::Error) -> RolesError {
 /// The current role may not create roles or does not own the tables, or a statement failed.
 /// Privileges change atomically.
 pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
-    let names = ROLES.map(|role| format!("{}_{role}", prefix.0)).to_vec();
+    let names = names(prefix);
     let found = sqlx::query_file!("src/migrate/sql/roles.sql", &names)
         .fetch_one(pool)
         .await
@@ -114,7 +114,11 @@ pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<Strin
     Ok(names)
 }
 
-fn with_prefix(prefix: &RolePrefix) -> String {
+pub(super) fn names(prefix: &RolePrefix) -> Vec<String> {
+    ROLES.map(|role| format!("{}_{role}", prefix.0)).to_vec()
+}
+
+pub(super) fn with_prefix(prefix: &RolePrefix) -> String {
     let name = |role: &str| (format!("outbox_{role}"), format!("{}_{role}", prefix.0));
     ROLES.map(name).iter().fold(GRANTS.to_owned(), |sql, (from, to)| sql.replace(from, to))
 }

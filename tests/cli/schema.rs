@@ -5,6 +5,9 @@ use test_support::queue::Queue;
 use test_support::{Database, Postgres, execute};
 
 mod drift;
+mod emptied;
+mod fixture;
+mod print;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outbox_in_a_schema_of_its_own_is_made_found_and_never_confused_with_another() {
@@ -22,11 +25,12 @@ async fn an_outbox_in_a_schema_of_its_own_is_made_found_and_never_confused_with_
     ];
     let id = ran[3].stdout.split(' ').nth(2).unwrap().to_owned();
     ran.push(outbox().run(&["show", &id]));
+    let known = format!("to {}", ordered_outbox::migrate::known_version());
     filtered(|| {
         insta::assert_snapshot!(
-            ran.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n").replace(&id, "ID"),
+            ran.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n").replace(&id, "ID").replace(&known, "to KNOWN"),
             @r#"
-            migrated the schema from version 0 to 22
+            migrated the schema from version 0 to KNOWN
             exit 0
             stderr: outbox: database DATABASE has no outbox in schema public, but schema My outbox has one: use --schema="My outbox"
             exit 1
@@ -36,7 +40,7 @@ async fn an_outbox_in_a_schema_of_its_own_is_made_found_and_never_confused_with_
             exit 0
             claimed 1: 1 published
             exit 0
-            migrated the schema from version 0 to 22
+            migrated the schema from version 0 to KNOWN
             exit 0
             stderr: outbox: there is no message ID: it never existed, or it was purged
             exit 1

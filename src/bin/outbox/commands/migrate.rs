@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use clap::Args;
 use ordered_outbox::Store;
-use ordered_outbox::migrate::RolePrefix;
+use ordered_outbox::migrate::{RolePrefix, Script};
 use serde_json::json;
 
 use crate::errors::sentence::safe;
@@ -14,6 +14,7 @@ mod consumer;
 
 /// What to do beside the tables.
 #[derive(Args, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub(crate) struct MigrateArgs {
     /// Also create the roles `PREFIX_producer`, `_dispatcher`, `_operator`, `_reader` and
     /// `_housekeeper`, or refresh their privileges; the default prefix is `outbox`
@@ -30,10 +31,19 @@ pub(crate) struct MigrateArgs {
     /// Install in this schema even if another schema of the database already has an installation
     #[arg(long)]
     another: bool,
+    /// Print SQL for your own migration tool instead of connecting. The SQL installs or upgrades,
+    /// and is safe to repeat
+    #[arg(long)]
+    print: bool,
 }
 
 /// Applies what is missing, and repairs drift.
 pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    if args.print {
+        let script = Script::new(database.offline_schema()?, args.another);
+        let sql = if args.consumer { script.consumer() } else { script.outbox(args.order_guard, args.roles.as_ref()) };
+        return output.write(&json!({ "sql": sql }), || sql.trim_end().to_owned());
+    }
     let store = if args.another || args.consumer {
         database.open_to_install().await?
     } else {

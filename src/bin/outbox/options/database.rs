@@ -110,6 +110,15 @@ impl DatabaseArgs {
         })
     }
 
+    /// The schema for `migrate --print`, whose output must not depend on the database URL.
+    pub(crate) fn offline_schema(&self) -> Result<Option<&str>, BadUsage> {
+        let schema = self.schema.as_deref().filter(|schema| !schema.is_empty());
+        if schema.is_none() && self.url().is_ok_and(|url| url.contains("?schema=") || url.contains("&schema=")) {
+            return Err(BadUsage::new("--print does not use `?schema=` in the database URL: pass --schema"));
+        }
+        Ok(schema)
+    }
+
     /// Where it is, as the command line or the environment say.
     fn url(&self) -> anyhow::Result<String> {
         // a set but empty variable is how a compose file says "not set"

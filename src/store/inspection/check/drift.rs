@@ -6,6 +6,7 @@ use tokio::time::Instant;
 use super::compare::{Catalog, Drift, Severity, Table};
 use super::object::{self, Object};
 use super::{INDEXES, REVIEW, answer};
+use crate::migrate::RESTORE_SOURCE;
 use crate::model::check::{Check, DRIFT, State};
 use crate::store::Store;
 
@@ -14,11 +15,6 @@ pub(super) const SETTINGS: &str = "SET LOCAL TimeZone = 'UTC'; SET LOCAL DateSty
     SET LOCAL IntervalStyle = 'postgres'; SET LOCAL quote_all_identifiers = off; \
     SET LOCAL standard_conforming_strings = on; SET LOCAL lock_timeout = '2s'; \
     SET LOCAL client_min_messages = error";
-
-/// Consumers identify messages by the source, so a repair must not change it.
-const RESTORE_SOURCE: &str = "INSERT INTO outbox_identity (source) VALUES (coalesce((SELECT after ->> 'source' \
-    FROM outbox_audit WHERE kind = 'outbox' AND action = 'source' ORDER BY id DESC LIMIT 1), outbox_location())) \
-    ON CONFLICT DO NOTHING";
 
 /// The result of a comparison.
 pub(super) struct Compared {

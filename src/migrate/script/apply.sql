@@ -1,0 +1,44 @@
+-- Apply the missing migrations, and record them as `outbox migrate` does.
+DECLARE
+    migration record;
+    is_intact boolean;
+BEGIN
+    IF to_regclass('outbox_migrations') IS NULL THEN
+        CREATE TABLE outbox_migrations (
+            version        bigint      PRIMARY KEY,
+            description    text        NOT NULL,
+            installed_on   timestamptz NOT NULL DEFAULT now(),
+            success        boolean     NOT NULL,
+            checksum       bytea       NOT NULL,
+            execution_time bigint      NOT NULL
+        );
+    END IF;
+    FOR migration IN
+        SELECT version, description, decode(checksum, 'hex') AS checksum, stamp,
+               replace(body, carriage_return, '') AS body
+        FROM (VALUES
+
+{migrations}
+
+        ) AS known (version, description, checksum, stamp, body)
+        ORDER BY version
+    LOOP
+        SELECT m.success AND m.checksum = migration.checksum INTO is_intact
+        FROM outbox_migrations AS m WHERE m.version = migration.version;
+        CONTINUE WHEN is_intact;
+        IF NOT is_intact THEN
+            RAISE EXCEPTION 'migration % is recorded as failed or with another checksum: compare '
+                'outbox_migrations with the release that applied it', migration.version;
+        ELSIF sha384(convert_to(migration.body, 'UTF8')) <> migration.checksum THEN
+            RAISE EXCEPTION 'the text of migration % was changed: print this script again, and '
+                'run it from a file, without formatting or substitution', migration.version;
+        END IF;
+        IF to_regclass('outbox') IS NOT NULL THEN
+            -- The strongest lock first: upgrading a lock later could deadlock with a producer.
+            LOCK TABLE outbox_migrations, outbox IN ACCESS EXCLUSIVE MODE;
+        END IF;
+        EXECUTE migration.stamp || migration.body;
+        INSERT INTO outbox_migrations (version, description, success, checksum, execution_time)
+        VALUES (migration.version, migration.description, true, migration.checksum, 0);
+    END LOOP;
+END;
