@@ -10,7 +10,11 @@ import (
 
 func TestAnOrderLeadsToItsMessage(t *testing.T) {
 	ctx := context.Background()
-	connection, err := pgx.Connect(ctx, os.Getenv("DATABASE_URL"))
+	url := os.Getenv("TEST_DATABASE_URL")
+	if url == "" {
+		t.Fatal("set TEST_DATABASE_URL")
+	}
+	connection, err := pgx.Connect(ctx, url)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,7 +29,7 @@ func TestAnOrderLeadsToItsMessage(t *testing.T) {
 	}
 	var event string
 	var payload order
-	read := "SELECT event_type, payload FROM messages.outbox WHERE aggregate_id = 'customer-8'"
+	read := "SELECT event_type, payload FROM messages.outbox ORDER BY id"
 	if err := tx.QueryRow(ctx, read).Scan(&event, &payload); err != nil {
 		t.Fatal(err)
 	}

@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
-import { test } from "node:test";
+import { beforeEach, test } from "node:test";
 import pg from "pg";
 import { handler } from "./handler.js";
+
+process.env.DATABASE_URL = process.env.TEST_DATABASE_URL || assert.fail("set TEST_DATABASE_URL");
 
 const record = (customer, id, body) => ({
   messageId: `${customer}/${id}`,
@@ -14,11 +16,20 @@ const record = (customer, id, body) => ({
   },
 });
 
-async function spent() {
+async function query(sql) {
   const client = new pg.Client({ connectionString: process.env.DATABASE_URL });
   await client.connect();
-  const { rows } = await client.query("SELECT customer, cents FROM spent ORDER BY customer");
-  await client.end();
+  return client.query(sql).finally(() => client.end());
+}
+
+// The marks of an earlier test would turn this test's messages into duplicates.
+beforeEach(() =>
+  query(`TRUNCATE spent, messages.outbox_consumer_marks, messages.outbox_consumer_ids,
+    messages.outbox_consumer_redriven, messages.outbox_consumer_late RESTART IDENTITY`),
+);
+
+async function spent() {
+  const { rows } = await query("SELECT customer, cents FROM spent ORDER BY customer");
   return rows.map(({ customer, cents }) => [customer, cents]);
 }
 

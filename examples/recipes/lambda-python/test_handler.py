@@ -7,6 +7,11 @@ import psycopg
 
 from handler import handler
 
+os.environ["DATABASE_URL"] = os.environ["TEST_DATABASE_URL"]
+
+EMPTY = """TRUNCATE spent, messages.outbox_consumer_marks, messages.outbox_consumer_ids,
+    messages.outbox_consumer_redriven, messages.outbox_consumer_late RESTART IDENTITY"""
+
 
 def record(customer: str, number: int, body: str) -> dict[str, Any]:
     return {
@@ -21,6 +26,11 @@ def record(customer: str, number: int, body: str) -> dict[str, Any]:
 
 
 class Handler(unittest.TestCase):
+    def setUp(self) -> None:
+        """The marks of an earlier test would turn this test's messages into duplicates."""
+        with psycopg.connect(os.environ["DATABASE_URL"]) as connection:
+            connection.execute(EMPTY)
+
     def test_a_failed_message_holds_back_its_own_group_only(self) -> None:
         failing = record("ann", 2, "no JSON")
         batch = [record("ann", 1, '{"cents": 100}'), failing, record("ann", 3, '{"cents": 300}')]

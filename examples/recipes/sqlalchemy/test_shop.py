@@ -3,7 +3,7 @@ from sqlalchemy.orm import Session
 
 from shop import engine, place_order
 
-MESSAGES = text("SELECT event_type, payload FROM messages.outbox WHERE aggregate_id = 'customer-8' ORDER BY id")
+MESSAGES = text("SELECT event_type, payload FROM messages.outbox ORDER BY id")
 
 
 def test_an_order_leads_to_its_message() -> None:

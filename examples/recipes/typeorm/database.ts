@@ -1,6 +1,7 @@
 import "reflect-metadata";
 import { Column, DataSource, Entity, PrimaryColumn, PrimaryGeneratedColumn } from "typeorm";
 import { Shop1700000000000 } from "./migrations/1700000000000-shop.js";
+import { Outbox1700000000001 } from "./migrations/1700000000001-outbox.js";
 
 @Entity("orders")
 export class Order {
@@ -21,5 +22,5 @@ export const database = new DataSource({
   type: "postgres",
   url: process.env.DATABASE_URL,
   entities: [Order, Spent],
-  migrations: [Shop1700000000000],
+  migrations: [Shop1700000000000, Outbox1700000000001],
 });

@@ -17,3 +17,17 @@ class Spent(models.Model):
 
     class Meta:
         db_table = "spent"
+
+
+class OutboxMessage(models.Model):
+    """Creating one enqueues a message. The view is write-only: queries return no rows."""
+
+    id = models.BigAutoField(primary_key=True)
+    aggregate_type = models.TextField()
+    aggregate_id = models.TextField()
+    event_type = models.TextField()
+    payload = models.JSONField()
+
+    class Meta:
+        managed = False
+        db_table = '"messages"."outbox_new_message"'

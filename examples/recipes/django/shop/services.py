@@ -3,17 +3,20 @@ from typing import Any
 
 from django.db import connection, transaction
 
-from .models import Order, Spent
+from .models import Order, OutboxMessage, Spent
 
 
 @transaction.atomic
 def place_order(customer: str, cents: int) -> Order:
     """The order and its message are committed together, or neither is."""
     order: Order = Order.objects.create(customer=customer, cents=cents)
-    body = json.dumps({"id": order.pk, "cents": cents})
-    with connection.cursor() as cursor:
-        # last, because it locks the customer until the commit
-        cursor.execute("SELECT messages.outbox_enqueue('customer', %s, 'OrderPlaced', %s::jsonb)", [customer, body])
+    # last, because it locks the customer until the commit
+    OutboxMessage.objects.create(
+        aggregate_type="customer",
+        aggregate_id=customer,
+        event_type="OrderPlaced",
+        payload={"id": order.pk, "cents": cents},
+    )
     return order
 
 

@@ -1,21 +1,41 @@
-import os
-import subprocess
-
+import pytest
 from django.db import connection
-from django.test import TestCase
+from django.test import TestCase, TransactionTestCase
 
 from .services import place_order
 
 
-def setUpModule() -> None:
-    """Django has made an empty database for the tests."""
-    url = os.environ["DATABASE_URL"].rpartition("/")[0] + "/" + connection.settings_dict["NAME"]
-    subprocess.run(["outbox", "migrate", "--schema", "messages"], env=os.environ | {"DATABASE_URL": url}, check=True)
+def assert_an_order_leads_to_its_message() -> None:
+    order = place_order("customer-8", 1999)
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT aggregate_id, event_type, payload->>'id' FROM messages.outbox ORDER BY id")
+        assert cursor.fetchall() == [("customer-8", "OrderPlaced", str(order.pk))]
 
 
-class PlaceOrder(TestCase):
-    def test_an_order_leads_to_its_message(self) -> None:
-        order = place_order("customer-8", 1999)
+@pytest.mark.django_db
+def test_rolled_back() -> None:
+    assert_an_order_leads_to_its_message()
+
+
+@pytest.mark.django_db(transaction=True)
+@pytest.mark.parametrize("repetition", [1, 2])
+def test_committed(repetition: int) -> None:
+    assert_an_order_leads_to_its_message()
+
+
+class RolledBack(TestCase):
+    def test_order(self) -> None:
+        assert_an_order_leads_to_its_message()
+
+
+class Committed(TransactionTestCase):
+    def tearDown(self) -> None:
+        """For `manage.py test`, which does not read conftest.py."""
         with connection.cursor() as cursor:
-            cursor.execute("SELECT aggregate_id, event_type, payload->>'id' FROM messages.outbox ORDER BY id")
-            self.assertEqual(cursor.fetchall(), [("customer-8", "OrderPlaced", str(order.pk))])
+            cursor.execute("TRUNCATE messages.outbox")
+
+    def test_first_order(self) -> None:
+        assert_an_order_leads_to_its_message()
+
+    def test_second_order(self) -> None:
+        assert_an_order_leads_to_its_message()
