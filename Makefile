@@ -150,7 +150,7 @@ dist: ## Build the archive, package and image in target/dist [RUST_IMAGE=]
 .PHONY: release-check
 release-check: export CI := true
 release-check: ## Run all recipes and the targets below (as root on Debian 12)
-release-check: release-tools check-semver check-package check-install recipes check-containers check-image
+release-check: release-tools check-semver check-upgrade check-package check-install recipes check-containers check-image
 
 .PHONY: release-tools
 release-tools: ## Install missing tools for release-check
@@ -159,6 +159,11 @@ release-tools: ## Install missing tools for release-check
 .PHONY: check-semver
 check-semver: ## Check that the API is compatible with the latest release [BASELINE=]
 	@cargo semver-checks --package ordered-outbox --all-features --baseline-rev $(BASELINE) --release-type minor
+
+.PHONY: check-upgrade
+check-upgrade: up ## Upgrade each released program under load, roll back, and upgrade again
+	@cargo build --all-features --bin outbox --test project
+	@$(WITH_SERVICES) .ci/upgrade
 
 .PHONY: check-package
 check-package: up dist ## Install the package on a booted Debian 12 and deliver a message

@@ -8,6 +8,7 @@ mod drift;
 mod emptied;
 mod fixture;
 mod print;
+mod upgrade;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outbox_in_a_schema_of_its_own_is_made_found_and_never_confused_with_another() {
