@@ -153,13 +153,14 @@ ALTER TABLE outbox_adopt_dropped ADD CONSTRAINT outbox_adopt_dropped_pkey
 
 --- table outbox_adopt_forwarded
 CREATE TABLE outbox_adopt_forwarded (
+    row_key text COLLATE "C" NOT NULL,
     fingerprint text COLLATE "C" NOT NULL,
     recorded_at timestamp with time zone NOT NULL DEFAULT now()
 );
 
 --- constraint outbox_adopt_forwarded_pkey on outbox_adopt_forwarded
 ALTER TABLE outbox_adopt_forwarded ADD CONSTRAINT outbox_adopt_forwarded_pkey
-    PRIMARY KEY (fingerprint);
+    PRIMARY KEY (row_key);
 
 --- index outbox_adopt_forwarded_age on outbox_adopt_forwarded
 CREATE INDEX outbox_adopt_forwarded_age ON outbox_adopt_forwarded USING btree (recorded_at);
@@ -387,20 +388,23 @@ BEGIN
         END IF;
         PERFORM set_config('outbox.adopt_deleted', '', true);
         IF old_state <> '' AND new_state <> '' THEN
-            RETURN old_state <> new_state;
+            RETURN split_part(old_state, ' ', 2) <> split_part(new_state, ' ', 2);
         END IF;
     END IF;
 
     IF old_state = '' AND new_state <> '' THEN
-        RETURN NOT EXISTS (SELECT FROM outbox_adopt_forwarded AS f WHERE f.fingerprint = new_state);
+        RETURN NOT EXISTS (SELECT FROM outbox_adopt_forwarded AS f
+                           WHERE f.row_key = split_part(new_state, ' ', 1)
+                             AND f.fingerprint = split_part(new_state, ' ', 2));
     ELSIF old_state NOT IN ('', '?') AND new_state = '' THEN
-        INSERT INTO outbox_adopt_forwarded (fingerprint) VALUES (old_state)
-        ON CONFLICT (fingerprint) DO UPDATE SET recorded_at = now();
+        INSERT INTO outbox_adopt_forwarded (row_key, fingerprint)
+        VALUES (split_part(old_state, ' ', 1), split_part(old_state, ' ', 2))
+        ON CONFLICT (row_key) DO UPDATE SET fingerprint = excluded.fingerprint, recorded_at = now();
         -- At stricter levels, this could cause a serialization failure.
         IF current_setting('transaction_isolation') = 'read committed' THEN
             DELETE FROM outbox_adopt_forwarded
-            WHERE fingerprint = ANY (ARRAY(
-                SELECT f.fingerprint FROM outbox_adopt_forwarded AS f
+            WHERE row_key = ANY (ARRAY(
+                SELECT f.row_key FROM outbox_adopt_forwarded AS f
                 WHERE f.recorded_at < now() - interval '30 days'
                 ORDER BY f.recorded_at LIMIT 10 FOR UPDATE SKIP LOCKED));
         END IF;
@@ -647,7 +651,9 @@ BEGIN
         aggregate_type COLLATE "default", coalesce(key, CASE WHEN NOT is_ordered THEN 'no-key' END),
         event_type, payload, headers, '{}', is_ordered, is_text);
     error := 'InvalidContent: ' || coalesce(
-        left(problem, 400) || '; correct it with `outbox replace` and --payload-file', parsed.problem);
+        left(problem, 400) || '; correct it with `outbox replace` and --payload-file'
+            || CASE WHEN key IS NULL AND is_ordered THEN ' and --set-aggregate-id' ELSE '' END,
+        parsed.problem);
     IF error IS NOT NULL THEN
         parsed.payload := 'null'::jsonb;
         parsed.headers := '{"outbox:body": "invalid"}'::jsonb;

@@ -186,7 +186,9 @@ BEGIN
         aggregate_type COLLATE "default", coalesce(key, CASE WHEN NOT is_ordered THEN 'no-key' END),
         event_type, payload, headers, '{}', is_ordered, is_text);
     error := 'InvalidContent: ' || coalesce(
-        left(problem, 400) || '; correct it with `outbox replace` and --payload-file', parsed.problem);
+        left(problem, 400) || '; correct it with `outbox replace` and --payload-file'
+            || CASE WHEN key IS NULL AND is_ordered THEN ' and --set-aggregate-id' ELSE '' END,
+        parsed.problem);
     IF error IS NOT NULL THEN
         parsed.payload := 'null'::jsonb;
         parsed.headers := '{"outbox:body": "invalid"}'::jsonb;

@@ -1,10 +1,11 @@
 -- What the triggers of `outbox adopt` share. An adoption's mapping is in its trigger function, so
 -- forwarding still works after these tables are emptied.
 
--- Rows that were forwarded and then stopped being unsent. If one becomes unsent again, it is not
--- forwarded twice.
+-- Rows that were forwarded and then stopped being unsent. If one becomes unsent again with the
+-- same content, it is not forwarded twice.
 CREATE TABLE outbox_adopt_forwarded (
-    fingerprint text COLLATE "C" PRIMARY KEY,
+    row_key text COLLATE "C" PRIMARY KEY,
+    fingerprint text COLLATE "C" NOT NULL,
     recorded_at timestamptz NOT NULL DEFAULT now()
 );
 CREATE INDEX outbox_adopt_forwarded_age ON outbox_adopt_forwarded (recorded_at);
@@ -81,7 +82,7 @@ END
 $$;
 
 -- Whether a row event yields a message. The state of a row is '' if it is not to be forwarded,
--- otherwise its fingerprint, or '?' if that cannot be computed.
+-- otherwise its key and fingerprint, or '?' if they cannot be computed.
 CREATE FUNCTION outbox_adopt_is_new(operation text, old_state text, new_state text) RETURNS boolean
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -97,20 +98,23 @@ BEGIN
         END IF;
         PERFORM set_config('outbox.adopt_deleted', '', true);
         IF old_state <> '' AND new_state <> '' THEN
-            RETURN old_state <> new_state;
+            RETURN split_part(old_state, ' ', 2) <> split_part(new_state, ' ', 2);
         END IF;
     END IF;
 
     IF old_state = '' AND new_state <> '' THEN
-        RETURN NOT EXISTS (SELECT FROM outbox_adopt_forwarded AS f WHERE f.fingerprint = new_state);
+        RETURN NOT EXISTS (SELECT FROM outbox_adopt_forwarded AS f
+                           WHERE f.row_key = split_part(new_state, ' ', 1)
+                             AND f.fingerprint = split_part(new_state, ' ', 2));
     ELSIF old_state NOT IN ('', '?') AND new_state = '' THEN
-        INSERT INTO outbox_adopt_forwarded (fingerprint) VALUES (old_state)
-        ON CONFLICT (fingerprint) DO UPDATE SET recorded_at = now();
+        INSERT INTO outbox_adopt_forwarded (row_key, fingerprint)
+        VALUES (split_part(old_state, ' ', 1), split_part(old_state, ' ', 2))
+        ON CONFLICT (row_key) DO UPDATE SET fingerprint = excluded.fingerprint, recorded_at = now();
         -- At stricter levels, this could cause a serialization failure.
         IF current_setting('transaction_isolation') = 'read committed' THEN
             DELETE FROM outbox_adopt_forwarded
-            WHERE fingerprint = ANY (ARRAY(
-                SELECT f.fingerprint FROM outbox_adopt_forwarded AS f
+            WHERE row_key = ANY (ARRAY(
+                SELECT f.row_key FROM outbox_adopt_forwarded AS f
                 WHERE f.recorded_at < now() - interval '30 days'
                 ORDER BY f.recorded_at LIMIT 10 FOR UPDATE SKIP LOCKED));
         END IF;

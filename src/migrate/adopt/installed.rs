@@ -62,7 +62,8 @@ impl Installed {
                      run `outbox adopt {table}`"
                 )),
                 Some(_) => gone.first().map(|column| {
-                    let effect = if record.rejects { "INSERTs fail" } else { "new rows become gates" };
+                    let effect =
+                        if record.rejects { "INSERTs fail" } else { "new rows become gates and updates may be missed" };
                     format!("{table} has no column `{column}` any more, so {effect}: run `outbox adopt {table}`")
                 }),
             };

@@ -7,7 +7,7 @@ use super::table::Column;
 use super::text::{array, literal};
 use crate::migrate::quoted;
 
-const TEMPLATE: &str = include_str!("../sql/adopt_trigger.sql");
+const TEMPLATE: &str = include_str!("trigger.sql");
 
 /// The messages of a statement, as one array for each column.
 const BATCH: &str = "array_agg(m.aggregate_type) AS types, array_agg(m.aggregate_id) AS ids,
@@ -19,6 +19,11 @@ impl Adoption {
     /// Which new or updated rows are forwarded.
     pub(super) fn forwards(&self) -> String {
         if self.filters_new_rows { self.waits() } else { self.only() }
+    }
+
+    /// Whether an UPDATE can make a row one to forward.
+    const fn has_drafts(&self) -> bool {
+        self.filters_new_rows || self.mapping.only.is_some()
     }
 
     /// Name, events and level of each trigger.
@@ -33,14 +38,16 @@ impl Adoption {
         }
         let mut triggers =
             vec![["outbox_adopt", "AFTER INSERT", "REFERENCING NEW TABLE AS written FOR EACH STATEMENT"]];
-        if self.filters_new_rows || self.mapping.only.is_some() {
+        if self.has_drafts() {
             triggers.push(["outbox_adopt_update", "AFTER UPDATE", ROW]);
         }
         triggers
     }
 
     pub(super) fn record(&self) -> Record {
-        let read = self.table.read_by(&format!("{} {}", self.sources(), self.forwards()));
+        let identity = if self.has_drafts() { [self.row_key(), self.fingerprint()].concat() } else { Vec::new() };
+        let identity: Vec<_> = identity.into_iter().map(Column::sql).collect();
+        let read = self.table.read_by(&format!("{} {} {}", self.sources(), self.forwards(), identity.join(" ")));
         Record {
             table: self.table.name.clone(),
             mapping: self.mapping.clone(),
@@ -51,8 +58,16 @@ impl Adoption {
         }
     }
 
+    /// Identifies a row, whatever its state. Without a key, only its content does.
+    fn row_key(&self) -> Vec<&Column> {
+        let marked = self.table.read_by(&self.mark.text());
+        let is_key = |column: &&Column| (column.is_in_key || column.is_counted) && !marked.contains(column);
+        let key: Vec<_> = self.table.columns.iter().filter(is_key).collect();
+        if key.is_empty() { self.fingerprint() } else { key }
+    }
+
     /// Identifies a row and its content, whatever its state and partition.
-    fn fingerprint(&self) -> String {
+    fn fingerprint(&self) -> Vec<&Column> {
         let content = self.table.read_by(&[&*self.aggregate_id, &self.event_type, &self.payload].join(" "));
         let state = self.table.read_by(&format!("{} {}", self.forwards(), self.mark.text()));
         let has_key = self.table.columns.iter().any(|column| column.is_in_key || column.is_counted);
@@ -61,15 +76,20 @@ impl Adoption {
             let is_id = column.is_counted || column.is_in_key && column.kind == "uuid";
             is_id || content.contains(column) || is_stable && (column.is_in_key || !has_key)
         };
+        self.table.columns.iter().filter(identifies).collect()
+    }
+
+    fn hash(&self, columns: Vec<&Column>) -> String {
         // The text of a timestamp depends on the session.
         let value = |it: &Column| if it.is_time() { format!("extract(epoch FROM {})", it.sql()) } else { it.sql() };
-        let values = self.table.columns.iter().filter(identifies).map(value);
+        let values = columns.into_iter().map(value);
         let values: Vec<_> = values.chain([literal(&self.table.name)]).collect();
         format!("encode(sha256(convert_to(ROW({})::text, 'UTF8')), 'base64')", values.join(", "))
     }
 
     fn function_body(&self) -> String {
-        let (forwards, parts, fingerprint) = (self.forwards(), self.parts(), self.fingerprint());
+        let (forwards, parts, row_key) = (self.forwards(), self.parts(), self.hash(self.row_key()));
+        let fingerprint = format!("{row_key} || ' ' || {}", self.hash(self.fingerprint()));
         // The regclass constant makes PostgreSQL plan again when the table's columns change.
         let row =
             |name: &str| format!("(SELECT {name}.* WHERE {}::regclass IS NOT NULL) AS r", literal(&self.table.sql));
@@ -82,6 +102,8 @@ impl Adoption {
         let fill = |piece: &str| match piece {
             "old" => row("OLD"),
             "new" => row("NEW"),
+            "has_drafts" => self.has_drafts().to_string(),
+            "row_key" => row_key.clone(),
             "key" => key.clone(),
             "key_expression" => array(&[&key]),
             "state" => format!("CASE WHEN {forwards} THEN {fingerprint} ELSE '' END"),

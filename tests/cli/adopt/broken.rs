@@ -127,3 +127,23 @@ async fn a_partition_that_a_released_adoption_misses_is_found() {
     shop.sql(&format!("{RELEASED} CREATE TABLE later PARTITION OF events DEFAULT")).await;
     assert!(shop.store.broken_adoptions().await.unwrap()[0].contains("public.later"));
 }
+
+#[tokio::test]
+async fn a_renamed_id_is_reported_where_updates_are_forwarded() {
+    let shop = Shop::new(STATUS).await;
+    shop.adopt(BY_STATUS);
+    shop.sql("ALTER TABLE events RENAME id TO number").await;
+    assert_eq!(shop.store.broken_adoptions().await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_draft_missed_during_a_reverted_rename_can_be_copied() {
+    let shop = Shop::new(STATUS).await;
+    shop.adopt(BY_STATUS);
+    shop.sql("INSERT INTO events (aggregate_id, status) VALUES ('a', 'draft')").await;
+    shop.sql("ALTER TABLE events RENAME status TO state; UPDATE events SET state = 'ready'").await;
+    assert!(shop.store.broken_adoptions().await.unwrap()[0].contains("updates may be missed"));
+    shop.sql("ALTER TABLE events RENAME state TO status").await;
+    shop.adopt(&["--missed=id = 1"]);
+    assert_eq!(shop.keys().await, ["a"]);
+}

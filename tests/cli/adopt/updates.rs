@@ -85,3 +85,28 @@ async fn inserts_into_partitions_do_not_deadlock() {
     futures::future::join_all((0..20).map(|_| shop.sql(insert))).await;
     assert_eq!(shop.keys().await.len(), 600);
 }
+
+#[tokio::test]
+async fn a_reused_row_is_forwarded_with_content_that_it_had_before() {
+    let shop = Shop::new(STATUS).await;
+    shop.adopt(BY_STATUS);
+    shop.write("a").await;
+    for key in ["b", "a", "b"] {
+        shop.sql("UPDATE events SET status = 'sent'").await;
+        shop.sql(&format!("UPDATE events SET status = 'ready', aggregate_id = '{key}'")).await;
+    }
+    assert_eq!(shop.keys().await, ["a", "b", "a", "b"]);
+}
+
+#[tokio::test]
+async fn a_draft_that_reuses_a_deleted_id_is_forwarded() {
+    let plain = Shop::new(STATUS).await;
+    plain.adopt(BY_STATUS);
+    for shop in [plain, partitioned(Postgres::Latest, "status", "ready").await] {
+        for _ in 0..2 {
+            shop.sql("INSERT INTO events (id, aggregate_id, status) VALUES (1, 'a', 'draft')").await;
+            shop.sql("UPDATE events SET status = 'ready'; UPDATE events SET status = 'sent'; TRUNCATE events").await;
+        }
+        assert_eq!(shop.keys().await, ["a", "a"]);
+    }
+}

@@ -6,6 +6,7 @@ DECLARE
     outbox_old text;
     outbox_new text;
     outbox_keys text;
+    outbox_drafts text[];
     outbox_batch record;
     outbox_is_valid boolean;
 BEGIN
@@ -21,6 +22,23 @@ BEGIN
             NULL; -- The AFTER trigger meets the same error, and handles it.
         END;
         RETURN NEW;
+    END IF;
+
+    -- A new draft may reuse the key of a deleted row that was forwarded.
+    IF @has_drafts@ AND TG_OP = 'INSERT' THEN
+        BEGIN
+            IF TG_LEVEL = 'STATEMENT' THEN
+                outbox_drafts := ARRAY(SELECT @row_key@ FROM written AS r WHERE (@forwards@) IS NOT TRUE);
+            ELSIF coalesce(current_setting('outbox.adopt_deleted', true), '') = '' THEN
+                outbox_drafts := ARRAY(SELECT @row_key@ FROM @new@ WHERE (@forwards@) IS NOT TRUE);
+            END IF;
+        EXCEPTION WHEN OTHERS OR assert_failure THEN
+            NULL; -- `outbox check` reports the column that is gone.
+        END;
+        IF outbox_drafts <> '{}' THEN
+            -- Planned each time: a plan made for the empty table would scan it.
+            EXECUTE 'DELETE FROM outbox_adopt_forwarded WHERE row_key = ANY ($1)' USING outbox_drafts;
+        END IF;
     END IF;
 
     IF TG_LEVEL = 'ROW' THEN
