@@ -68,9 +68,11 @@ async fn a_payload_is_too_large_only_if_its_text_in_the_database_is_and_without_
         runner.run(&(json(), any::<bool>()), |(json, just_fits)| {
             let padded = |padding: usize| format!("[{json}, \"{}\"]", "x".repeat(padding));
             let bare = runtime.block_on(stored_bytes(pool, &padded(0)));
-            let padding = MAX_BYTES - bare + usize::from(!just_fits);
+            // the outbox's own attributes
+            let limit = MAX_BYTES - 67 - "order".len() - "OrderPlaced".len();
+            let padding = limit - bare + usize::from(!just_fits);
             let payload = padded(padding);
-            prop_assert_eq!(runtime.block_on(stored_bytes(pool, &payload)), MAX_BYTES + usize::from(!just_fits));
+            prop_assert_eq!(runtime.block_on(stored_bytes(pool, &payload)), limit + usize::from(!just_fits));
             let is_taken = with_payload(payload);
             if just_fits {
                 prop_assert_eq!(is_taken, Ok(()));

@@ -4,7 +4,7 @@ use ordered_outbox::enqueue::EnqueueError;
 use ordered_outbox::{NewMessage, Status, Store, enqueue};
 use sqlx::{AssertSqlSafe, PgExecutor};
 
-use test_support::{Database, Postgres, execute, expire_leases, ids, kill, message, migrate_to, request, seed};
+use test_support::{Database, Postgres, execute, expire_leases, ids, message, migrate_to, request, seed};
 
 /// Calls `outbox_enqueue_or_gate` for a valid message, with one argument overridden by SQL.
 async fn write(executor: impl PgExecutor<'_>, name: &str, value: &str) -> sqlx::Result<i64> {
@@ -195,9 +195,7 @@ async fn the_migration_deletes_only_orphaned_contents() {
     let store = database.store().await;
     migrate_to(&store, 18).await;
     let ids = seed(&store, &[("a", "e"), ("b", "e")]).await;
-    for id in kill(&store, |_| "error".to_owned()).await {
-        store.replace(id, "1", "ann", "why").await.unwrap();
-    }
+    execute(&store, "INSERT INTO outbox_replaced SELECT id, 1, payload FROM outbox").await;
     execute(&store, "DELETE FROM outbox WHERE aggregate_id = 'a'").await;
     store.migrate().await.unwrap();
     let left = sqlx::query_scalar::<_, i64>("SELECT message_id FROM outbox_replaced");
