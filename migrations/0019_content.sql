@@ -328,7 +328,7 @@ BEGIN
         (SELECT o.id FROM outbox AS o
          WHERE (o.aggregate_id, o.id) > (target, message.id)
            AND (o.aggregate_id, o.id) <= (target, 9223372036854775807)
-           AND o.status = 'done' AND (o.skip_reason IS NULL OR o.first_tried_at IS NOT NULL)
+           AND o.status LIKE 'done' AND (o.skip_reason IS NULL OR o.first_tried_at IS NOT NULL)
          ORDER BY o.aggregate_id, o.id LIMIT 1));
     RETURN 'the new aggregate already has the later message ' || other || ', so consumers could '
         'see this one as late: choose another aggregate id, or skip it and enqueue a new message';

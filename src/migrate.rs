@@ -15,6 +15,7 @@ pub mod adopt;
 mod consumer;
 mod guard;
 mod history;
+mod index;
 mod roles;
 mod script;
 
@@ -136,9 +137,17 @@ pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
         return Ok(Migrated { from, to: from });
     }
     while let Err(error) = apply(pool, &mut from).await {
-        if !is_locked_out(&error) {
+        if index::is_needed(&error) {
+            let own = limited(pool).await?;
+            let built = index::build(&own).await;
+            own.close().await;
+            if built.map_err(SqlxMigrateError::Execute)? {
+                continue;
+            }
+        } else if !is_locked_out(&error) {
             return Err(error.into());
         }
+        let error = describe_migration(&error);
         let hint = "see pg_stat_activity for the oldest xact_start";
         repeated!(LOCKED_OUT, warn, %error, hint, "blocked by a long transaction or another migration; retrying");
         tokio::time::sleep(LET_PASS).await;

@@ -86,25 +86,14 @@ async fn where_there_is_nothing_to_list_it_says_what_that_means() {
 }
 
 #[tokio::test]
-async fn a_page_that_ended_early_says_how_far_it_read() {
+async fn within_is_accepted_and_cuts_no_page_short() {
     let database = Database::new().await;
-    let store = database.store().await;
     execute(
-        &store,
+        &database.store().await,
         "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, done_at) \
          SELECT 'order', 'order-' || n, 'Placed', '{}', 'done', now() FROM generate_series(1, 30000) AS n",
     )
     .await;
-    let history = |args: &[&str]| Outbox::on(&database).run(&[&["history"], args].concat());
-    let early = history(&["order-7", "--within=0s"]);
-    filtered(|| {
-        insta::assert_snapshot!(early, @r"
-        searched back to TIME only: continue with --before 20001, or search for longer with --within 1m
-        exit 0
-        ");
-    });
-    let document = history(&["order-7", "--within=0s", "--json"]).json();
-    assert_eq!(document["next_before"], 20_001, "{document}");
-    let next = history(&["order-7", "--before=10000", "--json"]).json();
-    assert_eq!((&next["messages"][0]["id"], &next["next_before"]), (&7.into(), &serde_json::Value::Null), "{next}");
+    let page = Outbox::on(&database).run(&["history", "order-7", "--within=0s", "--json"]).json();
+    assert_eq!((&page["messages"][0]["id"], &page["next_before"]), (&7.into(), &serde_json::Value::Null), "{page}");
 }

@@ -1,11 +1,11 @@
-//! `Store::history`: every message of an aggregate, and how far back it was looked for.
+//! `Store::history`: every message of an aggregate.
 
 use std::time::Duration;
 
-use ordered_outbox::store::{History, HistoryPart, PassedOver};
+use ordered_outbox::store::{History, HistoryPart};
 use ordered_outbox::{MessageId, Store};
 
-use test_support::{Database, execute};
+use test_support::{Database, Postgres, eventually, execute, insert, migrate_to, seed};
 
 /// All of it that one look finds.
 const ONE_LOOK: HistoryPart = HistoryPart { before: None, since: None, limit: 100, within: Duration::ZERO };
@@ -30,31 +30,10 @@ async fn large(third: &'static str) -> (Database, Store) {
 }
 
 #[tokio::test]
-async fn what_is_far_back_in_a_large_table_is_found_page_after_page_and_each_says_where_to_continue() {
-    let (_database, store) = large("SELECT 1").await;
-    let mut part = ONE_LOOK;
-    let mut pages = Vec::new();
-    loop {
-        let page = store.history("order-1", part).await.unwrap();
-        pages.push((ids(&page), page.next_before));
-        assert_eq!(page.read_back_to.is_some(), page.next_before.is_some());
-        part.before = page.next_before;
-        if part.before.is_none() {
-            break;
-        }
-    }
-    let empty = [40_004, 30_004, 20_004, 10_004, 4].map(|next| (vec![], Some(next)));
-    assert_eq!(pages, [&empty[..], &[(vec![1, 2, 3], None)]].concat());
-    let patient = HistoryPart { within: Duration::from_mins(1), ..ONE_LOOK };
-    assert_eq!(ids(&store.history("order-1", patient).await.unwrap()), [1, 2, 3]);
-}
-
-#[tokio::test]
-async fn of_an_old_gate_what_waits_and_what_was_sent_before_it_are_there_at_once() {
-    let (_database, store) = large("UPDATE outbox SET status = 'dead', done_at = NULL WHERE id = 3").await;
+async fn sent_and_unsent_messages_far_back_are_on_the_first_page() {
+    let (_database, store) = large("UPDATE outbox SET status = 'dead', done_at = NULL WHERE id = 2").await;
     let page = store.history("order-1", ONE_LOOK).await.unwrap();
     assert_eq!((ids(&page), page.next_before), (vec![1, 2, 3], None));
-    assert_eq!(page.passed_over, Some(PassedOver { after: 3, before: 40_004 }));
 }
 
 #[tokio::test]
@@ -75,14 +54,48 @@ async fn a_page_holds_the_newest_and_the_next_one_what_is_before_them() {
 }
 
 #[tokio::test]
-async fn since_a_time_nothing_older_is_listed_or_read() {
+async fn since_a_time_nothing_older_is_listed() {
     let (_database, store) = large("UPDATE outbox SET created_at = now() - interval '1 hour' WHERE id <= 40003").await;
     let since = |minutes| HistoryPart { since: Some(Duration::from_mins(minutes)), ..ONE_LOOK };
     let page = store.history("order-1", since(30)).await.unwrap();
-    assert_eq!((ids(&page), page.next_before), (vec![], Some(40_004)));
-    let next = HistoryPart { before: page.next_before, ..since(30) };
-    let page = store.history("order-1", next).await.unwrap();
     assert_eq!((ids(&page), page.next_before), (vec![], None), "all of these are older");
     let longer = HistoryPart { before: Some(10_000), ..since(90) };
     assert_eq!(ids(&store.history("order-1", longer).await.unwrap()), [1, 2, 3]);
+}
+
+/// Schema 22, with a table too large to index under a lock.
+async fn unindexed() -> (Database, Store) {
+    let database = Database::unmigrated(Postgres::Latest).await;
+    let store = database.store().await;
+    migrate_to(&store, 22).await;
+    let fill = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) \
+        SELECT 'order', 'a', 'e', to_jsonb(repeat('x', 1500)) FROM generate_series(1, 6000)";
+    execute(&store, fill).await;
+    (database, store)
+}
+
+const VALID: &str = "SELECT FROM pg_index WHERE indexrelid = 'outbox_done_by_aggregate'::regclass AND indisvalid";
+
+#[tokio::test]
+async fn producers_write_while_the_index_is_built() {
+    let (_database, store) = unindexed().await;
+    let mut open = store.pool().begin().await.unwrap();
+    insert(&mut open, "open").await;
+    let producing = async {
+        let building = "SELECT FROM pg_stat_progress_create_index WHERE datname = current_database()";
+        eventually("the build waits for the transaction", || async { execute(&store, building).await == 1 }).await;
+        seed(&store, &[("b", "e")]).await;
+        open.commit().await.unwrap();
+    };
+    let (one, other, ()) = tokio::join!(store.migrate(), store.migrate(), producing);
+    assert_eq!((one.unwrap().to, execute(&store, VALID).await), (other.unwrap().to, 1));
+}
+
+#[tokio::test]
+async fn an_interrupted_build_of_the_index_is_repeated() {
+    let (_database, store) = unindexed().await;
+    let fails = "CREATE UNIQUE INDEX CONCURRENTLY outbox_done_by_aggregate ON outbox (aggregate_id)";
+    sqlx::raw_sql(fails).execute(store.pool()).await.unwrap_err();
+    store.migrate().await.unwrap();
+    assert_eq!(execute(&store, VALID).await, 1);
 }

@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use clap::Args;
-use ordered_outbox::store::{Answered, History, HistoryPart, HoldKind, PassedOver, Row};
+use ordered_outbox::store::{Answered, History, HistoryPart, HoldKind, Row};
 use ordered_outbox::{MessageId, Status};
 use serde::Serialize;
 
@@ -25,9 +25,8 @@ pub(crate) struct HistoryArgs {
     /// Maximum messages to list, 1 to 10000
     #[arg(long, value_name = "MESSAGES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
-    /// Time limit of the backward scan for sent messages, which are not indexed; a partial page shows
-    /// how to continue
-    #[arg(long, value_name = "DURATION", default_value = "50ms", value_parser = Span::any)]
+    /// Ignored; accepted for compatibility
+    #[arg(long, hide = true, value_name = "DURATION", default_value = "50ms", value_parser = Span::any)]
     within: Span,
 }
 
@@ -67,22 +66,11 @@ fn text(history: &History, aggregate: &str, is_all: bool, unrouted: &[String]) -
         });
         parts.push(output::fitted(["id", "created", "event", "state"], rows.collect(), &["event"]));
     }
-    if let Some(PassedOver { after, before }) = history.passed_over {
-        parts.push(format!(
-            "between messages {after} and {before} only unsent messages were searched: `outbox verify` \
-             shows whether a later one \
-             was sent before them"
-        ));
-    }
-    parts.extend(match (history.next_before, history.read_back_to) {
-        (Some(before), Some(at)) => Some(format!(
-            "searched back to {} only: continue with --before {before}, or search for longer with --within 1m",
-            time(at)
-        )),
-        (Some(before), None) => Some(format!("more: --before {before}")),
-        (None, _) if !history.messages.is_empty() => None,
-        (None, _) if is_all => Some(format!("no messages for {aggregate}: the id is wrong, or they were purged")),
-        (None, _) => Some(format!("no matching messages for {aggregate}")),
+    parts.extend(match history.next_before {
+        Some(before) => Some(format!("more: --before {before}")),
+        None if !history.messages.is_empty() => None,
+        None if is_all => Some(format!("no messages for {aggregate}: the id is wrong, or they were purged")),
+        None => Some(format!("no matching messages for {aggregate}")),
     });
     parts.join("\n\n")
 }

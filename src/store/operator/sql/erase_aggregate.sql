@@ -12,7 +12,7 @@ FROM span AS s
 CROSS JOIN LATERAL (
     (SELECT o.aggregate_id, o.id, o.ordered
      FROM outbox AS o
-     WHERE o.aggregate_id BETWEEN s.first AND s.last AND o.status = 'done'
+     WHERE o.aggregate_id BETWEEN s.first AND s.last AND o.status LIKE 'done'
      ORDER BY o.aggregate_id, o.id)
     UNION ALL
     (SELECT o.aggregate_id, o.id, o.ordered
