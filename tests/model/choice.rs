@@ -16,6 +16,7 @@ impl Engine {
             if let Some(id) = dispatcher.head() {
                 self.requests(by, id, steps);
             }
+            steps.extend(Self::extension(&state.table, dispatcher).map(|id| Step::Extend { by, id }));
             if !dispatcher.is_idle() {
                 steps.push(Step::Die { by });
             }
@@ -24,6 +25,14 @@ impl Engine {
         if let Some(by) = state.dispatchers.iter().position(Dispatcher::is_idle) {
             self.claims(&state.table, by, steps);
         }
+    }
+
+    /// `extend.sql`: the first unfinished message that is not the lane's own.
+    fn extension(table: &Table, dispatcher: &Dispatcher) -> Option<usize> {
+        let last = dispatcher.held.iter().rposition(Option::is_some)?;
+        let is_own = |id: usize| dispatcher.held[id].is_some_and(|held| held.has_lease);
+        let id = (0..MESSAGES).find(|id| !table.rows[*id].is_finished() && !is_own(*id))?;
+        (id > last && table.rows[id].status == Status::Pending && table.rows[id].attempts == 0).then_some(id)
     }
 
     fn writes(table: &Table, by: usize, dispatcher: &Dispatcher, steps: &mut Vec<Step>) {

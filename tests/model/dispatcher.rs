@@ -57,6 +57,12 @@ impl Dispatcher {
         self.held.iter().position(|held| held.is_some_and(|held| held.stage == Stage::Waits))
     }
 
+    /// Whether its lane ended with a message that was not confirmed.
+    pub(crate) fn has_failed(&self) -> bool {
+        let is_confirmed = |held: &Held| matches!(held.stage, Stage::Judged(Verdict::Done { .. }));
+        self.head().is_none() && !self.held.iter().flatten().all(is_confirmed)
+    }
+
     /// Takes a message out of the lane. Without a verdict it is left to its lease.
     pub(crate) fn judge(&mut self, id: usize, verdict: Option<Verdict>) {
         self.held[id] = self.held[id].and_then(|held| {

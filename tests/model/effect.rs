@@ -15,6 +15,12 @@ impl Engine {
             Step::Claim { by, head, rows } => {
                 before.table.run(head).take(rows).for_each(|id| self.claim(&mut state, by, id));
             }
+            Step::Extend { by, id } => {
+                self.claim(&mut state, by, id);
+                if before.dispatchers[by].has_failed() && guards.have(Guard::FailureCancelsExtension) {
+                    state.dispatchers[by].judge(id, Some(Verdict::Refund));
+                }
+            }
             Step::TakeOver { by, id } => self.claim(&mut state, by, id),
             Step::Confirmed { by, id } => {
                 self.arrive(&mut state, id);

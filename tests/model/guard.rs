@@ -13,6 +13,8 @@ pub(crate) enum Guard {
     Fence,
     /// A lane ends with the first message that is not confirmed.
     FailureEndsLane,
+    /// An extension is released if its lane has failed meanwhile.
+    FailureCancelsExtension,
     /// Only what the broker confirmed is `done`.
     ConfirmedOnly,
     /// `finalize.sql` makes the next message of the aggregate ready.

@@ -138,3 +138,13 @@ fn without_a_high_water_mark_a_late_send_reorders_beyond_the_window() {
     a late request with A1 arrives
     ");
 }
+
+#[test]
+fn an_extension_that_outlives_its_failed_lane_overtakes() {
+    insta::assert_snapshot!(counterexample(Guard::FailureCancelsExtension, Promise::AcceptedInOrder), @"
+    dispatcher 1 claims A1
+    dispatcher 1 ends its lane
+    dispatcher 1 extends its lane by A2
+    dispatcher 1 sends A2: confirmed
+    ");
+}

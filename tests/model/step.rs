@@ -8,6 +8,8 @@ use super::dispatcher::Verdict;
 pub(crate) enum Step {
     /// `claim.sql`: a head and the rows behind it. How many of these are due, and fit, is left open.
     Claim { by: usize, head: usize, rows: usize },
+    /// `extend.sql`: the message behind those of a lane.
+    Extend { by: usize, id: usize },
     /// `take_over.sql`: a lease ran out, and attempts are left.
     TakeOver { by: usize, id: usize },
     /// The head of the lane is sent, and confirmed.
@@ -63,6 +65,7 @@ impl fmt::Debug for Step {
             Self::Claim { by, head, rows } => {
                 write!(f, "dispatcher {} claims A{} and {} behind it", by + 1, head + 1, rows - 1)
             }
+            Self::Extend { by, id } => write!(f, "dispatcher {} extends its lane by A{}", by + 1, id + 1),
             Self::TakeOver { by, id } => write!(f, "dispatcher {} takes over A{}", by + 1, id + 1),
             Self::Confirmed { by, id } => write!(f, "dispatcher {} sends A{}: confirmed", by + 1, id + 1),
             Self::Refused { by, id, verdict } => {

@@ -36,7 +36,7 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    const fn is_finished(self) -> bool {
+    pub(crate) const fn is_finished(self) -> bool {
         matches!(self.status, Status::Done | Status::Skipped)
     }
 }
