@@ -28,7 +28,8 @@ CREATE TABLE outbox (
     died_at timestamp with time zone,
     newest_at_death bigint,
     ordered boolean NOT NULL DEFAULT true,
-    queue text
+    queue text,
+    done_below bigint
 ) WITH (
     fillfactor=80,
     autovacuum_vacuum_scale_factor=0.01,
@@ -276,6 +277,12 @@ ALTER TABLE outbox_hold ADD CONSTRAINT outbox_hold_pkey
 ALTER TABLE outbox_hold ADD CONSTRAINT outbox_hold_reason_not_empty
     CHECK (reason <> ''::text);
 
+--- sequence outbox_horizon
+CREATE SEQUENCE IF NOT EXISTS outbox_horizon;
+ALTER SEQUENCE outbox_horizon AS bigint INCREMENT 1
+    MINVALUE 1 MAXVALUE 9223372036854775807 CACHE 1 NO CYCLE;
+ALTER SEQUENCE outbox_horizon SET LOGGED;
+
 --- table outbox_identity
 CREATE TABLE outbox_identity (
     one boolean NOT NULL DEFAULT true,
@@ -294,6 +301,17 @@ ALTER TABLE outbox_identity ADD CONSTRAINT outbox_identity_pkey
 --- constraint outbox_identity_source_valid on outbox_identity
 ALTER TABLE outbox_identity ADD CONSTRAINT outbox_identity_source_valid
     CHECK (source ~ '^[!-~]{1,107}$'::text);
+
+--- table outbox_reopened
+CREATE TABLE outbox_reopened (
+    aggregate_id text COLLATE "C" NOT NULL,
+    message_id bigint NOT NULL,
+    entry uuid NOT NULL DEFAULT gen_random_uuid()
+);
+
+--- constraint outbox_reopened_pkey on outbox_reopened
+ALTER TABLE outbox_reopened ADD CONSTRAINT outbox_reopened_pkey
+    PRIMARY KEY (aggregate_id, entry);
 
 --- table outbox_replaced
 CREATE TABLE outbox_replaced (
@@ -958,6 +976,31 @@ BEGIN
 END
 $function$;
 
+--- function outbox_raise_horizon()
+CREATE OR REPLACE FUNCTION outbox_raise_horizon()
+ RETURNS bigint
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    newest CONSTANT bigint := (
+        SELECT o.id FROM outbox AS o
+        WHERE o.id <= (SELECT pg_sequence_last_value(pg_get_serial_sequence('outbox', 'id')))
+        ORDER BY o.id DESC LIMIT 1);
+BEGIN
+    -- One caller at a time, so that the horizon never falls.
+    IF pg_try_advisory_xact_lock(hashtext('outbox horizon'), 'outbox'::regclass::oid::integer) THEN
+        IF newest > coalesce(pg_sequence_last_value('outbox_horizon'), 0) THEN
+            PERFORM setval('outbox_horizon', newest);
+        END IF;
+        DELETE FROM outbox_reopened AS r
+        WHERE coalesce((SELECT o.status FROM outbox AS o WHERE o.id = r.message_id), 'done') = 'done';
+    END IF;
+    RETURN coalesce(pg_sequence_last_value('outbox_horizon'), 0);
+END
+$function$;
+
 --- function outbox_recover()
 CREATE OR REPLACE FUNCTION outbox_recover()
  RETURNS bigint
@@ -1053,6 +1096,25 @@ BEGIN
     IF size > 1048576 THEN
         RETURN format('at least %s bytes with attributes: the SQS maximum is 1048576; '
                       'store the payload elsewhere and send a reference', size);
+    END IF;
+    RETURN NULL;
+END
+$function$;
+
+--- function outbox_reopen()
+CREATE OR REPLACE FUNCTION outbox_reopen()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    IF NEW.status <> 'done' THEN
+        INSERT INTO outbox_reopened (aggregate_id, message_id) VALUES (NEW.aggregate_id, NEW.id);
+    END IF;
+    -- The bound was about another aggregate, or comes from another table.
+    IF NEW.done_below IS NOT NULL AND NEW.aggregate_id IS DISTINCT FROM OLD.aggregate_id THEN
+        UPDATE outbox SET done_below = NULL WHERE id = NEW.id;
     END IF;
     RETURN NULL;
 END
@@ -1298,6 +1360,16 @@ CREATE OR REPLACE TRIGGER outbox_other_server BEFORE INSERT ON outbox
     FOR EACH STATEMENT WHEN (pg_sequence_last_value('outbox_server'::regclass) IS DISTINCT FROM ((date_part('epoch'::text, pg_postmaster_start_time()) * 1000000::double precision)::bigint + 'outbox'::regclass::oid::bigint + hashtext(current_database()::text COLLATE "C")))
     EXECUTE FUNCTION outbox_other_server();
 
+--- trigger outbox_reopen_insert on outbox
+CREATE OR REPLACE TRIGGER outbox_reopen_insert AFTER INSERT ON outbox
+    FOR EACH ROW WHEN (new.id < pg_sequence_last_value('outbox_horizon'::regclass))
+    EXECUTE FUNCTION outbox_reopen();
+
+--- trigger outbox_reopen_update on outbox
+CREATE OR REPLACE TRIGGER outbox_reopen_update AFTER UPDATE OF aggregate_id, done_at ON outbox
+    FOR EACH ROW WHEN (old.done_at IS NOT NULL AND new.done_at IS NULL OR old.aggregate_id <> new.aggregate_id)
+    EXECUTE FUNCTION outbox_reopen();
+
 --- trigger outbox_truncate_after on outbox
 CREATE OR REPLACE TRIGGER outbox_truncate_after AFTER TRUNCATE ON outbox
     FOR EACH STATEMENT
@@ -1379,6 +1451,9 @@ REVOKE EXECUTE ON FUNCTION outbox_erase(bigint[], text, text) FROM PUBLIC;
 --- revoke EXECUTE on outbox_guard_in_time(text)
 REVOKE EXECUTE ON FUNCTION outbox_guard_in_time(text) FROM PUBLIC;
 
+--- grant SELECT on outbox_horizon
+GRANT SELECT ON outbox_horizon TO PUBLIC;
+
 --- grant SELECT on outbox_identity
 GRANT SELECT ON outbox_identity TO PUBLIC;
 
@@ -1391,8 +1466,14 @@ REVOKE EXECUTE ON FUNCTION outbox_move_refusal(record, text) FROM PUBLIC;
 --- revoke EXECUTE on outbox_parse(text, text, text, text, text, text[], boolean, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_parse(text, text, text, text, text, text[], boolean, boolean) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_raise_horizon()
+REVOKE EXECUTE ON FUNCTION outbox_raise_horizon() FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_recover()
 REVOKE EXECUTE ON FUNCTION outbox_recover() FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_reopen()
+REVOKE EXECUTE ON FUNCTION outbox_reopen() FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_repair(bigint, bigint, jsonb, text, text, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_repair(bigint, bigint, jsonb, text, text, boolean) FROM PUBLIC;

@@ -43,7 +43,7 @@ use finalizer::Finalizer;
 use publish::PublishStage;
 use routes::RouteKeeper;
 use upkeep::reporter::Reporter;
-use upkeep::{inversions, purger, reaper, sampler};
+use upkeep::{inversions, purger, reaper, sampler, surveyor};
 use wakeup::Wakeup;
 
 // For the claim benchmark only; not part of the stable API.
@@ -145,6 +145,9 @@ impl<P: Publisher> Dispatcher<P> {
         let (claimer_stop, publish_stop, maintenance_stop) = (stop.clone(), stop.clone(), stop.clone());
         // Dropping the set aborts them, as it does the stages below: no way out of here leaves a task running.
         let mut maintenance = JoinSet::new();
+        let survey = surveyor::survey(store, drain);
+        let store = survey.store();
+        maintenance.spawn(surveyor::run(survey, maintenance_stop.clone()));
         let lost = Arc::new(LostClaims::new(config.lease));
         maintenance.spawn(reaper::run(
             store.clone(),

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sqlx::{PgConnection, PgPool, Postgres, Transaction};
+use tokio::sync::watch;
 
 use connection::executor::{Begin, StoreExecutor, To};
 use connection::login::Renewal;
 use connection::pooler::needs_session;
+use dispatch::bounds::Bounds;
 use error::failed;
 
 use crate::migrate::{self, MigrateError, Migrated, RolePrefix, RolesError, SchemaError};
@@ -38,6 +40,7 @@ pub use {
     connection::session::Session,
     dispatch::claim::{Claim, ClaimRequest, Look, QueueOf, Window},
     dispatch::destination::{InTrouble, WaitsForRoute},
+    dispatch::extend::Extension,
     dispatch::finalize::{Finalize, Finalized, Release},
     dispatch::listen::{Listener, News},
     dispatch::position::Position,
@@ -52,6 +55,7 @@ pub use {
     maintenance::park::{Parked, Swept},
     maintenance::purge::Purged,
     maintenance::sample::Sample,
+    maintenance::survey::Survey,
     operator::marks::Marks,
     operator::recover::{Recovered, Untried},
     operator::source::{NewSource, SourceError},
@@ -80,6 +84,8 @@ pub struct Store {
     begin: Begin,
     /// The outbox's schema, if one was specified.
     schema: Option<Arc<str>>,
+    /// `None` without a [`Survey`].
+    bounds: Option<watch::Receiver<Bounds>>,
 }
 
 impl Store {
@@ -98,7 +104,7 @@ impl Store {
     /// does. Otherwise they stay in use after a failover.
     #[must_use]
     pub const fn new(pool: PgPool) -> Self {
-        Self { pool, is_pooled: false, renewal: None, within: None, begin: Begin::plain(), schema: None }
+        Self { pool, is_pooled: false, renewal: None, within: None, begin: Begin::plain(), schema: None, bounds: None }
     }
 
     /// Makes statements fail after [`QUERY_TIMEOUT`]. Used by dispatchers.
@@ -111,6 +117,10 @@ impl Store {
     #[must_use]
     pub const fn is_pooled(&self) -> bool {
         self.is_pooled
+    }
+
+    fn bounds(&self) -> Bounds {
+        self.bounds.as_ref().map(|bounds| *bounds.borrow()).unwrap_or_default()
     }
 
     /// An executor that uses any connection of the pool.

@@ -5,3 +5,4 @@ pub(super) mod purger;
 pub(super) mod reaper;
 pub(super) mod reporter;
 pub(super) mod sampler;
+pub(super) mod surveyor;

@@ -11,9 +11,9 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 23 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 24 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
-                      outbox_identity, outbox_new_message, outbox_migrations, outbox_replaced,
+                      outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
@@ -27,10 +27,11 @@ REVOKE ALL ON FUNCTION outbox_audit_is_kept, outbox_guard_in_time, outbox_guard_
     outbox_recover, outbox_refusal, outbox_truncate, outbox_unordered, outbox_wake,
     outbox_advance_ids, outbox_audit_advance_ids, outbox_server_key FROM PUBLIC;
 REVOKE ALL ON FUNCTION outbox_delete_replaced, outbox_enqueue_or_gate, outbox_erase,
-    outbox_move_refusal, outbox_parse, outbox_repair, outbox_repaired FROM PUBLIC;
+    outbox_move_refusal, outbox_parse, outbox_raise_horizon, outbox_reopen, outbox_repair,
+    outbox_repaired FROM PUBLIC;
 
 -- Every insert reads these, whoever writes it. A dump that was restored without rights has lost that.
-GRANT SELECT ON SEQUENCE outbox_server, outbox_sleep TO PUBLIC;
+GRANT SELECT ON SEQUENCE outbox_horizon, outbox_server, outbox_sleep TO PUBLIC;
 GRANT SELECT ON outbox_identity TO PUBLIC;
 
 -- Every command checks the schema version first.
@@ -47,8 +48,10 @@ GRANT SELECT, INSERT ON outbox_new_message TO outbox_producer;
 
 -- Dispatchers: where a message stands, never what it says. `outbox run`, `check`, `verify`
 GRANT SELECT, UPDATE (status, available_at, attempts, first_tried_at, lease_owner, lease_until, lease_version, parked,
-                      last_error, died_at, newest_at_death, done_at, broker_message_id, broker_sequence, queue) ON outbox
-    TO outbox_dispatcher;
+                      last_error, died_at, newest_at_death, done_at, broker_message_id, broker_sequence, queue,
+                      done_below) ON outbox TO outbox_dispatcher;
+GRANT SELECT ON outbox_reopened TO outbox_dispatcher;
+GRANT EXECUTE ON FUNCTION outbox_raise_horizon TO outbox_dispatcher;
 GRANT SELECT, UPDATE (held_at) ON outbox_hold TO outbox_dispatcher;
 GRANT SELECT, UPDATE ON outbox_sample TO outbox_dispatcher;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox_destination TO outbox_dispatcher;

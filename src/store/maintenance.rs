@@ -4,3 +4,4 @@ pub(super) mod park;
 pub(super) mod purge;
 pub(super) mod reap;
 pub(super) mod sample;
+pub(super) mod survey;

@@ -149,10 +149,18 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
     insta::assert_snapshot!(hidden.join("\n"), @"
     outbox.payload
     outbox.headers
+    outbox.done_below
+    outbox_adopt_dropped.name
+    outbox_adopt_dropped.later_rows
+    outbox_adopt_forwarded.fingerprint
+    outbox_adopt_forwarded.recorded_at
     outbox_migrations.description
     outbox_migrations.installed_on
     outbox_migrations.checksum
     outbox_migrations.execution_time
+    outbox_reopened.aggregate_id
+    outbox_reopened.message_id
+    outbox_reopened.entry
     outbox_replaced.message_id
     outbox_replaced.audit_id
     outbox_replaced.payload

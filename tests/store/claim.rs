@@ -248,7 +248,9 @@ async fn a_claim_that_was_held_up_after_its_snapshot_takes_only_what_is_still_du
             .bind(100_i64)
             .bind(1_i64 << 30)
             .bind(10_i64)
-            .bind(100_i64);
+            .bind(100_i64)
+            .bind(0_i64)
+            .bind(chrono::DateTime::UNIX_EPOCH);
         claim.fetch_all(&pool).await.unwrap().iter().map(|row| row.get::<MessageId, _>("id?")).collect::<Vec<_>>()
     });
     test_support::eventually("the claim waits at the gate", || async {

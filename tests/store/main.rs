@@ -1,11 +1,13 @@
 //! What the store and its SQL do, on real PostgreSQL.
 
 mod answers;
+mod bounds;
 mod check;
 mod claim;
 mod consumer;
 mod content;
 mod enqueue;
+mod extend;
 mod finalize;
 mod gates;
 mod history;

@@ -77,45 +77,100 @@ const GATED_HEADS: &str = "UPDATE outbox SET status = 'dead', parked = false WHE
 
 const GATES: &str = "ARRAY(SELECT id FROM outbox WHERE status = 'dead' ORDER BY id)";
 
-const GUARDS: [Guard; 14] = [
+/// A claim looks up the bound of each of up to 1,000 aggregates.
+const BOUND_LOOKUPS: u64 = 2_000;
+
+/// A statement that writes also steps over the row versions that earlier guards rolled back. VACUUM would remove them,
+/// but also refresh the stale statistics under test. How many get pruned depends on other sessions.
+const LEFTOVERS: u64 = 6_000;
+
+const GUARDS: &[Guard] = &[
     Guard {
         name: "claim",
         sql: include_str!("../../src/store/dispatch/sql/claim.sql"),
-        arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', '0001-01-01', 0, 1000, 100, 16777216, 10, 100",
+        arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', '0001-01-01', 0, 1000, 100, 16777216, 10, 100, 9, now()",
         given: "",
         leads: "outbox_ready",
-        others: &["outbox_unfinished", "outbox_pkey", "outbox_leased", "outbox_hold_pkey"],
+        others: &[
+            "outbox_done_by_aggregate",
+            "outbox_reopened_pkey",
+            "outbox_unfinished",
+            "outbox_pkey",
+            "outbox_leased",
+            "outbox_hold_pkey",
+        ],
         rows: 2_500,
-        buffers: 6_600,
+        buffers: 6_600 + BOUND_LOOKUPS,
     },
     Guard {
         name: "claim_further_on",
         sql: include_str!("../../src/store/dispatch/sql/claim.sql"),
-        arguments: "'w', 60, '{}', now() - interval '59 minutes 35 seconds', 0, 1000, 100, 16777216, 10, 100",
+        arguments: "'w', 60, '{}', now() - interval '59 minutes 35 seconds', 0, 1000, 100, 16777216, 10, 100, 9, now()",
         given: "",
         leads: "outbox_ready",
-        others: &["outbox_unfinished", "outbox_pkey", "outbox_leased", "outbox_hold_pkey"],
+        others: &[
+            "outbox_done_by_aggregate",
+            "outbox_reopened_pkey",
+            "outbox_unfinished",
+            "outbox_pkey",
+            "outbox_leased",
+            "outbox_hold_pkey",
+        ],
         rows: 2_500,
-        buffers: 6_600,
+        buffers: 6_600 + BOUND_LOOKUPS,
     },
     Guard {
         name: "claim_beside_holds",
         sql: include_str!("../../src/store/dispatch/sql/claim.sql"),
-        arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', '0001-01-01', 0, 1000, 100, 16777216, 10, 100",
+        arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', '0001-01-01', 0, 1000, 100, 16777216, 10, 100, 9, now()",
         given: "INSERT INTO outbox_hold (kind, name, reason, held_by) SELECT kind, 'held-' || n, 'why', 'ann' \
             FROM generate_series(1, 10000) AS n CROSS JOIN (VALUES ('aggregate'), ('queue')) AS k (kind)",
         leads: "outbox_ready",
-        others: &["outbox_unfinished", "outbox_pkey", "outbox_leased", "outbox_hold_pkey"],
+        others: &[
+            "outbox_done_by_aggregate",
+            "outbox_reopened_pkey",
+            "outbox_unfinished",
+            "outbox_pkey",
+            "outbox_leased",
+            "outbox_hold_pkey",
+        ],
         rows: 2_500,
-        buffers: 7_600,
+        buffers: 7_600 + BOUND_LOOKUPS,
+    },
+    Guard {
+        name: "extend",
+        sql: include_str!("../../src/store/dispatch/sql/extend.sql"),
+        arguments: "'#2', 60, '{}', '{499, 500}', '{w, w}', '{50, 50}', 16777216, 9, now()",
+        given: "UPDATE outbox SET status = 'processing', lease_owner = 'w', lease_until = now() + interval '1 minute' \
+            WHERE id <= 500 AND aggregate_id IN (SELECT aggregate_id FROM outbox WHERE id IN (499, 500))",
+        leads: "outbox_unfinished",
+        others: &["outbox_pkey", "outbox_hold_pkey", "outbox_reopened_pkey"],
+        rows: 1_000,
+        buffers: 9_000 + LEFTOVERS,
+    },
+    Guard {
+        name: "fronts",
+        sql: include_str!("../../src/store/maintenance/sql/fronts.sql"),
+        arguments: "'0001-01-01', '0001-01-01', now(), 99000",
+        given: "",
+        leads: "outbox_ready",
+        others: &["outbox_pkey", "outbox_leased"],
+        rows: 1_100,
+        buffers: 4_000,
     },
     Guard {
         name: "take_over",
         sql: include_str!("../../src/store/dispatch/sql/take_over.sql"),
-        arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', 13, 100, 16777216",
+        arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', 13, 100, 16777216, '0001-01-01'",
         given: LEASED,
         leads: "outbox_leased",
-        others: &["outbox_unfinished", "outbox_pkey", "outbox_hold_pkey"],
+        others: &[
+            "outbox_done_by_aggregate",
+            "outbox_reopened_pkey",
+            "outbox_unfinished",
+            "outbox_pkey",
+            "outbox_hold_pkey",
+        ],
         rows: 3_000,
         buffers: 9_000,
     },
@@ -129,7 +184,7 @@ const GUARDS: [Guard; 14] = [
         leads: "outbox_pkey",
         others: &["outbox_unfinished"],
         rows: 4_000,
-        buffers: 36_000,
+        buffers: 22_000 + LEFTOVERS,
     },
     Guard {
         name: "busy",
@@ -149,7 +204,7 @@ const GUARDS: [Guard; 14] = [
         leads: "outbox_pkey",
         others: &[],
         rows: 1_200,
-        buffers: 30_000,
+        buffers: 18_000 + LEFTOVERS,
     },
     Guard {
         name: "park",
@@ -157,9 +212,15 @@ const GUARDS: [Guard; 14] = [
         arguments: "'0001-01-01', 0, 500, 0",
         given: "",
         leads: "outbox_ready",
-        others: &["outbox_unfinished", "outbox_pkey", "outbox_hold_pkey"],
+        others: &[
+            "outbox_done_by_aggregate",
+            "outbox_reopened_pkey",
+            "outbox_unfinished",
+            "outbox_pkey",
+            "outbox_hold_pkey",
+        ],
         rows: 6_000,
-        buffers: 34_000,
+        buffers: 21_000 + LEFTOVERS,
     },
     Guard {
         name: "sweep",
@@ -174,7 +235,7 @@ const GUARDS: [Guard; 14] = [
     Guard {
         name: "reap",
         sql: include_str!("../../src/store/maintenance/sql/reap.sql"),
-        arguments: "12, 100",
+        arguments: "12, 100, '0001-01-01'",
         given: LEASED,
         leads: "outbox_leased",
         others: &["outbox_pkey"],
@@ -194,10 +255,12 @@ const GUARDS: [Guard; 14] = [
     Guard {
         name: "sample_take",
         sql: include_str!("../../src/store/maintenance/sql/sample_take.sql"),
-        arguments: "0",
+        arguments: "0, '0001-01-01', '0001-01-01'",
         given: "SET LOCAL enable_bitmapscan = off; SET LOCAL enable_seqscan = off",
         leads: "outbox_ready",
         others: &[
+            "outbox_done_by_aggregate",
+            "outbox_reopened_pkey",
             "outbox_unfinished",
             "outbox_leased",
             "outbox_dead",
@@ -234,7 +297,7 @@ const GUARDS: [Guard; 14] = [
 
 /// What people list and answer. Behind the others: what these leave when it is taken back is more than a claim should have to
 /// step over.
-const PEOPLES: [Guard; 14] = [
+const PEOPLES: &[Guard] = &[
     Guard {
         name: "inversions",
         sql: include_str!("../../src/store/inspection/sql/inversions.sql"),
@@ -299,22 +362,13 @@ const PEOPLES: [Guard; 14] = [
     Guard {
         name: "history",
         sql: include_str!("../../src/store/inspection/sql/history.sql"),
-        arguments: "'order-7', 50000, 2000, NULL",
-        given: "",
-        leads: "outbox_pkey",
-        others: &[],
-        rows: 2_100,
-        buffers: 2_100,
-    },
-    Guard {
-        name: "history_unfinished",
-        sql: include_str!("../../src/store/inspection/sql/history_unfinished.sql"),
-        arguments: "'order-7', 90000, 100, NULL",
-        given: "",
-        leads: "outbox_unfinished",
-        others: &[],
+        arguments: "'order-7', 99900, 100, NULL",
+        given: FINISHED,
+        leads: "outbox_done_by_aggregate",
+        others: &["outbox_unfinished"],
         rows: 200,
-        buffers: 2_100,
+        // 2,100 for each index
+        buffers: 4_200,
     },
     Guard {
         name: "known_aggregates",
@@ -524,11 +578,11 @@ async fn hold_shape(shape: &Shape) {
         let (database, mut connection) = empty(postgres).await;
         connection.execute("ANALYZE outbox").await.unwrap();
         let mut early = ours(&database).await;
-        for guard in GUARDS.iter().chain(&PEOPLES) {
+        for guard in GUARDS.iter().chain(PEOPLES) {
             guard.prepare(&mut early).await;
         }
         for _ in 0..20 {
-            for guard in GUARDS.iter().chain(&PEOPLES).filter(|guard| !guard.is_of_some_rows()) {
+            for guard in GUARDS.iter().chain(PEOPLES).filter(|guard| !guard.is_of_some_rows()) {
                 let settings = if guard.given.starts_with("SET LOCAL") { guard.given } else { "" };
                 let execute = format!("BEGIN; {settings}; EXECUTE {}; COMMIT", guard.call(guard.arguments));
                 early.execute(sqlx::raw_sql(AssertSqlSafe(execute))).await.unwrap();
@@ -536,7 +590,7 @@ async fn hold_shape(shape: &Shape) {
         }
         load(&mut connection, shape).await;
         let case = |statistics: &str| format!("{} on {version}, {statistics}", shape.name);
-        for guards in [&GUARDS, &PEOPLES] {
+        for guards in [GUARDS, PEOPLES] {
             for guard in guards {
                 guard.hold(&mut early, &case("planned while it was empty"), 0).await;
             }
@@ -544,7 +598,7 @@ async fn hold_shape(shape: &Shape) {
         }
         // or claims would step over what people's statements have left
         connection.execute("VACUUM (ANALYZE) outbox").await.unwrap();
-        for guards in [&GUARDS, &PEOPLES] {
+        for guards in [GUARDS, PEOPLES] {
             hold(&database, guards, &case("fresh statistics"), true).await;
         }
     }
@@ -575,7 +629,7 @@ async fn what_is_read_is_bounded_where_statistics_were_never_taken() {
     for (postgres, version) in Postgres::all() {
         let (database, mut connection) = empty(postgres).await;
         load(&mut connection, &HOT).await;
-        hold(&database, &GUARDS, &format!("{} on {version}, no statistics", HOT.name), false).await;
+        hold(&database, GUARDS, &format!("{} on {version}, no statistics", HOT.name), false).await;
     }
 }
 
@@ -605,6 +659,30 @@ async fn a_claim_does_not_pay_for_what_a_busy_aggregate_has_finished_once_for_ev
             guard.hold(&mut ours, &format!("a busy aggregate under an old snapshot on {version}"), 0).await;
         }
         snapshot.rollback().await.unwrap();
+    }
+}
+
+/// Twenty aggregates have each finished 2,000 messages, whose row versions a snapshot keeps. Without bounds, the claim reads
+/// tens of thousands of buffers.
+#[tokio::test]
+async fn under_a_snapshot_a_claim_skips_what_its_aggregates_have_finished() {
+    let arguments = "'w', 60, '{}', '2021-01-01', 0, 1000, 100, 16777216, 10, 100, 9, now()";
+    let claim = Guard { arguments, rows: 150, buffers: 1_000, ..GUARDS[0] };
+    for (postgres, version) in Postgres::all() {
+        let (database, mut connection) = empty(postgres).await;
+        let _snapshot = with_settings(&database, "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE outbox").await;
+        for step in [
+            "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, available_at) \
+             SELECT 'order', 'order-' || n % 20, 'e', '{}', CASE WHEN n > 40000 THEN now() ELSE '2020-01-01' END \
+             FROM generate_series(1, 40020) AS n",
+            "UPDATE outbox SET status = 'done', done_at = now(), done_below = id WHERE id <= 40000",
+            "ANALYZE outbox",
+        ] {
+            connection.execute(step).await.unwrap();
+        }
+        let mut ours = ours(&database).await;
+        claim.prepare(&mut ours).await;
+        claim.hold(&mut ours, &format!("finished messages under a snapshot on {version}"), 0).await;
     }
 }
 

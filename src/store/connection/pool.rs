@@ -107,7 +107,7 @@ impl Store {
             });
         let renewal = Some(Arc::new(Renewal::new(login, is_pooled)));
         let begin = Begin::in_schema(schema);
-        let store = |pool| Self { pool, is_pooled, renewal, within: None, begin, schema: schema.map(Arc::from) };
+        let store = |pool| Self { is_pooled, renewal, begin, schema: schema.map(Arc::from), ..Self::new(pool) };
         if is_pooled {
             return store(pool.connect_lazy_with(options.statement_cache_capacity(0)));
         }

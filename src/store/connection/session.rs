@@ -21,7 +21,7 @@ const MAX_IDLE: Duration = Duration::from_secs(10);
 /// spare, nothing is kept.
 #[derive(Debug)]
 pub struct Session {
-    store: Store,
+    pub(in crate::store) store: Store,
     kept: Option<(PoolConnection<Postgres>, Instant)>,
 }
 

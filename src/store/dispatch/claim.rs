@@ -1,9 +1,12 @@
 //! Claim: takes due messages under a lease, each aggregate's oldest first.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
+use serde_json::Value;
+
 use self::scan::Scan;
-use crate::message::Message;
+use crate::message::{Message, MessageId};
 use crate::store::{Position, Session, Store, StoreError};
 
 mod scan;
@@ -31,6 +34,15 @@ pub struct ClaimRequest {
     pub except: Vec<String>,
     /// Which queue each aggregate type goes to, so that nothing is taken for a queue that an operator holds.
     pub queues: Vec<QueueOf>,
+}
+
+impl ClaimRequest {
+    /// The queue of each aggregate type, as claim.sql expects it.
+    pub(super) fn routes(&self) -> Value {
+        let queues =
+            self.queues.iter().map(|of| (of.aggregate_type.clone().unwrap_or_default(), of.queue.clone().into()));
+        queues.chain(self.except.iter().map(|aggregate_type| (aggregate_type.clone(), Value::Null))).collect()
+    }
 }
 
 /// The queue of an aggregate type.
@@ -123,8 +135,8 @@ impl Store {
 
 impl Window {
     /// Nothing was scanned yet.
-    fn before(look: &Look) -> Self {
-        let from = look.from.unwrap_or(Position::FRONT);
+    fn before(look: &Look, front: Position) -> Self {
+        let from = look.from.unwrap_or(front);
         Self {
             reached: from,
             tail: look.tail.unwrap_or(from),
@@ -148,13 +160,21 @@ impl Session {
     /// # Errors
     /// A statement failed. Rows may be claimed all the same, if only the reply was lost; their lease runs out.
     pub async fn claim(&mut self, request: &ClaimRequest) -> Result<Claim, StoreError> {
+        Ok(self.claim_lanes(request).await?.0)
+    }
+
+    /// Also returns the heads that have a due message behind them, whose lanes may be extended.
+    pub(crate) async fn claim_lanes(
+        &mut self,
+        request: &ClaimRequest,
+    ) -> Result<(Claim, HashSet<MessageId>), StoreError> {
         let mut connection = self.connection("claim").await?;
         let mut scan = Scan::new(self, &mut connection, request);
         let window = scan.all().await?;
-        let mut messages = scan.messages;
+        let (mut messages, continued) = (scan.messages, scan.continued);
         // each statement answers in this order, but there may have been several
         messages.sort_by(|one, other| (&one.aggregate_id, one.id).cmp(&(&other.aggregate_id, other.id)));
         self.keep(connection);
-        Ok(Claim { messages, window })
+        Ok((Claim { messages, window }, continued))
     }
 }

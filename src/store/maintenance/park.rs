@@ -36,7 +36,7 @@ impl Store {
     /// The statement failed; nothing was parked.
     #[doc(hidden)]
     pub async fn park(&self, from: Option<Position>, limit: u32, due_for: Duration) -> Result<Parked, StoreError> {
-        let from = from.unwrap_or(Position::FRONT);
+        let from = from.unwrap_or_else(|| self.bounds().fronts.position());
         let row = sqlx::query_file!(
             "src/store/maintenance/sql/park.sql",
             from.at,

@@ -18,7 +18,8 @@ impl Store {
         sqlx::query_file_scalar!(
             "src/store/maintenance/sql/reap.sql",
             i32::try_from(max_attempts).unwrap_or(i32::MAX),
-            i64::from(limit)
+            i64::from(limit),
+            self.bounds().fronts.leased
         )
         .fetch_all(self.executor())
         .await

@@ -94,11 +94,17 @@ impl Store {
     }
 
     async fn take_sample(&self, interval: Duration) -> Result<(), StoreError> {
+        let fronts = self.bounds().fronts;
         // no row: not our turn
-        let _taken = sqlx::query_file_scalar!("src/store/maintenance/sql/sample_take.sql", interval.as_secs_f64())
-            .fetch_optional(self.through(To::OwnTransaction(self, Some(SETTINGS))))
-            .await
-            .map_err(failed("sample the table"))?;
+        let _taken = sqlx::query_file_scalar!(
+            "src/store/maintenance/sql/sample_take.sql",
+            interval.as_secs_f64(),
+            fronts.due,
+            fronts.leased
+        )
+        .fetch_optional(self.through(To::OwnTransaction(self, Some(SETTINGS))))
+        .await
+        .map_err(failed("sample the table"))?;
         Ok(())
     }
 }

@@ -119,7 +119,7 @@ async fn tables_are_repaired() {
 async fn unsafe_repairs_are_left_with_a_remedy_that_works() {
     let cases = [
         ("ALTER TABLE outbox SET UNLOGGED", "outbox is unlogged"),
-        ("ALTER TABLE outbox ALTER aggregate_id TYPE text COLLATE \"default\"", "aggregate_id has type text"),
+        ("ALTER TABLE outbox_guard ALTER aggregate_id TYPE text COLLATE \"default\"", "aggregate_id has type text"),
         ("ALTER TABLE outbox ALTER last_error TYPE varchar(9)", "character varying(9)"),
         ("ALTER TABLE outbox ALTER status DROP NOT NULL", "status allows NULL"),
         ("ALTER TABLE outbox_audit DROP login", "login is missing"),

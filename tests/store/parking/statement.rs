@@ -58,6 +58,8 @@ impl Statement {
             .with(1_i64 << 30)
             .with(10_i64)
             .with(100_i64)
+            .with(0_i64)
+            .with(chrono::DateTime::UNIX_EPOCH)
     }
 
     /// This message is done, and was the last of its lane.
@@ -84,7 +86,7 @@ impl Statement {
 
     /// Declares dead what has spent its only attempt.
     pub(crate) fn reap() -> Self {
-        Self::new(REAP).with(1).with(100_i64)
+        Self::new(REAP).with(1).with(100_i64).with(chrono::DateTime::UNIX_EPOCH)
     }
 
     /// Deletes what is done, from the front.

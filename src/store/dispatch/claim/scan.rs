@@ -1,14 +1,16 @@
 //! The statements of a claim. Most claims need one: leases that ran out are searched for once a second, and the tail is scanned by
 //! itself only where a backlog is longer than a window.
 
-use std::time::Duration;
+use std::collections::HashSet;
 
 use serde_json::Value;
 use sqlx::Postgres;
 use sqlx::pool::PoolConnection;
 
 use super::{ClaimRequest, Position, Window};
-use crate::message::Message;
+use crate::message::{Message, MessageId};
+use crate::store::dispatch::bounds::Bounds;
+use crate::store::dispatch::claimed::message;
 use crate::store::{Session, StoreError, failed};
 
 /// A claim under way.
@@ -18,7 +20,10 @@ pub(super) struct Scan<'c> {
     request: &'c ClaimRequest,
     /// As claim.sql wants it.
     routes: Value,
+    bounds: Bounds,
     pub(super) messages: Vec<Message>,
+    /// The heads that have a due message behind them.
+    pub(super) continued: HashSet<MessageId>,
 }
 
 /// Some due rows.
@@ -46,30 +51,6 @@ struct Scanned {
     lost: u32,
 }
 
-/// Makes a message of a row, if it has one.
-macro_rules! message {
-    ($row:expr) => {
-        (|| {
-            let row = $row;
-            let since = |seconds: f64| Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::MAX);
-            Some(Message {
-                id: row.id?,
-                lease_version: row.lease_version?,
-                attempts: row.attempts?,
-                aggregate_type: row.aggregate_type?,
-                aggregate_id: row.aggregate_id?,
-                event_type: row.event_type?,
-                payload: row.payload?,
-                headers_json: row.headers?,
-                first_tried: row.first_tried.map(since),
-                created_at: row.created_at?,
-                age: since(row.age?),
-            })
-            .map(Message::decoded)
-        })()
-    };
-}
-
 fn count(count: i64) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
@@ -80,16 +61,14 @@ impl<'c> Scan<'c> {
         connection: &'c mut PoolConnection<Postgres>,
         request: &'c ClaimRequest,
     ) -> Self {
-        let queues =
-            request.queues.iter().map(|of| (of.aggregate_type.clone().unwrap_or_default(), of.queue.clone().into()));
-        let down = request.except.iter().map(|aggregate_type| (aggregate_type.clone(), Value::Null));
-        Self { session, connection, request, routes: queues.chain(down).collect(), messages: Vec::new() }
+        let (routes, bounds) = (request.routes(), session.store.bounds());
+        Self { session, connection, request, routes, bounds, messages: Vec::new(), continued: HashSet::new() }
     }
 
     /// Leases that ran out, then the backlog, then the tail, as far as there is room.
     pub(super) async fn all(&mut self) -> Result<Window, StoreError> {
         let look = &self.request.look;
-        let mut window = Window::before(look);
+        let mut window = Window::before(look, self.bounds.fronts.position());
         if look.takes_over {
             self.take_over().await?;
             window.expired = self.messages.len() as u32;
@@ -139,7 +118,8 @@ impl<'c> Scan<'c> {
             self.routes,
             i32::try_from(self.request.max_attempts).unwrap_or(i32::MAX),
             self.room(),
-            self.bytes()
+            self.bytes(),
+            self.bounds.fronts.leased
         )
         .fetch_all(self.session.executor(self.connection))
         .await
@@ -192,7 +172,9 @@ impl<'c> Scan<'c> {
             room,
             bytes,
             i64::from(self.request.run_length),
-            i64::from(self.request.fill_up_to) - self.messages.len() as i64
+            i64::from(self.request.fill_up_to) - self.messages.len() as i64,
+            self.bounds.horizon.id,
+            self.bounds.horizon.server
         )
         .fetch_all(self.session.executor(self.connection))
         .await
@@ -213,6 +195,7 @@ impl<'c> Scan<'c> {
             excepted: count(seen.excepted),
             lost: count(seen.lost),
         };
+        self.continued.extend(rows.iter().filter(|row| row.has_more == Some(true)).filter_map(|row| row.id));
         self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
         Ok(scanned)
     }

@@ -5,9 +5,12 @@
 -- $3 has the queue of each aggregate type, at '' that of all others; null at a type whose destination is down.
 --
 -- NOT EXISTS is the truth about order (P2, P3); the window, the position and `parked` only decide where to scan. It is a row
--- comparison, because `aggregate_id = ... AND id < ...` lets the planner walk the primary key. It searches backwards, for the
--- nearest earlier row: forwards, it would first step over the dead index entries of all that its aggregate has finished.
--- Stale eyes only see more gates, since a finished row stays finished: so it may come before the lock.
+-- comparison, because `aggregate_id = ... AND id < ...` lets the planner walk the primary key. It starts at the
+-- aggregate's lower bound, and scans forwards: before PostgreSQL 18, the second column of a row comparison can start an index
+-- scan but not end it. A stale snapshot can only over-block, so the check may come before the lock.
+--
+-- Claimed rows get a new bound: their head, or the horizon $11 if that is lower. The horizon counts only on the server
+-- that started at $12.
 --
 -- Rows are locked by (aggregate_id, id): by id alone, a plan made for an empty table reads outbox_unfinished from end to end.
 WITH scanned AS MATERIALIZED (
@@ -25,25 +28,50 @@ WITH scanned AS MATERIALIZED (
     SELECT DISTINCT ON (s.aggregate_id) s.aggregate_id, s.aggregate_type, s.id, s.nth, s.is_excepted
     FROM scanned AS s
     ORDER BY s.aggregate_id, s.id
-), free AS MATERIALIZED (
+), unblocked AS MATERIALIZED (
     -- Read, like any CTE, only as far as somebody asks for the next one: until the batch is full.
-    SELECT n.aggregate_id, n.id, n.nth
+    SELECT n.aggregate_id, n.aggregate_type, n.id, n.nth, bound.id AS done_below
     FROM (SELECT * FROM oldest AS o WHERE NOT o.is_excepted ORDER BY o.nth) AS n
+    LEFT JOIN LATERAL (
+        SELECT d.done_below AS id
+        FROM outbox AS d
+        WHERE (d.aggregate_id, d.id) >= (n.aggregate_id, 0::bigint)
+          AND (d.aggregate_id, d.id) < (n.aggregate_id, n.id)
+          AND d.status LIKE 'done'
+          AND NOT (EXISTS (SELECT FROM outbox_reopened) AND EXISTS (
+              SELECT FROM outbox_reopened AS r WHERE r.aggregate_id = n.aggregate_id OFFSET 0))
+        ORDER BY d.aggregate_id DESC, d.id DESC
+        LIMIT 1) AS bound ON true
     WHERE NOT EXISTS (
         SELECT FROM (
-            SELECT FROM outbox AS prev
-            WHERE (prev.aggregate_id, prev.id) >= (n.aggregate_id, 0::bigint)
-              AND (prev.aggregate_id, prev.id) < (n.aggregate_id, n.id)
+            SELECT prev.id
+            FROM outbox AS prev
+            WHERE (prev.aggregate_id, prev.id) >= (n.aggregate_id, coalesce(bound.id, 0))
+              AND (prev.aggregate_id, prev.id) <= (n.aggregate_id, n.id)
               AND prev.status IN ('pending', 'processing', 'dead')
-            ORDER BY prev.aggregate_id DESC, prev.id DESC
-            LIMIT 1) AS nearest)
-      -- What a person holds: the aggregate, its type, or the queue that it goes to.
-      AND NOT (EXISTS (SELECT FROM outbox_hold) AND EXISTS (
+            ORDER BY prev.aggregate_id, prev.id
+            LIMIT 1) AS unfinished
+        WHERE unfinished.id < n.id)
+), free AS MATERIALIZED (
+    SELECT n.aggregate_id, n.id, n.nth, n.done_below
+    FROM unblocked AS n
+    -- What an operator holds: the aggregate, its type, or the queue that it goes to.
+    WHERE NOT (EXISTS (SELECT FROM outbox_hold) AND EXISTS (
           SELECT FROM (VALUES ('aggregate', n.aggregate_id), ('aggregate_type', n.aggregate_type),
                               ('queue', coalesce($3::jsonb ->> n.aggregate_type, $3::jsonb ->> ''))) AS its (kind, name)
           CROSS JOIN LATERAL (SELECT FROM outbox_hold AS h WHERE h.kind = its.kind AND h.name = its.name COLLATE "C" LIMIT 1) AS hold))
 ), head AS MATERIALIZED (
-    SELECT l.aggregate_id, l.id, l.attempts, l.size_bytes, f.nth
+    SELECT l.aggregate_id, l.id, l.attempts, l.size_bytes, f.nth,
+           greatest(f.done_below, CASE WHEN pg_postmaster_start_time() = $12::timestamptz THEN least(l.id, $11::bigint) END)
+               AS done_below,
+           l.attempts = 0 AND $9::bigint > 1 AND (
+               SELECT n.status = 'pending' AND n.available_at <= now()
+               FROM outbox AS n
+               WHERE (n.aggregate_id, n.id) > (l.aggregate_id, l.id)
+                 AND (n.aggregate_id, n.id) <= (l.aggregate_id, 9223372036854775807::bigint)
+                 AND n.status IN ('pending', 'processing', 'dead')
+               ORDER BY n.aggregate_id, n.id
+               LIMIT 1) AS has_more
     FROM free AS f
     CROSS JOIN LATERAL (
         SELECT o.aggregate_id, o.id, o.attempts, o.size_bytes
@@ -56,7 +84,7 @@ WITH scanned AS MATERIALIZED (
     -- others have fewer. A head that has failed before runs alone: it must not use up the attempts of those behind it.
     SELECT h.id AS head_id, f.aggregate_id, f.id, f.place
     FROM (SELECT count(*) AS heads, greatest(least($7::bigint, $10::bigint) - count(*), 0) AS room FROM head) AS left_over
-    JOIN head AS h ON h.attempts = 0 AND left_over.room > 0
+    JOIN head AS h ON h.has_more AND left_over.room > 0
     CROSS JOIN LATERAL (
         SELECT n.aggregate_id, n.id, row_number() OVER (ORDER BY n.aggregate_id, n.id) AS place
         FROM outbox AS n
@@ -89,7 +117,9 @@ WITH scanned AS MATERIALIZED (
     SET status = 'processing', parked = false, lease_owner = $1::text, lease_until = now() + make_interval(secs => $2::double precision),
         lease_version = o.lease_version + 1,
         -- a count at the column's maximum stays there: one row must not fail every claim
-        attempts = least(o.attempts, 2147483646) + 1, first_tried_at = coalesce(o.first_tried_at, now())
+        attempts = least(o.attempts, 2147483646) + 1, first_tried_at = coalesce(o.first_tried_at, now()),
+        -- a map, because a join could be planned as a scan of the table
+        done_below = ((SELECT jsonb_object_agg(h.aggregate_id, h.done_below) FROM head AS h) ->> o.aggregate_id)::bigint
     WHERE o.id = ANY (ARRAY(SELECT p.id FROM picked AS p))
     RETURNING o.id, o.lease_version, o.attempts, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.headers, o.created_at, o.first_tried_at
 ), dealt AS (
@@ -112,7 +142,8 @@ SELECT s.rows AS "rows!", coalesce(s.dealt, 0) AS "dealt!", s.waiting AS "waitin
        c.id AS "id?", c.lease_version AS "lease_version?", c.attempts AS "attempts?", c.aggregate_type AS "aggregate_type?",
        c.aggregate_id AS "aggregate_id?", c.event_type AS "event_type?", c.payload::text AS "payload?", c.headers::text AS "headers?",
        c.created_at AS "created_at?", extract(epoch FROM now() - c.created_at)::double precision AS "age?",
-       nullif(extract(epoch FROM now() - c.first_tried_at), 0)::double precision AS "first_tried?"
+       nullif(extract(epoch FROM now() - c.first_tried_at), 0)::double precision AS "first_tried?",
+       c.id IN (SELECT m.id FROM head AS m WHERE m.has_more) AS "has_more?"
 FROM seen AS s CROSS JOIN (SELECT count(*) AS heads FROM head) AS h
 LEFT JOIN scanned AS r ON r.nth = s.dealt
 LEFT JOIN claimed AS c ON true

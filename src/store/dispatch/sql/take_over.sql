@@ -1,4 +1,4 @@
--- Called by Store::claim. Claims heads whose lease ran out, up to $5 rows and $6 bytes, unless they have spent $4 attempts.
+-- Called by Store::claim. Claims heads whose lease expired since $7, up to $5 rows and $6 bytes, unless they have spent $4 attempts.
 -- Locks them by lease_until FOR UPDATE SKIP LOCKED: waits for nobody.
 -- Zero rows: there is none.
 --
@@ -7,18 +7,31 @@
 WITH head AS MATERIALIZED (
     SELECT o.id, o.lease_until, o.size_bytes
     FROM outbox AS o
+    LEFT JOIN LATERAL (
+        SELECT d.done_below AS id
+        FROM outbox AS d
+        WHERE (d.aggregate_id, d.id) >= (o.aggregate_id, 0::bigint)
+          AND (d.aggregate_id, d.id) < (o.aggregate_id, o.id)
+          AND d.status LIKE 'done'
+          AND NOT (EXISTS (SELECT FROM outbox_reopened) AND EXISTS (
+              SELECT FROM outbox_reopened AS r WHERE r.aggregate_id = o.aggregate_id OFFSET 0))
+        ORDER BY d.aggregate_id DESC, d.id DESC
+        LIMIT 1) AS bound ON true
     WHERE o.status = 'processing'
+      AND o.lease_until >= $7::timestamptz
       AND o.lease_until < now()
       AND o.attempts < $4::integer
       AND $3::jsonb -> o.aggregate_type IS DISTINCT FROM 'null'
       AND NOT EXISTS (
           SELECT FROM (
-              SELECT FROM outbox AS prev
-              WHERE (prev.aggregate_id, prev.id) >= (o.aggregate_id, 0::bigint)
-                AND (prev.aggregate_id, prev.id) < (o.aggregate_id, o.id)
+              SELECT prev.id
+              FROM outbox AS prev
+              WHERE (prev.aggregate_id, prev.id) >= (o.aggregate_id, coalesce(bound.id, 0))
+                AND (prev.aggregate_id, prev.id) <= (o.aggregate_id, o.id)
                 AND prev.status IN ('pending', 'processing', 'dead')
-              ORDER BY prev.aggregate_id DESC, prev.id DESC
-              LIMIT 1) AS nearest)
+              ORDER BY prev.aggregate_id, prev.id
+              LIMIT 1) AS unfinished
+          WHERE unfinished.id < o.id)
       AND NOT (EXISTS (SELECT FROM outbox_hold) AND EXISTS (
           SELECT FROM (VALUES ('aggregate', o.aggregate_id), ('aggregate_type', o.aggregate_type),
                               ('queue', coalesce($3::jsonb ->> o.aggregate_type, $3::jsonb ->> ''))) AS its (kind, name)

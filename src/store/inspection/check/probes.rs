@@ -73,9 +73,13 @@ fn dispatcher() -> Vec<Probe> {
     vec![
         essential(
             "claim",
-            query_file!("src/store/dispatch/sql/claim.sql", "", 0.0, json!({}), EPOCH, 0, 0, 0, 0, 0, 0),
+            query_file!("src/store/dispatch/sql/claim.sql", "", 0.0, json!({}), EPOCH, 0, 0, 0, 0, 0, 0, 0, EPOCH),
         ),
-        essential("take over", query_file!("src/store/dispatch/sql/take_over.sql", "", 0.0, json!({}), 0, 0, 0)),
+        essential(
+            "extend lanes",
+            query_file!("src/store/dispatch/sql/extend.sql", "", 0.0, json!({}), NO_IDS, NO_TEXTS, NO_IDS, 0, 0, EPOCH),
+        ),
+        essential("take over", query_file!("src/store/dispatch/sql/take_over.sql", "", 0.0, json!({}), 0, 0, 0, EPOCH)),
         essential("finalize", finalize),
         essential("release", query_file!("src/store/dispatch/sql/release.sql", NO_IDS, NO_IDS, NO_FLAGS)),
         Probe { is_essential: true, ..explain("renew the route lease", renew) },
@@ -83,8 +87,9 @@ fn dispatcher() -> Vec<Probe> {
         run("release lost claims", query_file!("src/store/maintenance/sql/give_back.sql", NO_TEXTS, 0.0)),
         run("park", query_file!("src/store/maintenance/sql/park.sql", EPOCH, 0, 0, 0.0)),
         explain("sweep", query_file!("src/store/maintenance/sql/sweep.sql", "", 0)),
-        run("reap", query_file!("src/store/maintenance/sql/reap.sql", 0, 0)),
-        run("sample", query_file!("src/store/maintenance/sql/sample_take.sql", None::<f64>)),
+        run("reap", query_file!("src/store/maintenance/sql/reap.sql", 0, 0, EPOCH)),
+        explain("raise the horizon", query_file!("src/store/maintenance/sql/horizon_raise.sql")),
+        run("sample", query_file!("src/store/maintenance/sql/sample_take.sql", None::<f64>, EPOCH, EPOCH)),
         explain("schedule a purge", query_file!("src/store/maintenance/sql/purge_turn.sql", 0.0)),
         run(
             "record destinations",

@@ -3,10 +3,11 @@
 -- Never zero rows: always one.
 SELECT current_user::text AS "role!",
        has_table_privilege('outbox', 'SELECT') AND has_table_privilege('outbox_sample', 'SELECT') AND has_table_privilege('outbox_hold', 'SELECT')
-       AND has_table_privilege('outbox_destination', 'SELECT') AS "may_select!",
+       AND has_table_privilege('outbox_destination', 'SELECT') AND has_table_privilege('outbox_reopened', 'SELECT') AS "may_select!",
        (SELECT bool_and(has_column_privilege('outbox', written.name, 'UPDATE'))
         FROM unnest(ARRAY['status', 'available_at', 'attempts', 'first_tried_at', 'lease_owner', 'lease_until', 'lease_version',
-                          'parked', 'last_error', 'died_at', 'newest_at_death', 'done_at', 'broker_message_id', 'broker_sequence', 'queue']) AS written (name))
+                          'parked', 'last_error', 'died_at', 'newest_at_death', 'done_at', 'broker_message_id', 'broker_sequence', 'queue',
+                          'done_below']) AS written (name))
        AND has_table_privilege('outbox_sample', 'UPDATE')
        AND has_table_privilege('outbox_destination', 'INSERT') AND has_table_privilege('outbox_destination', 'UPDATE')
        AND has_table_privilege('outbox_destination', 'DELETE')

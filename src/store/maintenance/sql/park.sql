@@ -22,9 +22,19 @@ WITH scanned AS MATERIALIZED (
     SELECT l.aggregate_id, l.id, l.version, nearest.id AS nearest_id, nearest.status
     FROM scanned AS l
     LEFT JOIN LATERAL (
+        SELECT d.done_below AS id
+        FROM outbox AS d
+        WHERE (d.aggregate_id, d.id) >= (l.aggregate_id, 0::bigint)
+          AND (d.aggregate_id, d.id) < (l.aggregate_id, l.id)
+          AND d.status LIKE 'done'
+          AND NOT (EXISTS (SELECT FROM outbox_reopened) AND EXISTS (
+              SELECT FROM outbox_reopened AS r WHERE r.aggregate_id = l.aggregate_id OFFSET 0))
+        ORDER BY d.aggregate_id DESC, d.id DESC
+        LIMIT 1) AS bound ON true
+    LEFT JOIN LATERAL (
         SELECT prev.id, prev.status
         FROM outbox AS prev
-        WHERE (prev.aggregate_id, prev.id) >= (l.aggregate_id, 0::bigint)
+        WHERE (prev.aggregate_id, prev.id) >= (l.aggregate_id, coalesce(bound.id, 0))
           AND (prev.aggregate_id, prev.id) < (l.aggregate_id, l.id)
           AND prev.status IN ('pending', 'processing', 'dead')
         ORDER BY prev.aggregate_id DESC, prev.id DESC

@@ -1,10 +1,11 @@
--- Called by Store::reap. Declares dead what never reached a finalize: the lease ran out and no attempts are left.
+-- Called by Store::reap. Declares dead what never reached a finalize: the lease expired since $3 and no attempts are left.
 -- Locks leased rows by lease_until, FOR UPDATE SKIP LOCKED: waits for nobody, and a finalize in progress wins.
 -- Zero rows: no such row; the usual case.
 WITH spent AS MATERIALIZED (
     SELECT o.id
     FROM outbox AS o
     WHERE o.status = 'processing'
+      AND o.lease_until >= $3::timestamptz
       AND o.lease_until < now()
       AND o.attempts >= $1::integer
     ORDER BY o.lease_until, o.id

@@ -3,6 +3,7 @@
 -- Zero rows: the last sample is young enough, or somebody else is taking one.
 --
 -- A clock that was set back must not end sampling: a sample from the future is too old as well.
+-- $2 and $3 are where the indexes of due and of leased rows start: see fronts.sql.
 WITH turn AS MATERIALIZED (
     SELECT s.one
     FROM outbox_sample AS s
@@ -14,19 +15,19 @@ WITH turn AS MATERIALIZED (
     -- the longest backoff among the latter
     (SELECT o.id, o.created_at, o.attempts
      FROM outbox AS o
-     WHERE o.status = 'pending' AND NOT o.parked
+     WHERE o.status = 'pending' AND NOT o.parked AND o.available_at >= $2::timestamptz
      ORDER BY o.available_at, o.id
      LIMIT 1000)
     UNION
     (SELECT o.id, o.created_at, o.attempts
      FROM outbox AS o
-     WHERE o.status = 'pending' AND NOT o.parked
+     WHERE o.status = 'pending' AND NOT o.parked AND o.available_at >= $2::timestamptz
      ORDER BY o.available_at DESC, o.id DESC
      LIMIT 1000)
 ), leased AS MATERIALIZED (
     SELECT o.id, o.created_at, o.attempts, o.lease_until
     FROM outbox AS o
-    WHERE o.status = 'processing'
+    WHERE o.status = 'processing' AND o.lease_until >= $3::timestamptz
     ORDER BY o.lease_until, o.id
     LIMIT 10001
 ), moving AS MATERIALIZED (
@@ -36,7 +37,7 @@ WITH turn AS MATERIALIZED (
 ), due AS MATERIALIZED (
     SELECT o.id, o.aggregate_id, o.available_at
     FROM outbox AS o
-    WHERE o.status = 'pending' AND NOT o.parked
+    WHERE o.status = 'pending' AND NOT o.parked AND o.available_at >= $2::timestamptz
       AND o.available_at <= now()
     ORDER BY o.available_at, o.id
     LIMIT 1000
@@ -68,7 +69,7 @@ WITH turn AS MATERIALIZED (
     SELECT c.name, c.count, c.index
     FROM (VALUES
         ('ready', 'outbox_ready',
-         (SELECT count(*) FROM (SELECT FROM outbox AS o WHERE o.status = 'pending' AND NOT o.parked
+         (SELECT count(*) FROM (SELECT FROM outbox AS o WHERE o.status = 'pending' AND NOT o.parked AND o.available_at >= $2::timestamptz
                                 ORDER BY o.available_at, o.id LIMIT 10001) AS few)),
         ('parked', 'outbox_parked',
          (SELECT count(*) FROM (SELECT FROM outbox AS o WHERE o.status = 'pending' AND o.parked
@@ -109,11 +110,21 @@ WITH turn AS MATERIALIZED (
            (SELECT min(m.created_at) FROM moving AS m) AS oldest_pending_at,
            (SELECT min(d.available_at)
             FROM due AS d
+            LEFT JOIN LATERAL (
+                SELECT o.done_below AS id
+                FROM outbox AS o
+                WHERE (o.aggregate_id, o.id) >= (d.aggregate_id, 0::bigint)
+                  AND (o.aggregate_id, o.id) < (d.aggregate_id, d.id)
+                  AND o.status LIKE 'done'
+                  AND NOT (EXISTS (SELECT FROM outbox_reopened) AND EXISTS (
+                      SELECT FROM outbox_reopened AS r WHERE r.aggregate_id = d.aggregate_id OFFSET 0))
+                ORDER BY o.aggregate_id DESC, o.id DESC
+                LIMIT 1) AS bound ON true
             -- one probe per row: as NOT EXISTS it would be a join, for which stale statistics choose a bad order
             LEFT JOIN LATERAL (
                 SELECT prev.id
                 FROM outbox AS prev
-                WHERE (prev.aggregate_id, prev.id) >= (d.aggregate_id, 0::bigint)
+                WHERE (prev.aggregate_id, prev.id) >= (d.aggregate_id, coalesce(bound.id, 0))
                   AND (prev.aggregate_id, prev.id) < (d.aggregate_id, d.id)
                   AND prev.status IN ('pending', 'processing', 'dead')
                 ORDER BY prev.aggregate_id DESC, prev.id DESC
