@@ -187,23 +187,25 @@ impl<P: Publisher> Dispatcher<P> {
         maintenance.spawn(Arc::clone(&reporter).run(maintenance_stop));
         let capacity = Capacity::new(config.batch_size, config.batch_bytes);
         let held = capacity.held();
+        let publish =
+            PublishStage::new(publisher, config.clone(), finish_sender, Arc::clone(&breakers), Arc::clone(&wakeup));
         let claimer = Claimer {
             session: store.session(),
             pulse: health.enter("claimer"),
             health: health.clone(),
             config: config.clone(),
             capacity,
+            load: publish.load(),
             wakeup: Arc::clone(&wakeup),
             parker: Arc::clone(&parker),
             lost,
-            breakers: Arc::clone(&breakers),
+            breakers,
             lanes: lane_sender,
             tried: tried_sender,
             queues,
             routes: Arc::clone(&routes),
             drain,
         };
-        let publish = PublishStage::new(publisher, config.clone(), finish_sender, breakers, Arc::clone(&wakeup));
         let finalizer = Finalizer::new(store.session(), health.enter("finalizer"), wakeup, config.batch_size);
         health.begins();
         let mut stages = JoinSet::new();

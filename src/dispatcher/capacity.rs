@@ -23,6 +23,18 @@ const LARGEST_ROW: u32 = 4 << 20;
 /// How long a claim waits for room for half a batch, rather than fetch a row or two at the price of a batch.
 const GATHER: Duration = Duration::from_millis(10);
 
+/// Rows per claim without a backlog. A new message waits for the claim in progress, so that is short.
+const SMALL_CLAIM: u32 = 100;
+
+/// What the publish stage reports to the claimer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Load {
+    /// Lanes that wait for a request.
+    pub(super) waiting: usize,
+    /// Of the fastest destination; `None` before the first response.
+    pub(super) round_trip: Option<Duration>,
+}
+
 /// What is free, in rows and in units of bytes: three batches of rows, and of bytes two and one row more, so that there is
 /// room for any row as long as less than two batches are held.
 #[derive(Debug)]
@@ -30,6 +42,8 @@ pub(super) struct Capacity {
     rows: Arc<Semaphore>,
     units: Arc<Semaphore>,
     batch_rows: u32,
+    /// The current size of a claim, at most a batch.
+    claim_rows: u32,
     batch_units: u32,
     held: HeldRows,
 }
@@ -80,6 +94,7 @@ impl Capacity {
             rows: Arc::new(Semaphore::new((BATCHES * batch_rows) as usize)),
             units: Arc::new(Semaphore::new((2 * batch_units + LARGEST_ROW / UNIT) as usize)),
             batch_rows,
+            claim_rows: batch_rows.min(SMALL_CLAIM),
             batch_units,
             held: HeldRows::default(),
         }
@@ -89,14 +104,30 @@ impl Capacity {
         self.held.clone()
     }
 
+    pub(super) const fn claim_rows(&self) -> u32 {
+        self.claim_rows
+    }
+
+    /// Claims grow while there is a backlog and the destinations keep up, and shrink otherwise.
+    pub(super) fn adapt(&mut self, was_filled: bool, load: Load) {
+        let grows = was_filled && load.waiting < self.claim_rows as usize;
+        let rows = if grows { self.claim_rows * 2 } else { self.claim_rows * 3 / 4 };
+        self.claim_rows = rows.max(SMALL_CLAIM).min(self.batch_rows);
+    }
+
+    /// Whether further rows would only wait, while their lease runs and other dispatchers cannot take them.
+    pub(super) fn is_saturated(&self, load: Load) -> bool {
+        load.waiting >= self.batch_rows.max(BATCHES * SMALL_CLAIM) as usize
+    }
+
     /// Room for at least one row, however large, and at most a batch.
     pub(super) async fn room(&self) -> Room {
         let mut rows = acquire(&self.rows, 1).await;
-        let gathered = tokio::time::timeout(GATHER, acquire(&self.rows, (self.batch_rows / 2).saturating_sub(1)));
+        let gathered = tokio::time::timeout(GATHER, acquire(&self.rows, (self.claim_rows / 2).saturating_sub(1)));
         if let Ok(more) = gathered.await {
             rows.merge(more);
         }
-        extend(&mut rows, &self.rows, self.batch_rows);
+        extend(&mut rows, &self.rows, self.claim_rows);
         let mut units = acquire(&self.units, LARGEST_ROW / UNIT).await;
         extend(&mut units, &self.units, self.batch_units);
         let held = (BATCHES * self.batch_rows) as usize - self.rows.available_permits() - rows.num_permits();
@@ -226,6 +257,16 @@ pub(super) mod tests {
         assert_eq!(capacity.room().await.rows(), 1);
         drop((held, second, third, fourth));
         assert_eq!(capacity.room().await.rows(), 4);
+    }
+
+    #[test]
+    fn claims_grow_only_with_a_backlog_and_destinations_that_keep_up() {
+        let mut capacity = Capacity::new(500, 1 << 20);
+        let sizes = [(false, 0), (true, 0), (true, 0), (true, 0), (true, 500), (false, 0)].map(|(filled, waiting)| {
+            capacity.adapt(filled, Load { waiting, round_trip: None });
+            capacity.claim_rows()
+        });
+        assert_eq!(sizes, [100, 200, 400, 500, 375, 281]);
     }
 
     #[tokio::test]

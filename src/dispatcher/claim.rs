@@ -1,32 +1,35 @@
 //! The claimer: turns due rows into lanes, as many as this dispatcher may hold.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::cursor::Cursor;
+use self::extender::{Extender, Plan};
 use self::lost::LostClaims;
 use self::parker::Parker;
 use self::scans::{Next, Scans, Seen};
-use super::capacity::{Capacity, Room};
+use super::capacity::{Capacity, Load, Room};
 use super::destinations::{Admission, Breakers, PROBE_ROWS};
 use super::lane::Lane;
 use super::pause::DATABASE_BACKOFF;
-use super::routes::RouteKeeper;
+use super::routes::{Permit, RouteKeeper};
 use super::wakeup::{Reason, Wakeup};
 use crate::message::{Message, MessageId};
 use crate::model::config::DispatcherConfig;
-use crate::store::{Claim, ClaimRequest, Look, QueueOf, Session, StoreError, Window};
+use crate::store::{Claim, ClaimRequest, Look, QueueOf, Session, StoreError};
 use crate::telemetry::health::{Health, Pulse};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
 
 mod aside;
 pub(super) mod cursor;
+mod extender;
 pub(super) mod listener;
 pub(super) mod lost;
 pub(super) mod parker;
@@ -43,6 +46,7 @@ pub(super) struct Claimer {
     pub(super) health: Health,
     pub(super) config: DispatcherConfig,
     pub(super) capacity: Capacity,
+    pub(super) load: watch::Receiver<Load>,
     pub(super) wakeup: Arc<Wakeup>,
     pub(super) parker: Arc<Parker>,
     pub(super) lost: Arc<LostClaims>,
@@ -61,140 +65,184 @@ fn first_tries(messages: &[Message]) -> Vec<MessageId> {
 }
 
 /// Counts what came of a claim.
-fn count(messages: &[Message], window: &Window, sent: Instant) {
+fn count(messages: &[Message], ended: bool, sent: Instant) {
     let result = match messages.len() {
-        0 if window.ended => "empty",
+        0 if ended => "empty",
         0 => "window_exhausted",
         _ => "rows",
     };
     metrics::claim(result, sent.elapsed(), messages.len());
 }
 
+/// What the claimer remembers between statements.
+struct State {
+    scans: Scans,
+    cursor: Cursor,
+    extender: Extender,
+    /// Extensions and claims of new heads take turns.
+    may_extend: bool,
+    claimed: u64,
+    /// Consecutive failed statements.
+    failures: u32,
+    failed: Repeated,
+    sleepless: Repeated,
+}
+
 impl Claimer {
     /// Returns how many rows were claimed. Dropping `lanes` shows the next stage that no more will come.
     pub(super) async fn run(mut self, stop: CancellationToken) -> u64 {
-        let mut claimed = 0;
-        let mut failures = 0;
-        let (failed, sleepless) = (Repeated::default(), Repeated::default());
-        let mut scans = Scans::new(self.drain);
-        let mut cursor = Cursor::new(self.config.batch_size, Instant::now());
+        let mut state = State {
+            scans: Scans::new(self.drain),
+            cursor: Cursor::new(self.capacity.claim_rows(), Instant::now()),
+            extender: Extender::new(&self.config),
+            may_extend: false,
+            claimed: 0,
+            failures: 0,
+            failed: Repeated::default(),
+            sleepless: Repeated::default(),
+        };
         while let Some(room) = self.room(&stop).await {
-            let asked = Instant::now();
-            let permit = match self.routes.permit().await {
-                Ok(permit) => permit,
-                Err(error) => {
-                    drop(room);
-                    failures += 1;
-                    self.back_off(&error, asked, failures, &failed, &stop).await;
-                    continue;
-                }
-            };
-            let Some(in_conflict) = &permit.except else {
-                drop(room);
-                self.pulse.report(None);
-                self.session.rest();
-                self.wait(&stop, self.wakeup.wait_until(permit.until)).await;
-                continue;
-            };
-            let mut admission = match self.breakers.admission(Instant::now()) {
-                Ok(admission) => admission,
-                Err(until) => {
-                    drop(room);
-                    self.wait_for_probe(until, &stop).await;
-                    continue;
-                }
-            };
-            admission.except.extend_from_slice(in_conflict);
-            if scans.except(&admission.except) || admission.probes {
-                // what was passed over is behind the position
-                cursor.rewind();
-            }
-            let nothing_held = self.capacity.is_all_in(&room);
-            // Before the claim is sent: the lease begins at the database while the reply is still on its way (P6).
-            let sent = Instant::now();
-            let look = cursor.next(sent);
+            let started = Instant::now();
             // Not raced against `stop`: a claim dropped half-way would leave rows leased and forgotten.
-            let request = self.request(&room, look, admission);
-            let Claim { messages, window } = match self.pulse.during(self.session.claim(&request)).await {
-                Ok(claim) => claim,
-                Err(error) => {
-                    drop(room);
-                    self.lost.add(request.owner);
-                    failures += 1;
-                    self.back_off(&error, sent, failures, &failed, &stop).await;
-                    continue;
+            match self.step(room, &mut state, &stop).await {
+                Ok(Next::Scan) => {}
+                Ok(Next::Rewind) => state.cursor.rewind(),
+                Ok(Next::End) => break,
+                Ok(Next::Pause) if state.cursor.steps_aside() => {}
+                Ok(_) if state.extender.plan(self.load().round_trip, 1).is_some() => {}
+                Ok(Next::Pause) => {
+                    self.wait(&stop, self.wakeup.pause(started.elapsed().min(MAX_PAUSE))).await;
                 }
-            };
-            if failures > 0 {
-                tracing::info!(failures, "claims succeed again");
-                self.pulse.report(None);
-                failures = 0;
-            }
-            claimed += messages.len() as u64;
-            count(&messages, &window, sent);
-            let is_filled = messages.len() == request.batch_size as usize;
-            let at_end = cursor.saw(&window, is_filled, sent.elapsed(), Instant::now());
-            let seen = Seen { found: !messages.is_empty(), at_end, from_front: look.from.is_none(), nothing_held };
-            if window.waiting > window.excepted {
-                self.parker.wake();
-            }
-            if scans.may_be_late(seen) {
-                // a full channel: nobody waits for this
-                let _looked_at = self.tried.try_send(first_tries(&messages));
-            }
-            // a claim that outlasted the route lease is released untried
-            let start_by = if self.routes.covers(&permit) { sent + self.config.start_within() } else { sent };
-            if !self.hand_on(messages, room, sent, start_by).await {
-                return claimed;
-            }
-            match scans.next(seen) {
-                Next::Scan => {}
-                Next::Rewind => cursor.rewind(),
-                Next::Pause if cursor.steps_aside() => {}
-                Next::Pause => {
-                    self.wait(&stop, self.wakeup.pause(sent.elapsed().min(MAX_PAUSE))).await;
-                }
-                Next::Wait { asks: true, .. } if self.sleep(&sleepless).await => {}
-                Next::Wait { idle, rests, .. } => {
+                Ok(Next::Wait { asks: true, .. }) if self.sleep(&state.sleepless).await => {}
+                Ok(Next::Wait { idle, rests, .. }) => {
                     if rests {
                         self.session.rest();
                     }
                     if self.wait(&stop, self.wakeup.wait(idle)).await == Reason::Enqueued {
-                        scans.got_news();
+                        state.scans.got_news();
                     }
                 }
-                Next::End => break,
+                Err(error) => self.back_off(&error, started, &mut state, &stop).await,
             }
         }
         self.health.stops();
         if stop.is_cancelled() {
             tracing::info!(held = self.capacity.held().count(), "stopping: no longer claiming");
         }
-        claimed
+        state.claimed
+    }
+
+    /// Claims or extends once, or waits until routes and breakers allow it.
+    async fn step(&mut self, room: Room, state: &mut State, stop: &CancellationToken) -> Result<Next, StoreError> {
+        let permit = self.routes.permit().await?;
+        let Some(in_conflict) = &permit.except else {
+            self.pulse.report(None);
+            self.session.rest();
+            self.wait(stop, self.wakeup.wait_until(permit.until)).await;
+            return Ok(Next::Scan);
+        };
+        let mut admission = match self.breakers.admission(Instant::now()) {
+            Ok(admission) => admission,
+            Err(until) => {
+                self.wait_for_probe(until, stop).await;
+                return Ok(Next::Scan);
+            }
+        };
+        admission.except.extend_from_slice(in_conflict);
+        if state.scans.except(&admission.except) || admission.probes {
+            // what was passed over is behind the position
+            state.cursor.rewind();
+        }
+        let may_extend = state.may_extend && !admission.probes;
+        let plan = may_extend.then(|| state.extender.plan(self.load().round_trip, room.rows())).flatten();
+        state.may_extend = plan.is_none();
+        state.cursor.resize(self.capacity.claim_rows());
+        let request = self.request(&room, state.cursor.next(Instant::now()), admission);
+        let (lanes, next) = match plan {
+            Some(plan) => (self.extend(plan, request, room, &permit, state).await?, Next::Scan),
+            None => self.claim(request, room, &permit, state).await?,
+        };
+        if state.failures > 0 {
+            tracing::info!(failures = state.failures, "claims succeed again");
+            self.pulse.report(None);
+            state.failures = 0;
+        }
+        // all at once, so that requests fill up instead of leaving with the first of them
+        Ok(if lanes.is_empty() || self.lanes.send(lanes).await.is_ok() { next } else { Next::End })
+    }
+
+    async fn claim(
+        &mut self,
+        request: ClaimRequest,
+        room: Room,
+        permit: &Permit,
+        state: &mut State,
+    ) -> Result<(Vec<Lane>, Next), StoreError> {
+        let nothing_held = self.capacity.is_all_in(&room);
+        // Before the claim is sent: the lease begins at the database while the reply is still on its way (P6).
+        let sent = Instant::now();
+        let claim = self.pulse.during(self.session.claim_lanes(&request)).await;
+        let (Claim { messages, window }, continued) = claim.inspect_err(|_| self.lost.add(request.owner.clone()))?;
+        state.claimed += messages.len() as u64;
+        count(&messages, window.ended, sent);
+        let is_filled = messages.len() == request.batch_size as usize;
+        self.capacity.adapt(is_filled, self.load());
+        let at_end = state.cursor.saw(&window, is_filled, sent.elapsed(), Instant::now());
+        let seen = Seen { found: !messages.is_empty(), at_end, from_front: request.look.from.is_none(), nothing_held };
+        if window.waiting > window.excepted {
+            self.parker.wake();
+        }
+        if state.scans.may_be_late(seen) {
+            // a full channel: nobody waits for this
+            let _looked_at = self.tried.try_send(first_tries(&messages));
+        }
+        self.breakers.claimed(&messages, sent + self.config.lease);
+        let mut lanes = Lane::split(room.hold(messages), self.start_by(sent, permit));
+        state.extender.claimed(&mut lanes, &continued, &request.owner);
+        Ok((lanes, state.scans.next(seen)))
+    }
+
+    /// Returns the runs that no lane took.
+    async fn extend(
+        &mut self,
+        plan: Plan,
+        request: ClaimRequest,
+        room: Room,
+        permit: &Permit,
+        state: &mut State,
+    ) -> Result<Vec<Lane>, StoreError> {
+        let request = ClaimRequest { owner: LostClaims::name(""), ..request };
+        let sent = Instant::now();
+        let messages = self.pulse.during(self.session.extend(&request, &plan.extensions)).await.inspect_err(|_| {
+            let owners: HashSet<_> = plan.extensions.iter().map(|lane| lane.owner.clone() + &request.owner).collect();
+            for owner in owners {
+                self.lost.add(owner);
+            }
+        })?;
+        state.claimed += messages.len() as u64;
+        count(&messages, true, sent);
+        Ok(state.extender.extended(plan, Lane::split(room.hold(messages), self.start_by(sent, permit))))
+    }
+
+    /// A claim that outlasted the route lease is released untried.
+    fn start_by(&self, sent: Instant, permit: &Permit) -> Instant {
+        if self.routes.covers(permit) { sent + self.config.start_within() } else { sent }
+    }
+
+    fn load(&self) -> Load {
+        *self.load.borrow()
     }
 
     /// Reports a failed claim, and waits before the next one.
-    async fn back_off(
-        &self,
-        error: &StoreError,
-        sent: Instant,
-        failures: u32,
-        log: &Repeated,
-        stop: &CancellationToken,
-    ) {
+    async fn back_off(&self, error: &StoreError, sent: Instant, state: &mut State, stop: &CancellationToken) {
+        state.extender.clear();
+        state.failures += 1;
+        let failures = state.failures;
         metrics::claim("failed", sent.elapsed(), 0);
         self.pulse.report(Some(error.into()));
-        repeated!(log, warn, %error, failures, "claim failed; retrying");
+        repeated!(state.failed, warn, %error, failures, "claim failed; retrying");
         let pause = tokio::time::sleep(DATABASE_BACKOFF.full_jitter(failures));
         self.wait(stop, pause.map(|()| Reason::Poll)).await;
-    }
-
-    /// Gives what was claimed to the next stage; `false` if that has ended.
-    async fn hand_on(&self, messages: Vec<Message>, room: Room, sent: Instant, start_by: Instant) -> bool {
-        self.breakers.claimed(&messages, sent + self.config.lease);
-        // all at once, so that requests fill up instead of leaving with the first of them
-        let lanes = Lane::split(room.hold(messages), start_by);
-        lanes.is_empty() || self.lanes.send(lanes).await.is_ok()
     }
 
     /// Until then nothing may be claimed for any queue.
@@ -205,11 +253,15 @@ impl Claimer {
     }
 
     /// Room for at least one row; `None` when it is time to stop.
-    async fn room(&self, stop: &CancellationToken) -> Option<Room> {
+    async fn room(&mut self, stop: &CancellationToken) -> Option<Room> {
+        let room = async {
+            self.load.wait_for(|load| !self.capacity.is_saturated(*load)).await.ok()?;
+            Some(self.capacity.room().await)
+        };
         tokio::select! {
             biased;
             () = stop.cancelled() => None,
-            room = self.capacity.room() => Some(room),
+            room = room => room,
         }
     }
 

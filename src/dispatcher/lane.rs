@@ -1,32 +1,87 @@
-//! A lane: one aggregate's claimed run, sent in order under one lease, strictly one message after the other.
+//! A lane: one aggregate's claimed messages, sent strictly in order.
 
 use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
+use self::feed::{Feed, Intake, Pushed, Run};
 use super::capacity::Held;
 use crate::message::{Message, MessageId};
+
+pub(super) mod feed;
 
 /// Messages of one aggregate, in id order. At most one request holds messages of it, and strictly only one (P2).
 #[derive(Debug)]
 pub(super) struct Lane {
+    /// The current run.
     waiting: VecDeque<Held>,
     /// No publish starts after this: it could outlive the lease (P6).
     start_by: Instant,
+    intake: Intake,
+    /// An earlier message failed while these were being claimed. They must be released unsent.
+    is_cancelled: bool,
 }
 
 impl Lane {
+    fn new(run: Run, intake: Intake) -> Self {
+        Self { waiting: run.messages, start_by: run.start_by, intake, is_cancelled: false }
+    }
+
     /// Splits a claim, ordered by (aggregate id, id), into lanes, oldest head first.
     pub(super) fn split(claimed: Vec<Held>, start_by: Instant) -> Vec<Self> {
         let mut lanes: Vec<Self> = Vec::new();
         for held in claimed {
             match lanes.last_mut() {
                 Some(lane) if lane.aggregate_id() == Some(&held.message.aggregate_id) => lane.waiting.push_back(held),
-                _ => lanes.push(Self { waiting: VecDeque::from([held]), start_by }),
+                _ => lanes.push(Self::new(Run { messages: VecDeque::from([held]), start_by }, Intake::NONE)),
             }
         }
         lanes.sort_by_key(Self::head_id);
         lanes
+    }
+
+    /// Makes a new lane extensible.
+    pub(super) fn open_feed(&mut self) -> Feed {
+        let (feed, intake) = feed::open(self.waiting.len());
+        self.intake = intake;
+        feed
+    }
+
+    /// Appends this new lane to the one behind `feed`. If that has ended, returns a lane for the
+    /// publish stage.
+    pub(super) fn append_to(self, feed: &Feed) -> Option<Self> {
+        match feed.push(Run { messages: self.waiting, start_by: self.start_by }) {
+            Pushed::Queued => None,
+            Pushed::Restarts(run, intake) => Some(Self::new(run, intake)),
+            Pushed::Rejected(run) => Some(Self { is_cancelled: true, ..Self::new(run, Intake::NONE) }),
+        }
+    }
+
+    /// Call when everything that was taken has been published. Returns whether a message is left.
+    pub(super) fn advance(&mut self) -> bool {
+        if let Some(run) = self.intake.advance(self.waiting.len()) {
+            (self.waiting, self.start_by) = (run.messages, run.start_by);
+        }
+        !self.is_empty()
+    }
+
+    /// The number of messages still to send.
+    pub(super) fn len(&self) -> usize {
+        self.intake.left().unwrap_or(self.waiting.len())
+    }
+
+    /// Whether the claimer should be woken to extend it.
+    pub(super) fn runs_low(&self) -> bool {
+        self.intake.runs_low()
+    }
+
+    pub(super) const fn is_cancelled(&self) -> bool {
+        self.is_cancelled
+    }
+
+    /// The last message of the current run.
+    pub(super) fn last(&self) -> Option<&Message> {
+        self.waiting.back().map(|held| &held.message)
     }
 
     fn aggregate_id(&self) -> Option<&String> {
@@ -47,9 +102,11 @@ impl Lane {
         self.waiting.pop_front()
     }
 
-    /// Takes all but the message to send next.
+    /// Takes all but the message to send next. The lane is no longer extended.
     pub(super) fn take_tail(&mut self) -> VecDeque<Held> {
-        self.waiting.split_off(self.waiting.len().min(1))
+        let mut tail = self.waiting.split_off(self.waiting.len().min(1));
+        tail.extend(self.intake.close());
+        tail
     }
 
     /// Puts back what was taken and not published, in order, to be sent again.
@@ -74,8 +131,8 @@ impl Lane {
     }
 
     /// What was not tried, in order.
-    pub(super) fn into_untried(self) -> impl Iterator<Item = Held> {
-        self.waiting.into_iter()
+    pub(super) fn into_untried(mut self) -> impl Iterator<Item = Held> {
+        self.waiting.into_iter().chain(self.intake.close())
     }
 }
 
@@ -109,6 +166,53 @@ mod tests {
         assert!(lane.is_empty());
         lane.put_back(vec![second, third]);
         assert_eq!(untried(lane), [2, 3]);
+    }
+
+    fn lane_of(ids: &[MessageId]) -> Lane {
+        Lane::split(ids.iter().map(|id| held("a", *id)).collect(), Instant::now()).pop().unwrap()
+    }
+
+    // P6
+    #[tokio::test]
+    async fn an_extension_follows_under_its_own_lease() {
+        let mut lane = lane_of(&[1]);
+        let (first, later) = (lane.start_by(), lane.start_by() + Duration::from_secs(9));
+        assert!(Lane { start_by: later, ..lane_of(&[2, 3]) }.append_to(&lane.open_feed()).is_none());
+        assert_eq!((lane.take_head().unwrap().message.id, lane.start_by()), (1, first));
+        assert!(lane.advance());
+        assert_eq!((lane.start_by(), untried(lane)), (later, vec![2, 3]));
+    }
+
+    #[tokio::test]
+    async fn an_extension_restarts_a_lane_that_published_everything() {
+        let mut lane = lane_of(&[1]);
+        let feed = lane.open_feed();
+        lane.take_head();
+        assert!(!lane.advance());
+        let restarted = lane_of(&[2]).append_to(&feed).unwrap();
+        assert!(untried(lane).is_empty() && !restarted.is_cancelled());
+        assert!(lane_of(&[3]).append_to(&feed).is_none());
+        assert_eq!(untried(restarted), [2, 3]);
+    }
+
+    // P2
+    #[tokio::test]
+    async fn an_extension_of_a_failed_lane_is_cancelled() {
+        let mut lane = lane_of(&[1]);
+        let feed = lane.open_feed();
+        lane.take_head();
+        drop(lane);
+        assert!(lane_of(&[2]).append_to(&feed).unwrap().is_cancelled());
+    }
+
+    // P2
+    #[tokio::test]
+    async fn a_lane_cut_for_a_probe_loses_its_extensions() {
+        let mut lane = lane_of(&[1, 2]);
+        let feed = lane.open_feed();
+        lane_of(&[3]).append_to(&feed);
+        assert_eq!(lane.take_tail().iter().map(|held| held.message.id).collect::<Vec<_>>(), [2, 3]);
+        assert!(lane_of(&[4]).append_to(&feed).unwrap().is_cancelled());
     }
 
     #[tokio::test]

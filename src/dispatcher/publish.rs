@@ -1,24 +1,25 @@
 //! The publish stage: fills requests with the heads of lanes, and turns outcomes into verdicts.
 //!
 //! Continuous batching: a request goes out as soon as a destination has a free slot and a lane waits, with as many
-//! heads as are ready then. Under load the slots are taken and requests fill up; idle, a message does not wait for
-//! company. No aggregate has two requests in flight, and no request holds two messages of one aggregate (P2), unless
+//! heads as are ready then. Under load the slots are taken and requests fill up; only long lanes linger for
+//! others. No aggregate has two requests in flight, and no request holds two messages of one aggregate (P2), unless
 //! group batching allows some: then what heads leave free is filled with the messages right behind them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::arrivals::Arrivals;
 use self::blame::{blame, request_end};
 use self::requests::EndedRequest;
 use self::requests::ready::{Batch, Ready};
 use self::requests::share::{Share, Tried};
 use self::verdicts::{Ended, Verdicts};
-use super::capacity::Held;
+use super::capacity::{Held, Load};
 use super::destinations::breaker::Turn;
 use super::destinations::suspects::{Counts, Suspects};
 use super::destinations::troubles::Found;
@@ -35,6 +36,7 @@ use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
 use crate::telemetry::span::Span;
 
+mod arrivals;
 mod blame;
 mod journal;
 mod requests;
@@ -50,6 +52,7 @@ pub(super) struct PublishStage<P> {
     breakers: Arc<Breakers>,
     suspects: Suspects,
     wakeup: Arc<Wakeup>,
+    load: watch::Sender<Load>,
     too_late: Repeated,
 }
 
@@ -70,16 +73,24 @@ impl<P: Publisher> PublishStage<P> {
             breakers,
             suspects: Suspects::default(),
             wakeup,
+            load: watch::Sender::default(),
             too_late: Repeated::default(),
         }
+    }
+
+    pub(super) fn load(&self) -> watch::Receiver<Load> {
+        self.load.subscribe()
     }
 
     /// Runs until no more lanes come and every message has its verdict. After `stop` nothing new is sent: what waits
     /// is handed back, what is in flight ends.
     pub(super) async fn run(mut self, mut lanes: mpsc::Receiver<Vec<Lane>>, stop: CancellationToken) -> Summary {
-        let mut more = true;
+        let (mut more, mut arrivals) = (true, Arrivals::default());
         let mut before_stop = self.verdicts.summary;
-        while more || !self.ready.is_empty() || !self.requests.is_empty() {
+        while more || !arrivals.is_empty() || !self.ready.is_empty() || !self.requests.is_empty() {
+            for lane in arrivals.pop() {
+                self.accept(lane).await;
+            }
             if stop.is_cancelled() {
                 for lane in self.ready.take_all() {
                     self.verdicts.release_all(lane).await;
@@ -88,13 +99,14 @@ impl<P: Publisher> PublishStage<P> {
                 before_stop = self.verdicts.summary;
             }
             let later = self.start_requests().await;
+            self.load.send_replace(self.ready.load());
             tokio::select! {
                 claimed = lanes.recv(), if more => match claimed {
-                    Some(claimed) => for lane in claimed {
-                        self.accept(lane).await;
-                    },
+                    Some(claimed) => arrivals.push(claimed, self.publisher.as_ref()),
                     None => more = false,
                 },
+                // lets the runtime send the last request and read responses
+                () = tokio::task::yield_now(), if !arrivals.is_empty() => {}
                 Some(ended_request) = self.requests.join_next() => match ended_request {
                     Ok(ended_request) => self.take_ended(ended_request).await,
                     // the request's own panics are caught inside it
@@ -117,6 +129,9 @@ impl<P: Publisher> PublishStage<P> {
     }
 
     async fn accept(&mut self, lane: Lane) {
+        if lane.is_cancelled() {
+            return self.verdicts.release_all(lane).await;
+        }
         let Some(head) = lane.head() else { return };
         match self.publisher.destination(head) {
             Some(destination) if self.breakers.is_open(&destination, self.publisher.as_ref()) => {
@@ -185,7 +200,7 @@ impl<P: Publisher> PublishStage<P> {
     }
 
     fn start(&mut self, batch: Batch) {
-        let Batch { destination, shares } = batch;
+        let Batch { destination, shares, taken_at } = batch;
         self.count_late_copies(&shares);
         let mut sent = Vec::new();
         let rests = shares.into_iter().map(|share| share.take_into(&mut sent)).collect();
@@ -201,6 +216,7 @@ impl<P: Publisher> PublishStage<P> {
             EndedRequest {
                 destination,
                 request_start,
+                taken_at,
                 took: request_start.started.elapsed(),
                 sent,
                 rests,
@@ -227,8 +243,8 @@ impl<P: Publisher> PublishStage<P> {
     }
 
     async fn take_ended(&mut self, ended_request: EndedRequest) {
-        let EndedRequest { destination, request_start, took, sent, rests, spans, outcomes } = ended_request;
-        self.ready.ended_request(&destination);
+        let EndedRequest { destination, request_start, taken_at, took, sent, rests, spans, outcomes } = ended_request;
+        self.ready.ended_request(&destination, taken_at);
         metrics::request_ends(destination.label(), requests::result(&outcomes), took);
         let counts = self.count(&destination, request_start, &outcomes);
         let outcomes = blame(&mut self.suspects, request_start, counts, &sent, outcomes);
@@ -246,7 +262,12 @@ impl<P: Publisher> PublishStage<P> {
             let published = tried.iter().filter(|tried| tried.is_published());
             accepted.messages(published.map(|tried| tried.message.age.saturating_add(since_claim)));
             match self.verdicts.conclude(tried, lane, Some(&queue), wait).await {
-                Ended::Advances(lane) => self.accept(lane).await,
+                Ended::Advances(lane) => {
+                    if lane.runs_low() {
+                        self.wakeup.wake(Reason::LaneEnded);
+                    }
+                    self.accept(lane).await;
+                }
                 // The same reply may have opened the breaker, and an open one took out what waited before: a lane that
                 // came after would be held, unsent, until something else is claimed.
                 Ended::Waits(lane) if self.breakers.is_open(&destination, self.publisher.as_ref()) => {
@@ -343,8 +364,10 @@ mod tests {
         claimed.send(Lane::split(messages, Instant::now() + Duration::from_mins(1))).await.unwrap();
         let stage = tokio::spawn(stage.run(lanes, CancellationToken::new()));
         assert_eq!(requests.recv().await, Some(1), "a probe is one message");
-        let handed_back = std::iter::from_fn(|| written.try_recv().ok()).count();
-        assert_eq!(90 - handed_back, PROBE_ROWS as usize);
+        for _ in PROBE_ROWS..90 {
+            tokio::time::timeout(Duration::from_secs(5), written.recv()).await.expect("the others are released");
+        }
+        assert!(written.try_recv().is_err());
         stage.abort();
     }
 }

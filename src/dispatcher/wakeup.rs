@@ -16,7 +16,7 @@ const FIRST_POLL: Duration = Duration::from_millis(10);
 pub(super) enum Reason {
     /// The poll interval is over.
     Poll,
-    /// A lane has ended, so its aggregate may have a new head.
+    /// A lane has ended or is about to, and its aggregate may have more messages.
     LaneEnded,
     /// A destination is available again.
     BreakerClosed,

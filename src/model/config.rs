@@ -44,12 +44,13 @@ pub(crate) const MIN_CONNECTIONS: u32 = 3;
 pub struct DispatcherConfig {
     /// Identifies this dispatcher to operators in `lease_owner`. Default `outbox`.
     pub owner: String,
-    /// Maximum rows per claim, 1 to 10,000. Default 100. Up to three times as many are in memory.
+    /// Maximum rows per claim, 1 to 10,000. Default 500. Claims exceed 100 rows only during a backlog.
+    /// Up to three times as many are in memory.
     pub batch_size: u32,
     /// Maximum bytes of payloads and headers per claim, at least 1. Default 16 MiB. Up to twice as
     /// many are in memory. A message that exceeds the limit is claimed alone.
     pub batch_bytes: u32,
-    /// Maximum rows of one aggregate per claim, at least 1. Default 50. They are sent in order.
+    /// Maximum claimed, unsent rows of one aggregate, at least 1. Default 50. They are sent in order.
     pub run_length: u32,
     /// Maximum consecutive messages of one aggregate per request, 1 to 10. Default 1 (strict order).
     ///
@@ -57,7 +58,7 @@ pub struct DispatcherConfig {
     /// one message and accepts a later one, the order gap is logged and counted, and the rejected
     /// message is sent before any new ones.
     pub group_batching: u32,
-    /// Maximum publish requests in flight, at least 1. Default 16.
+    /// Maximum publish requests in flight, at least 1. Default 64.
     pub concurrency: u32,
     /// How long this dispatcher owns claimed rows, 2 s to 150 s. Default 60 s.
     pub lease: Duration,
@@ -89,11 +90,11 @@ impl Default for DispatcherConfig {
     fn default() -> Self {
         Self {
             owner: "outbox".to_owned(),
-            batch_size: 100,
+            batch_size: 500,
             batch_bytes: 16 << 20,
             run_length: 50,
             group_batching: 1,
-            concurrency: 16,
+            concurrency: 64,
             lease: Duration::from_mins(1),
             publish_timeout: Duration::from_secs(10),
             poll_interval: Duration::from_secs(1),
@@ -266,7 +267,7 @@ mod tests {
         let fine: Vec<_> = DispatcherConfig::default().checks().into_iter().map(|check| check.finding).collect();
         assert_eq!(
             fine,
-            ["publish timeout 10s, lease 1m, SQS drops duplicates for 5m", "100 rows per claim, 16 requests in flight"]
+            ["publish timeout 10s, lease 1m, SQS drops duplicates for 5m", "500 rows per claim, 64 requests in flight"]
         );
     }
 

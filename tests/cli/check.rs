@@ -31,7 +31,7 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
         insta::assert_snapshot!(check(&database, &queue, &["--listen=127.0.0.1:9464", "--drain"]), @"
         state  check                found
         ok     lease                publish timeout 10s, lease 1m, SQS drops duplicates for 5m
-        ok     settings             100 rows per claim, 16 requests in flight
+        ok     settings             500 rows per claim, 64 requests in flight
         ok     connection           outbox@HOST:PORT/DATABASE
         ok     database version     PostgreSQL 18.X
         ok     writable             the server accepts writes
@@ -41,7 +41,7 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
         ok     clock skew           N apart, accurate to N
         ok     schema version       24, in schema public
         ok     privileges           the role has all privileges that a dispatcher needs
-        ok     indexes              7 present and valid
+        ok     indexes              8 present and valid
         ok     schema drift         none
         ok     statements           all statements of this role succeed in a dry run
         ok     identity             the source was set in this database
@@ -83,7 +83,7 @@ async fn every_problem_is_in_one_report_with_its_remedy() {
         state    check             found
         problem  lease             publish timeout 3m is too long for the lease 4m: choose at most half of it, for example 10s and 60s
         problem  lease             lease 4m exceeds half the 5-minute SQS deduplication window: choose 150s or less
-        ok       settings          100 rows per claim, 16 requests in flight
+        ok       settings          500 rows per claim, 64 requests in flight
         ok       connection        outbox@HOST:PORT/DATABASE
         ok       database version  PostgreSQL 18.X
         ok       writable          the server accepts writes

@@ -59,7 +59,7 @@ async fn every_metric_and_every_label_value_is_there_before_the_first_message() 
         }
     }
     assert!(value(&scrape, "process_resident_memory_bytes").unwrap() > 1e6);
-    assert_eq!(value(&scrape, &format!("outbox_publish_concurrency{{queue=\"{name}\"}}")), Some(16.0));
+    assert_eq!(value(&scrape, &format!("outbox_publish_concurrency{{queue=\"{name}\"}}")), Some(64.0));
     assert_eq!(value(&scrape, "outbox_max_attempts"), Some(12.0));
 }
 

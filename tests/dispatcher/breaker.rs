@@ -563,7 +563,7 @@ async fn the_metrics_name_the_queue_its_trouble_and_the_state_of_its_breaker() {
     eventually("all done", || all_done(&store)).await;
     finish(running).await;
     let up = recorded(&snapshotter);
-    assert_eq!((up["outbox_breaker_state{queue=orders}"], up["outbox_publish_concurrency{queue=orders}"]), (0, 16));
+    assert_eq!((up["outbox_breaker_state{queue=orders}"], up["outbox_publish_concurrency{queue=orders}"]), (0, 64));
 }
 
 /// P9

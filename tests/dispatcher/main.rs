@@ -2,6 +2,7 @@
 
 mod breaker;
 mod group_batching;
+mod lanes;
 mod leases;
 mod outage;
 mod pipeline;

@@ -93,6 +93,14 @@ impl Cursor {
         cursor
     }
 
+    /// Follows the size of claims.
+    pub(super) fn resize(&mut self, min_window: u32) {
+        if self.window >= self.min_window {
+            self.window = self.window.max(min_window);
+        }
+        self.min_window = min_window;
+    }
+
     /// What the next claim scans.
     pub fn next(&mut self, now: Instant) -> Look {
         if now >= self.rewind_at && self.catching_up.is_none() {

@@ -4,6 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use tokio::time::Instant;
 
 use self::share::Rest;
 use crate::dispatcher::destinations::RequestStart;
@@ -13,6 +14,7 @@ use crate::publisher::{Destination, Publisher};
 use crate::telemetry::span::Span;
 
 pub(super) mod gap;
+mod linger;
 pub(super) mod ready;
 pub(super) mod share;
 
@@ -20,6 +22,7 @@ pub(super) mod share;
 pub(super) struct EndedRequest {
     pub(super) destination: Destination,
     pub(super) request_start: RequestStart,
+    pub(super) taken_at: Instant,
     pub(super) took: Duration,
     pub(super) sent: Vec<Message>,
     pub(super) rests: Vec<Rest>,

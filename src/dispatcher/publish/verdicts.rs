@@ -66,7 +66,7 @@ impl Verdicts {
             // asked to wait, it waits here: handing it back and claiming it again would cost two writes
             lane.put_back(tried.split_off(tried.len() - throttled).into_iter().map(Tried::into_held).collect());
         }
-        let continues = tried.iter().all(Tried::is_published) && !lane.is_empty();
+        let continues = tried.iter().all(Tried::is_published) && lane.advance();
         let mut unbroken = true;
         for tried in tried {
             let published = tried.is_published();

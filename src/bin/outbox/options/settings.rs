@@ -27,7 +27,7 @@ pub(crate) struct SettingsArgs {
     #[arg(long, env = "OUTBOX_PUBLISH_TIMEOUT", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.publish_timeout)), allow_hyphen_values = true)]
     pub(crate) publish_timeout: Span,
-    /// Maximum messages per claim, 1 to 10000
+    /// Maximum messages per claim, 1 to 10000; claims exceed 100 only during a backlog
     #[arg(long, env = "OUTBOX_BATCH_SIZE", hide_env_values = true, value_name = "MESSAGES")]
     #[arg(value_parser = number, default_value_t = default(|c| c.batch_size))]
     batch_size: u32,
@@ -35,7 +35,7 @@ pub(crate) struct SettingsArgs {
     #[arg(long, env = "OUTBOX_BATCH_BYTES", hide_env_values = true, value_name = "BYTES")]
     #[arg(value_parser = number, default_value_t = default(|c| c.batch_bytes))]
     batch_bytes: u32,
-    /// Maximum messages of one aggregate per claim; they are sent in order
+    /// Maximum claimed, unsent messages of one aggregate; they are sent in order
     #[arg(long, env = "OUTBOX_RUN_LENGTH", hide_env_values = true, value_name = "MESSAGES")]
     #[arg(value_parser = number, default_value_t = default(|c| c.run_length))]
     run_length: u32,

@@ -5,7 +5,9 @@ use std::collections::VecDeque;
 use rand::RngExt as _;
 use tokio::time::Instant;
 
+use super::linger::{LONG_LANE, Linger};
 use super::share::{Share, fill};
+use crate::dispatcher::capacity::Load;
 use crate::dispatcher::destinations::breaker::Access;
 use crate::dispatcher::destinations::suspects::Suspects;
 use crate::dispatcher::lane::Lane;
@@ -24,6 +26,26 @@ struct Queue {
     destination: Destination,
     lanes: VecDeque<Lane>,
     in_flight: usize,
+    linger: Linger,
+    /// Set while the lanes wait for those of a request in flight.
+    lingers_until: Option<Instant>,
+}
+
+impl Queue {
+    /// Whether all its lanes fit into one request with room for another.
+    fn is_partial(&self, publisher: &impl Publisher, group_batching: usize) -> bool {
+        let limits = publisher.limits(&self.destination);
+        let sizes = self.lanes.iter().filter_map(Lane::head).map(|head| publisher.size(head));
+        (self.lanes.len() + 1) * group_batching <= limits.entries
+            && limits.fit(sizes.cycle().take(self.lanes.len() + 1)) > self.lanes.len()
+    }
+
+    fn lingers(&mut self, publisher: &impl Publisher, group_batching: usize, now: Instant) -> bool {
+        self.lingers_until = self.linger.until(now).filter(|_| {
+            self.is_partial(publisher, group_batching) && self.lanes.iter().all(|lane| lane.len() >= LONG_LANE)
+        });
+        self.lingers_until.is_some()
+    }
 }
 
 /// What shares one request: of each lane its head, and what group batching adds.
@@ -31,6 +53,7 @@ struct Queue {
 pub(crate) struct Batch {
     pub(crate) destination: Destination,
     pub(crate) shares: Vec<Share>,
+    pub(crate) taken_at: Instant,
 }
 
 impl Ready {
@@ -56,12 +79,15 @@ impl Ready {
         group_batching: usize,
         suspects: &Suspects,
     ) -> Option<Batch> {
-        let count = self.queues.len();
+        let (count, taken_at) = (self.queues.len(), Instant::now());
         let (at, access) = (0..count).map(|step| (self.turn + step) % count).find_map(|at| {
-            let queue = &self.queues[at];
+            let queue = &mut self.queues[at];
+            queue.lingers_until = None;
             let access = if queue.lanes.is_empty() { Access::Shut } else { access(&queue.destination) };
             match access {
-                Access::Up(width) if queue.in_flight < width => Some((at, access)),
+                Access::Up(width) if queue.in_flight < width => {
+                    (!queue.lingers(publisher, group_batching, taken_at)).then_some((at, access))
+                }
                 Access::Probe => Some((at, access)),
                 Access::Up(_) | Access::Later(_) | Access::Shut => None,
             }
@@ -73,29 +99,32 @@ impl Ready {
         if access == Access::Probe {
             let drawn = rand::rng().random_range(0..queue.lanes.len());
             let shares = queue.lanes.remove(drawn).map(Share::of_head).into_iter().collect();
-            return Some(Batch { destination, shares });
+            return Some(Batch { destination, shares, taken_at });
         }
         let limits = publisher.limits(&destination);
         let is_suspect =
             |lane: &Lane| !suspects.is_empty() && lane.head().is_some_and(|head| suspects.contains(head.id));
         if is_suspect(&queue.lanes[0]) {
             let shares = queue.lanes.pop_front().map(Share::of_head).into_iter().collect();
-            return Some(Batch { destination, shares });
+            return Some(Batch { destination, shares, taken_at });
+        }
+        if queue.is_partial(publisher, group_batching) && queue.lanes.iter().any(|lane| lane.len() > LONG_LANE) {
+            queue.linger.joinable_started(taken_at);
         }
         let company = queue.lanes.iter().take_while(|lane| !is_suspect(lane));
         let fitting = limits.fit(company.map(|lane| lane.head().map_or(0, |head| publisher.size(head))));
         let mut shares: Vec<_> = queue.lanes.drain(..fitting).map(Share::of_head).collect();
         fill(&mut shares, group_batching, limits, &destination, publisher);
-        Some(Batch { destination, shares })
+        Some(Batch { destination, shares, taken_at })
     }
 
-    /// When a destination that is closed for now, and that a lane waits for, opens by itself.
+    /// When a destination that is closed for now, and that a lane waits for, opens by itself; or lingering ends.
     pub(crate) fn later(&self, access: impl Fn(&Destination) -> Access) -> Option<Instant> {
         let waiting = self.queues.iter().filter(|queue| !queue.lanes.is_empty());
         waiting
             .filter_map(|queue| match access(&queue.destination) {
                 Access::Later(at) => Some(at),
-                Access::Up(_) | Access::Probe | Access::Shut => None,
+                Access::Up(_) | Access::Probe | Access::Shut => queue.lingers_until,
             })
             .min()
     }
@@ -105,20 +134,30 @@ impl Ready {
         self.queue(destination).lanes.drain(..).collect()
     }
 
-    /// How many lanes of a destination wait.
+    /// How many lanes of a destination wait, plus one if a request is in flight.
     pub(crate) fn count(&mut self, destination: &Destination) -> usize {
-        self.queue(destination).lanes.len()
+        let queue = self.queue(destination);
+        queue.lanes.len() + queue.in_flight.min(1)
     }
 
     /// A request to this destination has ended.
-    pub(crate) fn ended_request(&mut self, destination: &Destination) {
-        self.queue(destination).in_flight -= 1;
+    pub(crate) fn ended_request(&mut self, destination: &Destination, taken_at: Instant) {
+        let queue = self.queue(destination);
+        queue.in_flight -= 1;
+        queue.linger.ended(taken_at, Instant::now());
+    }
+
+    pub(crate) fn load(&self) -> Load {
+        Load {
+            waiting: self.queues.iter().map(|queue| queue.lanes.len()).sum(),
+            round_trip: self.queues.iter().filter_map(|queue| queue.linger.round_trip()).min(),
+        }
     }
 
     /// Takes out every lane that could no longer finish a publish inside its lease.
     pub(crate) fn take_too_late(&mut self, now: Instant) -> Vec<Lane> {
         let mut late = Vec::new();
-        for queue in &mut self.queues {
+        for queue in self.queues.iter_mut().filter(|queue| queue.lanes.iter().any(|lane| lane.is_too_late(now))) {
             let (too_late, in_time): (Vec<_>, Vec<_>) = queue.lanes.drain(..).partition(|lane| lane.is_too_late(now));
             late.extend(too_late);
             queue.lanes.extend(in_time);
@@ -137,7 +176,13 @@ impl Ready {
 
     fn queue(&mut self, destination: &Destination) -> &mut Queue {
         let at = self.queues.iter().position(|queue| queue.destination == *destination).unwrap_or_else(|| {
-            self.queues.push(Queue { destination: destination.clone(), lanes: VecDeque::new(), in_flight: 0 });
+            self.queues.push(Queue {
+                destination: destination.clone(),
+                lanes: VecDeque::new(),
+                in_flight: 0,
+                linger: Linger::default(),
+                lingers_until: None,
+            });
             self.queues.len() - 1
         });
         &mut self.queues[at]
@@ -235,7 +280,7 @@ mod tests {
         (31..=50).for_each(|id| ready.push(&fast, lane(id)));
         let served: Vec<_> = std::iter::from_fn(|| take(&mut ready, 2).map(|(name, _)| name)).collect();
         assert_eq!(served, ["slow", "fast", "slow", "fast"]);
-        ready.ended_request(&slow);
+        ready.ended_request(&slow, Instant::now());
         assert_eq!(take(&mut ready, 2), Some(("slow".into(), (21..=30).collect())));
     }
 
@@ -318,6 +363,19 @@ mod tests {
         assert_eq!(take(&mut ready, 1), Some(("q".into(), vec![1, 3])));
     }
 
+    #[tokio::test]
+    async fn a_long_lane_lingers_until_a_short_one_arrives() {
+        let (queue, mut ready, now) = (Destination::new("q"), Ready::default(), Instant::now());
+        let linger = &mut ready.queue(&queue).linger;
+        linger.ended(now - Duration::from_secs(20), now);
+        linger.joinable_started(now - Duration::from_secs(10));
+        ready.push(&queue, Lane::split((1..=9).map(|id| held("long", id)).collect(), now).pop().unwrap());
+        assert_eq!(take(&mut ready, 9), None);
+        assert_eq!(ready.later(|_| Access::Up(9)), Some(now + Duration::from_secs(15)));
+        ready.push(&queue, lane(20));
+        assert_eq!(take(&mut ready, 9), Some(("q".into(), vec![1, 20])));
+    }
+
     /// Each aggregate type has a queue, and all queues have these limits.
     struct Narrow(Limits);
 
@@ -368,7 +426,7 @@ mod tests {
             // of each share the destination takes so many from the front; one at least every now and then
             let mut accepted = accepted.into_iter().chain([1]).collect::<Vec<_>>().into_iter().cycle();
             let mut delivered = BTreeMap::<_, Vec<_>>::new();
-            while let Some(Batch { destination, shares }) =
+            while let Some(Batch { destination, shares, taken_at }) =
                 ready.take(&publisher, |_| Access::Up(1), group_batching, &Suspects::default())
             {
                 let request: Vec<_> = shares.iter().flat_map(|share| &share.messages).map(|held| &held.message).collect();
@@ -386,7 +444,7 @@ mod tests {
                         ready.push(&destination, lane);
                     }
                 }
-                ready.ended_request(&destination);
+                ready.ended_request(&destination, taken_at);
             }
             let in_order = lanes_of(&messages).into_iter().map(|lane| {
                 let messages: Vec<_> = lane.into_untried().map(|held| held.message).collect();
