@@ -11,7 +11,7 @@ BASELINE ?= bf35a83
 # Most tests wait for I/O, so run more of them than there are cores.
 TEST_THREADS := export RUST_TEST_THREADS=$${RUST_TEST_THREADS:-8} &&
 DIST_TARGET := target$(if $(RUST_IMAGE),/container)
-BENCHES := claim dispatch retention hot_aggregate latency producers memory metrics_cost baseline
+BENCHES := workloads claim dispatch retention hot_aggregate latency producers memory metrics_cost baseline
 
 # $(call missing,TOOL): a failure in CI, a warning elsewhere.
 missing = { echo "NOT TESTED with $(1): it is not installed; run 'make tools'" >&2; [ -z "$$CI" ]; }

@@ -4,11 +4,21 @@ use comfy_table::presets::UTF8_FULL_CONDENSED;
 use comfy_table::{Cell, CellAlignment, Table};
 use sqlx::{Connection as _, PgConnection};
 
-use bench_support::report::{Asked, Report, Row, folder};
+use bench_support::report::{Asked, Report, Row, folder, require_documented};
 use bench_support::{BATCH, count, is_quick};
 
-const BENCHES: [&str; 9] =
-    ["claim", "dispatch", "retention", "hot_aggregate", "latency", "producers", "memory", "metrics_cost", "baseline"];
+const BENCHES: [&str; 10] = [
+    "workloads",
+    "claim",
+    "dispatch",
+    "retention",
+    "hot_aggregate",
+    "latency",
+    "producers",
+    "memory",
+    "metrics_cost",
+    "baseline",
+];
 
 fn main() {
     bench_support::run(async {
@@ -25,14 +35,15 @@ fn main() {
         }
         println!("{}", table(&rows, &asked));
         println!("{}", configuration().await);
-        rows.extend(asked.into_iter().map(|asked| Row {
-            metric: format!("{} (asked for: {}, {})", asked.row.metric, limit(&asked), verdict(&asked)),
-            ..asked.row
+        rows.extend(asked.iter().map(|asked| Row {
+            metric: format!("{} (asked for: {}, {})", asked.row.metric, limit(asked), verdict(asked)),
+            ..asked.row.clone()
         }));
         let path = folder().join("report.json");
         std::fs::create_dir_all(folder()).unwrap();
         std::fs::write(&path, serde_json::to_string_pretty(&rows).unwrap()).unwrap();
         println!("written to {}", path.display());
+        require_documented(&asked);
     });
 }
 
@@ -96,12 +107,13 @@ async fn configuration() -> String {
     let config = ordered_outbox::DispatcherConfig::default();
     format!(
         "{} run; {cores} cores for PostgreSQL, dispatchers and bench together; PostgreSQL: {}\n\
-         Claims of up to {BATCH} rows, run length {}, windows of {BATCH} to 1,000 rows; publish concurrency {}; \
+         Claims of {BATCH} to {} rows, run length {}, windows of {BATCH} to 1,000 rows; publish concurrency {}; \
          4 connections a dispatcher.\n\
          Autovacuum off, VACUUM ANALYZE and a checkpoint after loading, and never again. The naive loop's SQL runs on this table and its indexes, \
          on connections without pinned settings.",
         if is_quick() { "QUICK" } else { "Full" },
         settings.join(", "),
+        config.batch_size,
         config.run_length,
         config.concurrency,
     )

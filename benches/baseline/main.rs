@@ -9,6 +9,7 @@
 //! cargo bench --bench baseline -- --baseline before
 //! ```
 
+mod snapshot;
 mod supply;
 
 use std::time::Duration;
@@ -21,6 +22,7 @@ use bench_support::quick_or;
 use bench_support::report::Report;
 use bench_support::samples::{Samples, ms};
 use bench_support::table::Table;
+use snapshot::Snapshot;
 use supply::{Claimer, Supply};
 
 fn main() {
@@ -39,23 +41,31 @@ fn main() {
     let mut group = criterion.benchmark_group("claim of 100");
     // a claim uses its table up: as many of them in every sample, or tables would be copied all day
     group.sampling_mode(SamplingMode::Flat);
+    let mut measure = |claimer: &str, scenario: &str, take: &mut dyn FnMut(u64) -> Duration| {
+        let mut a_claim = Samples::default();
+        group.bench_function(BenchmarkId::new(claimer, scenario), |bencher| {
+            bencher.iter_custom(|claims| {
+                let took = take(claims);
+                a_claim.push(ms(took) / claims as f64);
+                took
+            });
+        });
+        if !a_claim.is_empty() {
+            let metric = format!("{claimer}, a claim on average, median of {} samples", a_claim.len());
+            report.row(scenario, &metric, a_claim.median(), "ms");
+        }
+    };
     for table in [Table::even(30_000, 1), Table::even(20, 1_000), Table::gated(1_000, 30, 50)] {
         let template = runtime.block_on(Database::load(&table));
         for claimer in [Claimer::Ours, Claimer::Naive] {
             let mut supply = Supply::new(&template, claimer);
-            let mut a_claim = Samples::default();
-            group.bench_function(BenchmarkId::new(claimer.name(), &table.name), |bencher| {
-                bencher.iter_custom(|claims| {
-                    let took = runtime.block_on(supply.take(claims));
-                    a_claim.push(ms(took) / claims as f64);
-                    took
-                });
-            });
-            if !a_claim.is_empty() {
-                let metric = format!("{}, a claim on average, median of {} samples", claimer.name(), a_claim.len());
-                report.row(&table.name, &metric, a_claim.median(), "ms");
-            }
+            measure(claimer.name(), &table.name, &mut |claims| runtime.block_on(supply.take(claims)));
         }
+    }
+    for (claimer, is_bounded) in [("ours", true), ("ours without bounds", false)] {
+        let mut snapshot = runtime.block_on(Snapshot::new(2_400, is_bounded));
+        let scenario = "100 aggregates x 2,400 finished under a snapshot";
+        measure(claimer, scenario, &mut |claims| runtime.block_on(snapshot.take(claims)));
     }
     group.finish();
     criterion.final_summary();

@@ -37,7 +37,7 @@ struct Copy {
 }
 
 enum Connections {
-    Ours { session: Session, earlier: Option<Window> },
+    Ours { session: Box<Session>, earlier: Option<Window> },
     Naive(PgPool),
 }
 
@@ -68,7 +68,7 @@ impl<'a> Supply<'a> {
     async fn new_copy(&self) -> Copy {
         let database = self.template.copy().await;
         let mut connections = match self.claimer {
-            Claimer::Ours => Connections::Ours { session: database.store(1).await.session(), earlier: None },
+            Claimer::Ours => Connections::Ours { session: database.store(1).await.session().into(), earlier: None },
             Claimer::Naive => Connections::Naive(database.plain_pool(1).await),
         };
         // the first claim of a connection pays for what the others find cached

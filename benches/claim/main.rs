@@ -102,13 +102,19 @@ fn ask(report: &mut Report, found: &[(Scenario, Found)]) {
         let p50 = |ours: &Ours| state(ours).p50();
         let (most, slowest_name) = slowest(found, p50);
         let least = -slowest(found, |ours| -p50(ours)).0;
-        report.at_most(5.0, &format!("slowest of all, {name}: {slowest_name}"), "claim p50", most, "ms");
-        report.at_most(3.0, &format!("slowest beside fastest, {name}"), "claim p50", most / least, "x");
+        report.at_most(5.0, &format!("slowest of all, {name}: {slowest_name}"), "slowest claim p50", most, "ms");
+        report.at_most(
+            3.0,
+            &format!("slowest beside fastest, {name}"),
+            "slowest / fastest claim p50",
+            most / least,
+            "x",
+        );
         for (scenario, found) in found.iter().filter(|(scenario, _)| scenario.is_deep) {
             let ours = state(&found.ours);
             for (which, p50) in [("", ours.all.median()), (" that returned 100", ours.p50())] {
-                let metric = format!("naive claim p50 / ours {name}{which}");
-                report.at_least(200.0, &scenario.name, &metric, found.naive.median() / p50, "x");
+                let claims = format!("{}, {name} claims{which}", scenario.name);
+                report.at_least(200.0, &claims, "naive claim p50 / ours", found.naive.median() / p50, "x");
             }
         }
         let (most, slowest_name) = slowest(found, |ours| state(ours).all.percentile(99));

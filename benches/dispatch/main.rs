@@ -162,11 +162,11 @@ fn ask(report: &mut Report, rates: &Rates) {
         let ours: &str = &format!("cold {dispatchers}");
         let by = number(dispatchers);
         let floored = ratio(("uniform", ours), ("uniform", "floor"));
-        report.at_least(0.7, "uniform", &format!("ours with {by} / floor"), floored, "x");
+        report.at_least(0.7, &format!("uniform, {by}"), "ours / floor", floored, "x");
         let even = ratio(("uniform", ours), ("20 x 1,000", ours));
-        report.at_most(2.0, twenty, &format!("slower than uniform, {by}"), even, "x");
+        report.at_most(2.0, &format!("{twenty}, {by}"), "slower than uniform", even, "x");
         let naive = ratio(("20 x 1,000", ours), ("20 x 1,000", "naive"));
-        report.at_least(150.0, twenty, &format!("ours with {by} / naive"), naive, "x");
+        report.at_least(150.0, &format!("{twenty}, {by}"), "ours / naive", naive, "x");
     }
     for (key, name) in [("uniform", "uniform"), ("20 x 1,000", twenty)] {
         report.at_least(1.0, name, "4 dispatchers / 1", ratio((key, "cold 4"), (key, "cold 1")), "x");

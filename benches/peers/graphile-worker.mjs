@@ -4,10 +4,11 @@
 import { createHash } from 'node:crypto'
 import { Logger, run as start, runMigrations } from 'graphile-worker'
 import { send } from './queue.mjs'
+import { setting } from './setting.mjs'
 
 const TASK = 'send'
 const QUEUES = 100
-const CONCURRENT_JOBS = 24
+const CONCURRENT_JOBS = setting('workers')
 
 /** @type {import('./peer.js').Peer['setUp']} */
 export async function setUp(url) {
@@ -52,7 +53,7 @@ export async function run(url) {
       worker: {
         connectionString: url,
         concurrentJobs: CONCURRENT_JOBS,
-        maxPoolSize: CONCURRENT_JOBS + 2,
+        maxPoolSize: 26,
         // a fetch takes one job of each queue; if these are few, it waits this long before the next, 2 s by default
         localQueue: { size: CONCURRENT_JOBS + 1 },
         pollInterval: 20,

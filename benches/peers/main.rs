@@ -11,11 +11,14 @@ mod results;
 mod scenario;
 mod witness;
 
+use bench_support::database::Database;
 use bench_support::progress;
+use bench_support::report::{Report, require_documented};
 use measure::measure;
 use meter::Meter;
 use peer::Peer;
 use results::Results;
+use scenario::Scenario;
 
 const ROUNDS: usize = 3;
 
@@ -30,20 +33,39 @@ fn main() {
         }
         let mut meter = Meter::start().await;
         let mut results = Results::start();
+        let mut report = Report::new("peers");
         for scenario in scenario::all() {
             let mut templates = Vec::new();
             for peer in Peer::all() {
                 let _progress = progress::step(&format!("loading {} for {}", scenario.name, peer.name));
-                templates.push((peer, peer.load(&scenario.waiting()).await));
+                let template = peer.load(&scenario.waiting()).await;
+                templates.push((peer, best_setting(peer, &scenario, &template, &mut meter).await, template));
             }
             for round in 1..=ROUNDS {
-                for (peer, template) in &templates {
+                for (peer, setting, template) in &templates {
                     let _progress = progress::step(&format!("{}, round {round}: {}", scenario.name, peer.name));
                     let database = template.copy().await;
-                    results.add(&scenario, peer, measure(peer, &scenario, &database, &mut meter).await);
+                    results.add(&scenario, peer, measure(peer, setting, &scenario, &database, &mut meter).await);
                 }
             }
             results.print(&scenario);
+            if let Some(lead) = results.lead(&scenario, "pg-boss").filter(|_| scenario.key == 'a') {
+                report.at_least(2.5, &scenario.name, "rate / pg-boss", lead, "x");
+            }
         }
+        require_documented(&report.asked);
     });
+}
+
+async fn best_setting(peer: &Peer, scenario: &Scenario, template: &Database, meter: &mut Meter) -> &'static str {
+    if let [only] = peer.settings {
+        return only;
+    }
+    let mut trials = Vec::new();
+    for setting in peer.settings {
+        let trial = measure(peer, setting, scenario, &template.copy().await, meter).await;
+        eprintln!("  {} with {setting}: {:.0} messages/s", peer.name, trial.per_second);
+        trials.push(trial);
+    }
+    trials.into_iter().reduce(|best, trial| if trial.score() > best.score() { trial } else { best }).unwrap().setting
 }

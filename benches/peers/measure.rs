@@ -21,8 +21,10 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// For the results of the last messages to be written.
 const REST: Duration = Duration::from_millis(300);
 
-#[derive(Clone, Serialize)]
+#[derive(Clone, Default, Serialize)]
 pub(crate) struct Measured {
+    pub(crate) setting: &'static str,
+    pub(crate) requests_per_message: f64,
     /// From the first to the last message.
     pub(crate) per_second: f64,
     /// It was stopped before everything was sent.
@@ -33,8 +35,15 @@ pub(crate) struct Measured {
     pub(crate) cost: Cost,
 }
 
+impl Measured {
+    /// Higher is better.
+    pub(crate) fn score(&self) -> (bool, f64) {
+        (self.checked.keeps_order(), self.latency_ms.map_or(self.per_second, |(median, _)| -median))
+    }
+}
+
 /// For each message.
-#[derive(Clone, Copy, Serialize)]
+#[derive(Clone, Copy, Default, Serialize)]
 pub(crate) struct Cost {
     pub(crate) dispatcher_us: Option<f64>,
     pub(crate) server_us: Option<f64>,
@@ -56,10 +65,16 @@ impl Cost {
 }
 
 /// Runs a peer until everything is sent, or it has had its time.
-pub(crate) async fn measure(peer: &Peer, scenario: &Scenario, database: &Database, meter: &mut Meter) -> Measured {
+pub(crate) async fn measure(
+    peer: &Peer,
+    setting: &'static str,
+    scenario: &Scenario,
+    database: &Database,
+    meter: &mut Meter,
+) -> Measured {
     let witness = Witness::start(scenario);
-    let mut dispatcher = peer.start(database, &witness);
-    let mut measured = if scenario.is_idle {
+    let mut dispatcher = peer.start(setting, database, &witness);
+    let measured = if scenario.is_idle {
         trickle(peer, scenario, database, &witness, &dispatcher, meter).await
     } else {
         drain(scenario, &witness, &dispatcher, meter).await
@@ -69,8 +84,7 @@ pub(crate) async fn measure(peer: &Peer, scenario: &Scenario, database: &Databas
     }
     // none has to end in order: its database is dropped, and some take ten seconds
     dispatcher.kill().await.unwrap();
-    measured.checked = witness.check();
-    measured
+    Measured { setting, checked: witness.check(), requests_per_message: witness.requests_per_message(), ..measured }
 }
 
 /// The table was full when the dispatcher started. Its start is not measured.
@@ -79,8 +93,11 @@ async fn drain(scenario: &Scenario, witness: &Witness, dispatcher: &Child, meter
     until(PATIENCE, || witness.delivered() > 0).await;
     let before = meter.read(dispatcher.id()).await;
     let (sent_before, start) = (witness.delivered(), Instant::now());
-    let is_complete =
-        until(quick_or(Duration::from_millis(1_500), Duration::from_secs(20)), || witness.delivered() == all).await;
+    // a peer that would need more than a minute is stopped after three seconds
+    let is_hopeless = || start.elapsed() > Duration::from_secs(3) && witness.delivered() < all / 20;
+    let limit = quick_or(Duration::from_millis(1_500), Duration::from_secs(20));
+    until(limit, || witness.delivered() == all || is_hopeless()).await;
+    let is_complete = witness.delivered() == all;
     let (sent, end) = (witness.delivered() - sent_before, if is_complete { witness.last() } else { None });
     let took = end.unwrap_or_else(Instant::now).saturating_duration_since(start);
     if is_complete {
@@ -89,9 +106,9 @@ async fn drain(scenario: &Scenario, witness: &Witness, dispatcher: &Child, meter
     Measured {
         per_second: sent as f64 / took.as_secs_f64(),
         is_stopped: !is_complete,
-        checked: Checked::default(),
         latency_ms: None,
         cost: Cost::between(before, meter.read(dispatcher.id()).await, sent),
+        ..Measured::default()
     }
 }
 
@@ -123,9 +140,9 @@ async fn trickle(
     Measured {
         per_second: sent as f64 / start.elapsed().as_secs_f64(),
         is_stopped: sent + 1 < scenario.load.aggregates,
-        checked: Checked::default(),
         latency_ms: (!latencies.is_empty()).then(|| (latencies.median(), latencies.percentile(99))),
         cost: Cost::between(before, meter.read(dispatcher.id()).await, sent),
+        ..Measured::default()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The naive loop as a program of its own: four workers that claim, send, and write each result by itself.
+//! The naive loop as a program of its own: workers that claim, send, and write each result by itself.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use test_support::queue;
 
 /// What this program is started with to be the naive loop.
 pub(crate) const ARGUMENT: &str = "naive-loop";
-const WORKERS: u32 = 4;
 
 /// Until it is killed.
 pub(crate) fn run() {
     let of = |name: &str| std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set"));
+    let count = of("SETTING").trim_start_matches("workers=").parse().expect("a number of workers");
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = queue::client(&of("AWS_ENDPOINT_URL")).await;
-        let pool = PgPoolOptions::new().max_connections(WORKERS).connect(&of("DATABASE_URL")).await.unwrap();
+        let pool = PgPoolOptions::new().max_connections(count).connect(&of("DATABASE_URL")).await.unwrap();
         let mut workers = JoinSet::new();
-        for worker in 0..WORKERS {
+        for worker in 0..count {
             workers.spawn(work(pool.clone(), client.clone(), of("QUEUE_URL"), format!("worker-{worker}")));
         }
         workers.join_all().await;

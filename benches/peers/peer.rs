@@ -17,6 +17,8 @@ pub(crate) struct Peer {
     /// The file that knows its tables.
     module: &'static str,
     program: Program,
+    /// Each is tried once per scenario, and the best is measured.
+    pub(crate) settings: &'static [&'static str],
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -30,12 +32,27 @@ enum Program {
 
 /// What the others are compared with comes first.
 const PEERS: &[Peer] = &[
-    Peer { name: "outbox run", module: "outbox", program: Program::Outbox },
-    Peer { name: "outbox run, to a topic", module: "outbox", program: Program::OutboxToTopic },
-    Peer { name: "naive loop", module: "outbox", program: Program::NaiveLoop },
-    Peer { name: "pg-boss", module: "pg-boss", program: Program::Node },
-    Peer { name: "graphile-worker", module: "graphile-worker", program: Program::Node },
-    Peer { name: "pg-transactional-outbox", module: "pg-transactional-outbox", program: Program::Node },
+    Peer { name: "outbox run", module: "outbox", program: Program::Outbox, settings: &["defaults"] },
+    Peer { name: "outbox run, to a topic", module: "outbox", program: Program::OutboxToTopic, settings: &["defaults"] },
+    Peer { name: "naive loop", module: "outbox", program: Program::NaiveLoop, settings: &["workers=4", "workers=16"] },
+    Peer {
+        name: "pg-boss",
+        module: "pg-boss",
+        program: Program::Node,
+        settings: &["workers=1&batch=1000", "workers=2&batch=1000", "workers=2&batch=5000", "workers=4&batch=1000"],
+    },
+    Peer {
+        name: "graphile-worker",
+        module: "graphile-worker",
+        program: Program::Node,
+        settings: &["workers=24", "workers=100"],
+    },
+    Peer {
+        name: "pg-transactional-outbox",
+        module: "pg-transactional-outbox",
+        program: Program::Node,
+        settings: &["batch=5&poll=250", "batch=100&poll=20"],
+    },
 ];
 
 fn folder() -> PathBuf {
@@ -89,7 +106,7 @@ impl Peer {
     }
 
     /// Delivers to the witness.
-    pub(crate) fn start(&self, database: &Database, witness: &Witness) -> Child {
+    pub(crate) fn start(&self, setting: &str, database: &Database, witness: &Witness) -> Child {
         let mut command = match self.program {
             Program::Outbox | Program::OutboxToTopic => {
                 let to_topic = self.program == Program::OutboxToTopic;
@@ -106,6 +123,7 @@ impl Peer {
             Program::Node => self.script("run", database),
         };
         command
+            .env("SETTING", setting)
             .envs([("AWS_ENDPOINT_URL", witness.endpoint()), ("QUEUE_URL", witness.queue_url())])
             .envs([("AWS_REGION", "us-east-1"), ("AWS_ACCESS_KEY_ID", "bench"), ("AWS_SECRET_ACCESS_KEY", "bench")])
             .stdout(Stdio::null())

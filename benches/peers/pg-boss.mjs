@@ -3,6 +3,7 @@
 // more jobs wait, so batches are large: with 100, it sends a fifth as many of 30,000.
 import { PgBoss } from 'pg-boss'
 import { sendAll } from './queue.mjs'
+import { setting } from './setting.mjs'
 
 const QUEUE = 'orders'
 
@@ -43,7 +44,11 @@ export async function fail(_client, aggregates) {
 /** @type {NonNullable<import('./peer.js').Peer['run']>} */
 export async function run(url) {
   await open(url)
-  const worker = await boss.work(QUEUE, { batchSize: 1000, includeMetadata: true }, async (jobs) => {
+  for (let started = 0; started < setting('workers'); started++) await work()
+}
+
+async function work() {
+  const worker = await boss.work(QUEUE, { batchSize: setting('batch'), includeMetadata: true }, async (jobs) => {
     // there may be more: without this, the worker waits for its next poll, up to 30 s
     boss.notifyWorker(worker)
     await sendAll(jobs.map((job) => ({ id: job.id, aggregate: job.singletonKey ?? '', payload: job.data })))

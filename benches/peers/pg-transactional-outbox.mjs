@@ -5,6 +5,7 @@ import { randomUUID } from 'node:crypto'
 import pg from 'pg'
 import { DatabaseSetup, getDisabledLogger, initializePollingMessageListener } from 'pg-transactional-outbox'
 import { send } from './queue.mjs'
+import { setting } from './setting.mjs'
 
 const NAMES = { outboxOrInbox: /** @type {const} */ ('outbox'), schema: 'public', table: 'outbox_messages' }
 const FUNCTION = 'next_outbox_messages'
@@ -49,9 +50,9 @@ export async function run(url) {
         dbTable: NAMES.table,
         enableMaxAttemptsProtection: false,
         enablePoisonousMessageProtection: false,
-        nextMessagesBatchSize: 5,
+        nextMessagesBatchSize: setting('batch'),
         nextMessagesFunctionName: FUNCTION,
-        nextMessagesPollingIntervalInMs: 250,
+        nextMessagesPollingIntervalInMs: setting('poll'),
       },
     },
     { handle: ({ id, aggregateId, payload }) => send([{ id, aggregate: aggregateId, payload }]) },

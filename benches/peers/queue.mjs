@@ -2,7 +2,7 @@
 // Sends to the queue, as the documentation of the AWS SDK shows it.
 import { SendMessageBatchCommand, SQSClient } from '@aws-sdk/client-sqs'
 
-const client = new SQSClient({})
+const client = new SQSClient({ requestHandler: { httpAgent: { keepAlive: true, maxSockets: 100 } } })
 
 /**
  * Sends up to 10 messages in one request, and fails if the queue refuses one.

@@ -66,13 +66,19 @@ impl Results {
         runs.map(|run| &run.measured)
     }
 
+    /// The median ratio of our rate to a peer's, if that ran.
+    pub(crate) fn lead(&self, scenario: &Scenario, peer: &str) -> Option<f64> {
+        let rounds = self.of(scenario, "outbox run").zip(self.of(scenario, peer));
+        median(rounds.map(|(ours, theirs)| ours.per_second / theirs.per_second))
+    }
+
     pub(crate) fn print(&self, scenario: &Scenario) {
         let rate = if scenario.is_idle { "p50 / p99, ms" } else { "messages/s" };
         println!("**{}**\n", scenario.name);
         println!(
-            "| | {rate} | beside `outbox run` | sent twice | processor, µs/message: dispatcher / PostgreSQL | log, bytes/message |"
+            "| | {rate} | beside `outbox run` | setting | requests/message | sent twice | processor, µs/message: dispatcher / PostgreSQL | log, bytes/message |"
         );
-        println!("|---|---|---|---|---|---|");
+        println!("|---|---|---|---|---|---|---|---|");
         for peer in Peer::all() {
             println!("{}", self.row(scenario, peer));
         }
@@ -87,7 +93,7 @@ impl Results {
         if runs.clone().any(|run| !run.checked.keeps_order()) {
             let [overtaken, passed] = [overtaken, passed].map(count);
             return format!(
-                "| {name} | **breaks order**: {overtaken} messages overtaken, {passed} sent behind a failed one | | | | |"
+                "| {name} | **breaks order**: {overtaken} messages overtaken, {passed} sent behind a failed one | | | | | | |"
             );
         }
         let main_value = |run: &Measured| run.latency_ms.map_or(run.per_second, |(median, _)| median);
@@ -106,6 +112,10 @@ impl Results {
         let dispatcher = figure(median(runs.clone().filter_map(|run| run.cost.dispatcher_us)));
         let server = figure(median(runs.clone().filter_map(|run| run.cost.server_us)));
         let log = figure(median(runs.clone().map(|run| run.cost.log_bytes)));
-        format!("| {name} | {value}{stopped} | {ratio} | {duplicates} | {dispatcher} / {server} | {log} |")
+        let setting = runs.clone().next().map_or("", |run| run.setting);
+        let requests = median(runs.clone().map(|run| run.requests_per_message)).unwrap_or(f64::NAN);
+        format!(
+            "| {name} | {value}{stopped} | {ratio} | {setting} | {requests:.2} | {duplicates} | {dispatcher} / {server} | {log} |"
+        )
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use bench_support::{count, quick_or};
+use bench_support::{QUEUE_LATENCY, count, quick_or};
 
 pub(crate) struct Scenario {
     pub(crate) key: char,
@@ -43,14 +43,14 @@ impl Scenario {
     }
 
     fn new(key: char, name: String, load: Load) -> Self {
-        Self { key, name, load, latency: Duration::ZERO, is_idle: false }
+        Self { key, name, load, latency: QUEUE_LATENCY, is_idle: false }
     }
 }
 
 /// Those that `SCENARIOS` names by their letters, or else all.
 pub(crate) fn all() -> Vec<Scenario> {
     let asked = std::env::var("SCENARIOS").unwrap_or_default();
-    let (many, each, hot) = (quick_or(5_000, 30_000), quick_or(100, 1_000), quick_or(100, 500));
+    let (many, each, hot) = (quick_or(5_000, 60_000), quick_or(100, 250), quick_or(100, 500));
     let (behind, later, due) = (quick_or(10, 30), quick_or(99_000, 990_000), quick_or(1_000, 10_000));
     let samples = quick_or(20, 300);
     let mut all = vec![
@@ -64,14 +64,11 @@ pub(crate) fn all() -> Vec<Scenario> {
             format!("20 aggregates with {} messages each", count(each)),
             Load { aggregates: 20, each, ..Load::default() },
         ),
-        Scenario {
-            latency: Duration::from_millis(10),
-            ..Scenario::new(
-                'c',
-                format!("one aggregate with {hot} messages, and a queue that replies after 10 ms"),
-                Load { aggregates: 1, each: hot, ..Load::default() },
-            )
-        },
+        Scenario::new(
+            'c',
+            format!("one aggregate with {hot} messages"),
+            Load { aggregates: 1, each: hot, ..Load::default() },
+        ),
         Scenario::new(
             'd',
             format!("1,000 aggregates with {behind} messages each, 900 of them behind a failed message"),

@@ -2,10 +2,9 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 
 use super::scenario::{Load, Scenario};
 use test_support::sqs::{Entry, Receipt, Sqs};
@@ -13,8 +12,6 @@ use test_support::sqs::{Entry, Receipt, Sqs};
 const QUEUE: &str = "orders.fifo";
 
 pub(crate) struct Witness {
-    /// Before the server: they end first.
-    _doors: JoinSet<()>,
     sqs: Sqs,
     /// The ARN of a topic that is as good as the queue.
     topic: String,
@@ -112,14 +109,12 @@ impl Witness {
                 }
             });
         }
-        let mut doors = JoinSet::new();
-        if !scenario.latency.is_zero() {
-            // one for each request, and some for those that are sent again
-            for _ in 0..scenario.load.deliverable() * 2 {
-                doors.spawn(hold(&sqs, scenario.latency));
-            }
-        }
-        Self { _doors: doors, sqs, topic, seen }
+        sqs.delay(scenario.latency);
+        Self { sqs, topic, seen }
+    }
+
+    pub(crate) fn requests_per_message(&self) -> f64 {
+        self.sqs.arrivals().len() as f64 / self.delivered().max(1) as f64
     }
 
     pub(crate) fn endpoint(&self) -> String {
@@ -159,16 +154,5 @@ impl Witness {
             overtaken: seen.checked.overtaken + skipped,
             ..seen.checked
         }
-    }
-}
-
-/// The next request that nobody holds yet waits this long.
-fn hold(sqs: &Sqs, latency: Duration) -> impl Future<Output = ()> + use<> {
-    let mut door = sqs.hold_next();
-    async move {
-        door.arrived().await;
-        // a timer of the runtime has ticks of a millisecond and would be late by up to one
-        tokio::task::spawn_blocking(move || std::thread::sleep(latency)).await.unwrap();
-        door.open().await;
     }
 }

@@ -38,7 +38,13 @@ impl Database {
         let store = Store::connect(&database.url, 1).await.unwrap();
         store.migrate().await.unwrap();
         store.pool().close().await;
-        let mut connection = database.connection().await;
+        database.fill(table).await;
+        database
+    }
+
+    /// Fills a migrated database.
+    pub async fn fill(&self, table: &Table) {
+        let mut connection = self.connection().await;
         execute(
             &mut connection,
             "ALTER TABLE outbox SET (autovacuum_enabled = false, toast.autovacuum_enabled = false); \
@@ -54,7 +60,6 @@ impl Database {
             eprintln!("no checkpoint before the runs, which may be slower for it: {error}");
         }
         connection.close().await.unwrap();
-        database
     }
 
     /// The same once more. Nobody may be connected to this one.

@@ -21,11 +21,15 @@ pub mod samples;
 pub mod table;
 
 use std::future::Future;
+use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Rows of a claim, as by default and as in the naive loop.
+/// Rows of a claim, as without a backlog and as in the naive loop.
 pub const BATCH: u32 = 100;
+
+/// The round trip to a real queue.
+pub const QUEUE_LATENCY: Duration = Duration::from_millis(20);
 
 /// Whether the short run was asked for: smaller tables, fewer samples. Names of scenarios say the sizes of this run.
 pub fn is_quick() -> bool {

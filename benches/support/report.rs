@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 /// One number.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Row {
     pub bench: String,
     pub scenario: String,
@@ -27,6 +27,26 @@ impl Asked {
     pub fn is_met(&self) -> bool {
         if self.at_least { self.row.value >= self.limit } else { self.row.value <= self.limit }
     }
+
+    /// Whether a table row of `page` names this target and marks it as missed.
+    fn is_known_miss(&self, page: &str) -> bool {
+        let names = [format!("| {} |", self.row.bench), format!("`{}`", self.row.metric), "| missed".into()];
+        page.lines().any(|line| names.iter().all(|name| line.contains(name)))
+    }
+}
+
+/// Exits with an error if a target was missed and the manual does not say so.
+pub fn require_documented(asked: &[Asked]) {
+    const PAGE: &str = "docs/reference/performance.md";
+    let page = std::fs::read_to_string(root().join(PAGE)).unwrap();
+    let unknown: Vec<_> = asked.iter().filter(|asked| !asked.is_met() && !asked.is_known_miss(&page)).collect();
+    for Asked { row: Row { bench, scenario, metric, value, .. }, limit, .. } in &unknown {
+        eprintln!("{bench}: `{metric}` is {value:.2} for {scenario}; the target is {limit}");
+    }
+    if !unknown.is_empty() {
+        eprintln!("Fix these misses, or list each with its cause in {PAGE}.");
+        std::process::exit(1);
+    }
 }
 
 /// Everything one bench found.
@@ -44,7 +64,6 @@ impl Report {
 
     pub fn row(&mut self, scenario: &str, metric: &str, value: f64, unit: &str) {
         let row = self.make(scenario, metric, value, unit);
-        eprintln!("  {scenario}: {metric} {value:.2} {unit}");
         self.rows.push(row);
     }
 
@@ -59,6 +78,7 @@ impl Report {
     }
 
     fn make(&self, scenario: &str, metric: &str, value: f64, unit: &str) -> Row {
+        eprintln!("  {scenario}: {metric} {value:.2} {unit}");
         let [bench, scenario, metric, unit] = [&self.bench, scenario, metric, unit].map(ToOwned::to_owned);
         Row { bench, scenario, metric, value, unit }
     }
@@ -78,5 +98,9 @@ impl Report {
 }
 
 pub fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().join("target/bench")
+    root().join("target/bench")
+}
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap()
 }

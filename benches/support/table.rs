@@ -34,6 +34,20 @@ impl Table {
         }
     }
 
+    /// The k-th aggregate has `max(1, longest / k)` messages, spread evenly over the table.
+    pub fn zipf(aggregates: u64, longest: u64) -> Self {
+        Self {
+            name: format!("Zipf, {} aggregates x up to {longest}", count(aggregates)),
+            deliverable: (1..=aggregates).map(|k| (longest / k).max(1)).sum(),
+            statements: vec![format!(
+                "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload) \
+                 SELECT 'order', 'order-' || k, 'OrderPlaced', jsonb_build_object('amount', n) \
+                 FROM generate_series(1, {aggregates}) AS k, generate_series(1, greatest({longest} / k, 1)) AS n \
+                 ORDER BY (n - k * 0.618034 % 1) / greatest({longest} / k, 1)"
+            )],
+        }
+    }
+
     /// Some of the aggregates begin with a dead message.
     pub fn gated(aggregates: u64, each: u64, percent: u64) -> Self {
         let gated = aggregates * percent / 100;

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 mod fault;
 mod http;
+mod latency;
 mod md5;
 mod protocol;
 mod queue;
@@ -25,6 +26,7 @@ pub use fault::{EntryFault, Fault, Loss};
 pub use protocol::Request;
 pub use queue::{Entry, Receipt};
 
+use latency::Latency;
 use queue::FifoQueue;
 use state::{Held, Limit, State};
 
@@ -212,6 +214,11 @@ impl Sqs {
     /// From now on only so many `SendMessageBatch`es a second are taken; the others are throttled.
     pub fn limit(&self, per_second: u32) {
         self.state().limit = Some(Limit::new(per_second));
+    }
+
+    /// From now on it responds this long after a request arrives.
+    pub fn delay(&self, latency: Duration) {
+        self.state().latency = (!latency.is_zero()).then(|| Latency::new(latency));
     }
 
     /// How many were refused for that so far.

@@ -18,6 +18,7 @@ use socket2::{Domain, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+use super::latency::Latency;
 use super::protocol::Request;
 use super::state::{Answer, State};
 use super::topic;
@@ -66,7 +67,11 @@ async fn connection(stream: TcpStream, state: Arc<Mutex<State>>) -> io::Result<(
     let service = service_fn(|request| {
         let (state, socket) = (Arc::clone(&state), Arc::clone(&socket));
         async move {
+            let latency = state.lock().unwrap().latency.as_ref().map(Latency::start);
             let answer = answer(request, state).await?;
+            if let Some(latency) = latency {
+                latency.await.map_err(io::Error::other)?;
+            }
             if matches!(answer, Answer::Reset) {
                 // closing it sends a reset then
                 SockRef::from(&*socket).set_linger(Some(Duration::ZERO))?;

@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::fault::{Fault, Loss};
+use super::latency::Latency;
 use super::protocol::{Refusal, Request};
 use super::queue::{Entry, FifoQueue};
 use super::{Accepted, Arrival, topic};
@@ -48,6 +49,7 @@ pub(super) struct State {
     pub(super) trusted: Option<(Vec<String>, &'static str)>,
     pub(super) limit: Option<Limit>,
     pub(super) over_limit: usize,
+    pub(super) latency: Option<Latency>,
     pub(super) moved: Duration,
     started: Instant,
 }
@@ -100,6 +102,7 @@ impl State {
             trusted: None,
             limit: None,
             over_limit: 0,
+            latency: None,
             moved: Duration::ZERO,
             started: Instant::now(),
         }
