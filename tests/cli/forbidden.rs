@@ -152,6 +152,7 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
     outbox.done_below
     outbox_adopt_dropped.name
     outbox_adopt_dropped.later_rows
+    outbox_adopt_forwarded.row_key
     outbox_adopt_forwarded.fingerprint
     outbox_adopt_forwarded.recorded_at
     outbox_migrations.description
