@@ -188,6 +188,17 @@ fn what_is_claimed_while_something_before_it_is_dead_is_found() {
 }
 
 #[test]
+fn only_an_unsent_extension_of_its_own_lane_may_follow_a_gate() {
+    let violations = |lane: &str, taken| {
+        let gate = Change { lane: Some("a".into()), ..change(1, 30, Some("processing"), "dead") };
+        let claim = Change { lane: Some(lane.into()), ..change(2, 10, Some("pending"), "processing") };
+        let changes = vec![gate, claim, change(2, 30, Some("processing"), "pending")];
+        order::claimed_past_gates(&Record { changes, taken, ..Record::default() }).len()
+    };
+    assert_eq!([violations("a", vec![]), violations("b", vec![]), violations("a", vec![taken(2, 20)])], [0, 1, 1]);
+}
+
+#[test]
 fn a_result_that_its_sender_never_wrote_is_found() {
     let other = || Some("1-1".to_owned());
     let forgets = |others: Duration| {

@@ -33,6 +33,8 @@ pub(crate) struct Change {
     pub(crate) version: Option<i64>,
     pub(crate) owner_before: Option<String>,
     pub(crate) owner: Option<String>,
+    /// The first claim of the lane that takes or held it. Extensions share it.
+    pub(crate) lane: Option<String>,
     /// Whether the lease that it had was over.
     pub(crate) was_over: bool,
     pub(crate) error: Option<String>,
@@ -63,7 +65,7 @@ pub(crate) async fn read(store: &Store, journal: &Journal) -> Vec<Change> {
     // Of one machine, so that the two clocks show the same time; only explanations rest on it.
     let (clock, now) = (clock(store).await, journal.now());
     let every = "SELECT at AS written_at, begun, by, id, aggregate_id, before, after, attempts_before, attempts, version_before, \
-                        version, owner_before, owner, was_over, error, is_skipped
+                        version, owner_before, owner, lane, was_over, error, is_skipped
                  FROM chaos_change
                  ORDER BY n";
     let mut changes: Vec<Change> = sqlx::query_as(every).fetch_all(store.pool()).await.unwrap();

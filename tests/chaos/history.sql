@@ -19,6 +19,8 @@ CREATE TABLE chaos_change (
     version         bigint,
     owner_before    text,
     owner           text,
+    -- the first claim of the lane that takes or held it; extensions share it
+    lane            text,
     -- whether the lease that it had was over
     was_over        boolean NOT NULL DEFAULT false,
     error           text,
@@ -35,10 +37,12 @@ BEGIN
         VALUES (OLD.id, OLD.aggregate_id, OLD.status, OLD.attempts, OLD.lease_version);
     ELSE
         INSERT INTO chaos_change (id, aggregate_id, before, after, attempts_before, attempts, version_before, version,
-                                  owner_before, owner, was_over, error, is_skipped)
+                                  owner_before, owner, lane, was_over, error, is_skipped)
         VALUES (NEW.id, NEW.aggregate_id, OLD.status, NEW.status, OLD.attempts, NEW.attempts, OLD.lease_version, NEW.lease_version,
                 -- the dispatcher's name, without that of the claim
-                split_part(OLD.lease_owner, '#', 1), split_part(NEW.lease_owner, '#', 1), coalesce(OLD.lease_until < now(), false), NEW.last_error,
+                split_part(OLD.lease_owner, '#', 1), split_part(NEW.lease_owner, '#', 1),
+                split_part(coalesce(NEW.lease_owner, OLD.lease_owner), '#', 2),
+                coalesce(OLD.lease_until < now(), false), NEW.last_error,
                 NEW.skip_reason IS NOT NULL);
     END IF;
     RETURN NULL;

@@ -173,5 +173,6 @@ async fn whatever_breaks_at_once_nothing_is_lost_or_reordered_and_every_duplicat
         // what was started ends with it
         _interrupted = tokio::signal::ctrl_c() => panic!("interrupted"),
     };
-    assert!(report.is_good(), "seed {seed}: a promise was broken; histories are in {}", folder.display());
+    let broken = &report.first_violations;
+    assert!(report.is_good(), "seed {seed}: a promise was broken: {broken:#?}; histories are in {}", folder.display());
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ordered_outbox::MessageId;
 
 use crate::consumer::CONSUMED;
+use crate::history::Change;
 use crate::people::Action;
 use crate::record::{Record, Taken, Violation};
 
@@ -87,21 +88,33 @@ pub(crate) fn past_gates(record: &Record) -> Vec<Violation> {
 }
 
 /// What was claimed while an earlier message of its aggregate was dead.
+///
+/// A lane can be extended just as its own message dies. Like the rest of that lane, the extension
+/// must then stay unsent.
 pub(crate) fn claimed_past_gates(record: &Record) -> Vec<Violation> {
-    let (mut dead, mut violations) = (BTreeSet::new(), Vec::new());
-    for change in &record.changes {
+    let (mut dead, mut violations) = (BTreeMap::<_, &Change>::new(), Vec::new());
+    for (nth, change) in record.changes.iter().enumerate() {
         let (aggregate_id, id) = (change.aggregate_id.as_str(), change.id);
         let gate = dead.range((aggregate_id, 0)..(aggregate_id, id)).next();
         if let Some((_, gate)) = gate.filter(|_| change.after.as_deref() == Some("processing")) {
-            violations.push(Violation::new(id, format!("was claimed past the gate at {gate}")));
+            let is_extension = change.lane.is_some() && change.lane == gate.lane;
+            if !is_extension || was_sent(record, change, &record.changes[nth + 1..]) {
+                violations.push(Violation::new(id, format!("was claimed past the gate at {}", gate.id)));
+            }
         }
         if change.after.as_deref() == Some("dead") {
-            dead.insert((aggregate_id, id));
+            dead.insert((aggregate_id, id), change);
         } else {
             dead.remove(&(aggregate_id, id));
         }
     }
     violations
+}
+
+/// Whether SQS accepted the message under this claim.
+fn was_sent(record: &Record, claim: &Change, later: &[Change]) -> bool {
+    let end = later.iter().find(|change| change.id == claim.id).map_or(Duration::MAX, |change| change.at);
+    record.taken.iter().any(|taken| taken.id == claim.id && (claim.at..end).contains(&taken.at))
 }
 
 /// Aggregates of which the consumer got something else than was accepted, or in another order: the first message of each that differs.

@@ -37,6 +37,8 @@ pub(crate) struct Report {
     duplicates_delivered: usize,
     starts_refused: usize,
     violations: usize,
+    /// A sample, for the end of the output.
+    pub(crate) first_violations: Vec<String>,
 }
 
 /// The run, apart from its record.
@@ -83,6 +85,11 @@ pub(crate) fn report(run: &Run, record: &Record) -> (Report, Vec<Violation>) {
             .saturating_sub(record.taken_by_id().len()),
         starts_refused: run.starts_refused,
         violations: violations.len() + run.crashes.len() + run.verified.violations() as usize,
+        first_violations: (violations.iter().map(|Violation { id, what }| format!("message {id} {what}")))
+            .chain(run.crashes.iter().cloned())
+            .chain((run.verified.violations() > 0).then(|| format!("{:?}", run.verified)))
+            .take(PRINTED)
+            .collect(),
     };
     (report, violations)
 }
