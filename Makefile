@@ -127,6 +127,11 @@ endif
 bench-consumer: up ## Measure a consumer's deduplication cost per message
 	@$(WITH_SERVICES) benches/consumer.py
 
+.PHONY: bench-index
+bench-index: up ## Measure the index of done messages on 10,000,000 rows
+	@cargo build --release --bin outbox
+	@$(WITH_SERVICES) benches/done_index.py target/release/outbox
+
 .PHONY: soak
 soak: up ## Check for leaks and bloat under steady load [SECONDS=600 DESTINATION=topic]
 	@$(WITH_SERVICES) SOAK_SECONDS=$(SECONDS) cargo bench --bench soak
