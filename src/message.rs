@@ -17,6 +17,9 @@ pub type MessageId = i64;
 pub(crate) const BODY_HEADER: &str = "outbox:body";
 /// The value of [`BODY_HEADER`] if the body is the content of the JSON string in `payload`.
 pub(crate) const TEXT_BODY: &str = "text";
+/// The reserved header that tells a handler's publisher how often an operator has retried or
+/// replaced the message. It is never stored.
+pub(crate) const REVISION_HEADER: &str = "outbox:revision";
 
 /// A message to deliver. [`enqueue`](fn@crate::enqueue) validates and writes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,6 +154,16 @@ impl Message {
             (self.payload, self.headers_json) = (body, headers);
         }
         self
+    }
+
+    /// The key by which a handler recognizes a repeated request: `SOURCE-ID`, followed by `-rN` once
+    /// an operator has retried or replaced the message N times.
+    #[must_use]
+    pub fn idempotency_key(&self, source: &str) -> String {
+        match self.headers().unwrap_or_default().into_iter().find(|(name, _)| name == REVISION_HEADER) {
+            Some((_, revision)) => format!("{source}-{}-r{revision}", self.id),
+            None => format!("{source}-{}", self.id),
+        }
     }
 
     /// Bytes of payload and headers. For a JSON body, this equals the column `size_bytes`.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::message::Message;
 use crate::model::outcome::Outcome;
@@ -131,6 +132,17 @@ pub trait Publisher: Send + Sync + 'static {
     /// The `messaging.system` value for one destination, if the publisher uses several brokers.
     fn system_of(&self, _destination: &Destination) -> &'static str {
         self.system()
+    }
+
+    /// Whether the destination runs application code, one message per request. A failure there may
+    /// be a bad deployment, so it counts against a message only while others succeed (P7).
+    fn is_handler(&self, _destination: &Destination) -> bool {
+        false
+    }
+
+    /// The rest of a pause that the destination has requested. No request starts meanwhile.
+    fn retry_after(&self, _destination: &Destination) -> Option<Duration> {
+        None
     }
 
     /// Sends messages in one request and returns exactly one outcome per message, in input order.
