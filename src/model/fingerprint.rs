@@ -8,6 +8,12 @@ use sha2::{Digest as _, Sha256};
 /// Stands for what was removed.
 const REMOVED: &str = "*";
 
+/// Separates an HTTP status from the start of the response body.
+pub(crate) const RESPONSE: &str = "; response: ";
+
+/// How much of a normalized response counts. Where its stored text ends depends on the ids in it.
+const RESPONSE_CHARS: usize = 200;
+
 /// Pairs of quotes. The apostrophe is among them only where it does not stand inside of a word.
 const QUOTES: [(char, char); 6] = [('"', '"'), ('\'', '\''), ('`', '`'), ('“', '”'), ('‘', '’'), ('«', '»')];
 
@@ -17,12 +23,10 @@ pub struct Fingerprint(String);
 
 impl Fingerprint {
     /// Replaces each quoted part and each word containing a digit with `*`, and collapses
-    /// whitespace.
+    /// whitespace. A handler's response keeps its status, and the words in its JSON strings.
     #[must_use]
     pub fn of(error: &str) -> Self {
-        let unquoted = without_quoted(error);
-        let words = unquoted.split_whitespace().map(without_ids);
-        Self(words.collect::<Vec<_>>().join(" "))
+        Self(of_response(error).unwrap_or_else(|| normalized(error)))
     }
 
     /// The normalized error message.
@@ -37,6 +41,27 @@ impl Fingerprint {
         let digest = Sha256::digest(self.0.as_bytes());
         format!("{:08x}", u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]))
     }
+}
+
+fn normalized(text: &str) -> String {
+    without_quoted(text).split_whitespace().map(without_ids).collect::<Vec<_>>().join(" ")
+}
+
+/// `None` unless the error has the form `... HTTP 500 ...; response: ...`.
+fn of_response(error: &str) -> Option<String> {
+    let (summary, body) = error.split_once(RESPONSE)?;
+    let (context, status) = summary.split_at(summary.find("HTTP ")?);
+    let (status, reason) = status.split_at_checked("HTTP 500".len())?;
+    let body = if body.starts_with(['{', '[', '"']) { normalized(&json_words(body)) } else { normalized(body) };
+    let body: String = body.chars().take(RESPONSE_CHARS).collect();
+    let summary = format!("{} {status} {}", normalized(context), normalized(reason));
+    Some(format!("{}{RESPONSE}{}", summary.trim(), body.trim_end()))
+}
+
+/// Removes one level of quoting from JSON, which may be truncated. Its strings hold the cause.
+fn json_words(json: &str) -> String {
+    let parts = json.split("\\\"").map(|part| part.replace("\":", ": ").replace('"', ""));
+    parts.collect::<Vec<_>>().join("\"")
 }
 
 fn without_quoted(text: &str) -> String {
@@ -158,6 +183,25 @@ mod tests {
         assert_eq!(key("order-1: 300 bytes"), key("order-77: 1,048,577 bytes"));
         assert_ne!(key("order-1: 300 bytes"), key("order-1: closed"));
         assert_eq!(key(""), "e3b0c442");
+    }
+
+    #[test]
+    fn a_response_keeps_its_status_and_cause() {
+        for (error, left) in [
+            ("HTTP 520; response: order-7 failed", "HTTP 520; response: * failed"),
+            (
+                r#"after 3 attempts: HTTP 400 Bad Request; response: {"error":"account \"Ann\" is closed","id":7}"#,
+                "after * attempts: HTTP 400 Bad Request; response: {error: account * is closed,id: *}",
+            ),
+        ] {
+            assert_eq!(of(error), left);
+        }
+    }
+
+    #[test]
+    fn truncated_responses_of_one_cause_are_grouped() {
+        let stored = |id| of(&format!("HTTP 500; response: order {id} {}", "stack frame ".repeat(50))[..400]);
+        assert_eq!(stored(7), stored(70_000));
     }
 
     /// Two error texts of one cause: the same words, and ids, numbers and quoted parts of their own.
