@@ -99,7 +99,12 @@ impl<P: Publisher> Dispatcher<P> {
     /// A setting is invalid (see [`DispatcherConfig::validate`]), or the store's pool allows fewer
     /// than 3 connections.
     pub fn new(store: Store, publisher: P, config: DispatcherConfig) -> Result<Self, ConfigError> {
-        config.validate()?;
+        let destinations = publisher.destinations();
+        if !destinations.is_empty() && destinations.iter().all(|to| publisher.is_handler(to)) {
+            config.validate_for_handlers()?;
+        } else {
+            config.validate()?;
+        }
         let connections = store.pool().options().get_max_connections();
         if connections < MIN_CONNECTIONS {
             return Err(ConfigError::Connections(connections));

@@ -16,6 +16,9 @@ pub const DEDUPLICATION_WINDOW: Duration = Duration::from_mins(5);
 /// expires, and its successor's duplicate must still fall within the window (P9).
 pub const MAX_LEASE: Duration = Duration::from_secs(150);
 
+/// Maximum lease if every destination is a handler, which has no deduplication window.
+const MAX_HANDLER_LEASE: Duration = Duration::from_hours(1);
+
 /// Minimum lease. Even with the maximum publish timeout, claimed rows can queue for 500 ms.
 pub const MIN_LEASE: Duration = Duration::from_secs(2);
 
@@ -60,7 +63,8 @@ pub struct DispatcherConfig {
     pub group_batching: u32,
     /// Maximum publish requests in flight, at least 1. Default 64.
     pub concurrency: u32,
-    /// How long this dispatcher owns claimed rows, 2 s to 150 s. Default 60 s.
+    /// How long this dispatcher owns claimed rows, 2 s to 150 s, or up to 1 h if every destination
+    /// is a [handler](crate::Publisher::is_handler). Default 60 s.
     pub lease: Duration,
     /// How long a publish request may take. Default 10 s; at most half the lease.
     pub publish_timeout: Duration,
@@ -143,8 +147,9 @@ pub enum ConfigError {
     LeaseTooShort(Duration),
     /// The lease is so long that a duplicate could arrive after the deduplication window.
     #[error(
-        "lease {} exceeds half the 5-minute SQS deduplication window: choose 150s or less",
-        humantime::format_duration(*.0)
+        "lease {} exceeds half the 5-minute SQS deduplication window: choose 150s or less{}",
+        humantime::format_duration(*.0),
+        if *.0 > MAX_HANDLER_LEASE { ", or up to 1h if every destination is a handler" } else { "" }
     )]
     Lease(Duration),
     /// The retention is below [`MIN_RETENTION`].
@@ -178,9 +183,18 @@ impl DispatcherConfig {
         self.problems().into_iter().next().map_or(Ok(()), Err)
     }
 
+    /// Like [`validate`](Self::validate), if every destination is a handler.
+    pub(crate) fn validate_for_handlers(&self) -> Result<(), ConfigError> {
+        self.problems_with(MAX_HANDLER_LEASE).into_iter().next().map_or(Ok(()), Err)
+    }
+
     /// All invalid settings.
     #[must_use]
     pub fn problems(&self) -> Vec<ConfigError> {
+        self.problems_with(MAX_LEASE)
+    }
+
+    fn problems_with(&self, max_lease: Duration) -> Vec<ConfigError> {
         let mut problems = Vec::new();
         if !(1..=MAX_BATCH_SIZE).contains(&self.batch_size) {
             problems.push(ConfigError::BatchSize(self.batch_size));
@@ -211,7 +225,7 @@ impl DispatcherConfig {
         if self.publish_timeout > self.lease / 2 {
             problems.push(ConfigError::PublishTimeout { publish_timeout: self.publish_timeout, lease: self.lease });
         }
-        if self.lease > MAX_LEASE {
+        if self.lease > max_lease {
             problems.push(ConfigError::Lease(self.lease));
         }
         if let Some(retention) = self.retention.filter(|retention| *retention < MIN_RETENTION) {
@@ -223,11 +237,22 @@ impl DispatcherConfig {
     /// Reports validation as checks named `lease` and `settings`, with one finding per problem.
     #[must_use]
     pub fn checks(&self) -> Vec<Check> {
-        let (lease, settings): (Vec<_>, Vec<_>) = self.problems().into_iter().partition(ConfigError::is_of_the_lease);
-        let times = [self.publish_timeout, self.lease, DEDUPLICATION_WINDOW].map(humantime::format_duration);
-        let [publish_timeout, lease_time, window] = times;
-        let in_order =
-            format!("publish timeout {publish_timeout}, lease {lease_time}, SQS drops duplicates for {window}");
+        let window = humantime::format_duration(DEDUPLICATION_WINDOW);
+        self.checks_with(MAX_LEASE, &format!(", SQS drops duplicates for {window}"))
+    }
+
+    /// Like [`checks`](Self::checks), if every destination is a handler.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn checks_for_handlers(&self) -> Vec<Check> {
+        self.checks_with(MAX_HANDLER_LEASE, "")
+    }
+
+    fn checks_with(&self, max_lease: Duration, note: &str) -> Vec<Check> {
+        let (lease, settings): (Vec<_>, Vec<_>) =
+            self.problems_with(max_lease).into_iter().partition(ConfigError::is_of_the_lease);
+        let [publish_timeout, lease_time] = [self.publish_timeout, self.lease].map(humantime::format_duration);
+        let in_order = format!("publish timeout {publish_timeout}, lease {lease_time}{note}");
         let most = format!("{} rows per claim, {} requests in flight", self.batch_size, self.concurrency);
         [("lease", lease, in_order), ("settings", settings, most)]
             .into_iter()
@@ -269,6 +294,14 @@ mod tests {
             fine,
             ["publish timeout 10s, lease 1m, SQS drops duplicates for 5m", "500 rows per claim, 64 requests in flight"]
         );
+    }
+
+    #[test]
+    fn only_handlers_allow_a_lease_of_an_hour() {
+        let config = |minutes| DispatcherConfig { lease: Duration::from_mins(minutes), ..DispatcherConfig::default() };
+        assert!(config(60).validate().is_err());
+        assert_eq!(config(60).validate_for_handlers(), Ok(()));
+        assert!(config(61).validate_for_handlers().unwrap_err().to_string().contains("up to 1h"));
     }
 
     // P2
