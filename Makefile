@@ -91,7 +91,7 @@ code: format ## Run format, then clippy on all targets
 features: ## Run rustdoc, and clippy on each feature separately
 	@cargo clippy -- -D warnings
 	@RUSTDOCFLAGS="-D warnings" cargo doc --no-deps
-	@for features in "" dispatcher sqs sns monitoring; do \
+	@for features in "" dispatcher sqs sns webhook monitoring; do \
 		cargo clippy --lib --no-default-features --features "$$features" -- -D warnings || exit; \
 	done
 

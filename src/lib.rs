@@ -71,6 +71,7 @@
 //! | Settings | [`DispatcherConfig`] |
 //! | SNS topics | [`SnsPublisher`](publisher::SnsPublisher) |
 //! | Queues and topics together | [`RoutedPublisher`](publisher::RoutedPublisher) |
+//! | HTTP handlers | [`WebhookPublisher`](publisher::WebhookPublisher) |
 //! | Another broker | [`Publisher`] |
 //! | Metrics and health probes | [`Monitor`] |
 //! | Retry, replace, skip and hold | [`operator`] |
@@ -118,6 +119,7 @@
 //! * `dispatcher`: `Dispatcher`, `Store`, migrations and the `Publisher` trait
 //! * `sqs`: `SqsPublisher`, and the `operator` module
 //! * `sns`: `SnsPublisher` and `RoutedPublisher`
+//! * `webhook`: `WebhookPublisher`, without the AWS SDK
 //! * `monitoring`: `Monitor` and `Exporter`, for metrics and health over HTTP
 //! * `cli`: the `outbox` binary and all of the above
 //! * `opentelemetry`: a span for each attempt

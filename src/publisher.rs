@@ -1,4 +1,4 @@
-//! The [`Publisher`] trait and its implementations for SQS, SNS and tests.
+//! The [`Publisher`] trait and its implementations for SQS, SNS, webhooks and tests.
 
 use std::fmt;
 use std::sync::Arc;
@@ -28,6 +28,8 @@ pub mod sns;
 pub mod sqs;
 #[cfg(feature = "sns")]
 mod topic_arn;
+#[cfg(feature = "webhook")]
+pub mod webhook;
 
 #[doc(inline)]
 pub use batch::Limits;
@@ -40,9 +42,14 @@ pub use routed::RoutedPublisher;
 pub use sns::SnsPublisher;
 #[cfg(feature = "sqs")]
 pub use sqs::SqsPublisher;
+#[cfg(feature = "webhook")]
+pub use webhook::WebhookPublisher;
 
-/// An SQS queue URL, an SNS topic ARN, or a name defined by a custom publisher. Each request goes to
-/// one destination.
+/// The start of every webhook's name.
+pub(crate) const WEBHOOK_PREFIX: &str = "webhook:";
+
+/// An SQS queue URL, an SNS topic ARN, a webhook's name, or a name defined by a custom publisher.
+/// Each request goes to one destination.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Destination(Arc<Names>);
 
@@ -71,7 +78,7 @@ impl Destination {
     }
 
     /// The metric label, without host, region or account: the queue name (the last segment of its
-    /// URL), or `sns:` followed by the topic name.
+    /// URL), or `sns:` followed by the topic name. A webhook's label is its whole name.
     #[must_use]
     pub fn label(&self) -> &str {
         &self.0.label
@@ -80,6 +87,10 @@ impl Destination {
     /// What dispatchers compare to agree on a route. It is the same for one queue behind any
     /// endpoint, and differs between regions and accounts.
     pub(crate) fn identity(&self) -> String {
+        // A handler has finished when it responds, so a change of handler cannot reorder.
+        if self.label().starts_with(WEBHOOK_PREFIX) {
+            return "a webhook".to_owned();
+        }
         #[cfg(feature = "sqs")]
         if let Ok(url) = queue_url::QueueUrl::parse(self.as_str()) {
             let region = url.region().filter(|_| url.is_at_aws());

@@ -99,7 +99,7 @@ impl Check {
     }
 
     /// The same, of this queue.
-    #[cfg(feature = "sqs")]
+    #[cfg(any(feature = "sqs", feature = "webhook"))]
     pub(crate) fn of(self, subject: &str) -> Self {
         Self { subject: Some(subject.to_owned()), ..self }
     }

@@ -10,3 +10,4 @@ mod preflight;
 mod queues;
 mod reaching;
 mod topics;
+mod webhook;

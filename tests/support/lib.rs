@@ -10,6 +10,7 @@
 
 pub mod containers;
 pub mod database;
+pub mod handler;
 pub mod link;
 pub mod prometheus;
 pub mod queue;

@@ -1,0 +1,77 @@
+//! A message as an event of the `CloudEvents` 1.0 specification.
+
+use std::collections::BTreeMap;
+
+use chrono::SecondsFormat;
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use crate::message::{BODY_HEADER, Message};
+
+/// Nothing in it depends on the attempt: servers reject a known idempotency key with a new body.
+#[derive(Serialize)]
+pub(super) struct Event<'m> {
+    #[serde(flatten)]
+    pub(super) attributes: BTreeMap<&'static str, String>,
+    #[serde(rename = "datacontenttype")]
+    pub(super) content_type: &'static str,
+    data: Data<'m>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Data<'m> {
+    Json(&'m RawValue),
+    Text(&'m str),
+}
+
+impl<'m> Event<'m> {
+    pub(super) fn new(message: &'m Message, source: &str) -> Result<Self, &'static str> {
+        let headers = message.headers().map_err(|_| "the headers are not a JSON object: replace them")?;
+        let mut headers = BTreeMap::from_iter(headers);
+        // The claim removes this header from every body that it can decode.
+        if headers.contains_key(BODY_HEADER) {
+            return Err("the payload does not match its outbox:body header: replace the message");
+        }
+        let created_at = || message.created_at.to_rfc3339_opts(SecondsFormat::Micros, true);
+        // An inbox row stores the identity that its producer knows.
+        let mut attributes = BTreeMap::from([
+            ("specversion", "1.0".to_owned()),
+            ("id", headers.remove("outbox:id").unwrap_or_else(|| message.id.to_string())),
+            ("source", headers.remove("outbox:source").unwrap_or_else(|| source.to_owned())),
+            ("time", headers.remove("outbox:time").unwrap_or_else(created_at)),
+            ("type", message.event_type.clone()),
+            ("subject", message.aggregate_id.clone()),
+            ("aggregatetype", message.aggregate_type.clone()),
+            ("idempotencykey", message.idempotency_key(source)),
+        ]);
+        headers.retain(|name, _| !name.starts_with("outbox:"));
+        if let Some(parent) = take(&mut headers, "traceparent", is_traceparent) {
+            attributes.insert("traceparent", parent);
+            attributes.extend(take(&mut headers, "tracestate", is_tracestate).map(|state| ("tracestate", state)));
+        }
+        attributes.insert("headers", serde_json::Value::from_iter(headers).to_string());
+        let (content_type, data) = match serde_json::from_str(&message.payload) {
+            Ok(json) => ("application/json", Data::Json(json)),
+            Err(_) => ("text/plain; charset=utf-8", Data::Text(&message.payload)),
+        };
+        Ok(Self { attributes, content_type, data })
+    }
+}
+
+/// Removes a header if its value is valid. Its name is case-insensitive.
+fn take(headers: &mut BTreeMap<String, String>, wanted: &str, is_valid: fn(&str) -> bool) -> Option<String> {
+    let mut found = headers.extract_if(.., |name, value| name.eq_ignore_ascii_case(wanted) && is_valid(value));
+    found.next().map(|(_, value)| value)
+}
+
+fn is_traceparent(value: &str) -> bool {
+    let is_hex = |part: &str, len| part.len() == len && part.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
+    let is_id = |part: &str, len| is_hex(part, len) && part.bytes().any(|b| b != b'0');
+    let [version, trace, parent, flags] = value.splitn(4, '-').collect::<Vec<_>>()[..] else { return false };
+    is_hex(version, 2) && version != "ff" && is_id(trace, 32) && is_id(parent, 16) && is_hex(flags, 2)
+}
+
+fn is_tracestate(value: &str) -> bool {
+    (1..=512).contains(&value.len()) && value.bytes().all(|b| matches!(b, b' '..=b'~'))
+}

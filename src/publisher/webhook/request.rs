@@ -1,0 +1,82 @@
+//! The headers and body that carry a message.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+
+use super::event::Event;
+use super::signature::Secrets;
+use crate::message::Message;
+
+/// What is percent-encoded in a `ce-` header, besides non-ASCII characters.
+const ATTRIBUTE: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%');
+
+/// A dot separates the parts of the signed text, so `webhook-id` must have none.
+const ID: &AsciiSet = &ATTRIBUTE.add(b'.');
+
+/// The format of a request body.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Format {
+    /// A JSON envelope with the metadata, and the payload in `data`.
+    #[default]
+    CloudEvents,
+    /// The payload alone. The metadata are in `ce-` headers, which signatures do not cover.
+    Payload,
+}
+
+pub(super) struct Request {
+    pub(super) headers: HeaderMap,
+    pub(super) body: String,
+}
+
+impl Request {
+    /// Fails only if the message can never be sent.
+    pub(super) fn new(
+        message: &Message,
+        source: &str,
+        format: Format,
+        secrets: &Secrets,
+        now: SystemTime,
+    ) -> Result<Self, String> {
+        let event = Event::new(message, source)?;
+        let mut request = Self { headers: HeaderMap::new(), body: String::new() };
+        match format {
+            Format::CloudEvents => {
+                request.body = serde_json::to_string(&event).map_err(|error| error.to_string())?;
+                request.set("content-type", "application/cloudevents+json")?;
+            }
+            Format::Payload => {
+                request.body.clone_from(&message.payload);
+                request.set("content-type", event.content_type)?;
+                for (name, value) in &event.attributes {
+                    request.set(&format!("ce-{name}"), &utf8_percent_encode(value, ATTRIBUTE).to_string())?;
+                }
+            }
+        }
+        for (header, attribute) in
+            [("idempotency-key", "idempotencykey"), ("traceparent", "traceparent"), ("tracestate", "tracestate")]
+        {
+            if let Some(value) = event.attributes.get(attribute) {
+                request.set(header, value)?;
+            }
+        }
+        let id = format!("{}-{}", utf8_percent_encode(source, ID), message.id);
+        let timestamp = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().to_string();
+        request.set("webhook-id", &id)?;
+        request.set("webhook-timestamp", &timestamp)?;
+        if let Some(signature) = secrets.sign(&id, &timestamp, &request.body) {
+            request.set("webhook-signature", &signature)?;
+        }
+        Ok(request)
+    }
+
+    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) else {
+            return Err(format!("the {name} header would be invalid: replace the message's headers"));
+        };
+        self.headers.insert(name, value);
+        Ok(())
+    }
+}

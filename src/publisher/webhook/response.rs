@@ -1,0 +1,76 @@
+//! Reads and classifies a handler's response.
+
+use std::time::{Duration, SystemTime};
+
+use httpdate::parse_http_date;
+use reqwest::Response;
+use tokio::time::{Instant, timeout_at};
+
+use crate::model::fingerprint::RESPONSE;
+use crate::model::outcome::{Outcome, Trouble};
+
+const MAX_BODY_BYTES: usize = 64 << 10;
+const BODY_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
+
+/// The minimum delay after status 409.
+const MIN_DEFER: Duration = Duration::from_secs(1);
+
+/// The start of the body. The status decides the outcome, so a slow or broken body is no error.
+pub(super) async fn read(response: &mut Response, deadline: Instant) -> Vec<u8> {
+    let deadline = deadline.min(Instant::now() + BODY_TIMEOUT);
+    let mut body = Vec::new();
+    while body.len() < MAX_BODY_BYTES
+        && let Ok(Ok(Some(chunk))) = timeout_at(deadline, response.chunk()).await
+    {
+        body.extend_from_slice(&chunk[..chunk.len().min(MAX_BODY_BYTES - body.len())]);
+    }
+    body
+}
+
+/// The outcome of a status other than 2xx. The dispatcher then decides whose fault it is (P7).
+pub(super) fn failure(response: &Response, excerpt: &str, now: SystemTime) -> Outcome {
+    let code = response.status().as_u16();
+    let reason = response.status().canonical_reason().map(|reason| format!(" {reason}")).unwrap_or_default();
+    let remedy = if response.status().is_redirection() { " (not followed: use the final URL)" } else { "" };
+    let error = format!("HTTP {code}{reason}{remedy}{RESPONSE}{excerpt}");
+    if header(response, "outbox-failure").is_some_and(|value| value.eq_ignore_ascii_case("permanent")) {
+        return Outcome::Permanent { error };
+    }
+    let trouble = match code {
+        300..=399 => Trouble::Endpoint,
+        401 => Trouble::Credentials,
+        403 => Trouble::Access,
+        404 | 410 => Trouble::Queue,
+        429 => Trouble::Throttled,
+        502 | 503 => Trouble::Internal,
+        409 => {
+            let delay = retry_after(response, now).unwrap_or_default().max(MIN_DEFER);
+            return Outcome::Defer { delay, reason: error };
+        }
+        _ => return Outcome::Backoff { error },
+    };
+    Outcome::Unavailable { trouble, error }
+}
+
+/// How long all requests to this webhook should wait.
+pub(super) fn pause(response: &Response, now: SystemTime) -> Option<Duration> {
+    retry_after(response, now).filter(|_| matches!(response.status().as_u16(), 429 | 503))
+}
+
+fn retry_after(response: &Response, now: SystemTime) -> Option<Duration> {
+    let value = header(response, "retry-after")?;
+    // Some servers send fractions of a second.
+    let seconds = if value.starts_with(|c: char| c.is_ascii_digit()) {
+        value.parse().ok()?
+    } else {
+        // The server's own date cancels out clock skew.
+        let now = header(response, "date").and_then(|date| parse_http_date(date).ok()).unwrap_or(now);
+        parse_http_date(value).ok()?.duration_since(now).ok()?.as_secs_f64()
+    };
+    Duration::try_from_secs_f64(MAX_RETRY_AFTER.as_secs_f64().min(seconds)).ok()
+}
+
+fn header<'r>(response: &'r Response, name: &str) -> Option<&'r str> {
+    response.headers().get(name)?.to_str().ok()
+}
