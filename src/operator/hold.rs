@@ -1,7 +1,7 @@
 //! Placing and releasing holds by the names that operators type.
 
 use super::error::OperatorError;
-use crate::publisher::Destination;
+use crate::publisher::{Destination, WEBHOOK_PREFIX};
 use crate::store::{HoldError, HoldKind, Store};
 
 /// Minimum Jaro-Winkler similarity of a suggested name.
@@ -110,11 +110,17 @@ impl HoldTarget {
     }
 }
 
-/// The last segment of a URL or ARN, prefixed with `sns:` for a topic.
+/// The last segment of a URL or ARN, prefixed with `sns:` for a topic. A webhook is given by its
+/// name or as `webhook:URL`.
 fn destination_name(input: &str) -> String {
+    #[cfg(feature = "webhook")]
+    if let Some(Ok(webhook)) = input.trim().strip_prefix(WEBHOOK_PREFIX).map(crate::publisher::webhook::destination) {
+        return webhook.label().to_owned();
+    }
     let destination = Destination::new(input.trim().trim_end_matches('/'));
     let label = destination.label();
-    if label.starts_with("sns:") { label } else { label.rsplit(':').next().unwrap_or_default() }.to_owned()
+    let has_prefix = label.starts_with("sns:") || label.starts_with(WEBHOOK_PREFIX);
+    if has_prefix { label } else { label.rsplit(':').next().unwrap_or_default() }.to_owned()
 }
 
 /// The known names that resemble `name`, best match first.

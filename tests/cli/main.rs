@@ -48,3 +48,4 @@ mod tls_server;
 mod two_phase;
 mod upgraded_roles;
 mod verify;
+mod webhook;

@@ -143,7 +143,7 @@ async fn exactly_one_way_of_routing_is_required() {
         ]
         .join("\n"),
         @r"
-        stderr: outbox: no destination is set: use --queue-url or --topic-arn for all messages, or --route per aggregate type
+        stderr: outbox: no destination is set: use --queue-url, --topic-arn or --webhook for all messages, or --route per aggregate type
         exit 2
         stderr: outbox: invalid value 'orders.fifo' for '--queue-url <URL>': expected a queue URL (see `aws sqs get-queue-url`) or a topic ARN (see `aws sns list-topics`)
         exit 2
@@ -188,7 +188,7 @@ async fn the_environment_is_refused_as_the_command_line_is() {
         exit 2
         stderr: outbox: --queue-url and --route are both given (OUTBOX_QUEUE_URL and OUTBOX_ROUTES count too): keep one of them
         exit 2
-        stderr: outbox: no destination is set: use --queue-url or --topic-arn for all messages, or --route per aggregate type
+        stderr: outbox: no destination is set: use --queue-url, --topic-arn or --webhook for all messages, or --route per aggregate type
         exit 2
         "
     );
@@ -219,7 +219,7 @@ async fn all_problems_are_reported_together_and_only_bad_usage_of_all_of_them_is
     let ran = Outbox::new().run(&["run", "--lease=4m", "--json"]).to_string();
     insta::assert_snapshot!(ran, @r#"
         stderr: {"error":"lease 4m exceeds half the 5-minute SQS deduplication window: choose 150s or less"}
-        stderr: {"error":"no destination is set: use --queue-url or --topic-arn for all messages, or --route per aggregate type"}
+        stderr: {"error":"no destination is set: use --queue-url, --topic-arn or --webhook for all messages, or --route per aggregate type"}
         stderr: {"error":"DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or use --database-url-file"}
         exit 2
         "#);

@@ -127,7 +127,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, cla
     let is_to = |arg: &OsString| arg.to_str().is_some_and(|arg| arg == "--to" || arg.starts_with("--to="));
     let has_to = args.iter().any(is_to);
     let without_replaced = move |arg: Arg| {
-        if has_to && ["queue_url", "route"].contains(&arg.get_id().as_str()) {
+        if has_to && ["queue_url", "route", "webhook"].contains(&arg.get_id().as_str()) {
             arg.env(None::<&'static str>)
         } else {
             arg

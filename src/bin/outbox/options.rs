@@ -14,3 +14,4 @@ pub(crate) mod text;
 mod url_file;
 pub(crate) mod values;
 pub(crate) mod wait;
+mod webhook;

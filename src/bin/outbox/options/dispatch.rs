@@ -4,6 +4,7 @@ use clap::Args;
 use ordered_outbox::dispatcher::check_route_conflicts;
 use ordered_outbox::migrate::SchemaError;
 use ordered_outbox::publisher::sqs::Routes;
+use ordered_outbox::publisher::webhook::WebhookConfig;
 use ordered_outbox::publisher::{Destination, RoutedPublisher, SqsPublisher};
 use ordered_outbox::store::Login;
 use ordered_outbox::{Check, DispatcherConfig, State, Store, StoreError};
@@ -13,6 +14,7 @@ use crate::options::database::DatabaseArgs;
 use crate::options::routing::{RoutingArgs, Way};
 use crate::options::settings::SettingsArgs;
 use crate::options::values::{boolean, name, number};
+use crate::options::webhook::WebhookArgs;
 
 /// What a dispatcher needs to know.
 #[derive(Args, Debug)]
@@ -38,6 +40,8 @@ pub(crate) struct DispatchArgs {
     sns_safe_attributes: bool,
     #[command(flatten)]
     routing: RoutingArgs,
+    #[command(flatten)]
+    webhooks: WebhookArgs,
     #[command(flatten)]
     settings: SettingsArgs,
 }
@@ -68,6 +72,7 @@ pub(crate) struct Setup {
     checks: Vec<Check>,
     pub(crate) config: DispatcherConfig,
     pub(crate) way: Option<Way>,
+    pub(crate) webhooks: Option<WebhookConfig>,
     login: Option<Login>,
     pub(crate) source: Option<String>,
     database_connections: u32,
@@ -76,11 +81,24 @@ pub(crate) struct Setup {
 }
 
 impl DispatchArgs {
+    /// Takes `--queue-url` as the queue to receive from. Routes must then lead to webhooks.
+    #[expect(dead_code, reason = "for `outbox receive`")]
+    pub(crate) fn take_queue_url(&mut self) -> Option<String> {
+        self.routing.take_queue_url()
+    }
+
     /// Checks the command line and the environment alone.
     pub(crate) fn read(self, database: &DatabaseArgs) -> Setup {
         let mut config = self.settings.config();
-        let mut checks = config.checks();
-        let way = self.routing.way().map_err(|error| checks.push(problem("routes", error))).ok();
+        let routed = self.routing.way();
+        let has_only_webhooks = matches!(&routed, Ok((way, Some(_))) if way.aws_routes().is_none());
+        let mut checks = if has_only_webhooks { config.checks_for_handlers() } else { config.checks() };
+        let (way, webhooks) = routed.map_err(|error| checks.push(problem("routes", error))).ok().unzip();
+        let webhooks = match way {
+            Some(Way::Routes(_)) => self.webhooks.apply(webhooks.flatten()),
+            _ => Ok(None),
+        };
+        let webhooks = webhooks.map_err(|error| checks.push(problem("webhook files", error))).ok().flatten();
         if let Some(Way::Lines(_)) = way {
             // they are written one after the other anyway, and so come in the order of the claim
             config.concurrency = 1;
@@ -88,7 +106,7 @@ impl DispatchArgs {
         let login = database.login().map_err(|error| checks.push(problem("database URL", error))).ok();
         let login = login.map(|login| if self.pgbouncer { login.through_pooler() } else { login });
         let Self { source, database_connections, expected_rate, sns_safe_attributes, .. } = self;
-        Setup { checks, config, way, login, source, database_connections, expected_rate, sns_safe_attributes }
+        Setup { checks, config, way, webhooks, login, source, database_connections, expected_rate, sns_safe_attributes }
     }
 }
 
@@ -101,13 +119,7 @@ impl Setup {
     /// Checks the settings, the database and the queues; all of them, whatever is wrong with one.
     pub(crate) async fn check(self) -> Checked {
         let bad_usage = self.problems();
-        let queues = async {
-            match self.routes() {
-                Some(routes) => self.check_queues(routes).await,
-                None => Vec::new(),
-            }
-        };
-        let (outbox, queues) = tokio::join!(Box::pin(self.check_outbox()), Box::pin(queues));
+        let (outbox, queues) = tokio::join!(Box::pin(self.check_outbox()), Box::pin(self.check_destinations()));
         let Self { mut checks, mut config, way, .. } = self;
         config.wake_up &= !outbox.is_pooled;
         checks.extend(outbox.checks);
@@ -124,17 +136,23 @@ impl Setup {
         checks
     }
 
-    /// Unless no queue or topic gets any message.
-    pub(crate) const fn routes(&self) -> Option<&Routes> {
+    /// `None` with `--to`, or if the routes are invalid.
+    const fn routes(&self) -> Option<&Routes> {
         match &self.way {
             Some(Way::Routes(routes)) => Some(routes),
             _ => None,
         }
     }
 
-    /// Checks credentials, queues and topics.
-    pub(crate) async fn check_queues(&self, routes: &Routes) -> Vec<Check> {
-        let mut checks = RoutedPublisher::checks(routes, self.config.publish_timeout, self.expected_rate).await;
+    /// Checks queues, topics and webhooks. AWS credentials are looked up only for the first two.
+    pub(crate) async fn check_destinations(&self) -> Vec<Check> {
+        let mut checks = match self.way.as_ref().and_then(Way::aws_routes) {
+            Some(routes) => RoutedPublisher::checks(&routes, self.config.publish_timeout, self.expected_rate).await,
+            None => Vec::new(),
+        };
+        if let Some(webhooks) = &self.webhooks {
+            checks.extend(webhooks.checks().await);
+        }
         for check in checks.iter_mut().filter(|check| self.sns_safe_attributes && check.name == "unsafe attributes") {
             check.state = State::Ok;
             check.finding = "sent in a form that a FilterPolicy on other attributes does not drop".into();

@@ -16,7 +16,7 @@ pub(crate) struct What {
     /// All aggregates of this type
     #[arg(long, group = "what", value_name = "TYPE", value_parser = parser(HoldKind::AggregateType))]
     aggregate_type: Option<HoldTarget>,
-    /// All messages for this queue or topic, by name (sns:NAME for a topic), URL or ARN
+    /// All messages for this destination, by name (sns:NAME for a topic), URL, ARN or webhook:URL
     #[arg(long, group = "what", value_name = "NAME", value_parser = parser(HoldKind::Queue))]
     queue: Option<HoldTarget>,
 }

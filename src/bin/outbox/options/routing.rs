@@ -5,27 +5,38 @@ use std::path::PathBuf;
 
 use clap::Args;
 use ordered_outbox::publisher::sqs::Routes;
+use ordered_outbox::publisher::webhook::{self, WebhookConfig};
 
 use crate::errors::failure::BadUsage;
 use crate::options::values::{bare, unquoted};
 
-/// Which queue or topic a message goes to.
+/// The start of a route to a webhook, and of its name.
+const WEBHOOK: &str = "webhook:";
+
+/// Which queue, topic or webhook a message goes to.
 #[derive(Args, Debug)]
-#[command(next_help_heading = "Queues and topics (choose one)")]
+#[command(next_help_heading = "Destinations (choose one)")]
 pub(crate) struct RoutingArgs {
     /// Send all messages to this SQS FIFO queue URL or SNS FIFO topic ARN
     #[arg(long, visible_alias = "topic-arn", value_name = "URL", env = "OUTBOX_QUEUE_URL", hide_env_values = true)]
     #[arg(value_parser = place)]
     queue_url: Option<String>,
-    /// Route an aggregate type to an SQS FIFO queue URL or SNS FIFO topic ARN; repeatable or
-    /// comma-separated
+    /// POST all messages to this URL
+    // Validated later, because clap's errors would echo a token in the URL.
+    #[arg(long, value_name = "URL", env = "OUTBOX_WEBHOOK", hide_env_values = true)]
+    webhook: Option<String>,
+    /// Route an aggregate type to an SQS FIFO queue URL, an SNS FIFO topic ARN or webhook:URL;
+    /// repeatable or comma-separated
     #[arg(long, value_name = "AGGREGATE_TYPE=URL", env = "OUTBOX_ROUTES", hide_env_values = true)]
     #[arg(value_parser = routes)]
-    route: Vec<Few>,
+    route: Vec<RouteList>,
     /// For development and tests: append messages as JSON lines to `stdout` or a file. They count as
     /// sent, and reach no queue or topic
     #[arg(long, value_name = "stdout|FILE", value_parser = to)]
     to: Option<To>,
+    /// Whether `--queue-url` was taken as the queue to receive from.
+    #[arg(skip)]
+    is_receiving: bool,
 }
 
 /// Where messages go in place of queues and topics.
@@ -38,40 +49,92 @@ pub(crate) enum To {
 /// Where messages go.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
+    /// A webhook appears by its name, so this is safe to log.
     Routes(Routes),
     Lines(To),
 }
 
-/// Aggregate types, and the URL or ARN of each.
-type Few = Vec<(String, String)>;
+/// Aggregate types, and the destination of each. `None` is an invalid list that names a webhook.
+/// It is reported later, because clap's error would echo a token in the URL.
+#[derive(Clone, Debug)]
+struct RouteList(Option<Vec<(String, String)>>);
+
+impl Way {
+    /// The routes to queues and topics, if there are any.
+    pub(crate) fn aws_routes(&self) -> Option<Routes> {
+        match self {
+            Self::Lines(_) => None,
+            Self::Routes(Routes::All(place)) => (!is_webhook(place)).then(|| Routes::All(place.clone())),
+            Self::Routes(Routes::ByAggregateType(routes)) => {
+                let mut routes = routes.clone();
+                routes.retain(|_, place| !is_webhook(place));
+                (!routes.is_empty()).then_some(Routes::ByAggregateType(routes))
+            }
+        }
+    }
+}
 
 impl RoutingArgs {
-    /// The way, if exactly one was chosen.
-    pub(crate) fn way(self) -> Result<Way, BadUsage> {
+    pub(crate) fn take_queue_url(&mut self) -> Option<String> {
+        self.is_receiving = true;
+        self.queue_url.take().filter(|url| !url.is_empty())
+    }
+
+    /// The way, if exactly one was chosen, and the webhooks on it.
+    pub(crate) fn way(self) -> Result<(Way, Option<WebhookConfig>), BadUsage> {
         match self.to {
             Some(_) if self.queue_url.is_some() || !self.route.is_empty() => {
                 Err(BadUsage::new("--to replaces queues and topics: remove either --to, or --queue-url and --route"))
             }
-            Some(to) => Ok(Way::Lines(to)),
-            None => self.routes().map(Way::Routes),
+            Some(_) if self.webhook.is_some() => {
+                Err(BadUsage::new("--to and --webhook are both given: keep one of them"))
+            }
+            Some(to) => Ok((Way::Lines(to), None)),
+            None => {
+                let mut routes = self.routes()?;
+                let webhooks = extract_webhooks(&mut routes)?;
+                Ok((Way::Routes(routes), webhooks))
+            }
         }
     }
 
     fn routes(self) -> Result<Routes, BadUsage> {
         let queue_url = self.queue_url.filter(|url| !url.is_empty());
+        let webhook = self.webhook.as_deref().map(bare).filter(|url| !url.is_empty());
+        let webhook = webhook.map(|url| format!("{WEBHOOK}{url}"));
+        let Some(lists) = self.route.into_iter().map(|list| list.0).collect::<Option<Vec<_>>>() else {
+            return Err(BadUsage::new(
+                "a --route is invalid: write AGGREGATE_TYPE= followed by webhook:URL, a queue URL or a topic ARN, and \
+                 a comma in a URL as %2C",
+            ));
+        };
         let mut routes = BTreeMap::new();
-        for (aggregate_type, url) in self.route.into_iter().flatten() {
+        for (aggregate_type, url) in lists.into_iter().flatten() {
             if let Some(first) = routes.insert(aggregate_type.clone(), url) {
+                let first = public_name(&first)?;
                 return Err(BadUsage::new(format!(
                     "aggregate type `{aggregate_type}` has two routes, one to {first}: keep one of them"
                 )));
             }
         }
-        match (queue_url, routes.is_empty()) {
+        if self.is_receiving && (webhook.is_none() && routes.is_empty() || !routes.values().all(|to| is_webhook(to))) {
+            return Err(BadUsage::new(
+                "received messages need a handler: use --webhook URL, or --route AGGREGATE_TYPE=webhook:URL",
+            ));
+        }
+        if webhook.is_some() && (queue_url.is_some() || !routes.is_empty()) {
+            let other = if queue_url.is_some() { "--queue-url" } else { "--route" };
+            return Err(BadUsage::new(format!(
+                "--webhook and {other} are both given (their variables count too): keep one of them, and combine \
+                 destinations with --route AGGREGATE_TYPE=webhook:URL"
+            )));
+        }
+        match (queue_url.or(webhook), routes.is_empty()) {
             (Some(url), true) => Ok(Routes::All(url)),
             (None, false) => Ok(Routes::ByAggregateType(with_stripped_names(&routes))),
             (None, true) => Err(BadUsage::new(
-                "no destination is set: use --queue-url or --topic-arn for all messages, or --route per aggregate type",
+                "no destination is set: use --queue-url, --topic-arn or --webhook for all messages, or --route per \
+                 aggregate type",
             )),
             (Some(_), false) => Err(BadUsage::new(
                 "--queue-url and --route are both given (OUTBOX_QUEUE_URL and OUTBOX_ROUTES count too): \
@@ -79,6 +142,33 @@ impl RoutingArgs {
             )),
         }
     }
+}
+
+fn is_webhook(place: &str) -> bool {
+    place.starts_with(WEBHOOK)
+}
+
+/// Replaces a webhook's URL, which may contain a token, with its name.
+fn public_name(place: &str) -> Result<String, BadUsage> {
+    let Some(url) = place.strip_prefix(WEBHOOK) else { return Ok(place.to_owned()) };
+    webhook::destination(url).map(|name| name.to_string()).map_err(|error| BadUsage::new(error.to_string()))
+}
+
+/// Moves the URLs of webhooks out of the routes, and leaves their names.
+fn extract_webhooks(routes: &mut Routes) -> Result<Option<WebhookConfig>, BadUsage> {
+    let (config, places) = match routes {
+        Routes::All(place) => (place.strip_prefix(WEBHOOK).map(WebhookConfig::new), vec![place]),
+        Routes::ByAggregateType(routes) => {
+            let urls: Vec<_> =
+                routes.iter().filter_map(|(name, to)| Some((name.as_str(), to.strip_prefix(WEBHOOK)?))).collect();
+            ((!urls.is_empty()).then(|| WebhookConfig::by_aggregate_type(urls)), routes.values_mut().collect())
+        }
+    };
+    let config = config.transpose().map_err(|error| BadUsage::new(error.to_string()))?;
+    for place in places {
+        *place = public_name(place)?;
+    }
+    Ok(config)
 }
 
 /// Whitespace and quotes around a name may be syntax, or part of an aggregate type. So a route also
@@ -119,8 +209,12 @@ fn is_arn_of_queue(place: &str) -> bool {
     place.starts_with("arn:") && place.split(':').nth(2) == Some("sqs")
 }
 
-fn routes(text: &str) -> Result<Few, String> {
-    bare(text).split(',').filter(|route| !bare(route).is_empty()).map(route).collect()
+fn routes(text: &str) -> Result<RouteList, String> {
+    match bare(text).split(',').filter(|route| !bare(route).is_empty()).map(route).collect() {
+        Ok(routes) => Ok(RouteList(Some(routes))),
+        Err(_) if text.to_ascii_lowercase().contains("webhook") => Ok(RouteList(None)),
+        Err(error) => Err(error),
+    }
 }
 
 fn route(text: &str) -> Result<(String, String), String> {
@@ -131,7 +225,11 @@ fn route(text: &str) -> Result<(String, String), String> {
                 .to_owned(),
         );
     }
-    Ok((aggregate_type.to_owned(), place(url)?))
+    let place = match bare(url).strip_prefix(WEBHOOK) {
+        Some(url) => format!("{WEBHOOK}{}", bare(url)),
+        None => place(url)?,
+    };
+    Ok((aggregate_type.to_owned(), place))
 }
 
 #[cfg(test)]

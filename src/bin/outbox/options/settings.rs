@@ -19,7 +19,8 @@ pub(crate) struct SettingsArgs {
     /// Dispatcher name, stored in `lease_owner` for diagnosis [default: HOSTNAME-PID]
     #[arg(long, env = "OUTBOX_OWNER", hide_env_values = true, value_name = "NAME", value_parser = name)]
     owner: Option<String>,
-    /// How long a claim (a batch that this dispatcher takes to send) is reserved for it, 2s to 150s
+    /// How long a claim (a batch that this dispatcher takes to send) is reserved for it, 2s to 150s;
+    /// up to 1h if all destinations are webhooks
     #[arg(long, env = "OUTBOX_LEASE", hide_env_values = true, value_name = "DURATION", allow_hyphen_values = true)]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.lease)))]
     lease: Span,
@@ -40,7 +41,7 @@ pub(crate) struct SettingsArgs {
     #[arg(value_parser = number, default_value_t = default(|c| c.run_length))]
     run_length: u32,
     /// Maximum messages of one aggregate per request, 1 to 10; above 1, a partial failure can break the
-    /// order
+    /// order. Webhooks always get 1
     #[arg(long, env = "OUTBOX_GROUP_BATCHING", hide_env_values = true, value_name = "MESSAGES")]
     #[arg(value_parser = number, default_value_t = default(|c| c.group_batching))]
     group_batching: u32,
@@ -69,11 +70,11 @@ pub(crate) struct SettingsArgs {
     #[arg(long, env = "OUTBOX_BACKOFF_CAP", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.patience.backoff.cap)), allow_hyphen_values = true)]
     backoff_cap: Span,
-    /// Age after which a message that a custom publisher keeps postponing is marked dead
+    /// Age after which a message that a webhook keeps deferring with status 409 is marked dead
     #[arg(long, env = "OUTBOX_MAX_DEFER_AGE", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.patience.max_defer_age)), allow_hyphen_values = true)]
     max_defer_age: Span,
-    /// Circuit breaker: maximum wait before the first probe of an unavailable queue or topic; doubles
+    /// Circuit breaker: maximum wait before the first probe of an unavailable destination; doubles
     /// after each failed probe
     #[arg(long, env = "OUTBOX_BREAKER_BASE", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.breaker.base)), allow_hyphen_values = true)]

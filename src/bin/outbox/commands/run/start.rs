@@ -83,15 +83,13 @@ pub(super) async fn with_retries(setup: &Setup, waiting: &mut Waiting<'_>) -> an
 /// Asks for every queue until each was there once. Messages go to those that are, meanwhile.
 pub(super) async fn reach(setup: &Setup, publisher: &Target, mut waiting: Waiting<'_>) {
     let mut tries = 0;
-    while let [(_, error), ..] = &publisher.reach().await[..] {
-        waiting.on(Some(&error.to_string()));
+    while let Some(error) = publisher.reach().await {
+        waiting.on(Some(&error));
         tokio::time::sleep(PAUSE.full_jitter(tries)).await;
         tries += 1;
     }
     waiting.on(None);
-    if let Some(routes) = setup.routes() {
-        warn_of(&setup.check_queues(routes).await);
-    }
+    warn_of(&setup.check_destinations().await);
 }
 
 fn problems(checks: &[Check]) -> Vec<String> {

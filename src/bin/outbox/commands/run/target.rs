@@ -1,17 +1,21 @@
-//! Where `run` sends messages: to queues and topics, or as lines to standard output or a file.
+//! Where `run` sends messages: to queues, topics and webhooks, or as lines to a file or stdout.
 
-use ordered_outbox::publisher::routed::RouteError;
-use ordered_outbox::publisher::{Destination, Limits, LinePublisher, RoutedPublisher};
+use std::time::Duration;
+
+use anyhow::bail;
+use ordered_outbox::publisher::{Destination, Limits, LinePublisher, RoutedPublisher, WebhookPublisher};
 use ordered_outbox::{Message, Outcome, Publisher};
 
 use crate::errors::failure::BadUsage;
 use crate::options::dispatch::Setup;
 use crate::options::routing::{To, Way};
 
-/// A publisher of either kind.
+/// A publisher of any kind.
 #[derive(Clone)]
 pub(super) enum Target {
-    Routed(RoutedPublisher),
+    Aws(RoutedPublisher),
+    Webhooks(WebhookPublisher),
+    Mixed(RoutedPublisher, WebhookPublisher),
     Lines(LinePublisher),
 }
 
@@ -19,14 +23,7 @@ impl Target {
     /// Refuses what can never work; no queue or topic is asked.
     pub(super) async fn open(way: Way, source: &str, setup: &Setup) -> anyhow::Result<Self> {
         let lines = match way {
-            Way::Routes(routes) => {
-                let publisher = RoutedPublisher::connect_lazy(&routes, source, setup.config.publish_timeout).await?;
-                return Ok(Self::Routed(if setup.sns_safe_attributes {
-                    publisher.with_safe_attributes()
-                } else {
-                    publisher
-                }));
-            }
+            Way::Routes(_) => return Self::routed(&way, source, setup).await,
             Way::Lines(To::Stdout) => LinePublisher::to_stdout(),
             Way::Lines(To::File(path)) => LinePublisher::to_file(&path).map_err(|error| {
                 let path = path.display();
@@ -36,19 +33,38 @@ impl Target {
         Ok(Self::Lines(lines.map_err(|error| BadUsage::new(format!("--to: {error}")))?))
     }
 
-    /// See [`RoutedPublisher::reach`].
-    pub(super) async fn reach(&self) -> Vec<(Destination, RouteError)> {
-        match self {
-            Self::Routed(publisher) => publisher.reach().await,
-            Self::Lines(_) => Vec::new(),
+    async fn routed(way: &Way, source: &str, setup: &Setup) -> anyhow::Result<Self> {
+        let timeout = setup.config.publish_timeout;
+        let aws = match way.aws_routes() {
+            Some(routes) => Some(RoutedPublisher::connect_lazy(&routes, source, timeout).await?),
+            None => None,
+        };
+        let aws = aws.map(|aws| if setup.sns_safe_attributes { aws.with_safe_attributes() } else { aws });
+        let webhooks = setup.webhooks.clone().map(|config| WebhookPublisher::new(config, source, timeout));
+        Ok(match (aws, webhooks.transpose()?) {
+            (Some(aws), Some(webhooks)) => Self::Mixed(aws, webhooks),
+            (Some(aws), None) => Self::Aws(aws),
+            (None, Some(webhooks)) => Self::Webhooks(webhooks),
+            (None, None) => bail!("no destination is set"),
+        })
+    }
+
+    /// Contacts the destinations, and returns the first failure.
+    pub(super) async fn reach(&self) -> Option<String> {
+        if let Self::Aws(aws) | Self::Mixed(aws, _) = self
+            && let Some((_, error)) = aws.reach().await.first()
+        {
+            return Some(error.to_string());
         }
+        let (Self::Webhooks(webhooks) | Self::Mixed(_, webhooks)) = self else { return None };
+        webhooks.reach().await.err().map(|error| error.to_string())
     }
 
     /// Ends when nobody reads the lines any more.
     pub(super) async fn unread(&self) {
         match self {
-            Self::Routed(_) => std::future::pending().await,
             Self::Lines(publisher) => publisher.unread().await,
+            _ => std::future::pending().await,
         }
     }
 
@@ -57,53 +73,67 @@ impl Target {
     }
 }
 
+/// Evaluates `$call` with the publisher that serves `$destination`.
+macro_rules! delegate {
+    ($target:ident, $destination:ident, |$publisher:ident| $call:expr) => {
+        match $target {
+            Target::Mixed(_, $publisher) if $publisher.is_handler($destination) => $call,
+            Target::Aws($publisher) | Target::Mixed($publisher, _) => $call,
+            Target::Webhooks($publisher) => $call,
+            Target::Lines($publisher) => $call,
+        }
+    };
+}
+
 impl Publisher for Target {
     fn destination(&self, message: &Message) -> Option<Destination> {
         match self {
-            Self::Routed(publisher) => publisher.destination(message),
-            Self::Lines(publisher) => publisher.destination(message),
+            Self::Aws(aws) => aws.destination(message),
+            Self::Webhooks(webhooks) => webhooks.destination(message),
+            Self::Mixed(aws, webhooks) => aws.destination(message).or_else(|| webhooks.destination(message)),
+            Self::Lines(lines) => lines.destination(message),
         }
     }
 
     fn destinations(&self) -> Vec<Destination> {
         match self {
-            Self::Routed(publisher) => publisher.destinations(),
-            Self::Lines(publisher) => publisher.destinations(),
-        }
-    }
-
-    fn aggregate_types(&self, destination: &Destination) -> Option<Vec<String>> {
-        match self {
-            Self::Routed(publisher) => publisher.aggregate_types(destination),
-            Self::Lines(publisher) => publisher.aggregate_types(destination),
-        }
-    }
-
-    fn limits(&self, destination: &Destination) -> Limits {
-        match self {
-            Self::Routed(publisher) => publisher.limits(destination),
-            Self::Lines(publisher) => publisher.limits(destination),
+            Self::Aws(aws) => aws.destinations(),
+            Self::Webhooks(webhooks) => webhooks.destinations(),
+            Self::Mixed(aws, webhooks) => [aws.destinations(), webhooks.destinations()].concat(),
+            Self::Lines(lines) => lines.destinations(),
         }
     }
 
     fn size(&self, message: &Message) -> usize {
         match self {
-            Self::Routed(publisher) => publisher.size(message),
-            Self::Lines(publisher) => publisher.size(message),
+            Self::Mixed(_, webhooks) if webhooks.destination(message).is_some() => webhooks.size(message),
+            Self::Aws(aws) | Self::Mixed(aws, _) => aws.size(message),
+            Self::Webhooks(webhooks) => webhooks.size(message),
+            Self::Lines(lines) => lines.size(message),
         }
+    }
+
+    fn aggregate_types(&self, destination: &Destination) -> Option<Vec<String>> {
+        delegate!(self, destination, |publisher| publisher.aggregate_types(destination))
+    }
+
+    fn limits(&self, destination: &Destination) -> Limits {
+        delegate!(self, destination, |publisher| publisher.limits(destination))
     }
 
     fn system_of(&self, destination: &Destination) -> &'static str {
-        match self {
-            Self::Routed(publisher) => publisher.system_of(destination),
-            Self::Lines(publisher) => publisher.system_of(destination),
-        }
+        delegate!(self, destination, |publisher| publisher.system_of(destination))
+    }
+
+    fn is_handler(&self, destination: &Destination) -> bool {
+        delegate!(self, destination, |publisher| publisher.is_handler(destination))
+    }
+
+    fn retry_after(&self, destination: &Destination) -> Option<Duration> {
+        delegate!(self, destination, |publisher| publisher.retry_after(destination))
     }
 
     async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
-        match self {
-            Self::Routed(publisher) => publisher.publish(destination, messages).await,
-            Self::Lines(publisher) => publisher.publish(destination, messages).await,
-        }
+        delegate!(self, destination, |publisher| publisher.publish(destination, messages).await)
     }
 }
