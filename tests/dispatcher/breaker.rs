@@ -306,7 +306,7 @@ async fn while_a_queue_is_down_its_rows_are_claimed_for_probes_only() {
     let queues = Queues::new();
     queues.set("orders", State::Down(Trouble::Network));
     seed_many(&store, "orders", 500, 1).await;
-    let running = start(&store, &queues, config());
+    let running = start(&store, &queues, DispatcherConfig { batch_size: 100, ..config() });
     eventually("it is down", || async { !queues.requests("orders").is_empty() }).await;
     let requests = queues.requests("orders").len();
     eventually("it was probed", || async { queues.requests("orders").len() >= requests + 20 }).await;
