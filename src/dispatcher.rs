@@ -35,6 +35,7 @@ mod upkeep;
 mod wakeup;
 
 use capacity::Capacity;
+use claim::handlers::Handlers;
 use claim::lost::LostClaims;
 use claim::parker::Parker;
 use claim::{Claimer, listener};
@@ -154,9 +155,11 @@ impl<P: Publisher> Dispatcher<P> {
         let store = survey.store();
         maintenance.spawn(surveyor::run(survey, maintenance_stop.clone()));
         let lost = Arc::new(LostClaims::new(config.lease));
+        let handlers = Handlers::of(&publisher);
         maintenance.spawn(reaper::run(
             store.clone(),
             config.patience.max_attempts,
+            handlers.types.clone(),
             Arc::clone(&lost),
             health.enter("reaper"),
             maintenance_stop.clone(),
@@ -208,6 +211,7 @@ impl<P: Publisher> Dispatcher<P> {
             lanes: lane_sender,
             tried: tried_sender,
             queues,
+            handlers,
             routes: Arc::clone(&routes),
             drain,
         };

@@ -156,6 +156,21 @@ impl Message {
         self
     }
 
+    /// Sets or removes the revision header. A stored one is the producer's, and is not trusted.
+    #[cfg(feature = "dispatcher")]
+    pub(crate) fn set_revision(&mut self, revision: Option<i64>) {
+        if (revision.is_some() || self.headers_json.contains(REVISION_HEADER))
+            && let Ok(mut headers) = serde_json::from_str::<BTreeMap<String, Box<RawValue>>>(&self.headers_json)
+        {
+            let value = revision.and_then(|revision| RawValue::from_string(format!("\"{revision}\"")).ok());
+            headers.remove(REVISION_HEADER);
+            headers.extend(value.map(|value| (REVISION_HEADER.to_owned(), value)));
+            if let Ok(headers) = serde_json::to_string(&headers) {
+                self.headers_json = headers;
+            }
+        }
+    }
+
     /// The key by which a handler recognizes a repeated request: `SOURCE-ID`, followed by `-rN` once
     /// an operator has retried or replaced the message N times.
     #[must_use]

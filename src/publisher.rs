@@ -147,6 +147,8 @@ pub trait Publisher: Send + Sync + 'static {
 
     /// Whether the destination runs application code, one message per request. A failure there may
     /// be a bad deployment, so it counts against a message only while others succeed (P7).
+    ///
+    /// It must be among [`destinations`](Self::destinations), or its messages get no revision.
     fn is_handler(&self, _destination: &Destination) -> bool {
         false
     }

@@ -42,6 +42,7 @@ pub use {
     dispatch::destination::{InTrouble, WaitsForRoute},
     dispatch::extend::Extension,
     dispatch::finalize::{Finalize, Finalized, Release},
+    dispatch::handlers::Failing,
     dispatch::listen::{Listener, News},
     dispatch::position::Position,
     dispatch::route_lease::RouteConflict,
@@ -63,6 +64,7 @@ pub use {
 
 pub(crate) use dispatch::destination::FoundTrouble;
 pub(crate) use dispatch::finalize::Recorded;
+pub(crate) use dispatch::handlers::TypeSet;
 pub(crate) use dispatch::route_lease::{RouteLease, RouteTable};
 #[cfg(feature = "sqs")]
 pub(crate) use operator::{erase::Erasable, repair::Repaired};

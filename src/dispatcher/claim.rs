@@ -1,6 +1,6 @@
 //! The claimer: turns due rows into lanes, as many as this dispatcher may hold.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::cursor::Cursor;
 use self::extender::{Extender, Plan};
+use self::handlers::{Budget, Handlers};
 use self::lost::LostClaims;
 use self::parker::Parker;
 use self::scans::{Next, Scans, Seen};
@@ -22,7 +23,7 @@ use super::routes::{Permit, RouteKeeper};
 use super::wakeup::{Reason, Wakeup};
 use crate::message::{Message, MessageId};
 use crate::model::config::DispatcherConfig;
-use crate::store::{Claim, ClaimRequest, Look, QueueOf, Session, StoreError};
+use crate::store::{Claim, ClaimRequest, Look, QueueOf, Session, StoreError, TypeSet};
 use crate::telemetry::health::{Health, Pulse};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
@@ -30,6 +31,7 @@ use crate::telemetry::repeated::{Repeated, repeated};
 mod aside;
 pub(super) mod cursor;
 mod extender;
+pub(super) mod handlers;
 pub(super) mod listener;
 pub(super) mod lost;
 pub(super) mod parker;
@@ -38,6 +40,9 @@ mod scans;
 /// Longest pause after a claim that only saw rows that wait. It is as long as the claim, which leaves half of the time to those
 /// who finish what is in front of them.
 const MAX_PAUSE: Duration = Duration::from_millis(10);
+
+/// Maximum cursors kept: one for each combination of eight full handlers.
+const MAX_CURSORS: usize = 256;
 
 /// Claims until asked to stop, or, when draining, until nothing due is left.
 pub(super) struct Claimer {
@@ -56,6 +61,7 @@ pub(super) struct Claimer {
     pub(super) tried: mpsc::Sender<Vec<MessageId>>,
     /// So that a queue can be held.
     pub(super) queues: Vec<QueueOf>,
+    pub(super) handlers: Handlers,
     pub(super) routes: Arc<RouteKeeper>,
     pub(super) drain: bool,
 }
@@ -78,6 +84,9 @@ fn count(messages: &[Message], ended: bool, sent: Instant) {
 struct State {
     scans: Scans,
     cursor: Cursor,
+    /// The types of full handlers that `cursor` passes over, and the cursors for other such sets.
+    passes_over: TypeSet,
+    other_cursors: HashMap<TypeSet, Cursor>,
     extender: Extender,
     /// Extensions and claims of new heads take turns.
     may_extend: bool,
@@ -88,12 +97,30 @@ struct State {
     sleepless: Repeated,
 }
 
+impl State {
+    /// A busy handler is full after every claim. A single cursor would rewind each time that it has
+    /// room again, and never reach the messages behind its backlog.
+    fn pass_over(&mut self, full: &TypeSet, rows: u32) {
+        if *full == self.passes_over {
+            return;
+        }
+        let cursor = self.other_cursors.remove(full).unwrap_or_else(|| Cursor::new(rows, Instant::now()));
+        if self.other_cursors.len() >= MAX_CURSORS {
+            self.other_cursors.clear();
+        }
+        let passed_over = std::mem::replace(&mut self.passes_over, full.clone());
+        self.other_cursors.insert(passed_over, std::mem::replace(&mut self.cursor, cursor));
+    }
+}
+
 impl Claimer {
     /// Returns how many rows were claimed. Dropping `lanes` shows the next stage that no more will come.
     pub(super) async fn run(mut self, stop: CancellationToken) -> u64 {
         let mut state = State {
             scans: Scans::new(self.drain),
             cursor: Cursor::new(self.capacity.claim_rows(), Instant::now()),
+            passes_over: TypeSet::default(),
+            other_cursors: HashMap::new(),
             extender: Extender::new(&self.config),
             may_extend: false,
             claimed: 0,
@@ -148,20 +175,28 @@ impl Claimer {
                 return Ok(Next::Scan);
             }
         };
+        let budget = self.handlers.budget(&self.breakers, &self.config);
+        if budget.full.is_all() {
+            self.wait(stop, self.wakeup.pause(self.config.poll_interval)).await;
+            return Ok(Next::Scan);
+        }
+        state.pass_over(&budget.full, self.capacity.claim_rows());
         admission.except.extend_from_slice(in_conflict);
         if state.scans.except(&admission.except) || admission.probes {
             // what was passed over is behind the position
             state.cursor.rewind();
         }
+        admission.except.extend_from_slice(budget.full.names());
         let may_extend = state.may_extend && !admission.probes;
         let plan = may_extend.then(|| state.extender.plan(self.load().round_trip, room.rows())).flatten();
         state.may_extend = plan.is_none();
         state.cursor.resize(self.capacity.claim_rows());
         let request = self.request(&room, state.cursor.next(Instant::now()), admission);
-        let (lanes, next) = match plan {
+        let (mut lanes, next) = match plan {
             Some(plan) => (self.extend(plan, request, room, &permit, state).await?, Next::Scan),
-            None => self.claim(request, room, &permit, state).await?,
+            None => self.claim(request, &budget, room, &permit, state).await?,
         };
+        self.handlers.count(&mut lanes);
         if state.failures > 0 {
             tracing::info!(failures = state.failures, "claims succeed again");
             self.pulse.report(None);
@@ -173,20 +208,25 @@ impl Claimer {
 
     async fn claim(
         &mut self,
-        request: ClaimRequest,
+        mut request: ClaimRequest,
+        budget: &Budget,
         room: Room,
         permit: &Permit,
         state: &mut State,
     ) -> Result<(Vec<Lane>, Next), StoreError> {
-        let nothing_held = self.capacity.is_all_in(&room);
+        request.batch_size = request.batch_size.min(budget.rows);
+        request.run_length = request.run_length.min(budget.run_length);
+        let nothing_held = self.capacity.is_all_in(&room) && budget.full.is_empty();
         // Before the claim is sent: the lease begins at the database while the reply is still on its way (P6).
         let sent = Instant::now();
-        let claim = self.pulse.during(self.session.claim_lanes(&request)).await;
-        let (Claim { messages, window }, continued) = claim.inspect_err(|_| self.lost.add(request.owner.clone()))?;
+        let claim = self.session.claim_lanes(&request, &self.handlers.types, &budget.untried_first);
+        let claim = self.pulse.during(claim).await;
+        let (Claim { messages, window }, mut continued) =
+            claim.inspect_err(|_| self.lost.add(request.owner.clone()))?;
         state.claimed += messages.len() as u64;
         count(&messages, window.ended, sent);
         let is_filled = messages.len() == request.batch_size as usize;
-        self.capacity.adapt(is_filled, self.load());
+        self.capacity.adapt(is_filled && request.batch_size < budget.rows, self.load());
         let at_end = state.cursor.saw(&window, is_filled, sent.elapsed(), Instant::now());
         let seen = Seen { found: !messages.is_empty(), at_end, from_front: request.look.from.is_none(), nothing_held };
         if window.waiting > window.excepted {
@@ -197,6 +237,10 @@ impl Claimer {
             let _looked_at = self.tried.try_send(first_tries(&messages));
         }
         self.breakers.claimed(&messages, sent + self.config.lease);
+        self.handlers.claimed(&messages, &request.except);
+        for message in messages.iter().filter(|message| self.handlers.is_slow(message)) {
+            continued.remove(&message.id);
+        }
         let mut lanes = Lane::split(room.hold(messages), self.start_by(sent, permit));
         state.extender.claimed(&mut lanes, &continued, &request.owner);
         Ok((lanes, state.scans.next(seen)))
@@ -213,7 +257,11 @@ impl Claimer {
     ) -> Result<Vec<Lane>, StoreError> {
         let request = ClaimRequest { owner: LostClaims::name(""), ..request };
         let sent = Instant::now();
-        let messages = self.pulse.during(self.session.extend(&request, &plan.extensions)).await.inspect_err(|_| {
+        let extend = async {
+            let mut messages = self.session.extend(&request, &plan.extensions).await?;
+            self.session.add_revisions(&mut messages, &self.handlers.types).await.map(|()| messages)
+        };
+        let messages = self.pulse.during(extend).await.inspect_err(|_| {
             let owners: HashSet<_> = plan.extensions.iter().map(|lane| lane.owner.clone() + &request.owner).collect();
             for owner in owners {
                 self.lost.add(owner);

@@ -3,25 +3,32 @@
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
 use self::breaker::{Access, Breaker, RequestEnd, Turn};
+use self::evidence::{Call, Evidence};
 use self::suspects::Counts;
 use self::troubles::{Found, Troubles};
 use crate::message::Message;
 use crate::model::backoff::Backoff;
+use crate::model::outcome::{Outcome, without_response};
 use crate::publisher::{Destination, Publisher};
 use crate::store::HoldKind;
 use crate::telemetry::metrics;
 
 pub(super) mod breaker;
+mod evidence;
 mod pace;
 pub(super) mod suspects;
 pub(super) mod troubles;
 
 /// Rows that are claimed to find one to probe a destination with: enough for a choice.
 pub(super) const PROBE_ROWS: u32 = 10;
+
+/// After this long, the publisher is asked again about a pause.
+const MAX_PAUSE: Duration = Duration::from_hours(1);
 
 #[derive(Debug)]
 pub(super) struct Breakers {
@@ -38,6 +45,25 @@ struct Entry {
     counts: Counts,
     /// What goes there; `None`: everything.
     aggregate_types: Option<Vec<String>>,
+    /// Used only for a handler.
+    evidence: Evidence,
+    /// The destination asked for no requests before this.
+    paused_until: Option<Instant>,
+}
+
+impl Entry {
+    fn admits_again_at(&self) -> Option<Instant> {
+        self.paused_until.or(self.breaker.admits_again_at())
+    }
+}
+
+/// What a handler can take.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Demand {
+    /// Concurrent requests, or candidates for a probe.
+    pub(super) slots: usize,
+    pub(super) latency: Option<Duration>,
+    pub(super) prefers_untried: bool,
 }
 
 /// What may be claimed.
@@ -55,6 +81,7 @@ pub(super) struct RequestStart {
     pub(super) started: Instant,
     pub(super) is_probe: bool,
     pub(super) counts: Counts,
+    last_success: Option<Instant>,
 }
 
 impl Breakers {
@@ -69,7 +96,8 @@ impl Breakers {
         let mut nothing_before = None;
         for (destination, entry) in &mut *self.lock() {
             let was_open = entry.breaker.is_open();
-            if entry.breaker.admits(now) {
+            entry.paused_until.take_if(|until| now >= *until);
+            if entry.paused_until.is_none() && entry.breaker.admits(now) {
                 if was_open {
                     admission.probes = true;
                     report(destination, &entry.breaker);
@@ -79,7 +107,7 @@ impl Breakers {
             match &entry.aggregate_types {
                 Some(aggregate_types) => admission.except.extend(aggregate_types.iter().cloned()),
                 // not before all of them admit
-                None => nothing_before = nothing_before.max(entry.breaker.admits_again_at()),
+                None => nothing_before = nothing_before.max(entry.admits_again_at()),
             }
         }
         admission.except.sort_unstable();
@@ -88,7 +116,7 @@ impl Breakers {
 
     /// When more may be claimed than now, without any word from a destination.
     pub(super) fn admits_more_at(&self) -> Option<Instant> {
-        self.lock().values().filter_map(|entry| entry.breaker.admits_again_at()).min()
+        self.lock().values().filter_map(Entry::admits_again_at).min()
     }
 
     /// These were claimed, and will have been sent or handed back by `until`.
@@ -130,6 +158,43 @@ impl Breakers {
             started: now,
             is_probe: entry.breaker.request_starts(),
             counts: entry.counts,
+            last_success: entry.evidence.last_success(),
+        })
+    }
+
+    /// Claims nothing for the destination for this long. The caller releases its waiting lanes.
+    pub(super) fn pause(&self, destination: &Destination, publisher: &impl Publisher, pause: Duration) {
+        self.with(destination, publisher, |entry| {
+            entry.paused_until = Some(Instant::now() + pause.min(MAX_PAUSE));
+            entry.breaker.released();
+        });
+    }
+
+    /// `None` while nothing is claimed for this handler.
+    pub(super) fn demand(&self, destination: &Destination, now: Instant) -> Option<Demand> {
+        let entries = self.lock();
+        let entry = entries.get(destination).filter(|entry| entry.admits_again_at().is_none_or(|at| at <= now))?;
+        let is_down = !entry.breaker.is_closed();
+        Some(Demand {
+            slots: if is_down { PROBE_ROWS as usize } else { entry.breaker.width() },
+            latency: entry.evidence.latency(now).filter(|_| !is_down),
+            prefers_untried: entry.evidence.prefers_untried(is_down, now),
+        })
+    }
+
+    /// Compares a handler's outcome with its others; see [`Evidence::judge`].
+    pub(super) fn judge(
+        &self,
+        destination: &Destination,
+        publisher: &impl Publisher,
+        request_start: RequestStart,
+        message: &Message,
+        outcome: Outcome,
+    ) -> (Outcome, RequestEnd) {
+        let RequestStart { started, last_success, .. } = request_start;
+        self.with(destination, publisher, |entry| {
+            let call = Call { started, ended: Instant::now(), last_success, is_down: !entry.breaker.is_closed() };
+            entry.evidence.judge(message, outcome, call)
         })
     }
 
@@ -155,7 +220,7 @@ impl Breakers {
         request_end: RequestEnd,
         error: Option<&str>,
     ) -> Option<Turn> {
-        let now = Instant::now();
+        let (now, error) = (Instant::now(), error.map(without_response));
         self.with(destination, publisher, |entry| {
             let was_down_since = entry.breaker.down_since();
             let turn = entry.breaker.request_ends(request_end, request_start.is_probe, request_start.started, now);
@@ -213,6 +278,8 @@ impl Breakers {
                 breaker: Breaker::new(self.pause, self.most, Instant::now()),
                 counts: Counts::default(),
                 aggregate_types: publisher.aggregate_types(destination),
+                evidence: Evidence::new(self.pause, Instant::now()),
+                paused_until: None,
             }
         });
         report(destination, &entry.breaker);
@@ -236,11 +303,9 @@ fn report(destination: &Destination, breaker: &Breaker) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::super::capacity::tests::held;
     use super::*;
-    use crate::model::outcome::{Outcome, Trouble};
+    use crate::model::outcome::Trouble;
     use crate::publisher::{Limits, RecordingPublisher};
 
     const PAUSE: Backoff = Backoff { base: Duration::from_secs(1), cap: Duration::from_secs(1) };

@@ -1,6 +1,7 @@
 //! A lane: one aggregate's claimed messages, sent strictly in order.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use tokio::time::Instant;
 
@@ -20,11 +21,13 @@ pub(super) struct Lane {
     intake: Intake,
     /// An earlier message failed while these were being claimed. They must be released unsent.
     is_cancelled: bool,
+    /// Its reference count is the number of a handler's lanes.
+    pub(super) counter: Option<Arc<()>>,
 }
 
 impl Lane {
     fn new(run: Run, intake: Intake) -> Self {
-        Self { waiting: run.messages, start_by: run.start_by, intake, is_cancelled: false }
+        Self { waiting: run.messages, start_by: run.start_by, intake, is_cancelled: false, counter: None }
     }
 
     /// Splits a claim, ordered by (aggregate id, id), into lanes, oldest head first.

@@ -18,9 +18,9 @@ use self::blame::{blame, request_end};
 use self::requests::EndedRequest;
 use self::requests::ready::{Batch, Ready};
 use self::requests::share::{Share, Tried};
-use self::verdicts::{Ended, Verdicts};
+use self::verdicts::{Ended, Retry, Verdicts};
 use super::capacity::{Held, Load};
-use super::destinations::breaker::Turn;
+use super::destinations::breaker::{RequestEnd, Turn};
 use super::destinations::suspects::{Counts, Suspects};
 use super::destinations::troubles::Found;
 use super::destinations::{Breakers, PROBE_ROWS, RequestStart};
@@ -28,6 +28,7 @@ use super::finalizer::Finish;
 use super::lane::Lane;
 use super::summary::Summary;
 use super::wakeup::{Reason, Wakeup};
+use crate::message::Message;
 use crate::model::config::{DEDUPLICATION_WINDOW, DispatcherConfig};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::{Destination, Publisher};
@@ -175,11 +176,12 @@ impl<P: Publisher> PublishStage<P> {
         let wait = message.age.max(self.config.patience.backoff.base);
         let tried = vec![Tried { message, permit, outcome: Outcome::Unavailable { trouble: Trouble::Route, error } }];
         // an outcome that is not Published ends the lane
-        let _ended = self.verdicts.conclude(tried, lane, None, wait).await;
+        let _ended = self.verdicts.conclude(tried, lane, None, Retry { wait, is_handler: false }).await;
     }
 
     /// Starts what may start now. Returns when a destination that a lane waits for takes requests again.
     async fn start_requests(&mut self) -> Option<Instant> {
+        self.honour_pauses().await;
         for lane in self.ready.take_too_late(Instant::now()) {
             repeated!(
                 self.too_late,
@@ -199,9 +201,25 @@ impl<P: Publisher> PublishStage<P> {
         self.ready.later(access)
     }
 
+    /// Releases what waits for a destination that asked for a pause, which may outlast the lease.
+    async fn honour_pauses(&mut self) {
+        let pauses = self.ready.destinations().filter_map(|destination| {
+            let pause = self.publisher.retry_after(destination).filter(|pause| !pause.is_zero())?;
+            Some((destination.clone(), pause))
+        });
+        for (destination, pause) in pauses.collect::<Vec<_>>() {
+            self.breakers.pause(&destination, self.publisher.as_ref(), pause);
+            for lane in self.ready.take_of(&destination) {
+                self.verdicts.release_all(lane).await;
+            }
+        }
+    }
+
     fn start(&mut self, batch: Batch) {
         let Batch { destination, shares, taken_at } = batch;
-        self.count_late_copies(&shares);
+        if !self.publisher.is_handler(&destination) {
+            self.count_late_copies(&shares);
+        }
         let mut sent = Vec::new();
         let rests = shares.into_iter().map(|share| share.take_into(&mut sent)).collect();
         let bytes = sent.iter().map(|message| self.publisher.size(message)).sum();
@@ -246,10 +264,16 @@ impl<P: Publisher> PublishStage<P> {
         let EndedRequest { destination, request_start, taken_at, took, sent, rests, spans, outcomes } = ended_request;
         self.ready.ended_request(&destination, taken_at);
         metrics::request_ends(destination.label(), requests::result(&outcomes), took);
-        let counts = self.count(&destination, request_start, &outcomes);
-        let outcomes = blame(&mut self.suspects, request_start, counts, &sent, outcomes);
+        let is_handler = self.publisher.is_handler(&destination);
+        let (outcomes, decided) = if let (true, [message], [outcome]) = (is_handler, &sent[..], &outcomes[..]) {
+            let (outcome, request_end) = self.compare(&destination, request_start, message, outcome.clone());
+            (vec![outcome], Some(request_end))
+        } else {
+            let counts = self.count(&destination, request_start, &outcomes);
+            (blame(&mut self.suspects, request_start, counts, &sent, outcomes), None)
+        };
         spans.into_iter().zip(&outcomes).for_each(|(span, outcome)| span.end(outcome));
-        let wait = self.note(&destination, request_start, &outcomes).await;
+        let wait = self.note(&destination, request_start, &outcomes, decided).await;
         let accepted = metrics::Accepted::of(destination.label());
         if outcomes.iter().any(Outcome::is_published) {
             accepted.request();
@@ -261,7 +285,7 @@ impl<P: Publisher> PublishStage<P> {
             let since_claim = self.since_claim(&lane, Instant::now());
             let published = tried.iter().filter(|tried| tried.is_published());
             accepted.messages(published.map(|tried| tried.message.age.saturating_add(since_claim)));
-            match self.verdicts.conclude(tried, lane, Some(&queue), wait).await {
+            match self.verdicts.conclude(tried, lane, Some(&queue), Retry { wait, is_handler }).await {
                 Ended::Advances(lane) => {
                     if lane.runs_low() {
                         self.wakeup.wake(Reason::LaneEnded);
@@ -279,6 +303,24 @@ impl<P: Publisher> PublishStage<P> {
         }
     }
 
+    /// Attributes a handler's outcome to the message or the handler.
+    fn compare(
+        &self,
+        destination: &Destination,
+        request_start: RequestStart,
+        message: &Message,
+        outcome: Outcome,
+    ) -> (Outcome, RequestEnd) {
+        let outcome = match outcome {
+            // it may have aged in an outage, so age alone must not kill it
+            Outcome::Defer { reason, .. } if message.age >= self.config.patience.max_defer_age => {
+                Outcome::Backoff { error: format!("deferred past the maximum age: {reason}") }
+            }
+            outcome => outcome,
+        };
+        self.breakers.judge(destination, self.publisher.as_ref(), request_start, message, outcome)
+    }
+
     /// Counts a request that was answered, or not. The counts of its destination.
     fn count(&self, destination: &Destination, request_start: RequestStart, outcomes: &[Outcome]) -> Counts {
         let publisher = self.publisher.as_ref();
@@ -292,8 +334,15 @@ impl<P: Publisher> PublishStage<P> {
     }
 
     /// Reports to the breaker what came back. Returns how long a message waits that the destination did not take.
-    async fn note(&mut self, destination: &Destination, request_start: RequestStart, outcomes: &[Outcome]) -> Duration {
+    async fn note(
+        &mut self,
+        destination: &Destination,
+        request_start: RequestStart,
+        outcomes: &[Outcome],
+        decided: Option<RequestEnd>,
+    ) -> Duration {
         let (request_end, error) = request_end(outcomes);
+        let request_end = decided.unwrap_or(request_end);
         let publisher = self.publisher.as_ref();
         let turn = self.breakers.request_ends(destination, publisher, request_start, request_end, error);
         match turn {
@@ -318,9 +367,7 @@ impl<P: Publisher> PublishStage<P> {
 #[cfg(test)]
 mod tests {
     use super::super::capacity::tests::held;
-    use super::super::destinations::breaker::RequestEnd;
     use super::*;
-    use crate::message::Message;
     use crate::publisher::Limits;
 
     /// Reports how many messages each request has, and never answers.

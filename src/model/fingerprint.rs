@@ -5,11 +5,10 @@
 
 use sha2::{Digest as _, Sha256};
 
+use crate::model::outcome::RESPONSE;
+
 /// Stands for what was removed.
 const REMOVED: &str = "*";
-
-/// Separates an HTTP status from the start of the response body.
-pub(crate) const RESPONSE: &str = "; response: ";
 
 /// How much of a normalized response counts. Where its stored text ends depends on the ids in it.
 const RESPONSE_CHARS: usize = 200;

@@ -13,6 +13,13 @@ pub const MAX_ERROR_CHARS: usize = 500;
 #[doc(hidden)]
 pub const MAX_OUTAGE_WAIT: Duration = Duration::from_secs(30);
 
+/// Starts the `last_error` of a message that failed at a handler and will be retried. `status` lists
+/// such messages, and `skip` accepts them.
+pub(crate) const HANDLER_FAILED: &str = "handler failed: ";
+
+/// In an error, what follows this came from a handler and may quote the payload.
+pub(crate) const RESPONSE: &str = "; response: ";
+
 /// The kind of a destination failure. Also used as a metric label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Trouble {
@@ -243,6 +250,29 @@ impl Patience {
             Outcome::Unclassified { .. } | Outcome::Untried => None,
         }
     }
+
+    /// The verdict on a message that went to a handler, once its failure has been attributed.
+    pub(crate) fn handler_verdict(&self, message: &Message, outcome: Outcome, wait: Duration) -> Option<Verdict> {
+        let mut verdict = match outcome {
+            Outcome::Unavailable { trouble, error } => {
+                // grows with the time that it has been failing, which survives restarts
+                let growing = message.first_tried.unwrap_or_default().max(self.backoff.base).min(self.backoff.cap);
+                let wait = if trouble == Trouble::Network { wait } else { growing }.min(MAX_OUTAGE_WAIT);
+                Verdict::Defer { delay: wait / 2 + jitter(wait / 2), error }
+            }
+            // one counted failure may be the start of a second outage
+            outcome => Self { max_attempts: self.max_attempts.max(2), ..*self }.verdict(message, outcome, wait)?,
+        };
+        if let Verdict::Backoff { error, .. } | Verdict::Defer { error, .. } = &mut verdict {
+            *error = clean(&format!("{HANDLER_FAILED}{error}"));
+        }
+        Some(verdict)
+    }
+}
+
+/// The part of an error that may appear in logs, spans and outage records.
+pub(crate) fn without_response(error: &str) -> &str {
+    error.split_once(RESPONSE).map_or(error, |(cause, _)| cause)
 }
 
 /// A text that any row can hold: no NUL (PostgreSQL refuses it), at most [`MAX_ERROR_CHARS`] characters. A
@@ -338,6 +368,17 @@ mod tests {
     fn an_unclassified_failure_and_a_message_that_was_not_tried_have_no_verdict() {
         assert_eq!(verdict(1, Outcome::Unclassified { error: "?".into() }), None);
         assert_eq!(verdict(1, Outcome::Untried), None);
+    }
+
+    #[test]
+    fn the_delay_after_an_unattributed_failure_grows_to_a_bound() {
+        for (failing_for, most) in [(0, 1), (8, 8), (86_400, 30)] {
+            let message = Message { first_tried: Some(Duration::from_secs(failing_for)), ..message(1, Duration::ZERO) };
+            let outcome = Outcome::Unavailable { trouble: Trouble::Internal, error: String::new() };
+            let verdict = Patience::default().handler_verdict(&message, outcome, Duration::ZERO);
+            let most = Duration::from_secs(most);
+            assert!(matches!(verdict, Some(Verdict::Defer { delay, .. }) if (most / 2..=most).contains(&delay)));
+        }
     }
 
     #[test]

@@ -100,7 +100,8 @@ impl<'a> Action<'a> {
         Ok(self.repair_if_needed(store, &death, true).await?.unwrap_or_default())
     }
 
-    /// Resolves one dead message. A skip also accepts a pending one that is held or has no route.
+    /// Resolves one dead message. A skip also accepts a pending one that is held, has no route, or
+    /// has failed at a handler.
     ///
     /// # Errors
     /// The message is unknown, has another status, would be invalid or out of order, or was

@@ -6,6 +6,7 @@ mod claimed;
 pub(super) mod destination;
 pub(super) mod extend;
 pub(super) mod finalize;
+pub(super) mod handlers;
 pub(super) mod listen;
 pub(super) mod position;
 pub(super) mod route_lease;

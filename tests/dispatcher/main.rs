@@ -2,6 +2,7 @@
 
 mod breaker;
 mod group_batching;
+mod handlers;
 mod lanes;
 mod leases;
 mod outage;

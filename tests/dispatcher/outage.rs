@@ -6,7 +6,7 @@ mod credentials;
 mod database;
 mod destination;
 mod entries;
-mod log;
+pub(crate) mod log;
 mod random;
 mod replay;
 mod stale;

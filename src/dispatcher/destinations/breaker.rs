@@ -126,6 +126,13 @@ impl Breaker {
         }
     }
 
+    /// The candidates for a probe were released unsent.
+    pub(crate) const fn released(&mut self) {
+        if let State::HalfOpen { candidates_until, is_probing: false, .. } = &mut self.state {
+            *candidates_until = None;
+        }
+    }
+
     pub(crate) fn access(&self, now: Instant) -> Access {
         match self.state {
             State::Closed if now < self.pace.not_before() => Access::Later(self.pace.not_before()),

@@ -17,7 +17,12 @@ impl Arrivals {
         let mut filling = HashMap::new();
         for lane in lanes {
             let destination = lane.head().and_then(|head| publisher.destination(head));
-            let entries = destination.as_ref().map_or(1, |destination| publisher.limits(destination).entries);
+            let entries = match &destination {
+                // all together, so that a probe can choose among them
+                Some(destination) if publisher.is_handler(destination) => usize::MAX,
+                Some(destination) => publisher.limits(destination).entries,
+                None => 1,
+            };
             let at = filling.entry(destination).or_insert(usize::MAX);
             if let Some(group) = self.0.get_mut(*at).filter(|group| group.len() < entries) {
                 group.push(lane);

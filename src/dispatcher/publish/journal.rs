@@ -2,13 +2,14 @@
 //! of it; what needs a person, each time; what will be tried again, once in a while.
 
 use crate::message::Message;
-use crate::model::outcome::Verdict;
+use crate::model::outcome::{HANDLER_FAILED, Verdict, without_response};
 use crate::telemetry::repeated::{Repeated, repeated};
 
 #[derive(Debug, Default)]
 pub(super) struct Journal {
     backoff: Repeated,
     unclassified: Repeated,
+    unattributed: Repeated,
 }
 
 impl Journal {
@@ -33,8 +34,17 @@ impl Journal {
                 lease.version = lease_version,
                 attempts,
                 delay_seconds = delay.as_secs_f64(),
-                error,
+                error = without_response(error),
                 "attempt failed; the message is retried after a backoff"
+            ),
+            Verdict::Defer { delay, error } if error.starts_with(HANDLER_FAILED) => repeated!(
+                self.unattributed,
+                warn,
+                message.id = id,
+                aggregate.id = aggregate_id,
+                delay_seconds = delay.as_secs_f64(),
+                error = without_response(error),
+                "the handler failed; the message is retried without spending an attempt"
             ),
             // the breaker reports an outage, once for all of its messages
             Verdict::Defer { delay, error } => tracing::debug!(
@@ -43,7 +53,7 @@ impl Journal {
                 lease.version = lease_version,
                 outcome,
                 delay_seconds = delay.as_secs_f64(),
-                error,
+                error = without_response(error),
                 "not published; this does not count as an attempt"
             ),
             Verdict::Dead { error } => tracing::error!(
@@ -51,7 +61,7 @@ impl Journal {
                 aggregate.id = aggregate_id,
                 lease.version = lease_version,
                 attempts,
-                error,
+                error = without_response(error),
                 "message is dead; its aggregate is gated until an operator resolves it"
             ),
         }
@@ -66,7 +76,7 @@ impl Journal {
             aggregate.id = message.aggregate_id,
             lease.version = message.lease_version,
             attempts = message.attempts,
-            error,
+            error = without_response(error),
             "unclassified failure; the message waits for its lease to expire"
         );
     }

@@ -26,6 +26,14 @@ pub(super) enum Ended {
     Over,
 }
 
+/// How a message is retried that the destination did not take.
+#[derive(Clone, Copy)]
+pub(super) struct Retry {
+    /// The maximum delay.
+    pub(super) wait: Duration,
+    pub(super) is_handler: bool,
+}
+
 /// Where the throttled end of a lane's share begins: nothing behind it was accepted.
 fn throttled_end(tried: &[Tried]) -> usize {
     let first = tried.iter().position(|tried| !tried.is_published()).unwrap_or(tried.len());
@@ -57,11 +65,12 @@ impl Verdicts {
         mut tried: Vec<Tried>,
         mut lane: Lane,
         queue: Option<&Arc<str>>,
-        wait: Duration,
+        retry: Retry,
     ) -> Ended {
         let answers: Vec<_> = tried.iter().map(|tried| (&tried.message, &tried.outcome)).collect();
         self.summary.order_gaps += gap::report(&answers);
-        let throttled = tried.len() - throttled_end(&tried);
+        // a handler may throttle one aggregate only, which must not stay first in line
+        let throttled = if retry.is_handler { 0 } else { tried.len() - throttled_end(&tried) };
         if throttled > 0 {
             // asked to wait, it waits here: handing it back and claiming it again would cost two writes
             lane.put_back(tried.split_off(tried.len() - throttled).into_iter().map(Tried::into_held).collect());
@@ -74,7 +83,7 @@ impl Verdicts {
                 Tried { message, permit, outcome: Outcome::Untried } if !unbroken => {
                     self.release(Held { message, permit }).await;
                 }
-                tried => self.judge(tried, queue, wait, !continues).await,
+                tried => self.judge(tried, queue, retry, !continues).await,
             }
             unbroken &= published;
         }
@@ -89,7 +98,7 @@ impl Verdicts {
     }
 
     /// Sends one message's verdict on.
-    async fn judge(&mut self, tried: Tried, queue: Option<&Arc<str>>, wait: Duration, ends_lane: bool) {
+    async fn judge(&mut self, tried: Tried, queue: Option<&Arc<str>>, retry: Retry, ends_lane: bool) {
         let Tried { message, permit, outcome } = tried;
         let outcome = match outcome {
             // handed back it would be claimed and come back like this again at once, for ever
@@ -103,7 +112,11 @@ impl Verdicts {
         if let Outcome::Unclassified { error } = &outcome {
             self.journal.report_unclassified(&message, error);
         }
-        let verdict = self.patience.verdict(&message, outcome, wait);
+        let verdict = if retry.is_handler {
+            self.patience.handler_verdict(&message, outcome, retry.wait)
+        } else {
+            self.patience.verdict(&message, outcome, retry.wait)
+        };
         let is_spent = !matches!(verdict, Some(Verdict::Defer { .. }));
         self.counted.message(class, is_spent.then_some(message.attempts));
         match verdict {

@@ -8,7 +8,7 @@ use rand::RngExt as _;
 use tokio_util::sync::CancellationToken;
 
 use crate::dispatcher::claim::lost::LostClaims;
-use crate::store::Store;
+use crate::store::{Store, TypeSet};
 use crate::telemetry::health::Pulse;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
@@ -20,10 +20,17 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const REAP_LIMIT: u32 = 100;
 
 /// Reaps until asked to stop. Several dispatchers share the work: rows another one holds are skipped.
-pub(crate) async fn run(store: Store, max_attempts: u32, lost: Arc<LostClaims>, pulse: Pulse, stop: CancellationToken) {
+pub(crate) async fn run(
+    store: Store,
+    max_attempts: u32,
+    handlers: TypeSet,
+    lost: Arc<LostClaims>,
+    pulse: Pulse,
+    stop: CancellationToken,
+) {
     let failed = Repeated::default();
     loop {
-        match pulse.during(store.reap(max_attempts, REAP_LIMIT)).await {
+        match pulse.during(store.reap_except(&handlers, max_attempts, REAP_LIMIT)).await {
             Ok(ids) if ids.is_empty() => {}
             Ok(ids) => {
                 metrics::reaped(ids.len());

@@ -6,8 +6,7 @@ use httpdate::parse_http_date;
 use reqwest::Response;
 use tokio::time::{Instant, timeout_at};
 
-use crate::model::fingerprint::RESPONSE;
-use crate::model::outcome::{Outcome, Trouble};
+use crate::model::outcome::{Outcome, RESPONSE, Trouble};
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use self::scan::Scan;
 use crate::message::{Message, MessageId};
-use crate::store::{Position, Session, Store, StoreError};
+use crate::store::{Position, Session, Store, StoreError, TypeSet};
 
 mod scan;
 
@@ -160,21 +160,26 @@ impl Session {
     /// # Errors
     /// A statement failed. Rows may be claimed all the same, if only the reply was lost; their lease runs out.
     pub async fn claim(&mut self, request: &ClaimRequest) -> Result<Claim, StoreError> {
-        Ok(self.claim_lanes(request).await?.0)
+        Ok(self.claim_lanes(request, &TypeSet::default(), &TypeSet::default()).await?.0)
     }
 
     /// Also returns the heads that have a due message behind them, whose lanes may be extended.
+    ///
+    /// The types `handlers` go to handlers. Of those in `untried_first`, untried messages go first.
     pub(crate) async fn claim_lanes(
         &mut self,
         request: &ClaimRequest,
+        handlers: &TypeSet,
+        untried_first: &TypeSet,
     ) -> Result<(Claim, HashSet<MessageId>), StoreError> {
         let mut connection = self.connection("claim").await?;
         let mut scan = Scan::new(self, &mut connection, request);
-        let window = scan.all().await?;
+        let window = scan.all(handlers, untried_first).await?;
         let (mut messages, continued) = (scan.messages, scan.continued);
         // each statement answers in this order, but there may have been several
         messages.sort_by(|one, other| (&one.aggregate_id, one.id).cmp(&(&other.aggregate_id, other.id)));
         self.keep(connection);
+        self.add_revisions(&mut messages, handlers).await?;
         Ok((Claim { messages, window }, continued))
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use crate::message::{MessageId, Status};
+use crate::model::outcome::HANDLER_FAILED;
 use crate::sendable::{InvalidMessage, check_headers, check_payload};
 use crate::store::{Row, Store, StoreError, failed};
 
@@ -191,7 +192,8 @@ impl Store {
     }
 
     /// Declares a dead row done without sending it, and keeps the reason. `by` names an operator; neither is empty. The same for a
-    /// pending row that cannot go by itself: its aggregate or its type is held, or its type has no route.
+    /// pending row that cannot go by itself: its aggregate or its type is held, its type has no route, or it
+    /// is a head that has failed at a handler.
     ///
     /// # Errors
     /// The row is unknown, or neither dead nor such a pending one; somebody else answered first, or the statement failed.
@@ -331,9 +333,12 @@ impl Store {
         Ok(self.answerable(id, answer).await?.0)
     }
 
-    /// Whether this pending row stays where it is until an operator does something.
+    /// Whether this pending row may stay where it is until an operator does something.
     async fn is_stuck(&self, row: &Row) -> Result<bool, StoreError> {
-        Ok(row.held.is_some() || self.is_unrouted(&row.aggregate_type).await?)
+        let has_failed = row.last_error.as_ref().is_some_and(|error| error.starts_with(HANDLER_FAILED));
+        Ok(has_failed && row.waits_behind.is_none()
+            || row.held.is_some()
+            || self.is_unrouted(&row.aggregate_type).await?)
     }
 
     async fn answerable(&self, id: MessageId, answer: Answer<'_>) -> Result<(Death, Status), AnswerError> {

@@ -13,7 +13,7 @@ use opentelemetry::{Context, KeyValue};
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 
 use crate::message::Message;
-use crate::model::outcome::Outcome;
+use crate::model::outcome::{Outcome, without_response};
 
 /// One try of one message, over when this is dropped.
 pub(crate) struct Span(BoxedSpan);
@@ -61,7 +61,7 @@ impl Span {
 
     fn fail(&mut self, kind: &'static str, error: &str) {
         self.0.set_attribute(KeyValue::new("error.type", kind));
-        self.0.set_status(Status::error(error.to_owned()));
+        self.0.set_status(Status::error(without_response(error).to_owned()));
     }
 }
 

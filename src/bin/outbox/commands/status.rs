@@ -1,7 +1,7 @@
 //! `outbox status`
 
 use ordered_outbox::Check;
-use ordered_outbox::store::{HoldKind, InTrouble, RouteConflict, Stats, WaitsForRoute};
+use ordered_outbox::store::{Failing, HoldKind, InTrouble, RouteConflict, Stats, WaitsForRoute};
 use serde::Serialize;
 
 use crate::options::database::DatabaseArgs;
@@ -13,6 +13,9 @@ struct Document {
     stats: Stats,
     /// Where nothing goes, or of what.
     troubles: Vec<InTrouble>,
+    /// The ten oldest that fail at a handler.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    failing_messages: Vec<Failing>,
     /// Who waits for a route that is missing.
     waiting_for_route: Vec<WaitsForRoute>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -36,6 +39,7 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
     let broken_adoptions = store.broken_adoptions().await?;
     let document = Document {
         troubles,
+        failing_messages: store.failing().await?,
         waiting_for_route,
         route_conflicts,
         late_messages,
@@ -46,7 +50,7 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
 }
 
 fn text(
-    Document { stats, troubles, waiting_for_route, route_conflicts, late_messages, broken_adoptions }: &Document,
+    Document { stats, troubles, failing_messages, waiting_for_route, route_conflicts, late_messages, broken_adoptions }: &Document,
 ) -> String {
     let depth = stats.depth.iter().map(|depth| [depth.status.clone(), depth.count.to_string()]);
     let waiting = [
@@ -64,6 +68,9 @@ fn text(
     }
     if !troubles.is_empty() {
         parts.push(failures(troubles));
+    }
+    if !failing_messages.is_empty() {
+        parts.push(failing(failing_messages));
     }
     parts.extend(waiting_for_route.iter().map(without_route));
     parts.extend(route_conflicts.iter().map(|RouteConflict { dispatcher, reason, .. }| {
@@ -85,6 +92,14 @@ fn failures(troubles: &[InTrouble]) -> String {
         ]
     });
     output::wrapped(["failing", "for", "reported by", "cause", "error"], rows)
+}
+
+fn failing(messages: &[Failing]) -> String {
+    let rows = messages.iter().map(|message| {
+        [message.id.to_string(), exact_name(&message.aggregate_id), age(message.age_seconds), one_line(&message.error)]
+    });
+    let table = output::wrapped(["oldest failing messages", "aggregate", "for", "error"], rows);
+    format!("{table}\nThese are being retried. See `outbox show ID`, or discard one with `outbox skip ID`.")
 }
 
 fn without_route(of: &WaitsForRoute) -> String {

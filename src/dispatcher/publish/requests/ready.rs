@@ -40,6 +40,11 @@ impl Queue {
             && limits.fit(sizes.cycle().take(self.lanes.len() + 1)) > self.lanes.len()
     }
 
+    fn newest_untried(&self) -> Option<usize> {
+        let heads = self.lanes.iter().enumerate().filter_map(|(at, lane)| Some((at, lane.head()?)));
+        heads.filter(|(_, head)| head.first_tried.is_none()).max_by_key(|(_, head)| head.id).map(|(at, _)| at)
+    }
+
     fn lingers(&mut self, publisher: &impl Publisher, group_batching: usize, now: Instant) -> bool {
         self.lingers_until = self.linger.until(now).filter(|_| {
             self.is_partial(publisher, group_batching) && self.lanes.iter().all(|lane| lane.len() >= LONG_LANE)
@@ -71,7 +76,7 @@ impl Ready {
     ///
     /// Heads go first. Only what they leave free holds more of the same lanes, up to `group_batching` of each. A suspect
     /// goes by itself. A probe is one message of any lane: drawn, so that a message that fails by itself cannot keep its
-    /// destination down.
+    /// destination down. A handler's probe prefers an untried message.
     pub(crate) fn take(
         &mut self,
         publisher: &impl Publisher,
@@ -96,15 +101,17 @@ impl Ready {
         let queue = &mut self.queues[at];
         queue.in_flight += 1;
         let destination = queue.destination.clone();
+        let is_handler = publisher.is_handler(&destination);
         if access == Access::Probe {
-            let drawn = rand::rng().random_range(0..queue.lanes.len());
+            let drawn = queue.newest_untried().filter(|_| is_handler);
+            let drawn = drawn.unwrap_or_else(|| rand::rng().random_range(0..queue.lanes.len()));
             let shares = queue.lanes.remove(drawn).map(Share::of_head).into_iter().collect();
             return Some(Batch { destination, shares, taken_at });
         }
         let limits = publisher.limits(&destination);
         let is_suspect =
             |lane: &Lane| !suspects.is_empty() && lane.head().is_some_and(|head| suspects.contains(head.id));
-        if is_suspect(&queue.lanes[0]) {
+        if is_handler || is_suspect(&queue.lanes[0]) {
             let shares = queue.lanes.pop_front().map(Share::of_head).into_iter().collect();
             return Some(Batch { destination, shares, taken_at });
         }
@@ -127,6 +134,11 @@ impl Ready {
                 Access::Up(_) | Access::Probe | Access::Shut => queue.lingers_until,
             })
             .min()
+    }
+
+    /// Every destination that has had a lane.
+    pub(crate) fn destinations(&self) -> impl Iterator<Item = &Destination> {
+        self.queues.iter().map(|queue| &queue.destination)
     }
 
     /// Takes out every lane of a destination.

@@ -9,9 +9,10 @@ use sqlx::pool::PoolConnection;
 
 use super::{ClaimRequest, Position, Window};
 use crate::message::{Message, MessageId};
+use crate::model::outcome::HANDLER_FAILED;
 use crate::store::dispatch::bounds::Bounds;
 use crate::store::dispatch::claimed::message;
-use crate::store::{Session, StoreError, failed};
+use crate::store::{Session, StoreError, TypeSet, failed};
 
 /// A claim under way.
 pub(super) struct Scan<'c> {
@@ -66,12 +67,18 @@ impl<'c> Scan<'c> {
     }
 
     /// Leases that ran out, then the backlog, then the tail, as far as there is room.
-    pub(super) async fn all(&mut self) -> Result<Window, StoreError> {
+    pub(super) async fn all(&mut self, handlers: &TypeSet, untried_first: &TypeSet) -> Result<Window, StoreError> {
         let look = &self.request.look;
         let mut window = Window::before(look, self.bounds.fronts.position());
         if look.takes_over {
+            if !handlers.is_empty() {
+                self.release_expired(handlers).await?;
+            }
             self.take_over().await?;
             window.expired = self.messages.len() as u32;
+        }
+        if !untried_first.is_empty() && self.room() > 0 {
+            self.claim_untried(untried_first).await?;
         }
         let tail = look.tail.or(look.from);
         if (look.from.is_none() || look.from < tail) && self.room() > 0 {
@@ -120,6 +127,38 @@ impl<'c> Scan<'c> {
             self.room(),
             self.bytes(),
             self.bounds.fronts.leased
+        )
+        .fetch_all(self.session.executor(self.connection))
+        .await
+        .map_err(failed("claim"))?;
+        self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
+        Ok(())
+    }
+
+    async fn release_expired(&mut self, handlers: &TypeSet) -> Result<(), StoreError> {
+        let error = format!("{HANDLER_FAILED}the lease expired without a result (dispatcher crash?)");
+        sqlx::query_file!(
+            "src/store/dispatch/sql/release_expired.sql",
+            handlers.names(),
+            self.bounds.fronts.leased,
+            error
+        )
+        .execute(self.session.executor(self.connection))
+        .await
+        .map_err(failed("claim"))?;
+        Ok(())
+    }
+
+    async fn claim_untried(&mut self, types: &TypeSet) -> Result<(), StoreError> {
+        let rows = sqlx::query_file!(
+            "src/store/dispatch/sql/claim_untried.sql",
+            self.request.owner,
+            self.request.lease.as_secs_f64(),
+            self.routes,
+            types.names(),
+            self.room(),
+            self.bytes(),
+            self.bounds.fronts.due
         )
         .fetch_all(self.session.executor(self.connection))
         .await

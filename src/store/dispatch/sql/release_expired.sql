@@ -1,0 +1,25 @@
+-- Called by Store::claim. Releases messages of the types $1 ('' is all) whose lease expired since $2.
+-- Locks them by lease_until FOR UPDATE SKIP LOCKED: waits for nobody.
+-- Zero rows: there is none.
+--
+-- For handlers, the attempt is refunded: a crash allows no comparison with other messages (P7).
+-- The error $3 keeps a message visible that crashes every dispatcher.
+WITH expired AS MATERIALIZED (
+    SELECT o.id
+    FROM outbox AS o
+    WHERE o.status = 'processing'
+      AND o.lease_until >= $2::timestamptz
+      AND o.lease_until < now()
+      AND ARRAY[o.aggregate_type, ''] && $1::text[]
+    ORDER BY o.lease_until, o.id
+    LIMIT 10000
+    FOR UPDATE OF o SKIP LOCKED
+)
+UPDATE outbox AS o
+SET status = 'pending',
+    available_at = greatest(o.available_at, now()),
+    attempts = greatest(o.attempts - 1, 0),
+    last_error = $3::text,
+    lease_owner = NULL,
+    lease_until = NULL
+WHERE o.id = ANY (ARRAY(SELECT e.id FROM expired AS e))

@@ -1,0 +1,144 @@
+//! Messages that fail while their handler works.
+
+use ordered_outbox::store::HoldKind;
+use test_support::{Postgres, eventually, seed};
+
+use super::{HANG, MS, Scene};
+
+async fn light_traffic_until_dead(scene: &Scene, count: i64) {
+    eventually("gates", || async {
+        scene.one_succeeds().await;
+        scene.count("status = 'dead'").await == count
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn each_success_costs_a_poison_message_one_attempt() {
+    for status in [500, HANG, 403, 404] {
+        let scene = Scene::new(3).await;
+        scene.add(1, status).await;
+        let running = scene.start();
+        for _ in 0..3 {
+            scene.more_requests(3).await;
+            scene.one_succeeds().await;
+        }
+        scene.until(1, "status = 'dead' AND attempts = 3").await;
+        assert_eq!(running.stop().await.outages, 0, "{status}");
+    }
+}
+
+#[tokio::test]
+async fn several_dispatchers_gate_a_poison_message() {
+    let scene = Scene::new(4).await;
+    scene.add(1, 500).await;
+    let dispatchers = [scene.start(), scene.start(), scene.start()];
+    light_traffic_until_dead(&scene, 1).await;
+    for running in dispatchers {
+        assert_eq!(running.stop().await.outages, 0);
+    }
+}
+
+#[tokio::test]
+async fn attempts_survive_a_restart() {
+    let scene = Scene::new(2).await;
+    scene.add(1, 500).await;
+    for expected in ["status = 'pending' AND attempts = 1", "status = 'dead'"] {
+        let running = scene.start();
+        scene.more_requests(2).await;
+        scene.one_succeeds().await;
+        scene.until(1, expected).await;
+        running.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_new_message_passes_5000_failing_ones() {
+    for status in [500, HANG, 503] {
+        let scene = Scene::new(12).await;
+        scene.add(5_000, status).await;
+        let running = scene.start();
+        scene.outage_is_reported().await;
+        for _ in 0..3 {
+            scene.add(50, 200).await;
+            let before = scene.requests();
+            scene.healthy_are_done().await;
+            let requests = scene.requests() - before;
+            assert!(requests < 1_500, "{status}: {requests} requests");
+        }
+        running.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn healthy_messages_scattered_among_5000_failing_ones_are_delivered() {
+    let mut scene = Scene::new(12).await;
+    scene.config = ordered_outbox::DispatcherConfig::default();
+    for _ in 0..10 {
+        scene.add(10, 200).await;
+        scene.add(500, 500).await;
+    }
+    let running = scene.start();
+    scene.healthy_are_done().await;
+    assert_eq!(running.stop().await.outages, 0);
+}
+
+#[tokio::test]
+async fn a_probe_prefers_an_untried_message() {
+    let mut scene = Scene::new(2).await;
+    scene.config.breaker.cap = 200 * MS;
+    scene.add(50, 500).await;
+    let running = scene.start();
+    scene.outage_is_reported().await;
+    scene.add(1, 200).await;
+    let before = scene.requests();
+    scene.healthy_are_done().await;
+    let place = scene.script.state.lock().unwrap().requests.iter().position(|(_, message)| message.id == 51);
+    assert!(place.unwrap() <= before + 2);
+    light_traffic_until_dead(&scene, 50).await;
+    running.stop().await;
+}
+
+// P2
+#[tokio::test]
+async fn preferring_untried_messages_respects_order_and_holds() {
+    for (postgres, _) in Postgres::all() {
+        let scene = Scene::on(postgres, 12).await;
+        seed(&scene.store, &[("a", "500"), ("b", "500"), ("c", "500"), ("gated", "422")]).await;
+        scene.store.hold(HoldKind::Aggregate, "held", "ann", "test").await.unwrap();
+        let running = scene.start();
+        scene.outage_is_reported().await;
+        seed(&scene.store, &[("a", "200"), ("gated", "200"), ("held", "200")]).await;
+        scene.more_requests(10).await;
+        assert_eq!(running.stop().await.published, 0);
+    }
+}
+
+#[tokio::test]
+async fn a_message_that_always_looks_like_an_outage_stops_no_other() {
+    for status in [503, 429] {
+        let scene = Scene::new(1).await;
+        scene.add(1, status).await;
+        let running = scene.start();
+        for _ in 0..3 {
+            scene.more_requests(2).await;
+            scene.one_succeeds().await;
+        }
+        assert!(running.stop().await.outages <= 1);
+        assert_eq!(scene.store.failing().await.unwrap()[0].error, format!("HTTP {status}"));
+    }
+}
+
+#[tokio::test]
+async fn a_lone_failing_message_can_be_found_and_skipped() {
+    let scene = Scene::new(1).await;
+    seed(&scene.store, &[("a", "500"), ("a", "200")]).await;
+    let running = scene.start();
+    scene.more_requests(10).await;
+    let id = scene.store.failing().await.unwrap()[0].id;
+    assert!(scene.store.skip(2, "ann", "it has not failed").await.is_err());
+    eventually("skipped between two tries", || async { scene.store.skip(id, "ann", "obsolete").await.is_ok() }).await;
+    scene.healthy_are_done().await;
+    assert_eq!(running.stop().await.dead, 0);
+    assert_eq!(scene.count("id::text IN (SELECT name FROM outbox_audit WHERE action = 'skip')").await, 1);
+}

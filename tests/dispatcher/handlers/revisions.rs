@@ -1,0 +1,45 @@
+//! The idempotency key changes only when an operator retries or replaces a message.
+
+use test_support::execute;
+
+use super::Scene;
+
+/// The keys that a message was sent with, without repetitions.
+fn keys(scene: &Scene, id: i64) -> Vec<String> {
+    let state = scene.script.state.lock().unwrap();
+    let sent = state.requests.iter().filter(|(_, message)| message.id == id);
+    let mut keys: Vec<_> = sent.map(|(_, message)| message.idempotency_key("shop")).collect();
+    keys.dedup();
+    keys
+}
+
+#[tokio::test]
+async fn only_a_handler_sees_revisions() {
+    let mut scene = Scene::new(1).await;
+    scene.script.has_queue = true;
+    scene.add(1, 422).await;
+    scene.add_to("queue", 1, 422).await;
+    let running = scene.start();
+    scene.until(2, "status = 'dead'").await;
+    for id in [1, 2] {
+        scene.store.retry(id, "ann", None).await.unwrap();
+    }
+    scene.until(2, "status = 'dead'").await;
+    scene.set_outage(Some(500));
+    scene.store.replace(1, "[]", "ann", "corrected").await.unwrap();
+    scene.more_requests(3).await;
+    running.stop().await;
+    assert_eq!(keys(&scene, 1), ["shop-1", "shop-1-r1", "shop-1-r2"]);
+    assert_eq!(keys(&scene, 2), ["shop-2"]);
+}
+
+#[tokio::test]
+async fn a_stored_revision_is_ignored() {
+    let scene = Scene::new(1).await;
+    test_support::seed(&scene.store, &[("extended", "200"); 120]).await;
+    execute(&scene.store, r#"UPDATE outbox SET headers = '{"outbox:revision": "7"}'"#).await;
+    let running = scene.start();
+    scene.healthy_are_done().await;
+    running.stop().await;
+    assert!((1..=120).all(|id| keys(&scene, id) == [format!("shop-{id}")]));
+}
