@@ -194,6 +194,17 @@ groups:
             same routes.
           runbook_url: docs/operations/runbook.md#outboxrouteconflict
 
+      # The 1-minute window bridges restarts. An empty inbox raises no other alert.
+      - alert: OutboxReceiverPaused
+        expr: max(max_over_time(outbox_receiver_paused{job="outbox"}[1m])) > 0
+        for: 3m
+        labels:
+          severity: page
+        annotations:
+          summary: A receiver cannot move messages from its queue into the inbox.
+          description: Receiving, storing or deleting keeps failing. Its log names the cause.
+          runbook_url: docs/operations/runbook.md#outboxreceiverpaused
+
       # Half open (1) is not recovery, hence `> 0`. An idle breaker also stays at 1, so require
       # recent failures (a probe fails at least every 40 s) and no accepted message. The 1-minute
       # window bridges restarts. Outages under 2 minutes need no action.

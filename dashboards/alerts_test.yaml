@@ -1090,3 +1090,19 @@ tests:
               description: A trigger, column or table has changed. Run `outbox status`.
               runbook_url: docs/operations/runbook.md#outboxadoptionbroken
       - {eval_time: 5m, alertname: OutboxAdoptionBroken}
+
+  - name: a paused receiver pages, unless the pause is brief
+    interval: 15s
+    input_series:
+      - {series: 'outbox_receiver_paused{job="outbox", instance="a"}', values: '1x3 0x15 1x19 0x12'}
+    alert_rule_test:
+      - {eval_time: 3m30s, alertname: OutboxReceiverPaused}
+      - eval_time: 9m
+        alertname: OutboxReceiverPaused
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations:
+              summary: A receiver cannot move messages from its queue into the inbox.
+              description: Receiving, storing or deleting keeps failing. Its log names the cause.
+              runbook_url: docs/operations/runbook.md#outboxreceiverpaused
+      - {eval_time: 12m, alertname: OutboxReceiverPaused}

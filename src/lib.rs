@@ -72,6 +72,7 @@
 //! | SNS topics | [`SnsPublisher`](publisher::SnsPublisher) |
 //! | Queues and topics together | [`RoutedPublisher`](publisher::RoutedPublisher) |
 //! | HTTP handlers | [`WebhookPublisher`](publisher::WebhookPublisher) |
+//! | Filling an inbox from a queue | [`Receiver`] |
 //! | Another broker | [`Publisher`] |
 //! | Metrics and health probes | [`Monitor`] |
 //! | Retry, replace, skip and hold | [`operator`] |
@@ -140,6 +141,8 @@ mod model;
 pub mod operator;
 #[cfg(feature = "dispatcher")]
 pub mod publisher;
+#[cfg(feature = "sqs")]
+mod receiver;
 #[cfg(feature = "dispatcher")]
 pub mod store;
 #[cfg(feature = "dispatcher")]
@@ -161,6 +164,11 @@ pub use {
     publisher::Publisher,
     store::{Store, StoreError},
     telemetry::health::Health,
+};
+#[cfg(feature = "sqs")]
+pub use {
+    receiver::{Receiver, ReceiverError},
+    store::Received,
 };
 #[cfg(feature = "monitoring")]
 pub use {

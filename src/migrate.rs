@@ -15,6 +15,7 @@ pub mod adopt;
 mod consumer;
 mod guard;
 mod history;
+pub(crate) mod inbox;
 mod index;
 mod roles;
 mod script;

@@ -20,12 +20,15 @@ use crate::migrate::{self, MigrateError, Migrated, RolePrefix, RolesError, Schem
 mod connection;
 mod dispatch;
 mod error;
+mod inbox;
 mod inspection;
 mod maintenance;
 mod operator;
 
 pub use connection::login::{Account, Login, Said};
 pub use error::StoreError;
+#[cfg(feature = "sqs")]
+pub use inbox::receive::Received;
 pub use inspection::gates::{Gate, GateFilter, GateGroup, GateOrder};
 pub use inspection::show::{Head, HeldBy};
 pub use operator::answer::{Answer, AnswerError, Death, NewContents, Overtaken, Replaced};
@@ -46,6 +49,7 @@ pub use {
     dispatch::listen::{Listener, News},
     dispatch::position::Position,
     dispatch::route_lease::RouteConflict,
+    inbox::Receipt,
     inspection::history::{History, HistoryPart, PassedOver},
     inspection::inversion::Inversions,
     inspection::left::Left,

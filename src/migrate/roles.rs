@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
 
+use super::inbox;
 use crate::database_error::describe;
 
 /// Where its role names begin with `outbox`, another prefix is put in.
@@ -11,6 +12,10 @@ const GRANTS: &str = include_str!("roles.sql");
 
 /// What the names end in.
 const ROLES: [&str; 5] = ["producer", "dispatcher", "operator", "reader", "housekeeper"];
+
+/// What an inbox has in addition.
+const INBOX_GRANTS: &str = include_str!("inbox/roles.sql");
+const INBOX_ROLES: [&str; 2] = ["receiver", "handler"];
 
 /// SQLSTATE of what a role has no right to.
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
@@ -87,7 +92,8 @@ fn failed(step: &'static str) -> impl Fn(sqlx::Error) -> RolesError {
 /// The current role may not create roles or does not own the tables, or a statement failed.
 /// Privileges change atomically.
 pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
-    let names = names(prefix);
+    let is_inbox = inbox::is_marked(pool).await.map_err(failed("search for the roles"))?;
+    let names = names(prefix, is_inbox);
     let found = sqlx::query_file!("src/migrate/sql/roles.sql", &names)
         .fetch_one(pool)
         .await
@@ -109,18 +115,20 @@ pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<Strin
     }
     let step = failed("grant privileges to the roles");
     let mut tx = pool.begin().await.map_err(&step)?;
-    tx.execute(AssertSqlSafe(with_prefix(prefix))).await.map_err(&step)?;
+    tx.execute(AssertSqlSafe(with_prefix(prefix, is_inbox))).await.map_err(&step)?;
     tx.commit().await.map_err(&step)?;
     Ok(names)
 }
 
-pub(super) fn names(prefix: &RolePrefix) -> Vec<String> {
-    ROLES.map(|role| format!("{}_{role}", prefix.0)).to_vec()
+pub(super) fn names(prefix: &RolePrefix, is_inbox: bool) -> Vec<String> {
+    let roles = ROLES.iter().chain(INBOX_ROLES.iter().filter(|_| is_inbox));
+    roles.map(|role| format!("{}_{role}", prefix.0)).collect()
 }
 
-pub(super) fn with_prefix(prefix: &RolePrefix) -> String {
-    let name = |role: &str| (format!("outbox_{role}"), format!("{}_{role}", prefix.0));
-    ROLES.map(name).iter().fold(GRANTS.to_owned(), |sql, (from, to)| sql.replace(from, to))
+pub(super) fn with_prefix(prefix: &RolePrefix, is_inbox: bool) -> String {
+    let grants = [GRANTS, if is_inbox { INBOX_GRANTS } else { "" }].concat();
+    let renames = names(&RolePrefix::default(), is_inbox).into_iter().zip(names(prefix, is_inbox));
+    renames.fold(grants, |sql, (from, to)| sql.replace(&from, &to))
 }
 
 #[cfg(test)]
@@ -144,7 +152,7 @@ mod tests {
 
     #[test]
     fn only_the_names_of_roles_get_the_prefix() {
-        let sql = with_prefix(&RolePrefix("orders".to_owned()));
+        let sql = with_prefix(&RolePrefix("orders".to_owned()), true);
         assert!(sql.contains("ON outbox_sample TO orders_dispatcher;"), "{sql}");
         assert!(ROLES.iter().all(|role| !sql.contains(&format!("outbox_{role}"))), "{sql}");
     }

@@ -11,10 +11,11 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 24 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 25 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
-                      outbox_sample
+                      outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
+                      outbox_received_expired
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
@@ -29,6 +30,8 @@ REVOKE ALL ON FUNCTION outbox_audit_is_kept, outbox_guard_in_time, outbox_guard_
 REVOKE ALL ON FUNCTION outbox_delete_replaced, outbox_enqueue_or_gate, outbox_erase,
     outbox_move_refusal, outbox_parse, outbox_raise_horizon, outbox_reopen, outbox_repair,
     outbox_repaired FROM PUBLIC;
+REVOKE ALL ON FUNCTION outbox_apply, outbox_keep_identity, outbox_purge_records, outbox_receive,
+    outbox_receive_json, outbox_receive_parse, outbox_receive_verdict FROM PUBLIC;
 
 -- Every insert reads these, whoever writes it. A dump that was restored without rights has lost that.
 GRANT SELECT ON SEQUENCE outbox_horizon, outbox_server, outbox_sleep TO PUBLIC;
@@ -82,6 +85,14 @@ GRANT SELECT (id, aggregate_id, status, done_at), UPDATE (parked), DELETE ON out
 GRANT SELECT (aggregate_id, ctid), UPDATE (aggregate_id), DELETE ON outbox_guard TO outbox_housekeeper;
 GRANT SELECT (message_id, ctid), UPDATE (message_id), DELETE ON outbox_replaced TO outbox_housekeeper;
 GRANT SELECT (purged), UPDATE (purged) ON outbox_sample TO outbox_housekeeper;
+
+-- The records of an inbox. A digest is for those who may read the contents. inbox/roles.sql has more.
+GRANT SELECT ON outbox_applied, outbox_received_expired
+    TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT SELECT (message_id, received_at, outbox_id, source, producer_id, aggregate_id) ON outbox_received
+    TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT SELECT (digest) ON outbox_received TO outbox_dispatcher, outbox_operator;
+GRANT EXECUTE ON FUNCTION outbox_purge_records TO outbox_housekeeper;
 
 -- Where everybody may use the schema this changes nothing, and whoever migrates may not own it.
 DO $$

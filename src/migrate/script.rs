@@ -6,7 +6,7 @@
 use sqlx::migrate::Migration;
 
 use super::roles::{self, RolePrefix};
-use super::{POSTGRES_VERSIONS, guard, history};
+use super::{POSTGRES_VERSIONS, guard, history, inbox};
 
 /// A script that installs into one schema.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +25,16 @@ impl<'a> Script<'a> {
     /// Installs or upgrades an outbox.
     #[must_use]
     pub fn outbox(self, order_guard: bool, roles: Option<&RolePrefix>) -> String {
+        self.install(false, order_guard, roles)
+    }
+
+    /// Installs or upgrades an inbox.
+    #[must_use]
+    pub fn inbox(self, roles: Option<&RolePrefix>) -> String {
+        Self { allows_another: true, ..self }.install(true, false, roles)
+    }
+
+    fn install(self, is_inbox: bool, order_guard: bool, roles: Option<&RolePrefix>) -> String {
         let row = |file: &Migration| {
             format!("({},\n'{}',\n{})", history::entry(file), history::stamp(file), verbatim(file.sql.as_str()))
         };
@@ -32,13 +42,17 @@ impl<'a> Script<'a> {
         let migrations = files.iter().map(row).collect::<Vec<_>>().join(",\n\n");
         let mut steps =
             vec![history::lock_and_restore(), format!(include_str!("script/apply.sql"), migrations = migrations)];
+        if is_inbox {
+            steps.insert(1, inbox::CHECK.to_owned());
+            steps.push(inbox::MARK.to_owned());
+        }
         if order_guard {
             steps.push(execute(guard::TRIGGER));
         }
         if let Some(prefix) = roles {
-            let names: Vec<_> = roles::names(prefix).iter().map(|name| literal(name)).collect();
+            let names: Vec<_> = roles::names(prefix, is_inbox).iter().map(|name| literal(name)).collect();
             steps.push(format!(include_str!("script/create_roles.sql"), roles = names.join(", ")));
-            steps.push(execute(&roles::with_prefix(prefix)));
+            steps.push(execute(&roles::with_prefix(prefix, is_inbox)));
         }
         self.frame("outbox_migrations", &steps.join("\n"))
     }

@@ -1,6 +1,6 @@
 //! A validated resolution, applied to one message.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use super::error::OperatorError;
 use super::json;
@@ -76,6 +76,35 @@ impl<'a> Action<'a> {
         }
         let repair = (repair != Repair::default()).then_some(repair);
         Ok(Self { resolution: Answer::ReplaceContents(contents), repair, ..Self::replace(json, by, reason)? })
+    }
+
+    /// Like [`repair`](Self::repair), for an inbox, where the limits of SQS do not apply.
+    ///
+    /// # Errors
+    /// The payload is not JSON although it should be, or the headers are invalid.
+    pub fn repair_received(
+        contents: NewContents<'a>,
+        repair: Repair<'a>,
+        by: &'a str,
+        reason: &'a str,
+    ) -> Result<Self, OperatorError> {
+        let invalid = |part, reason: &str| Err(OperatorError::InvalidJson { part, reason: reason.to_owned() });
+        if let Some(payload) = contents.payload {
+            if payload.contains('\0') {
+                return invalid("payload", "contains NUL, which PostgreSQL cannot store: remove it");
+            }
+            if !repair.is_text && serde_json::from_str::<serde::de::IgnoredAny>(payload).is_err() {
+                return invalid("payload", "is not JSON: correct it, or pass --text");
+            }
+        }
+        if let Some(headers) = contents.headers {
+            json::check(headers).map_err(|reason| OperatorError::InvalidJson { part: "headers object", reason })?;
+            let headers = serde_json::from_str::<BTreeMap<String, String>>(headers);
+            if !headers.is_ok_and(|headers| headers.keys().all(|name| !name.starts_with("outbox:"))) {
+                return invalid("headers object", "needs string values, and no name that starts with `outbox:`");
+            }
+        }
+        Ok(Self { resolution: Answer::ReplaceContents(contents), repair: Some(repair), by, reason: Some(reason) })
     }
 
     /// What the action does to a message.

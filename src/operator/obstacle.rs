@@ -75,6 +75,10 @@ impl Risk {
     }
 
     pub(super) async fn after_replace(store: &Store, id: MessageId) -> Result<Option<Self>, StoreError> {
+        // `outbox_apply` raises an error instead of dropping a replacement.
+        if store.is_inbox().await? {
+            return Ok(None);
+        }
         Ok(rejections(store, id).await?.contains(&false).then_some(Self::Deduplicated))
     }
 }

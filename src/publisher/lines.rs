@@ -106,7 +106,11 @@ fn append(file: &mut File, lines: &[u8]) -> io::Result<()> {
 
 /// The message as a line; or why SQS could never accept it.
 fn line(message: &Message) -> Result<Vec<u8>, Outcome> {
-    let headers = preflight::check(message, MAX_BYTES, "queue").map_err(|unsendable| unsendable.outcome())?;
+    let headers = match message.headers() {
+        // The rules of SQS do not apply to an inbox.
+        Ok(headers) if headers.iter().any(|(name, _)| name == "outbox:source") => headers,
+        _ => preflight::check(message, MAX_BYTES, "queue").map_err(|unsendable| unsendable.outcome())?,
+    };
     let body = message.payload.as_str();
     // Many JSON parsers reject an unpaired surrogate. PostgreSQL never prints a surrogate escape.
     let is_embeddable =

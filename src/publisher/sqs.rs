@@ -24,6 +24,7 @@ mod connect;
 mod durability;
 mod endpoint;
 mod error;
+pub(crate) mod inbound;
 mod queue;
 #[cfg(feature = "sns")]
 pub(super) mod subscribed;

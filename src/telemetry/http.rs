@@ -137,7 +137,8 @@ impl Monitor {
         answered.unwrap_or_else(|_elapsed| Err("the database does not respond".into()))?;
         // the error itself can quote a row, and this endpoint has no authentication
         health.failing().map_or(Ok(()), |name| {
-            Err(format!("the statements of the {name} fail: see the log, or run `outbox check`"))
+            let calls = if name == "receiver" { "requests" } else { "statements" };
+            Err(format!("the {calls} of the {name} fail: see the log, or run `outbox check`"))
         })
     }
 }

@@ -272,6 +272,20 @@ pub(crate) const CONNECTIONS: Metric = own(
 );
 pub(crate) const CONNECTIONS_MAX: Metric =
     own("outbox_database_connections_max", Kind::Gauge, &[], "Maximum size of the database pool");
+pub(crate) const RECEIVED: Metric = own(
+    "outbox_received_total",
+    Kind::Counter,
+    &[Label { name: "result", values: Values::Known(&["stored", "duplicate", "gated"]) }],
+    "Messages that a receiver stored, dropped as duplicates, or stored as gates",
+);
+pub(crate) const RECEIVE_FAILURES: Metric = own(
+    "outbox_receive_failures_total",
+    Kind::Counter,
+    &[Label { name: "step", values: Values::Known(&["receive", "store", "delete"]) }],
+    "Failed requests and statements of a receiver",
+);
+pub(crate) const RECEIVER_PAUSED: Metric =
+    own("outbox_receiver_paused", Kind::Gauge, &[], "Receivers that take no messages because of a failure");
 
 pub(crate) const MESSAGES: Metric = of_table(
     "outbox_messages",
@@ -373,6 +387,9 @@ pub const CATALOG: &[Metric] = &[
     WAKEUPS,
     CONNECTIONS,
     CONNECTIONS_MAX,
+    RECEIVED,
+    RECEIVE_FAILURES,
+    RECEIVER_PAUSED,
     MESSAGES,
     PARKED_MESSAGES,
     OLDEST_PENDING,

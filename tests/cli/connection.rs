@@ -167,19 +167,19 @@ async fn an_unmigrated_database_is_refused_until_it_is_migrated() {
         ]
         .join("\n"),
         @r#"
-        stderr: outbox: database DATABASE has no outbox in schema public: run `outbox migrate` first
-        exit 1
-        stderr: outbox: database DATABASE has no outbox in schema public: run `outbox migrate` first
-        exit 1
-        migrated the schema from version 0 to 24
-        exit 0
-        the schema is up to date at version 24
-        exit 0
-        {"from":24,"to":24}
-        exit 0
-        no gates: no aggregate needs an operator
-        exit 0
-        "#
+    stderr: outbox: database DATABASE has no outbox in schema public: run `outbox migrate` first
+    exit 1
+    stderr: outbox: database DATABASE has no outbox in schema public: run `outbox migrate` first
+    exit 1
+    migrated the schema from version 0 to 25
+    exit 0
+    the schema is up to date at version 25
+    exit 0
+    {"from":25,"to":25}
+    exit 0
+    no gates: no aggregate needs an operator
+    exit 0
+    "#
     );
 }
 
@@ -191,10 +191,10 @@ async fn a_newer_schema_is_refused_even_by_migrate() {
     execute(&database.store().await, newer).await;
     execute(&database.store().await, "DROP FUNCTION outbox_oldest_program").await;
     let outbox = |args: &[&str]| Outbox::on(&database).run(args).to_string();
-    insta::assert_snapshot!([outbox(&["status"]), outbox(&["migrate"])].join("\n"), @r"
-    stderr: outbox: the database has schema version 99, this program supports up to 24: use the newer program
+    insta::assert_snapshot!([outbox(&["status"]), outbox(&["migrate"])].join("\n"), @"
+    stderr: outbox: the database has schema version 99, this program supports up to 25: use the newer program
     exit 1
-    stderr: outbox: the database has schema version 99, this program supports up to 24: use the newer program, migrations only go forward
+    stderr: outbox: the database has schema version 99, this program supports up to 25: use the newer program, migrations only go forward
     exit 1
     ");
 }

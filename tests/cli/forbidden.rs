@@ -155,10 +155,13 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
     outbox_adopt_forwarded.row_key
     outbox_adopt_forwarded.fingerprint
     outbox_adopt_forwarded.recorded_at
+    outbox_applied_last.aggregate_id
+    outbox_applied_last.message_id
     outbox_migrations.description
     outbox_migrations.installed_on
     outbox_migrations.checksum
     outbox_migrations.execution_time
+    outbox_received.digest
     outbox_reopened.aggregate_id
     outbox_reopened.message_id
     outbox_reopened.entry

@@ -66,7 +66,15 @@ fn anyhow_stays_in_the_program() {
 
 #[test]
 fn the_store_and_the_publishers_know_nothing_of_the_dispatcher_nor_of_each_other() {
-    let others = ["src/lib.rs", "src/telemetry/http.rs", "src/dispatcher.rs", "src/dispatcher", "src/bin"];
+    let others = [
+        "src/lib.rs",
+        "src/telemetry/http.rs",
+        "src/dispatcher.rs",
+        "src/dispatcher",
+        "src/receiver.rs",
+        "src/receiver",
+        "src/bin",
+    ];
     assert_eq!(offenders("crate::dispatcher", &others), [""; 0]);
     let mut not_publisher = others.to_vec();
     not_publisher.extend(["src/store.rs", "src/store", "src/operator"]);

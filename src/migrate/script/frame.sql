@@ -22,7 +22,10 @@ SELECT coalesce(target, min(n.nspname) FILTER (WHERE pg_table_is_visible(c.oid))
        array_agg(n.nspname ORDER BY n.nspname)
 INTO target, installations
 FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
-WHERE c.relname = anchor AND c.relkind = 'r' AND has_schema_privilege(n.oid, 'USAGE');
+WHERE c.relname = anchor AND c.relkind = 'r' AND has_schema_privilege(n.oid, 'USAGE')
+  AND (n.nspname = target OR pg_table_is_visible(c.oid) OR anchor <> 'outbox_migrations'
+       OR NOT EXISTS (SELECT FROM pg_trigger AS t JOIN pg_class AS m ON m.oid = t.tgrelid
+                      WHERE t.tgname = 'outbox_inbox' AND m.relnamespace = n.oid));
 IF target IS NULL THEN
     RAISE EXCEPTION 'no schema in search_path exists: print this script with --schema';
 ELSIF target <> ALL (installations) AND NOT allows_another THEN

@@ -59,7 +59,7 @@ impl Account {
         if let Some(receives) = redrive.max_receives.filter(|receives| *receives < MIN_RECEIVES) {
             let finding = format!(
                 "{queue} has maxReceiveCount {receives}, so a brief consumer failure moves a message to {target} \
-                 and later ones overtake it: remove the RedrivePolicy, or set at least {MIN_RECEIVES}"
+                 and later ones overtake it: set at least {MIN_RECEIVES}"
             );
             found.push(Check::new(DEAD_LETTERS, State::Warning, finding));
         }

@@ -22,10 +22,10 @@ pub struct Purged {
 impl Store {
     /// Scans up to `limit` rows that have been done for `done_for`, from a position on (`None`: from the front), and deletes
     /// them. Never a row in another state, nor one that was sent before an earlier row of its aggregate, as long as that is
-    /// unfinished. Waits for no lock.
+    /// unfinished. Waits for no lock. Then deletes the expired records of an inbox.
     ///
     /// # Errors
-    /// The statement failed; nothing was deleted.
+    /// A statement failed.
     #[doc(hidden)]
     pub async fn purge(&self, from: Option<Position>, limit: u32, done_for: Duration) -> Result<Purged, StoreError> {
         let from = from.unwrap_or(Position::FRONT);
@@ -44,7 +44,8 @@ impl Store {
             self.count_purged(rows).await;
         }
         let reached = Position { at: row.reached_at, id: row.reached_id };
-        Ok(Purged { rows: rows as u64, ended: row.ended, reached })
+        let ended = row.ended && self.purge_records(limit, done_for).await?;
+        Ok(Purged { rows: rows as u64, ended, reached })
     }
 
     /// Takes the turn to purge, for so long: `false` while it is another dispatcher's. So a fleet purges as much as one of it.

@@ -57,6 +57,23 @@ fn register(metric: &Metric, queue: &str) {
     }
 }
 
+#[cfg(feature = "sqs")]
+pub(crate) fn received(stored: u64, duplicates: u64, gated: u64) {
+    for (result, messages) in [("stored", stored), ("duplicate", duplicates), ("gated", gated)] {
+        counter!(super::RECEIVED.name, "result" => result).increment(messages);
+    }
+}
+
+#[cfg(feature = "sqs")]
+pub(crate) fn receive_failed(step: &'static str) {
+    counter!(super::RECEIVE_FAILURES.name, "step" => step).increment(1);
+}
+
+#[cfg(feature = "sqs")]
+pub(crate) fn receivers_paused() -> Gauge {
+    gauge!(super::RECEIVER_PAUSED.name)
+}
+
 /// What a claim came to.
 pub(crate) fn claim(result: &'static str, took: Duration, messages: usize) {
     counter!(CLAIMS.name, "result" => result).increment(1);

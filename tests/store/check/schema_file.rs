@@ -23,6 +23,7 @@ async fn generate(postgres: Postgres) -> String {
     let store = database.store().await;
     store.migrate().await.unwrap();
     let required = objects(&store).await;
+    store.migrate_inbox().await.unwrap();
     store.guard_inserts().await.unwrap();
     let mut file = HEADER.to_owned();
     for object in objects(&store).await {

@@ -14,6 +14,8 @@ fn purpose(work: &str) -> &'static str {
         "operator" => "operators: retry, replace, skip, hold, unhold, recover, and all read-only commands",
         "housekeeper" => "jobs that delete old messages: purge",
         "producer" => "services that write messages: enqueue",
+        "receiver" => "functions that fill an inbox: outbox_receive",
+        "handler" => "handlers that record what they apply: outbox_apply",
         _ => "read-only access: status, gates, show, history, holds, audit, verify",
     }
 }
@@ -27,7 +29,7 @@ impl Store {
         let deadline = Instant::now() + CHECK_TIMEOUT;
         let query = sqlx::query_file!("src/store/inspection/sql/check_work.sql").fetch_all(self.executor());
         let work = answer(deadline, query).await.ok()?.into_iter().find(|work| work.is_meant)?;
-        if work.name == "dispatcher" || work.name == "reader" && wants_to_dispatch {
+        if work.name == "dispatcher" || ["reader", "receiver", "handler"].contains(&&*work.name) && wants_to_dispatch {
             return None;
         }
         let mut checks = self.check_session(deadline).await.ok()?;

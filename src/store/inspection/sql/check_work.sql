@@ -30,6 +30,8 @@ FROM (VALUES
         AND has_table_privilege('outbox_guard', 'UPDATE')),
     (5, 'reader', has_column_privilege('outbox', 'status', 'SELECT'),
         has_column_privilege('outbox', 'last_error', 'SELECT')
-        AND has_table_privilege('outbox_audit', 'SELECT') AND has_table_privilege('outbox_hold', 'SELECT'))
+        AND has_table_privilege('outbox_audit', 'SELECT') AND has_table_privilege('outbox_hold', 'SELECT')),
+    (6, 'receiver', has_function_privilege(to_regprocedure('outbox_receive(text)'), 'EXECUTE') IS TRUE, true),
+    (7, 'handler', has_function_privilege(to_regprocedure('outbox_apply(text)'), 'EXECUTE') IS TRUE, true)
 ) AS work (place, name, is_meant, has_all)
 ORDER BY work.place

@@ -10,6 +10,10 @@ WITH outboxes AS MATERIALIZED (
     WHERE c.relname = 'outbox_migrations'
       AND c.relkind = 'r'
       AND has_schema_privilege(n.oid, 'USAGE')
+      -- An inbox is never a candidate for the outbox.
+      AND (c.oid = to_regclass('outbox_migrations')
+           OR NOT EXISTS (SELECT FROM pg_trigger AS t JOIN pg_class AS m ON m.oid = t.tgrelid
+                          WHERE t.tgname = 'outbox_inbox' AND m.relnamespace = n.oid))
 )
 SELECT current_database()::text AS "database!",
        coalesce((SELECT o.schema FROM outboxes AS o WHERE o.is_ours), current_schema()::text) AS schema,

@@ -3,7 +3,7 @@
 -- Zero rows: it has no message, and no audit entry of one.
 --
 -- An unordered message has the aggregate id `key#id`, and ':' follows the digits. The audit log adds
--- purged messages, whose error texts it still has.
+-- purged messages, whose error texts it still has, and so do the records of an inbox.
 WITH span (first, last) AS MATERIALIZED (
     VALUES ($1::text, $1::text), ($1::text || '#0', $1::text || '#:')
 )
@@ -27,5 +27,10 @@ CROSS JOIN LATERAL (
      WHERE a.aggregate_id BETWEEN s.first AND s.last AND a.kind = 'message' AND entry.id IS NOT NULL
        AND (SELECT o.id FROM outbox AS o WHERE o.id = entry.id) IS NULL
      ORDER BY a.aggregate_id, a.id)
+    UNION ALL
+    (SELECT $1::text, r.message_id, true
+     FROM outbox_received AS r
+     WHERE r.aggregate_id BETWEEN s.first AND s.last
+       AND r.aggregate_id IN ($1::text, $1::text || '#' || r.outbox_id))
 ) AS m
 WHERE m.aggregate_id = $1::text OR NOT m.ordered AND m.aggregate_id = $1::text || '#' || m.id

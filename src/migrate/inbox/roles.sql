@@ -1,0 +1,17 @@
+-- The two additional roles of an inbox. Runs after ../roles.sql.
+
+-- Receivers store messages, and can read none. `outbox receive` also needs the dispatcher role.
+GRANT EXECUTE ON FUNCTION outbox_receive TO outbox_receiver;
+
+-- Handlers record what they apply, and can read nothing.
+GRANT EXECUTE ON FUNCTION outbox_apply TO outbox_handler;
+
+GRANT SELECT (version, success) ON outbox_migrations TO outbox_receiver, outbox_handler;
+
+DO $$
+DECLARE
+    schema regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
+BEGIN
+    EXECUTE format('GRANT USAGE ON SCHEMA %s TO outbox_receiver, outbox_handler', schema);
+END
+$$;

@@ -1,0 +1,237 @@
+//! Receive, store, delete.
+//!
+//! Polls and deletes are tasks. One loop starts them, stores, and retries whatever fails, so no
+//! poll starts during a retry.
+//!
+//! Order needs no coordination. SQS hands out a group from its oldest undeleted message, and only
+//! stored messages are deleted.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use super::demand::{self, MAX_POLLS};
+use super::error::ReceiverError;
+use super::pause::Pause;
+use crate::publisher::sqs::inbound::{Batch, Inbound, InboundError};
+use crate::store::{Received, Store};
+use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
+
+/// The maximum of SQS, for the single poll of an idle receiver.
+const LONG_WAIT: Duration = Duration::from_secs(20);
+const SHORT_WAIT: Duration = Duration::from_secs(1);
+/// No further batch joins a statement of this size.
+const STATEMENT_BYTES: usize = 1 << 20;
+/// How long a stop waits for polls. The messages of an abandoned one stay hidden for a while.
+const LAST_POLLS: Duration = Duration::from_millis(250);
+const GRACE: Duration = Duration::from_secs(5);
+
+static GATED: Repeated = Repeated::new();
+static NOT_DELETED: Repeated = Repeated::new();
+
+/// The receipt handles, and the result of deleting them.
+type Deletion = (Vec<String>, Result<Vec<String>, InboundError>);
+
+pub(super) struct Pipeline {
+    store: Store,
+    queue: Arc<Inbound>,
+    visibility_timeout: Duration,
+    pause: Pause,
+    is_drain: bool,
+    wanted_polls: usize,
+    polls: JoinSet<Result<Batch, InboundError>>,
+    unstored: VecDeque<Batch>,
+    deletes: JoinSet<Deletion>,
+    total: Received,
+}
+
+impl Pipeline {
+    pub(super) fn new(
+        store: Store,
+        queue: Arc<Inbound>,
+        visibility_timeout: Duration,
+        pause: Pause,
+        is_drain: bool,
+    ) -> Self {
+        let (polls, unstored, deletes, total) = Default::default();
+        Self { store, queue, visibility_timeout, pause, is_drain, wanted_polls: 1, polls, unstored, deletes, total }
+    }
+
+    pub(super) async fn run(mut self, stop: &CancellationToken) -> Result<Received, ReceiverError> {
+        let working = async {
+            self.receive(stop).await?;
+            self.finish().await
+        };
+        let grace = async {
+            stop.cancelled().await;
+            sleep(GRACE).await;
+        };
+        tokio::select! {
+            result = working => result?,
+            () = grace => {}
+        }
+        Ok(self.total)
+    }
+
+    async fn receive(&mut self, stop: &CancellationToken) -> Result<(), ReceiverError> {
+        if matches!(self.store.is_inbox().await, Ok(false)) {
+            return Err(ReceiverError::NotAnInbox);
+        }
+        // An empty call shows that storing works, before any message is received.
+        self.store(Vec::new()).await?;
+        while !stop.is_cancelled() {
+            self.start_polls();
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                Some(deletion) = self.deletes.join_next() => self.deleted(deletion?).await?,
+                Some(first) = self.polls.join_next() => {
+                    if self.polled(first?).await? {
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn start_polls(&mut self) {
+        let is_idle = self.wanted_polls == 1 && !self.is_drain && !self.pause.is_active();
+        let (wait, timeout) = (if is_idle { LONG_WAIT } else { SHORT_WAIT }, self.visibility_timeout);
+        while self.polls.len() < self.wanted_polls && self.deletes.len() < 2 * MAX_POLLS {
+            let queue = Arc::clone(&self.queue);
+            self.polls.spawn(async move { queue.receive(wait, timeout).await });
+        }
+    }
+
+    /// Handles all responses that have arrived. Returns whether a drain is complete.
+    async fn polled(&mut self, first: Result<Batch, InboundError>) -> Result<bool, ReceiverError> {
+        let (mut next, mut failure) = (Some(first), None);
+        while let Some(response) = next {
+            match response {
+                Ok(batch) => self.accept(batch),
+                Err(error) => failure = Some(error),
+            }
+            next = self.polls.try_join_next().transpose()?;
+        }
+        let is_idle = self.unstored.is_empty() && self.polls.is_empty();
+        if failure.is_none() && self.unstored.iter().any(Batch::is_full) {
+            // During a backlog, the next responses arrive while these are stored.
+            self.start_polls();
+        }
+        self.store_all().await?;
+        if failure.is_none() && is_idle {
+            // Notices a database outage before the next message does.
+            self.store(Vec::new()).await?;
+            if self.is_drain {
+                match self.queue.is_empty().await {
+                    Ok(true) => return Ok(true),
+                    other => failure = other.err(),
+                }
+            }
+        }
+        if let Some(error) = failure {
+            self.wanted_polls = self.wanted_polls.div_ceil(2);
+            self.pause.after("receive", error).await?;
+        }
+        Ok(false)
+    }
+
+    fn accept(&mut self, batch: Batch) {
+        self.pause.succeeded("receive");
+        self.wanted_polls = demand::after(self.wanted_polls, &batch);
+        if !batch.records.is_empty() {
+            self.unstored.push_back(batch);
+        }
+    }
+
+    async fn store_all(&mut self) -> Result<(), ReceiverError> {
+        while !self.unstored.is_empty() {
+            let (mut batches, mut bytes) = (Vec::new(), 0);
+            while bytes < STATEMENT_BYTES
+                && let Some(batch) = self.unstored.pop_front()
+            {
+                bytes += batch.bytes();
+                batches.push(batch);
+            }
+            self.store(batches).await?;
+        }
+        Ok(())
+    }
+
+    /// Retries until the batches are committed, then starts to delete them.
+    async fn store(&mut self, batches: Vec<Batch>) -> Result<(), ReceiverError> {
+        let records: Vec<_> = batches.iter().flat_map(|batch| &batch.records).map(String::as_str).collect();
+        let records = format!("[{}]", records.join(","));
+        let Received { stored, duplicates, gated } = loop {
+            let error = match self.store.receive(&records).await {
+                Ok(received) => break received,
+                Err(error) => error,
+            };
+            if !self.pause.after_store(error).await? {
+                return Ok(());
+            }
+        };
+        self.pause.succeeded("store");
+        self.total.stored += stored;
+        self.total.duplicates += duplicates;
+        self.total.gated += gated;
+        metrics::received(stored, duplicates, gated);
+        if gated > 0 {
+            repeated!(GATED, error, messages = gated, "received messages were stored as gates");
+        }
+        for Batch { receipt_handles, .. } in batches {
+            let queue = Arc::clone(&self.queue);
+            self.deletes.spawn(async move {
+                let result = queue.delete(&receipt_handles).await;
+                (receipt_handles, result)
+            });
+        }
+        Ok(())
+    }
+
+    async fn deleted(&mut self, (receipt_handles, mut result): Deletion) -> Result<(), ReceiverError> {
+        let codes = loop {
+            let error = match result {
+                Ok(codes) => break codes,
+                Err(error) => error,
+            };
+            if !self.pause.after("delete", error).await? {
+                return Ok(());
+            }
+            result = self.queue.delete(&receipt_handles).await;
+        };
+        self.pause.succeeded("delete");
+        if let Some(code) = codes.first() {
+            metrics::receive_failed("delete");
+            repeated!(
+                NOT_DELETED,
+                warn,
+                messages = codes.len(),
+                code,
+                "stored messages were not deleted from the queue"
+            );
+        }
+        Ok(())
+    }
+
+    async fn finish(&mut self) -> Result<(), ReceiverError> {
+        let deadline = Instant::now() + LAST_POLLS;
+        while let Ok(Some(response)) = timeout_at(deadline, self.polls.join_next()).await {
+            if let Ok(batch) = response? {
+                self.accept(batch);
+            }
+        }
+        self.polls.abort_all();
+        self.store_all().await?;
+        while let Some(deletion) = self.deletes.join_next().await {
+            self.deleted(deletion?).await?;
+        }
+        Ok(())
+    }
+}
