@@ -8,8 +8,8 @@ use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::commands::{
-    adopt, audit, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, purge, recover, replace,
-    retry, run, show, skip, source, unhold, verify,
+    adopt, audit, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, purge, receive, recover,
+    replace, retry, run, show, skip, source, unhold, verify,
 };
 use crate::options::database::DatabaseArgs;
 use crate::options::values::{Bare, bare};
@@ -80,6 +80,8 @@ pub(crate) enum Command {
     Check(check::CheckArgs),
     /// Dispatch messages to SQS FIFO queues and SNS FIFO topics until SIGTERM or SIGINT
     Run(run::RunArgs),
+    /// Store the messages of an SQS queue in an inbox, and dispatch them to a handler
+    Receive(receive::ReceiveArgs),
     /// Write messages into the outbox
     Enqueue(enqueue::EnqueueArgs),
     /// Show the backlog and what blocks it
@@ -127,7 +129,8 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, cla
     let is_to = |arg: &OsString| arg.to_str().is_some_and(|arg| arg == "--to" || arg.starts_with("--to="));
     let has_to = args.iter().any(is_to);
     let without_replaced = move |arg: Arg| {
-        if has_to && ["queue_url", "route", "webhook"].contains(&arg.get_id().as_str()) {
+        let is_source = arg.get_env().is_some_and(|name| name == receive::QUEUE_VARIABLE);
+        if has_to && !is_source && ["queue_url", "route", "webhook"].contains(&arg.get_id().as_str()) {
             arg.env(None::<&'static str>)
         } else {
             arg

@@ -12,6 +12,7 @@ pub(crate) mod hold;
 pub(crate) mod holds;
 pub(crate) mod migrate;
 pub(crate) mod purge;
+pub(crate) mod receive;
 pub(crate) mod recover;
 pub(crate) mod replace;
 pub(crate) mod retry;

@@ -20,8 +20,8 @@ mod traces;
 
 use cli::{Cli, Command};
 use commands::{
-    adopt, audit, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, purge, recover, replace,
-    retry, run, show, skip, source, status, unhold, verify,
+    adopt, audit, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, purge, receive, recover,
+    replace, retry, run, show, skip, source, status, unhold, verify,
 };
 use errors::failure;
 use output::Output;
@@ -42,7 +42,8 @@ fn start(cli: Cli, output: Output) -> anyhow::Result<()> {
     logging::init(&cli.global.log, cli.global.log_format())?;
     // dropped last, and outside of the runtime: it blocks
     #[cfg(feature = "opentelemetry")]
-    let _exporting = if matches!(cli.command, Command::Run(_)) { traces::export()? } else { None };
+    let _exporting =
+        if matches!(cli.command, Command::Run(_) | Command::Receive(_)) { traces::export()? } else { None };
     let runtime = tokio::runtime::Runtime::new()?;
     let result = runtime.block_on(execute(cli, output));
     // Do not wait for tasks that outlived the dispatcher's grace period.
@@ -52,14 +53,15 @@ fn start(cli: Cli, output: Output) -> anyhow::Result<()> {
 
 async fn execute(cli: Cli, output: Output) -> anyhow::Result<()> {
     let database = &cli.global.database;
-    if !matches!(cli.command, Command::Run(_)) {
+    if !matches!(cli.command, Command::Run(_) | Command::Receive(_)) {
         signals::end_process_1()?;
     }
     match cli.command {
         Command::Migrate(args) => migrate::execute(args, database, output).await,
         Command::Adopt(args) => Box::pin(adopt::execute(args, database, output)).await,
         Command::Check(args) => check::execute(args, database, output).await,
-        Command::Run(args) => Box::pin(run::execute(args, database, output)).await,
+        Command::Run(args) => Box::pin(run::execute(args, None, database, output)).await,
+        Command::Receive(args) => Box::pin(receive::execute(args, database, output)).await,
         Command::Enqueue(args) => enqueue::execute(args, database, output).await,
         Command::Status => status::execute(database, output).await,
         Command::Gates(args) => gates::execute(args, database, output).await,

@@ -5,6 +5,8 @@ pub(crate) mod database;
 pub(crate) mod dispatch;
 pub(crate) mod filter;
 pub(crate) mod held;
+mod inbox;
+pub(crate) mod message_ref;
 pub(crate) mod payload;
 pub(crate) mod rds_iam;
 pub(crate) mod routing;

@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind, Write as _};
 use anyhow::Context as _;
 use serde::Serialize;
 
+pub(crate) mod inbox;
 pub(crate) mod log_format;
 pub(crate) mod progress;
 mod table;
@@ -27,6 +28,11 @@ impl Output {
 
     /// Writes the document as JSON, or else the text.
     pub(crate) fn write(self, document: &impl Serialize, text: impl FnOnce() -> String) -> anyhow::Result<()> {
+        self.write_verbatim(document, || inbox::with_schema(text()))
+    }
+
+    /// Like [`write`](Self::write), for text that may contain a payload.
+    pub(crate) fn write_verbatim(self, document: &impl Serialize, text: impl FnOnce() -> String) -> anyhow::Result<()> {
         let mut result = if self.json { serde_json::to_string(document)? } else { text() };
         result.push('\n');
         let mut stdout = io::stdout().lock();

@@ -38,6 +38,10 @@ pub(crate) async fn execute(
         return Err(BadUsage::new(sentence).into());
     }
     let store = if bulk.dry_run { database.open().await? } else { database.open_to_write().await? };
+    let id = match id {
+        Some(id) => Some(id.resolve(&store).await?),
+        None => None,
+    };
     match id {
         Some(id) if bulk.dry_run => {
             let moved = action.dry_run(&store, id).await?;

@@ -6,9 +6,11 @@ use clap::Args;
 use ordered_outbox::{Check, State};
 use serde_json::json;
 
+use crate::commands::receive::QUEUE_VARIABLE;
 use crate::errors::sentence::safe;
 use crate::options::database::DatabaseArgs;
 use crate::options::dispatch::DispatchArgs;
+use crate::options::values::bare;
 use crate::output::{self, Output};
 
 /// The options of the `run` to check. Roles other than the dispatcher's do not need them.
@@ -20,7 +22,7 @@ pub(crate) struct CheckArgs {
     _of_run: OfRun,
 }
 
-/// Accepted and ignored, so that the command line of `run` works unchanged.
+/// Accepted and ignored, so that the command line of `run` or `receive` works unchanged.
 #[derive(Args, Debug)]
 struct OfRun {
     #[arg(long, hide = true)]
@@ -29,10 +31,16 @@ struct OfRun {
     fail_if_left: bool,
     #[arg(long, hide = true, value_name = "ADDRESS:PORT")]
     listen: Option<String>,
+    #[arg(long, hide = true, value_name = "DURATION")]
+    visibility_timeout: Option<String>,
 }
 
 /// Reports every problem; fails unless everything is known to be fine.
-pub(crate) async fn execute(args: CheckArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+pub(crate) async fn execute(mut args: CheckArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let variable = std::env::var(QUEUE_VARIABLE).ok().map(|url| bare(&url).to_owned()).filter(|url| !url.is_empty());
+    if (variable.is_some() || args.dispatch.has_queue_and_handler()) && database.is_inbox().await {
+        args.dispatch.take_queue_url(variable);
+    }
     let setup = args.dispatch.read(database);
     let (checks, more) = match setup.check_work().await {
         Some(checks) => (checks, "\n\nto check a dispatcher, connect with its role"),

@@ -8,7 +8,8 @@ use serde_json::json;
 
 use crate::options::by::By;
 use crate::options::database::DatabaseArgs;
-use crate::options::values::{message_id, not_blank};
+use crate::options::message_ref::MessageRef;
+use crate::options::values::not_blank;
 use crate::output::{Output, messages};
 use crate::resolve::{confirm, listed};
 
@@ -20,8 +21,8 @@ const REMAINS: &str = "not erased: aggregate ids, types and reasons in the outbo
 #[command(group(ArgGroup::new("messages").required(true)))]
 pub(crate) struct EraseArgs {
     /// Message ids
-    #[arg(value_name = "ID", value_parser = message_id, allow_negative_numbers = true, group = "messages")]
-    ids: Vec<MessageId>,
+    #[arg(value_name = "ID", value_parser = MessageRef::parse, allow_negative_numbers = true, group = "messages")]
+    ids: Vec<MessageRef>,
     /// All messages with exactly this aggregate id, including its unordered ones
     #[arg(long, value_name = "ID", value_parser = not_blank, group = "messages")]
     aggregate: Option<String>,
@@ -45,7 +46,11 @@ pub(crate) struct EraseArgs {
 pub(crate) async fn execute(args: EraseArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let EraseArgs { ids, aggregate, skip_unsent, reason, by, dry_run, yes } = args;
     let store = if dry_run { database.open().await? } else { database.open_to_write().await? };
-    let target = aggregate.as_deref().map_or(EraseTarget::Messages(&ids), EraseTarget::Aggregate);
+    let mut rows = Vec::new();
+    for id in ids {
+        rows.push(id.resolve(&store).await?);
+    }
+    let target = aggregate.as_deref().map_or(EraseTarget::Messages(&rows), EraseTarget::Aggregate);
     let erasure = Erasure::new(&store, target, skip_unsent).await.context("nothing was erased")?;
     let planned = erasure.planned();
     let Erased { erased, skipped, .. } = if dry_run || planned.erased.is_empty() {

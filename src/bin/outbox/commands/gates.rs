@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::options::database::DatabaseArgs;
 use crate::options::filter::FilterArgs;
+use crate::output::inbox::{Receipts, WithReceipt, id_cell, id_heading};
 use crate::output::{self, Output, age, one_line, shortened};
 
 mod cursor;
@@ -37,8 +38,8 @@ pub(crate) struct GatesArgs {
 
 /// A page of gates.
 #[derive(Serialize)]
-struct Page {
-    gates: Vec<Gate>,
+struct Page<G = Gate> {
+    gates: Vec<G>,
     /// Where the next page begins; `None` on the last one.
     next_after: Option<String>,
 }
@@ -61,7 +62,9 @@ pub(crate) async fn execute(args: GatesArgs, database: &DatabaseArgs, output: Ou
         return output.write(&groups, || groups_text(&groups.groups, is_all, &unrouted));
     }
     let page = read(&store, &filter, order, args.limit).await?;
-    output.write(&page, || text(&page, is_all, &unrouted))
+    let receipts = store.receipts(&page.gates.iter().map(|gate| gate.id).collect::<Vec<_>>()).await?;
+    let gates = page.gates.iter().map(|gate| WithReceipt { message: gate, received: receipts.get(&gate.id) }).collect();
+    output.write(&Page { gates, next_after: page.next_after.clone() }, || text(&page, &receipts, is_all, &unrouted))
 }
 
 /// Aggregate types without a route also need an operator, but are not gates.
@@ -98,13 +101,13 @@ fn none(is_all: bool, unrouted: &str) -> String {
     }
 }
 
-fn text(page: &Page, is_all: bool, unrouted: &str) -> String {
+fn text(page: &Page, receipts: &Receipts, is_all: bool, unrouted: &str) -> String {
     if page.gates.is_empty() {
         return none(is_all, unrouted);
     }
     let rows = page.gates.iter().map(|gate| {
         [
-            gate.id.to_string(),
+            id_cell(gate.id, receipts),
             one_line(&gate.aggregate_id),
             one_line(&gate.aggregate_type),
             one_line(&gate.event_type),
@@ -116,8 +119,18 @@ fn text(page: &Page, is_all: bool, unrouted: &str) -> String {
             shortened(&one_line(gate.last_error.as_deref().unwrap_or_default()), ERROR_CHARS),
         ]
     });
-    let header =
-        ["id", "aggregate", "type", "event", "attempts", "age", "waiting", "waiting for", "fingerprint", "error"];
+    let header = [
+        id_heading(receipts),
+        "aggregate",
+        "type",
+        "event",
+        "attempts",
+        "age",
+        "waiting",
+        "waiting for",
+        "fingerprint",
+        "error",
+    ];
     let table = output::fitted(header, rows.collect(), &["attempts", "waiting for", "type", "age", "event", "waiting"]);
     let next = match &page.next_after {
         Some(after) => format!("more: repeat with --after {after}; by cause: `outbox gates --by-fingerprint`"),

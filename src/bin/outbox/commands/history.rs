@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::options::database::DatabaseArgs;
 use crate::options::values::{Span, message_id, not_blank};
+use crate::output::inbox::{Receipts, WithReceipt, id_cell, id_heading};
 use crate::output::{self, Output, one_line};
 
 /// Which messages to list.
@@ -33,8 +34,12 @@ pub(crate) struct HistoryArgs {
 #[derive(Serialize)]
 struct Document<'a> {
     aggregate_id: &'a str,
-    #[serde(flatten)]
-    history: &'a History,
+    messages: Vec<WithReceipt<'a, Row>>,
+    answers: &'a [Answered],
+    next_before: Option<MessageId>,
+    // Always null; kept for compatibility.
+    read_back_to: (),
+    passed_over: (),
 }
 
 /// Prints a page of it.
@@ -46,25 +51,43 @@ pub(crate) async fn execute(args: HistoryArgs, database: &DatabaseArgs, output: 
     let troubles = store.troubles().await?;
     let unrouted = troubles.into_iter().filter(|known| known.kind == HoldKind::AggregateType).map(|known| known.name);
     let unrouted: Vec<_> = unrouted.collect();
-    output.write(&Document { aggregate_id: &aggregate, history: &history }, || {
+    let receipts = store.receipts(&history.messages.iter().map(|row| row.id).collect::<Vec<_>>()).await?;
+    let messages = history.messages.iter().map(|row| WithReceipt { message: row, received: receipts.get(&row.id) });
+    let document = Document {
+        aggregate_id: &aggregate,
+        messages: messages.collect(),
+        answers: &history.answers,
+        next_before: history.next_before,
+        read_back_to: (),
+        passed_over: (),
+    };
+    output.write(&document, || {
         let is_all = before.is_none() && since.is_none();
-        text(&history, &one_line(&aggregate), is_all, &unrouted)
+        text(&history, &receipts, &one_line(&aggregate), is_all, &unrouted)
     })
 }
 
-fn text(history: &History, aggregate: &str, is_all: bool, unrouted: &[String]) -> String {
+fn text(history: &History, receipts: &Receipts, aggregate: &str, is_all: bool, unrouted: &[String]) -> String {
     let mut parts = Vec::new();
     if !history.messages.is_empty() {
         let rows = history.messages.iter().map(|row| {
             let answers = history.answers.iter().filter(|answer| answer.name == row.id.to_string());
+            let applied = match receipts.get(&row.id).map(|receipt| receipt.applied_at) {
+                Some(Some(at)) => format!("applied {}, ", time(at)),
+                Some(None) if row.status == Status::Done && row.skip_reason.is_none() => {
+                    "not recorded as applied, ".to_owned()
+                }
+                _ => String::new(),
+            };
             [
-                row.id.to_string(),
+                id_cell(row.id, receipts),
                 time(row.created_at),
                 one_line(&row.event_type),
-                one_line(&story(row, answers, unrouted)),
+                applied + &one_line(&story(row, answers, unrouted)),
             ]
         });
-        parts.push(output::fitted(["id", "created", "event", "state"], rows.collect(), &["event"]));
+        let created = if receipts.is_empty() { "created" } else { "received" };
+        parts.push(output::fitted([id_heading(receipts), created, "event", "state"], rows.collect(), &["event"]));
     }
     parts.extend(match history.next_before {
         Some(before) => Some(format!("more: --before {before}")),

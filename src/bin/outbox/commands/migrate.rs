@@ -6,6 +6,7 @@ use ordered_outbox::Store;
 use ordered_outbox::migrate::{RolePrefix, Script};
 use serde_json::json;
 
+use crate::errors::failure::BadUsage;
 use crate::errors::sentence::safe;
 use crate::options::database::DatabaseArgs;
 use crate::output::Output;
@@ -28,6 +29,10 @@ pub(crate) struct MigrateArgs {
     /// tables
     #[arg(long, conflicts_with_all = ["roles", "order_guard"])]
     consumer: bool,
+    /// Install an inbox for `outbox receive`, in the schema given by --schema. With --roles, this adds
+    /// `PREFIX_receiver` and `_handler`
+    #[arg(long, conflicts_with_all = ["consumer", "order_guard"])]
+    inbox: bool,
     /// Install in this schema even if another schema of the database already has an installation
     #[arg(long)]
     another: bool,
@@ -39,9 +44,20 @@ pub(crate) struct MigrateArgs {
 
 /// Applies what is missing, and repairs drift.
 pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    if args.inbox && !database.has_schema() {
+        return Err(
+            BadUsage::new("an inbox needs a schema of its own: add --schema, for example --schema=billing").into()
+        );
+    }
     if args.print {
         let script = Script::new(database.offline_schema()?, args.another);
-        let sql = if args.consumer { script.consumer() } else { script.outbox(args.order_guard, args.roles.as_ref()) };
+        let sql = if args.consumer {
+            script.consumer()
+        } else if args.inbox {
+            script.inbox(args.roles.as_ref())
+        } else {
+            script.outbox(args.order_guard, args.roles.as_ref())
+        };
         return output.write(&json!({ "sql": sql }), || sql.trim_end().to_owned());
     }
     let store = if args.another || args.consumer {
@@ -69,6 +85,7 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
     }
     if !surroundings.has_outbox
         && !args.another
+        && !args.inbox
         && let [other, ..] = &surroundings.others[..]
     {
         anyhow::bail!(
@@ -77,13 +94,17 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
             surroundings.database
         );
     }
-    let migrated = store.migrate().await?;
+    let migrated = if args.inbox { store.migrate_inbox().await? } else { store.migrate().await? };
     let mut document = json!({ "from": migrated.from, "to": migrated.to });
     let mut text = if migrated.from == migrated.to {
         format!("the schema is up to date at version {}", migrated.to)
     } else {
         format!("migrated the schema from version {} to {}", migrated.from, migrated.to)
     };
+    if store.is_inbox().await? {
+        text += "\nthis is an inbox: pass its --schema to every command";
+        document["inbox"] = json!(true);
+    }
     // First: the order guard and the roles need the functions.
     let (mut repaired, mut remaining) = repair(&store).await;
     if args.order_guard {

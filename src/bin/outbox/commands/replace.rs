@@ -68,6 +68,10 @@ pub(crate) async fn execute(args: ReplaceArgs, database: &DatabaseArgs, output: 
     let headers = headers_file.as_deref().map(read_headers).transpose()?;
     let contents =
         NewContents { payload: payload.as_deref(), headers: headers.as_deref(), without_headers: &remove_header };
-    resolve::execute(Action::repair(contents, repair, &by.name(), &reason)?, target, wait.timeout(), database, output)
-        .await
+    let by = by.name();
+    let action = match Action::repair(contents, repair, &by, &reason) {
+        Err(_) if database.is_inbox().await => Action::repair_received(contents, repair, &by, &reason)?,
+        action => action?,
+    };
+    resolve::execute(action, target, wait.timeout(), database, output).await
 }

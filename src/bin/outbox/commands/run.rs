@@ -7,7 +7,8 @@ use clap::Args;
 use humantime::format_duration;
 use ordered_outbox::publisher::sqs::Routes;
 use ordered_outbox::store::{HoldKind, Left};
-use ordered_outbox::{Dispatcher, DispatcherConfig, Health, Publisher as _, Store, Summary};
+use ordered_outbox::{Dispatcher, DispatcherConfig, Health, Publisher as _, Received, Store, Summary};
+use serde::Serialize;
 use tracing::{info, warn};
 
 use crate::options::database::DatabaseArgs;
@@ -17,10 +18,12 @@ use crate::output::Output;
 use crate::signals;
 
 mod listen;
+mod receiving;
 mod start;
 mod target;
 
 use listen::Listen;
+pub(crate) use receiving::SourceQueue;
 use start::{Started, Waiting};
 use target::Target;
 
@@ -46,11 +49,16 @@ pub(crate) struct RunArgs {
     )]
     listen: Listen,
     #[command(flatten)]
-    dispatch: DispatchArgs,
+    pub(super) dispatch: DispatchArgs,
 }
 
 /// Dispatches until a signal, or until nothing due is left.
-pub(crate) async fn execute(args: RunArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+pub(crate) async fn execute(
+    args: RunArgs,
+    queue: Option<SourceQueue>,
+    database: &DatabaseArgs,
+    output: Output,
+) -> anyhow::Result<()> {
     let drain = args.drain;
     let stop = signals::stop_token()?;
     // Listen first, so that probes can observe the startup.
@@ -58,7 +66,6 @@ pub(crate) async fn execute(args: RunArgs, database: &DatabaseArgs, output: Outp
     let address = server.as_ref().map_or(Listen::Off, |server| Listen::On(server.address));
     let monitor = server.as_ref().map(|server| &*server.monitor);
     let setup = args.dispatch.read(database);
-    let report = |summary: &Summary| report(summary, &setup, output);
     // A drain or a usage error fails immediately with all problems. Otherwise startup retries.
     let should_retry = !drain && setup.problems() == 0;
     let mut waiting = Waiting::new(monitor);
@@ -71,7 +78,7 @@ pub(crate) async fn execute(args: RunArgs, database: &DatabaseArgs, output: Outp
     };
     let started = tokio::select! {
         started = starting => started?,
-        () = stop.cancelled() => return report(&Summary::default()),
+        () = stop.cancelled() => return report(None, &Summary::default(), &setup, output),
     };
     let Started { store, source, publisher, config } = started;
     let queues = setup.way.as_ref().map(queues).unwrap_or_default();
@@ -80,6 +87,10 @@ pub(crate) async fn execute(args: RunArgs, database: &DatabaseArgs, output: Outp
     if let Some(Way::Lines(_)) = setup.way {
         warn_of_queues(&store, &publisher).await;
     }
+    let receiver = match queue {
+        Some(queue) => Some(queue.open(&store).await?),
+        None => None,
+    };
     let lease = config.lease;
     let dispatcher = Dispatcher::new(store.clone(), publisher.clone(), config)?;
     let health = dispatcher.health();
@@ -87,10 +98,7 @@ pub(crate) async fn execute(args: RunArgs, database: &DatabaseArgs, output: Outp
         monitor.watch(health.clone(), store.clone());
     }
     let ending = stop.child_token();
-    let dispatching = async {
-        let stop = ending.clone();
-        if drain { dispatcher.drain(stop).await } else { dispatcher.run(stop).await }
-    };
+    let dispatching = Box::pin(receiving::beside(receiver, dispatcher, drain, ending.clone()));
     let mut obstacle = None;
     let giving_up = async {
         tokio::select! {
@@ -116,8 +124,8 @@ pub(crate) async fn execute(args: RunArgs, database: &DatabaseArgs, output: Outp
     if let Some(obstacle) = obstacle {
         bail!("the drain cannot finish: {obstacle}");
     }
-    let summary = ended?;
-    report(&summary)?;
+    let (counts, summary) = ended?;
+    report(counts, &summary, &setup, output)?;
     if publisher.is_unread() {
         bail!("the reader closed {queues}: unwritten messages remain in the outbox, run again to get them");
     }
@@ -139,13 +147,25 @@ async fn blocked(health: &Health, lease: Duration) -> String {
     }
 }
 
+#[derive(Serialize)]
+struct Document<'a> {
+    #[serde(flatten)]
+    summary: &'a Summary,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    received: Option<Received>,
+}
+
 /// To standard output, unless messages are written there.
-fn report(summary: &Summary, setup: &Setup, output: Output) -> anyhow::Result<()> {
+fn report(received: Option<Received>, summary: &Summary, setup: &Setup, output: Output) -> anyhow::Result<()> {
+    let counts = received.map(|Received { stored, duplicates, gated, .. }| {
+        format!("received {}: {stored} stored, {duplicates} duplicate, {gated} gated; ", stored + duplicates + gated)
+    });
+    let text = counts.unwrap_or_default() + &text(summary);
     if setup.way == Some(Way::Lines(To::Stdout)) {
-        info!(target: LOG, summary = text(summary), "finished");
+        info!(target: LOG, summary = text, "finished");
         return Ok(());
     }
-    output.write(summary, || text(summary))
+    output.write(&Document { summary, received }, || text)
 }
 
 fn queues(way: &Way) -> String {

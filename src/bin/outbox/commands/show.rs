@@ -3,22 +3,24 @@
 use anyhow::Context as _;
 use chrono::{DateTime, SecondsFormat, Utc};
 use clap::Args;
-use ordered_outbox::MessageId;
-use ordered_outbox::store::{AnswerError, Answered, AuditFilter, Contents, Head, HeldBy, Original, Replaced, Row};
+use ordered_outbox::store::{
+    AnswerError, Answered, AuditFilter, Contents, Head, HeldBy, Original, Receipt, Replaced, Row,
+};
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::options::database::DatabaseArgs;
-use crate::options::values::message_id;
+use crate::options::message_ref::MessageRef;
+use crate::output::inbox::{identity, with_schema};
 use crate::output::{self, Output, one_line};
 
 /// Which message to show.
 #[derive(Args, Debug)]
 pub(crate) struct ShowArgs {
-    /// The message id
-    #[arg(value_parser = message_id, allow_negative_numbers = true)]
-    id: MessageId,
+    /// The message id; in an inbox also `SOURCE/ID` or `/ID` with the producer's id, or `row:ID`
+    #[arg(value_parser = MessageRef::parse, allow_negative_numbers = true)]
+    id: MessageRef,
     /// Include payload and headers, which may contain personal data
     #[arg(long)]
     payload: bool,
@@ -32,6 +34,8 @@ const ENTRIES: u32 = 100;
 struct Document<'a> {
     #[serde(flatten)]
     row: &'a Row,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    received: Option<&'a Receipt>,
     /// Operator actions, oldest first.
     history: &'a [Answered],
     /// What the producer wrote, if that was invalid.
@@ -60,11 +64,21 @@ struct Before<'a> {
 /// Prints one row.
 pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open().await?;
-    let row = store.show(args.id).await?.ok_or(AnswerError::Unknown(args.id))?;
-    let mut history = store.audit(AuditFilter { message: Some(args.id), ..AuditFilter::default() }, ENTRIES).await?;
+    let id = args.id.resolve(&store).await?;
+    let receipts = store.receipts(&[id]).await?;
+    let received = receipts.get(&id);
+    let row = match (store.show(id).await?, received) {
+        (Some(row), _) => row,
+        (None, None) => return Err(AnswerError::Unknown(id).into()),
+        (None, Some(receipt)) => {
+            let record = record(receipt).map(|(name, value)| format!("{name}: {value}"));
+            anyhow::bail!("message {id} was purged; {}", record.join(", "))
+        }
+    };
+    let mut history = store.audit(AuditFilter { message: Some(id), ..AuditFilter::default() }, ENTRIES).await?;
     history.reverse();
     let (contents, replaced, original) = if args.payload {
-        (store.contents(args.id).await?, store.replaced_contents(args.id).await?, store.original(args.id).await?)
+        (store.contents(id).await?, store.replaced_contents(id).await?, store.original(id).await?)
     } else {
         (None, Vec::new(), None)
     };
@@ -80,13 +94,14 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
     let old = old.collect::<anyhow::Result<Vec<_>>>()?;
     let document = Document {
         row: &row,
+        received,
         history: &history,
         original: original.as_ref(),
         replaced: args.payload.then_some(old),
         headers,
         payload,
     };
-    output.write(&document, || {
+    output.write_verbatim(&document, || {
         let written = original.as_ref().map(written).unwrap_or_default();
         let whole =
             [contents.as_ref().map(|contents| &contents.payload), contents.as_ref().map(|contents| &contents.headers)];
@@ -96,11 +111,14 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
             .chain(replaced.iter().flat_map(|old| old.payload.iter().chain(&old.headers)))
             .chain(written.iter().map(|(_, text)| text));
         let cut = if whole.any(|text| output::excerpt(text) != *text) {
-            format!("\n\ntruncated to fit this terminal: `outbox show {} --payload --json` prints everything", row.id)
+            with_schema(format!(
+                "\n\ntruncated to fit this terminal: `outbox show {} --payload --json` prints everything",
+                row.id
+            ))
         } else {
             String::new()
         };
-        format!("{}\n\n{}{cut}", text(&row, contents.as_ref(), &written), story(&row, &history, &replaced))
+        format!("{}\n\n{}{cut}", text(&row, received, contents.as_ref(), &written), story(&row, &history, &replaced))
     })
 }
 
@@ -176,7 +194,20 @@ fn body(contents: &Contents) -> Option<&'static str> {
     }
 }
 
-fn text(row: &Row, contents: Option<&Contents>, written: &[(&'static str, String)]) -> String {
+fn record(receipt: &Receipt) -> [(&'static str, String); 3] {
+    [
+        ("producer's id", identity(receipt)),
+        ("received at", time(receipt.received_at)),
+        ("applied at", receipt.applied_at.map_or_else(|| "not recorded".to_owned(), time)),
+    ]
+}
+
+fn text(
+    row: &Row,
+    received: Option<&Receipt>,
+    contents: Option<&Contents>,
+    written: &[(&'static str, String)],
+) -> String {
     let mut fields = vec![
         ("id", row.id.to_string()),
         ("aggregate", one_line(&row.aggregate_id)),
@@ -190,6 +221,7 @@ fn text(row: &Row, contents: Option<&Contents>, written: &[(&'static str, String
         ("held", row.held.as_ref().map_or_else(|| "no".to_owned(), |by| one_line(&held(by)))),
         ("lease version", row.lease_version.to_string()),
     ];
+    fields.splice(1..1, received.into_iter().flat_map(record));
     let optional = [
         ("lease owner", row.lease_owner.clone()),
         ("lease until", row.lease_until.map(time)),

@@ -81,7 +81,7 @@ fn wanted_format(arguments: &[String], variable: &str) -> LogFormat {
 }
 
 fn print(sentence: &str, format: LogFormat) {
-    let sentence = safe(sentence);
+    let sentence = output::inbox::with_schema(safe(sentence));
     let line = match format {
         LogFormat::Json => serde_json::json!({ "error": sentence }).to_string(),
         LogFormat::Human => format!("outbox: {sentence}"),

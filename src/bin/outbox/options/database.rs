@@ -13,7 +13,7 @@ use crate::errors::failure::BadUsage;
 use crate::errors::sentence::sentence;
 use crate::options::rds_iam;
 use crate::options::values::{bare, database_url};
-use crate::output::one_line;
+use crate::output::{inbox, one_line};
 
 /// Enough for a command that does one thing at a time.
 const CONNECTIONS: u32 = 1;
@@ -82,7 +82,9 @@ impl DatabaseArgs {
 
     /// The database, whatever its schema.
     pub(crate) async fn open_unchecked(&self) -> anyhow::Result<Store> {
-        Ok(Store::log_in_by(self.login()?, CONNECTIONS).await?)
+        let store = Store::log_in_by(self.login()?, CONNECTIONS).await?;
+        inbox::detect(&store).await?;
+        Ok(store)
     }
 
     /// Like `open_unchecked`, but stays in the URL's schema even if the only outbox is elsewhere.
@@ -108,6 +110,19 @@ impl DatabaseArgs {
                 token.map_err(|error| sentence(&error).into())
             }),
         })
+    }
+
+    /// False also if the database cannot be reached.
+    pub(crate) async fn is_inbox(&self) -> bool {
+        let Ok(store) = self.open_unchecked().await else { return false };
+        let is_inbox = store.is_inbox().await.unwrap_or(false);
+        store.close().await;
+        is_inbox
+    }
+
+    /// Whether `--schema` or its variable is set.
+    pub(crate) fn has_schema(&self) -> bool {
+        self.schema.as_deref().is_some_and(|schema| !bare(schema).is_empty())
     }
 
     /// The schema for `migrate --print`, whose output must not depend on the database URL.

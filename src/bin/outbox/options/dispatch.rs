@@ -7,10 +7,11 @@ use ordered_outbox::publisher::sqs::Routes;
 use ordered_outbox::publisher::webhook::WebhookConfig;
 use ordered_outbox::publisher::{Destination, RoutedPublisher, SqsPublisher};
 use ordered_outbox::store::Login;
-use ordered_outbox::{Check, DispatcherConfig, State, Store, StoreError};
+use ordered_outbox::{Check, DispatcherConfig, Receiver, State, Store, StoreError};
 
 use crate::errors::sentence::sentence;
 use crate::options::database::DatabaseArgs;
+use crate::options::inbox::Intent;
 use crate::options::routing::{RoutingArgs, Way};
 use crate::options::settings::SettingsArgs;
 use crate::options::values::{boolean, name, number};
@@ -44,6 +45,8 @@ pub(crate) struct DispatchArgs {
     webhooks: WebhookArgs,
     #[command(flatten)]
     settings: SettingsArgs,
+    #[arg(skip)]
+    source_queue: Option<String>,
 }
 
 /// Everything that was checked, and what to start with if all is well.
@@ -73,6 +76,8 @@ pub(crate) struct Setup {
     pub(crate) config: DispatcherConfig,
     pub(crate) way: Option<Way>,
     pub(crate) webhooks: Option<WebhookConfig>,
+    /// The queue to receive from.
+    source_queue: Option<String>,
     login: Option<Login>,
     pub(crate) source: Option<String>,
     database_connections: u32,
@@ -82,9 +87,16 @@ pub(crate) struct Setup {
 
 impl DispatchArgs {
     /// Takes `--queue-url` as the queue to receive from. Routes must then lead to webhooks.
-    #[expect(dead_code, reason = "for `outbox receive`")]
-    pub(crate) fn take_queue_url(&mut self) -> Option<String> {
-        self.routing.take_queue_url()
+    pub(crate) fn take_queue_url(&mut self, fallback: Option<String>) -> Option<String> {
+        self.source_queue = self.routing.take_queue_url().or(fallback);
+        // The receiver's connection must not be one of the dispatcher's.
+        self.database_connections += 1;
+        self.source_queue.clone()
+    }
+
+    /// Whether these can only be the options of `receive`.
+    pub(crate) const fn has_queue_and_handler(&self) -> bool {
+        self.routing.has_queue_and_handler()
     }
 
     /// Checks the command line and the environment alone.
@@ -105,8 +117,19 @@ impl DispatchArgs {
         }
         let login = database.login().map_err(|error| checks.push(problem("database URL", error))).ok();
         let login = login.map(|login| if self.pgbouncer { login.through_pooler() } else { login });
-        let Self { source, database_connections, expected_rate, sns_safe_attributes, .. } = self;
-        Setup { checks, config, way, webhooks, login, source, database_connections, expected_rate, sns_safe_attributes }
+        let Self { source, source_queue, database_connections, expected_rate, sns_safe_attributes, .. } = self;
+        Setup {
+            checks,
+            config,
+            way,
+            webhooks,
+            source_queue,
+            login,
+            source,
+            database_connections,
+            expected_rate,
+            sns_safe_attributes,
+        }
     }
 }
 
@@ -124,6 +147,9 @@ impl Setup {
         config.wake_up &= !outbox.is_pooled;
         checks.extend(outbox.checks);
         checks.extend(queues);
+        if let (Some(url), Some((store, _))) = (&self.source_queue, &outbox.opened) {
+            checks.extend(Box::pin(Receiver::checks(store, url)).await);
+        }
         let ready = outbox.opened.zip(way).map(|((store, source), way)| Ready { store, way, source });
         Checked { checks, bad_usage: bad_usage + usize::from(outbox.is_bad_usage), config, ready }
     }
@@ -170,6 +196,12 @@ impl Setup {
                 return Outbox { checks: vec![problem("connection", error)], is_bad_usage, ..Outbox::default() };
             }
         };
+        let sends_to_aws = self.way.as_ref().and_then(Way::aws_routes).is_some();
+        let intent = Intent { receives: self.source_queue.is_some(), sends_to_aws, source: self.source.as_deref() };
+        if let Some((mismatch, is_bad_usage)) = intent.check(&store).await {
+            store.close().await;
+            return Outbox { checks: vec![mismatch], is_bad_usage, ..Outbox::default() };
+        }
         let is_pooled = store.is_pooled();
         let mut checks = Vec::new();
         if is_pooled {

@@ -75,6 +75,10 @@ impl Way {
 }
 
 impl RoutingArgs {
+    pub(crate) const fn has_queue_and_handler(&self) -> bool {
+        self.queue_url.is_some() && (self.webhook.is_some() || self.to.is_some() || !self.route.is_empty())
+    }
+
     pub(crate) fn take_queue_url(&mut self) -> Option<String> {
         self.is_receiving = true;
         self.queue_url.take().filter(|url| !url.is_empty())

@@ -1,18 +1,18 @@
 //! The messages to resolve: one by id, or many by filter.
 
 use clap::Args;
-use ordered_outbox::MessageId;
 
 use crate::options::filter::FilterArgs;
-use crate::options::values::{Rate, message_id};
+use crate::options::message_ref::MessageRef;
+use crate::options::values::Rate;
 
 /// One message, or filters.
 #[derive(Args, Debug)]
 pub(crate) struct Target {
-    /// The message id
-    #[arg(value_parser = message_id, allow_negative_numbers = true)]
+    /// The message id; in an inbox also `SOURCE/ID` or `/ID` with the producer's id, or `row:ID`
+    #[arg(value_parser = MessageRef::parse, allow_negative_numbers = true)]
     #[arg(conflicts_with_all = FILTERS)]
-    pub(crate) id: Option<MessageId>,
+    pub(crate) id: Option<MessageRef>,
     #[command(flatten)]
     pub(crate) filter: FilterArgs,
     #[command(flatten)]

@@ -1,0 +1,50 @@
+//! The receiver that `receive` adds to a dispatcher.
+
+use std::time::Duration;
+
+use humantime::format_duration;
+use ordered_outbox::{Dispatcher, Publisher, Received, Receiver, Store, Summary};
+use tokio_util::sync::CancellationToken;
+use tracing::info;
+
+use super::LOG;
+use crate::errors::failure::BadUsage;
+
+/// The queue that fills an inbox.
+pub(crate) struct SourceQueue {
+    pub(crate) url: String,
+    pub(crate) visibility_timeout: Duration,
+}
+
+impl SourceQueue {
+    pub(super) async fn open(self, store: &Store) -> Result<Receiver, BadUsage> {
+        let Self { url, visibility_timeout: timeout } = self;
+        let receiver =
+            Receiver::connect(store.clone(), &url).await.map_err(|error| BadUsage::new(error.to_string()))?;
+        let receiver = receiver.visibility_timeout(timeout).map_err(|error| BadUsage::new(error.to_string()))?;
+        info!(target: LOG, queue = url, visibility_timeout = %format_duration(timeout), "receiving");
+        Ok(receiver)
+    }
+}
+
+/// Runs both until `stop`, or until one fails. A drain runs one after the other.
+pub(super) async fn beside(
+    receiver: Option<Receiver>,
+    dispatcher: Dispatcher<impl Publisher>,
+    is_drain: bool,
+    stop: CancellationToken,
+) -> anyhow::Result<(Option<Received>, Summary)> {
+    match receiver {
+        None if is_drain => Ok((None, dispatcher.drain(stop).await?)),
+        None => Ok((None, dispatcher.run(stop).await?)),
+        Some(receiver) if is_drain => Ok((Some(receiver.drain(stop.clone()).await?), dispatcher.drain(stop).await?)),
+        Some(receiver) => {
+            let receiver = receiver.health(dispatcher.health());
+            let (counts, summary) =
+                tokio::join!(async { receiver.run(stop.clone()).await.inspect_err(|_| stop.cancel()) }, async {
+                    dispatcher.run(stop.clone()).await.inspect_err(|_| stop.cancel())
+                });
+            Ok((Some(counts?), summary?))
+        }
+    }
+}

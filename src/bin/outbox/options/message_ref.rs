@@ -1,0 +1,58 @@
+//! A message on the command line: its row id or, in an inbox, the id that its producer knows.
+
+use anyhow::bail;
+use ordered_outbox::{MessageId, Store};
+
+use crate::options::values::{bare, message_id};
+use crate::output::inbox::identity;
+
+#[derive(Clone, Debug)]
+pub(crate) enum MessageRef {
+    /// `17`: a row id, unless it could be mistaken for a producer's.
+    Number(MessageId),
+    /// `row:17`
+    Row(MessageId),
+    /// `SOURCE/17`, or `/17` for any source.
+    Producer { source: Option<String>, id: String },
+}
+
+impl MessageRef {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        match (bare(text).rsplit_once('/'), bare(text).strip_prefix("row:")) {
+            (Some((_, "")), _) => Err("expected the producer's id after the slash, as in SOURCE/17".to_owned()),
+            (Some((source, id)), _) => {
+                Ok(Self::Producer { source: (!source.is_empty()).then(|| source.to_owned()), id: id.to_owned() })
+            }
+            (None, Some(id)) => message_id(id).map(Self::Row),
+            (None, None) => message_id(text).map(Self::Number),
+        }
+    }
+
+    /// The row id. Fails if more than one message could be meant.
+    pub(crate) async fn resolve(&self, store: &Store) -> anyhow::Result<MessageId> {
+        match self {
+            Self::Row(id) => Ok(*id),
+            Self::Number(id) if !store.is_inbox().await? => Ok(*id),
+            Self::Number(id) => {
+                let found = store.find_received(None, &id.to_string()).await?;
+                let Some(other) = found.iter().find(|receipt| receipt.message_id != *id) else { return Ok(*id) };
+                bail!(
+                    "{id} is a producer's id in this inbox: write {} for that message, or row:{id} for a row id",
+                    identity(other)
+                )
+            }
+            Self::Producer { .. } if !store.is_inbox().await? => {
+                bail!("only an inbox has ids of the form SOURCE/ID: select it with --schema, or pass a row id")
+            }
+            Self::Producer { source, id } => match &store.find_received(source.as_deref(), id).await?[..] {
+                [] => bail!("no such message was received, or its record has expired: see `outbox history AGGREGATE`"),
+                [only] => Ok(only.message_id),
+                several => {
+                    let rows: Vec<_> =
+                        several.iter().map(|one| format!("row:{} ({})", one.message_id, identity(one))).collect();
+                    bail!("{} messages have this producer's id: choose one of {}", rows.len(), rows.join(", "))
+                }
+            },
+        }
+    }
+}
