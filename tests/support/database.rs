@@ -75,6 +75,11 @@ impl Database {
         Self::create(postgres.url(), "").await
     }
 
+    /// An unmigrated database with this server encoding.
+    pub async fn with_encoding(encoding: &str) -> Self {
+        Self::create(Postgres::Latest.url(), &format!("TEMPLATE template0 ENCODING {encoding} LOCALE 'C'")).await
+    }
+
     async fn create(admin_url: String, options: &str) -> Self {
         let name = format!("outbox_test_{}_{:016x}", std::process::id(), rand::random::<u64>());
         let mut admin = PgConnection::connect(&admin_url).await.unwrap();

@@ -79,10 +79,15 @@ impl Running {
 
     /// One that may have to wait: answers from its begin on.
     pub async fn begin(database: &Database, args: &[&str]) -> Self {
+        Self::command(database, &[&["run"], args].concat()).await
+    }
+
+    /// Like [`begin`](Self::begin), for `run` or `receive`.
+    pub async fn command(database: &Database, args: &[&str]) -> Self {
         let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
         let child = Command::new(program())
-            .args(["run", "--listen", &address])
             .args(args)
+            .args(["--listen", &address])
             .env("DATABASE_URL", database.url())
             .env("AWS_ENDPOINT_URL", localstack())
             .stdout(Stdio::null())

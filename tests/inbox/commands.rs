@@ -1,0 +1,109 @@
+//! The operator's commands on an inbox.
+
+use serde_json::json;
+
+use crate::fixture::{DUPLICATE, Inbox, assert_has, ours};
+
+/// `shop/2` is done, `shop/1` is a gate, and `shop/3` waits.
+async fn gated() -> Inbox {
+    let inbox = Inbox::new().await;
+    inbox.receive(&[ours("a", 2), ours("a", 1), ours("a", 3)]).await;
+    assert_eq!(delivered(&inbox), [2]);
+    inbox
+}
+
+fn delivered(inbox: &Inbox) -> Vec<serde_json::Value> {
+    inbox.dispatch().iter().map(|line| line["payload"].clone()).collect()
+}
+
+#[tokio::test]
+async fn listings_show_the_producers_id() {
+    let inbox = gated().await;
+    for (command, message) in [("gates", "/gates/0"), ("show /1", ""), ("history a", "/messages/1")] {
+        assert_has(&inbox.ok(command), "shop/1");
+        let document = inbox.run(&format!("{command} --json")).json();
+        assert_eq!(document.pointer(message).unwrap()["received"]["producer_id"], "1");
+    }
+}
+
+#[tokio::test]
+async fn suggested_commands_name_the_schema() {
+    let inbox = gated().await;
+    assert_has(&inbox.ok("gates"), "`outbox --schema=ledger retry`");
+    assert_has(&inbox.run("retry shop/2"), "`outbox --schema=ledger show 101`");
+}
+
+#[tokio::test]
+async fn retry_admits_a_late_message() {
+    let inbox = gated().await;
+    inbox.ok("retry shop/1 --reason=commutes");
+    assert_eq!(delivered(&inbox), [1, 3]);
+    assert_has(&inbox.ok("audit"), "commutes");
+}
+
+#[tokio::test]
+async fn skip_dismisses_a_late_message() {
+    let inbox = gated().await;
+    inbox.ok("skip shop/1 --reason=superseded");
+    assert_eq!(inbox.receive(&[ours("a", 1)]).await, DUPLICATE);
+    assert_eq!(delivered(&inbox), [3]);
+}
+
+#[tokio::test]
+async fn an_ambiguous_id_is_rejected() {
+    let inbox = gated().await;
+    inbox.receive(&[ours("b", 102), ours("c", 1)]).await;
+    assert_has(&inbox.run("skip 102 --reason=x"), "write shop/102 for that message, or row:102");
+    assert_has(&inbox.run("skip shop/1 --reason=x"), "choose one of row:102");
+    assert_has(&inbox.run("skip bank/1 --reason=x"), "no such message");
+    inbox.ok("skip row:102 --reason=x");
+}
+
+#[tokio::test]
+async fn replace_keeps_the_identity() {
+    let large = "x".repeat(2 << 20);
+    for (options, input, pointer, expected) in [
+        ("--payload-file=-", r#"{"a":1}"#, "/payload", json!({"a": 1})),
+        ("--payload-file=- --text", large.as_str(), "/text", json!(large)),
+        ("--headers-file=-", r#"{"a":"b"}"#, "/headers/a", json!("b")),
+        ("--headers-file=-", r#"{"a b":""}"#, "/headers/a b", json!("")),
+        ("--remove-header=outbox:id", "", "/payload", json!(1)),
+    ] {
+        let inbox = gated().await;
+        assert_has(&inbox.run_with(&format!("replace shop/1 --reason=x {options}"), input), "exit 0");
+        let line = &inbox.dispatch()[0];
+        assert!(line.pointer(pointer) == Some(&expected), "{options}");
+        assert_eq!([&line["headers"]["outbox:source"], &line["headers"]["outbox:id"]], ["shop", "1"]);
+    }
+}
+
+#[tokio::test]
+async fn a_hold_pauses_an_aggregate() {
+    let inbox = Inbox::new().await;
+    inbox.receive(&[ours("a", 1), ours("b", 2)]).await;
+    inbox.ok("hold a --reason=x");
+    assert_eq!(delivered(&inbox), [2]);
+}
+
+#[tokio::test]
+async fn verify_finds_a_handler_that_rolled_back() {
+    let inbox = Inbox::new().await;
+    inbox.receive(&[ours("a", 1), ours("b", 2)]).await;
+    inbox.dispatch();
+    assert_has(&inbox.ok("verify"), "not verified: that they were applied");
+    inbox.apply("in-102").await.unwrap();
+    let ran = inbox.run("verify --json");
+    assert_eq!((ran.code, &ran.json()["not_applied"]["first"][0]["id"]), (1, &json!(101)));
+    assert_has(&inbox.ok("history a"), "not recorded as applied");
+    assert_has(&inbox.ok("history b"), "applied 2");
+}
+
+#[tokio::test]
+async fn erase_removes_digests_even_after_a_purge() {
+    let inbox = gated().await;
+    inbox.ok("purge --older-than=0s");
+    assert_has(&inbox.ok("erase --aggregate=a --skip-unsent --reason=x --yes"), "erased: 3 messages");
+    assert_eq!(inbox.each("payload, (SELECT count(digest) FROM outbox_received)").await, ["null0"; 2]);
+    assert_eq!(inbox.receive(&[ours("a", 2)]).await, DUPLICATE);
+    assert_has(&inbox.ok("erase shop/1 --reason=x --yes"), "already erased");
+}

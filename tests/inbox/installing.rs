@@ -1,0 +1,107 @@
+//! `outbox migrate --inbox`, and what keeps inboxes and outboxes apart.
+
+use serde_json::json;
+use sqlx::{AssertSqlSafe, Executor as _};
+use test_support::queue::Queue;
+use test_support::{Database, Postgres, seed};
+
+use crate::fixture::{Inbox, assert_has, ours, receive};
+use crate::outbox::Outbox;
+
+#[tokio::test]
+async fn an_outbox_is_installed_beside_inboxes() {
+    let database = Database::unmigrated(Postgres::Latest).await;
+    for command in [&["migrate", "--inbox", "--schema=a"][..], &["migrate", "--inbox", "--schema=b"], &["migrate"]] {
+        assert_has(&Outbox::on(&database).run(command), "exit 0");
+    }
+    assert!(!database.store().await.is_inbox().await.unwrap());
+}
+
+#[tokio::test]
+async fn the_printed_script_installs_an_inbox() {
+    for (postgres, _) in Postgres::all() {
+        let database = Database::unmigrated(postgres).await;
+        let [inbox, outbox] = [&["migrate", "--print", "--inbox", "--schema=a"][..], &["migrate", "--print"]]
+            .map(|command| Outbox::new().run(command).stdout);
+        let script = format!("{inbox}{inbox}{outbox} SELECT a.outbox_receive('[]')");
+        database.store().await.pool().execute(AssertSqlSafe(script)).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_outbox_in_use_stays_one() {
+    let database = Database::new().await;
+    seed(&database.store().await, &[("a", "e")]).await;
+    assert_has(&Outbox::on(&database).run(&["migrate", "--inbox", "--schema=public"]), "in use");
+}
+
+#[tokio::test]
+async fn an_inbox_cannot_hide_the_outbox_from_a_role() {
+    let database = Database::new().await;
+    let role: String = sqlx::query_scalar("SELECT user::text").fetch_one(database.store().await.pool()).await.unwrap();
+    assert_has(&Outbox::on(&database).run(&["migrate", "--inbox", "--schema", &role]), "would hide public.outbox");
+}
+
+#[tokio::test]
+async fn an_outbox_receives_nothing() {
+    let (database, queue) = (Database::new().await, Queue::fifo().await);
+    assert_has(&receive(database.store().await.pool(), "[]").await.unwrap_err(), "is an outbox");
+    let ran = Outbox::on(&database).with_aws().run(&["receive", "--queue-url", queue.url(), "--to=stdout"]);
+    assert_has(&ran, "--schema NAME`\nexit 2");
+}
+
+#[tokio::test]
+async fn an_inbox_is_not_used_as_an_outbox() {
+    let (inbox, queue) = (Inbox::new().await, Queue::fifo().await);
+    assert_has(&inbox.run(&format!("run --queue-url={}", queue.url())), "cannot be sent to a queue");
+    assert_has(&inbox.run("run --to=stdout --source=other"), "remove --source");
+    assert_has(&inbox.run("enqueue --aggregate-type=a --aggregate-id=a --event-type=e --payload=1"), "is an inbox");
+}
+
+#[tokio::test]
+async fn an_emptied_inbox_stays_one() {
+    let inbox = Inbox::new().await;
+    let cleaner = "DO $$ BEGIN EXECUTE (SELECT 'TRUNCATE ' || string_agg(tablename, ',') FROM pg_tables \
+                   WHERE schemaname = 'ledger'); END $$";
+    inbox.sql(cleaner).await;
+    inbox.receive(&[ours("a", 1)]).await;
+    assert_eq!(inbox.apply(&format!("{}-101", inbox.store.source().await.unwrap())).await, Ok(true));
+    assert_has(&inbox.ok("migrate"), "this is an inbox");
+}
+
+#[tokio::test]
+async fn each_role_can_do_only_its_work() {
+    let (inbox, prefix) = (Inbox::new().await, format!("inbox_{:x}", rand::random::<u64>()));
+    let roles: Vec<String> =
+        serde_json::from_value(inbox.run(&format!("migrate --inbox --json --roles={prefix}")).json()["roles"].take())
+            .unwrap();
+    let store = format!("SELECT outbox_receive('{}')", json!([ours("a", 2), ours("a", 1)]));
+    for (sql, expected) in [
+        (store.as_str(), "receiver"),
+        ("SELECT outbox_apply('in-101')", "handler"),
+        ("SELECT payload FROM outbox", "dispatcher operator"),
+        ("SELECT digest FROM outbox_received", "dispatcher operator"),
+        ("DELETE FROM outbox_applied", ""),
+    ] {
+        let mut allowed = Vec::new();
+        for role in &roles {
+            let result = inbox.store.pool().execute(AssertSqlSafe(format!("SET LOCAL ROLE {role}; {sql}"))).await;
+            allowed.extend(result.ok().and(role.rsplit('_').next()));
+        }
+        assert_eq!(allowed.join(" "), expected, "{sql}");
+    }
+    for (role, commands) in [
+        ("dispatcher", "run --drain --to=stdout,verify"),
+        ("reader", "gates,show shop/1,history a,verify"),
+        ("operator", "replace shop/1 --remove-header=outbox:id --reason=x,erase shop/2 --reason=x --yes"),
+        ("housekeeper", "purge --older-than=0s"),
+        ("handler", "check"),
+        ("receiver", "check"),
+    ] {
+        let url = format!("{}?schema=ledger&options=-crole%3D{prefix}_{role}", inbox.database.url());
+        for command in commands.split(',') {
+            assert_has(&Outbox::new().env("DATABASE_URL", &url).run(&command.split(' ').collect::<Vec<_>>()), "exit 0");
+        }
+    }
+    inbox.sql(&format!("DROP OWNED BY {0}; DROP ROLE {0}", roles.join(","))).await;
+}
