@@ -73,6 +73,7 @@
 //! | Queues and topics together | [`RoutedPublisher`](publisher::RoutedPublisher) |
 //! | HTTP handlers | [`WebhookPublisher`](publisher::WebhookPublisher) |
 //! | Filling an inbox from a queue | [`Receiver`] |
+//! | Applying an inbox's messages in Rust | [`handler`] |
 //! | Another broker | [`Publisher`] |
 //! | Metrics and health probes | [`Monitor`] |
 //! | Retry, replace, skip and hold | [`operator`] |
@@ -101,6 +102,9 @@
 //! * **P9 A late send cannot reorder.** Deduplication ids are stable, so the broker drops a stale
 //!   worker's duplicate within its 5-minute window; `publish timeout < lease << 5 min` is checked
 //!   at startup. After that window, the consumer's deduplication drops it.
+//! * **P10 Applied once and in order.** Behind an inbox, a committed message takes effect once and
+//!   in order, or waits where an operator can see it. The handler must call `outbox_apply` in the
+//!   transaction of its change, and report success only after the commit.
 //!
 //! # What is not promised
 //!
@@ -133,6 +137,8 @@ mod sendable;
 
 #[cfg(feature = "dispatcher")]
 pub mod dispatcher;
+#[cfg(feature = "dispatcher")]
+pub mod handler;
 #[cfg(feature = "dispatcher")]
 pub mod migrate;
 #[cfg(feature = "dispatcher")]

@@ -1,6 +1,7 @@
 //! Whole dispatchers on real PostgreSQL: what they publish, in which order, and what they do while something is down.
 
 mod breaker;
+mod function;
 mod group_batching;
 mod handlers;
 mod lanes;

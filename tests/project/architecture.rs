@@ -27,6 +27,8 @@ fn sql_is_spoken_only_by_the_store_the_sides_of_producer_and_consumer_and_the_mi
         "src/store",
         "src/database_error.rs",
         "src/enqueue.rs",
+        "src/handler.rs",
+        "src/handler",
         "src/consumer.rs",
         "src/consumer",
         "src/migrate.rs",
@@ -77,10 +79,10 @@ fn the_store_and_the_publishers_know_nothing_of_the_dispatcher_nor_of_each_other
     ];
     assert_eq!(offenders("crate::dispatcher", &others), [""; 0]);
     let mut not_publisher = others.to_vec();
-    not_publisher.extend(["src/store.rs", "src/store", "src/operator"]);
+    not_publisher.extend(["src/store.rs", "src/store", "src/operator", "src/handler.rs"]);
     assert_eq!(offenders("crate::store", &not_publisher), [""; 0]);
     let mut not_store = others.to_vec();
-    not_store.extend(["src/publisher.rs", "src/publisher", "src/operator"]);
+    not_store.extend(["src/publisher.rs", "src/publisher", "src/operator", "src/handler.rs"]);
     assert_eq!(offenders("crate::publisher", &not_store), [""; 0]);
 }
 

@@ -1,0 +1,81 @@
+//! A handler's error, and the outcome that it causes.
+
+use std::any::Any;
+use std::error::Error;
+use std::fmt;
+
+use crate::database_error::describe;
+use crate::model::outcome::{Outcome, RESPONSE, Trouble};
+
+type Cause = Box<dyn Error + Send + Sync>;
+
+/// SQLSTATEs for a broken connection, a read-only server, exhausted resources and a shutdown.
+const OUTAGES: [&str; 4] = ["08", "25006", "53", "57P"];
+
+/// Why a message was not applied. `?` converts any error into one that is retried.
+///
+/// Its text is stored in `last_error`, and is not logged.
+#[derive(Debug)]
+pub struct HandlerError {
+    summary: &'static str,
+    cause: Cause,
+    is_permanent: bool,
+}
+
+impl HandlerError {
+    /// An error that no retry can fix. The message becomes a gate immediately.
+    pub fn permanent(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self { summary: "the function rejected the message", cause: error.into(), is_permanent: true }
+    }
+
+    pub(super) fn of<E: Into<Cause>>(summary: &'static str) -> impl Fn(E) -> Self {
+        move |error| Self { summary, cause: error.into(), is_permanent: false }
+    }
+
+    pub(super) fn panicked(panic: &(dyn Any + Send)) -> Self {
+        let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref().copied());
+        Self::of("the function panicked")(text.unwrap_or("no message"))
+    }
+
+    /// An outage takes precedence over the permanent marker (P7).
+    pub(super) fn into_outcome(self, is_disconnected: bool) -> Outcome {
+        if is_disconnected || self.chain().filter_map(|error| error.downcast_ref()).any(is_outage) {
+            let error = format!("the database is unavailable{RESPONSE}{self}");
+            return Outcome::Unavailable { trouble: Trouble::Internal, error };
+        }
+        let error = format!("{}{RESPONSE}{self}", self.summary);
+        if self.is_permanent { Outcome::Permanent { error } } else { Outcome::Backoff { error } }
+    }
+
+    fn chain(&self) -> impl Iterator<Item = &(dyn Error + 'static)> {
+        std::iter::successors(Some(&*self.cause as &(dyn Error + 'static)), |&error| error.source())
+    }
+}
+
+impl<E: Into<Box<dyn Error + Send + Sync>>> From<E> for HandlerError {
+    fn from(error: E) -> Self {
+        Self::of("the function returned an error")(error)
+    }
+}
+
+impl fmt::Display for HandlerError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut separator = "";
+        for error in self.chain() {
+            if let Some(error) = error.downcast_ref() {
+                return write!(f, "{separator}{}", describe(error));
+            }
+            write!(f, "{separator}{error}")?;
+            separator = ": ";
+        }
+        Ok(())
+    }
+}
+
+fn is_outage(error: &sqlx::Error) -> bool {
+    match error {
+        sqlx::Error::Io(_) | sqlx::Error::PoolTimedOut | sqlx::Error::PoolClosed => true,
+        sqlx::Error::Database(error) => error.code().is_some_and(|code| OUTAGES.iter().any(|of| code.starts_with(of))),
+        _ => false,
+    }
+}
