@@ -1247,7 +1247,7 @@ BEGIN
     END IF;
     -- The caller deletes the messages from the queue after the commit.
     IF current_setting('synchronous_commit') = 'off' THEN
-        PERFORM set_config('synchronous_commit', 'local', true);
+        PERFORM set_config('synchronous_commit', 'on', true);
     END IF;
     stored := 0;
     duplicates := 0;

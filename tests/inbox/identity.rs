@@ -98,7 +98,7 @@ async fn the_commit_is_synchronous() {
     tx.execute("SET synchronous_commit = off").await.unwrap();
     receive(&mut *tx, &json!([ours("a", 1)]).to_string()).await.unwrap();
     let setting: String = sqlx::query_scalar("SHOW synchronous_commit").fetch_one(&mut *tx).await.unwrap();
-    assert_eq!(setting, "local");
+    assert_eq!(setting, "on");
 }
 
 #[tokio::test]
