@@ -129,7 +129,7 @@ async fn a_dry_run_says_what_would_be_answered_and_changes_nothing() {
     exit 0
     {"dry_run":true,"id":2}
     exit 0
-    stderr: outbox: message 5 is pending, not dead: only a dead one can be retried, replaced or skipped, and a pending one skipped if it has no route or its aggregate is held (`outbox hold`); see `outbox show 5`
+    stderr: outbox: message 5 is pending, not dead: only a dead one can be retried, replaced or skipped, and a pending one skipped if it fails at a handler, has no route or its aggregate is held (`outbox hold`); see `outbox show 5`
     exit 1
     "#);
     assert_eq!(statuses(&database).await, NONE_ANSWERED);

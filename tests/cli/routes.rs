@@ -67,7 +67,7 @@ async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_mes
         1   TIME  a      waits: no route for its aggregate type `payment`, see `outbox status`
         2   TIME  b      waits behind message 1, which is pending
         exit 0
-        stderr: outbox: message 1 is pending, not dead: only a dead one can be retried, replaced or skipped, and a pending one skipped if it has no route or its aggregate is held (`outbox hold`); see `outbox show 1`
+        stderr: outbox: message 1 is pending, not dead: only a dead one can be retried, replaced or skipped, and a pending one skipped if it fails at a handler, has no route or its aggregate is held (`outbox hold`); see `outbox show 1`
         exit 1
         message 1 would be skipped
         exit 0

@@ -217,7 +217,8 @@ async fn only_a_dead_row_can_be_answered_and_the_refusal_names_the_state() {
     store.finalize(&[done(&claimed[0])]).await.unwrap();
     store.release(&[test_support::untried(claimed[1].id, claimed[1].lease_version)]).await.unwrap();
     let before = rows(&store).await;
-    let unless_held = ", and a pending one skipped if it has no route or its aggregate is held (`outbox hold`)";
+    let unless_held =
+        ", and a pending one skipped if it fails at a handler, has no route or its aggregate is held (`outbox hold`)";
     for (id, state, besides) in [(1, "done", ""), (2, "pending", unless_held), (3, "processing", "")] {
         let expected = format!(
             "message {id} is {state}, not dead: only a dead one can be retried, replaced or skipped{besides}; see `outbox show {id}`"

@@ -113,7 +113,9 @@ pub enum AnswerError {
 /// How a pending row can be skipped all the same.
 const fn unless_held(status: Status) -> &'static str {
     match status {
-        Status::Pending => ", and a pending one skipped if it has no route or its aggregate is held (`outbox hold`)",
+        Status::Pending => {
+            ", and a pending one skipped if it fails at a handler, has no route or its aggregate is held (`outbox hold`)"
+        }
         Status::Processing | Status::Done | Status::Dead => "",
     }
 }
