@@ -1476,6 +1476,10 @@ BEGIN
             -- Without the time of writing, equal contents could come from two outboxes.
             IF known.digest = m.digest AND m.headers ? 'outbox:time' THEN
                 RETURN 'duplicate';
+            ELSIF known.digest = m.digest THEN
+                verdict := format('PossibleDuplicate: message %s has the same id, group and content, '
+                                  'and one of the two was probably redriven', known.message_id);
+                CONTINUE;
             END IF;
         ELSE
             CONTINUE;
@@ -1825,6 +1829,29 @@ BEGIN
 END
 $function$;
 
+--- function outbox_unapplied(bigint[])
+CREATE OR REPLACE FUNCTION outbox_unapplied(ids bigint[])
+ RETURNS bigint[]
+ LANGUAGE plpgsql
+ STABLE SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    IF (SELECT max(a.message_id) FROM outbox_applied AS a) IS NULL THEN
+        RETURN NULL;
+    END IF;
+    RETURN ARRAY(
+        SELECT r.message_id FROM outbox_received AS r
+        -- An erased message has no digest.
+        WHERE r.message_id = ANY (ids) AND r.digest IS NOT NULL
+          AND (SELECT a.message_id FROM outbox_applied AS a WHERE a.message_id = r.message_id) IS NULL
+          AND (SELECT o.status = 'done' AND o.skip_reason IS NULL
+               FROM outbox AS o WHERE o.id = r.message_id));
+END
+$function$;
+
 --- function outbox_unordered()
 CREATE OR REPLACE FUNCTION outbox_unordered()
  RETURNS trigger
@@ -1835,6 +1862,19 @@ BEGIN
         NEW.aggregate_id := NEW.aggregate_id || '#' || NEW.id;
     END IF;
     RETURN NEW;
+END
+$function$;
+
+--- function outbox_unpurgeable(bigint[])
+CREATE OR REPLACE FUNCTION outbox_unpurgeable(ids bigint[])
+ RETURNS bigint[]
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    IF pg_relation_size('outbox_received') = 0 THEN
+        RETURN NULL;
+    END IF;
+    RETURN outbox_unapplied(ids);
 END
 $function$;
 

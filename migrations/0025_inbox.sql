@@ -207,6 +207,10 @@ BEGIN
             -- Without the time of writing, equal contents could come from two outboxes.
             IF known.digest = m.digest AND m.headers ? 'outbox:time' THEN
                 RETURN 'duplicate';
+            ELSIF known.digest = m.digest THEN
+                verdict := format('PossibleDuplicate: message %s has the same id, group and content, '
+                                  'and one of the two was probably redriven', known.message_id);
+                CONTINUE;
             END IF;
         ELSE
             CONTINUE;
@@ -416,6 +420,35 @@ $$;
 COMMENT ON FUNCTION outbox_apply IS
     'Call it first in the transaction of a handler. True: apply the message. False: applied before';
 
+CREATE FUNCTION outbox_unapplied(ids bigint[]) RETURNS bigint[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    IF (SELECT max(a.message_id) FROM outbox_applied AS a) IS NULL THEN
+        RETURN NULL;
+    END IF;
+    RETURN ARRAY(
+        SELECT r.message_id FROM outbox_received AS r
+        -- An erased message has no digest.
+        WHERE r.message_id = ANY (ids) AND r.digest IS NOT NULL
+          AND (SELECT a.message_id FROM outbox_applied AS a WHERE a.message_id = r.message_id) IS NULL
+          AND (SELECT o.status = 'done' AND o.skip_reason IS NULL
+               FROM outbox AS o WHERE o.id = r.message_id));
+END
+$$;
+COMMENT ON FUNCTION outbox_unapplied IS
+    'Those of the ids that a handler confirmed without a record. NULL if no handler records';
+
+CREATE FUNCTION outbox_unpurgeable(ids bigint[]) RETURNS bigint[] LANGUAGE plpgsql AS $$
+BEGIN
+    IF pg_relation_size('outbox_received') = 0 THEN
+        RETURN NULL;
+    END IF;
+    RETURN outbox_unapplied(ids);
+END
+$$;
+COMMENT ON FUNCTION outbox_unpurgeable IS
+    'Calls outbox_unapplied only in an inbox, so that purging an outbox needs no further privilege';
+
 -- 5. Retention, replacement and erasure.
 CREATE FUNCTION outbox_purge_records(retention interval, batch_size bigint) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
@@ -580,14 +613,15 @@ BEGIN
     END LOOP;
     FOREACH name IN ARRAY ARRAY['outbox_keep_identity', 'outbox_receive_json', 'outbox_receive_parse',
                                 'outbox_receive_verdict', 'outbox_receive', 'outbox_apply',
-                                'outbox_purge_records'] LOOP
+                                'outbox_unapplied', 'outbox_unpurgeable', 'outbox_purge_records'] LOOP
         EXECUTE format('ALTER FUNCTION %I OWNER TO %s', name, owner);
         EXECUTE format('REVOKE ALL ON FUNCTION %I FROM PUBLIC', name);
     END LOOP;
     FOREACH name IN ARRAY ARRAY['outbox_receive', 'outbox_apply', 'outbox_purge_records',
-                                'outbox_repaired', 'outbox_erase'] LOOP
+                                'outbox_unapplied', 'outbox_repaired', 'outbox_erase'] LOOP
         EXECUTE format('ALTER FUNCTION %I SET search_path = %s, pg_temp', name, schema);
     END LOOP;
+    GRANT EXECUTE ON FUNCTION outbox_unpurgeable TO PUBLIC;
     FOR privilege, name IN
         SELECT rule.gets, g.grantee::regrole::text
         FROM (VALUES
@@ -595,6 +629,7 @@ BEGIN
             ('SELECT', 'last_error', 'SELECT (message_id, received_at, outbox_id, source, '
                                      'producer_id, aggregate_id) ON outbox_received'),
             ('SELECT', 'payload', 'SELECT (digest) ON outbox_received'),
+            ('SELECT', 'status', 'EXECUTE ON FUNCTION outbox_unapplied'),
             ('DELETE', 'id', 'EXECUTE ON FUNCTION outbox_purge_records')) AS rule (has, on_column, gets)
         JOIN pg_class AS c ON c.oid = 'outbox'::regclass
         JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attname = rule.on_column

@@ -31,7 +31,7 @@ REVOKE ALL ON FUNCTION outbox_delete_replaced, outbox_enqueue_or_gate, outbox_er
     outbox_move_refusal, outbox_parse, outbox_raise_horizon, outbox_reopen, outbox_repair,
     outbox_repaired FROM PUBLIC;
 REVOKE ALL ON FUNCTION outbox_apply, outbox_keep_identity, outbox_purge_records, outbox_receive,
-    outbox_receive_json, outbox_receive_parse, outbox_receive_verdict FROM PUBLIC;
+    outbox_receive_json, outbox_receive_parse, outbox_receive_verdict, outbox_unapplied FROM PUBLIC;
 
 -- Every insert reads these, whoever writes it. A dump that was restored without rights has lost that.
 GRANT SELECT ON SEQUENCE outbox_horizon, outbox_server, outbox_sleep TO PUBLIC;
@@ -92,6 +92,8 @@ GRANT SELECT ON outbox_applied, outbox_received_expired
 GRANT SELECT (message_id, received_at, outbox_id, source, producer_id, aggregate_id) ON outbox_received
     TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT SELECT (digest) ON outbox_received TO outbox_dispatcher, outbox_operator;
+GRANT EXECUTE ON FUNCTION outbox_unapplied
+    TO outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
 GRANT EXECUTE ON FUNCTION outbox_purge_records TO outbox_housekeeper;
 
 -- Where everybody may use the schema this changes nothing, and whoever migrates may not own it.

@@ -86,35 +86,29 @@ impl Store {
         Ok(self.receipts(&ids).await?.into_values().collect())
     }
 
-    /// Messages that a handler confirmed without committing `outbox_apply`; lists the newest. Only
-    /// destinations that have applied some message count. `None` if there is no such destination.
+    /// Messages that a handler confirmed without committing `outbox_apply`; lists the newest.
+    /// `None` unless this is an inbox with a record of some applied message.
     ///
     /// # Errors
     /// A statement failed.
     #[doc(hidden)]
     pub async fn unapplied(&self, listed: usize) -> Result<Option<FoundOfAKind>, StoreError> {
-        let mut destinations: BTreeMap<Option<String>, (bool, FoundOfAKind)> = BTreeMap::new();
-        let mut next = self.has_records().await?.then_some(MessageId::MAX);
+        let mut unapplied: Option<FoundOfAKind> = None;
+        let mut next = self.is_inbox().await?.then_some(MessageId::MAX);
         while let Some(below) = next {
             let query = sqlx::query_file!("src/store/inbox/sql/applied.sql", below, STEP);
             let rows = query.fetch_all(self.executor()).await.map_err(failed("search for unapplied messages"))?;
             next = rows.last().map(|row| row.id);
-            for row in rows.into_iter().filter(|row| row.is_sent) {
-                let (records, found) = destinations.entry(row.queue).or_default();
-                *records |= row.is_applied;
-                found.total += u64::from(!row.is_applied);
-                if !row.is_applied && found.first.len() < listed {
+            for row in rows {
+                let Some(is_unapplied) = row.is_unapplied else { return Ok(unapplied) };
+                let found = unapplied.get_or_insert_default();
+                found.total += u64::from(is_unapplied);
+                if is_unapplied && found.first.len() < listed {
                     found.first.push(Found { id: row.id, aggregate_id: row.aggregate_id, later_id: None });
                 }
             }
         }
-        let recording = destinations.into_values().filter_map(|(records, found)| records.then_some(found));
-        Ok(recording.reduce(|mut all, found| {
-            all.total += found.total;
-            all.first.extend(found.first);
-            all.first.truncate(listed);
-            all
-        }))
+        Ok(unapplied)
     }
 
     /// Deletes one batch of expired records. Returns whether none are left.

@@ -98,6 +98,33 @@ async fn verify_finds_a_handler_that_rolled_back() {
     assert_has(&inbox.ok("history b"), "applied 2");
 }
 
+/// Both messages are done, but only the second is applied.
+async fn with_unapplied() -> Inbox {
+    let inbox = Inbox::new().await;
+    inbox.receive(&[ours("a", 1), ours("b", 2)]).await;
+    inbox.dispatch();
+    inbox.apply("in-102").await.unwrap();
+    inbox
+}
+
+// P10
+#[tokio::test]
+async fn purge_keeps_an_unapplied_message_until_it_is_erased() {
+    let inbox = with_unapplied().await;
+    inbox.ok("purge --older-than=0s");
+    assert_eq!(inbox.each("id").await, ["101"]);
+    inbox.ok("erase shop/1 --reason=x --yes");
+    inbox.ok("verify");
+    assert_has(&inbox.ok("purge --older-than=0s"), "purged 1 message");
+}
+
+#[tokio::test]
+async fn verify_finds_an_unapplied_message_of_another_webhook() {
+    let inbox = with_unapplied().await;
+    inbox.sql("UPDATE outbox SET queue = 'webhook:host:80:' || id").await;
+    assert_eq!(inbox.run("verify --json").json()["not_applied"]["total"], 1);
+}
+
 #[tokio::test]
 async fn erase_removes_digests_even_after_a_purge() {
     let inbox = gated().await;

@@ -29,6 +29,15 @@ async fn sources_have_separate_ids() {
 }
 
 #[tokio::test]
+async fn a_redriven_copy_without_a_time_is_a_possible_duplicate() {
+    let inbox = Inbox::new().await;
+    let mut message = ours("a", 1);
+    message["messageAttributes"].as_object_mut().unwrap().remove("created-at");
+    inbox.receive(&[message.clone(), with(message, DEDUPLICATION, "redriven")]).await;
+    assert_eq!(inbox.error_codes().await, ["", "PossibleDuplicate"]);
+}
+
+#[tokio::test]
 async fn a_reused_id_is_a_gate_once() {
     let inbox = Inbox::new().await;
     let batch = [ours("a", 1), ours("b", 1), with(ours("a", 1), "/body", "other")];
@@ -71,6 +80,7 @@ async fn an_expired_id_is_a_gate() {
     let inbox = Inbox::new().await;
     inbox.receive(&[ours("a", 2), ours("a", 3)]).await;
     inbox.apply("in-101").await.unwrap();
+    inbox.apply("in-102").await.unwrap();
     inbox.dispatch();
     inbox.receive(&[ours("waiting", 4)]).await;
     inbox.sql("UPDATE outbox_received SET received_at = now() - interval '31 days'").await;

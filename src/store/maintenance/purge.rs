@@ -22,7 +22,8 @@ pub struct Purged {
 impl Store {
     /// Scans up to `limit` rows that have been done for `done_for`, from a position on (`None`: from the front), and deletes
     /// them. Never a row in another state, nor one that was sent before an earlier row of its aggregate, as long as that is
-    /// unfinished. Waits for no lock. Then deletes the expired records of an inbox.
+    /// unfinished, nor one that an inbox's handler has not applied. Waits for no lock.
+    /// Then deletes the expired records of an inbox.
     ///
     /// # Errors
     /// A statement failed.

@@ -103,7 +103,7 @@ fn lost(FoundOfAKind { total, first }: &FoundOfAKind) -> String {
         first.iter().map(|found| ["not applied".to_owned(), found.id.to_string(), one_line(&found.aggregate_id)]);
     format!(
         "{}\n\n{total} not applied{}: the handler reported success, but did not commit outbox_apply; make it commit \
-         before it responds, and apply these manually (`outbox show ID --payload`)",
+         before it responds, apply these manually (`outbox show ID --payload`), then clear each with `outbox erase ID`",
         output::table(["finding", "message", "aggregate"], rows),
         listed(first.len(), *total)
     )

@@ -20,19 +20,22 @@ WITH old AS MATERIALIZED (
     FROM outbox_replaced AS r
     WHERE r.message_id = ANY (ARRAY(SELECT d.id FROM old AS d))
     FOR UPDATE OF r SKIP LOCKED
-), busy AS MATERIALIZED (
+), kept AS MATERIALIZED (
     -- These wait for the next purge: the trigger outbox_delete_replaced would block on their locks.
     SELECT r.message_id
     FROM outbox_replaced AS r
     WHERE r.message_id = ANY (ARRAY(SELECT d.id FROM old AS d))
       AND r.ctid <> ALL (ARRAY(SELECT l.ctid FROM replaced AS l))
+    UNION ALL
+    -- An inbox has the last copy of a message that its handler confirmed but did not apply (P10).
+    SELECT unnest(outbox_unpurgeable(ARRAY(SELECT d.id FROM old AS d)))
 ), purged AS (
     DELETE FROM outbox AS o
     -- a join to the ids could become a walk through the whole primary key; each row is locked and was checked then
     WHERE o.id = ANY (ARRAY(
         SELECT d.id
         FROM old AS d
-        WHERE d.id <> ALL (ARRAY(SELECT b.message_id FROM busy AS b)) AND NOT EXISTS (
+        WHERE d.id <> ALL (ARRAY(SELECT k.message_id FROM kept AS k)) AND NOT EXISTS (
             SELECT FROM (
                 SELECT FROM outbox AS prev
                 WHERE (prev.aggregate_id, prev.id) >= (d.aggregate_id, 0::bigint)
