@@ -69,6 +69,11 @@ chaos: ## Inject random faults, then verify [SECONDS=180 SEED=7 DESTINATION=topi
 	@$(WITH_SERVICES) CHAOS_SECONDS=$(SECONDS) CHAOS_SEED=$(SEED) CHAOS_POSTGRES=$(POSTGRES) \
 		cargo test --all-features --test chaos -- --ignored --nocapture
 
+.PHONY: chaos-inbox
+chaos-inbox: up ## Inject faults from the producers to a consumer's ledger [SECONDS=180 SEED=7]
+	@$(WITH_SERVICES) CHAOS_SECONDS=$(SECONDS) CHAOS_SEED=$(SEED) \
+		cargo test --all-features --test ledger -- --ignored --nocapture the_ledger_survives_chaos
+
 .PHONY: lint
 lint: code features ## Run all static checks: format, code and features
 

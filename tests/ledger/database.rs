@@ -1,0 +1,83 @@
+//! A dedicated PostgreSQL server with a ledger, and an outbox or an inbox.
+
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use sqlx::PgPool;
+use sqlx::postgres::PgPoolOptions;
+use test_support::server::{self, Server};
+
+use crate::checks::Entry;
+
+/// Only processes crash, so fsync would change nothing. Asynchronous commits are still lost.
+const CONFIGURATION: &str = "
+listen_addresses = '127.0.0.1'
+unix_socket_directories = ''
+fsync = off
+";
+
+/// No unique constraint, which would hide a message that is applied twice.
+const LEDGER: &str = "CREATE TABLE ledger (position bigserial, account int, sequence int, cents int)";
+
+pub(crate) struct Database {
+    server: Arc<Server>,
+    pub(crate) schema: &'static str,
+    pub(crate) url: String,
+    pub(crate) pool: PgPool,
+}
+
+pub(crate) fn pool(url: &str) -> PgPool {
+    PgPoolOptions::new().max_connections(20).acquire_timeout(Duration::from_secs(30)).connect_lazy(url).unwrap()
+}
+
+impl Database {
+    pub(crate) async fn start(schema: &'static str, migrate: &[&str]) -> Self {
+        let shared = std::env::var("DATABASE_URL").expect("DATABASE_URL is not set: run `make chaos-inbox`");
+        let programs = server::programs_of(&shared).await.or_else(server::installed);
+        let server = Server::create(programs.expect("PostgreSQL is not installed: run `make tools`"));
+        server.write("postgresql.conf", CONFIGURATION);
+        server.start();
+        let url = format!("postgres://outbox@127.0.0.1:{}/postgres", server.port());
+        let database = Self { server: Arc::new(server), schema, pool: pool(&url), url };
+        database.run(migrate).await.unwrap();
+        sqlx::query(LEDGER).execute(&database.pool).await.unwrap();
+        database
+    }
+
+    /// Stops or starts the server without blocking other faults.
+    pub(crate) async fn control(&self, action: fn(&Server)) {
+        let server = Arc::clone(&self.server);
+        tokio::task::spawn_blocking(move || action(&server)).await.unwrap();
+    }
+
+    /// The program `outbox`, on this database.
+    pub(crate) fn command(&self, args: &[&str]) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
+        command.args(args).env("OUTBOX_SCHEMA", self.schema);
+        command.env("DATABASE_URL", &self.url).env_remove("DATABASE_URL_FILE");
+        command
+    }
+
+    pub(crate) async fn run(&self, args: &[&str]) -> Result<(), String> {
+        let output = tokio::process::Command::from(self.command(args)).kill_on_drop(true).output().await.unwrap();
+        if output.status.success() {
+            return Ok(());
+        }
+        let text = [output.stdout, output.stderr].concat();
+        Err(format!("`outbox {} --schema {}` failed: {}", args.join(" "), self.schema, String::from_utf8_lossy(&text)))
+    }
+
+    pub(crate) async fn ledger(&self) -> Vec<Entry> {
+        sqlx::query_as("SELECT * FROM ledger ORDER BY position").fetch_all(&self.pool).await.unwrap()
+    }
+
+    /// The id, status and last error of each message that is not done.
+    pub(crate) async fn unfinished(&self) -> sqlx::Result<Vec<(i64, String, String)>> {
+        let query = format!(
+            "SELECT id, status, coalesce(last_error, '') FROM {}.outbox WHERE status <> 'done' ORDER BY id",
+            self.schema
+        );
+        sqlx::query_as(sqlx::AssertSqlSafe(query)).fetch_all(&self.pool).await
+    }
+}

@@ -1,0 +1,188 @@
+//! The faults, and the effect that each must have on the message that it catches.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+use test_support::server::Server;
+use tokio::time::{Instant, sleep};
+
+use crate::checks::Entry;
+use crate::system::System;
+use crate::tap::{Caught, Point, Tap};
+
+/// How long a run is extended for faults that have had no effect yet.
+const OVERTIME: Duration = Duration::from_mins(4);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Fault {
+    ReceiverKilledBeforeStore,
+    ReceiverKilledBeforeDelete,
+    ReceiverFrozen,
+    DeleteLost,
+    HandlerKilledBeforeCommit,
+    HandlerKilledAfterCommit,
+    HandlerStalledBeforeApply,
+    HandlerStalledAfterApply,
+    HandlerRejects,
+    SenderKilled,
+    OutboxDatabaseCrashed,
+    InboxDatabaseCrashed,
+}
+
+/// Tracks run concurrently, each one fault at a time, with this maximum pause in milliseconds.
+const TRACKS: [(u64, &[Fault]); 3] = [
+    (
+        1_000,
+        &[
+            Fault::ReceiverKilledBeforeStore,
+            Fault::ReceiverKilledBeforeDelete,
+            Fault::ReceiverFrozen,
+            Fault::DeleteLost,
+        ],
+    ),
+    (
+        1_000,
+        &[
+            Fault::HandlerKilledBeforeCommit,
+            Fault::HandlerKilledAfterCommit,
+            Fault::HandlerStalledBeforeApply,
+            Fault::HandlerStalledAfterApply,
+            Fault::HandlerRejects,
+        ],
+    ),
+    (8_000, &[Fault::SenderKilled, Fault::OutboxDatabaseCrashed, Fault::InboxDatabaseCrashed]),
+];
+
+pub(crate) struct Tally {
+    pub(crate) fault: Fault,
+    pub(crate) injected: usize,
+    pub(crate) effective: usize,
+}
+
+/// Injects faults for this long, and then until each has had its effect. One fault can cancel the
+/// effect of another, as when the database crashes under a stalled handler.
+pub(crate) async fn inject(system: &System, seed: u64, duration: Duration) -> Vec<Tally> {
+    let (start, mut seeds) = (Instant::now(), StdRng::seed_from_u64(seed));
+    let tracks = TRACKS.map(|(pause, faults)| {
+        let mut random = StdRng::seed_from_u64(seeds.random());
+        let mut tallies: Vec<_> = faults.iter().map(|&fault| Tally { fault, injected: 0, effective: 0 }).collect();
+        let is_due =
+            move |tally: &Tally| start.elapsed() < if tally.effective == 0 { duration + OVERTIME } else { duration };
+        async move {
+            while tallies.iter().any(is_due) {
+                let mut round: Vec<_> = tallies.iter_mut().collect();
+                round.shuffle(&mut random);
+                for tally in round.into_iter().filter(|tally| is_due(tally)) {
+                    let [pause, outage] =
+                        [0..pause, 500..5_000].map(|range| Duration::from_millis(random.random_range(range)));
+                    sleep(pause).await;
+                    let began = start.elapsed();
+                    let is_effective = tally.fault.inject(system, outage).await.is_some();
+                    tally.injected += 1;
+                    tally.effective += usize::from(is_effective);
+                    let note = if is_effective { "" } else { " (no effect seen)" };
+                    println!("{began:>8.1?} to {:>6.1?}  {:?}{note}", start.elapsed(), tally.fault);
+                }
+            }
+            tallies
+        }
+    });
+    join_all(tracks).await.into_iter().flatten().collect()
+}
+
+impl Fault {
+    const fn point(self) -> Point {
+        match self {
+            Self::SenderKilled | Self::OutboxDatabaseCrashed => Point::Sent,
+            Self::ReceiverKilledBeforeStore | Self::ReceiverFrozen => Point::Received,
+            Self::ReceiverKilledBeforeDelete | Self::DeleteLost => Point::Deleting,
+            Self::HandlerStalledBeforeApply | Self::HandlerRejects => Point::Requested,
+            Self::HandlerKilledBeforeCommit | Self::HandlerStalledAfterApply | Self::InboxDatabaseCrashed => {
+                Point::Applying
+            }
+            Self::HandlerKilledAfterCommit => Point::Committed,
+        }
+    }
+
+    /// Returns `Some` if the effect was seen. Either way, everything is running again.
+    async fn inject(self, system: &System, outage: Duration) -> Option<()> {
+        let tap = &system.tap;
+        let caught = tap.catch(self.point()).await?;
+        let Caught { entry, receiver, mark, .. } = caught;
+        let reaches = |point| tap.reaches(mark, entry, point);
+        match self {
+            Self::ReceiverKilledBeforeStore | Self::ReceiverKilledBeforeDelete => {
+                system.receivers[receiver?].restart();
+                caught.cancel();
+                reaches(Point::Received).await
+            }
+            Self::ReceiverFrozen => {
+                let receiver = &system.receivers[receiver?];
+                receiver.signal("-STOP");
+                drop(caught);
+                // Another receiver stores the message. Then this one wakes with its stale copy.
+                let taken_over = reaches(Point::Deleting).await;
+                let thawed = tap.mark();
+                receiver.signal("-CONT");
+                taken_over?;
+                tap.reaches(thawed, entry, Point::Deleting).await
+            }
+            Self::DeleteLost => {
+                caught.cancel();
+                reaches(Point::Received).await
+            }
+            Self::HandlerKilledBeforeCommit | Self::HandlerKilledAfterCommit => {
+                system.handler.kill();
+                sleep(outage / 4).await;
+                system.handler.restart();
+                reaches(if self.point() == Point::Committed { Point::Fenced } else { Point::Committed }).await
+            }
+            Self::HandlerStalledBeforeApply => {
+                // It continues after its retry and the account's next message.
+                let is_later = |other: Entry| other.account == entry.account && other.sequence > entry.sequence;
+                tap.find(mark, |point, other| point == Point::Committed && is_later(other)).await?;
+                expect_fenced(tap, caught).await
+            }
+            Self::HandlerStalledAfterApply => {
+                // It times out, and its retry has to wait in `outbox_apply`.
+                reaches(Point::Requested).await?;
+                sleep(outage / 4).await;
+                expect_fenced(tap, caught).await
+            }
+            Self::HandlerRejects => {
+                caught.cancel();
+                reaches(Point::Requested).await
+            }
+            Self::SenderKilled => {
+                system.sender.restart();
+                reaches(Point::Sent).await
+            }
+            Self::OutboxDatabaseCrashed => {
+                // The sender gets no confirmation, and has to resend from the recovered database.
+                system.outbox.control(Server::stop).await;
+                sleep(outage).await;
+                system.outbox.control(Server::start).await;
+                reaches(Point::Sent).await
+            }
+            Self::InboxDatabaseCrashed => {
+                system.inbox.control(Server::stop).await;
+                drop(caught);
+                sleep(outage).await;
+                system.inbox.control(Server::start).await;
+                // The crash rolled back its mark, so `outbox_apply` returns true again.
+                reaches(Point::Applying).await
+            }
+        }
+    }
+}
+
+/// Ends a stall, and waits for a request for the same entry to be fenced or to fail.
+async fn expect_fenced(tap: &Tap, caught: Caught) -> Option<()> {
+    let (entry, mark) = (caught.entry, tap.mark());
+    drop(caught);
+    let point = tap.find(mark, |point, other| other == entry && matches!(point, Point::Fenced | Point::Failed)).await?;
+    (point == Point::Fenced).then_some(())
+}

@@ -1,0 +1,65 @@
+//! The handler process. It reports each step to the tap, which may stall it there.
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::post;
+use serde::Deserialize;
+use sqlx::PgPool;
+use tokio::net::TcpListener;
+
+use crate::checks::Entry;
+use crate::database;
+use crate::tap::{Point, Remote};
+
+#[derive(Deserialize)]
+struct Event {
+    idempotencykey: String,
+    data: Entry,
+}
+
+#[tokio::test]
+#[ignore = "a child process of the chaos run"]
+async fn process() {
+    let Ok(url) = std::env::var("LEDGER_DATABASE_URL") else { return };
+    let state = (database::pool(&url), Remote::new(std::env::var("LEDGER_TAP").unwrap()));
+    let listener = TcpListener::bind(std::env::var("LEDGER_ADDRESS").unwrap()).await.unwrap();
+    axum::serve(listener, Router::new().route("/", post(handle)).with_state(state)).await.unwrap();
+}
+
+async fn handle(State((pool, tap)): State<(PgPool, Remote)>, body: String) -> Response {
+    let event: Event = serde_json::from_str(&body).unwrap();
+    // A task of its own continues after the dispatcher has timed out and closed the connection.
+    let task = tokio::spawn(async move {
+        if !tap.pass(Point::Requested, event.data).await {
+            let marker = [("Outbox-Failure", "permanent")];
+            return (StatusCode::UNPROCESSABLE_ENTITY, marker, "injected rejection").into_response();
+        }
+        let (point, response) = match apply(&pool, &tap, &event).await {
+            Ok(point) => (point, StatusCode::NO_CONTENT.into_response()),
+            Err(error) => {
+                eprintln!("{:?}: {error}", event.data);
+                (Point::Failed, (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response())
+            }
+        };
+        tap.pass(point, event.data).await;
+        response
+    });
+    task.await.unwrap()
+}
+
+async fn apply(pool: &PgPool, tap: &Remote, event: &Event) -> sqlx::Result<Point> {
+    let mut tx = pool.begin().await?;
+    let is_new: bool =
+        sqlx::query_scalar("SELECT billing.outbox_apply($1)").bind(&event.idempotencykey).fetch_one(&mut *tx).await?;
+    if is_new {
+        // The row gets its position after a stall, so the ledger shows whatever overtook it.
+        tap.pass(Point::Applying, event.data).await;
+        let Entry { account, sequence, cents } = event.data;
+        let insert = sqlx::query("INSERT INTO ledger (account, sequence, cents) VALUES ($1, $2, $3)");
+        insert.bind(account).bind(sequence).bind(cents).execute(&mut *tx).await?;
+    }
+    tx.commit().await?;
+    Ok(if is_new { Point::Committed } else { Point::Fenced })
+}

@@ -1,0 +1,84 @@
+//! Chaos from the producers to a consumer's ledger (P10): `make chaos-inbox`.
+//!
+//! Producers, `outbox run`, a FIFO queue, three `outbox receive` and a handler run under
+//! overlapping faults. The consumer's ledger must end up equal to the producers'.
+
+mod checks;
+mod database;
+mod faults;
+mod handler;
+mod operator;
+mod process;
+mod producer;
+mod proxy;
+mod system;
+mod tap;
+
+use std::time::Duration;
+
+use system::System;
+use tap::Point;
+
+/// An empty variable, as make passes it, counts as unset.
+fn setting(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{name} is {text:?}: use a whole number")))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes: `make chaos-inbox`"]
+async fn the_ledger_survives_chaos() {
+    let seconds = setting("CHAOS_SECONDS").unwrap_or(180);
+    let seed = setting("CHAOS_SEED").unwrap_or_else(|| rand::random::<u32>().into());
+    let command = format!("make chaos-inbox SECONDS={seconds} SEED={seed}");
+    println!("{command}");
+
+    let system = Box::pin(System::start(seed)).await;
+    let mut gates = operator::Gates::new();
+    let run = Box::pin(async {
+        let tallies = faults::inject(&system, seed, Duration::from_secs(seconds)).await;
+        (tallies, system.drain().await)
+    });
+    let (tallies, undrained) = tokio::select! {
+        result = run => result,
+        never = operator::retry_gates(&system, &mut gates) => match never {},
+    };
+
+    let (produced, applied) = (system.outbox.ledger().await, system.inbox.ledger().await);
+    let findings = checks::compare(&produced, &applied);
+    let dead_letters = system::depth(&system.dead_letters).await;
+    let mut violations = findings.violations();
+    violations.extend(checks::gates_on_arrival(gates.values()));
+    violations.extend((dead_letters > 0).then(|| format!("{dead_letters} messages in the dead-letter queue")));
+    violations.extend(undrained);
+    violations.extend(system.crashes());
+    for database in [&system.outbox, &system.inbox] {
+        violations.extend(database.run(&["verify"]).await.err());
+    }
+
+    println!("\n{:<36}injected  with effect", "fault");
+    for faults::Tally { fault, injected, effective } in tallies {
+        println!("{:<36}{injected:>8}{effective:>13}", format!("{fault:?}"));
+        violations.extend((effective == 0).then(|| format!("{fault:?} had no effect in {injected} attempts")));
+    }
+    println!("\n{} gates", gates.len());
+    for (id, cause) in &gates {
+        println!("  {id}: {cause}");
+    }
+    let [received, fenced, withheld] =
+        [Point::Received, Point::Fenced, Point::Withheld].map(|point| system.tap.counts(point));
+    println!(
+        "{} redeliveries (highest receive count {}), {} repeats fenced by outbox_apply",
+        received.iter().sum::<usize>() - received.len(),
+        received.iter().max().unwrap_or(&0),
+        fenced.iter().sum::<usize>(),
+    );
+    println!("{} messages withheld because LocalStack broke a group's lock", withheld.len());
+    println!("{} committed, {} applied: {findings}, {dead_letters} dead letters", produced.len(), applied.len());
+    assert!(
+        violations.is_empty(),
+        "{}\nRepeat with `{command}`. Logs are in {}.",
+        violations.join("\n"),
+        process::logs().display()
+    );
+}

@@ -1,0 +1,135 @@
+//! Starts and drains the servers and processes under test.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_sdk_sqs::types::QueueAttributeName;
+use serde_json::json;
+use test_support::queue::Queue;
+use test_support::server::free_port;
+use tokio::time::{Instant, sleep};
+
+use crate::database::Database;
+use crate::process::{self, Process, entry_point};
+use crate::producer;
+use crate::proxy::Proxy;
+use crate::tap::Tap;
+
+const RECEIVERS: usize = 3;
+/// The minimum that docs/operations/inbox.md advises for three receivers.
+const MAX_RECEIVE_COUNT: u32 = 10;
+const DRAIN_TIMEOUT: Duration = Duration::from_mins(3);
+
+/// Short waits, so that many faults fit into a run.
+const SETTINGS: [&str; 8] = [
+    "--lease=5s",
+    "--publish-timeout=2s",
+    "--backoff-base=100ms",
+    "--backoff-cap=1s",
+    "--breaker-base=200ms",
+    "--breaker-cap=2s",
+    "--concurrency=4",
+    "--listen=off",
+];
+
+/// Fields drop in order: the processes before their servers.
+pub(crate) struct System {
+    producers: [Process; 2],
+    pub(crate) sender: Process,
+    pub(crate) receivers: Vec<Process>,
+    pub(crate) handler: Process,
+    pub(crate) tap: Arc<Tap>,
+    pub(crate) outbox: Database,
+    pub(crate) inbox: Database,
+    queue: Queue,
+    pub(crate) dead_letters: Queue,
+}
+
+impl System {
+    pub(crate) async fn start(seed: u64) -> Self {
+        std::fs::create_dir_all(process::logs()).unwrap();
+        let outbox = Database::start("public", &["migrate"]).await;
+        sqlx::query(producer::ACCOUNTS).execute(&outbox.pool).await.unwrap();
+        let inbox = Database::start("billing", &["migrate", "--inbox"]).await;
+
+        let (queue, dead_letters) = (Queue::fifo().await, Queue::fifo().await);
+        let [arn] = attributes(&dead_letters, ["QueueArn"]).await;
+        let policy = json!({ "deadLetterTargetArn": arn, "maxReceiveCount": MAX_RECEIVE_COUNT });
+        queue.set("RedrivePolicy", &policy.to_string()).await;
+        let tap = Arc::new(Tap::default());
+        let proxy = Proxy::new(queue.endpoint(), Arc::clone(&tap));
+
+        let address = format!("127.0.0.1:{}", free_port());
+        let mut command = entry_point("handler::process", &inbox.url);
+        command.env("LEDGER_ADDRESS", &address).env("LEDGER_TAP", Arc::clone(&tap).listen().await);
+        let handler = Process::start("handler", command);
+
+        let (mut receivers, webhook) = (Vec::new(), format!("--webhook=http://{address}/"));
+        for n in 0..RECEIVERS {
+            let mut command =
+                inbox.command(&["receive", "--queue-url", queue.url(), &webhook, "--visibility-timeout=3s"]);
+            command.args(SETTINGS).env("AWS_ENDPOINT_URL", proxy.listen(Some(n)).await);
+            receivers.push(Process::start(&format!("receiver-{n}"), command));
+        }
+
+        let mut command = outbox.command(&["run", "--queue-url", queue.url()]);
+        command.args(SETTINGS).env("AWS_ENDPOINT_URL", proxy.listen(None).await);
+        let sender = Process::start("sender", command);
+
+        let producers = [0, 1].map(|n| {
+            let mut command = entry_point("producer::process", &outbox.url);
+            command.env("LEDGER_SEED", seed.wrapping_add(n).to_string());
+            Process::start(&format!("producer-{n}"), command)
+        });
+        Self { producers, sender, receivers, handler, tap, outbox, inbox, queue, dead_letters }
+    }
+
+    /// Stops the producers and waits for delivery. Returns what is left after the timeout.
+    pub(crate) async fn drain(&self) -> Option<String> {
+        self.producers.iter().for_each(Process::kill);
+        // Waits for a commit that a producer sent before it died.
+        sqlx::query("DROP TABLE accounts").execute(&self.outbox.pool).await.unwrap();
+        let deadline = Instant::now() + DRAIN_TIMEOUT;
+        let mut empty_rounds = 0;
+        loop {
+            // In the direction of delivery, so that a moving message is not missed.
+            let unsent = self.outbox.unfinished().await.unwrap();
+            let queued = depth(&self.queue).await;
+            let unapplied = self.inbox.unfinished().await.unwrap();
+            // The queue's counts are approximate, so one empty round proves nothing.
+            empty_rounds = if unsent.len() + queued + unapplied.len() == 0 { empty_rounds + 1 } else { 0 };
+            if empty_rounds == 4 {
+                return None;
+            }
+            if Instant::now() > deadline {
+                return Some(format!(
+                    "not drained after {DRAIN_TIMEOUT:?}: {} in the outbox, {queued} in the queue, {} in the inbox; \
+                     the oldest are {:?} and {:?}",
+                    unsent.len(),
+                    unapplied.len(),
+                    unsent.first(),
+                    unapplied.first(),
+                ));
+            }
+            sleep(Duration::from_millis(250)).await;
+        }
+    }
+
+    /// Stops all processes, and returns the crashes that no fault caused.
+    pub(crate) fn crashes(&self) -> Vec<String> {
+        let processes = self.producers.iter().chain(&self.receivers).chain([&self.sender, &self.handler]);
+        processes.filter_map(Process::finish).collect()
+    }
+}
+
+/// Messages that are visible or in flight.
+pub(crate) async fn depth(queue: &Queue) -> usize {
+    let counts = attributes(queue, ["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"]).await;
+    counts.iter().map(|count| count.parse::<usize>().unwrap()).sum()
+}
+
+async fn attributes<const N: usize>(queue: &Queue, names: [&str; N]) -> [String; N] {
+    let request = queue.client().get_queue_attributes().queue_url(queue.url());
+    let all = Box::pin(request.attribute_names(QueueAttributeName::All).send()).await.unwrap().attributes.unwrap();
+    names.map(|name| all[&QueueAttributeName::from(name)].clone())
+}

@@ -1,0 +1,158 @@
+//! Records each step of each message, and stalls one on request.
+//!
+//! A fault catches a message at an exact step and waits for the effect, so it does not depend on
+//! the speed of the machine.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use axum::Router;
+use axum::routing::post;
+use serde::{Deserialize, Serialize};
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use crate::checks::Entry;
+
+/// After this wait, a fault counts as having had no effect.
+const WAIT: Duration = Duration::from_secs(20);
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) enum Point {
+    /// The queue has accepted it, and the sender does not know yet.
+    Sent,
+    /// The queue has delivered it, and the receiver does not have it yet.
+    Received,
+    /// The queue has delivered it although its group was locked.
+    Withheld,
+    /// The receiver has stored it, and the queue has not seen the delete yet.
+    Deleting,
+    /// The handler has not called `outbox_apply` yet.
+    Requested,
+    /// `outbox_apply` returned true, and the transaction is open.
+    Applying,
+    /// The handler has committed, and has not responded yet.
+    Committed,
+    /// `outbox_apply` returned false.
+    Fenced,
+    /// The handler's transaction failed.
+    Failed,
+}
+
+#[derive(Default)]
+pub(crate) struct Tap {
+    events: Mutex<Vec<(Point, Entry)>>,
+    traps: Mutex<Vec<(Point, oneshot::Sender<Caught>)>>,
+}
+
+/// A stalled step. It continues when this is dropped.
+pub(crate) struct Caught {
+    pub(crate) entry: Entry,
+    /// The receiver, if the step is one of a receiver.
+    pub(crate) receiver: Option<usize>,
+    /// The value of [`Tap::mark`] just after the step.
+    pub(crate) mark: usize,
+    cancel: oneshot::Sender<()>,
+}
+
+impl Caught {
+    /// Makes [`Tap::pass`] return false.
+    pub(crate) fn cancel(self) {
+        let _disconnected = self.cancel.send(());
+    }
+}
+
+impl Tap {
+    /// Reports a step, and returns whether to continue with it.
+    pub(crate) async fn pass(&self, point: Point, receiver: Option<usize>, entries: &[Entry]) -> bool {
+        let Some(&entry) = entries.first() else { return true };
+        self.events.lock().unwrap().extend(entries.iter().map(|entry| (point, *entry)));
+        let trap = self.traps.lock().unwrap().extract_if(.., |(wanted, _)| *wanted == point).next();
+        let Some((_, trap)) = trap else { return true };
+        let (cancel, cancelled) = oneshot::channel();
+        drop(trap.send(Caught { entry, receiver, mark: self.mark(), cancel }));
+        cancelled.await.is_err()
+    }
+
+    /// Stalls the next message that reaches this point.
+    pub(crate) async fn catch(&self, point: Point) -> Option<Caught> {
+        let (trap, caught) = oneshot::channel();
+        self.traps.lock().unwrap().push((point, trap));
+        timeout(WAIT, caught).await.ok()?.ok()
+    }
+
+    /// The current position in the record.
+    pub(crate) fn mark(&self) -> usize {
+        self.events.lock().unwrap().len()
+    }
+
+    /// Waits for the first matching step after the mark.
+    pub(crate) async fn find(&self, mark: usize, matches: impl Fn(Point, Entry) -> bool) -> Option<Point> {
+        let first = || self.events.lock().unwrap()[mark..].iter().copied().find(|step| matches(step.0, step.1));
+        let polling = async {
+            loop {
+                if let Some((point, _)) = first() {
+                    return point;
+                }
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(WAIT, polling).await.ok()
+    }
+
+    /// Waits until the entry reaches this point after the mark.
+    pub(crate) async fn reaches(&self, mark: usize, entry: Entry, point: Point) -> Option<()> {
+        self.find(mark, |at, other| (at, other) == (point, entry)).await.map(drop)
+    }
+
+    /// For each entry that reached this point, how often it did.
+    pub(crate) fn counts(&self, point: Point) -> Vec<usize> {
+        let mut counts = HashMap::new();
+        for (_, entry) in self.events.lock().unwrap().iter().filter(|(at, _)| *at == point) {
+            *counts.entry(*entry).or_default() += 1;
+        }
+        counts.into_values().collect()
+    }
+
+    /// Returns the URL for a [`Remote`].
+    pub(crate) async fn listen(self: Arc<Self>) -> String {
+        let pass = move |body: String| async move {
+            let (point, entry) = serde_json::from_str(&body).unwrap();
+            self.pass(point, None, &[entry]).await.to_string()
+        };
+        serve(Router::new().route("/", post(pass))).await
+    }
+}
+
+/// The tap, as another process sees it.
+#[derive(Clone)]
+pub(crate) struct Remote {
+    client: reqwest::Client,
+    url: String,
+}
+
+impl Remote {
+    pub(crate) fn new(url: String) -> Self {
+        Self { client: client(), url }
+    }
+
+    pub(crate) async fn pass(&self, point: Point, entry: Entry) -> bool {
+        let request = self.client.post(&self.url).body(serde_json::to_string(&(point, entry)).unwrap());
+        request.send().await.unwrap().text().await.unwrap().parse().unwrap()
+    }
+}
+
+pub(crate) fn client() -> reqwest::Client {
+    let _installed_before = rustls::crypto::ring::default_provider().install_default();
+    reqwest::Client::builder().no_proxy().build().unwrap()
+}
+
+/// Serves on a free loopback port, and returns the URL.
+pub(crate) async fn serve(router: Router) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, router).into_future());
+    url
+}
