@@ -137,6 +137,14 @@ bench-index: up ## Measure the index of done messages on 10,000,000 rows
 	@cargo build --release --bin outbox
 	@$(WITH_SERVICES) benches/done_index.py target/release/outbox
 
+# On Linux, node_modules has the newer Node.js that sqs-consumer needs.
+.PHONY: bench-inbox
+bench-inbox: up ## Compare the inbox with sqs-consumer [QUICK=1 PARTS=gates PROGRAM=]
+	@benches/peers/install
+	@$(if $(PROGRAM),,cargo build --release --bin outbox)
+	@$(WITH_SERVICES) QUICK=$(QUICK) PATH="$(CURDIR)/benches/peers/node_modules/.bin:$$PATH" \
+		node benches/peers/inbox/main.mjs "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
+
 .PHONY: soak
 soak: up ## Check for leaks and bloat under steady load [SECONDS=600 DESTINATION=topic]
 	@$(WITH_SERVICES) SOAK_SECONDS=$(SECONDS) cargo bench --bench soak

@@ -1,0 +1,139 @@
+// Starts the contenders, each with its own database, and removes them again.
+import { execFile, spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import pg from 'pg'
+import { LEDGER } from './ledger.mjs'
+import { createQueue, endpoint } from './sqs.mjs'
+
+/**
+ * @typedef {object} Contender
+ * @property {string} name
+ * @property {import('./queue.mjs').Queue} queue
+ * @property {pg.Client} database
+ * @property {AbortSignal} signal Aborted if a process exits or the user interrupts.
+ */
+
+export class Rig {
+  #program
+  #server
+  #abort = new AbortController()
+  /** @type {(() => unknown)[]} */
+  #cleanups = []
+
+  /**
+   * @param {string} program The path of `outbox`.
+   * @param {string} server A PostgreSQL URL whose role can create databases.
+   */
+  constructor(program, server) {
+    this.#program = program
+    this.#server = server
+    for (const signal of ['SIGINT', 'SIGTERM']) {
+      process.once(signal, () => this.#abort.abort(new Error('interrupted')))
+    }
+  }
+
+  /**
+   * `outbox receive` with its defaults, and an HTTP handler.
+   * @param {number} concurrency
+   * @returns {Promise<Contender>}
+   */
+  async inbox(concurrency, name = 'inbox') {
+    const { database, env } = await this.#database(['--inbox', '--schema=billing'])
+    const { port } = await this.#script('handler.mjs', { concurrency }, env)
+    const { url, queue } = createQueue()
+    const args = ['receive', '--schema=billing', '--listen=off', `--concurrency=${concurrency}`]
+    args.push(`--queue-url=${url}`, `--webhook=http://127.0.0.1:${port}/`)
+    const child = spawn(this.#program, args, { env, stdio: ['ignore', 'ignore', 'pipe'] })
+    this.#supervise('outbox receive', child)
+    return { name, queue, database, signal: this.#abort.signal }
+  }
+
+  /**
+   * sqs-consumer, once for each number of pollers.
+   * @param {number} concurrency
+   * @param {number[]} pollerCounts
+   * @returns {Promise<Contender[]>}
+   */
+  async consumers(concurrency, pollerCounts) {
+    const { database, env } = await this.#database(['--consumer'])
+    const queues = pollerCounts.map((pollers) => ({ pollers, ...createQueue() }))
+    const settings = queues.map(({ url, pollers }) => ({ url, pollers }))
+    await this.#script('consumer.mjs', { concurrency, settings }, env)
+    return queues.map(({ pollers, queue }) => ({
+      name: `sqs-consumer, pollers=${pollers}`,
+      queue,
+      database,
+      signal: this.#abort.signal,
+    }))
+  }
+
+  /** Stops the processes and drops the databases. */
+  async clear() {
+    for (const cleanup of this.#cleanups.splice(0).reverse()) await cleanup()
+  }
+
+  /** @param {string[]} migrateArgs */
+  async #database(migrateArgs) {
+    const name = `bench_inbox_${randomBytes(6).toString('hex')}`
+    const admin = await this.#connect(this.#server)
+    await admin.query(`CREATE DATABASE ${name}`)
+    this.#cleanups.push(() => admin.query(`DROP DATABASE ${name} WITH (FORCE)`))
+    const url = new URL(this.#server)
+    url.pathname = name
+    // Nothing is inherited, so the user's AWS and outbox settings have no effect.
+    const env = {
+      DATABASE_URL: url.href,
+      AWS_ENDPOINT_URL: endpoint,
+      AWS_REGION: 'us-east-1',
+      AWS_ACCESS_KEY_ID: 'test',
+      AWS_SECRET_ACCESS_KEY: 'test',
+      AWS_EC2_METADATA_DISABLED: 'true',
+    }
+    await promisify(execFile)(this.#program, ['migrate', ...migrateArgs], { env })
+    const database = await this.#connect(url.href)
+    await database.query(LEDGER)
+    return { database, env }
+  }
+
+  /** @param {string} url */
+  async #connect(url) {
+    const client = new pg.Client(url)
+    client.on('error', (error) => this.#abort.abort(error))
+    await client.connect()
+    this.#cleanups.push(() => client.end())
+    return client
+  }
+
+  /**
+   * Starts a script and returns its first message.
+   * @param {string} file
+   * @param {object} options
+   * @param {NodeJS.ProcessEnv} env
+   */
+  async #script(file, options, env) {
+    const args = [join(import.meta.dirname, file), JSON.stringify(options)]
+    const child = spawn(process.execPath, args, { env, stdio: ['ignore', 2, 2, 'ipc'] })
+    this.#supervise(file, child)
+    const [message] = await once(child, 'message', { signal: this.#abort.signal })
+    return message
+  }
+
+  /**
+   * @param {string} name
+   * @param {import('node:child_process').ChildProcess} child
+   */
+  #supervise(name, child) {
+    let log = ''
+    child.stderr?.on('data', (text) => (log = (log + text).slice(-2000)))
+    const closed = once(child, 'close').then(([code, signal]) => {
+      if (!child.killed) this.#abort.abort(new Error(`${name} exited: ${code ?? signal}\n${log}`))
+    })
+    this.#cleanups.push(() => {
+      child.kill('SIGKILL')
+      return closed
+    })
+  }
+}
