@@ -4,12 +4,15 @@
 
 #[path = "../examples/demo/count.rs"]
 mod count;
+#[path = "../examples/demo/ledger.rs"]
+mod ledger;
 #[path = "../examples/demo/tracker.rs"]
 mod tracker;
 
 use std::process::Command;
 
 use count::{Count, Rows};
+use ledger::Ledger;
 use serde_json::Value;
 use test_support::prometheus::{Prometheus, assert_every_panel_has_data, has};
 use tracker::{Arrival, Delivery, Tracker};
@@ -28,7 +31,8 @@ fn a_small_demo_loses_and_reorders_nothing_and_says_so_in_its_last_line() {
         .strip_prefix("demo: 300 committed, 299 delivered, 1 skipped, 0 lost, 0 out of order, ")
         .unwrap_or_else(|| panic!("{last}"));
     let (duplicates, seconds) = rest.split_once(" duplicates, ").unwrap_or_else(|| panic!("{last}"));
-    assert!(duplicates.parse::<u64>().is_ok(), "{last}");
+    // The killed receiver never got the response to one request.
+    assert!(duplicates.parse::<u64>().is_ok_and(|duplicates| duplicates > 0), "{last}");
     assert!(seconds.strip_suffix(" s").is_some_and(|seconds| seconds.parse::<f64>().is_ok()), "{last}");
 }
 
@@ -117,6 +121,28 @@ fn what_was_never_committed_and_what_was_skipped_must_not_arrive() {
     assert_eq!(received(&[1, 2, 3, 4, 5, 6, 7, 8]).problems(), ["1 messages arrived although they were skipped"]);
 }
 
+#[test]
+fn a_wrong_ledger_is_found() {
+    let right = Ledger {
+        entries: 7,
+        messages: 7,
+        out_of_order: 0,
+        ordered_cents: 900,
+        captured_cents: 900,
+        credited_cents: 900,
+    };
+    assert_eq!(right.problems(7), [""; 0]);
+    for (wrong, problem) in [
+        (Ledger { entries: 6, messages: 6, ..right }, "6 distinct messages, not 7"),
+        (Ledger { entries: 8, ..right }, "1 repeated entries, not 0"),
+        (Ledger { out_of_order: 2, ..right }, "2 entries out of order, not 0"),
+        (Ledger { captured_cents: 899, ..right }, "899 cents captured, not 900"),
+        (Ledger { credited_cents: 901, ..right }, "901 cents credited, not 900"),
+    ] {
+        assert_eq!(wrong.problems(7), [format!("the ledger has {problem}")]);
+    }
+}
+
 #[tokio::test]
 async fn a_demo_with_metrics_leaves_a_prometheus_in_which_every_panel_has_data_of_it_and_every_alert_a_result() {
     if !has("prometheus") {
@@ -128,11 +154,13 @@ async fn a_demo_with_metrics_leaves_a_prometheus_in_which_every_panel_has_data_o
     let address = report["prometheus"].as_str().unwrap().strip_prefix("http://").unwrap();
     // the dispatchers have ended
     let prometheus = Prometheus::at_the_end(address).await;
-    assert_every_panel_has_data(&prometheus, "orders.fifo|payments.fifo").await;
-    let published = prometheus.query("sum(max_over_time(outbox_outcomes_total{class=\"published\"}[1m]))").await;
+    assert_every_panel_has_data(&prometheus, "outbox_demo_.*").await;
+    let published =
+        prometheus.query("sum(max_over_time(outbox_outcomes_total{job=\"outbox\",class=\"published\"}[1m]))").await;
     let published: f64 = published[0]["value"][1].as_str().unwrap().parse().unwrap();
     // 1,800 of this demo less the skipped one, some of which the one that was killed may have sent unseen
     assert!(published > 900.0, "{published}");
+    assert!(!prometheus.query("outbox_received_total{job=\"inbox\"} > 0").await.is_empty());
     let rules = prometheus.get("/api/v1/rules").await;
     for rule in rules["data"]["groups"][0]["rules"].as_array().unwrap() {
         assert_eq!(rule["health"], "ok", "{rule}");

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tokio::sync::watch;
+use tokio::sync::{SetOnce, watch};
 
 use crate::lifecycle::LIFECYCLE;
 use crate::progress::{Screen, Standing};
@@ -15,12 +15,12 @@ use crate::tracker::{Arrival, Delivery, Tracker};
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Delivered {
     pub(crate) orders: u64,
-    pub(crate) ledger: u64,
+    pub(crate) credits: u64,
 }
 
 impl Delivered {
     pub(crate) const fn total(self) -> u64 {
-        self.orders + self.ledger
+        self.orders + self.credits
     }
 }
 
@@ -28,10 +28,12 @@ pub(crate) struct Board {
     pub(crate) orders: u64,
     /// The order that carries the event SQS refuses.
     pub(crate) poison: u64,
+    /// The order that carries the event the handler rejects.
+    pub(crate) rejected: u64,
     pub(crate) committed: AtomicU64,
     pub(crate) rolled_back: AtomicU64,
-    /// Messages of other runs, dropped.
-    pub(crate) foreign: AtomicU64,
+    /// The aggregate whose request gets no response.
+    stalled: SetOnce<String>,
     start: Instant,
     tracker: Mutex<Tracker>,
     latencies: Mutex<Vec<Duration>>,
@@ -45,9 +47,10 @@ impl Board {
         Self {
             orders,
             poison: orders / 4,
+            rejected: orders / 3,
             committed: AtomicU64::new(0),
             rolled_back: AtomicU64::new(0),
-            foreign: AtomicU64::new(0),
+            stalled: SetOnce::new(),
             start: Instant::now(),
             tracker: Mutex::default(),
             latencies: Mutex::default(),
@@ -57,7 +60,7 @@ impl Board {
         }
     }
 
-    /// The messages that the lifecycles make: five an order, and one in the ledger.
+    /// The messages that the lifecycles make: five an order, and one credit to the merchant.
     pub(crate) const fn expected(&self) -> u64 {
         self.orders * (LIFECYCLE.len() as u64 + 1)
     }
@@ -80,9 +83,21 @@ impl Board {
         self.latencies.lock().unwrap_or_else(PoisonError::into_inner).push(latency);
         self.delivered.send_modify(|delivered| {
             let order = delivery.aggregate.starts_with("order-");
-            let count = if order { &mut delivered.orders } else { &mut delivered.ledger };
+            let count = if order { &mut delivered.orders } else { &mut delivered.credits };
             *count += 1;
         });
+    }
+
+    /// Halfway through, one call never returns. Its receiver is then killed at the worst moment:
+    /// between the handler's commit and its response.
+    pub(crate) async fn stall_once(&self, delivery: &Delivery) {
+        if self.delivered().total() >= self.expected() / 2 && self.stalled.set(delivery.aggregate.clone()).is_ok() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    pub(crate) async fn until_stalled(&self) -> String {
+        self.stalled.wait().await.clone()
     }
 
     pub(crate) fn delivered(&self) -> Delivered {
@@ -116,11 +131,11 @@ impl Board {
 
     /// Everything in one line.
     pub(crate) fn line(&self) -> String {
-        let Delivered { orders, ledger } = self.delivered();
+        let Delivered { orders, credits } = self.delivered();
         let committed = self.committed.load(Ordering::Relaxed);
         let expected = self.expected();
         format!(
-            "{committed}/{expected} committed, {orders} order and {ledger} ledger events delivered; {}",
+            "{committed}/{expected} committed, {orders} order events and {credits} credits delivered; {}",
             self.states()
         )
     }
@@ -136,8 +151,8 @@ impl Board {
     }
 
     fn standing(&self) -> Standing {
-        let Delivered { orders, ledger } = self.delivered();
-        Standing { committed: self.committed.load(Ordering::Relaxed), orders, ledger, states: self.states() }
+        let Delivered { orders, credits } = self.delivered();
+        Standing { committed: self.committed.load(Ordering::Relaxed), orders, credits, states: self.states() }
     }
 
     /// Takes the bars off the screen.

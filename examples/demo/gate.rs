@@ -1,28 +1,28 @@
-//! The gate: waits for the refused event, shows it, and skips it as an operator would.
+//! The two gates: waits for each, shows it, and resolves it as an operator would.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
+use sqlx::PgPool;
 
 use crate::board::Board;
-use crate::lifecycle::{LIFECYCLE, POISON_SEQ};
+use crate::lifecycle::{LIFECYCLE, NEW_ACCOUNT, POISON_SEQ, REJECTED_SEQ};
 use crate::outbox::Outbox;
 
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
-const REASON: &str = "bank text garbled; the shop was told by telephone";
 
 /// What the demo saw of the gate.
 #[derive(Clone, Serialize)]
 pub(crate) struct Story {
     pub(crate) id: i64,
     pub(crate) aggregate_id: String,
-    /// When it was listed with everything of its order waiting behind it, and when it was skipped.
+    /// When it was listed with everything of its order waiting behind it, and when it was resolved.
     pub(crate) seen_seconds: f64,
-    pub(crate) skipped_seconds: f64,
+    pub(crate) resolved_seconds: f64,
     /// Messages of other aggregates that were delivered in between.
     pub(crate) others_meanwhile: u64,
-    /// The last event of the order that was delivered before the skip: the one before the refused event.
+    /// The last event of the order that was delivered while it was gated.
     pub(crate) reached_seq: i64,
 }
 
@@ -39,12 +39,33 @@ struct Gate {
     waiting: i64,
 }
 
-pub(crate) async fn answer(outbox: &Outbox, board: &Board) -> Result<Story> {
-    let aggregate_id = format!("order-{}", board.poison);
-    board.state("gate", "not seen yet");
+/// In the outbox: an event that SQS cannot accept.
+pub(crate) async fn skip_unsendable(outbox: &Outbox, board: &Board) -> Result<Story> {
+    let story = observe(outbox, board, board.poison, POISON_SEQ).await?;
+    resolve(outbox, board, story, "skip", "bank text garbled; the shop was told by telephone").await
+}
+
+/// In the inbox: a payment to an account that the ledger lacks.
+pub(crate) async fn retry_rejected(inbox: &Outbox, pool: &PgPool, board: &Board) -> Result<Story> {
+    let story = observe(inbox, board, board.rejected, REJECTED_SEQ).await?;
+    sqlx::query("INSERT INTO accounts VALUES ($1)").bind(NEW_ACCOUNT).execute(pool).await?;
+    resolve(inbox, board, story, "retry", "opened the missing account").await
+}
+
+async fn resolve(outbox: &Outbox, board: &Board, story: Story, action: &str, reason: &str) -> Result<Story> {
+    outbox.output(&[action, &story.id.to_string(), "--reason", reason]).await?;
+    board.state(&story.aggregate_id, "resumed");
+    board.say(&outbox.quoted(&format!("{action} {} --reason '{reason}'", story.id)));
+    Ok(story)
+}
+
+/// Waits until event `seq` of this order is a gate, and then until other orders have progressed.
+async fn observe(outbox: &Outbox, board: &Board, order: u64, seq: i64) -> Result<Story> {
+    let aggregate_id = format!("order-{order}");
+    board.state(&aggregate_id, "not gated yet");
     // The gate cannot stand before the event in front of it was delivered.
-    board.until(|board, _| board.tracker().seq(&aggregate_id) == POISON_SEQ - 1).await;
-    let behind = LIFECYCLE.len() as i64 - POISON_SEQ;
+    board.until(|board, _| board.tracker().seq(&aggregate_id) >= seq - 1).await;
+    let behind = LIFECYCLE.len() as i64 - seq;
     let gate = loop {
         let found = list(outbox).await?.into_iter().find(|gate| gate.aggregate_id == aggregate_id);
         // Wait for its later events too: only then there is something that the gate holds back.
@@ -55,26 +76,22 @@ pub(crate) async fn answer(outbox: &Outbox, board: &Board) -> Result<Story> {
     };
     let seen = board.elapsed();
     let delivered_then = board.delivered().total();
-    board.state("gate", format!("at {aggregate_id}"));
-    board.say(&format!("`outbox gates`:\n{}", outbox.output(&["gates"]).await?.trim_end()));
+    board.state(&aggregate_id, "gated");
+    let gates = outbox.output(&["gates"]).await?;
+    board.say(&format!("{}:\n{}", outbox.quoted("gates"), gates.trim_end()));
 
-    // A person takes their time. Meanwhile the other aggregates must not notice.
-    let remaining = board.expected() - behind as u64 - 1;
-    let enough = (delivered_then + board.expected() / 20).min(remaining);
+    // An operator takes their time. Meanwhile the other aggregates must not notice.
+    let ungated = board.expected() - 2 * LIFECYCLE.len() as u64;
+    let enough = (delivered_then + board.expected() / 20).min(ungated);
     board.until(|_, delivered| delivered.total() >= enough).await;
     let others_meanwhile = board.delivered().total() - delivered_then;
     let reached_seq = board.tracker().seq(&aggregate_id);
 
-    let id = gate.id.to_string();
-    outbox.output(&["skip", &id, "--reason", REASON]).await?;
-    let skipped = board.elapsed();
-    board.state("gate", format!("at {aggregate_id} skipped"));
-    board.say(&format!("`outbox skip {id}`: {others_meanwhile} messages of other aggregates were delivered meanwhile"));
     Ok(Story {
         id: gate.id,
         aggregate_id,
         seen_seconds: seen.as_secs_f64(),
-        skipped_seconds: skipped.as_secs_f64(),
+        resolved_seconds: board.elapsed().as_secs_f64(),
         others_meanwhile,
         reached_seq,
     })

@@ -1,25 +1,27 @@
-//! Orders and payments through the outbox, with everything that goes wrong on a bad day: `make demo`.
+//! From orders to a ledger, with everything that goes wrong on a bad day: `make demo`.
 //!
-//! Eight producers write 2,000 order lifecycles of five events and one hot merchant ledger of 2,000 events, each event
-//! in the transaction of the business change it is about. Three `outbox run` processes move them to two FIFO queues.
-//! Halfway one of them is killed with SIGKILL while it holds leases, and one order holds an event that SQS refuses: it
-//! gates its order until it is skipped. A consumer that knows nothing of the crate receives everything and checks the
-//! order; at the end the database is asked what should have arrived. Any difference ends with exit status 1.
+//! Eight producers write 2,000 orders of five events, and 2,000 credits to ten merchants, each in the
+//! transaction of its business change. `outbox run` processes send them to a FIFO queue.
+//! `outbox receive` processes store them in an inbox and call an HTTP handler, which writes a ledger.
 //!
-//! Where to look: `producers.rs` for the use of the crate, `consumer.rs` for a consumer that calls
-//! `outbox_deduplicate`, `scenario.rs` for the course of events.
+//! Halfway through, a dispatcher and a receiver are killed with SIGKILL. One event is invalid for
+//! SQS, and an operator skips it. The handler rejects another, and an operator retries it. At the
+//! end, the ledger is compared with the shop's books. Any difference gives exit status 1.
+//!
+//! Read `producers.rs` for a producer, `handler.rs` for a consumer, and `scenario.rs` for the rest.
 
 mod board;
-mod consumer;
 mod count;
-mod dispatchers;
+mod fleet;
 mod gate;
+mod handler;
+mod ledger;
 mod lifecycle;
 mod outbox;
 mod producers;
 mod progress;
 mod prometheus;
-mod queues;
+mod queue;
 mod report;
 mod scenario;
 mod scratch;
@@ -38,16 +40,17 @@ use tokio::task::JoinSet;
 use board::Board;
 use outbox::Outbox;
 use prometheus::Prometheus;
+use queue::Queue;
 use report::Report;
-use scratch::{Scratch, Turn};
+use scratch::Scratch;
 
-/// 12,000 messages through PostgreSQL and SQS, one dispatcher killed, one gate: watch order hold.
+/// 12,000 messages through outbox, queue and inbox to a ledger, despite two crashes and two gates.
 #[derive(Debug, Parser)]
 struct Args {
-    /// Orders of five events each; the merchant ledger gets one event an order
+    /// Orders of five events each; a merchant gets one credit per order
     #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(20..=100_000))]
     orders: u64,
-    /// Let a Prometheus scrape the dispatchers; it stays up, and the demo waits 10 s for its last look
+    /// Start a Prometheus that scrapes all processes and keeps running; adds 10 s
     #[arg(long)]
     metrics: bool,
     /// Print the result as one JSON object
@@ -72,13 +75,16 @@ async fn main() -> ExitCode {
 
 async fn demo(args: &Args) -> Result<Report> {
     let database_url = variable("DATABASE_URL")?;
-    // The demo purges its queues: it must be sure that they are not somebody's real ones.
+    // The demo must not create its queue on AWS.
     variable("AWS_ENDPOINT_URL")?;
     let program = Outbox::find()?;
-    let turn = Turn::wait(&database_url).await?;
     let mut signals = Signals::install()?;
     let prometheus = if args.metrics { Some(Prometheus::start().await?) } else { None };
-    let scratch = Scratch::create(turn).await?;
+    let scratch = Scratch::create(&database_url).await?;
+    let queue = match Queue::create(scratch.name()).await {
+        Ok(queue) => queue,
+        Err(error) => return scratch.drop().await.and(Err(error)),
+    };
 
     let board = Arc::new(Board::new(args.orders));
     let mut run = JoinSet::new();
@@ -86,6 +92,7 @@ async fn demo(args: &Args) -> Result<Report> {
         scratch.name().to_owned(),
         scratch.options(),
         Outbox::new(program, scratch.url()),
+        queue.clone(),
         Arc::clone(&board),
         prometheus,
     ));
@@ -98,11 +105,12 @@ async fn demo(args: &Args) -> Result<Report> {
             board.line()
         )),
     };
-    // Ending the run kills its dispatchers, so nothing is connected to the database that is dropped next.
+    // Ending the run kills its processes, so nothing is connected to the database that is dropped next.
     run.shutdown().await;
     board.close();
     scratch.drop().await?;
-    result
+    let deleted = queue.delete().await;
+    result.and_then(|report| deleted.map(|()| report))
 }
 
 fn variable(name: &str) -> Result<String> {

@@ -5,10 +5,12 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, ensure};
 use tokio::process::Command;
 
-/// The program, pointed at the demo's database.
+/// The program, pointed at the demo's outbox or inbox.
 pub(crate) struct Outbox {
     program: PathBuf,
     database_url: String,
+    /// The schema, if it is the inbox.
+    inbox: Option<&'static str>,
 }
 
 impl Outbox {
@@ -21,7 +23,22 @@ impl Outbox {
     }
 
     pub(crate) const fn new(program: PathBuf, database_url: String) -> Self {
-        Self { program, database_url }
+        Self { program, database_url, inbox: None }
+    }
+
+    pub(crate) fn inbox(&self) -> Self {
+        Self { program: self.program.clone(), database_url: self.database_url.clone(), inbox: Some("billing") }
+    }
+
+    /// The table's name in SQL.
+    pub(crate) fn table(&self) -> String {
+        self.inbox.map_or_else(|| "outbox".to_owned(), |schema| format!("{schema}.outbox"))
+    }
+
+    /// A command as an operator would type it.
+    pub(crate) fn quoted(&self, arguments: &str) -> String {
+        let schema = self.inbox.map(|schema| format!(" --schema {schema}")).unwrap_or_default();
+        format!("`outbox {arguments}{schema}`")
     }
 
     /// The command, not started. It dies with the demo, whichever way the demo ends.
@@ -35,6 +52,7 @@ impl Outbox {
         }
         command
             .args(arguments)
+            .args(self.inbox.map(|schema| format!("--schema={schema}")))
             .env("DATABASE_URL", &self.database_url)
             .stdin(std::process::Stdio::null())
             .kill_on_drop(true);
@@ -43,15 +61,15 @@ impl Outbox {
 
     /// Runs it to its end and returns what it printed.
     pub(crate) async fn output(&self, arguments: &[&str]) -> Result<String> {
-        let shown = arguments.join(" ");
-        let output =
-            self.command(arguments).output().await.with_context(|| format!("cannot start `outbox {shown}`"))?;
+        let shown = self.quoted(&arguments.join(" "));
+        let output = self.command(arguments).output().await.with_context(|| format!("cannot start {shown}"))?;
         ensure!(
             output.status.success(),
-            "`outbox {shown}` exited with {}: {}",
+            "{shown} exited with {}: {}{}",
             output.status,
+            String::from_utf8_lossy(&output.stdout),
             String::from_utf8_lossy(&output.stderr).trim()
         );
-        String::from_utf8(output.stdout).with_context(|| format!("`outbox {shown}` printed invalid UTF-8"))
+        String::from_utf8(output.stdout).with_context(|| format!("{shown} printed invalid UTF-8"))
     }
 }

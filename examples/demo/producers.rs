@@ -5,16 +5,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context as _, Result};
 use ordered_outbox::{NewMessage, enqueue};
-use serde_json::json;
+use serde_json::{Value, json};
 use sqlx::{PgPool, Postgres, Transaction};
 use tokio::task::JoinSet;
 
 use crate::board::Board;
-use crate::lifecycle::{LIFECYCLE, POISON_SEQ};
+use crate::lifecycle::{LIFECYCLE, NEW_ACCOUNT, POISON_SEQ, REJECTED_SEQ};
 
 const PRODUCERS: usize = 8;
 /// So few orders are open at a time that producers meet at the same row: the lock has something to do.
 const OPEN_ORDERS: u64 = 24;
+/// A merchant is a busy aggregate: it gets a credit for each of its orders.
+const ORDERS_PER_MERCHANT: u64 = 200;
 /// One transaction in so many is rolled back after its enqueue, and then repeated.
 const ROLL_BACK_EVERY: u64 = 50;
 /// U+FFFE is fine in JSON and in PostgreSQL, and SQS refuses a message that holds it.
@@ -23,8 +25,6 @@ const ILLEGAL_IN_SQS: char = '\u{FFFE}';
 /// A shop with its database.
 pub(crate) struct Shop {
     pub(crate) pool: PgPool,
-    /// Goes along with each message, so that the consumer knows its own run's.
-    pub(crate) run: String,
     pub(crate) board: Arc<Board>,
 }
 
@@ -101,9 +101,10 @@ impl Shop {
             .bind(event)
             .execute(&mut **tx)
             .await?;
-        let payload = json!({ "order": order, "seq": seq, "amount_cents": amount, "bank_text": "approved" });
+        let account = if order == self.board.rejected && seq == REJECTED_SEQ { NEW_ACCOUNT } else { "card" };
+        let payload = self.payload(order, seq, account, amount);
         let message = NewMessage::new("order", format!("order-{order}"), event, &payload)?;
-        let id = enqueue(tx, &self.stamped(message)).await?;
+        let id = enqueue(tx, &message).await?;
         if order == self.board.poison && seq == POISON_SEQ {
             // as a service does that writes its rows by hand: the library would have refused it
             sqlx::query(
@@ -117,22 +118,25 @@ impl Shop {
         if event != "PaymentCaptured" {
             return Ok(1);
         }
-        // Always the order's row first and the ledger's second, or two producers could wait for each other. The UPDATE
-        // takes the lock that the ledger's next id needs.
-        let (entry, balance): (i64, i64) = sqlx::query_as(
-            "UPDATE merchant_ledger SET entries = entries + 1, balance_cents = balance_cents + $1
-             WHERE merchant = 'merchant-1' RETURNING entries, balance_cents",
+        // Always the order's row first and the merchant's second, or two producers could wait for each other.
+        // The upsert takes the lock that the merchant's next id needs.
+        let merchant = format!("merchant-{}", order % self.board.orders.div_ceil(ORDERS_PER_MERCHANT) + 1);
+        let entry: i64 = sqlx::query_scalar(
+            "INSERT INTO merchants AS m VALUES ($1, 1, $2) ON CONFLICT (merchant)
+             DO UPDATE SET entries = m.entries + 1, balance_cents = m.balance_cents + $2 RETURNING entries",
         )
+        .bind(&merchant)
         .bind(amount)
         .fetch_one(&mut **tx)
         .await?;
-        let payload = json!({ "order": order, "seq": entry, "amount_cents": amount, "balance_cents": balance });
-        let message = NewMessage::new("payment", "ledger-merchant-1", "LedgerEntryPosted", &payload)?;
-        enqueue(tx, &self.stamped(message)).await?;
+        let payload = self.payload(order, entry, "merchant", amount);
+        let message = NewMessage::new("payment", merchant, "MerchantCredited", &payload)?;
+        enqueue(tx, &message).await?;
         Ok(2)
     }
 
-    fn stamped(&self, message: NewMessage) -> NewMessage {
-        message.header("demo-run", &self.run).header("demo-sent-us", self.board.elapsed().as_micros().to_string())
+    fn payload(&self, order: u64, seq: i64, account: &str, cents: i64) -> Value {
+        let sent = self.board.elapsed().as_micros() as u64;
+        json!({ "order": order, "seq": seq, "account": account, "amount_cents": cents, "sent_us": sent })
     }
 }

@@ -16,7 +16,7 @@ pub(crate) struct Screen(Option<Bars>);
 pub(crate) struct Standing {
     pub(crate) committed: u64,
     pub(crate) orders: u64,
-    pub(crate) ledger: u64,
+    pub(crate) credits: u64,
     pub(crate) states: String,
 }
 
@@ -24,7 +24,7 @@ struct Bars {
     all: MultiProgress,
     committed: ProgressBar,
     orders: ProgressBar,
-    ledger: ProgressBar,
+    credits: ProgressBar,
     states: ProgressBar,
 }
 
@@ -57,7 +57,7 @@ impl Screen {
 
     pub(crate) fn close(&self) {
         if let Some(bars) = &self.0 {
-            for bar in [&bars.committed, &bars.orders, &bars.ledger, &bars.states] {
+            for bar in [&bars.committed, &bars.orders, &bars.credits, &bars.states] {
                 bar.finish_and_clear();
             }
         }
@@ -75,16 +75,16 @@ impl Bars {
         let steps = LIFECYCLE.len() as u64;
         let committed = bar("committed", orders * (steps + 1));
         let delivered = bar("orders delivered", orders * steps);
-        let ledger = bar("ledger delivered", orders);
+        let credits = bar("credits delivered", orders);
         let states = all.add(ProgressBar::new(0));
         states.set_style(style("{wide_msg:.dim}"));
-        Self { all, committed, orders: delivered, ledger, states }
+        Self { all, committed, orders: delivered, credits, states }
     }
 
     fn draw(&self, standing: Standing) {
         self.committed.set_position(standing.committed);
         self.orders.set_position(standing.orders);
-        self.ledger.set_position(standing.ledger);
+        self.credits.set_position(standing.credits);
         self.states.set_message(standing.states);
     }
 }

@@ -1,4 +1,4 @@
-//! A Prometheus that scrapes the dispatchers and outlives them: `localstack/prometheus` starts it.
+//! A Prometheus that scrapes the demo's processes and outlives them: `localstack/prometheus` starts it.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -7,12 +7,21 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use tokio::process::Command;
 
+use crate::fleet::{DISPATCHERS, RECEIVERS};
+
 /// `scrape_interval` of `dashboards/prometheus.yaml`, and as long again for the scrape.
 const UNTIL_SCRAPED: Duration = Duration::from_secs(10);
 
 pub(crate) struct Prometheus {
     pub(crate) url: String,
     targets: PathBuf,
+}
+
+/// Where the processes of each scrape job must listen.
+#[derive(Default)]
+pub(crate) struct Targets {
+    pub(crate) outbox: Vec<String>,
+    pub(crate) inbox: Vec<String>,
 }
 
 impl Prometheus {
@@ -31,20 +40,20 @@ impl Prometheus {
         Ok(Self { url: line("Prometheus ")?, targets: line("targets ")?.into() })
     }
 
-    /// Lets it scrape so many dispatchers, and says where each of them has to listen.
-    pub(crate) fn scrape(&self, dispatchers: usize) -> Result<Vec<String>> {
+    /// Chooses free ports, and has Prometheus scrape them.
+    pub(crate) fn scrape(&self) -> Result<Targets> {
         // all of them at once, so that none is given twice; each is free again when its dispatcher starts
-        let listeners = (0..dispatchers).map(|_| TcpListener::bind("127.0.0.1:0"));
+        let listeners = (0..DISPATCHERS + RECEIVERS).map(|_| TcpListener::bind("127.0.0.1:0"));
         let listeners = listeners.collect::<Result<Vec<_>, _>>().context("no port is free")?;
         let addresses = listeners.iter().map(|listener| Ok(listener.local_addr()?.to_string()));
-        let addresses: Vec<_> = addresses.collect::<Result<_>>()?;
+        let mut outbox: Vec<_> = addresses.collect::<Result<_>>()?;
+        let inbox = outbox.split_off(DISPATCHERS);
         // complete when it gets its name, since Prometheus reads at any time
         let new = self.targets.with_extension("new");
-        let lines: Vec<_> = addresses.iter().map(|address| format!("    - {address}")).collect();
-        std::fs::write(&new, format!("- targets:\n{}\n", lines.join("\n")))
-            .with_context(|| format!("cannot write {}", new.display()))?;
+        let groups = serde_json::json!([{ "targets": outbox }, { "targets": inbox, "labels": { "job": "inbox" } }]);
+        std::fs::write(&new, groups.to_string()).with_context(|| format!("cannot write {}", new.display()))?;
         std::fs::rename(&new, &self.targets).with_context(|| format!("cannot write {}", self.targets.display()))?;
-        Ok(addresses)
+        Ok(Targets { outbox, inbox })
     }
 
     /// Waits until it has seen what the dispatchers have counted by now.

@@ -8,12 +8,21 @@ use serde::Serialize;
 
 use crate::board::Board;
 use crate::count::Count;
-use crate::dispatchers::{End, Kill};
+use crate::fleet::{End, Kill};
 use crate::gate::Story;
-use crate::lifecycle::{LIFECYCLE, POISON_SEQ};
+use crate::ledger::Ledger;
+use crate::lifecycle::{LIFECYCLE, POISON_SEQ, REJECTED_SEQ};
 
 /// How many of a long list an error names.
 const SHOWN: usize = 5;
+
+/// What happened at the outbox, or at the inbox.
+#[derive(Serialize)]
+pub(crate) struct Side {
+    pub(crate) kill: Kill,
+    pub(crate) gate: Story,
+    pub(crate) dispatchers: Vec<End>,
+}
 
 #[derive(Serialize)]
 pub(crate) struct Report {
@@ -21,15 +30,14 @@ pub(crate) struct Report {
     #[serde(flatten)]
     count: Count,
     rolled_back: u64,
-    /// Messages of earlier demos that were still in the queues.
-    foreign: u64,
+    ledger: Ledger,
     seconds: f64,
-    /// From a producer's enqueue to the receipt, whatever waited in between.
+    /// From a producer's enqueue to the handler's commit, whatever waited in between.
     latency_p50_ms: u128,
     latency_p99_ms: u128,
-    kill: Kill,
-    gate: Story,
-    dispatchers: Vec<End>,
+    #[serde(flatten)]
+    outbox: Side,
+    inbox: Side,
     /// Its URL, where one was asked for.
     prometheus: Option<String>,
     /// Empty if the demo shows what it promises.
@@ -40,22 +48,21 @@ impl Report {
     pub(crate) fn new(
         board: &Board,
         count: Count,
-        kill: Kill,
-        gate: Story,
-        dispatchers: Vec<End>,
+        ledger: Ledger,
+        outbox: Side,
+        inbox: Side,
         prometheus: Option<String>,
     ) -> Self {
         let mut report = Self {
             orders: board.orders,
             count,
             rolled_back: board.rolled_back.load(Ordering::Relaxed),
-            foreign: board.foreign.load(Ordering::Relaxed),
+            ledger,
             seconds: board.elapsed().as_secs_f64(),
             latency_p50_ms: board.latency(0.5).as_millis(),
             latency_p99_ms: board.latency(0.99).as_millis(),
-            kill,
-            gate,
-            dispatchers,
+            outbox,
+            inbox,
             prometheus,
             problems: Vec::new(),
         };
@@ -64,9 +71,10 @@ impl Report {
     }
 
     fn find_problems(&self, board: &Board) -> Vec<String> {
-        let Self { count, gate, kill, .. } = self;
+        let Self { count, ledger, outbox, inbox, .. } = self;
         let told = board.committed.load(Ordering::Relaxed);
         let mut problems = count.problems();
+        problems.extend(ledger.problems(count.delivered));
         let mut require = |holds: bool, problem: String| {
             if !holds {
                 problems.push(problem);
@@ -86,24 +94,26 @@ impl Report {
         );
         require(count.skipped == 1, format!("{} messages were skipped, not 1", count.skipped));
         require(
-            count.missing == [(gate.aggregate_id.clone(), POISON_SEQ)],
+            count.missing == [(outbox.gate.aggregate_id.clone(), POISON_SEQ)],
             format!(
                 "events other than the skipped one are missing: {} in total, the first are {:?}",
                 count.missing.len(),
                 count.missing.iter().take(SHOWN).collect::<Vec<_>>()
             ),
         );
-        require(
-            gate.reached_seq == POISON_SEQ - 1,
-            format!("{} had reached event {} while it was gated", gate.aggregate_id, gate.reached_seq),
-        );
-        require(
-            board.tracker().seq(&gate.aggregate_id) == LIFECYCLE.len() as i64,
-            format!("{} did not resume after the skip", gate.aggregate_id),
-        );
-        require(kill.leases_left > 0, format!("{} held no lease when it was killed", kill.name));
-        for end in self.dispatchers.iter().filter(|end| !end.ok) {
-            require(false, format!("{} exited with {}", end.name, end.status));
+        for (Side { kill, gate, dispatchers }, seq) in [(outbox, POISON_SEQ), (inbox, REJECTED_SEQ)] {
+            require(
+                gate.reached_seq == seq - 1,
+                format!("{} had reached event {} while it was gated", gate.aggregate_id, gate.reached_seq),
+            );
+            require(
+                board.tracker().seq(&gate.aggregate_id) == LIFECYCLE.len() as i64,
+                format!("{} did not resume after its gate was resolved", gate.aggregate_id),
+            );
+            require(kill.leases_left > 0, format!("{} held no lease when it was killed", kill.name));
+            for end in dispatchers.iter().filter(|end| !end.ok) {
+                require(false, format!("{} exited with {}", end.name, end.status));
+            }
         }
         problems
     }
@@ -134,7 +144,7 @@ impl Report {
     }
 
     fn table(&self) -> Table {
-        let Self { count, kill, gate, .. } = self;
+        let Self { count, ledger, outbox, inbox, .. } = self;
         let mut table = Table::new();
         table.load_style(presets::UTF8_BORDERS_ONLY);
         let mut row = |name: &str, value: String| {
@@ -145,34 +155,32 @@ impl Report {
         row("skipped", count.skipped.to_string());
         row("lost", count.lost.to_string());
         row("out of order", count.out_of_order.to_string());
-        row("duplicates", count.duplicates.to_string());
+        row(
+            "duplicates",
+            format!("{} reached the handler, {} were applied", count.duplicates, ledger.entries - ledger.messages),
+        );
+        let Ledger { ordered_cents, captured_cents, credited_cents, .. } = ledger;
+        row("ledger", format!("{ordered_cents} cents ordered, {captured_cents} captured, {credited_cents} credited"));
         let (p50, p99) = (self.latency_p50_ms, self.latency_p99_ms);
-        row(
-            "latency",
-            format!("p50 {p50} ms; p99 {p99} ms, in the ledger: one busy aggregate, sent one message at a time"),
-        );
-        row(
-            "kill",
-            format!(
-                "{} by SIGKILL at {:.1} s, after {} deliveries, leaving {} leases",
-                kill.name, kill.seconds, kill.delivered_before, kill.leases_left
-            ),
-        );
-        row(
-            "gate",
-            format!(
-                "message {} of {}: seen at {:.1} s, skipped at {:.1} s, {} others delivered meanwhile",
-                gate.id, gate.aggregate_id, gate.seen_seconds, gate.skipped_seconds, gate.others_meanwhile
-            ),
-        );
-        for end in &self.dispatchers {
-            row(&end.name, end.status.clone());
+        row("latency", format!("p50 {p50} ms, p99 {p99} ms from enqueue to ledger, including the backlog"));
+        for (name, Side { kill, gate, .. }, resolved) in [("outbox", outbox, "skipped"), ("inbox", inbox, "retried")] {
+            row(
+                &format!("{name} crash"),
+                format!(
+                    "{} by SIGKILL at {:.1} s, after {} deliveries, leaving {} leases",
+                    kill.name, kill.seconds, kill.delivered_before, kill.leases_left
+                ),
+            );
+            row(
+                &format!("{name} gate"),
+                format!(
+                    "{}: seen at {:.1} s, {resolved} at {:.1} s, {} others delivered meanwhile",
+                    gate.aggregate_id, gate.seen_seconds, gate.resolved_seconds, gate.others_meanwhile
+                ),
+            );
         }
         if let Some(url) = &self.prometheus {
             row("Prometheus", format!("{url} until `make down`; {url}/alerts shows the alerts"));
-        }
-        if self.foreign > 0 {
-            row("leftovers", format!("{} messages of earlier demos, dropped", self.foreign));
         }
         table
     }

@@ -5,11 +5,22 @@ CREATE TABLE orders (
     state        text    NOT NULL DEFAULT 'Cart',
     amount_cents bigint  NOT NULL
 );
-CREATE TABLE merchant_ledger (
+CREATE TABLE merchants (
     merchant      text   PRIMARY KEY,
     entries       bigint NOT NULL DEFAULT 0,
     balance_cents bigint NOT NULL DEFAULT 0
 );
-INSERT INTO merchant_ledger (merchant) VALUES ('merchant-1');
--- What the consumer has applied. No key: a message that is applied twice must show.
-CREATE TABLE applied (id bigint NOT NULL);
+
+-- The consumer's side, which usually has a database of its own.
+CREATE TABLE accounts (name text PRIMARY KEY);
+INSERT INTO accounts VALUES ('card'), ('merchant');
+-- message_id is not unique: a message that is applied twice must show.
+CREATE TABLE ledger (
+    entry        bigint GENERATED ALWAYS AS IDENTITY,
+    message_id   bigint NOT NULL,
+    aggregate_id text   NOT NULL,
+    seq          bigint NOT NULL,
+    event_type   text   NOT NULL,
+    account      text   NOT NULL REFERENCES accounts,
+    cents        bigint NOT NULL
+);

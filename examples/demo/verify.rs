@@ -1,11 +1,13 @@
-//! What should have arrived, asked of the database when all is over.
+//! Queries for the demo's progress and its final check.
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
-use sqlx::PgPool;
+use anyhow::{Context as _, Result, bail};
+use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::count::Rows;
+use crate::ledger::Ledger;
+use crate::outbox::Outbox;
 
 pub(crate) async fn rows(pool: &PgPool) -> Result<Rows> {
     let all: Vec<(i64, String, bool)> = sqlx::query_as("SELECT id, status, skip_reason IS NOT NULL FROM outbox")
@@ -23,29 +25,38 @@ pub(crate) async fn rows(pool: &PgPool) -> Result<Rows> {
     Ok(rows)
 }
 
-/// Fails unless the consumer has applied each delivered message once.
-pub(crate) async fn applied_once(pool: &PgPool, delivered: u64) -> Result<()> {
-    let (times, messages): (i64, i64) = sqlx::query_as("SELECT count(*), count(DISTINCT id) FROM applied")
-        .fetch_one(pool)
-        .await
-        .context("cannot count applied messages")?;
-    ensure!(
-        times == messages && messages as u64 == delivered,
-        "the consumer applied {messages} of {delivered} delivered messages, {times} times in total"
-    );
-    Ok(())
+pub(crate) async fn ledger(pool: &PgPool) -> Result<Ledger> {
+    sqlx::query_as(include_str!("ledger.sql")).fetch_one(pool).await.context("cannot read the ledger")
 }
 
-/// Waits until no row is unfinished.
-pub(crate) async fn until_all_done(pool: &PgPool) -> Result<()> {
+/// Waits until dispatchers have claimed this many messages of the outbox.
+pub(crate) async fn until_claimed(pool: &PgPool, messages: u64) -> Result<()> {
     loop {
-        let unfinished: bool = sqlx::query_scalar("SELECT EXISTS (SELECT FROM outbox WHERE status <> 'done')")
+        let claimed: i64 = sqlx::query_scalar("SELECT count(*) FROM outbox WHERE status <> 'pending'")
             .fetch_one(pool)
             .await
-            .context("cannot count unfinished rows")?;
-        if !unfinished {
+            .context("cannot count claimed messages")?;
+        let missing = messages.saturating_sub(claimed as u64);
+        if missing == 0 {
             return Ok(());
         }
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        // More often near the goal: a small demo would otherwise finish between two queries.
+        tokio::time::sleep(Duration::from_millis((missing / 4).clamp(10, 1000))).await;
+    }
+}
+
+/// Waits until every message is done. The planned gates are resolved by now, so any other is an error.
+pub(crate) async fn until_all_done(pool: &PgPool, outbox: &Outbox) -> Result<()> {
+    loop {
+        let query = format!("SELECT bool_or(status = 'dead') FROM {} WHERE status <> 'done'", outbox.table());
+        let has_gate: Option<bool> = sqlx::query_scalar(AssertSqlSafe(query))
+            .fetch_one(pool)
+            .await
+            .context("cannot query unfinished messages")?;
+        match has_gate {
+            None => return Ok(()),
+            Some(true) => bail!("unexpected gate:\n{}", outbox.output(&["gates"]).await?),
+            Some(false) => tokio::time::sleep(Duration::from_millis(200)).await,
+        }
     }
 }

@@ -9,6 +9,7 @@
 
 mod consumer;
 #[path = "../demo/outbox.rs"]
+#[expect(dead_code, reason = "this example has no inbox")]
 mod outbox;
 #[path = "../demo/scratch.rs"]
 mod scratch;
@@ -22,7 +23,7 @@ use sqlx::PgPool;
 
 use consumer::Consumer;
 use outbox::Outbox;
-use scratch::{Scratch, Turn};
+use scratch::Scratch;
 use subscriptions::Topic;
 
 const ORDERS: u64 = 200;
@@ -48,7 +49,7 @@ async fn run() -> Result<String> {
     // it creates a topic and queues, and deletes them: not in somebody's account
     std::env::var("AWS_ENDPOINT_URL").context("AWS_ENDPOINT_URL is not set: run `make topic`")?;
     let program = Outbox::find()?;
-    let scratch = Scratch::create(Turn::wait(&database_url).await?).await?;
+    let scratch = Scratch::create(&database_url).await?;
     let topic = Topic::create(scratch.name()).await?;
     let told = deliver(&Outbox::new(program, scratch.url()), &scratch, &topic).await;
     topic.delete().await?;

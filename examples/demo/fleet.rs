@@ -1,4 +1,4 @@
-//! Three `outbox run` processes, one of which does not live to see the end.
+//! A group of `outbox run` or `outbox receive` processes, one of which is killed.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -9,16 +9,16 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use futures::future::select_all;
 use serde::Serialize;
-use sqlx::PgPool;
+use sqlx::{AssertSqlSafe, PgPool};
 use tokio::process::{Child, Command};
 use tokio::sync::oneshot;
 
 use crate::board::Board;
 use crate::outbox::Outbox;
-use crate::prometheus::Prometheus;
-use crate::queues::Queues;
+use crate::queue::Queue;
 
-const COUNT: usize = 3;
+pub(crate) const DISPATCHERS: usize = 2;
+pub(crate) const RECEIVERS: usize = 2;
 /// Short, so that the killed one's messages are taken over while the audience still watches.
 const LEASE: &str = "8s";
 /// Longer than LocalStack sometimes stands still.
@@ -26,14 +26,14 @@ const PUBLISH_TIMEOUT: &str = "4s";
 const POLL_INTERVAL: &str = "200ms";
 /// Few requests in flight make full ones: LocalStack answers them one after the other anyway.
 const CONCURRENCY: &str = "2";
-/// Any port that is free: there are three of them, and perhaps one of somebody's own.
-const LISTEN: &str = "127.0.0.1:0";
+const VISIBILITY_TIMEOUT: &str = "8s";
 /// A dispatcher finishes what is in flight before it ends.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Statements that a stopped process had sent still run to their end on the server.
 const SETTLE: Duration = Duration::from_millis(100);
 
 pub(crate) struct Fleet {
+    table: String,
     members: Vec<Member>,
 }
 
@@ -43,7 +43,7 @@ struct Member {
     log: PathBuf,
 }
 
-/// The end of a dispatcher.
+/// How a process exited.
 #[derive(Clone, Serialize)]
 pub(crate) struct End {
     pub(crate) name: String,
@@ -62,48 +62,43 @@ pub(crate) struct Kill {
 }
 
 impl Fleet {
-    pub(crate) fn start(
-        outbox: &Outbox,
-        queues: &Queues,
-        logs: &Path,
-        board: &Board,
-        prometheus: Option<&Prometheus>,
-    ) -> Result<Self> {
-        let listens = prometheus.map_or_else(|| Ok(vec![LISTEN.to_owned(); COUNT]), |it| it.scrape(COUNT))?;
-        let orders = format!("order={}", queues.orders);
-        let payments = format!("payment={}", queues.payments);
-        let mut members = Vec::new();
-        for (place, listen) in listens.iter().enumerate() {
-            let name = format!("dispatcher-{}", place + 1);
-            let log = logs.join(format!("{name}.log"));
-            let file = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
-            let child = outbox
-                .command(&["run", "--route", &orders, "--route", &payments, "--owner", &name])
-                .args(["--lease", LEASE, "--publish-timeout", PUBLISH_TIMEOUT, "--poll-interval", POLL_INTERVAL])
-                .args(["--concurrency", CONCURRENCY, "--listen", listen])
-                .stdout(file.try_clone()?)
-                .stderr(file)
-                .spawn()
-                .with_context(|| format!("cannot start {name}"))?;
-            board.state(&name, "runs");
-            members.push(Member { name, child, log });
-        }
-        Ok(Self { members })
+    pub(crate) fn dispatchers(outbox: &Outbox, queue: &Queue, logs: &Path, listen: &[String]) -> Result<Self> {
+        let members = (0..DISPATCHERS).map(|index| {
+            let command = outbox.command(&["run", "--queue-url", &queue.url, "--concurrency", CONCURRENCY]);
+            Member::start(format!("dispatcher-{}", index + 1), command, logs, listen.get(index))
+        });
+        Ok(Self { table: outbox.table(), members: members.collect::<Result<_>>()? })
     }
 
-    /// Kills one when half of the messages were received, and watches the others. Ends only with an error: a dispatcher
-    /// is not supposed to end by itself.
+    pub(crate) fn receivers(
+        inbox: &Outbox,
+        queue: &Queue,
+        webhook: &str,
+        logs: &Path,
+        listen: &[String],
+    ) -> Result<Self> {
+        let members = (0..RECEIVERS).map(|index| {
+            let mut command = inbox.command(&["receive", "--queue-url", &queue.url, "--webhook", webhook]);
+            command.args(["--visibility-timeout", VISIBILITY_TIMEOUT]);
+            Member::start(format!("receiver-{}", index + 1), command, logs, listen.get(index))
+        });
+        Ok(Self { table: inbox.table(), members: members.collect::<Result<_>>()? })
+    }
+
+    /// Kills one when `trigger` completes, preferably the one that has the aggregate it returns.
+    /// Then watches the others, none of which may exit.
     pub(crate) async fn lose_one(
         &mut self,
+        trigger: impl Future<Output = Result<Option<String>>>,
         pool: &PgPool,
         board: &Board,
         killed: oneshot::Sender<Kill>,
     ) -> Result<Infallible> {
-        tokio::select! {
-            () = board.until(|board, delivered| delivered.total() >= board.expected() / 2) => {}
+        let aggregate = tokio::select! {
+            aggregate = trigger => aggregate?,
             error = self.unexpected_end() => return Err(error),
-        }
-        let kill = self.kill_a_holder(pool, board).await?;
+        };
+        let kill = self.kill_a_holder(aggregate.as_deref(), pool, board).await?;
         board.state(&kill.name, "killed");
         board.say(&format!("SIGKILL to {}, which held {} leases", kill.name, kill.leases_left));
         ensure!(killed.send(kill).is_ok(), "the scenario stopped before the kill");
@@ -112,13 +107,13 @@ impl Fleet {
 
     /// Stops the process first and reads what it holds then: a running one could finalize its last lease between
     /// the look and the kill, and the kill would prove nothing.
-    async fn kill_a_holder(&mut self, pool: &PgPool, board: &Board) -> Result<Kill> {
+    async fn kill_a_holder(&mut self, aggregate: Option<&str>, pool: &PgPool, board: &Board) -> Result<Kill> {
         loop {
-            if let Some(place) = self.busiest(pool).await? {
+            if let Some(place) = self.holder(aggregate, pool).await? {
                 let member = &mut self.members[place];
                 member.signal("STOP").await?;
                 tokio::time::sleep(SETTLE).await;
-                let leases_left = member.leases(pool).await?;
+                let leases_left = member.leases(&self.table, pool).await?;
                 if leases_left > 0 {
                     let (seconds, delivered_before) = (board.elapsed().as_secs_f64(), board.delivered().total());
                     member.child.kill().await.with_context(|| format!("cannot kill {}", member.name))?;
@@ -128,17 +123,20 @@ impl Fleet {
                 member.signal("CONT").await?;
             }
             if board.delivered().total() >= board.expected() - 1 {
-                bail!("everything was delivered before a dispatcher could be caught with a lease");
+                bail!("everything was delivered before a process could be caught with a lease");
             }
             tokio::time::sleep(SETTLE / 10).await;
         }
     }
 
-    /// The one that holds the most leases now. A lease names its dispatcher in front of a `#`.
-    async fn busiest(&self, pool: &PgPool) -> Result<Option<usize>> {
-        let owner: Option<String> = sqlx::query_scalar(
-            "SELECT split_part(lease_owner, '#', 1) FROM outbox WHERE status = 'processing' GROUP BY 1 ORDER BY count(*) DESC LIMIT 1",
-        )
+    /// The one that has this aggregate, or else the most leases. A lease owner is `NAME#SUFFIX`.
+    async fn holder(&self, aggregate: Option<&str>, pool: &PgPool) -> Result<Option<usize>> {
+        let owner: Option<String> = sqlx::query_scalar(AssertSqlSafe(format!(
+            "SELECT split_part(lease_owner, '#', 1) FROM {} WHERE status = 'processing'
+             GROUP BY 1 ORDER BY bool_or(aggregate_id = $1) DESC, count(*) DESC LIMIT 1",
+            self.table
+        )))
+        .bind(aggregate)
         .fetch_optional(pool)
         .await
         .context("cannot query leases")?;
@@ -156,10 +154,9 @@ impl Fleet {
     }
 
     /// SIGTERM to all that still run; waits for their end.
-    pub(crate) async fn stop(&mut self, board: &Board) -> Result<Vec<End>> {
+    pub(crate) async fn stop(&mut self) -> Result<Vec<End>> {
         for member in &self.members {
             member.signal("TERM").await?;
-            board.state(&member.name, "stops");
         }
         let mut ends = Vec::new();
         for member in &mut self.members {
@@ -167,7 +164,6 @@ impl Fleet {
                 .await
                 .with_context(|| format!("{} did not exit within {STOP_TIMEOUT:?} of SIGTERM", member.name))?;
             let ok = status.as_ref().is_ok_and(ExitStatus::success);
-            board.state(&member.name, "ended");
             ends.push(End { name: member.name.clone(), status: describe(status), ok });
         }
         Ok(ends)
@@ -175,10 +171,24 @@ impl Fleet {
 }
 
 impl Member {
-    async fn leases(&self, pool: &PgPool) -> Result<i64> {
-        sqlx::query_scalar(
-            "SELECT count(*) FROM outbox WHERE status = 'processing' AND split_part(lease_owner, '#', 1) = $1",
-        )
+    fn start(name: String, mut command: Command, logs: &Path, listen: Option<&String>) -> Result<Self> {
+        let log = logs.join(format!("{name}.log"));
+        let file = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
+        let child = command
+            .args(["--owner", &name, "--listen", listen.map_or("off", String::as_str)])
+            .args(["--lease", LEASE, "--publish-timeout", PUBLISH_TIMEOUT])
+            .args(["--poll-interval", POLL_INTERVAL])
+            .stdout(file.try_clone()?)
+            .stderr(file)
+            .spawn()
+            .with_context(|| format!("cannot start {name}"))?;
+        Ok(Self { name, child, log })
+    }
+
+    async fn leases(&self, table: &str, pool: &PgPool) -> Result<i64> {
+        sqlx::query_scalar(AssertSqlSafe(format!(
+            "SELECT count(*) FROM {table} WHERE status = 'processing' AND split_part(lease_owner, '#', 1) = $1"
+        )))
         .bind(&self.name)
         .fetch_one(pool)
         .await

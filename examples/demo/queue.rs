@@ -1,4 +1,4 @@
-//! The two queues.
+//! The queue between outbox and inbox.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -9,44 +9,38 @@ use aws_sdk_sqs::types::QueueAttributeName::{
     self, ApproximateNumberOfMessages, ApproximateNumberOfMessagesNotVisible, ContentBasedDeduplication, FifoQueue,
 };
 
-/// A client and the URLs of both queues.
 #[derive(Clone)]
-pub(crate) struct Queues {
-    pub(crate) client: Client,
-    pub(crate) orders: String,
-    pub(crate) payments: String,
+pub(crate) struct Queue {
+    client: Client,
+    pub(crate) url: String,
 }
 
-impl Queues {
-    /// Creates the queues, or finds them, and empties them: an interrupted demo leaves messages behind, whose groups
-    /// have the same names as ours.
-    pub(crate) async fn create() -> Result<Self> {
+impl Queue {
+    /// Creates a queue of this run's own, so that the inbox receives nobody else's messages.
+    pub(crate) async fn create(run: &str) -> Result<Self> {
         // LocalStack speaks HTTP
         let http = aws_smithy_http_client::Builder::new().build_http();
         let client = Client::new(&aws_config::from_env().http_client(http).load().await);
-        let orders = create(&client, "orders.fifo").await?;
-        let payments = create(&client, "payments.fifo").await?;
-        for url in [&orders, &payments] {
-            match client.purge_queue().queue_url(url).send().await.map_err(aws_sdk_sqs::Error::from) {
-                // Somebody purged within the last minute. What is left is distinguished by its run, and dropped.
-                Ok(_) | Err(aws_sdk_sqs::Error::PurgeQueueInProgress(_)) => {}
-                Err(error) => return Err(error).with_context(|| format!("cannot purge {url}")),
-            }
-        }
-        Ok(Self { client, orders, payments })
+        let url = create(&client, &format!("{run}.fifo")).await?;
+        Ok(Self { client, url })
     }
 
-    /// Waits until both queues hold nothing, in flight or not.
+    pub(crate) async fn delete(&self) -> Result<()> {
+        let Self { client, url } = self;
+        client.delete_queue().queue_url(url).send().await.with_context(|| format!("cannot delete {url}"))?;
+        Ok(())
+    }
+
+    /// Waits until it holds nothing, in flight or not.
     pub(crate) async fn until_empty(&self) -> Result<()> {
-        for url in [&self.orders, &self.payments] {
-            while self.depth(url).await? > 0 {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
+        while self.depth().await? > 0 {
+            tokio::time::sleep(Duration::from_millis(200)).await;
         }
         Ok(())
     }
 
-    async fn depth(&self, url: &str) -> Result<u64> {
+    async fn depth(&self) -> Result<u64> {
+        let url = &self.url;
         let counts = [ApproximateNumberOfMessages, ApproximateNumberOfMessagesNotVisible];
         let reply = self
             .client
@@ -66,7 +60,6 @@ fn count(attributes: &HashMap<QueueAttributeName, String>, name: &QueueAttribute
     text.parse().with_context(|| format!("the queue's {name} is {text:?}"))
 }
 
-/// Asking again for a queue with the same attributes is allowed.
 async fn create(client: &Client, name: &str) -> Result<String> {
     let reply = client
         .create_queue()
