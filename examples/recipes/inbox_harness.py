@@ -1,0 +1,127 @@
+"""Runs an inbox recipe: outbox, queue, Lambda function or receiver, inbox, handler, ledger."""
+
+import base64
+import contextlib
+import hmac
+import http.client
+import json
+import os
+import socket
+import subprocess
+import time
+from collections.abc import Iterator
+
+from harness import Failure, Queue, Run
+
+# The handler rejects Ann's second order.
+ORDERS = """
+SELECT outbox_enqueue('customer', 'ann', 'OrderPlaced', '{"cents": 100}');
+SELECT outbox_enqueue('customer', 'ann', 'OrderPlaced', '{"cents": "2.00"}');
+SELECT outbox_enqueue('customer', 'ann', 'OrderPlaced', '{"cents": 300}');
+SELECT outbox_enqueue('customer', 'bob', 'OrderPlaced', '{"cents": 5}');
+"""
+DRAIN = "--schema billing --drain --listen off --webhook http://127.0.0.1:$PORT/events"
+
+
+def expect(what: str, actual: object, expected: object) -> None:
+    if actual != expected:
+        raise Failure(f"{what}: expected {expected!r}, got {actual!r}")
+
+
+class InboxRun(Run):
+    """The producer's outbox is in `public`, and the inbox in `billing`."""
+
+    def prove(self) -> str:
+        secret = os.urandom(32)
+        self.env["WEBHOOK_SECRET"] = f"whsec_{base64.b64encode(secret).decode()}"
+        (self.kept / "secret").write_text(self.env["WEBHOOK_SECRET"])
+        drain = f"{DRAIN} --webhook-secret-file $KEPT/secret"
+        self.command("outbox migrate")
+        rejected = self.sql(ORDERS)[1]
+
+        with Queue(self.database) as queue, self.handler():
+            self.command(f"outbox run --drain --listen off --queue-url {queue.url}")
+            self.invoke_lambda(queue)
+            self.command(f"outbox run {drain}")
+            expect("entries from the Lambda function", len(self.ledger()), 1)
+
+            self.command(f"outbox receive --queue-url {queue.url} {drain}")
+            expect("the ledger at the gate", self.ledger(), ["ann|100", "bob|5"])
+            self.command("outbox gates --schema billing --json | grep 'cents must be an integer'")
+            replace = f"outbox replace /{rejected} --schema billing --payload-file - --reason typo"
+            self.command(replace, '{"cents": 200}')
+            self.command(f"outbox receive --queue-url {queue.url} {drain}")
+
+            expect("the response to a repeated request", self.repeat_request(secret), 204)
+            expect("the response to a wrong signature", self.repeat_request(b"wrong"), 401)
+        expect("the ledger", self.ledger(), ["ann|100", "ann|200", "ann|300", "bob|5"])
+        self.command("outbox verify --schema billing")
+        return "4 messages in order, 1 through Lambda, 2 duplicates dropped, 1 gate resolved, 1 bad signature rejected"
+
+    def schemas(self) -> list[str]:
+        return ["--inbox --schema billing"]
+
+    def sql(self, statements: str) -> list[str]:
+        return self.command("psql -XAtq -v ON_ERROR_STOP=1 $DATABASE_URL", statements).splitlines()
+
+    def ledger(self) -> list[str]:
+        return self.sql("SELECT customer, cents FROM ledger ORDER BY customer, entry")
+
+    @contextlib.contextmanager
+    def handler(self) -> Iterator[None]:
+        """Serves the handler on a free port until the block ends."""
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            address = free.getsockname()
+        self.env["PORT"] = str(address[1])
+        command = ["bash", "-c", f"exec {self.recipe.handler}"]
+        with (
+            self.log.open("a") as log,
+            subprocess.Popen(command, cwd=self.folder, env=self.env, stdout=log, stderr=log) as server,
+        ):
+            try:
+                deadline = time.monotonic() + 60
+                while True:
+                    with contextlib.suppress(ConnectionRefusedError), socket.create_connection(address):
+                        break
+                    if server.poll() is not None or time.monotonic() > deadline:
+                        raise Failure(f"`{self.recipe.handler}` did not start listening")
+                    time.sleep(0.05)
+                yield
+            finally:
+                server.kill()
+
+    def invoke_lambda(self, queue: Queue) -> None:
+        """Passes one message to the function. It stays in the queue, so the receiver gets a duplicate."""
+        names = {"MessageAttributeNames": ["All"], "MessageSystemAttributeNames": ["All"]}
+        [message] = queue.ask("ReceiveMessage", QueueUrl=queue.url, **names)["Messages"]
+        record = {
+            "messageId": message["MessageId"],
+            "body": message["Body"],
+            "attributes": message["Attributes"],
+            "messageAttributes": {
+                name: {"stringValue": value["StringValue"], "dataType": value["DataType"]}
+                for name, value in message["MessageAttributes"].items()
+            },
+        }
+        self.command(self.recipe.fill, json.dumps({"Records": [record]}))
+        handle = message["ReceiptHandle"]
+        queue.ask("ChangeMessageVisibility", QueueUrl=queue.url, ReceiptHandle=handle, VisibilityTimeout=0)
+
+    def repeat_request(self, secret: bytes) -> int:
+        """Sends Bob's order again, as after a lost response. Returns the status."""
+        [key] = self.sql(
+            "SELECT i.source || '-' || o.id FROM billing.outbox_identity AS i, billing.outbox AS o"
+            " WHERE o.aggregate_id = 'bob'"
+        )
+        body = json.dumps({"idempotencykey": key, "subject": "bob", "data": {"cents": 5}})
+        now = str(int(time.time()))
+        signature = hmac.digest(secret, f"{key}.{now}.{body}".encode(), "sha256")
+        headers = {
+            "content-type": "application/cloudevents+json",
+            "webhook-id": key,
+            "webhook-timestamp": now,
+            "webhook-signature": f"v1,{base64.b64encode(signature).decode()}",
+        }
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", int(self.env["PORT"]), timeout=30)) as client:
+            client.request("POST", "/events", body, headers)
+            return client.getresponse().status
