@@ -80,8 +80,8 @@ async function throughput(rig, concurrency) {
   const scenario = `concurrency ${concurrency}`
   const [inbox, ...peers] = await rates(scenario, contenders)
   const best = peers.reduce((a, b) => (median(b) > median(a) ? b : a))
-  record(scenario, `ratio_to_usual_${concurrency}`, ratio(inbox, peers[0]), 'times', 1)
-  record(scenario, `ratio_to_best_${concurrency}`, ratio(inbox, best), 'times', 1)
+  record(scenario, `rate / usual sqs-consumer, ${concurrency} handlers`, ratio(inbox, peers[0]), 'times', 1)
+  record(scenario, `rate / best sqs-consumer, ${concurrency} handlers`, ratio(inbox, best), 'times', 1)
 }
 
 /** @param {Rig} rig */
@@ -94,7 +94,7 @@ async function latency(rig) {
     const [inbox, peer] = results.map((rounds) => percentile(rounds.flat(), percent))
     record('light load, inbox', `p${percent}`, inbox, 'ms')
     record('light load, sqs-consumer', `p${percent}`, peer, 'ms')
-    record('light load', `added_p${percent}`, inbox - peer, 'ms')
+    record('light load', `added p${percent}`, inbox - peer, 'ms')
   }
 }
 
@@ -103,7 +103,7 @@ async function gates(rig) {
   const contenders = [await rig.inbox(40, '5,000 gates'), await rig.inbox(40, 'no gates')]
   await gate(contenders[0], 5000)
   const [gated, free] = await rates('healthy aggregates', contenders)
-  record('healthy aggregates', 'ratio_beside_gates', ratio(gated, free), 'times', 0.9)
+  record('healthy aggregates', 'rate / rate without gates', ratio(gated, free), 'times', 0.9)
 }
 
 /** @type {Record<string, (rig: Rig) => Promise<void>>} */
