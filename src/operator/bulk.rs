@@ -59,13 +59,34 @@ impl<'a> Plan<'a> {
     /// # Errors
     /// The filter is empty or matches nothing, the action sets an aggregate id, or the database failed.
     pub async fn new(store: &Store, action: Action<'a>, filter: &GateFilter) -> Result<Self, OperatorError> {
+        Self::select(store, action, filter, false).await
+    }
+
+    /// Also selects dead messages behind an unfinished one, such as a run of late arrivals.
+    ///
+    /// # Errors
+    /// As for [`new`](Self::new).
+    pub async fn including_blocked(
+        store: &Store,
+        action: Action<'a>,
+        filter: &GateFilter,
+    ) -> Result<Self, OperatorError> {
+        Self::select(store, action, filter, true).await
+    }
+
+    async fn select(
+        store: &Store,
+        action: Action<'a>,
+        filter: &GateFilter,
+        include_blocked: bool,
+    ) -> Result<Self, OperatorError> {
         if *filter == GateFilter::default() {
             return Err(OperatorError::NoFilter);
         }
         if action.repair.is_some_and(|repair| repair.aggregate_id.is_some()) {
             return Err(OperatorError::BulkMove);
         }
-        let mut accepted = store.deaths(filter).await?;
+        let mut accepted = store.dead_messages(filter, include_blocked).await?;
         if accepted.is_empty() {
             return Err(OperatorError::NoMatch);
         }

@@ -54,6 +54,20 @@ async fn gates_of_one_cause_are_retried_and_only_their_heads_are_released() {
 }
 
 #[tokio::test]
+async fn dead_messages_behind_a_gate_are_selected_only_on_request() {
+    let database = four_gates().await;
+    let die = "UPDATE outbox SET status = 'dead', last_error = 'customer 9 is unknown' WHERE id IN (5, 6)";
+    execute(&database.store().await, die).await;
+    let retry = ["retry", "--fingerprint", "customer * is unknown", "--yes"];
+    assert!(run(&database, &[&retry[..], &["--dry-run"]].concat()).contains("2 messages (1, 3)"));
+    run(&database, &[&retry[..], &["--include-blocked"]].concat());
+    assert_eq!(
+        statuses(&database).await[..6],
+        ["1 pending", "2 dead", "3 pending", "4 dead", "5 pending", "6 pending"]
+    );
+}
+
+#[tokio::test]
 async fn an_interrupted_answer_says_how_many_were_answered() {
     let database = four_gates().await;
     let retry = Command::new(env!("CARGO_BIN_EXE_outbox"))

@@ -311,7 +311,7 @@ const PEOPLES: &[Guard] = &[
     Guard {
         name: "gates",
         sql: include_str!("../../src/store/inspection/sql/gates.sql"),
-        arguments: "0, 10000, NULL, NULL, NULL, NULL",
+        arguments: "0, 10000, NULL, NULL, NULL, NULL, false",
         given: GATED_HEADS,
         leads: "outbox_dead",
         others: &["outbox_unfinished"],

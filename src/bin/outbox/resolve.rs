@@ -111,7 +111,12 @@ async fn many(
     output: Output,
 ) -> anyhow::Result<()> {
     let verb = past(action.resolution());
-    let plan = match Plan::new(store, action, filter).await {
+    let plan = if bulk.include_blocked {
+        Plan::including_blocked(store, action, filter).await
+    } else {
+        Plan::new(store, action, filter).await
+    };
+    let plan = match plan {
         Err(OperatorError::NoMatch) => bail!("no gate matches, nothing was {verb}: see `outbox gates`"),
         plan => plan?,
     };

@@ -164,7 +164,7 @@ impl Store {
         let limit = limit as usize;
         let mut first = BTreeMap::new();
         let mut after = 0;
-        while let Some(heads) = self.dead_heads(filter, &mut after).await? {
+        while let Some(heads) = self.dead_heads(filter, false, &mut after).await? {
             let counted = match order {
                 GateOrder::Widest(..) => self.waiting(&heads, MOST_COUNTED).await?,
                 GateOrder::Newest(_) | GateOrder::Oldest(_) => HashMap::new(),
@@ -193,7 +193,7 @@ impl Store {
     pub async fn gate_groups(&self, filter: &GateFilter) -> Result<Vec<GateGroup>, StoreError> {
         let mut groups = BTreeMap::<Fingerprint, GateGroup>::new();
         let mut after = 0;
-        while let Some(heads) = self.dead_heads(filter, &mut after).await? {
+        while let Some(heads) = self.dead_heads(filter, false, &mut after).await? {
             let waiting = self.waiting(&heads, MOST_COUNTED).await?;
             for head in heads {
                 let group = groups.entry(head.fingerprint).or_insert_with_key(|fingerprint| GateGroup {
@@ -223,9 +223,18 @@ impl Store {
     /// The statement failed.
     #[doc(hidden)]
     pub async fn deaths(&self, filter: &GateFilter) -> Result<Vec<Death>, StoreError> {
+        self.dead_messages(filter, false).await
+    }
+
+    /// With `include_blocked`, also those behind an unfinished message.
+    pub(crate) async fn dead_messages(
+        &self,
+        filter: &GateFilter,
+        include_blocked: bool,
+    ) -> Result<Vec<Death>, StoreError> {
         let mut deaths = Vec::new();
         let mut after = 0;
-        while let Some(heads) = self.dead_heads(filter, &mut after).await? {
+        while let Some(heads) = self.dead_heads(filter, include_blocked, &mut after).await? {
             deaths.extend(heads.into_iter().map(|head| head.death));
         }
         Ok(deaths)
@@ -235,6 +244,7 @@ impl Store {
     async fn dead_heads(
         &self,
         filter: &GateFilter,
+        include_blocked: bool,
         after: &mut MessageId,
     ) -> Result<Option<Vec<DeadHead>>, StoreError> {
         let rows = sqlx::query_file!(
@@ -244,7 +254,8 @@ impl Store {
             filter.aggregate,
             filter.aggregate_type,
             filter.event_type,
-            filter.older_than.map(|age| age.as_secs_f64())
+            filter.older_than.map(|age| age.as_secs_f64()),
+            include_blocked
         )
         .fetch_all(self.executor())
         .await

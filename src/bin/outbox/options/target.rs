@@ -28,6 +28,9 @@ const MANY: &str = "Bulk actions";
 /// Options of a bulk action.
 #[derive(Args, Debug)]
 pub(crate) struct Bulk {
+    /// Also select dead messages that wait behind another, such as a run of late arrivals
+    #[arg(long, help_heading = MANY, conflicts_with = "id")]
+    pub(crate) include_blocked: bool,
     /// Show what would be resolved, without changing anything
     #[arg(long, help_heading = MANY)]
     pub(crate) dry_run: bool,

@@ -1,4 +1,4 @@
--- Called by Store::gates and Store::gate_groups. Dead heads in id order after $1, at most $2; of the aggregate $3, the aggregate type $4 or the event type $5 alone, or older than $6 seconds, where these are given.
+-- Called by Store::gates and Store::gate_groups. Dead heads in id order after $1, at most $2; of the aggregate $3, the aggregate type $4 or the event type $5 alone, or older than $6 seconds, where these are given. With $7, also dead messages behind a head.
 -- Locks nothing.
 -- Zero rows: no aggregate is gated, or the last page was read.
 SELECT d.id AS "id!",
@@ -18,13 +18,13 @@ WHERE d.status = 'dead'
   AND ($5::text IS NULL OR d.event_type = $5::text)
   AND ($6::double precision IS NULL OR d.created_at < now() - make_interval(secs => $6::double precision))
   -- One probe per row: as a join, a plan could read every unfinished row; and not in this order, the table.
-  AND NOT EXISTS (
+  AND ($7::boolean OR NOT EXISTS (
       SELECT FROM (
           SELECT FROM outbox AS prev
           WHERE (prev.aggregate_id, prev.id) >= (d.aggregate_id, 0::bigint)
             AND (prev.aggregate_id, prev.id) < (d.aggregate_id, d.id)
             AND prev.status IN ('pending', 'processing', 'dead')
           ORDER BY prev.aggregate_id, prev.id
-          LIMIT 1) AS head)
+          LIMIT 1) AS head))
 ORDER BY d.id
 LIMIT $2::bigint
