@@ -686,25 +686,24 @@ async fn under_a_snapshot_a_claim_skips_what_its_aggregates_have_finished() {
     }
 }
 
-/// A later row that was sent past a dead one was written before that one died.
 #[tokio::test]
-async fn what_a_retry_reads_to_keep_the_order_ends_with_what_was_written_before_the_death() {
+async fn the_order_check_of_a_retry_reads_only_its_aggregate() {
     let guard = Guard {
         name: "overtaken",
         sql: include_str!("../../src/store/operator/sql/overtaken.sql"),
         arguments: "'{10}'",
         given: "",
         leads: "outbox_pkey",
-        others: &[],
-        rows: 600,
-        buffers: 60,
+        others: &["outbox_done_by_aggregate", "outbox_unfinished"],
+        rows: 10,
+        buffers: 30,
     };
     for (postgres, version) in Postgres::all() {
         let (database, mut connection) = empty(postgres).await;
         connection.execute("ANALYZE outbox").await.unwrap();
         let load = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, created_at, status, done_at, died_at, newest_at_death) \
             SELECT 'order', 'order-' || n % 1000, 'e', '{}', at, CASE WHEN n = 10 THEN 'dead' ELSE 'done' END, \
-            CASE WHEN n <> 10 THEN now() END, CASE WHEN n = 10 THEN at + interval '500 milliseconds' END, CASE WHEN n = 10 THEN 510 END \
+            CASE WHEN n <> 10 THEN now() END, CASE WHEN n = 10 THEN at + interval '500 milliseconds' END, CASE WHEN n = 10 THEN 100000 END \
             FROM (SELECT n, now() - interval '1 hour' + n * interval '1 millisecond' AS at \
             FROM generate_series(1, 100000) AS n) AS rows";
         connection.execute(load).await.unwrap();

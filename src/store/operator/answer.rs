@@ -282,8 +282,6 @@ impl Store {
 
     /// Those of these rows that must not be sent any more, because a later row of their aggregate was, or may be just now.
     ///
-    /// Reads what was written between the first of them and the last death, since nothing later can have been sent before it.
-    ///
     /// # Errors
     /// The statement failed.
     #[doc(hidden)]
