@@ -77,6 +77,7 @@
 //! | Another broker | [`Publisher`] |
 //! | Metrics and health probes | [`Monitor`] |
 //! | Retry, replace, skip and hold | [`operator`] |
+//! | Checking that a consumer has every message | [`reconcile`] |
 //! | Tests | [`RecordingPublisher`](publisher::RecordingPublisher), [`Dispatcher::drain`] |
 //!
 //! # Promises
@@ -149,6 +150,8 @@ pub mod operator;
 pub mod publisher;
 #[cfg(feature = "sqs")]
 mod receiver;
+#[cfg(feature = "dispatcher")]
+pub mod reconcile;
 #[cfg(feature = "dispatcher")]
 pub mod store;
 #[cfg(feature = "dispatcher")]

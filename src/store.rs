@@ -24,6 +24,7 @@ mod inbox;
 mod inspection;
 mod maintenance;
 mod operator;
+pub(crate) mod reconcile;
 
 pub use connection::login::{Account, Login, Said};
 pub use error::StoreError;

@@ -38,7 +38,8 @@ const TEXT: &str = "text/plain; charset=utf-8";
 #[derive(Debug)]
 pub struct Monitor {
     exporter: Exporter,
-    dispatcher: OnceLock<(Health, Store)>,
+    /// Set to `None` in a process that does not dispatch.
+    dispatcher: OnceLock<Option<(Health, Store)>>,
     obstacle: RwLock<Option<String>>,
     /// Allows one database query at a time, however many probes arrive.
     asks: Mutex<()>,
@@ -53,7 +54,13 @@ impl Monitor {
 
     /// Sets the dispatcher to report on. Only the first call has an effect.
     pub fn watch(&self, health: Health, store: Store) {
-        let _first = self.dispatcher.set((health, store));
+        let _first = self.dispatcher.set(Some((health, store)));
+    }
+
+    /// Reports ready from now on, in a process that only exports metrics.
+    #[doc(hidden)]
+    pub fn expect_no_dispatcher(&self) {
+        let _first = self.dispatcher.set(None);
     }
 
     /// Sets what startup is waiting for. The process is not ready until this is reset to `None`.
@@ -112,15 +119,16 @@ impl Monitor {
 
     /// Whether a new process would not help.
     fn health(&self) -> Result<(), String> {
-        self.dispatcher.get().and_then(|(health, _)| health.trouble()).map_or(Ok(()), Err)
+        self.dispatcher.get().and_then(Option::as_ref).and_then(|(health, _)| health.trouble()).map_or(Ok(()), Err)
     }
 
     /// Whether it can dispatch. A destination that goes down is no reason: its breaker waits, and other destinations flow.
     async fn readiness(&self) -> Result<(), String> {
         let obstacle = self.obstacle.read().unwrap_or_else(PoisonError::into_inner).clone();
-        let Some((health, store)) = self.dispatcher.get() else {
+        let Some(dispatcher) = self.dispatcher.get() else {
             return Err(obstacle.map_or_else(|| "starting".into(), |obstacle| format!("starting: {obstacle}")));
         };
+        let Some((health, store)) = dispatcher else { return Ok(()) };
         if !health.is_dispatching() {
             return Err("stopping".into());
         }

@@ -337,6 +337,31 @@ pub(crate) const SAMPLED_AT: Metric = of_table(
 pub(crate) const SAMPLE_DURATION: Metric =
     of_table("outbox_sample_duration_seconds", &[], "Duration of the last table sample");
 
+const RECONCILE_DIFFERENCES: Metric = own(
+    "outbox_reconcile_differences",
+    Kind::Gauge,
+    &[Label { name: "kind", values: Values::Known(&["missing", "late", "gated", "unknown", "unapplied"]) }],
+    "Messages that differed in the last reconciliation",
+);
+const RECONCILE_MESSAGES: Metric = own(
+    "outbox_reconcile_messages",
+    Kind::Gauge,
+    &[Label { name: "result", values: Values::Known(&["compared", "not_compared"]) }],
+    "Messages that the last reconciliation read",
+);
+const RECONCILED_AT: Metric = own(
+    "outbox_reconcile_timestamp_seconds",
+    Kind::Gauge,
+    &[],
+    "Unix time of the last reconciliation with a verdict, by the database clock; 0 if never",
+);
+const RECONCILE_INTERVAL: Metric = own(
+    "outbox_reconcile_interval_seconds",
+    Kind::Gauge,
+    &[],
+    "Interval between reconciliations; 0 without a schedule",
+);
+
 /// The metrics of version 0.2.0. The length is part of the type, so newer ones are only in
 /// [`CATALOG`].
 #[rustfmt::skip]
@@ -390,6 +415,10 @@ pub const CATALOG: &[Metric] = &[
     RECEIVED,
     RECEIVE_FAILURES,
     RECEIVER_PAUSED,
+    RECONCILE_DIFFERENCES,
+    RECONCILE_MESSAGES,
+    RECONCILED_AT,
+    RECONCILE_INTERVAL,
     MESSAGES,
     PARKED_MESSAGES,
     OLDEST_PENDING,

@@ -80,6 +80,7 @@ fn the_store_and_the_publishers_know_nothing_of_the_dispatcher_nor_of_each_other
     assert_eq!(offenders("crate::dispatcher", &others), [""; 0]);
     let mut not_publisher = others.to_vec();
     not_publisher.extend(["src/store.rs", "src/store", "src/operator", "src/handler.rs"]);
+    not_publisher.extend(["src/reconcile.rs", "src/reconcile"]);
     assert_eq!(offenders("crate::store", &not_publisher), [""; 0]);
     let mut not_store = others.to_vec();
     not_store.extend(["src/publisher.rs", "src/publisher", "src/operator", "src/handler.rs"]);

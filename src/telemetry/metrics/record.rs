@@ -8,8 +8,9 @@ use super::{
     ATTEMPTS_SPENT_TOTAL, BREAKER_OPENINGS, BREAKER_STATE, BUILD_INFO, CATALOG, CLAIM_DURATION, CLAIMED, CLAIMS,
     CONCURRENCY, CONNECTIONS, CONNECTIONS_MAX, DEDUP_WINDOW_EXCEEDED, DESTINATION_TROUBLE, END_TO_END,
     FINALIZE_DURATION, FINALIZE_ROWS, HELD, IN_FLIGHT, Kind, LAST_PUBLISH, LEASE_LOST, MAX_ATTEMPTS, MESSAGE_ATTEMPTS,
-    Metric, ORDER_GAPS, ORDER_INVERSIONS, OUTCOMES, PARKED, PUBLISH_DURATION, REAPED, RELEASED, REQUEST_BYTES,
-    REQUEST_ENTRIES, ROUTE_CONFLICTS, STRANDED_HEADS, Values, WAKEUPS,
+    Metric, ORDER_GAPS, ORDER_INVERSIONS, OUTCOMES, PARKED, PUBLISH_DURATION, REAPED, RECONCILE_DIFFERENCES,
+    RECONCILE_INTERVAL, RECONCILE_MESSAGES, RECONCILED_AT, RELEASED, REQUEST_BYTES, REQUEST_ENTRIES, ROUTE_CONFLICTS,
+    STRANDED_HEADS, Values, WAKEUPS,
 };
 use crate::model::outcome::Trouble;
 
@@ -55,6 +56,22 @@ fn register(metric: &Metric, queue: &str) {
             Kind::Histogram(_) => drop(histogram!(metric.name, &labels)),
         }
     }
+}
+
+/// The counts stay absent until there is a result: zeros would resolve an alert after a restart.
+pub(crate) fn reconcile_scheduled(interval: Duration) {
+    gauge!(RECONCILE_INTERVAL.name).set(interval);
+    register(&RECONCILED_AT, "");
+}
+
+pub(crate) fn reconciled(differences: &[(&'static str, u64)], compared: u64, not_compared: u64, unix_time: i64) {
+    for &(kind, messages) in differences {
+        gauge!(RECONCILE_DIFFERENCES.name, "kind" => kind).set(messages as f64);
+    }
+    for (result, messages) in [("compared", compared), ("not_compared", not_compared)] {
+        gauge!(RECONCILE_MESSAGES.name, "result" => result).set(messages as f64);
+    }
+    gauge!(RECONCILED_AT.name).set(unix_time as f64);
 }
 
 #[cfg(feature = "sqs")]

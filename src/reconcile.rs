@@ -1,0 +1,130 @@
+//! Compares an outbox with one consumer's inbox or marks. Read-only on both.
+//!
+//! Both sides are scanned in pages, without a common snapshot. The scans only propose messages. Each
+//! verdict comes from a later lookup on the other side, so concurrent traffic causes no false report.
+//!
+//! ```no_run
+//! use ordered_outbox::Store;
+//! use ordered_outbox::reconcile::{ReconcileError, Reconciliation, Scope};
+//!
+//! async fn has_everything(outbox: &Store, inbox: &Store) -> Result<bool, ReconcileError> {
+//!     let mut reconciliation = Reconciliation::start(outbox, inbox, Scope::default()).await?;
+//!     while let Some(differences) = reconciliation.step().await? {
+//!         println!("{differences:?}");
+//!     }
+//!     Ok(reconciliation.finish().await?.is_ok())
+//! }
+//! ```
+
+mod candidates;
+mod error;
+mod report;
+mod scan;
+mod scope;
+mod sides;
+mod tally;
+
+pub use error::ReconcileError;
+pub use report::{Difference, Kind, Parties, Reason, Totals};
+pub use scope::{Scope, Since};
+
+use std::time::Duration;
+
+use candidates::Candidates;
+use scan::Scan;
+use sides::Sides;
+use tally::Tally;
+
+use crate::store::Store;
+use crate::telemetry::metrics;
+
+/// One comparison in progress. Its memory does not grow with the number of messages.
+#[derive(Debug)]
+pub struct Reconciliation {
+    sides: Sides,
+    /// The last one is in progress.
+    scans: Vec<Scan>,
+    candidates: Candidates,
+    tally: Tally,
+    scanned: u64,
+    /// A step began and did not complete, so its messages were passed over.
+    is_interrupted: bool,
+}
+
+impl Reconciliation {
+    /// Finds the outbox and the consumer's records.
+    ///
+    /// # Errors
+    /// One of them is missing or ambiguous, or a query failed.
+    pub async fn start(producer: &Store, consumer: &Store, scope: Scope) -> Result<Self, ReconcileError> {
+        let sides = Box::pin(Sides::open(producer, consumer, scope)).await?;
+        let mut scans: Vec<_> = sides.scope.aggregates.iter().rev().map(|id| Scan::new(&sides, Some(id))).collect();
+        if scans.is_empty() {
+            scans.push(Scan::new(&sides, None));
+        }
+        let candidates = Candidates::new(&sides.scope);
+        Ok(Self { sides, scans, candidates, tally: Tally::default(), scanned: 0, is_interrupted: false })
+    }
+
+    /// What is being compared.
+    #[must_use]
+    pub const fn parties(&self) -> &Parties {
+        &self.sides.parties
+    }
+
+    /// The number of messages read so far.
+    #[must_use]
+    pub const fn scanned(&self) -> u64 {
+        self.scanned
+    }
+
+    /// Compares the next few thousand messages, and returns their differences by aggregate and id.
+    /// Returns `None` at the end.
+    ///
+    /// # Errors
+    /// A query failed, the consumer is ambiguous, or an earlier step failed or was cancelled.
+    pub async fn step(&mut self) -> Result<Option<Vec<Difference>>, ReconcileError> {
+        if self.is_interrupted {
+            return Err(ReconcileError::Interrupted);
+        }
+        let Some(scan) = self.scans.last_mut() else { return Ok(None) };
+        self.is_interrupted = true;
+        let batch = Box::pin(scan.next(&self.sides)).await?;
+        if scan.has_ended() {
+            self.scans.pop();
+        }
+        self.scanned += (batch.written.len() + batch.unmatched.len()) as u64;
+        self.tally.has_records |= batch.has_records;
+        let candidates = Box::pin(self.candidates.select(&self.sides, batch, &mut self.tally.totals)).await?;
+        let messages = candidates.iter().map(|c| (c.aggregate_id.as_str(), c.id, c.aggregate_type.as_str())).collect();
+        let states = Box::pin(self.sides.consumer.states(&self.sides.subject, messages)).await;
+        let differences = self.tally.add(candidates.into_iter().zip(states.map_err(ReconcileError::Consumer)?));
+        self.is_interrupted = false;
+        Ok(Some(differences))
+    }
+
+    /// Runs the remaining steps, and returns the totals. Records them as metrics if they are
+    /// [conclusive](Totals::is_conclusive).
+    ///
+    /// # Errors
+    /// As [`step`](Self::step), or the consumer knows this outbox under another source.
+    pub async fn finish(mut self) -> Result<Totals, ReconcileError> {
+        while self.step().await?.is_some() {}
+        let mut totals = self.tally.finish(&self.sides.parties)?;
+        totals.warnings.extend(self.candidates.unused_filters());
+        let purged = self.sides.producer.purged_below().await.map_err(ReconcileError::Producer)?;
+        totals.purged_before = purged.map(|bound| bound.done_at).filter(|time| *time >= self.sides.at_producer.since);
+        if totals.is_conclusive() {
+            let ended = self.sides.producer.server().await.map_err(ReconcileError::Producer)?.now;
+            let differences = totals.by_kind().map(|(kind, count)| (kind.as_str(), count));
+            metrics::reconciled(&differences, totals.compared, totals.not_compared.values().sum(), ended.timestamp());
+        }
+        Ok(totals)
+    }
+}
+
+/// Exports the interval of a schedule, so that an alert can tell when a result is overdue. Call it
+/// once, before the first run.
+pub fn export_interval(interval: Duration) {
+    metrics::reconcile_scheduled(interval);
+}

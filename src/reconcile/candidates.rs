@@ -1,0 +1,146 @@
+//! Applies the scope to a batch, and determines what the producer knows of each message.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::error::ReconcileError;
+use super::report::{Reason, Totals};
+use super::scan::Batch;
+use super::scope::Scope;
+use super::sides::Sides;
+use crate::message::MessageId;
+use crate::store::StoreError;
+use crate::store::reconcile::consumer::Record;
+use crate::store::reconcile::producer::Written;
+
+/// A purge counts its rows in a second statement, so the very first one shows with a delay.
+const PURGE_COUNT_DELAY: Duration = Duration::from_secs(1);
+
+/// What the producer knows of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Sent,
+    SentRecently,
+    Unknown,
+    /// Only a problem at the consumer can be reported.
+    Exempt(Reason),
+}
+
+/// A message to look up at the consumer.
+pub(super) struct Candidate {
+    pub(super) aggregate_id: String,
+    pub(super) id: MessageId,
+    pub(super) aggregate_type: String,
+    pub(super) origin: Origin,
+}
+
+#[derive(Debug)]
+pub(super) struct Candidates {
+    /// The filter values that no message has had so far.
+    unused: Scope,
+    has_awaited_purge: bool,
+}
+
+impl Candidates {
+    pub(super) fn new(scope: &Scope) -> Self {
+        Self { unused: scope.clone(), has_awaited_purge: false }
+    }
+
+    /// Returns the messages in scope by aggregate and id, and counts the others.
+    pub(super) async fn select(
+        &mut self,
+        sides: &Sides,
+        batch: Batch,
+        totals: &mut Totals,
+    ) -> Result<Vec<Candidate>, ReconcileError> {
+        let mut selected = self.recheck(sides, batch.unmatched, totals).await.map_err(ReconcileError::Producer)?;
+        for message in batch.written {
+            self.unused.aggregates.remove(&message.aggregate_id);
+            self.unused.aggregate_types.remove(&message.aggregate_type);
+            self.unused.event_types.remove(&message.event_type);
+            if !is_in_scope(sides, &message) {
+                totals.pass_over(Reason::Filtered);
+                continue;
+            }
+            let origin = match message.done_at {
+                None => Origin::Exempt(Reason::Unsent),
+                Some(_) if message.is_skipped => Origin::Exempt(Reason::Skipped),
+                Some(sent) if sent > sides.at_producer.settled => Origin::SentRecently,
+                Some(_) => Origin::Sent,
+            };
+            let Written { aggregate_id, id, aggregate_type, .. } = message;
+            selected.push(Candidate { aggregate_id, id, aggregate_type, origin });
+        }
+        selected.sort_by(|a, b| (&a.aggregate_id, a.id).cmp(&(&b.aggregate_id, b.id)));
+        selected.dedup_by(|a, b| a.id == b.id && a.aggregate_id == b.aggregate_id);
+        Ok(selected)
+    }
+
+    /// Looks up records in the outbox: their messages may have been written since the scan passed.
+    async fn recheck(
+        &mut self,
+        sides: &Sides,
+        records: Vec<Record>,
+        totals: &mut Totals,
+    ) -> Result<Vec<Candidate>, StoreError> {
+        if records.is_empty() {
+            return Ok(Vec::new());
+        }
+        let ids: Vec<_> = records.iter().map(|record| record.id).collect();
+        let mut absent = Vec::new();
+        for (nearest, record) in sides.producer.nearest(&ids).await?.into_iter().zip(records) {
+            let is_id_taken = nearest.id == Some(record.id);
+            if is_id_taken && nearest.aggregate_id.as_ref() == Some(&record.aggregate_id) {
+                continue;
+            }
+            // It was created before it was recorded, and before the message with the next id.
+            if record.recorded_at.is_some_and(|time| time < sides.at_consumer.since)
+                || (!is_id_taken && nearest.created_at.is_some_and(|time| time < sides.at_producer.since))
+            {
+                totals.pass_over(Reason::Filtered);
+            } else {
+                absent.push((record, is_id_taken));
+            }
+        }
+        // After the lookup, so that it covers a purge that ran meanwhile.
+        let purged_below = if absent.is_empty() { 0 } else { self.purged_below(sides).await? };
+        let candidates = absent.into_iter().map(|(record, is_id_taken)| {
+            let Record { aggregate_id, id, aggregate_type, recorded_at, .. } = record;
+            let origin = if id < purged_below && !is_id_taken {
+                Origin::Exempt(Reason::Purged)
+            } else if sides.is_producer_standby && recorded_at.is_some_and(|time| time > sides.at_consumer.settled) {
+                Origin::Exempt(Reason::InFlight)
+            } else {
+                Origin::Unknown
+            };
+            Candidate { aggregate_id, id, aggregate_type, origin }
+        });
+        Ok(candidates.collect())
+    }
+
+    async fn purged_below(&mut self, sides: &Sides) -> Result<MessageId, StoreError> {
+        let mut bound = sides.producer.purged_below().await?;
+        if bound.is_none() && !self.has_awaited_purge {
+            self.has_awaited_purge = true;
+            tokio::time::sleep(PURGE_COUNT_DELAY).await;
+            bound = sides.producer.purged_below().await?;
+        }
+        Ok(bound.map_or(0, |bound| bound.id))
+    }
+
+    /// A warning for each filter value that may be mistyped.
+    pub(super) fn unused_filters(self) -> impl Iterator<Item = String> {
+        let Scope { aggregates, aggregate_types, event_types, .. } = self.unused;
+        let filters = [("aggregate", aggregates), ("aggregate type", aggregate_types), ("event type", event_types)];
+        filters.into_iter().flat_map(|(filter, values)| {
+            values.into_iter().map(move |value| format!("no message has the {filter} {value:?}: check its spelling"))
+        })
+    }
+}
+
+fn is_in_scope(sides: &Sides, message: &Written) -> bool {
+    let allows = |values: &BTreeSet<String>, value: &str| values.is_empty() || values.contains(value);
+    message.created_at >= sides.at_producer.since
+        && allows(&sides.scope.aggregate_types, &message.aggregate_type)
+        && allows(&sides.scope.event_types, &message.event_type)
+}

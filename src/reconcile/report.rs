@@ -1,0 +1,172 @@
+//! What a reconciliation reports.
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, Utc};
+use serde::Serialize;
+
+use crate::message::MessageId;
+
+/// What is being compared.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Parties {
+    /// The outbox's source.
+    pub source: String,
+    /// The schema of the inbox, or the consumer's name in the marks.
+    pub consumer: String,
+    /// The name of the consumer's database.
+    pub consumer_database: String,
+    /// Whether the consumer has an inbox rather than marks.
+    pub inbox: bool,
+    /// By the producer's clock.
+    pub started_at: DateTime<Utc>,
+}
+
+/// How the two sides differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Kind {
+    /// Sent, and never received.
+    Missing,
+    /// Received behind a later message, and neither admitted nor dismissed.
+    Late,
+    /// Received, and waiting for an operator for any other reason.
+    Gated,
+    /// Received, but the outbox neither has it nor can have purged it.
+    Unknown,
+    /// Confirmed by a handler that did not commit `outbox_apply`.
+    Unapplied,
+}
+
+impl Kind {
+    /// The name in reports and metrics.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Missing => "missing",
+            Self::Late => "late",
+            Self::Gated => "gated",
+            Self::Unknown => "unknown",
+            Self::Unapplied => "unapplied",
+        }
+    }
+}
+
+/// Messages of one aggregate that differ in the same way.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Difference {
+    /// How they differ.
+    pub kind: Kind,
+    /// Their aggregate.
+    pub aggregate_id: String,
+    /// Up to 1,000 of the producer's ids, ascending.
+    pub ids: Vec<MessageId>,
+    /// For missing messages: whether the consumer has a later one, so that they would arrive late.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub overtaken: Option<bool>,
+}
+
+/// Why a message was not compared.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Reason {
+    /// It is pending, processing or dead at the producer.
+    Unsent,
+    /// It may still arrive.
+    InFlight,
+    /// An operator skipped it at the producer.
+    Skipped,
+    /// Its type or time is outside the scope.
+    Filtered,
+    /// The consumer has it, and the producer may have purged it.
+    Purged,
+    /// The consumer's records of ids this old have expired.
+    Expired,
+    /// A legacy mark covers it, which does not prove that this consumer applied it.
+    LegacyMark,
+}
+
+impl std::fmt::Display for Reason {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Unsent => "not sent yet",
+            Self::InFlight => "possibly still in flight",
+            Self::Skipped => "skipped at the producer",
+            Self::Filtered => "outside the selected types or period",
+            Self::Purged => "older than the producer's retention",
+            Self::Expired => "older than the consumer's records",
+            Self::LegacyMark => "covered only by a legacy mark, which cannot show a gap",
+        })
+    }
+}
+
+/// The result, in numbers of messages.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Totals {
+    /// Messages with a verdict, including those that differ.
+    pub compared: u64,
+    /// See [`Kind::Missing`].
+    pub missing: u64,
+    /// Missing messages that would arrive late.
+    pub overtaken: u64,
+    /// See [`Kind::Late`].
+    pub late: u64,
+    /// See [`Kind::Gated`].
+    pub gated: u64,
+    /// See [`Kind::Unknown`].
+    pub unknown: u64,
+    /// See [`Kind::Unapplied`].
+    pub unapplied: u64,
+    /// Received, and not handled yet. Not a difference.
+    pub waiting: u64,
+    /// Received, and skipped or dismissed by an operator. Not a difference.
+    pub dismissed: u64,
+    /// Messages without a verdict.
+    pub not_compared: BTreeMap<Reason, u64>,
+    /// Set if the period reaches into what the producer has purged. The loss of a message that was
+    /// sent before this time cannot be detected.
+    pub purged_before: Option<DateTime<Utc>>,
+    /// Reasons to doubt the result, such as a filter that matches nothing.
+    pub warnings: Vec<String>,
+}
+
+impl Totals {
+    /// The messages that differ, by kind.
+    #[must_use]
+    pub const fn by_kind(&self) -> [(Kind, u64); 5] {
+        [
+            (Kind::Missing, self.missing),
+            (Kind::Late, self.late),
+            (Kind::Gated, self.gated),
+            (Kind::Unknown, self.unknown),
+            (Kind::Unapplied, self.unapplied),
+        ]
+    }
+
+    /// The number of messages that differ.
+    #[must_use]
+    pub fn differences(&self) -> u64 {
+        self.by_kind().iter().map(|(_, count)| count).sum()
+    }
+
+    /// Whether any message was compared.
+    #[must_use]
+    pub const fn is_conclusive(&self) -> bool {
+        self.compared > 0
+    }
+
+    /// Whether messages were compared, and none differs.
+    #[must_use]
+    pub fn is_ok(&self) -> bool {
+        self.is_conclusive() && self.differences() == 0
+    }
+
+    pub(super) fn pass_over(&mut self, reason: Reason) {
+        *self.not_compared.entry(reason).or_default() += 1;
+    }
+}

@@ -1,0 +1,127 @@
+//! Merges the outbox's messages with the consumer's records, by aggregate and id.
+//!
+//! Each table has its own cursor, so every row is read once whatever its order. A record that is out
+//! of order, as with two aggregate types under one id, only costs a lookup.
+
+use std::collections::VecDeque;
+
+use super::error::ReconcileError;
+use super::sides::Sides;
+use crate::message::MessageId;
+use crate::store::reconcile::PAGE;
+use crate::store::reconcile::consumer::{Record, Table};
+use crate::store::reconcile::producer::Written;
+
+#[derive(Debug)]
+pub(super) struct Scan {
+    /// The only aggregate to read.
+    aggregate: Option<String>,
+    written: Pages<Written, (String, MessageId)>,
+    records: Vec<(Table, Pages<Record, Record>)>,
+}
+
+#[derive(Debug)]
+struct Pages<Row, Cursor> {
+    rows: VecDeque<Row>,
+    /// `None` after the last page.
+    cursor: Option<Cursor>,
+}
+
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) written: Vec<Written>,
+    /// Records for which the scan met no message.
+    pub(super) unmatched: Vec<Record>,
+    pub(super) has_records: bool,
+}
+
+impl<Row, Cursor> Pages<Row, Cursor> {
+    const fn after(cursor: Cursor) -> Self {
+        Self { rows: VecDeque::new(), cursor: Some(cursor) }
+    }
+
+    fn next_page(&self) -> Option<&Cursor> {
+        self.cursor.as_ref().filter(|_| self.rows.len() < PAGE)
+    }
+
+    fn needs_page(&self) -> bool {
+        self.rows.is_empty() && self.cursor.is_some()
+    }
+
+    fn has_ended(&self) -> bool {
+        self.rows.is_empty() && self.cursor.is_none()
+    }
+}
+
+impl Scan {
+    pub(super) fn new(sides: &Sides, aggregate: Option<&str>) -> Self {
+        let first = Record { aggregate_id: aggregate.unwrap_or_default().to_owned(), ..Record::default() };
+        let mut records = vec![(sides.subject.table, Pages::after(first.clone()))];
+        if sides.subject.table == Table::Marks && sides.subject.owns_legacy_marks {
+            records.push((Table::Legacy, Pages::after(first.clone())));
+        }
+        Self { aggregate: aggregate.map(str::to_owned), written: Pages::after((first.aggregate_id, 0)), records }
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.written.has_ended() && self.records.iter().all(|(_, pages)| pages.has_ended())
+    }
+
+    /// Reads at most one page of each table, and merges as far as all of them reach.
+    pub(super) async fn next(&mut self, sides: &Sides) -> Result<Batch, ReconcileError> {
+        self.read(sides).await?;
+        let has_records = self.records.iter().any(|(_, pages)| !pages.rows.is_empty());
+        let mut batch = Batch { has_records, ..Batch::default() };
+        while !self.written.needs_page() && !self.records.iter().any(|(_, pages)| pages.needs_page()) {
+            let heads = self.records.iter().filter_map(|(_, pages)| pages.rows.front());
+            let record = heads.min_by_key(|record| (&record.aggregate_id, record.id));
+            let is_next = |message: &mut Written| {
+                record.is_none_or(|record| (&message.aggregate_id, message.id) <= (&record.aggregate_id, record.id))
+            };
+            if let Some(message) = self.written.rows.pop_front_if(is_next) {
+                self.drop_records(&message.aggregate_id, message.id);
+                batch.written.push(message);
+            } else if let Some(record) = record.cloned() {
+                self.drop_records(&record.aggregate_id, record.id);
+                batch.unmatched.push(record);
+            } else {
+                break;
+            }
+        }
+        Ok(batch)
+    }
+
+    fn drop_records(&mut self, aggregate_id: &str, id: MessageId) {
+        for (_, pages) in &mut self.records {
+            while pages.rows.pop_front_if(|record| record.id == id && record.aggregate_id == aggregate_id).is_some() {}
+        }
+    }
+
+    async fn read(&mut self, sides: &Sides) -> Result<(), ReconcileError> {
+        let is_wanted = |aggregate_id: &str| self.aggregate.as_deref().is_none_or(|only| only == aggregate_id);
+        let messages = async {
+            if let Some((aggregate_id, id)) = self.written.next_page() {
+                let mut page =
+                    sides.producer.written_after(aggregate_id, *id).await.map_err(ReconcileError::Producer)?;
+                page.retain(|message| is_wanted(&message.aggregate_id));
+                self.written.cursor = page.get(PAGE - 1).map(|last| (last.aggregate_id.clone(), last.id));
+                self.written.rows.extend(page);
+            }
+            Ok(())
+        };
+        let records = async {
+            for (table, pages) in &mut self.records {
+                let Some(after) = pages.next_page() else { continue };
+                let page = sides.consumer.records_after(*table, &sides.subject, after).await;
+                let mut page = page.map_err(ReconcileError::Consumer)?;
+                page.iter().try_for_each(|record| sides.check_consumer(&record.consumer))?;
+                page.retain(|record| is_wanted(&record.aggregate_id));
+                pages.cursor = page.get(PAGE - 1).cloned();
+                pages.rows.extend(page.into_iter().filter(|record| sides.subject.owns(record)));
+            }
+            Ok(())
+        };
+        let (messages, records) = tokio::join!(messages, records);
+        messages.and(records)
+    }
+}

@@ -1,0 +1,71 @@
+//! Which messages a consumer is expected to have.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chrono::{DateTime, TimeDelta, Utc};
+
+/// Which messages a consumer is expected to have. An empty set selects everything.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Scope {
+    /// The source that dispatchers send under, if it is not the stored one.
+    pub source: Option<String>,
+    /// The name passed to `outbox_deduplicate`, or `outbox_consume` for the legacy form. Required if
+    /// the marks have several consumers.
+    pub consumer: Option<String>,
+    /// Aggregate ids.
+    pub aggregates: BTreeSet<String>,
+    /// Aggregate types.
+    pub aggregate_types: BTreeSet<String>,
+    /// Event types.
+    pub event_types: BTreeSet<String>,
+    /// Ignores messages created earlier.
+    pub since: Option<Since>,
+    /// How long a sent message may take to arrive. The default is 5 minutes.
+    pub older_than: Duration,
+}
+
+impl Default for Scope {
+    fn default() -> Self {
+        Self {
+            source: None,
+            consumer: None,
+            aggregates: BTreeSet::new(),
+            aggregate_types: BTreeSet::new(),
+            event_types: BTreeSet::new(),
+            since: None,
+            older_than: Duration::from_mins(5),
+        }
+    }
+}
+
+/// The start of the compared period.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Since {
+    /// A fixed time.
+    Time(DateTime<Utc>),
+    /// This long before the reconciliation starts.
+    Ago(Duration),
+}
+
+/// A scope's times by the clock of one server (P6).
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Period {
+    pub(super) since: DateTime<Utc>,
+    /// Anything later may still be in flight.
+    pub(super) settled: DateTime<Utc>,
+}
+
+impl Scope {
+    pub(super) fn period(&self, now: DateTime<Utc>) -> Period {
+        let ago = |duration| now.checked_sub_signed(TimeDelta::from_std(duration).ok()?);
+        let since = self.since.and_then(|since| match since {
+            Since::Time(time) => Some(time),
+            Since::Ago(duration) => ago(duration),
+        });
+        let [since, settled] = [since, ago(self.older_than)].map(|time| time.unwrap_or(DateTime::<Utc>::MIN_UTC));
+        Period { since, settled }
+    }
+}

@@ -1,0 +1,118 @@
+//! Finds the outbox and the consumer's records, and rejects a pair that cannot be meant.
+
+use super::error::ReconcileError::{self, Consumer, Mismatch, Producer};
+use super::report::Parties;
+use super::scope::{Period, Scope};
+use crate::store::reconcile::consumer::{Subject, Table};
+use crate::store::{Store, Surroundings};
+
+/// Stands for the legacy form, whose marks have no consumer name.
+const LEGACY: &str = "outbox_consume";
+
+#[derive(Debug)]
+pub(super) struct Sides {
+    pub(super) producer: Store,
+    pub(super) consumer: Store,
+    pub(super) scope: Scope,
+    pub(super) subject: Subject,
+    pub(super) parties: Parties,
+    pub(super) at_producer: Period,
+    pub(super) at_consumer: Period,
+    pub(super) is_producer_standby: bool,
+}
+
+impl Sides {
+    pub(super) async fn open(producer: &Store, consumer: &Store, scope: Scope) -> Result<Self, ReconcileError> {
+        let [producer, consumer] = [producer, consumer].map(|store| store.clone().with_query_timeout());
+        check_outbox(&producer).await?;
+        let source = match &scope.source {
+            Some(source) => source.clone(),
+            None => producer.source().await.map_err(Producer)?,
+        };
+        let ours = producer.server().await.map_err(Producer)?;
+        let theirs = consumer.server().await.map_err(Consumer)?;
+        let mut place = consumer.surroundings().await.map_err(Consumer)?;
+        let table = if consumer.is_inbox().await.map_err(Consumer)? {
+            Table::Inbox
+        } else if consumer.has_consumer_schema().await.map_err(Consumer)? {
+            Table::Marks
+        } else if theirs.has_legacy_marks {
+            Table::Legacy
+        } else {
+            place.others = theirs.consumer_schemas;
+            return Err(not_found("an inbox or marks", &place, "CONSUMER_DATABASE_URL and --consumer-schema"));
+        };
+        let name = consumer_name(&consumer, table, scope.consumer.as_deref()).await?;
+        let inbox = table == Table::Inbox;
+        let parties = Parties {
+            source: source.clone(),
+            consumer: place.schema.filter(|_| inbox).unwrap_or_else(|| shown(&name).to_owned()),
+            consumer_database: place.database,
+            inbox,
+            started_at: ours.now,
+        };
+        Ok(Self {
+            subject: consumer.subject(table, name, source).await.map_err(Consumer)?,
+            at_producer: scope.period(ours.now),
+            at_consumer: scope.period(theirs.now),
+            is_producer_standby: ours.is_standby,
+            producer,
+            consumer,
+            scope,
+            parties,
+        })
+    }
+
+    /// Fails if the consumer was inferred from a sample of the marks, and `found` is a second one.
+    pub(super) fn check_consumer(&self, found: &str) -> Result<(), ReconcileError> {
+        if self.scope.consumer.is_some() || found.is_empty() || found == self.subject.consumer {
+            return Ok(());
+        }
+        Err(ambiguous(&[self.subject.consumer.clone(), found.to_owned()]))
+    }
+}
+
+async fn check_outbox(producer: &Store) -> Result<(), ReconcileError> {
+    let place = producer.surroundings().await.map_err(Producer)?;
+    if producer.is_inbox().await.map_err(Producer)? {
+        let place = place.place();
+        return Err(Mismatch(format!(
+            "{place} is an inbox: DATABASE_URL and --schema must name the producer's outbox"
+        )));
+    }
+    if !place.has_outbox {
+        return Err(not_found("the producer's outbox", &place, "DATABASE_URL and --schema"));
+    }
+    Ok(producer.check_schema().await?)
+}
+
+async fn consumer_name(consumer: &Store, table: Table, wanted: Option<&str>) -> Result<String, ReconcileError> {
+    match (table, wanted) {
+        (Table::Inbox | Table::Legacy, None) | (Table::Marks | Table::Legacy, Some(LEGACY)) => Ok(String::new()),
+        (Table::Inbox | Table::Legacy, Some(_)) => {
+            Err(Mismatch("an inbox or a table of legacy marks has no consumer names: omit --consumer".to_owned()))
+        }
+        (Table::Marks, Some(name)) => Ok(name.to_owned()),
+        (Table::Marks, None) => {
+            let mut names = consumer.consumers().await.map_err(Consumer)?;
+            if names.len() > 1 { Err(ambiguous(&names)) } else { Ok(names.pop().unwrap_or_default()) }
+        }
+    }
+}
+
+fn not_found(what: &str, place: &Surroundings, settings: &str) -> ReconcileError {
+    let others = match &place.others[..] {
+        [] => String::new(),
+        others => format!(" (other schemas to try: {})", others.join(", ")),
+    };
+    Mismatch(format!("cannot find {what} in {}: check {settings}{others}", place.place()))
+}
+
+fn ambiguous(names: &[String]) -> ReconcileError {
+    let names: Vec<_> = names.iter().map(|name| shown(name)).collect();
+    Mismatch(format!("the marks belong to several consumers ({}): select one with --consumer", names.join(", ")))
+}
+
+const fn shown(name: &str) -> &str {
+    if name.is_empty() { LEGACY } else { name }
+}

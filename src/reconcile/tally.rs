@@ -1,0 +1,106 @@
+//! Turns what both sides know of each message into differences and totals.
+
+use super::candidates::{Candidate, Origin};
+use super::error::ReconcileError;
+use super::report::{Difference, Kind, Parties, Reason, Totals};
+use crate::message::MessageId;
+use crate::store::reconcile::consumer::{Lookup, State};
+
+const MAX_IDS: usize = 1_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    pub(super) totals: Totals,
+    /// Whether the consumer has any record of this source.
+    pub(super) has_records: bool,
+    /// Missing messages that are recorded under another source, and the first such source.
+    under_other_source: Option<(u64, String)>,
+    /// Messages that were skipped after an unconfirmed send, and the first of them.
+    skipped_but_received: Option<(u64, MessageId)>,
+}
+
+/// The difference, if any, or why there is no verdict.
+const fn verdict(origin: Origin, state: State) -> Result<Option<Kind>, Reason> {
+    match (origin, state) {
+        (Origin::Unknown, _) => Ok(Some(Kind::Unknown)),
+        (_, State::Late) => Ok(Some(Kind::Late)),
+        (_, State::Gated) => Ok(Some(Kind::Gated)),
+        (_, State::Unapplied) => Ok(Some(Kind::Unapplied)),
+        (Origin::Exempt(reason), _) => Err(reason),
+        (_, State::Expired) => Err(Reason::Expired),
+        (_, State::LegacyMark) => Err(Reason::LegacyMark),
+        (Origin::SentRecently, State::Absent | State::Overtaken) => Err(Reason::InFlight),
+        (Origin::Sent, State::Absent | State::Overtaken) => Ok(Some(Kind::Missing)),
+        (_, State::Applied | State::Waiting | State::Dismissed) => Ok(None),
+    }
+}
+
+impl Tally {
+    pub(super) fn add(&mut self, messages: impl Iterator<Item = (Candidate, Lookup)>) -> Vec<Difference> {
+        let mut differences: Vec<Difference> = Vec::new();
+        for (Candidate { aggregate_id, id, origin, .. }, Lookup { state, other_source }) in messages {
+            if origin == Origin::Exempt(Reason::Skipped) && matches!(state, State::Applied | State::Waiting) {
+                self.skipped_but_received.get_or_insert((0, id)).0 += 1;
+            }
+            let Some(kind) = self.count(origin, state) else { continue };
+            if let (Kind::Missing, Some(source)) = (kind, other_source) {
+                self.under_other_source.get_or_insert((0, source)).0 += 1;
+            }
+            let overtaken = (kind == Kind::Missing).then_some(state == State::Overtaken);
+            match differences.last_mut().filter(|last| last.aggregate_id == aggregate_id && last.ids.len() < MAX_IDS) {
+                Some(last) if (last.kind, last.overtaken) == (kind, overtaken) => last.ids.push(id),
+                _ => differences.push(Difference { kind, aggregate_id, ids: vec![id], overtaken }),
+            }
+        }
+        differences
+    }
+
+    fn count(&mut self, origin: Origin, state: State) -> Option<Kind> {
+        let totals = &mut self.totals;
+        let kind = verdict(origin, state).inspect_err(|reason| totals.pass_over(*reason)).ok()?;
+        totals.compared += 1;
+        match kind {
+            Some(Kind::Missing) => {
+                totals.missing += 1;
+                totals.overtaken += u64::from(state == State::Overtaken);
+            }
+            Some(Kind::Late) => totals.late += 1,
+            Some(Kind::Gated) => totals.gated += 1,
+            Some(Kind::Unknown) => totals.unknown += 1,
+            Some(Kind::Unapplied) => totals.unapplied += 1,
+            None => {
+                totals.waiting += u64::from(state == State::Waiting);
+                totals.dismissed += u64::from(state == State::Dismissed);
+            }
+        }
+        kind
+    }
+
+    pub(super) fn finish(self, Parties { source, consumer, .. }: &Parties) -> Result<Totals, ReconcileError> {
+        let mut totals = self.totals;
+        if let Some((count, other)) = self.under_other_source {
+            let problem = format!(
+                "the consumer has {count} of the missing ids under source {other:?} instead of {source:?}: \
+                 if that is this outbox, a resend would apply them twice, so pass that name as --source"
+            );
+            // A few equal ids can be a coincidence between two outboxes.
+            if !self.has_records && count > totals.missing / 2 {
+                return Err(ReconcileError::Mismatch(problem));
+            }
+            totals.warnings.push(problem);
+        }
+        if !self.has_records && totals.missing > 0 && totals.missing == totals.compared {
+            totals.warnings.push(format!(
+                "consumer {consumer:?} has none of these messages of source {source:?}: unless that is \
+                 expected, check both databases, --consumer-schema, --consumer and --source"
+            ));
+        }
+        if let Some((count, first)) = self.skipped_but_received {
+            totals.warnings.push(format!(
+                "the consumer received {count} of the skipped messages, such as {first}: check that \
+                 nobody also applied them manually"
+            ));
+        }
+        Ok(totals)
+    }
+}

@@ -1,0 +1,40 @@
+//! The queries of a reconciliation. Each is a short read-only transaction of bounded cost.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+
+use crate::store::connection::executor::{StoreExecutor, To};
+use crate::store::{Store, StoreError, failed};
+
+pub(crate) mod consumer;
+pub(crate) mod producer;
+
+/// Rows per query.
+pub(crate) const PAGE: usize = 4_000;
+
+/// A bitmap scan would read the whole rest of an index before it applies the limit.
+const SETTINGS: &str = "SET TRANSACTION READ ONLY; SET LOCAL enable_bitmapscan = off; \
+                        SET LOCAL max_parallel_workers_per_gather = 0; SET LOCAL statement_timeout = '50s'";
+/// Allows for a page whose rows are all read from disk.
+const TIMEOUT: Duration = Duration::from_mins(1);
+
+#[derive(Debug)]
+pub(crate) struct Server {
+    pub(crate) now: DateTime<Utc>,
+    pub(crate) is_standby: bool,
+    pub(crate) has_legacy_marks: bool,
+    /// The schemas with an inbox or marks.
+    pub(crate) consumer_schemas: Vec<String>,
+}
+
+impl Store {
+    pub(crate) async fn server(&self) -> Result<Server, StoreError> {
+        let query = sqlx::query_file_as!(Server, "src/store/reconcile/sql/server.sql");
+        query.fetch_one(self.read_only()).await.map_err(failed("read the server's clock"))
+    }
+
+    fn read_only(&self) -> StoreExecutor<'_> {
+        StoreExecutor { within: Some(TIMEOUT), ..self.through(To::OwnTransaction(self, Some(SETTINGS))) }
+    }
+}

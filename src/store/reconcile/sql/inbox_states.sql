@@ -1,0 +1,51 @@
+-- Called by Store::states. What an inbox knows of the messages (aggregate $1, id $2) of source $3.
+-- Locks nothing. One snapshot sees either a record or the trace that its purge leaves.
+-- Never zero rows: one per message, in order.
+WITH found AS MATERIALIZED (
+    SELECT w.place, w.aggregate_id, w.id, copies.*
+    FROM unnest($1::text[], $2::bigint[]) WITH ORDINALITY AS w (aggregate_id, id, place)
+    CROSS JOIN LATERAL (
+        -- A conflicting or redriven copy has a record of its own.
+        SELECT array_agg(c.state) FILTER (WHERE c.is_ours) AS states,
+               array_agg(c.message_id) FILTER (WHERE c.is_ours AND c.state = 'unapplied') AS suspects,
+               min(c.source) FILTER (WHERE NOT c.is_ours) AS other_source
+        FROM (SELECT r.message_id, r.aggregate_id, r.source, r.outbox_id,
+                     r.source IN ($3::text, 'outbox:unknown') AS is_ours,
+                     -- Only a done message is purged.
+                     coalesce((
+                         SELECT CASE
+                             WHEN o.status = 'dead' AND o.last_error LIKE 'LateArrival:%' THEN 'late'
+                             WHEN o.status = 'dead' THEN 'gated'
+                             WHEN o.status <> 'done' THEN 'waiting'
+                             WHEN o.skip_reason IS NOT NULL THEN 'dismissed'
+                             WHEN (SELECT a.message_id FROM outbox_applied AS a
+                                   WHERE a.message_id = o.id) IS NULL THEN 'unapplied' END
+                         FROM outbox AS o WHERE o.id = r.message_id), 'applied') AS state
+              FROM outbox_received AS r
+              WHERE r.producer_id = w.id::text
+              -- Keeps the planner from reading the whole aggregate instead.
+              OFFSET 0) AS c
+        WHERE c.aggregate_id = w.aggregate_id AND c.outbox_id = w.id) AS copies
+), unapplied AS MATERIALIZED (
+    SELECT unnest(outbox_unapplied(ARRAY(SELECT unnest(f.suspects) FROM found AS f))) AS message_id
+)
+SELECT CASE
+           WHEN 'late' = ANY (f.states) THEN 'late'
+           WHEN 'gated' = ANY (f.states) THEN 'gated'
+           WHEN f.suspects && ARRAY(TABLE unapplied) THEN 'unapplied'
+           WHEN 'waiting' = ANY (f.states) THEN 'waiting'
+           WHEN 'dismissed' = ALL (f.states) THEN 'dismissed'
+           WHEN f.states IS NOT NULL THEN 'applied'
+           WHEN f.id <= (SELECT max(e.outbox_id) FROM outbox_received_expired AS e
+                         WHERE e.aggregate_id = f.aggregate_id
+                           AND e.source IN ($3, 'outbox:unknown')) THEN 'expired'
+           WHEN EXISTS (SELECT FROM (VALUES ($3), ('outbox:unknown')) AS s (source)
+                        CROSS JOIN LATERAL (
+                            SELECT FROM outbox_received AS r
+                            WHERE r.aggregate_id = f.aggregate_id AND r.source = s.source
+                              AND r.outbox_id > f.id
+                            LIMIT 1) AS later) THEN 'overtaken'
+           ELSE 'absent' END AS "state!: State",
+       f.other_source AS "other_source?"
+FROM found AS f
+ORDER BY f.place
