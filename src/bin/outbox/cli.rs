@@ -8,8 +8,8 @@ use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::commands::{
-    adopt, audit, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, purge, receive, recover,
-    replace, retry, run, show, skip, source, unhold, verify,
+    adopt, audit, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, purge, receive, reconcile,
+    recover, replace, retry, run, show, skip, source, unhold, verify,
 };
 use crate::options::database::DatabaseArgs;
 use crate::options::values::{Bare, bare};
@@ -108,6 +108,8 @@ pub(crate) enum Command {
     Audit(audit::AuditArgs),
     /// Check that messages were sent in order, and find stuck ones; read-only
     Verify(verify::VerifyArgs),
+    /// Compare the outbox with a consumer's inbox or marks, and list the differences; read-only
+    Reconcile(reconcile::ReconcileArgs),
     /// Delete old sent and skipped messages
     Purge(purge::PurgeArgs),
     /// Erase the contents of one aggregate's messages, or of given messages; audited
@@ -124,7 +126,9 @@ pub(crate) enum Command {
 /// Reads the command line and the environment.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let args: Vec<_> = args.into_iter().collect();
-    let command = recursively(Cli::command(), |command| command.after_help(AFTER_HELP));
+    let command = recursively(Cli::command(), |command| {
+        if command.get_after_help().is_some() { command } else { command.after_help(AFTER_HELP) }
+    });
     // `--to` takes precedence over the environment variables of the options that it replaces.
     let is_to = |arg: &OsString| arg.to_str().is_some_and(|arg| arg == "--to" || arg.starts_with("--to="));
     let has_to = args.iter().any(is_to);

@@ -13,6 +13,7 @@ pub(crate) mod holds;
 pub(crate) mod migrate;
 pub(crate) mod purge;
 pub(crate) mod receive;
+pub(crate) mod reconcile;
 pub(crate) mod recover;
 pub(crate) mod replace;
 pub(crate) mod retry;

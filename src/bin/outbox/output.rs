@@ -26,6 +26,10 @@ impl Output {
         Self { json }
     }
 
+    pub(crate) const fn is_json(self) -> bool {
+        self.json
+    }
+
     /// Writes the document as JSON, or else the text.
     pub(crate) fn write(self, document: &impl Serialize, text: impl FnOnce() -> String) -> anyhow::Result<()> {
         self.write_verbatim(document, || inbox::with_schema(text()))

@@ -17,7 +17,7 @@ use crate::options::routing::{To, Way};
 use crate::output::Output;
 use crate::signals;
 
-mod listen;
+pub(super) mod listen;
 mod receiving;
 mod start;
 mod target;

@@ -16,6 +16,13 @@ use crate::output::log_format::LogFormat;
 const FAILED: u8 = 1;
 /// The command line or the environment has to change.
 const BAD_USAGE: u8 = 2;
+/// `reconcile` failed. Its exit code 1 means a difference.
+const NO_VERDICT: u8 = 3;
+
+/// The context of an error that a script must not take for a difference.
+#[derive(Debug, thiserror::Error)]
+#[error("no verdict")]
+pub(crate) struct NoVerdict;
 
 /// The command line or the environment cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -51,7 +58,8 @@ pub(crate) fn report(error: &anyhow::Error, format: LogFormat) -> ExitCode {
     let bad_usage = error.is::<BadUsage>()
         || error.is::<ConfigError>()
         || matches!(error.downcast_ref(), Some(StoreError::Url | StoreError::UrlProtection(_)));
-    ExitCode::from(if bad_usage { BAD_USAGE } else { FAILED })
+    let failed = if error.is::<NoVerdict>() { NO_VERDICT } else { FAILED };
+    ExitCode::from(if bad_usage { BAD_USAGE } else { failed })
 }
 
 /// Reports what `clap` found, or prints the help that was asked for.

@@ -5,9 +5,9 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::path::Path;
 
 use clap::Args;
-use ordered_outbox::Store;
 use ordered_outbox::migrate::SchemaError;
 use ordered_outbox::store::Login;
+use ordered_outbox::{Store, StoreError};
 
 use crate::errors::failure::BadUsage;
 use crate::errors::sentence::sentence;
@@ -17,6 +17,8 @@ use crate::output::{inbox, one_line};
 
 /// Enough for a command that does one thing at a time.
 const CONNECTIONS: u32 = 1;
+
+const CONSUMER_URL: &str = "CONSUMER_DATABASE_URL";
 
 /// Where the database is.
 #[derive(Args, Clone, Debug)]
@@ -34,6 +36,8 @@ pub(crate) struct DatabaseArgs {
     /// Schema of the outbox; takes precedence over `?schema=` in the URL and the role's `search_path`
     #[arg(long, global = true, env = "OUTBOX_SCHEMA", hide_env_values = true, value_name = "SCHEMA")]
     schema: Option<String>,
+    #[arg(skip)]
+    is_consumer: bool,
 }
 
 /// How to log in.
@@ -142,16 +146,54 @@ impl DatabaseArgs {
             let stripped = path.to_str().filter(|_| !verbatim.exists()).map(bare);
             return super::url_file::read(stripped.map_or(verbatim, Path::new));
         }
-        match std::env::var("DATABASE_URL") {
+        let (variable, option) = if self.is_consumer {
+            (CONSUMER_URL, "--consumer-database-url-file")
+        } else {
+            ("DATABASE_URL", "--database-url-file")
+        };
+        match std::env::var(variable) {
             Ok(url) if !database_url(&url).is_empty() => Ok(database_url(&url).to_owned()),
             Err(std::env::VarError::NotUnicode(_)) => {
-                Err(BadUsage::new("DATABASE_URL is not UTF-8: set it again").into())
+                Err(BadUsage::new(format!("{variable} is not UTF-8: set it again")).into())
             }
-            _ => Err(BadUsage::new(
-                "DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or use \
-                 --database-url-file",
-            )
+            _ => Err(BadUsage::new(format!(
+                "{variable} is not set: set it to postgres://user:password@host:5432/database, or use {option}"
+            ))
             .into()),
         }
     }
+}
+
+/// Where a consumer's database is, for a command that also reads the producer's.
+#[derive(Args, Debug)]
+pub(crate) struct ConsumerDatabaseArgs {
+    /// File containing the consumer's database URL; takes precedence over `CONSUMER_DATABASE_URL`
+    #[arg(long = "consumer-database-url-file", env = "CONSUMER_DATABASE_URL_FILE", hide_env_values = true)]
+    #[arg(value_name = "PATH")]
+    url_file: Option<OsString>,
+    /// Authentication at the consumer's database [default: as --database-auth]
+    #[arg(long, value_name = "METHOD", value_parser = Auth::parse)]
+    consumer_database_auth: Option<Auth>,
+    /// Schema of the consumer's inbox or marks
+    #[arg(long, value_name = "SCHEMA")]
+    consumer_schema: Option<String>,
+}
+
+impl ConsumerDatabaseArgs {
+    /// The consumer's credentials.
+    pub(crate) fn login(self, producer: &DatabaseArgs) -> anyhow::Result<Login> {
+        let database = DatabaseArgs {
+            database_url_file: self.url_file,
+            database_auth: self.consumer_database_auth.unwrap_or(producer.database_auth),
+            schema: self.consumer_schema,
+            is_consumer: true,
+        };
+        Login::check_url(&database.url()?).map_err(|error| BadUsage::new(about_consumer(&error)))?;
+        Ok(database.login()?.without_schema_fallback())
+    }
+}
+
+/// A connection error whose remedy names the consumer's variable.
+pub(crate) fn about_consumer(error: &StoreError) -> String {
+    error.to_string().replace("DATABASE_URL", CONSUMER_URL)
 }

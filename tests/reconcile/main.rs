@@ -1,0 +1,11 @@
+//! `outbox reconcile`, on databases that are filled without a queue.
+
+mod command;
+mod fixture;
+mod inbox;
+mod marks;
+#[path = "../cli/outbox.rs"]
+#[expect(dead_code, reason = "shared with the tests of the command line")]
+mod outbox;
+mod producer;
+mod schedule;

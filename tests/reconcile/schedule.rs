@@ -1,0 +1,45 @@
+//! `--every`
+
+use std::process::Stdio;
+
+use serde_json::Value;
+use tempfile::NamedTempFile;
+use test_support::eventually;
+use test_support::running::ask;
+use tokio::process::Command;
+
+use crate::fixture::{Pair, sql};
+
+#[tokio::test]
+async fn the_metrics_keep_the_last_verdict_through_a_failure() {
+    let pair = Pair::marks().await;
+    pair.send("a", [1]).await;
+    let file = NamedTempFile::new().unwrap();
+    let _process = Command::new(env!("CARGO_BIN_EXE_outbox"))
+        .args("reconcile --json --consumer-schema ledger --every 200ms --listen 127.0.0.1:0".split(' '))
+        .env_clear()
+        .envs(["DATABASE_URL", "CONSUMER_DATABASE_URL"].map(|name| (name, pair.database.url())))
+        .stdout(Stdio::null())
+        .stderr(file.reopen().unwrap())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let log = || std::fs::read_to_string(file.path()).unwrap();
+    eventually("it listens", || async { log().contains('\n') }).await;
+    let started: Value = serde_json::from_str(log().lines().next().unwrap()).unwrap();
+    let address = started["listen"].as_str().unwrap();
+    let get = async |path: &str| ask(address, &format!("GET {path} HTTP/1.0\r\n\r\n")).await;
+    let is_missing = async |count: u32| {
+        get("/metrics").await.body.contains(&format!("outbox_reconcile_differences{{kind=\"missing\"}} {count}\n"))
+    };
+    eventually("the loss is exported", || is_missing(1)).await;
+
+    sql(&pair.producer, "ALTER SCHEMA ledger RENAME TO away").await;
+    eventually("a run fails", || async { log().contains("no verdict") }).await;
+    assert!(is_missing(1).await);
+    assert_eq!(get("/readyz").await.status, 200);
+
+    sql(&pair.producer, "ALTER SCHEMA away RENAME TO ledger").await;
+    pair.apply("billing", "shop", "a", [1]).await;
+    eventually("the repair is exported", || is_missing(0)).await;
+}
