@@ -459,3 +459,40 @@ groups:
           description: >-
             SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
           runbook_url: docs/operations/runbook.md#outboxunsafeattributes
+
+      # Covers every job, so copies of these rules can omit the reconciliation alerts. The window
+      # bridges a restart, after which the series is absent until the first verdict.
+      - alert: OutboxReconcileDifference
+        expr: |
+          max by (job, kind) (last_over_time(outbox_reconcile_differences{kind!~"late|gated"}[30m])) > 0
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.job }} found {{ $labels.kind }} messages: {{ $value }}."
+          description: Run `outbox reconcile` for their ids and the next steps.
+          runbook_url: docs/operations/runbook.md#outboxreconciledifference
+
+      # These are stored at the consumer, so nothing is lost.
+      - alert: OutboxReconcileDifference
+        expr: |
+          max by (job, kind) (last_over_time(outbox_reconcile_differences{kind=~"late|gated"}[30m])) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.job }} found {{ $labels.kind }} messages: {{ $value }}."
+          description: Run `outbox reconcile` for their ids and the next steps.
+          runbook_url: docs/operations/runbook.md#outboxreconciledifference
+
+      # The windows remember a process that has disappeared. `for` allows for the very first run.
+      - alert: OutboxReconcileStale
+        expr: |
+          time() - max by (job) (max_over_time(outbox_reconcile_timestamp_seconds[1d]))
+            > 3 * max by (job) (last_over_time(outbox_reconcile_interval_seconds[1d]) > 0)
+          or max by (job) (up{job=~"outbox-reconcile.*"}) == 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.job }} has no recent verdict."
+          description: A lost message would go unnoticed. Check the process and its log.
+          runbook_url: docs/operations/runbook.md#outboxreconcilestale

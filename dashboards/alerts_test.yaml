@@ -1106,3 +1106,58 @@ tests:
               description: Receiving, storing or deleting keeps failing. Its log names the cause.
               runbook_url: docs/operations/runbook.md#outboxreceiverpaused
       - {eval_time: 12m, alertname: OutboxReceiverPaused}
+
+  - name: a difference alerts through a restart, until a run finds none
+    interval: 1m
+    input_series:
+      - {series: 'outbox_reconcile_differences{job="outbox-reconcile", kind="missing"}', values: '0 2 stale _x9 0'}
+      - {series: 'outbox_reconcile_differences{job="outbox-reconcile", kind="late"}', values: '0 1 stale _x9 0'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: OutboxReconcileDifference}
+      - eval_time: 10m
+        alertname: OutboxReconcileDifference
+        exp_alerts:
+          - exp_labels: {severity: page, job: outbox-reconcile, kind: missing}
+            exp_annotations:
+              summary: "outbox-reconcile found missing messages: 2."
+              description: Run `outbox reconcile` for their ids and the next steps.
+              runbook_url: docs/operations/runbook.md#outboxreconciledifference
+          - exp_labels: {severity: ticket, job: outbox-reconcile, kind: late}
+            exp_annotations:
+              summary: "outbox-reconcile found late messages: 1."
+              description: Run `outbox reconcile` for their ids and the next steps.
+              runbook_url: docs/operations/runbook.md#outboxreconciledifference
+      - {eval_time: 13m, alertname: OutboxReconcileDifference}
+
+  - name: a reconciliation is stale if it fails, disappears or never starts
+    interval: 1m
+    input_series:
+      - {series: 'outbox_reconcile_interval_seconds{job="outbox"}', values: '0x30'}
+      - {series: 'outbox_reconcile_timestamp_seconds{job="outbox"}', values: '0x30'}
+      - {series: 'outbox_reconcile_interval_seconds{job="healthy"}', values: '120x30'}
+      - {series: 'outbox_reconcile_timestamp_seconds{job="healthy"}', values: '0+60x30'}
+      - {series: 'outbox_reconcile_interval_seconds{job="failing"}', values: '120x30'}
+      - {series: 'outbox_reconcile_timestamp_seconds{job="failing"}', values: '0x30'}
+      - {series: 'outbox_reconcile_interval_seconds{job="gone"}', values: '120 120 stale'}
+      - {series: 'outbox_reconcile_timestamp_seconds{job="gone"}', values: '0 60 stale'}
+      - {series: 'up{job="outbox-reconcile"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: OutboxReconcileStale}
+      - eval_time: 25m
+        alertname: OutboxReconcileStale
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: failing}
+            exp_annotations:
+              summary: "failing has no recent verdict."
+              description: A lost message would go unnoticed. Check the process and its log.
+              runbook_url: docs/operations/runbook.md#outboxreconcilestale
+          - exp_labels: {severity: ticket, job: gone}
+            exp_annotations:
+              summary: "gone has no recent verdict."
+              description: A lost message would go unnoticed. Check the process and its log.
+              runbook_url: docs/operations/runbook.md#outboxreconcilestale
+          - exp_labels: {severity: ticket, job: outbox-reconcile}
+            exp_annotations:
+              summary: "outbox-reconcile has no recent verdict."
+              description: A lost message would go unnoticed. Check the process and its log.
+              runbook_url: docs/operations/runbook.md#outboxreconcilestale
