@@ -219,7 +219,7 @@ ALTER SEQUENCE outbox_audit_id_seq SET LOGGED;
 
 --- constraint outbox_audit_action_known on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_action_known
-    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text]));
+    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text]));
 
 --- constraint outbox_audit_by_not_empty on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_by_not_empty
@@ -285,7 +285,8 @@ CREATE TABLE outbox_hold (
     name text COLLATE "C" NOT NULL,
     reason text NOT NULL,
     held_by text NOT NULL,
-    held_at timestamp with time zone NOT NULL DEFAULT now()
+    held_at timestamp with time zone NOT NULL DEFAULT now(),
+    resend_id bigint
 );
 
 --- constraint outbox_hold_kind_known on outbox_hold
@@ -394,6 +395,64 @@ ALTER TABLE outbox_replaced ADD CONSTRAINT outbox_replaced_needs_newer_program
 --- constraint outbox_replaced_pkey on outbox_replaced
 ALTER TABLE outbox_replaced ADD CONSTRAINT outbox_replaced_pkey
     PRIMARY KEY (message_id, audit_id);
+
+--- table outbox_resend
+CREATE TABLE outbox_resend (
+    id bigint NOT NULL,
+    state text NOT NULL DEFAULT 'draft'::text,
+    queue_url text,
+    queue text,
+    source text,
+    holds boolean NOT NULL,
+    rate bigint NOT NULL,
+    reason text NOT NULL,
+    started_by text NOT NULL,
+    started_at timestamp with time zone NOT NULL DEFAULT now(),
+    finished_at timestamp with time zone,
+    purged_before timestamp with time zone,
+    lease_until timestamp with time zone,
+    lease_version bigint NOT NULL DEFAULT 0,
+    selected bigint NOT NULL DEFAULT 0,
+    resent bigint NOT NULL DEFAULT 0,
+    purged bigint NOT NULL DEFAULT 0,
+    erased bigint NOT NULL DEFAULT 0,
+    unsendable bigint NOT NULL DEFAULT 0
+) WITH (
+    fillfactor=50
+);
+
+--- constraint outbox_resend_pkey on outbox_resend
+ALTER TABLE outbox_resend ADD CONSTRAINT outbox_resend_pkey
+    PRIMARY KEY (id);
+
+--- constraint outbox_resend_state_known on outbox_resend
+ALTER TABLE outbox_resend ADD CONSTRAINT outbox_resend_state_known
+    CHECK (state = ANY (ARRAY['draft'::text, 'running'::text, 'done'::text, 'cancelled'::text]));
+
+--- index outbox_resend_running on outbox_resend
+CREATE UNIQUE INDEX outbox_resend_running ON outbox_resend USING btree (COALESCE(queue, ''::text))
+    WHERE (state = 'running'::text);
+
+--- table outbox_resend_item
+CREATE TABLE outbox_resend_item (
+    message_id bigint NOT NULL,
+    resend_id bigint NOT NULL,
+    copy_id bigint,
+    finished_at timestamp with time zone,
+    aggregate_id text COLLATE "C" NOT NULL,
+    result text COLLATE "C" NOT NULL DEFAULT 'pending'::text
+);
+
+--- constraint outbox_resend_item_pkey on outbox_resend_item
+ALTER TABLE outbox_resend_item ADD CONSTRAINT outbox_resend_item_pkey
+    PRIMARY KEY (message_id, resend_id);
+
+--- constraint outbox_resend_item_result_known on outbox_resend_item
+ALTER TABLE outbox_resend_item ADD CONSTRAINT outbox_resend_item_result_known
+    CHECK (result = ANY (ARRAY['pending'::text, 'resent'::text, 'purged'::text, 'erased'::text, 'unsendable'::text]));
+
+--- index outbox_resend_item_order on outbox_resend_item
+CREATE INDEX outbox_resend_item_order ON outbox_resend_item USING btree (resend_id, result, aggregate_id, message_id);
 
 --- table outbox_sample
 CREATE TABLE outbox_sample (
@@ -1191,6 +1250,31 @@ BEGIN
 END
 $function$;
 
+--- function outbox_purge_resends(interval, bigint)
+CREATE OR REPLACE FUNCTION outbox_purge_resends(retention interval, batch_size bigint)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    deleted bigint;
+BEGIN
+    DELETE FROM outbox_resend_item
+    WHERE ctid = ANY (ARRAY(
+        SELECT own.ctid FROM outbox_resend AS r CROSS JOIN LATERAL (
+            SELECT i.ctid FROM outbox_resend_item AS i WHERE i.resend_id = r.id
+            ORDER BY i.result LIMIT batch_size FOR UPDATE SKIP LOCKED) AS own
+        WHERE r.finished_at < now() - greatest(retention, interval '1 day')
+           OR r.state = 'draft' AND r.started_at < now() - interval '1 day'
+        LIMIT batch_size));
+    GET DIAGNOSTICS deleted = ROW_COUNT;
+    RETURN deleted < batch_size;
+END
+$function$;
+
 --- function outbox_raise_horizon()
 CREATE OR REPLACE FUNCTION outbox_raise_horizon()
  RETURNS bigint
@@ -1791,6 +1875,81 @@ BEGIN
 END
 $function$;
 
+--- function outbox_resend_copy(bigint, bigint[])
+CREATE OR REPLACE FUNCTION outbox_resend_copy(resend bigint, ids bigint[])
+ RETURNS TABLE(original_id bigint, result text, copy_id bigint)
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET lock_timeout TO '50ms'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    m record;
+BEGIN
+    FOREACH original_id IN ARRAY ids LOOP
+        SELECT o.*, outbox_resend_obstacle(o.id, true) AS obstacle INTO m
+        FROM outbox AS o WHERE o.id = original_id;
+        result := CASE WHEN FOUND THEN coalesce(m.obstacle, 'resent') ELSE 'purged' END;
+        copy_id := NULL;
+        IF result = 'resent' THEN
+            BEGIN
+                IF m.ordered THEN
+                    INSERT INTO outbox_guard (aggregate_id) VALUES (m.aggregate_id)
+                    ON CONFLICT (aggregate_id)
+                    DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+                ELSE
+                    -- The trigger outbox_unordered appends the new id.
+                    m.aggregate_id := regexp_replace(m.aggregate_id, '#[0-9]+$', '');
+                END IF;
+                -- In an inbox, the copy gets an id that its producer cannot use.
+                m.headers := m.headers || jsonb_strip_nulls(jsonb_build_object(
+                    'outbox-original-id', coalesce(m.headers ->> 'outbox:id', m.id::text),
+                    'outbox:id', (m.headers ->> 'outbox:id') || '-again-' || resend));
+                INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, ordered)
+                VALUES (m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers, m.ordered)
+                RETURNING id INTO copy_id;
+                INSERT INTO outbox_received (message_id, source, producer_id, aggregate_id, digest)
+                SELECT copy_id, r.source, m.headers ->> 'outbox:id', r.aggregate_id, r.digest
+                FROM outbox_received AS r WHERE r.message_id = original_id;
+            EXCEPTION WHEN lock_not_available THEN
+                -- Yield, so that a producer does not become the victim of a deadlock.
+                RETURN;
+            END;
+        END IF;
+        RETURN NEXT;
+    END LOOP;
+END
+$function$;
+
+--- function outbox_resend_obstacle(bigint, boolean)
+CREATE OR REPLACE FUNCTION outbox_resend_obstacle(message_id bigint, as_copy boolean)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    m outbox;
+BEGIN
+    SELECT * INTO m FROM outbox AS o WHERE o.id = message_id;
+    RETURN CASE
+        WHEN NOT FOUND THEN 'purged'
+        WHEN m.headers ->> 'outbox:body' = 'erased' THEN 'erased'
+        WHEN m.status <> 'done' OR m.skip_reason IS NOT NULL THEN 'unsendable'
+        WHEN NOT as_copy THEN NULL
+        -- A copy needs room for one more header. The limits of SQS do not apply to a handler.
+        WHEN m.size_bytes > 4194000 THEN 'unsendable'
+        WHEN m.headers ? 'outbox:id' OR starts_with(m.queue, 'webhook:') THEN NULL
+        WHEN outbox_refusal(m.aggregate_type, 'any', m.event_type, m.payload,
+                            m.headers || jsonb_build_object('outbox-original-id', m.id::text),
+                            true) IS NOT NULL THEN 'unsendable' END;
+END
+$function$;
+
 --- function outbox_server_key()
 CREATE OR REPLACE FUNCTION outbox_server_key()
  RETURNS bigint
@@ -2043,6 +2202,9 @@ REVOKE EXECUTE ON FUNCTION outbox_parse(text, text, text, text, text, text[], bo
 --- revoke EXECUTE on outbox_purge_records(interval, bigint)
 REVOKE EXECUTE ON FUNCTION outbox_purge_records(interval, bigint) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_purge_resends(interval, bigint)
+REVOKE EXECUTE ON FUNCTION outbox_purge_resends(interval, bigint) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_raise_horizon()
 REVOKE EXECUTE ON FUNCTION outbox_raise_horizon() FROM PUBLIC;
 
@@ -2070,6 +2232,12 @@ REVOKE EXECUTE ON FUNCTION outbox_repair(bigint, bigint, jsonb, text, text, bool
 --- revoke EXECUTE on outbox_repaired(anyelement, jsonb)
 REVOKE EXECUTE ON FUNCTION outbox_repaired(anyelement, jsonb) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_resend_copy(bigint, bigint[])
+REVOKE EXECUTE ON FUNCTION outbox_resend_copy(bigint, bigint[]) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_resend_obstacle(bigint, boolean)
+REVOKE EXECUTE ON FUNCTION outbox_resend_obstacle(bigint, boolean) FROM PUBLIC;
+
 --- grant SELECT on outbox_server
 GRANT SELECT ON outbox_server TO PUBLIC;
 
@@ -2078,6 +2246,12 @@ REVOKE EXECUTE ON FUNCTION outbox_server_key() FROM PUBLIC;
 
 --- grant SELECT on outbox_sleep
 GRANT SELECT ON outbox_sleep TO PUBLIC;
+
+--- revoke EXECUTE on outbox_unapplied(bigint[])
+REVOKE EXECUTE ON FUNCTION outbox_unapplied(bigint[]) FROM PUBLIC;
+
+--- grant EXECUTE on outbox_unpurgeable(bigint[])
+GRANT EXECUTE ON FUNCTION outbox_unpurgeable(bigint[]) TO PUBLIC;
 
 --- row required on outbox_identity
 INSERT INTO outbox_identity DEFAULT VALUES;

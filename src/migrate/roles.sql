@@ -11,11 +11,11 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 25 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 26 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
-                      outbox_received_expired
+                      outbox_received_expired, outbox_resend, outbox_resend_item
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
@@ -32,6 +32,7 @@ REVOKE ALL ON FUNCTION outbox_delete_replaced, outbox_enqueue_or_gate, outbox_er
     outbox_repaired FROM PUBLIC;
 REVOKE ALL ON FUNCTION outbox_apply, outbox_keep_identity, outbox_purge_records, outbox_receive,
     outbox_receive_json, outbox_receive_parse, outbox_receive_verdict, outbox_unapplied FROM PUBLIC;
+REVOKE ALL ON FUNCTION outbox_purge_resends, outbox_resend_copy, outbox_resend_obstacle FROM PUBLIC;
 
 -- Every insert reads these, whoever writes it. A dump that was restored without rights has lost that.
 GRANT SELECT ON SEQUENCE outbox_horizon, outbox_server, outbox_sleep TO PUBLIC;
@@ -95,6 +96,13 @@ GRANT SELECT (digest) ON outbox_received TO outbox_dispatcher, outbox_operator;
 GRANT EXECUTE ON FUNCTION outbox_unapplied
     TO outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
 GRANT EXECUTE ON FUNCTION outbox_purge_records TO outbox_housekeeper;
+
+-- `outbox resend`
+GRANT SELECT ON outbox_resend, outbox_resend_item TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT INSERT, UPDATE ON outbox_resend, outbox_resend_item TO outbox_operator;
+GRANT INSERT (resend_id) ON outbox_hold TO outbox_operator;
+GRANT EXECUTE ON FUNCTION outbox_resend_copy, outbox_resend_obstacle TO outbox_operator;
+GRANT EXECUTE ON FUNCTION outbox_purge_resends TO outbox_housekeeper;
 
 -- Where everybody may use the schema this changes nothing, and whoever migrates may not own it.
 DO $$
