@@ -7,6 +7,7 @@
 //! * Many gates: [`Plan::new`], then [`Plan::execute`].
 //! * Personal data: [`Erasure`].
 //! * Holds: [`HoldTarget`].
+//! * Sent messages: [`resend`].
 //!
 //! Results and errors contain names and error messages from the database. Escape them for the
 //! terminal or page that shows them.
@@ -18,6 +19,7 @@ mod error;
 mod hold;
 mod json;
 mod obstacle;
+pub mod resend;
 mod wait;
 
 pub use action::{Action, Applied};

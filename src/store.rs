@@ -25,6 +25,7 @@ mod inspection;
 mod maintenance;
 mod operator;
 pub(crate) mod reconcile;
+mod resend;
 
 pub use connection::login::{Account, Login, Said};
 pub use error::StoreError;
@@ -37,6 +38,7 @@ pub use operator::audit::{Answered, AuditFilter};
 pub use operator::hold::{Hold, HoldError, HoldKind};
 #[cfg(feature = "sqs")]
 pub use operator::repair::Repair;
+pub use resend::records::Resend;
 
 // Internals of the dispatcher and the binary. Released paths stay reachable.
 #[doc(hidden)]
@@ -65,6 +67,7 @@ pub use {
     operator::marks::Marks,
     operator::recover::{Recovered, Untried},
     operator::source::{NewSource, SourceError},
+    resend::records::Resent,
 };
 
 pub(crate) use dispatch::destination::FoundTrouble;
@@ -73,6 +76,11 @@ pub(crate) use dispatch::handlers::TypeSet;
 pub(crate) use dispatch::route_lease::{RouteLease, RouteTable};
 #[cfg(feature = "sqs")]
 pub(crate) use operator::{erase::Erasable, repair::Repaired};
+#[cfg(feature = "sqs")]
+pub(crate) use resend::{
+    draft::{Candidate, Item, NewResend, Scanned},
+    lease::{LeaseError, ResendLease},
+};
 
 /// A dispatcher's statements take milliseconds. Without a timeout, one that the network silently
 /// dropped would wait forever.

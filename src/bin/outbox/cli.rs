@@ -9,7 +9,7 @@ use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcomma
 
 use crate::commands::{
     adopt, audit, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, purge, receive, reconcile,
-    recover, replace, retry, run, show, skip, source, unhold, verify,
+    recover, replace, resend, retry, run, show, skip, source, unhold, verify,
 };
 use crate::options::database::DatabaseArgs;
 use crate::options::values::{Bare, bare};
@@ -110,6 +110,9 @@ pub(crate) enum Command {
     Verify(verify::VerifyArgs),
     /// Compare the outbox with a consumer's inbox or marks, and list the differences; read-only
     Reconcile(reconcile::ReconcileArgs),
+    /// Deliver sent messages that a consumer is missing, or have them processed again; audited
+    #[command(arg_required_else_help = false)]
+    Resend(resend::ResendArgs),
     /// Delete old sent and skipped messages
     Purge(purge::PurgeArgs),
     /// Erase the contents of one aggregate's messages, or of given messages; audited

@@ -16,6 +16,7 @@ pub(crate) mod receive;
 pub(crate) mod reconcile;
 pub(crate) mod recover;
 pub(crate) mod replace;
+pub(crate) mod resend;
 pub(crate) mod retry;
 pub(crate) mod run;
 pub(crate) mod show;

@@ -8,6 +8,7 @@ use serde::Serialize;
 pub(crate) mod inbox;
 pub(crate) mod log_format;
 pub(crate) mod progress;
+pub(crate) mod resend;
 mod table;
 mod text;
 

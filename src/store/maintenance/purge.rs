@@ -23,7 +23,7 @@ impl Store {
     /// Scans up to `limit` rows that have been done for `done_for`, from a position on (`None`: from the front), and deletes
     /// them. Never a row in another state, nor one that was sent before an earlier row of its aggregate, as long as that is
     /// unfinished, nor one that an inbox's handler has not applied. Waits for no lock.
-    /// Then deletes the expired records of an inbox.
+    /// Then deletes the expired records of an inbox and of resends.
     ///
     /// # Errors
     /// A statement failed.
@@ -45,7 +45,8 @@ impl Store {
             self.count_purged(rows).await;
         }
         let reached = Position { at: row.reached_at, id: row.reached_id };
-        let ended = row.ended && self.purge_records(limit, done_for).await?;
+        let ended =
+            row.ended && self.purge_records(limit, done_for).await? && self.purge_resends(limit, done_for).await?;
         Ok(Purged { rows: rows as u64, ended, reached })
     }
 

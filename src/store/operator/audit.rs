@@ -18,7 +18,7 @@ pub struct Answered {
     pub answered_by: String,
     /// The PostgreSQL login role. `None` for entries that predate this column.
     pub login: Option<String>,
-    /// `retry`, `replace`, `skip`, `erase`, `hold`, `unhold`, `recover` or `source`.
+    /// `retry`, `replace`, `skip`, `erase`, `hold`, `unhold`, `recover`, `source`, `resend` or `cancel`.
     pub action: String,
     /// The kind of target: `message`, `aggregate`, `aggregate_type`, `queue` or `outbox`.
     pub kind: String,

@@ -4,6 +4,7 @@ use std::fmt;
 
 use chrono::{DateTime, Utc};
 use serde::Serialize;
+use sqlx::{Postgres, Transaction};
 
 use crate::message::MessageId;
 use crate::store::{Store, StoreError, failed};
@@ -96,14 +97,26 @@ impl Store {
     /// It is held already, or the statement failed.
     #[doc(hidden)]
     pub async fn hold(&self, kind: HoldKind, name: &str, by: &str, reason: &str) -> Result<(), HoldError> {
+        let may_be_resent = kind == HoldKind::Aggregate && self.has_resends().await?;
+        let mut tx = self.begin_hold(may_be_resent).await.map_err(failed("hold"))?;
+        if may_be_resent {
+            // The operator takes over the hold, so that it outlasts the resend.
+            self.drop_resend_holds(&mut tx, &[name.to_owned()], None).await.map_err(failed("hold"))?;
+        }
         let held = sqlx::query_file_scalar!("src/store/operator/sql/hold.sql", kind.as_str(), name, reason, by)
-            .fetch_optional(self.executor())
+            .fetch_optional(self.within(&mut tx))
             .await
             .map_err(failed("hold"))?;
+        tx.commit().await.map_err(failed("hold"))?;
         held.map(|_| ()).ok_or_else(|| HoldError::AlreadyHeld { kind, name: name.to_owned() })
     }
 
+    async fn begin_hold(&self, may_be_resent: bool) -> sqlx::Result<Transaction<'static, Postgres>> {
+        if may_be_resent { self.begin_resending().await } else { self.transaction().await }
+    }
+
     /// Releases what is held; the head of a held aggregate can be claimed at once.
+    /// An operator's hold passes to a resend that still needs it.
     ///
     /// # Errors
     /// It is not held, or a statement failed.
@@ -115,15 +128,19 @@ impl Store {
         by: &str,
         reason: Option<&str>,
     ) -> Result<Option<MessageId>, HoldError> {
+        let may_be_resent = kind == HoldKind::Aggregate && self.has_resends().await?;
         // Read committed, whatever the default is: the second statement must see what was parked before the first one
         // had its lock.
-        let mut tx = self.begin().await.map_err(failed("unhold"))?;
+        let mut tx = self.begin_hold(may_be_resent).await.map_err(failed("unhold"))?;
         let released = sqlx::query_file_scalar!("src/store/operator/sql/unhold.sql", kind.as_str(), name, by, reason)
             .fetch_optional(self.within(&mut tx))
             .await
             .map_err(failed("unhold"))?;
         if released.is_none() {
             return Err(HoldError::NotHeld { kind, name: name.to_owned() });
+        }
+        if may_be_resent && released == Some(true) {
+            self.hold_for_resends(&mut tx, &[name.to_owned()], None).await.map_err(failed("unhold"))?;
         }
         let head = match kind {
             HoldKind::Aggregate => sqlx::query_file_scalar!("src/store/operator/sql/unpark_head.sql", name)

@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use clap::Args;
-use ordered_outbox::store::{Answered, History, HistoryPart, HoldKind, Row};
+use ordered_outbox::store::{Answered, History, HistoryPart, HoldKind, Resent, Row};
 use ordered_outbox::{MessageId, Status};
 use serde::Serialize;
 
@@ -36,6 +36,8 @@ struct Document<'a> {
     aggregate_id: &'a str,
     messages: Vec<WithReceipt<'a, Row>>,
     answers: &'a [Answered],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    resends: &'a [Resent],
     next_before: Option<MessageId>,
     // Always null; kept for compatibility.
     read_back_to: (),
@@ -51,23 +53,32 @@ pub(crate) async fn execute(args: HistoryArgs, database: &DatabaseArgs, output: 
     let troubles = store.troubles().await?;
     let unrouted = troubles.into_iter().filter(|known| known.kind == HoldKind::AggregateType).map(|known| known.name);
     let unrouted: Vec<_> = unrouted.collect();
-    let receipts = store.receipts(&history.messages.iter().map(|row| row.id).collect::<Vec<_>>()).await?;
+    let ids: Vec<_> = history.messages.iter().map(|row| row.id).collect();
+    let (receipts, resends) = (store.receipts(&ids).await?, store.resent(&ids).await?);
     let messages = history.messages.iter().map(|row| WithReceipt { message: row, received: receipts.get(&row.id) });
     let document = Document {
         aggregate_id: &aggregate,
         messages: messages.collect(),
         answers: &history.answers,
+        resends: &resends,
         next_before: history.next_before,
         read_back_to: (),
         passed_over: (),
     };
     output.write(&document, || {
         let is_all = before.is_none() && since.is_none();
-        text(&history, &receipts, &one_line(&aggregate), is_all, &unrouted)
+        text(&history, &receipts, &resends, &one_line(&aggregate), is_all, &unrouted)
     })
 }
 
-fn text(history: &History, receipts: &Receipts, aggregate: &str, is_all: bool, unrouted: &[String]) -> String {
+fn text(
+    history: &History,
+    receipts: &Receipts,
+    resends: &[Resent],
+    aggregate: &str,
+    is_all: bool,
+    unrouted: &[String],
+) -> String {
     let mut parts = Vec::new();
     if !history.messages.is_empty() {
         let rows = history.messages.iter().map(|row| {
@@ -79,11 +90,13 @@ fn text(history: &History, receipts: &Receipts, aggregate: &str, is_all: bool, u
                 }
                 _ => String::new(),
             };
+            let mut events = vec![story(row, answers, unrouted)];
+            events.extend(resends.iter().filter(|resent| resent.message_id == row.id).map(output::resend::event));
             [
                 id_cell(row.id, receipts),
                 time(row.created_at),
                 one_line(&row.event_type),
-                applied + &one_line(&story(row, answers, unrouted)),
+                applied + &one_line(&events.join(", ")),
             ]
         });
         let created = if receipts.is_empty() { "created" } else { "received" };

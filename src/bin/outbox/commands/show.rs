@@ -4,7 +4,7 @@ use anyhow::Context as _;
 use chrono::{DateTime, SecondsFormat, Utc};
 use clap::Args;
 use ordered_outbox::store::{
-    AnswerError, Answered, AuditFilter, Contents, Head, HeldBy, Original, Receipt, Replaced, Row,
+    AnswerError, Answered, AuditFilter, Contents, Head, HeldBy, Original, Receipt, Replaced, Resent, Row,
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -38,6 +38,8 @@ struct Document<'a> {
     received: Option<&'a Receipt>,
     /// Operator actions, oldest first.
     history: &'a [Answered],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    resends: &'a [Resent],
     /// What the producer wrote, if that was invalid.
     #[serde(skip_serializing_if = "Option::is_none")]
     original: Option<&'a Original>,
@@ -77,6 +79,7 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
     };
     let mut history = store.audit(AuditFilter { message: Some(id), ..AuditFilter::default() }, ENTRIES).await?;
     history.reverse();
+    let resends = store.resent(&[id]).await?;
     let (contents, replaced, original) = if args.payload {
         (store.contents(id).await?, store.replaced_contents(id).await?, store.original(id).await?)
     } else {
@@ -96,6 +99,7 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
         row: &row,
         received,
         history: &history,
+        resends: &resends,
         original: original.as_ref(),
         replaced: args.payload.then_some(old),
         headers,
@@ -118,7 +122,11 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
         } else {
             String::new()
         };
-        format!("{}\n\n{}{cut}", text(&row, received, contents.as_ref(), &written), story(&row, &history, &replaced))
+        format!(
+            "{}\n\n{}{cut}",
+            text(&row, received, contents.as_ref(), &written),
+            story(&row, &history, &replaced, &resends)
+        )
     })
 }
 
@@ -128,7 +136,7 @@ fn json(text: Option<&String>) -> anyhow::Result<Option<&RawValue>> {
 }
 
 /// What became of it, in the order of time.
-fn story(row: &Row, history: &[Answered], replaced: &[Replaced]) -> String {
+fn story(row: &Row, history: &[Answered], replaced: &[Replaced], resends: &[Resent]) -> String {
     let by_itself = |at, what: &str| (at, [what, "-", "-", "-"].map(str::to_owned));
     let mut events = vec![by_itself(row.created_at, "created")];
     events.extend(row.first_tried_at.map(|at| by_itself(at, "first attempt")));
@@ -151,6 +159,11 @@ fn story(row: &Row, history: &[Answered], replaced: &[Replaced]) -> String {
         let why = one_line(answered.reason.as_deref().unwrap_or("-"));
         (answered.answered_at, [answered.action.clone(), one_line(&answered.answered_by), why, was])
     }));
+    events.extend(
+        resends.iter().map(|it| {
+            (it.resent_at, [output::resend::event(it), one_line(&it.by), one_line(&it.reason), "-".to_owned()])
+        }),
+    );
     events.sort_by_key(|(at, _)| *at);
     let lines = events.into_iter().map(|(at, [what, by, why, was])| [time(at), what, by, why, was]);
     output::table(["history", "event", "by", "reason", "previous state"], lines)

@@ -1,7 +1,7 @@
 //! `outbox status`
 
 use ordered_outbox::Check;
-use ordered_outbox::store::{Failing, HoldKind, InTrouble, RouteConflict, Stats, WaitsForRoute};
+use ordered_outbox::store::{Failing, HoldKind, InTrouble, Resend, RouteConflict, Stats, WaitsForRoute};
 use serde::Serialize;
 
 use crate::options::database::DatabaseArgs;
@@ -25,6 +25,8 @@ struct Document {
     late_messages: Vec<Check>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     broken_adoptions: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unfinished_resends: Vec<Resend>,
 }
 
 /// Prints the state of the outbox.
@@ -44,13 +46,23 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
         route_conflicts,
         late_messages,
         broken_adoptions,
+        unfinished_resends: store.resends().await?.into_iter().filter(|resend| resend.finished_at.is_none()).collect(),
         stats: store.stats().await?,
     };
     output.write(&document, || text(&document))
 }
 
 fn text(
-    Document { stats, troubles, failing_messages, waiting_for_route, route_conflicts, late_messages, broken_adoptions }: &Document,
+    Document {
+        stats,
+        troubles,
+        failing_messages,
+        waiting_for_route,
+        route_conflicts,
+        late_messages,
+        broken_adoptions,
+        unfinished_resends,
+    }: &Document,
 ) -> String {
     let depth = stats.depth.iter().map(|depth| [depth.status.clone(), depth.count.to_string()]);
     let waiting = [
@@ -78,6 +90,7 @@ fn text(
     }));
     parts.extend(late_messages.iter().map(|late| format!("{}: {}", late.name, one_line(&late.finding))));
     parts.extend(broken_adoptions.iter().map(|fault| format!("broken adoption: {}", one_line(fault))));
+    parts.extend(unfinished_resends.iter().map(output::resend::unfinished));
     parts.join("\n\n")
 }
 

@@ -1,0 +1,114 @@
+//! `outbox resend`
+
+use std::io::{self, IsTerminal as _};
+
+use anyhow::ensure;
+use ordered_outbox::Store;
+use ordered_outbox::operator::resend::{self, Draft, Purpose};
+use ordered_outbox::publisher::SqsPublisher;
+use serde_json::json;
+
+use crate::options::database::DatabaseArgs;
+use crate::options::values::Rate;
+use crate::output::{self, Output, messages, progress};
+use crate::resolve::confirm;
+
+mod args;
+mod report;
+mod run;
+mod text;
+
+pub(crate) use args::ResendArgs;
+use args::{Command, Common, Filters};
+use report::ReportFile;
+use text::Plan;
+
+/// Where the messages of a new resend come from.
+enum Input {
+    Filters(Filters),
+    Report(ReportFile),
+}
+
+/// Starts, lists, resumes or cancels a resend.
+pub(crate) async fn execute(args: ResendArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let store = if args.command.is_read_only() { database.open().await? } else { database.open_to_write().await? };
+    match args.command {
+        Command::Missing { queue_url, from, no_hold, source, filters, common } => {
+            let source = source.unwrap_or(store.source().await?);
+            let input = match from {
+                Some(path) => Input::Report(ReportFile::open(&path, &source)?),
+                None => Input::Filters(filters),
+            };
+            // Before anything is held.
+            let publisher = run::connect(&queue_url, &source).await?;
+            let purpose = Purpose::Missing { queue_url: &queue_url, source: &source, hold: !no_hold };
+            start(&store, purpose, input, common, Some(publisher), output).await
+        }
+        Command::Again { filters, common } => {
+            start(&store, Purpose::Again, Input::Filters(filters), common, None, output).await
+        }
+        Command::List => {
+            let resends = store.resends().await?;
+            output.write(&json!({ "resends": resends }), || text::list(&resends))
+        }
+        Command::Resume { id, rate } => {
+            let resend = resend::unfinished(&store, id).await?;
+            let publisher = match resend.queue_url.zip(resend.source) {
+                Some((queue_url, source)) => Some(run::connect(&queue_url, &source).await?),
+                None => None,
+            };
+            run::execute(&store, id, rate.map(Rate::per_second), publisher, None, output).await
+        }
+        Command::Cancel { id, reason, by } => {
+            let resend = resend::cancel(&store, id, &by.name(), &reason).await?;
+            output.write(&resend, || output::resend::summary(&resend))
+        }
+    }
+}
+
+async fn start(
+    store: &Store,
+    purpose: Purpose<'_>,
+    input: Input,
+    common: Common,
+    publisher: Option<SqsPublisher>,
+    output: Output,
+) -> anyhow::Result<()> {
+    let Common { reason, by, dry_run, yes, rate } = common;
+    let can_start = !dry_run && (yes || io::stdin().is_terminal());
+    let mut draft = match reason.filter(|_| can_start) {
+        Some(reason) => Draft::new(store, purpose, rate.per_second(), &by.name(), &reason).await?,
+        None => Draft::dry_run(store, purpose).await?,
+    };
+    let plan = fill(&mut draft, input).await?;
+    let (count, unavailable) = (plan.preview.messages, plan.preview.unavailable());
+    let proposal = plan.proposal(purpose, rate);
+    if dry_run || count + unavailable == 0 {
+        output.write(&json!({ "dry_run": dry_run, "resent": 0, "preview": plan }), || proposal.join("\n"))?;
+        ensure!(unavailable == 0, "{} would not be resent: see above", messages(unavailable));
+        return Ok(());
+    }
+    if !yes {
+        confirm(&proposal.join(";\n"), count as usize, "resent")?;
+    }
+    run::execute(store, draft.start().await?, None, publisher, Some(plan), output).await
+}
+
+async fn fill(draft: &mut Draft, input: Input) -> anyhow::Result<Plan> {
+    let counter = progress::counter("read");
+    let overtaken = match input {
+        Input::Filters(filters) => {
+            draft.select(&filters.selection(), |scanned| counter.inc(scanned)).await?;
+            None
+        }
+        Input::Report(mut report) => {
+            while let Some(batch) = report.next_batch()? {
+                draft.add(&batch).await?;
+                counter.inc(batch.len() as u64);
+            }
+            Some(report.overtaken)
+        }
+    };
+    counter.finish_and_clear();
+    Ok(Plan { preview: draft.preview().clone(), overtaken })
+}

@@ -1,0 +1,114 @@
+//! What `outbox resend` tells the operator.
+
+use chrono::{DateTime, SecondsFormat, Utc};
+use ordered_outbox::operator::resend::{Preview, Purpose, Report};
+use ordered_outbox::store::Resend;
+use serde::Serialize;
+
+use crate::options::values::Rate;
+use crate::output::resend::{state, summary, unfinished};
+use crate::output::{self, age, messages, one_line};
+
+const UNSENDABLE: &str = "unsendable, with no room for the header outbox-original-id";
+const LATE: &str = "at the consumer, admit or dismiss them: in an inbox with `outbox gates`, then `retry` or `skip`; \
+                    otherwise with `outbox consumer late`, then `admit` or `dismiss`; repeat until none is left";
+
+/// What is known before a resend starts.
+#[derive(Serialize)]
+pub(super) struct Plan {
+    #[serde(flatten)]
+    pub(super) preview: Preview,
+    /// Only a report can tell.
+    pub(super) overtaken: Option<u64>,
+}
+
+impl Plan {
+    /// The lines of a dry run or a confirmation prompt.
+    pub(super) fn proposal(&self, purpose: Purpose<'_>, rate: Rate) -> Vec<String> {
+        let Preview { messages: count, purged, erased, unsendable, purged_before, waits_until, .. } = self.preview;
+        let (duration, selected) = (age(count as f64 / f64::from(rate.per_second().get())), messages(count));
+        let mut lines = match purpose {
+            _ if count == 0 => vec!["there is nothing to resend".to_owned()],
+            Purpose::Missing { queue_url, source, hold } => vec![
+                one_line(&format!("this resends {selected} of source {source} to {queue_url}")),
+                format!(
+                    "live messages of their aggregates {}",
+                    if hold { "wait meanwhile" } else { "can overtake them" }
+                ),
+            ],
+            _ => vec![format!("this copies {selected} under new ids, which every consumer processes again")],
+        };
+        if count > u64::from(rate.per_second().get()) {
+            lines.push(format!("at {rate}, it takes at least {duration}"));
+        }
+        lines.extend(waits_until.map(|until| format!("it waits until {} for SQS's deduplication window", time(until))));
+        lines.extend(losses([purged, erased, unsendable], purged_before));
+        lines.extend(self.notes());
+        lines
+    }
+
+    fn notes(&self) -> impl Iterator<Item = String> {
+        let notes = counted([
+            (self.preview.skipped, "skipped earlier, and left out"),
+            (self.preview.copies, "copies themselves, and left out"),
+            (self.preview.repeated, "also covered by an earlier resend"),
+            (self.preview.redirected, "first sent elsewhere (routes and subscription filters do not apply)"),
+        ]);
+        let overtaken = self.overtaken.filter(|count| *count > 0);
+        notes.chain(overtaken.map(|count| format!("overtaken by a later message: {}; {LATE}", messages(count))))
+    }
+}
+
+fn counted<const N: usize>(counts: [(u64, &'static str); N]) -> impl Iterator<Item = String> {
+    counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{what}: {}", messages(count)))
+}
+
+fn losses([purged, erased, unsendable]: [u64; 3], before: Option<DateTime<Utc>>) -> impl Iterator<Item = String> {
+    let warning =
+        |at| format!("warning: the selection may be incomplete, messages sent before {} were purged", time(at));
+    counted([(purged, "purged"), (erased, "erased"), (unsendable, UNSENDABLE)]).chain(before.map(warning))
+}
+
+pub(super) fn result(Report { resend, problems, .. }: &Report, plan: Option<&Plan>) -> String {
+    let mut lines = vec![summary(resend)];
+    lines
+        .extend(losses([resend.purged, resend.erased, resend.unsendable].map(i64::unsigned_abs), resend.purged_before));
+    lines.extend(plan.into_iter().flat_map(Plan::notes));
+    if !problems.is_empty() {
+        let rows = problems.iter().map(|it| [it.id.to_string(), one_line(&it.aggregate_id), one_line(&it.cause)]);
+        lines.push(format!("\n{}\n", output::wrapped(["first not resent", "aggregate", "cause"], rows)));
+    }
+    if resend.resent > 0 && resend.queue.is_some() {
+        if plan.is_none_or(|plan| plan.overtaken.is_none()) {
+            lines.push(format!("messages that were overtaken arrive late; {LATE}"));
+        }
+        lines.push("once the consumer has read the queue, confirm with `outbox reconcile`".to_owned());
+    } else if resend.resent > 0 {
+        lines.push("dispatchers deliver the copies: see `outbox status`".to_owned());
+    }
+    lines.join("\n").trim_end().to_owned()
+}
+
+pub(super) fn list(resends: &[Resend]) -> String {
+    if resends.is_empty() {
+        return "no resends".to_owned();
+    }
+    let rows = resends.iter().map(|resend| {
+        [
+            resend.id.to_string(),
+            time(resend.started_at),
+            resend.queue.as_ref().map_or_else(|| "again".to_owned(), |queue| one_line(&format!("missing in {queue}"))),
+            state(resend).to_owned(),
+            format!("{} of {}", resend.resent, resend.selected),
+            one_line(&resend.started_by),
+            one_line(&resend.reason),
+        ]
+    });
+    let mut parts = vec![output::table(["id", "started", "purpose", "state", "resent", "by", "reason"], rows)];
+    parts.extend(resends.iter().filter(|resend| resend.finished_at.is_none()).map(unfinished));
+    parts.join("\n\n")
+}
+
+fn time(at: DateTime<Utc>) -> String {
+    at.to_rfc3339_opts(SecondsFormat::Secs, true)
+}

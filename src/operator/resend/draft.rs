@@ -1,0 +1,237 @@
+//! Fixes the messages of a resend before it starts, so that the operator confirms an exact count.
+
+use std::num::NonZeroU32;
+
+use chrono::{DateTime, Utc};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::error::ResendError;
+use super::selection::Selection;
+use crate::message::MessageId;
+use crate::publisher::Destination;
+use crate::store::{Candidate, Item, NewResend, Store};
+
+/// Messages per statement.
+const BATCH: usize = 1_000;
+
+/// What a resend is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Purpose<'a> {
+    /// Send the originals to one queue. A consumer ignores those that it has.
+    Missing {
+        /// An SQS FIFO queue.
+        queue_url: &'a str,
+        /// The source under which they were first sent.
+        source: &'a str,
+        /// Whether to hold each aggregate until it is resent, so that live messages cannot overtake.
+        hold: bool,
+    },
+    /// Append copies with new ids, which every consumer processes.
+    Again,
+}
+
+/// What a draft would do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Preview {
+    /// Messages that can be resent.
+    pub messages: u64,
+    /// Those of them that an earlier resend has copied, or sent to the same queue.
+    pub repeated: u64,
+    /// Those of them that first went to a topic or another destination.
+    pub redirected: u64,
+    /// Left out, because an operator skipped them.
+    pub skipped: u64,
+    /// Left out, because they are copies themselves.
+    pub copies: u64,
+    /// Listed messages that no longer exist.
+    pub purged: u64,
+    /// Messages whose contents were erased.
+    pub erased: u64,
+    /// Messages whose copy would exceed a header or size limit.
+    pub unsendable: u64,
+    /// Purges may have deleted matching messages that were sent before this.
+    pub purged_before: Option<DateTime<Utc>>,
+    /// When the last message leaves the queue's deduplication window.
+    pub waits_until: Option<DateTime<Utc>>,
+}
+
+impl Preview {
+    /// Selected messages that cannot be resent.
+    #[must_use]
+    pub const fn unavailable(&self) -> u64 {
+        self.purged + self.erased + self.unsendable
+    }
+
+    /// Counts a message, and returns whether it belongs to the resend.
+    fn count(&mut self, message: &Candidate, queue: Option<&str>) -> bool {
+        let (counter, is_selected) = match message.obstacle.as_deref() {
+            _ if message.is_skipped => (&mut self.skipped, false),
+            _ if message.is_copy && queue.is_none() => (&mut self.copies, false),
+            Some("purged") => (&mut self.purged, true),
+            Some("erased") => (&mut self.erased, true),
+            Some(_) => (&mut self.unsendable, true),
+            None => {
+                self.repeated += u64::from(message.is_repeated);
+                if let Some(queue) = queue {
+                    self.redirected += u64::from(message.queue.as_ref().is_some_and(|first| first != queue));
+                    self.waits_until = self.waits_until.max(message.deduplicated_until());
+                }
+                (&mut self.messages, true)
+            }
+        };
+        *counter += 1;
+        is_selected
+    }
+}
+
+/// A resend that has not started. Dropping it has no effect; purges delete its selection.
+#[derive(Debug)]
+pub struct Draft {
+    store: Store,
+    /// `None` in a dry run.
+    id: Option<i64>,
+    queue: Option<String>,
+    /// For the audit log.
+    selection: Value,
+    preview: Preview,
+}
+
+impl Draft {
+    /// A draft that writes nothing, and cannot be started.
+    ///
+    /// # Errors
+    /// An inbox would be sent to a queue, a resend to the same destination is unfinished, or the
+    /// database failed.
+    pub async fn dry_run(store: &Store, purpose: Purpose<'_>) -> Result<Self, ResendError> {
+        let queue = match purpose {
+            Purpose::Missing { .. } if store.is_inbox().await? => return Err(ResendError::Inbox),
+            Purpose::Missing { queue_url, .. } => Some(Destination::new(queue_url).label().to_owned()),
+            Purpose::Again => None,
+        };
+        let draft =
+            Self { store: store.clone(), id: None, queue, selection: json!("by id"), preview: Preview::default() };
+        draft.check_alone().await?;
+        Ok(draft)
+    }
+
+    /// An empty draft. `rate` is in messages per second. Neither `by` nor `reason` may be empty.
+    ///
+    /// # Errors
+    /// As [`dry_run`](Self::dry_run).
+    pub async fn new(
+        store: &Store,
+        purpose: Purpose<'_>,
+        rate: NonZeroU32,
+        by: &str,
+        reason: &str,
+    ) -> Result<Self, ResendError> {
+        let draft = Self::dry_run(store, purpose).await?;
+        let (queue_url, source, holds) = match purpose {
+            Purpose::Missing { queue_url, source, hold } => (Some(queue_url), Some(source), hold),
+            Purpose::Again => (None, None, false),
+        };
+        let new = NewResend { queue_url, queue: draft.queue.as_deref(), source, holds, rate, by, reason };
+        Ok(Self { id: Some(store.draft_resend(new).await?), ..draft })
+    }
+
+    /// Adds the sent messages that match. Calls `scanned` with the size of each batch that it reads.
+    ///
+    /// # Errors
+    /// The selection has no condition, it or one of its names matches nothing, or the database failed.
+    pub async fn select(&mut self, selection: &Selection, mut scanned: impl FnMut(u64)) -> Result<(), ResendError> {
+        if *selection == Selection::default() {
+            return Err(ResendError::NoCondition);
+        }
+        let (now, _) = self.store.retained().await?;
+        let mut unmatched = selection.clone();
+        let mut next = next_position(selection, Item::default());
+        while let Some(after) = next {
+            let mut page = self.store.scan_done(&after).await?;
+            scanned(page.len() as u64);
+            let last = page.last().map(|last| Item { aggregate_id: last.aggregate_id.clone(), id: last.id });
+            next = last.and_then(|last| next_position(selection, last));
+            page.retain(|message| selection.matches(message, now));
+            for message in &page {
+                unmatched.remove_names_of(message);
+            }
+            self.add(&page.into_iter().map(|message| (message.aggregate_id, message.id)).collect::<Vec<_>>()).await?;
+        }
+        let unmatched = unmatched.names();
+        if !unmatched.is_empty() {
+            return Err(ResendError::NoMatch(unmatched.join(", ")));
+        }
+        if self.preview.messages + self.preview.unavailable() == 0 {
+            return Err(ResendError::NoMatch("the selection (skipped messages and copies do not count)".to_owned()));
+        }
+        let [since, until] = [selection.since, selection.until].map(|moment| Some(moment?.resolve(now)));
+        // Read again, since a purge may have run during the scan.
+        let (_, retained) = self.store.retained().await?;
+        self.preview.purged_before = retained.filter(|_| since <= retained);
+        self.selection = json!({
+            "aggregates": selection.aggregates, "aggregate_types": selection.aggregate_types,
+            "event_types": selection.event_types, "since": since, "until": until,
+        });
+        Ok(())
+    }
+
+    /// Adds messages by aggregate and id, as a reconciliation reports them.
+    ///
+    /// # Errors
+    /// A message is unfinished or of another aggregate, or the database failed.
+    pub async fn add(&mut self, messages: &[(String, MessageId)]) -> Result<(), ResendError> {
+        for batch in messages.chunks(BATCH) {
+            let ids: Vec<_> = batch.iter().map(|(_, id)| *id).collect();
+            let candidates = self.store.resend_candidates(&ids, self.queue.as_deref()).await?;
+            let mut items = Vec::new();
+            for ((aggregate_id, id), found) in batch.iter().cloned().zip(candidates) {
+                let is_elsewhere = found.aggregate_id.as_ref().is_some_and(|stored| *stored != aggregate_id);
+                if found.is_unfinished || is_elsewhere || aggregate_id.is_empty() {
+                    return Err(ResendError::Mismatch(id));
+                }
+                if self.preview.count(&found, self.queue.as_deref()) {
+                    items.push(Item { aggregate_id, id });
+                }
+            }
+            if let Some(draft) = self.id {
+                self.store.add_to_draft(draft, &items).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// What it would do with the messages added so far.
+    #[must_use]
+    pub const fn preview(&self) -> &Preview {
+        &self.preview
+    }
+
+    /// Audits the resend, and returns its id.
+    ///
+    /// # Errors
+    /// Another resend to its destination has started, the draft is stale, or the database failed.
+    pub async fn start(self) -> Result<i64, ResendError> {
+        let id = self.id.ok_or(ResendError::Stale)?;
+        if self.store.start_resend(id, &self.selection, self.preview.purged_before).await? {
+            return Ok(id);
+        }
+        self.check_alone().await?;
+        Err(ResendError::Stale)
+    }
+
+    async fn check_alone(&self) -> Result<(), ResendError> {
+        let resends = self.store.resends().await?;
+        let other = resends.iter().find(|other| other.finished_at.is_none() && other.queue == self.queue);
+        other.map_or(Ok(()), |other| Err(ResendError::Unfinished(other.id)))
+    }
+}
+
+/// Where a scan continues: it jumps to the next selected aggregate.
+fn next_position(selection: &Selection, reached: Item) -> Option<Item> {
+    if selection.aggregates.is_empty() || selection.aggregates.contains(&reached.aggregate_id) {
+        return Some(reached);
+    }
+    selection.aggregates.range(reached.aggregate_id..).next().map(|next| Item { aggregate_id: next.clone(), id: 0 })
+}

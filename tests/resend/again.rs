@@ -1,0 +1,96 @@
+//! `resend again` appends copies.
+
+use ordered_outbox::operator::resend::{Purpose, Wait};
+use test_support::{Postgres, message};
+
+use crate::fixture::{AGAIN, SENT_AN_HOUR_AGO, Shop};
+use crate::inbox::{DUPLICATE, Inbox, STORED, assert_has, ours};
+
+#[tokio::test]
+async fn copies_follow_the_waiting_messages() {
+    let shop = Shop::sent("a a").await;
+    shop.store.guard_inserts().await.unwrap();
+    shop.write("a").await;
+    shop.exits(0, AGAIN);
+    let waiting = "SELECT concat(headers ->> 'outbox-original-id') FROM outbox WHERE status = 'pending' ORDER BY id";
+    assert_eq!(shop.texts(waiting).await, ["", "1", "2"]);
+}
+
+#[tokio::test]
+async fn copies_are_not_copied() {
+    let shop = Shop::sent("a").await;
+    shop.exits(0, AGAIN);
+    shop.sql(SENT_AN_HOUR_AGO).await;
+    assert_has(&shop.exits(0, AGAIN), "also covered by an earlier resend: 1 message");
+    assert_eq!(shop.copied().await, "1 1");
+}
+
+#[tokio::test]
+async fn an_unordered_copy_is_its_own_aggregate() {
+    let shop = Shop::sent("").await;
+    shop.sql("SELECT outbox_enqueue('order', 'a', 'Paid', '1', ordered => false)").await;
+    shop.sql(SENT_AN_HOUR_AGO).await;
+    shop.exits(0, AGAIN);
+    assert_eq!(shop.texts("SELECT aggregate_id FROM outbox ORDER BY id").await, ["a#1", "a#2"]);
+}
+
+#[tokio::test]
+async fn a_copy_beyond_the_limits_is_reported() {
+    let shop = Shop::sent("a a a").await;
+    shop.sql("UPDATE outbox SET headers = (SELECT jsonb_object_agg(n, 'x') FROM generate_series(1, 7) n) WHERE id = 1")
+        .await;
+    shop.sql("UPDATE outbox SET payload = to_jsonb(repeat('x', 1048490)) WHERE id = 2").await;
+    assert_has(&shop.exits(1, &format!("{AGAIN} --dry-run")), "2 messages would not be resent");
+    assert_has(&shop.exits(1, AGAIN), "2 of 3 messages could not be resent");
+    assert_eq!(shop.copied().await, "3");
+}
+
+#[tokio::test]
+async fn a_copy_waits_for_an_open_producer() {
+    let shop = Shop::sent("a b").await;
+    let mut producer = shop.store.transaction().await.unwrap();
+    ordered_outbox::enqueue(&mut producer, &message("b", "Paid")).await.unwrap();
+    let id = shop.start(Purpose::Again).await;
+    shop.run_until(id, |_, wait| wait == Some(&Wait::Locked("b".into()))).await.copy().await.unwrap();
+    assert_eq!(shop.copied().await, "1");
+    producer.commit().await.unwrap();
+    shop.exits(0, "resend resume 1");
+    assert_eq!(shop.copied().await, "1 2");
+}
+
+/// `shop/17` was applied, and row 103 is its copy.
+async fn copied_inbox(postgres: Postgres) -> Inbox {
+    let inbox = Inbox::on(postgres).await;
+    inbox.receive(&[ours("a", 17)]).await;
+    assert_eq!(inbox.apply("in-101").await, Ok(true));
+    inbox.dispatch();
+    inbox.ok(AGAIN);
+    inbox
+}
+
+#[tokio::test]
+async fn a_handler_applies_the_copy_once() {
+    for (postgres, _) in Postgres::all() {
+        let inbox = copied_inbox(postgres).await;
+        let delivered = &inbox.dispatch()[0];
+        assert_eq!(delivered["payload"], 17);
+        assert_has(delivered, r#""outbox-original-id":"17""#);
+        assert_eq!((inbox.apply("in-103").await, inbox.apply("in-103").await), (Ok(true), Ok(false)));
+    }
+}
+
+#[tokio::test]
+async fn verify_finds_an_unapplied_copy() {
+    let inbox = copied_inbox(Postgres::Latest).await;
+    inbox.dispatch();
+    assert_eq!(inbox.store.unapplied(1).await.unwrap().unwrap().first[0].id, 103);
+}
+
+#[tokio::test]
+async fn a_copy_leaves_the_producers_ids_alone() {
+    let inbox = copied_inbox(Postgres::Latest).await;
+    assert_eq!(inbox.receive(&[ours("a", 17)]).await, DUPLICATE);
+    assert_eq!(inbox.receive(&[ours("a", 18)]).await, STORED);
+    assert_eq!(inbox.run("show shop/17 --json").json()["id"], 101);
+    assert_eq!(inbox.run("show shop/17-again-1 --json").json()["id"], 103);
+}

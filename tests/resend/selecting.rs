@@ -1,0 +1,129 @@
+//! Filters, reports and confirmation.
+
+use test_support::queue::{Queue, Received};
+
+use crate::fixture::{AGAIN, Shop};
+use crate::inbox::assert_has;
+use crate::outbox::Ran;
+
+const REPORT: &str = r#"{"kind":"start","source":"shop"}
+{"kind":"missing","aggregate_id":"a","ids":[1,3],"overtaken":true}
+{"kind":"gated","aggregate_id":"a","ids":[2]}
+{"kind":"summary","missing":2}
+"#;
+
+async fn from_report(shop: &Shop, report: &str) -> (Ran, Vec<i64>) {
+    let queue = Queue::fifo().await;
+    let ran = shop.run_with(&format!("resend missing --queue-url={} --from - --reason=x --yes", queue.url()), report);
+    (ran, queue.receive_all().await.iter().map(Received::outbox_id).collect())
+}
+
+#[tokio::test]
+async fn filters_combine() {
+    let shop = Shop::sent("a b c c").await;
+    shop.sql("UPDATE outbox SET created_at = '2020-01-01Z'::timestamptz + id * interval '1 hour'").await;
+    shop.sql("UPDATE outbox SET event_type = 'Refunded' WHERE id IN (1, 4)").await;
+    shop.sql("UPDATE outbox SET aggregate_type = 'user' WHERE id = 2").await;
+    for (filters, copied) in [
+        ("--aggregate=c --aggregate-id=a", "1 3 4"),
+        ("--aggregate=c --event-type=Refunded", "4"),
+        ("--aggregate-type=user --until=1h", "2"),
+        ("--since=2020-01-01T02:00:00Z --until=2020-01-01T05:00:00+01:00", "2 3"),
+    ] {
+        shop.exits(0, &format!("resend again --reason=x --yes {filters}"));
+        assert_eq!(shop.copied().await, copied, "{filters}");
+        shop.sql("DELETE FROM outbox WHERE id > 4").await;
+    }
+}
+
+#[tokio::test]
+async fn a_filter_without_a_match_is_rejected() {
+    let shop = Shop::sent("a").await;
+    assert_has(&shop.exits(1, &format!("{AGAIN} --event-type=Paid --event-type=Piad")), r#"event type "Piad""#);
+    assert_has(&shop.exits(1, &format!("{AGAIN} --until=2d")), "no sent message matches");
+    assert_eq!(shop.copied().await, "");
+}
+
+#[tokio::test]
+async fn unclear_commands_are_usage_errors() {
+    let shop = Shop::sent("a").await;
+    for arguments in [
+        "again",
+        "again --since=1d --from=report",
+        "again --since=1d --queue-url=q",
+        "again --since=2020-01-01",
+        "missing --since=1d",
+        "missing --queue-url=q --from=report --since=1d",
+    ] {
+        shop.exits(2, &format!("resend {arguments} --reason=x --yes"));
+    }
+}
+
+#[tokio::test]
+async fn nothing_is_written_without_confirmation() {
+    let shop = Shop::sent("a b").await;
+    assert_has(&shop.exits(0, "resend again --since=1d --dry-run"), "this copies 2 messages");
+    assert_has(&shop.exits(2, "resend again --since=1d --reason=x"), "confirm with --yes");
+    assert_eq!(shop.sql("TABLE outbox_resend").await, 0);
+}
+
+#[tokio::test]
+async fn skipped_messages_stay_skipped() {
+    let shop = Shop::sent("a a a").await;
+    shop.sql("UPDATE outbox SET skip_reason = 'fraud' WHERE id = 1").await;
+    assert_eq!(from_report(&shop, REPORT).await.1, [3]);
+    assert_has(&shop.exits(0, AGAIN), "skipped earlier, and left out: 1 message");
+    assert_eq!(shop.copied().await, "2 3");
+}
+
+#[tokio::test]
+async fn a_selection_that_reaches_a_purge_warns() {
+    let shop = Shop::sent("a a").await;
+    shop.sql("UPDATE outbox SET done_at = now() - interval '3 hours' WHERE id = 1").await;
+    let warns = |since| shop.exits(0, &format!("resend again --since={since} --dry-run")).stdout.contains("purged");
+    assert!(!warns("1d"));
+    shop.exits(0, "purge --older-than=2h");
+    assert!(warns("1d") && !warns("30m"));
+    assert_has(&shop.exits(0, AGAIN), "may be incomplete");
+}
+
+#[tokio::test]
+async fn a_report_selects_its_missing_messages() {
+    let shop = Shop::sent("a a a").await;
+    for report in [REPORT.to_owned(), format!("\u{FEFF}{}", REPORT.replace('\n', "\r\n\r\n"))] {
+        let (ran, sent) = from_report(&shop, &report).await;
+        assert_eq!((ran.code, sent), (0, vec![1, 3]), "{ran}");
+        assert_has(&ran, "overtaken by a later message: 2 messages");
+    }
+}
+
+#[tokio::test]
+async fn a_report_without_missing_messages_succeeds() {
+    let (ran, sent) = from_report(&Shop::sent("a").await, &REPORT.replace("1,3", "").replace(":2", ":0")).await;
+    assert_eq!((ran.code, sent), (0, vec![]), "{ran}");
+}
+
+#[tokio::test]
+async fn a_purged_message_of_a_report_fails_the_command() {
+    let (ran, sent) = from_report(&Shop::sent("a a").await, REPORT).await;
+    assert_eq!((ran.code, sent), (1, vec![1]), "{ran}");
+    assert_has(&ran, "purged: 1 message");
+}
+
+#[tokio::test]
+async fn a_damaged_or_foreign_report_sends_nothing() {
+    let shop = Shop::sent("a a a").await;
+    for (report, error) in [
+        (String::new(), "no start line"),
+        (REPORT.replace("summary", "late"), "truncated"),
+        (REPORT[..50].to_owned(), "line 2 of the report is malformed"),
+        (REPORT.replace("1,3", "1"), "lists 1 of 2"),
+        (REPORT.repeat(2), "continues after its summary"),
+        (REPORT.replace("shop", "bank"), "source bank, not shop"),
+        (REPORT.replace("\"a\"", "\"b\""), "not sent under the reported aggregate"),
+    ] {
+        let (ran, sent) = from_report(&shop, &report).await;
+        assert_eq!((ran.code, sent), (1, vec![]), "{ran}");
+        assert_has(&ran, error);
+    }
+}
