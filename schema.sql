@@ -452,7 +452,8 @@ ALTER TABLE outbox_resend_item ADD CONSTRAINT outbox_resend_item_result_known
     CHECK (result = ANY (ARRAY['pending'::text, 'resent'::text, 'purged'::text, 'erased'::text, 'unsendable'::text]));
 
 --- index outbox_resend_item_order on outbox_resend_item
-CREATE INDEX outbox_resend_item_order ON outbox_resend_item USING btree (resend_id, result, aggregate_id, message_id);
+CREATE INDEX outbox_resend_item_order ON outbox_resend_item USING btree (resend_id, result, aggregate_id, message_id)
+    WHERE (aggregate_id <> ''::text);
 
 --- table outbox_sample
 CREATE TABLE outbox_sample (
@@ -1265,7 +1266,7 @@ BEGIN
     DELETE FROM outbox_resend_item
     WHERE ctid = ANY (ARRAY(
         SELECT own.ctid FROM outbox_resend AS r CROSS JOIN LATERAL (
-            SELECT i.ctid FROM outbox_resend_item AS i WHERE i.resend_id = r.id
+            SELECT i.ctid FROM outbox_resend_item AS i WHERE i.resend_id = r.id AND i.aggregate_id <> ''
             ORDER BY i.result LIMIT batch_size FOR UPDATE SKIP LOCKED) AS own
         WHERE r.finished_at < now() - greatest(retention, interval '1 day')
            OR r.state = 'draft' AND r.started_at < now() - interval '1 day'

@@ -52,8 +52,10 @@ CREATE TABLE outbox_resend_item (
                  CHECK (result IN ('pending', 'resent', 'purged', 'erased', 'unsendable')),
     PRIMARY KEY (message_id, resend_id)
 );
+-- The predicate is always true. Lookups by message omit it, or a plan made for the empty table would
+-- read this whole index for each of them.
 CREATE INDEX outbox_resend_item_order
-    ON outbox_resend_item (resend_id, result, aggregate_id, message_id);
+    ON outbox_resend_item (resend_id, result, aggregate_id, message_id) WHERE aggregate_id <> '';
 COMMENT ON TABLE outbox_resend_item IS 'The messages that a resend selected, each with its result';
 
 -- 3. Copies.
@@ -130,7 +132,7 @@ BEGIN
     DELETE FROM outbox_resend_item
     WHERE ctid = ANY (ARRAY(
         SELECT own.ctid FROM outbox_resend AS r CROSS JOIN LATERAL (
-            SELECT i.ctid FROM outbox_resend_item AS i WHERE i.resend_id = r.id
+            SELECT i.ctid FROM outbox_resend_item AS i WHERE i.resend_id = r.id AND i.aggregate_id <> ''
             ORDER BY i.result LIMIT batch_size FOR UPDATE SKIP LOCKED) AS own
         WHERE r.finished_at < now() - greatest(retention, interval '1 day')
            OR r.state = 'draft' AND r.started_at < now() - interval '1 day'

@@ -17,11 +17,19 @@ async fn copies_follow_the_waiting_messages() {
 }
 
 #[tokio::test]
+async fn repeating_a_finished_command_is_rejected() {
+    let shop = Shop::sent("a").await;
+    shop.exits(0, AGAIN);
+    assert_has(&shop.exits(1, AGAIN), "pass --repeat");
+    assert_eq!(shop.copied().await, "1");
+}
+
+#[tokio::test]
 async fn copies_are_not_copied() {
     let shop = Shop::sent("a").await;
     shop.exits(0, AGAIN);
     shop.sql(SENT_AN_HOUR_AGO).await;
-    assert_has(&shop.exits(0, AGAIN), "also covered by an earlier resend: 1 message");
+    assert_has(&shop.exits(0, &format!("{AGAIN} --repeat")), "also covered by an earlier resend: 1 message");
     assert_eq!(shop.copied().await, "1 1");
 }
 
@@ -50,7 +58,7 @@ async fn a_copy_waits_for_an_open_producer() {
     let shop = Shop::sent("a b").await;
     let mut producer = shop.store.transaction().await.unwrap();
     ordered_outbox::enqueue(&mut producer, &message("b", "Paid")).await.unwrap();
-    let id = shop.start(Purpose::Again).await;
+    let id = shop.start(Purpose::Again { repeat: false }).await;
     shop.run_until(id, |_, wait| wait == Some(&Wait::Locked("b".into()))).await.copy().await.unwrap();
     assert_eq!(shop.copied().await, "1");
     producer.commit().await.unwrap();

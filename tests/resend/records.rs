@@ -42,7 +42,7 @@ async fn status_and_list_show_an_interrupted_resend() {
 #[tokio::test]
 async fn start_and_cancellation_are_audited() {
     let shop = Shop::sent("a").await;
-    shop.start(Purpose::Again).await;
+    shop.start(Purpose::Again { repeat: false }).await;
     shop.exits(0, "resend cancel 1 --reason=mistake --by=bob");
     let entries = shop.texts("SELECT concat_ws('/', answered_by, action, name, reason) FROM outbox_audit ORDER BY id");
     assert_eq!(entries.await, ["ann/resend/resend 1/lost", "bob/cancel/resend 1/mistake"]);

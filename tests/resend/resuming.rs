@@ -10,7 +10,7 @@ use crate::inbox::assert_has;
 #[tokio::test]
 async fn repeating_the_command_points_to_resume() {
     let shop = Shop::sent("a").await;
-    shop.start(Purpose::Again).await;
+    shop.start(Purpose::Again { repeat: false }).await;
     assert_has(&shop.exits(1, AGAIN), "`outbox resend resume 1`");
     assert_eq!(shop.copied().await, "");
 }
@@ -24,16 +24,24 @@ async fn only_one_of_two_drafts_starts() {
 }
 
 #[tokio::test]
+async fn a_draft_is_stale_after_another_resend() {
+    let shop = Shop::sent("a").await;
+    let draft = shop.draft(Purpose::Again { repeat: false }).await;
+    shop.exits(0, AGAIN);
+    assert!(matches!(draft.start().await, Err(ResendError::Stale)));
+}
+
+#[tokio::test]
 async fn an_unconfirmed_draft_cannot_be_resumed() {
     let shop = Shop::sent("a").await;
-    shop.draft(Purpose::Again).await;
+    shop.draft(Purpose::Again { repeat: false }).await;
     assert_has(&shop.exits(1, "resend resume 1"), "unknown, done or cancelled");
 }
 
 #[tokio::test]
 async fn a_takeover_fences_the_previous_process() {
     let shop = Shop::sent("a a").await;
-    let frozen = shop.run_until(shop.start(Purpose::Again).await, |_, _| false).await;
+    let frozen = shop.run_until(shop.start(Purpose::Again { repeat: false }).await, |_, _| false).await;
     shop.sql("UPDATE outbox_resend SET lease_until = now() + interval '1 second'").await;
     let next = shop.run_until(1, |_, _| false).await;
     assert!(matches!(frozen.copy().await, Err(ResendError::Lost(1))));

@@ -30,7 +30,7 @@ async fn filters_combine() {
         ("--aggregate-type=user --until=1h", "2"),
         ("--since=2020-01-01T02:00:00Z --until=2020-01-01T05:00:00+01:00", "2 3"),
     ] {
-        shop.exits(0, &format!("resend again --reason=x --yes {filters}"));
+        shop.exits(0, &format!("resend again --reason=x --yes --repeat {filters}"));
         assert_eq!(shop.copied().await, copied, "{filters}");
         shop.sql("DELETE FROM outbox WHERE id > 4").await;
     }

@@ -29,7 +29,10 @@ pub enum Purpose<'a> {
         hold: bool,
     },
     /// Append copies with new ids, which every consumer processes.
-    Again,
+    Again {
+        /// Whether to accept messages that an earlier resend has copied.
+        repeat: bool,
+    },
 }
 
 /// What a draft would do.
@@ -94,6 +97,7 @@ pub struct Draft {
     /// `None` in a dry run.
     id: Option<i64>,
     queue: Option<String>,
+    may_repeat: bool,
     /// For the audit log.
     selection: Value,
     preview: Preview,
@@ -109,10 +113,16 @@ impl Draft {
         let queue = match purpose {
             Purpose::Missing { .. } if store.is_inbox().await? => return Err(ResendError::Inbox),
             Purpose::Missing { queue_url, .. } => Some(Destination::new(queue_url).label().to_owned()),
-            Purpose::Again => None,
+            Purpose::Again { .. } => None,
         };
-        let draft =
-            Self { store: store.clone(), id: None, queue, selection: json!("by id"), preview: Preview::default() };
+        let draft = Self {
+            store: store.clone(),
+            id: None,
+            queue,
+            may_repeat: purpose != Purpose::Again { repeat: false },
+            selection: json!("by id"),
+            preview: Preview::default(),
+        };
         draft.check_alone().await?;
         Ok(draft)
     }
@@ -131,7 +141,7 @@ impl Draft {
         let draft = Self::dry_run(store, purpose).await?;
         let (queue_url, source, holds) = match purpose {
             Purpose::Missing { queue_url, source, hold } => (Some(queue_url), Some(source), hold),
-            Purpose::Again => (None, None, false),
+            Purpose::Again { .. } => (None, None, false),
         };
         let new = NewResend { queue_url, queue: draft.queue.as_deref(), source, holds, rate, by, reason };
         Ok(Self { id: Some(store.draft_resend(new).await?), ..draft })
@@ -208,11 +218,25 @@ impl Draft {
         &self.preview
     }
 
+    /// Call this before asking for confirmation. [`start`](Self::start) repeats it.
+    ///
+    /// # Errors
+    /// It would copy messages a second time, and its purpose does not allow that.
+    pub const fn check(&self) -> Result<(), ResendError> {
+        if self.may_repeat || self.preview.repeated == 0 {
+            Ok(())
+        } else {
+            Err(ResendError::Repeated(self.preview.repeated))
+        }
+    }
+
     /// Audits the resend, and returns its id.
     ///
     /// # Errors
-    /// Another resend to its destination has started, the draft is stale, or the database failed.
+    /// [`check`](Self::check) fails, another resend to its destination has started, the draft is
+    /// stale, or the database failed.
     pub async fn start(self) -> Result<i64, ResendError> {
+        self.check()?;
         let id = self.id.ok_or(ResendError::Stale)?;
         if self.store.start_resend(id, &self.selection, self.preview.purged_before).await? {
             return Ok(id);

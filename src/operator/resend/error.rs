@@ -27,8 +27,16 @@ pub enum ResendError {
          or end it with `outbox resend cancel {0} --reason TEXT`"
     )]
     Unfinished(i64),
+    /// A repeated command would have these messages processed once more.
+    #[error(
+        "an earlier resend has already copied {0} of these messages: see `outbox resend list`, then narrow the \
+         selection, or pass --repeat to have them processed once more"
+    )]
+    Repeated(u64),
     /// The draft cannot be started.
-    #[error("the selection is a dry run, or over 12 hours old: select the messages again")]
+    #[error(
+        "the selection is a dry run, or older than 12 hours or another resend: see `outbox resend list`, then select again"
+    )]
     Stale,
     /// There is no such resend, or it has ended.
     #[error("resend {0} is unknown, done or cancelled: see `outbox resend list`")]

@@ -44,8 +44,8 @@ pub(crate) async fn execute(args: ResendArgs, database: &DatabaseArgs, output: O
             let purpose = Purpose::Missing { queue_url: &queue_url, source: &source, hold: !no_hold };
             start(&store, purpose, input, common, Some(publisher), output).await
         }
-        Command::Again { filters, common } => {
-            start(&store, Purpose::Again, Input::Filters(filters), common, None, output).await
+        Command::Again { repeat, filters, common } => {
+            start(&store, Purpose::Again { repeat }, Input::Filters(filters), common, None, output).await
         }
         Command::List => {
             let resends = store.resends().await?;
@@ -81,6 +81,7 @@ async fn start(
         None => Draft::dry_run(store, purpose).await?,
     };
     let plan = fill(&mut draft, input).await?;
+    draft.check()?;
     let (count, unavailable) = (plan.preview.messages, plan.preview.unavailable());
     let proposal = plan.proposal(purpose, rate);
     if dry_run || count + unavailable == 0 {

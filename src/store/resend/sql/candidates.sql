@@ -17,7 +17,8 @@ CROSS JOIN LATERAL (
     -- A resend that was cancelled under its lease may have sent more than it recorded.
     SELECT bool_or(i.result = 'resent') AS is_resent,
            max(coalesce(i.finished_at, r.lease_until)) AS sent_at
-    FROM (SELECT * FROM outbox_resend_item AS i WHERE i.message_id = m.id OFFSET 0) AS i
-    JOIN outbox_resend AS r ON r.id = i.resend_id
-    WHERE r.finished_at IS NOT NULL AND r.queue IS NOT DISTINCT FROM $2) AS earlier
+    FROM outbox_resend_item AS i
+    CROSS JOIN LATERAL (SELECT * FROM outbox_resend AS r WHERE r.id = i.resend_id LIMIT 1) AS r
+    WHERE i.message_id = m.id AND r.finished_at IS NOT NULL
+      AND r.queue IS NOT DISTINCT FROM $2) AS earlier
 ORDER BY m.place

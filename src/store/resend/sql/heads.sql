@@ -7,7 +7,8 @@ WITH RECURSIVE head (aggregate_id, id, nth) AS (
     SELECT following.aggregate_id, following.message_id, h.nth + 1
     FROM head AS h CROSS JOIN LATERAL (
         SELECT i.aggregate_id, i.message_id FROM outbox_resend_item AS i
-        WHERE i.resend_id = $1::bigint AND i.result = 'pending' AND i.aggregate_id > h.aggregate_id
+        WHERE i.resend_id = $1::bigint AND i.result = 'pending' AND i.aggregate_id <> ''
+          AND i.aggregate_id > h.aggregate_id
         ORDER BY i.aggregate_id, i.message_id LIMIT 1) AS following
     WHERE h.nth < $3::bigint
 )

@@ -3,7 +3,7 @@
 -- Zero rows: the end was reached.
 SELECT i.aggregate_id AS "aggregate_id!", i.message_id AS "id!"
 FROM outbox_resend_item AS i
-WHERE i.resend_id = $1::bigint AND i.result = $2::text
+WHERE i.resend_id = $1::bigint AND i.result = $2::text AND i.aggregate_id <> ''
   AND (i.aggregate_id, i.message_id) > ($3::text, $4::bigint)
 ORDER BY i.aggregate_id, i.message_id
 LIMIT $5::bigint

@@ -5,8 +5,7 @@ WITH marked AS (
     UPDATE outbox_resend_item AS i
     SET result = ($3::text[])[array_position($2::bigint[], i.message_id)],
         copy_id = ($4::bigint[])[array_position($2, i.message_id)], finished_at = now()
-    -- With `=`, the planner could read all pending items of the resend.
-    WHERE i.message_id = ANY ($2) AND (i.resend_id, i.result) IS NOT DISTINCT FROM ($1::bigint, 'pending')
+    WHERE i.message_id = ANY ($2) AND i.resend_id = $1::bigint AND i.result = 'pending'
     RETURNING i.result
 )
 UPDATE outbox_resend AS r

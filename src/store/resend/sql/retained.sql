@@ -3,7 +3,7 @@
 -- Never zero rows: always one. `since` is NULL if nothing was ever purged.
 WITH oldest AS MATERIALIZED (
     SELECT o.id, o.aggregate_id, o.done_at FROM outbox AS o WHERE o.status = 'done'
-    ORDER BY o.done_at, o.id LIMIT 1000
+    ORDER BY o.done_at, o.id LIMIT (SELECT 1000)
 )
 SELECT now() AS "now!", CASE WHEN EXISTS (SELECT FROM outbox_sample AS s WHERE s.purged > 0) THEN (
     -- The messages that a purge passes over prove nothing.

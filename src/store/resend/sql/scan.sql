@@ -6,4 +6,5 @@ SELECT o.id AS "id!", o.aggregate_id AS "aggregate_id!", o.aggregate_type AS "ag
 FROM outbox AS o
 WHERE (o.aggregate_id, o.id) > ($1::text, $2::bigint) AND o.status LIKE 'done'
 ORDER BY o.aggregate_id, o.id
-LIMIT 1000
+-- With a constant limit above its estimate, the planner would sort all remaining rows.
+LIMIT (SELECT 1000)

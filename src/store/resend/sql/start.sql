@@ -1,12 +1,13 @@
 -- Called by Store::start_resend, after lock.sql. Starts the draft $1, and audits its selection $2.
 -- Locks the draft.
--- Zero rows: another resend to its queue is unfinished, or a purge could soon delete its items.
+-- Zero rows: another resend to its queue has run meanwhile, or a purge could soon delete its items.
 WITH started AS (
     UPDATE outbox_resend AS r
     SET state = 'running', started_at = now(), purged_before = $3::timestamptz
     WHERE r.id = $1::bigint AND r.state = 'draft' AND r.started_at > now() - interval '12 hours'
       AND NOT EXISTS (SELECT FROM outbox_resend AS other
-                      WHERE other.state = 'running' AND other.queue IS NOT DISTINCT FROM r.queue)
+                      WHERE (other.state = 'running' OR other.finished_at > r.started_at)
+                        AND other.queue IS NOT DISTINCT FROM r.queue)
     RETURNING r.*
 )
 INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)

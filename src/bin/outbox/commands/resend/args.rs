@@ -43,6 +43,9 @@ pub(super) enum Command {
     /// Append copies with new ids to an outbox or inbox; its consumers process them a second time
     #[command(group = selection())]
     Again {
+        /// Also copy messages that an earlier resend has copied
+        #[arg(long)]
+        repeat: bool,
         #[command(flatten)]
         filters: Filters,
         #[command(flatten)]
