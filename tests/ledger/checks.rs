@@ -3,17 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 
-use serde::{Deserialize, Serialize};
-
-/// A row of a ledger, and the payload of its message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, sqlx::FromRow)]
-pub(crate) struct Entry {
-    pub(crate) account: i32,
-    /// Counts from 1 within the account, in commit order.
-    pub(crate) sequence: i32,
-    /// Random, so that a rolled-back entry differs from the one that reuses its sequence.
-    pub(crate) cents: i32,
-}
+use crate::entries::Entry;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Findings {

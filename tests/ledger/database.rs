@@ -8,7 +8,7 @@ use sqlx::PgPool;
 use sqlx::postgres::PgPoolOptions;
 use test_support::server::{self, Server};
 
-use crate::checks::Entry;
+use crate::entries::{self, Entry, LEDGER};
 
 /// Only processes crash, so fsync would change nothing. Asynchronous commits are still lost.
 const CONFIGURATION: &str = "
@@ -16,9 +16,6 @@ listen_addresses = '127.0.0.1'
 unix_socket_directories = ''
 fsync = off
 ";
-
-/// No unique constraint, which would hide a message that is applied twice.
-const LEDGER: &str = "CREATE TABLE ledger (position bigserial, account int, sequence int, cents int)";
 
 pub(crate) struct Database {
     server: Arc<Server>,
@@ -69,7 +66,7 @@ impl Database {
     }
 
     pub(crate) async fn ledger(&self) -> Vec<Entry> {
-        sqlx::query_as("SELECT * FROM ledger ORDER BY position").fetch_all(&self.pool).await.unwrap()
+        entries::read(&self.pool).await
     }
 
     /// The id, status and last error of each message that is not done.

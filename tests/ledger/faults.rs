@@ -9,7 +9,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use test_support::server::Server;
 use tokio::time::{Instant, sleep};
 
-use crate::checks::Entry;
+use crate::entries::Entry;
 use crate::system::System;
 use crate::tap::{Caught, Point, Tap};
 

@@ -9,8 +9,8 @@ use serde::Deserialize;
 use sqlx::PgPool;
 use tokio::net::TcpListener;
 
-use crate::checks::Entry;
 use crate::database;
+use crate::entries::Entry;
 use crate::tap::{Point, Remote};
 
 #[derive(Deserialize)]
@@ -56,9 +56,7 @@ async fn apply(pool: &PgPool, tap: &Remote, event: &Event) -> sqlx::Result<Point
     if is_new {
         // The row gets its position after a stall, so the ledger shows whatever overtook it.
         tap.pass(Point::Applying, event.data).await;
-        let Entry { account, sequence, cents } = event.data;
-        let insert = sqlx::query("INSERT INTO ledger (account, sequence, cents) VALUES ($1, $2, $3)");
-        insert.bind(account).bind(sequence).bind(cents).execute(&mut *tx).await?;
+        event.data.insert(&mut tx).await?;
     }
     tx.commit().await?;
     Ok(if is_new { Point::Committed } else { Point::Fenced })

@@ -5,6 +5,7 @@
 
 mod checks;
 mod database;
+mod entries;
 mod faults;
 mod handler;
 mod operator;

@@ -7,19 +7,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use sqlx::PgPool;
 
 use crate::database;
-
-pub(crate) const ACCOUNTS: &str = "CREATE TABLE accounts (account int PRIMARY KEY, sequence int)";
-
-/// The account's row lock makes the sequence follow the commit order.
-const WRITE: &str = "
-    WITH next AS (
-        INSERT INTO accounts AS a VALUES ($1, 1)
-        ON CONFLICT (account) DO UPDATE SET sequence = a.sequence + 1 RETURNING sequence
-    ), entry AS (
-        INSERT INTO ledger (account, sequence, cents) SELECT $1, sequence, $2 FROM next
-        RETURNING account, sequence, cents
-    )
-    SELECT outbox_enqueue('account', 'account-' || account, 'Booked', to_jsonb(entry)) FROM entry";
+use crate::entries::WRITE;
 
 #[tokio::test]
 #[ignore = "a child process of the chaos run"]

@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
 use serde_json::{Value, json};
 
-use crate::checks::Entry;
+use crate::entries::Entry;
 use crate::tap::{self, Point, Tap};
 
 pub(crate) struct Proxy {

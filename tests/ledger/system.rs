@@ -10,8 +10,8 @@ use test_support::server::free_port;
 use tokio::time::{Instant, sleep};
 
 use crate::database::Database;
+use crate::entries::ACCOUNTS;
 use crate::process::{self, Process, entry_point};
-use crate::producer;
 use crate::proxy::Proxy;
 use crate::tap::Tap;
 
@@ -49,7 +49,7 @@ impl System {
     pub(crate) async fn start(seed: u64) -> Self {
         std::fs::create_dir_all(process::logs()).unwrap();
         let outbox = Database::start("public", &["migrate"]).await;
-        sqlx::query(producer::ACCOUNTS).execute(&outbox.pool).await.unwrap();
+        sqlx::query(ACCOUNTS).execute(&outbox.pool).await.unwrap();
         let inbox = Database::start("billing", &["migrate", "--inbox"]).await;
 
         let (queue, dead_letters) = (Queue::fifo().await, Queue::fifo().await);

@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use crate::checks::Entry;
+use crate::entries::Entry;
 
 /// After this wait, a fault counts as having had no effect.
 const WAIT: Duration = Duration::from_secs(20);

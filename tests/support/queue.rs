@@ -156,23 +156,29 @@ impl Queue {
     pub async fn receive_all(&self) -> Vec<Received> {
         let mut received = Vec::new();
         loop {
-            let request = self
-                .client
-                .receive_message()
-                .queue_url(&self.url)
-                .max_number_of_messages(10)
-                .message_attribute_names("All")
-                .message_system_attribute_names(MessageSystemAttributeName::All);
-            let messages = request.send().await.unwrap().messages.unwrap_or_default();
-            if messages.is_empty() {
+            let batch = self.receive_batch().await;
+            if batch.is_empty() {
                 return received;
             }
-            for message in messages {
-                let handle = message.receipt_handle().unwrap();
-                self.client.delete_message().queue_url(&self.url).receipt_handle(handle).send().await.unwrap();
-                received.push(read(message));
-            }
+            received.extend(batch);
         }
+    }
+
+    /// Receives and deletes up to ten messages.
+    pub async fn receive_batch(&self) -> Vec<Received> {
+        let request = self
+            .client
+            .receive_message()
+            .queue_url(&self.url)
+            .max_number_of_messages(10)
+            .message_attribute_names("All")
+            .message_system_attribute_names(MessageSystemAttributeName::All);
+        let messages = request.send().await.unwrap().messages.unwrap_or_default();
+        for message in &messages {
+            let handle = message.receipt_handle().unwrap();
+            self.client.delete_message().queue_url(&self.url).receipt_handle(handle).send().await.unwrap();
+        }
+        messages.into_iter().map(read).collect()
     }
 }
 
