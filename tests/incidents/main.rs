@@ -1,0 +1,10 @@
+//! Follows docs/operations/incidents.md with the binary and LocalStack, while producers write.
+
+mod checks;
+mod consumer;
+#[path = "../ledger/entries.rs"]
+mod entries;
+mod operator;
+mod producer;
+mod scenarios;
+mod service;
