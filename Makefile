@@ -145,6 +145,18 @@ bench-inbox: up ## Compare the inbox with sqs-consumer [QUICK=1 PARTS=gates PROG
 	@$(WITH_SERVICES) QUICK=$(QUICK) PATH="$(CURDIR)/benches/peers/node_modules/.bin:$$PATH" \
 		node benches/peers/inbox/main.mjs "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
 
+.PHONY: bench-reconcile
+bench-reconcile: up ## Reconcile 1,000,000 and 10,000,000 messages [MESSAGES= PROGRAM=]
+	@$(if $(PROGRAM),,cargo build --release --bin outbox)
+	@$(WITH_SERVICES) benches/reconcile.py "$(or $(PROGRAM),target/release/outbox)" $(MESSAGES)
+
+.PHONY: bench-resend
+bench-resend: up ## Measure live latency during a resend [MESSAGES= RATE= PARTS=again PROGRAM=]
+	@benches/peers/install
+	@$(if $(PROGRAM),,cargo build --release --bin outbox)
+	@$(WITH_SERVICES) MESSAGES=$(MESSAGES) RATE=$(RATE) \
+		node benches/peers/resend.mjs "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
+
 .PHONY: soak
 soak: up ## Check for leaks and bloat under steady load [SECONDS=600 DESTINATION=topic]
 	@$(WITH_SERVICES) SOAK_SECONDS=$(SECONDS) cargo bench --bench soak
@@ -168,7 +180,7 @@ dist: ## Build the archive, package and image in target/dist [RUST_IMAGE=]
 .PHONY: release-check
 release-check: export CI := true
 release-check: ## Run all recipes and the targets below (as root on Debian 12)
-release-check: release-tools check-semver check-upgrade check-package check-install recipes check-containers check-image
+release-check: release-tools check-semver check-upgrade check-resend check-package check-install recipes check-containers check-image
 
 .PHONY: release-tools
 release-tools: ## Install missing tools for release-check
@@ -182,6 +194,10 @@ check-semver: ## Check that the API is compatible with the latest release [BASEL
 check-upgrade: up ## Upgrade each released program under load, roll back, and upgrade again
 	@cargo build --all-features --bin outbox --test project
 	@$(WITH_SERVICES) .ci/upgrade
+
+.PHONY: check-resend
+check-resend: up ## Check that a resend waits out SQS's five-minute deduplication window
+	@$(WITH_SERVICES) cargo test --all-features --test incidents -- --ignored
 
 .PHONY: check-package
 check-package: up dist ## Install the package on a booted Debian 12 and deliver a message

@@ -1,7 +1,7 @@
 // `make bench-inbox`: the inbox beside sqs-consumer, with a 20 ms queue and a 10 ms handler.
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { finish, record } from './report.mjs'
+import { finish, percentile, record } from './report.mjs'
 import { Rig } from './rig.mjs'
 import { gate, latencies, rate } from './round.mjs'
 
@@ -10,14 +10,6 @@ import { gate, latencies, rate } from './round.mjs'
 const QUICK = !['', '0'].includes(process.env.QUICK ?? '')
 const ROUNDS = QUICK ? 3 : 5
 const ROUND_SECONDS = QUICK ? 1.5 : 8
-
-/**
- * @param {number[]} values
- * @param {number} percent
- */
-function percentile(values, percent) {
-  return values.toSorted((a, b) => a - b)[Math.ceil((values.length * percent) / 100) - 1]
-}
 
 const median = (/** @type {number[]} */ values) => percentile(values, 50)
 
@@ -133,4 +125,4 @@ const rig = new Rig(resolve(program), server)
 for (const part of selected.length ? selected : Object.keys(PARTS)) {
   await PARTS[part](rig).finally(() => rig.clear())
 }
-process.exitCode = finish() ? 0 : 1
+process.exitCode = finish('inbox') ? 0 : 1

@@ -5,7 +5,7 @@ import { createHash, randomUUID } from 'node:crypto'
 /** @typedef {Message & { ReceiptHandle: string }} Delivery */
 /** @typedef {{ waiting: Message[], inFlight: Set<Delivery> }} Group */
 
-const md5 = (/** @type {string | Buffer} */ data) => createHash('md5').update(data).digest('hex')
+export const md5 = (/** @type {string | Buffer} */ data) => createHash('md5').update(data).digest('hex')
 
 /** @param {string} text */
 function withLength(text) {

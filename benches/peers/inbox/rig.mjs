@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import pg from 'pg'
 import { LEDGER } from './ledger.mjs'
-import { createQueue, endpoint } from './sqs.mjs'
+import { createQueue, createSink, endpoint } from './sqs.mjs'
 
 /**
  * @typedef {object} Contender
@@ -68,6 +68,25 @@ export class Rig {
       database,
       signal: this.#abort.signal,
     }))
+  }
+
+  /**
+   * `outbox run` with its defaults. `run` executes another command on its database.
+   * @param {Parameters<typeof createSink>[0]} onAccepted
+   */
+  async outbox(onAccepted) {
+    const { database, env } = await this.#database([])
+    const { signal } = this.#abort
+    const url = createSink(onAccepted)
+    const args = ['run', '--listen=off', `--queue-url=${url}`]
+    const child = spawn(this.#program, args, { env, stdio: ['ignore', 'ignore', 'pipe'] })
+    this.#supervise('outbox run', child)
+    const run = (/** @type {string[]} */ command) => {
+      const running = promisify(execFile)(this.#program, command, { env, signal })
+      this.#cleanups.push(() => running.child.kill('SIGKILL'))
+      return running
+    }
+    return { url, database, signal, run }
   }
 
   /** Stops the processes and drops the databases. */

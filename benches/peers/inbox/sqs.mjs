@@ -1,31 +1,38 @@
 // Serves queues over the JSON protocol of SQS, 20 ms away.
+import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Queue } from './queue.mjs'
+import { Queue, md5 } from './queue.mjs'
+
+/**
+ * @typedef {object} Entry A message of a SendMessageBatch request.
+ * @property {string} Id
+ * @property {string} MessageBody
+ * @property {Record<string, { StringValue: string }>} MessageAttributes
+ */
 
 const ONE_WAY_MS = 10
 
-/** @type {Record<string, (queue: Queue, input: any) => Promise<object>>} */
-const ACTIONS = {
-  'AmazonSQS.ReceiveMessage': async (queue, input) => ({ Messages: await queue.receive(input) }),
-  'AmazonSQS.DeleteMessageBatch': async (queue, input) => queue.delete(input.Entries),
+/** @typedef {Record<string, (input: any) => Promise<object>>} Actions */
+
+/** @type {Actions} */
+const COMMON = {
   'AmazonSQS.GetQueueAttributes': async () => ({
     Attributes: { FifoQueue: 'true', MessageRetentionPeriod: '1209600' },
   }),
 }
 
-/** @type {Map<string, Queue>} */
+/** @type {Map<string, Actions>} */
 const queues = new Map()
 
 const server = createServer({ keepAliveTimeout: 0 }, async (request, response) => {
   /** @type {any} */
   const input = await json(request).catch(() => ({}))
-  const queue = queues.get(input.QueueUrl)
-  const action = ACTIONS[String(request.headers['x-amz-target'])]
+  const action = queues.get(input.QueueUrl)?.[String(request.headers['x-amz-target'])]
   await sleep(ONE_WAY_MS)
-  const output = queue && (await action?.(queue, input))
+  const output = await action?.(input)
   await sleep(ONE_WAY_MS)
   response.statusCode = output ? 200 : 400
   response.setHeader('Content-Type', 'application/x-amz-json-1.0')
@@ -36,9 +43,44 @@ await once(server.listen(0, '127.0.0.1').unref(), 'listening')
 const { port } = /** @type {import('node:net').AddressInfo} */ (server.address())
 export const endpoint = `http://127.0.0.1:${port}`
 
-export function createQueue() {
+/** @param {Actions} actions */
+function serve(actions) {
   const url = `${endpoint}/000000000000/bench-${queues.size}.fifo`
+  queues.set(url, { ...COMMON, ...actions })
+  return url
+}
+
+/** A queue to receive from. */
+export function createQueue() {
   const queue = new Queue()
-  queues.set(url, queue)
+  const url = serve({
+    'AmazonSQS.ReceiveMessage': async (input) => ({ Messages: await queue.receive(input) }),
+    'AmazonSQS.DeleteMessageBatch': async (input) => queue.delete(input.Entries),
+  })
   return { url, queue }
+}
+
+/**
+ * Returns the URL of a queue to send to. It stores nothing.
+ * @param {(entry: Entry) => void} onAccepted
+ */
+export function createSink(onAccepted) {
+  let sequence = 10n ** 19n
+  const accept = (/** @type {Entry} */ entry) => {
+    onAccepted(entry)
+    return {
+      Id: entry.Id,
+      MessageId: randomUUID(),
+      MD5OfMessageBody: md5(entry.MessageBody),
+      SequenceNumber: String(++sequence),
+    }
+  }
+  return serve({
+    'AmazonSQS.SendMessageBatch': async ({ Entries }) => {
+      if (Entries[0].MessageGroupId) return { Successful: Entries.map(accept), Failed: [] }
+      // The permission check at startup.
+      const failure = { Id: Entries[0].Id, Code: 'MissingParameter', SenderFault: true }
+      return { Successful: [], Failed: [failure] }
+    },
+  })
 }
