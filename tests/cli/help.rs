@@ -8,8 +8,30 @@ use crate::outbox::Outbox;
 #[test]
 fn the_help_of_every_subcommand_is_as_recorded() {
     for command in [
-        "", "migrate", "adopt", "check", "run", "receive", "enqueue", "status", "gates", "show", "history", "retry",
-        "replace", "skip", "hold", "unhold", "holds", "audit", "verify", "purge", "erase", "recover", "source",
+        "",
+        "migrate",
+        "adopt",
+        "check",
+        "run",
+        "receive",
+        "enqueue",
+        "status",
+        "gates",
+        "show",
+        "history",
+        "retry",
+        "replace",
+        "skip",
+        "hold",
+        "unhold",
+        "holds",
+        "audit",
+        "verify",
+        "purge",
+        "erase",
+        "recover",
+        "source",
+        "reconcile",
     ] {
         let mut args: Vec<_> = command.split_whitespace().collect();
         args.push("--help");
@@ -26,6 +48,15 @@ fn the_help_of_the_consumer_commands_is_as_recorded() {
         help.split_once("Global options").unwrap().0.to_owned()
     });
     insta::assert_snapshot!("help_consumer", helps.concat());
+}
+
+#[test]
+fn the_help_of_the_resend_commands_is_as_recorded() {
+    let helps = ["--help", "missing", "again", "list", "resume", "cancel"].map(|command| {
+        let help = Outbox::new().run(&["resend", command, "--help"]).stdout;
+        help.split_once("Global options").unwrap().0.to_owned()
+    });
+    insta::assert_snapshot!("help_resend", helps.concat());
 }
 
 #[test]
@@ -62,7 +93,7 @@ fn a_command_line_that_is_not_understood_is_bad_usage() {
     insta::assert_snapshot!(
         [refused(&[]), refused(&["stauts"]), refused(&["status", "--jsno"]), refused(&["skip", "7", "--json"])].join("\n"),
         @r#"
-    stderr: outbox: 'outbox' requires a subcommand [subcommands: migrate, adopt, check, run, receive, enqueue, status, gates, show, history, retry, replace, skip, hold, unhold, holds, audit, verify, purge, erase, recover, source, consumer, help]; see `outbox --help`
+    stderr: outbox: 'outbox' requires a subcommand [subcommands: migrate, adopt, check, run, receive, enqueue, status, gates, show, history, retry, replace, skip, hold, unhold, holds, audit, verify, reconcile, resend, purge, erase, recover, source, consumer, help]; see `outbox --help`
     exit 2
     stderr: outbox: unrecognized subcommand 'stauts'; some similar subcommands exist: 'audit', 'status'; see `outbox --help`
     exit 2

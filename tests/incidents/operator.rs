@@ -4,7 +4,7 @@ use serde_json::Value;
 use test_support::queue::Queue;
 
 use crate::producer::{Producer, Sent};
-use crate::service::{Service, run, succeed, wait_until};
+use crate::service::{Service, run, succeed};
 
 /// The output of `reconcile --json`.
 pub(crate) struct Report {
@@ -68,19 +68,14 @@ pub(crate) async fn resend_missing(producer: &Producer, report: &Report, queue: 
     succeed(producer.service.command(&words).arg(file.path())).await
 }
 
-/// Repeats `retry` or `skip` until only `left` late messages remain in the inbox.
+/// Runs `retry` or `skip` once, after which `left` late messages must remain in the inbox.
 pub(crate) async fn resolve_late(inbox: &Service, action: &str, left: usize) {
     let runbook = include_str!("../../docs/operations/incidents.md");
     let fingerprint = runbook.split_once("\nLATE=").unwrap().1.split_whitespace().next().unwrap();
-    wait_until("the late messages are resolved", async || {
-        let output =
-            run(&mut inbox.command(&format!("{action} --fingerprint {fingerprint} --reason late --yes"))).await;
-        // Nothing matches while the previous one is with the handler.
-        assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
-        let dead = sqlx::query("SELECT FROM billing.outbox WHERE status = 'dead'");
-        dead.fetch_all(&inbox.pool).await.unwrap().len() == left
-    })
-    .await;
+    let words = format!("{action} --fingerprint {fingerprint} --include-blocked --reason late --yes");
+    succeed(&mut inbox.command(&words)).await;
+    let dead = sqlx::query("SELECT FROM billing.outbox WHERE status = 'dead'");
+    assert_eq!(dead.fetch_all(&inbox.pool).await.unwrap().len(), left);
 }
 
 /// Admits or dismisses a plain consumer's late messages of the selected aggregates.

@@ -94,7 +94,7 @@ fn summary(totals: &Totals) -> Vec<String> {
 fn remedies(totals: &Totals, is_inbox: bool) -> Vec<String> {
     let resolve = if is_inbox {
         "In the consumer's database and schema, list them with `outbox gates`.\n  \
-         `outbox retry` admits one, and `outbox skip` dismisses it. Repeat until none is listed."
+         `outbox retry` admits one, and `outbox skip` dismisses it. For many, add --include-blocked."
     } else {
         "In the consumer's database, list them with `outbox consumer late`.\n  \
          Then use `outbox consumer admit` or `outbox consumer dismiss`."

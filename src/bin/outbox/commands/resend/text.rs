@@ -11,7 +11,7 @@ use crate::output::{self, age, messages, one_line};
 
 const UNSENDABLE: &str = "unsendable, with no room for the header outbox-original-id";
 const LATE: &str = "at the consumer, admit or dismiss them: in an inbox with `outbox gates`, then `retry` or `skip`; \
-                    otherwise with `outbox consumer late`, then `admit` or `dismiss`; repeat until none is left";
+                    otherwise with `outbox consumer late`, then `admit` or `dismiss`";
 
 /// What is known before a resend starts.
 #[derive(Serialize)]
