@@ -4,4 +4,5 @@ pub mod backoff;
 pub mod check;
 pub mod config;
 pub mod fingerprint;
+pub(crate) mod moment;
 pub mod outcome;

@@ -26,7 +26,9 @@ mod tally;
 
 pub use error::ReconcileError;
 pub use report::{Difference, Kind, Parties, Reason, Totals};
-pub use scope::{Scope, Since};
+pub use scope::Scope;
+
+pub use crate::model::moment::Moment;
 
 use std::time::Duration;
 

@@ -17,4 +17,6 @@ mod selection;
 pub use draft::{Draft, Preview, Purpose};
 pub use error::ResendError;
 pub use run::{Problem, Report, Run, Wait, cancel, unfinished};
-pub use selection::{Moment, Selection};
+pub use selection::Selection;
+
+pub use crate::model::moment::Moment;

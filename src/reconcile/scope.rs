@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chrono::{DateTime, TimeDelta, Utc};
+use chrono::{DateTime, Utc};
+
+use crate::model::moment::Moment;
 
 /// Which messages a consumer is expected to have. An empty set selects everything.
 #[derive(Clone, Debug)]
@@ -21,7 +23,7 @@ pub struct Scope {
     /// Event types.
     pub event_types: BTreeSet<String>,
     /// Ignores messages created earlier.
-    pub since: Option<Since>,
+    pub since: Option<Moment>,
     /// How long a sent message may take to arrive. The default is 5 minutes.
     pub older_than: Duration,
 }
@@ -40,16 +42,6 @@ impl Default for Scope {
     }
 }
 
-/// The start of the compared period.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Since {
-    /// A fixed time.
-    Time(DateTime<Utc>),
-    /// This long before the reconciliation starts.
-    Ago(Duration),
-}
-
 /// A scope's times by the clock of one server (P6).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Period {
@@ -60,12 +52,7 @@ pub(super) struct Period {
 
 impl Scope {
     pub(super) fn period(&self, now: DateTime<Utc>) -> Period {
-        let ago = |duration| now.checked_sub_signed(TimeDelta::from_std(duration).ok()?);
-        let since = self.since.and_then(|since| match since {
-            Since::Time(time) => Some(time),
-            Since::Ago(duration) => ago(duration),
-        });
-        let [since, settled] = [since, ago(self.older_than)].map(|time| time.unwrap_or(DateTime::<Utc>::MIN_UTC));
-        Period { since, settled }
+        let since = self.since.map_or(DateTime::<Utc>::MIN_UTC, |since| since.resolve(now));
+        Period { since, settled: Moment::Ago(self.older_than).resolve(now) }
     }
 }

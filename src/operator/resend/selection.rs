@@ -1,33 +1,11 @@
 //! Selects messages by aggregate, type and time.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use chrono::{DateTime, TimeDelta, Utc};
+use chrono::{DateTime, Utc};
 
+use crate::model::moment::Moment;
 use crate::store::Scanned;
-
-/// A point in time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Moment {
-    /// This time.
-    At(DateTime<Utc>),
-    /// This long ago, by the database clock.
-    Ago(Duration),
-}
-
-impl Moment {
-    pub(super) fn resolve(self, now: DateTime<Utc>) -> DateTime<Utc> {
-        match self {
-            Self::At(time) => time,
-            Self::Ago(age) => TimeDelta::from_std(age)
-                .ok()
-                .and_then(|age| now.checked_sub_signed(age))
-                .unwrap_or(DateTime::<Utc>::MIN_UTC),
-        }
-    }
-}
 
 /// A message must match every field that is set, and one name of each set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,12 +1,12 @@
 //! `outbox reconcile`
 
 use clap::Args;
-use ordered_outbox::reconcile::{Scope, Since};
+use ordered_outbox::reconcile::{Moment, Scope};
 
 use crate::commands::run::listen::Listen;
 use crate::errors::failure::{BadUsage, NoVerdict};
 use crate::options::database::{ConsumerDatabaseArgs, DatabaseArgs};
-use crate::options::values::{Span, name, not_blank, time, unquoted};
+use crate::options::values::{Span, moment, name, not_blank, unquoted};
 use crate::output::{Output, messages};
 
 mod job;
@@ -51,8 +51,8 @@ pub(crate) struct ReconcileArgs {
     #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = quotable_name)]
     event_type: Vec<String>,
     /// Only messages created since this time or within this duration, for example 7d
-    #[arg(long, help_heading = FILTERS, value_name = "TIME|DURATION", value_parser = since)]
-    since: Option<Since>,
+    #[arg(long, help_heading = FILTERS, value_name = "TIME|DURATION", value_parser = moment)]
+    since: Option<Moment>,
     /// Repeat at this interval until SIGTERM or SIGINT, and export the totals as metrics
     #[arg(long, help_heading = SCHEDULE, value_name = "DURATION", value_parser = Span::positive)]
     every: Option<Span>,
@@ -67,14 +67,9 @@ fn quotable_name(text: &str) -> Result<String, String> {
     not_blank(unquoted(text))
 }
 
-fn since(text: &str) -> Result<Since, &'static str> {
-    let since = time(text).map(Since::Time).or_else(|_| Span::positive(text).map(|span| Since::Ago(span.0)));
-    since.map_err(|_| "expected a duration such as 15m or 7d, or a time with its offset, such as 2027-01-31T08:00:00Z")
-}
-
 /// Reports the differences; fails if there are any.
 pub(crate) async fn execute(args: ReconcileArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
-    if matches!(args.since, Some(Since::Ago(period)) if period <= args.older_than.0) {
+    if matches!(args.since, Some(Moment::Ago(period)) if period <= args.older_than.0) {
         let limit = args.older_than;
         let problem = format!("no message could count as missing: make --since longer than --older-than ({limit})");
         return Err(BadUsage::new(problem).into());

@@ -8,6 +8,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use clap::builder::{PossibleValue, TypedValueParser};
 use ordered_outbox::MessageId;
+use ordered_outbox::reconcile::Moment;
 
 /// Longer than anything sensible, and far inside PostgreSQL's range of dates.
 const LONGEST: Duration = Duration::from_hours(100 * 365 * 24);
@@ -183,6 +184,12 @@ pub(crate) fn time(text: &str) -> Result<DateTime<Utc>, String> {
     let as_psql_prints_it = |_| DateTime::parse_from_str(text, "%Y-%m-%d %H:%M:%S%.f%#z").map(|time| time.to_utc());
     let time = text.parse().or_else(as_psql_prints_it);
     time.map_err(|_| "include the UTC offset, for example 2027-01-31T08:00:00Z".to_owned())
+}
+
+/// A time, or a duration before now.
+pub(crate) fn moment(text: &str) -> Result<Moment, &'static str> {
+    let moment = time(text).map(Moment::At).or_else(|_| Span::any(text).map(|span| Moment::Ago(span.0)));
+    moment.map_err(|_| "expected a duration such as 15m or 7d, or a time with its offset, such as 2027-01-31T08:00:00Z")
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use ordered_outbox::operator::resend::{Moment, Selection};
 
 use crate::options::by::By;
-use crate::options::values::{Rate, Span, name, not_blank, time};
+use crate::options::values::{Rate, moment, name, not_blank};
 
 const SELECTION: &str = "Selection";
 const FILTERS: [&str; 5] = ["aggregate", "aggregate_type", "event_type", "since", "until"];
@@ -115,11 +115,6 @@ impl Filters {
         (selection.since, selection.until) = (self.since, self.until);
         selection
     }
-}
-
-fn moment(text: &str) -> Result<Moment, String> {
-    let is_time = text.trim_start_matches('-').contains(['-', ':']);
-    if is_time { time(text).map(Moment::At) } else { Span::any(text).map(|span| Moment::Ago(span.0)) }
 }
 
 #[derive(Args, Debug)]
