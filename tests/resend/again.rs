@@ -66,6 +66,37 @@ async fn a_copy_waits_for_an_open_producer() {
     assert_eq!(shop.copied().await, "1 2");
 }
 
+/// Copies up to 30 messages beside a dispatcher that claims nothing, until the resend has to wait.
+async fn copied_without_claims(given: &'static str) -> i64 {
+    let shop = Shop::sent(&"a ".repeat(30)).await;
+    shop.sql(
+        "INSERT INTO outbox_destination (kind, name, reported_by, routes, routes_until) \
+         VALUES ('dispatcher', 'w', 'w', '{}', now() + interval '1 hour')",
+    )
+    .await;
+    shop.write("a").await;
+    shop.sql(given).await;
+    let id = shop.start(Purpose::Again { repeat: false }).await;
+    shop.run_until(id, |_, wait| wait == Some(&Wait::Backlog)).await.copy().await.unwrap().resend.resent
+}
+
+#[tokio::test]
+async fn a_batch_waits_for_the_previous_one_to_be_claimed() {
+    assert_eq!(copied_without_claims("SELECT").await, 20);
+}
+
+#[tokio::test]
+async fn copies_that_cannot_be_claimed_cause_no_wait() {
+    for given in [
+        "UPDATE outbox SET status = 'dead' WHERE status = 'pending'",
+        "UPDATE outbox SET available_at = now() + interval '1 hour'",
+        "INSERT INTO outbox_hold VALUES ('aggregate', 'a', 'x', 'ann')",
+        "DELETE FROM outbox_destination",
+    ] {
+        assert_eq!(copied_without_claims(given).await, 30, "{given}");
+    }
+}
+
 /// `shop/17` was applied, and row 103 is its copy.
 async fn copied_inbox(postgres: Postgres) -> Inbox {
     let inbox = Inbox::on(postgres).await;

@@ -33,6 +33,9 @@ pub enum Wait {
     /// An open transaction has written to this aggregate.
     #[error("another transaction has locked aggregate {0}")]
     Locked(String),
+    /// Dispatchers have not claimed the previous copies for several seconds.
+    #[error("dispatchers are not claiming the copies, so it continues slowly: see `outbox status`")]
+    Backlog,
     /// The queue or the database failed.
     #[error("{0}; retrying")]
     Outage(String),

@@ -108,8 +108,9 @@ impl ResendLease {
         Ok(successors)
     }
 
-    /// Copies and marks items in one transaction, up to the first locked aggregate. Returns how many.
-    pub(crate) async fn copy(&self, items: &[Item]) -> Result<usize, LeaseError> {
+    /// Copies and marks items in one transaction, up to the first locked aggregate.
+    /// Returns the id of the copy, if any, for each marked item.
+    pub(crate) async fn copy(&self, items: &[Item]) -> Result<Vec<Option<MessageId>>, LeaseError> {
         let (_, ids) = columns(items);
         let mut tx = self.fence(Some(LEASE)).await?;
         let query = sqlx::query_file!("src/store/resend/sql/copy.sql", self.id, &ids);
@@ -118,7 +119,13 @@ impl ResendLease {
             rows.into_iter().map(|row| (row.id, row.result, row.copy_id)).collect();
         self.mark(&mut tx, &ids, &results, &copies).await?;
         tx.commit().await?;
-        Ok(ids.len())
+        Ok(copies)
+    }
+
+    /// Those of the copies that compete with live messages for a dispatcher.
+    pub(crate) async fn unclaimed(&self, copies: &[MessageId]) -> Result<Vec<MessageId>, LeaseError> {
+        let query = sqlx::query_file_scalar!("src/store/resend/sql/unclaimed.sql", copies);
+        Ok(query.fetch_all(self.store.executor()).await?)
     }
 
     async fn mark(
