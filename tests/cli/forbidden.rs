@@ -179,8 +179,17 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
 #[tokio::test]
 async fn no_function_of_the_outbox_that_does_anything_by_itself_is_open_to_everybody() {
     let logins = Logins::on(Postgres::Latest).await;
-    let open = "SELECT proname::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace AND has_function_privilege(oid, 'EXECUTE') ORDER BY 1";
+    let open = "SELECT proname::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace AND has_function_privilege('public', oid, 'EXECUTE') ORDER BY 1";
     let open: Vec<String> = sqlx::query_scalar(open).fetch_all(logins.store("reader").await.pool()).await.unwrap();
     // two return a hash and a constant; the first and the last run with the privileges of their caller
     assert_eq!(open, ["outbox_enqueue_text", "outbox_location", "outbox_oldest_program", "outbox_unpurgeable"]);
+}
+
+#[tokio::test]
+async fn a_reader_is_granted_only_a_read_only_function() {
+    let logins = Logins::on(Postgres::Latest).await;
+    let query = "SELECT proname::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace \
+                 AND has_function_privilege(oid, 'EXECUTE') AND NOT has_function_privilege('public', oid, 'EXECUTE')";
+    let granted: Vec<String> = sqlx::query_scalar(query).fetch_all(logins.store("reader").await.pool()).await.unwrap();
+    assert_eq!(granted, ["outbox_unapplied"]);
 }
