@@ -501,6 +501,19 @@ ALTER SEQUENCE outbox_sleep AS bigint INCREMENT 1
     MINVALUE 1 MAXVALUE 9223372036854775807 CACHE 1 NO CYCLE;
 ALTER SEQUENCE outbox_sleep SET LOGGED;
 
+--- table outbox_source_period
+CREATE TABLE outbox_source_period (
+    source text COLLATE "C" NOT NULL,
+    started_at timestamp with time zone NOT NULL DEFAULT now(),
+    ends_at timestamp with time zone NOT NULL
+) WITH (
+    fillfactor=50
+);
+
+--- constraint outbox_source_period_pkey on outbox_source_period
+ALTER TABLE outbox_source_period ADD CONSTRAINT outbox_source_period_pkey
+    PRIMARY KEY (source, started_at);
+
 --- view outbox_new_message
 CREATE OR REPLACE VIEW outbox_new_message AS
  SELECT NULL::bigint AS id,

@@ -58,6 +58,15 @@ CREATE INDEX outbox_resend_item_order
     ON outbox_resend_item (resend_id, result, aggregate_id, message_id) WHERE aggregate_id <> '';
 COMMENT ON TABLE outbox_resend_item IS 'The messages that a resend selected, each with its result';
 
+CREATE TABLE outbox_source_period (
+    source     text COLLATE "C" NOT NULL,
+    started_at timestamptz NOT NULL DEFAULT now(),
+    ends_at    timestamptz NOT NULL,
+    PRIMARY KEY (source, started_at)
+) WITH (fillfactor = 50);
+COMMENT ON TABLE outbox_source_period IS
+    'When dispatchers sent under each source. Resent under another, a message is applied twice';
+
 -- 3. Copies.
 CREATE FUNCTION outbox_resend_obstacle(message_id bigint, as_copy boolean) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
@@ -154,6 +163,7 @@ DECLARE
 BEGIN
     EXECUTE format('ALTER TABLE outbox_resend OWNER TO %s', owner);
     EXECUTE format('ALTER TABLE outbox_resend_item OWNER TO %s', owner);
+    EXECUTE format('ALTER TABLE outbox_source_period OWNER TO %s', owner);
     FOREACH name IN ARRAY ARRAY['outbox_resend_obstacle', 'outbox_resend_copy',
                                 'outbox_purge_resends'] LOOP
         EXECUTE format('ALTER FUNCTION %I OWNER TO %s', name, owner);
@@ -163,7 +173,8 @@ BEGIN
     FOR privilege, name IN
         SELECT rule.gets, g.grantee::regrole::text
         FROM (VALUES
-            ('SELECT', 'last_error', 'SELECT ON outbox_resend, outbox_resend_item'),
+            ('SELECT', 'last_error', 'SELECT ON outbox_resend, outbox_resend_item, outbox_source_period'),
+            ('UPDATE', 'lease_until', 'SELECT, INSERT, UPDATE ON outbox_source_period'),
             ('UPDATE', 'skip_reason', 'INSERT, UPDATE ON outbox_resend, outbox_resend_item'),
             ('UPDATE', 'skip_reason', 'INSERT (resend_id) ON outbox_hold'),
             ('UPDATE', 'skip_reason', 'EXECUTE ON FUNCTION outbox_resend_copy, outbox_resend_obstacle'),

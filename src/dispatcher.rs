@@ -189,7 +189,8 @@ impl<P: Publisher> Dispatcher<P> {
             .iter()
             .map(|(name, to)| QueueOf { aggregate_type: name.clone(), queue: to.label().to_owned() })
             .collect();
-        let routes = Arc::new(RouteKeeper::new(store.clone(), &config, routes, Arc::clone(&wakeup)));
+        let routes =
+            Arc::new(RouteKeeper::new(store.clone(), &config, routes, publisher.source_name(), Arc::clone(&wakeup)));
         maintenance.spawn(Arc::clone(&routes).run(health.enter("route keeper")));
         let reporter = Arc::new(Reporter::new(store.clone(), &config, Arc::clone(&breakers), &queues));
         maintenance.spawn(Arc::clone(&reporter).run(maintenance_stop));

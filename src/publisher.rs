@@ -135,6 +135,12 @@ pub trait Publisher: Send + Sync + 'static {
     /// The bytes this message adds to a request.
     fn size(&self, message: &Message) -> usize;
 
+    /// The prefix of its deduplication ids. The dispatcher records it, so that a resend under
+    /// another source is rejected.
+    fn source_name(&self) -> Option<&str> {
+        None
+    }
+
     /// The OpenTelemetry `messaging.system` value. Used only in spans.
     fn system(&self) -> &'static str {
         "unknown"

@@ -59,6 +59,7 @@ pub(super) struct Permit {
 pub(super) struct RouteKeeper {
     store: Store,
     configured: RouteTable,
+    source: Option<String>,
     duration: Duration,
     wakeup: Arc<Wakeup>,
     permit: watch::Sender<Permit>,
@@ -81,6 +82,7 @@ impl RouteKeeper {
         store: Store,
         config: &DispatcherConfig,
         routes: Vec<(Option<String>, Destination)>,
+        source: Option<&str>,
         wakeup: Arc<Wakeup>,
     ) -> Self {
         let key = format!("{:016x}", rand::random::<u64>());
@@ -88,6 +90,7 @@ impl RouteKeeper {
         Self {
             store,
             configured: agreement::table(routes),
+            source: source.map(str::to_owned),
             duration: config.lease,
             wakeup,
             permit: watch::Sender::new(Permit { except: None, until: Instant::now() }),
@@ -155,7 +158,7 @@ impl RouteKeeper {
             renewal.own.routes.clone_from(&agreement.routes);
             renewal.own.conflict = agreement.conflicts.first().cloned();
             let sent = Instant::now();
-            self.store.renew_route_lease(&renewal.own, self.duration).await?;
+            self.store.renew_route_lease(&renewal.own, self.source.as_deref(), self.duration).await?;
             agreement = self.agree(renewal).await?;
             if agreement.routes == renewal.own.routes {
                 break sent + self.duration;

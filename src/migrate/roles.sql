@@ -15,7 +15,7 @@ BEGIN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
-                      outbox_received_expired, outbox_resend, outbox_resend_item
+                      outbox_received_expired, outbox_resend, outbox_resend_item, outbox_source_period
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
@@ -98,7 +98,9 @@ GRANT EXECUTE ON FUNCTION outbox_unapplied
 GRANT EXECUTE ON FUNCTION outbox_purge_records TO outbox_housekeeper;
 
 -- `outbox resend`
-GRANT SELECT ON outbox_resend, outbox_resend_item TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT SELECT ON outbox_resend, outbox_resend_item, outbox_source_period
+    TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT INSERT, UPDATE ON outbox_source_period TO outbox_dispatcher;
 GRANT INSERT, UPDATE ON outbox_resend, outbox_resend_item TO outbox_operator;
 GRANT INSERT (resend_id) ON outbox_hold TO outbox_operator;
 GRANT EXECUTE ON FUNCTION outbox_resend_copy, outbox_resend_obstacle TO outbox_operator;

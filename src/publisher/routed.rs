@@ -139,6 +139,10 @@ impl Publisher for RoutedPublisher {
         preflight::size(message)
     }
 
+    fn source_name(&self) -> Option<&str> {
+        self.queues.as_ref().and_then(Publisher::source_name).or_else(|| self.topics.as_ref()?.source_name())
+    }
+
     fn system_of(&self, destination: &Destination) -> &'static str {
         if is_topic(destination.as_str()) { "aws.sns" } else { "aws_sqs" }
     }

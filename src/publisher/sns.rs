@@ -175,6 +175,10 @@ impl Publisher for SnsPublisher {
         preflight::size(message)
     }
 
+    fn source_name(&self) -> Option<&str> {
+        Some(&self.batches.source)
+    }
+
     fn system(&self) -> &'static str {
         "aws.sns"
     }

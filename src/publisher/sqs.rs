@@ -201,6 +201,10 @@ impl Publisher for SqsPublisher {
         preflight::size(message)
     }
 
+    fn source_name(&self) -> Option<&str> {
+        Some(&self.shared.batches.source)
+    }
+
     fn system(&self) -> &'static str {
         "aws_sqs"
     }

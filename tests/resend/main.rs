@@ -16,3 +16,4 @@ mod outbox;
 mod records;
 mod resuming;
 mod selecting;
+mod sources;

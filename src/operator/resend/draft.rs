@@ -97,6 +97,7 @@ pub struct Draft {
     /// `None` in a dry run.
     id: Option<i64>,
     queue: Option<String>,
+    source: Option<String>,
     may_repeat: bool,
     /// For the audit log.
     selection: Value,
@@ -110,15 +111,18 @@ impl Draft {
     /// An inbox would be sent to a queue, a resend to the same destination is unfinished, or the
     /// database failed.
     pub async fn dry_run(store: &Store, purpose: Purpose<'_>) -> Result<Self, ResendError> {
-        let queue = match purpose {
+        let (queue, source) = match purpose {
             Purpose::Missing { .. } if store.is_inbox().await? => return Err(ResendError::Inbox),
-            Purpose::Missing { queue_url, .. } => Some(Destination::new(queue_url).label().to_owned()),
-            Purpose::Again { .. } => None,
+            Purpose::Missing { queue_url, source, .. } => {
+                (Some(Destination::new(queue_url).label().to_owned()), Some(source.to_owned()))
+            }
+            Purpose::Again { .. } => (None, None),
         };
         let draft = Self {
             store: store.clone(),
             id: None,
             queue,
+            source,
             may_repeat: purpose != Purpose::Again { repeat: false },
             selection: json!("by id"),
             preview: Preview::default(),
@@ -190,7 +194,7 @@ impl Draft {
     /// Adds messages by aggregate and id, as a reconciliation reports them.
     ///
     /// # Errors
-    /// A message is unfinished or of another aggregate, or the database failed.
+    /// A message is unfinished, or of another aggregate or source; or the database failed.
     pub async fn add(&mut self, messages: &[(String, MessageId)]) -> Result<(), ResendError> {
         for batch in messages.chunks(BATCH) {
             let ids: Vec<_> = batch.iter().map(|(_, id)| *id).collect();
@@ -202,6 +206,7 @@ impl Draft {
                     return Err(ResendError::Mismatch(id));
                 }
                 if self.preview.count(&found, self.queue.as_deref()) {
+                    self.check_source(id, &found.sources)?;
                     items.push(Item { aggregate_id, id });
                 }
             }
@@ -243,6 +248,13 @@ impl Draft {
         }
         self.check_alone().await?;
         Err(ResendError::Stale)
+    }
+
+    fn check_source(&self, id: MessageId, used: &[String]) -> Result<(), ResendError> {
+        match (&self.source, used.first()) {
+            (Some(own), Some(other)) if !used.contains(own) => Err(ResendError::OtherSource(id, other.clone())),
+            _ => Ok(()),
+        }
     }
 
     async fn check_alone(&self) -> Result<(), ResendError> {

@@ -18,6 +18,12 @@ pub enum ResendError {
     /// A listed message is unfinished, or belongs to another aggregate.
     #[error("message {0} was not sent under the reported aggregate: run `outbox reconcile` again on this database")]
     Mismatch(MessageId),
+    /// A message was first sent under this source, which is part of its identity.
+    #[error(
+        "message {0} was sent under source {1}, and a consumer would apply it twice under another: pass that name as \
+         --source, also to `outbox reconcile`; if the source has changed, resend each period with --since and --until"
+    )]
+    OtherSource(MessageId, String),
     /// Only an outbox can send to a queue.
     #[error("an inbox cannot be sent to a queue: run this on the producer's outbox, or use `outbox resend again`")]
     Inbox,

@@ -58,14 +58,21 @@ impl Store {
             .map_err(failed("read route leases"))
     }
 
-    pub(crate) async fn renew_route_lease(&self, lease: &RouteLease, duration: Duration) -> Result<(), StoreError> {
+    /// Also records that `source` is in use for that long.
+    pub(crate) async fn renew_route_lease(
+        &self,
+        lease: &RouteLease,
+        source: Option<&str>,
+        duration: Duration,
+    ) -> Result<(), StoreError> {
         let query = sqlx::query_file!(
             "src/store/dispatch/sql/route_lease_renew.sql",
             lease.key,
             lease.dispatcher,
             Json(&lease.routes) as _,
             lease.conflict,
-            duration.as_secs_f64()
+            duration.as_secs_f64(),
+            source
         );
         query.execute(self.executor()).await.map(drop).map_err(failed("renew the route lease"))
     }

@@ -47,6 +47,8 @@ pub(crate) struct Scanned {
 /// What decides whether and when a message is resent.
 #[expect(clippy::struct_excessive_bools, reason = "independent columns")]
 pub(crate) struct Candidate {
+    /// The sources in use when it was sent. Empty if no dispatcher recorded one.
+    pub(crate) sources: Vec<String>,
     /// `None` if it was purged.
     pub(crate) aggregate_id: Option<String>,
     /// Its first destination.

@@ -10,6 +10,8 @@ SELECT own.aggregate_id AS "aggregate_id?", own.queue AS "queue?",
        -- A topic may have delivered it to this queue, and older versions recorded no destination.
        greatest(earlier.sent_at, CASE WHEN (own.queue = $2 OR own.queue LIKE 'sns:%') IS NOT FALSE
                                       THEN own.done_at END) AS last_sent_at,
+       ARRAY(SELECT p.source FROM outbox_source_period AS p
+             WHERE own.done_at BETWEEN p.started_at AND p.ends_at) AS "sources!",
        now() AS "now!"
 FROM unnest($1::bigint[]) WITH ORDINALITY AS m (id, place)
 LEFT JOIN LATERAL (SELECT * FROM outbox AS o WHERE o.id = m.id LIMIT 1) AS own ON true

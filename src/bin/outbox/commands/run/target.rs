@@ -121,6 +121,13 @@ impl Publisher for Target {
         delegate!(self, destination, |publisher| publisher.limits(destination))
     }
 
+    fn source_name(&self) -> Option<&str> {
+        match self {
+            Self::Aws(aws) | Self::Mixed(aws, _) => aws.source_name(),
+            Self::Webhooks(_) | Self::Lines(_) => None,
+        }
+    }
+
     fn system_of(&self, destination: &Destination) -> &'static str {
         delegate!(self, destination, |publisher| publisher.system_of(destination))
     }
