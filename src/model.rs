@@ -6,3 +6,4 @@ pub mod config;
 pub mod fingerprint;
 pub(crate) mod moment;
 pub mod outcome;
+pub(crate) mod unordered;

@@ -9,6 +9,7 @@ use super::scan::Batch;
 use super::scope::Scope;
 use super::sides::Sides;
 use crate::message::MessageId;
+use crate::model::unordered;
 use crate::store::StoreError;
 use crate::store::reconcile::consumer::Record;
 use crate::store::reconcile::producer::Written;
@@ -56,6 +57,7 @@ impl Candidates {
         let mut selected = self.recheck(sides, batch.unmatched, totals).await.map_err(ReconcileError::Producer)?;
         for message in batch.written {
             self.unused.aggregates.remove(&message.aggregate_id);
+            self.unused.aggregates.remove(unordered::key(&message.aggregate_id, message.id));
             self.unused.aggregate_types.remove(&message.aggregate_type);
             self.unused.event_types.remove(&message.event_type);
             if !is_in_scope(sides, &message) {

@@ -8,13 +8,14 @@ use std::collections::VecDeque;
 use super::error::ReconcileError;
 use super::sides::Sides;
 use crate::message::MessageId;
+use crate::model::unordered;
 use crate::store::reconcile::PAGE;
 use crate::store::reconcile::consumer::{Record, Table};
 use crate::store::reconcile::producer::Written;
 
 #[derive(Debug)]
 pub(super) struct Scan {
-    /// The only aggregate to read.
+    /// The only aggregate to read, with its unordered messages.
     aggregate: Option<String>,
     written: Pages<Written, (String, MessageId)>,
     records: Vec<(Table, Pages<Record, Record>)>,
@@ -98,13 +99,19 @@ impl Scan {
     }
 
     async fn read(&mut self, sides: &Sides) -> Result<(), ReconcileError> {
-        let is_wanted = |aggregate_id: &str| self.aggregate.as_deref().is_none_or(|only| only == aggregate_id);
+        let only = self.aggregate.as_deref();
+        let is_in_range = |aggregate_id: &str| only.is_none_or(|only| unordered::is_in_range(only, aggregate_id));
+        let is_wanted = |aggregate_id: &str, id| {
+            let has_own_scan = sides.scope.aggregates.contains(aggregate_id);
+            only.is_none_or(|only| only == if has_own_scan { aggregate_id } else { unordered::key(aggregate_id, id) })
+        };
         let messages = async {
             if let Some((aggregate_id, id)) = self.written.next_page() {
                 let mut page =
                     sides.producer.written_after(aggregate_id, *id).await.map_err(ReconcileError::Producer)?;
-                page.retain(|message| is_wanted(&message.aggregate_id));
+                page.retain(|message| is_in_range(&message.aggregate_id));
                 self.written.cursor = page.get(PAGE - 1).map(|last| (last.aggregate_id.clone(), last.id));
+                page.retain(|message| is_wanted(&message.aggregate_id, message.id));
                 self.written.rows.extend(page);
             }
             Ok(())
@@ -115,8 +122,9 @@ impl Scan {
                 let page = sides.consumer.records_after(*table, &sides.subject, after).await;
                 let mut page = page.map_err(ReconcileError::Consumer)?;
                 page.iter().try_for_each(|record| sides.check_consumer(&record.consumer))?;
-                page.retain(|record| is_wanted(&record.aggregate_id));
+                page.retain(|record| is_in_range(&record.aggregate_id));
                 pages.cursor = page.get(PAGE - 1).cloned();
+                page.retain(|record| is_wanted(&record.aggregate_id, record.id));
                 pages.rows.extend(page.into_iter().filter(|record| sides.subject.owns(record)));
             }
             Ok(())

@@ -115,3 +115,13 @@ async fn the_report_says_that_a_purge_can_hide_a_loss() {
     pair.producer.purge(None, 1, Duration::ZERO).await.unwrap();
     assert_exit(&pair.reconcile(""), 0, "not detectable: the loss of a purged message");
 }
+
+#[tokio::test]
+async fn an_aggregate_includes_its_unordered_messages() {
+    let pair = Pair::inbox().await;
+    for (aggregate, id) in [("a", 1), ("a!", 2), ("a#3", 3), ("a#9", 4)] {
+        pair.send(aggregate, [id]).await;
+    }
+    pair.expect("--aggregate a", &["missing a [1]", "missing a#3 [3]"]);
+    pair.expect("--aggregate a --aggregate a#3", &["missing a [1]", "missing a#3 [3]"]);
+}

@@ -127,3 +127,12 @@ async fn a_damaged_or_foreign_report_sends_nothing() {
         assert_has(&ran, error);
     }
 }
+
+#[tokio::test]
+async fn an_aggregate_includes_its_unordered_messages() {
+    let shop = Shop::sent("a a! a#3 a1").await;
+    shop.sql("SELECT outbox_enqueue('order', 'a', 'Paid', '{}', ordered => false)").await;
+    shop.sql(crate::fixture::SENT_AN_HOUR_AGO).await;
+    shop.exits(0, "resend again --aggregate=a --reason=bug --yes");
+    assert_eq!(shop.copied().await, "1 5");
+}

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::error::ResendError;
 use super::selection::Selection;
 use crate::message::MessageId;
+use crate::model::unordered;
 use crate::publisher::Destination;
 use crate::store::{Candidate, Item, NewResend, Store};
 
@@ -266,7 +267,8 @@ impl Draft {
 
 /// Where a scan continues: it jumps to the next selected aggregate.
 fn next_position(selection: &Selection, reached: Item) -> Option<Item> {
-    if selection.aggregates.is_empty() || selection.aggregates.contains(&reached.aggregate_id) {
+    let is_within = |key: &String| unordered::is_in_range(key, &reached.aggregate_id);
+    if selection.aggregates.is_empty() || selection.aggregates.iter().any(is_within) {
         return Some(reached);
     }
     selection.aggregates.range(reached.aggregate_id..).next().map(|next| Item { aggregate_id: next.clone(), id: 0 })

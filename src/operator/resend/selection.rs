@@ -11,7 +11,7 @@ use crate::store::Scanned;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Selection {
-    /// Aggregate ids.
+    /// Aggregate ids, each with its unordered messages.
     pub aggregates: BTreeSet<String>,
     /// Aggregate types.
     pub aggregate_types: BTreeSet<String>,
@@ -26,7 +26,7 @@ pub struct Selection {
 impl Selection {
     pub(super) fn matches(&self, message: &Scanned, now: DateTime<Utc>) -> bool {
         let allows = |names: &BTreeSet<String>, name: &str| names.is_empty() || names.contains(name);
-        allows(&self.aggregates, &message.aggregate_id)
+        (allows(&self.aggregates, &message.aggregate_id) || allows(&self.aggregates, &message.key))
             && allows(&self.aggregate_types, &message.aggregate_type)
             && allows(&self.event_types, &message.event_type)
             && self.since.is_none_or(|since| message.created_at >= since.resolve(now))
@@ -35,6 +35,7 @@ impl Selection {
 
     pub(super) fn remove_names_of(&mut self, message: &Scanned) {
         self.aggregates.remove(&message.aggregate_id);
+        self.aggregates.remove(&message.key);
         self.aggregate_types.remove(&message.aggregate_type);
         self.event_types.remove(&message.event_type);
     }

@@ -39,6 +39,8 @@ pub(crate) struct NewResend<'a> {
 pub(crate) struct Scanned {
     pub(crate) id: MessageId,
     pub(crate) aggregate_id: String,
+    /// The aggregate id without the suffix of an unordered message.
+    pub(crate) key: String,
     pub(crate) aggregate_type: String,
     pub(crate) event_type: String,
     pub(crate) created_at: DateTime<Utc>,
