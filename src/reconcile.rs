@@ -100,7 +100,9 @@ impl Reconciliation {
         let candidates = Box::pin(self.candidates.select(&self.sides, batch, &mut self.tally.totals)).await?;
         let messages = candidates.iter().map(|c| (c.aggregate_id.as_str(), c.id, c.aggregate_type.as_str())).collect();
         let states = Box::pin(self.sides.consumer.states(&self.sides.subject, messages)).await;
-        let differences = self.tally.add(candidates.into_iter().zip(states.map_err(ReconcileError::Consumer)?));
+        let mut messages: Vec<_> = candidates.into_iter().zip(states.map_err(ReconcileError::Consumer)?).collect();
+        candidates::exempt_erased(&self.sides, &mut messages).await.map_err(ReconcileError::Producer)?;
+        let differences = self.tally.add(messages.into_iter());
         self.is_interrupted = false;
         Ok(Some(differences))
     }

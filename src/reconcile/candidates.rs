@@ -11,7 +11,7 @@ use super::sides::Sides;
 use crate::message::MessageId;
 use crate::model::unordered;
 use crate::store::StoreError;
-use crate::store::reconcile::consumer::Record;
+use crate::store::reconcile::consumer::{Lookup, Record, State};
 use crate::store::reconcile::producer::Written;
 
 /// A purge counts its rows in a second statement, so the very first one shows with a delay.
@@ -138,6 +138,24 @@ impl Candidates {
             values.into_iter().map(move |value| format!("no message has the {filter} {value:?}: check its spelling"))
         })
     }
+}
+
+/// Exempts missing messages that were erased: no resend could clear that difference.
+pub(super) async fn exempt_erased(sides: &Sides, messages: &mut [(Candidate, Lookup)]) -> Result<(), StoreError> {
+    let missing = messages.iter().filter(|(message, lookup)| {
+        message.origin == Origin::Sent && matches!(lookup.state, State::Absent | State::Overtaken)
+    });
+    let ids: Vec<_> = missing.map(|(message, _)| message.id).collect();
+    if ids.is_empty() {
+        return Ok(());
+    }
+    let erased = sides.producer.erased(&ids).await?;
+    for (message, _) in messages {
+        if message.origin == Origin::Sent && erased.contains(&message.id) {
+            message.origin = Origin::Exempt(Reason::Erased);
+        }
+    }
+    Ok(())
 }
 
 fn is_in_scope(sides: &Sides, message: &Written) -> bool {

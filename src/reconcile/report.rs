@@ -80,6 +80,8 @@ pub enum Reason {
     InFlight,
     /// An operator skipped it at the producer.
     Skipped,
+    /// The consumer lacks it, and an operator has erased it at the producer.
+    Erased,
     /// Its type or time is outside the scope.
     Filtered,
     /// The consumer has it, and the producer may have purged it.
@@ -96,6 +98,7 @@ impl std::fmt::Display for Reason {
             Self::Unsent => "not sent yet",
             Self::InFlight => "possibly still in flight",
             Self::Skipped => "skipped at the producer",
+            Self::Erased => "never received, and erased at the producer",
             Self::Filtered => "outside the selected types or period",
             Self::Purged => "older than the producer's retention",
             Self::Expired => "older than the consumer's records",

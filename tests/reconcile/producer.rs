@@ -125,3 +125,12 @@ async fn an_aggregate_includes_its_unordered_messages() {
     pair.expect("--aggregate a", &["missing a [1]", "missing a#3 [3]"]);
     pair.expect("--aggregate a --aggregate a#3", &["missing a [1]", "missing a#3 [3]"]);
 }
+
+#[tokio::test]
+async fn a_lost_message_that_was_erased_is_not_missing() {
+    let pair = Pair::inbox().await;
+    pair.send("a", [1, 2, 3]).await;
+    pair.receive("shop", "a", [1]).await;
+    sql(&pair.producer, "SELECT outbox_erase('{1,2}', 'ann', 'request')").await;
+    assert_eq!(pair.expect("", &["missing a [3]"])["not_compared"], json!({"erased": 1}));
+}

@@ -44,6 +44,12 @@ impl Store {
         query.fetch_all(self.read_only()).await.map_err(failed("look up messages"))
     }
 
+    /// Those of the messages whose contents were erased.
+    pub(crate) async fn erased(&self, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+        let query = sqlx::query_file_scalar!("src/store/reconcile/sql/erased.sql", ids);
+        query.fetch_all(self.read_only()).await.map_err(failed("look up erasures"))
+    }
+
     /// `None` if no message was ever purged.
     pub(crate) async fn purged_below(&self) -> Result<Option<PurgeBound>, StoreError> {
         let query = sqlx::query_file_as!(PurgeBound, "src/store/reconcile/sql/purged_below.sql");

@@ -52,7 +52,7 @@ impl Plan {
             (self.preview.skipped, "skipped earlier, and left out"),
             (self.preview.copies, "copies themselves, and left out"),
             (self.preview.repeated, "also covered by an earlier resend"),
-            (self.preview.redirected, "first sent elsewhere (routes and subscription filters do not apply)"),
+            (self.preview.redirected, "first sent to a topic or another queue, so check that this consumer takes them"),
         ]);
         let overtaken = self.overtaken.filter(|count| *count > 0);
         notes.chain(overtaken.map(|count| format!("overtaken by a later message: {}; {LATE}", messages(count))))
@@ -76,11 +76,11 @@ pub(super) fn result(Report { resend, problems, .. }: &Report, plan: Option<&Pla
     lines.extend(plan.into_iter().flat_map(Plan::notes));
     if !problems.is_empty() {
         let rows = problems.iter().map(|it| [it.id.to_string(), one_line(&it.aggregate_id), one_line(&it.cause)]);
-        lines.push(format!("\n{}\n", output::wrapped(["first not resent", "aggregate", "cause"], rows)));
+        lines.push(format!("\n{}\n", output::wrapped(["id", "aggregate", "cause"], rows)));
     }
     if resend.resent > 0 && resend.queue.is_some() {
         if plan.is_none_or(|plan| plan.overtaken.is_none()) {
-            lines.push(format!("messages that were overtaken arrive late; {LATE}"));
+            lines.push(format!("if the consumer already has later messages, these arrive late; {LATE}"));
         }
         lines.push("once the consumer has read the queue, confirm with `outbox reconcile`".to_owned());
     } else if resend.resent > 0 {
