@@ -75,7 +75,7 @@ pub use {
 pub(crate) use dispatch::destination::FoundTrouble;
 pub(crate) use dispatch::finalize::Recorded;
 pub(crate) use dispatch::handlers::TypeSet;
-pub(crate) use dispatch::route_lease::{RouteLease, RouteTable};
+pub(crate) use dispatch::route_lease::{RouteLease, RouteTable, destination};
 #[cfg(feature = "sqs")]
 pub(crate) use operator::moves::{MoveHold, MoveRelease, Standing};
 #[cfg(feature = "sqs")]

@@ -310,6 +310,34 @@ async fn another_destination_needs_a_decision_unless_the_old_one_is_a_handler() 
 }
 
 #[tokio::test]
+async fn another_destination_for_any_type_needs_a_decision() {
+    let shards = Shards::started().await;
+    execute(&shards.new, r#"UPDATE outbox_destination SET routes = routes || '{"payment": "other.fifo"}'"#).await;
+    assert_eq!(shards.obstacle("finish"), "other_destination");
+}
+
+#[tokio::test]
+async fn destinations_are_compared_after_a_purge() {
+    let shards = Shards::started().await;
+    execute(&shards.old, "DELETE FROM outbox").await;
+    execute(&shards.new, r#"UPDATE outbox_destination SET routes = '{"": "other.fifo"}'"#).await;
+    assert_eq!(shards.obstacle("finish"), "other_destination");
+    for shard in [&shards.old, &shards.new] {
+        execute(shard, "DELETE FROM outbox_destination").await;
+    }
+    assert_eq!(shards.obstacle("finish"), "no_dispatcher");
+}
+
+#[tokio::test]
+async fn a_type_that_neither_shard_sends_is_no_obstacle() {
+    let shards = Shards::started().await;
+    for shard in [&shards.old, &shards.new] {
+        execute(shard, r#"UPDATE outbox_destination SET routes = '{"": null, "order": "orders.fifo"}'"#).await;
+    }
+    shards.succeeds("finish");
+}
+
+#[tokio::test]
 async fn a_shard_without_a_dispatcher_blocks_the_start() {
     let shards = Shards::new().await;
     execute(&shards.new, "DELETE FROM outbox_destination").await;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::publisher::Destination;
-use crate::store::{RouteLease, RouteTable};
+use crate::store::{RouteLease, RouteTable, destination};
 
 /// The key of the route for every aggregate type that has none of its own.
 const DEFAULT: &str = "";
@@ -11,10 +11,6 @@ const DEFAULT: &str = "";
 /// `None` as the aggregate type: the default route.
 pub(super) fn table(routes: impl IntoIterator<Item = (Option<String>, Destination)>) -> RouteTable {
     routes.into_iter().map(|(name, to)| (name.unwrap_or_default(), Some(to.identity()))).collect()
-}
-
-fn destination<'r>(routes: &'r RouteTable, aggregate_type: &str) -> Option<&'r str> {
-    routes.get(aggregate_type).or_else(|| routes.get(DEFAULT))?.as_deref()
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::message::MessageId;
 use crate::publisher::ANY_WEBHOOK;
-use crate::store::{RouteLease, Standing};
+use crate::store::{RouteLease, Standing, destination};
 
 /// A phase of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,13 +67,18 @@ pub enum Obstacle {
     Stray { id: MessageId },
     #[error("message {id} waits on the new shard, so the application has switched: run `outbox move finish`")]
     Switched { id: MessageId },
-    #[error("no dispatcher of the {shard} shard sends its type, so destinations cannot be compared: start one")]
-    NoDispatcher { shard: &'static str },
     #[error(
-        "the old shard sends it to {old} and the new one to {new}, without order between them: finish with --allow \
-         other-destination once all consumers have applied the old shard's messages"
+        "the {shard} shard has no dispatcher for {}, so destinations cannot be compared: start one, or add --allow \
+         other-destination if that route is not the aggregate's",
+        route(aggregate_type)
     )]
-    OtherDestination { old: String, new: String },
+    NoDispatcher { shard: &'static str, aggregate_type: String },
+    #[error(
+        "the old shard has {old} for {} and the new one {new}, without order between them: finish with --allow \
+         other-destination once all consumers have applied the old shard's messages",
+        route(aggregate_type)
+    )]
+    OtherDestination { aggregate_type: String, old: String, new: String },
     #[error(
         "the old shard's ids have passed message {id} on the new one: add --allow lower-ids if every consumer is an \
          inbox or uses outbox_deduplicate; otherwise see docs/operations/shards.md"
@@ -184,15 +189,36 @@ impl Shards {
     }
 
     /// "Sent" orders messages only within a queue or topic. A handler has applied what was sent.
+    ///
+    /// Compares every route: an aggregate can have several types, and a purge leaves none on record.
     fn has_one_destination(&self, old: &Standing) -> Result<(), Obstacle> {
-        let Some(aggregate_type) = old.aggregate_type.as_deref().filter(|_| !self.allowed.other_destination) else {
+        if self.allowed.other_destination {
             return Ok(());
-        };
-        let destination = |leases: &[RouteLease], shard| {
-            let route = |lease: &RouteLease| lease.routes.get(aggregate_type).or(lease.routes.get(""))?.clone();
-            leases.iter().find_map(route).ok_or(Obstacle::NoDispatcher { shard })
-        };
-        let (old, new) = (destination(&self.old_routes, "old")?, destination(&self.new_routes, "new")?);
-        if old == new || old == ANY_WEBHOOK { Ok(()) } else { Err(Obstacle::OtherDestination { old, new }) }
+        }
+        let leases = self.old_routes.iter().chain(&self.new_routes);
+        let mut is_compared = false;
+        for aggregate_type in old.aggregate_type.iter().chain(leases.flat_map(|lease| lease.routes.keys())) {
+            let missing = |shard| Obstacle::NoDispatcher { shard, aggregate_type: aggregate_type.clone() };
+            match (sent_to(&self.old_routes, aggregate_type), sent_to(&self.new_routes, aggregate_type)) {
+                (None, None) if old.aggregate_type.as_ref() != Some(aggregate_type) => {}
+                (None, _) => return Err(missing("old")),
+                (_, None) => return Err(missing("new")),
+                (Some(old), Some(new)) if old == new || old == ANY_WEBHOOK => is_compared = true,
+                (Some(old), Some(new)) => {
+                    let (old, new) = (old.to_owned(), new.to_owned());
+                    return Err(Obstacle::OtherDestination { aggregate_type: aggregate_type.clone(), old, new });
+                }
+            }
+        }
+        if is_compared { Ok(()) } else { Err(Obstacle::NoDispatcher { shard: "old", aggregate_type: String::new() }) }
     }
+}
+
+fn sent_to<'a>(leases: &'a [RouteLease], aggregate_type: &str) -> Option<&'a str> {
+    leases.iter().find_map(|lease| destination(&lease.routes, aggregate_type))
+}
+
+/// Names a key of a route table.
+fn route(aggregate_type: &str) -> String {
+    if aggregate_type.is_empty() { "the default route".into() } else { format!("the type {aggregate_type:?}") }
 }

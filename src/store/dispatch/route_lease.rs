@@ -11,6 +11,10 @@ use crate::store::{Store, StoreError, failed};
 /// The destination of each aggregate type; `None` if it is not sent. The key `""` is the default.
 pub(crate) type RouteTable = BTreeMap<String, Option<String>>;
 
+pub(crate) fn destination<'r>(routes: &'r RouteTable, aggregate_type: &str) -> Option<&'r str> {
+    routes.get(aggregate_type).or_else(|| routes.get(""))?.as_deref()
+}
+
 /// The routes that one dispatcher may use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RouteLease {
