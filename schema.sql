@@ -29,7 +29,8 @@ CREATE TABLE outbox (
     newest_at_death bigint,
     ordered boolean NOT NULL DEFAULT true,
     queue text,
-    done_below bigint
+    done_below bigint,
+    lease_expired_at timestamp with time zone
 ) WITH (
     fillfactor=80,
     autovacuum_vacuum_scale_factor=0.01,

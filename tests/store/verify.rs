@@ -265,16 +265,42 @@ async fn a_duplicate_behind_a_message_of_its_extended_lane_is_no_violation() {
     assert_eq!(found(&store).await, [(Finding::SentAgain, 1, Some(2))]);
 }
 
+/// As a faulty dispatcher would: sends a new message of order-1, whatever is in front of it.
+async fn overtake(store: &Store) {
+    let overtake = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, done_at, \
+        first_tried_at, lease_version, broker_sequence) VALUES ('order', 'order-1', 'e', '{}', 'done', now(), now(), 1, '1')";
+    execute(store, overtake).await;
+}
+
+async fn back_off(store: &Store) {
+    let backoff = Verdict::Backoff { delay: Duration::ZERO, error: "busy".to_owned() };
+    store.finalize(&[Finalize::new(&claim(store, "w").await[0], backoff)]).await.unwrap();
+}
+
 #[tokio::test]
-async fn a_message_that_was_overtaken_during_its_backoff_is_a_violation() {
+async fn a_message_that_was_overtaken_during_any_backoff_is_a_violation() {
+    for backoffs in 1..=3 {
+        let database = Database::new().await;
+        let store = database.store().await;
+        seed(&store, &[("order-1", "e")]).await;
+        for _ in 0..backoffs {
+            back_off(&store).await;
+        }
+        overtake(&store).await;
+        sent(&store, &claim(&store, "w").await[0], 2).await;
+        assert_eq!(found(&store).await, [(Finding::OutOfOrder, 1, Some(2))], "{backoffs} backoffs");
+    }
+}
+
+#[tokio::test]
+async fn a_lease_that_expired_before_the_later_claim_explains_nothing() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("order-1", "e")]).await;
-    let backoff = Verdict::Backoff { delay: Duration::ZERO, error: "busy".to_owned() };
-    store.finalize(&[Finalize::new(&claim(&store, "w").await[0], backoff)]).await.unwrap();
-    let overtake = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, done_at, \
-        first_tried_at, lease_version, broker_sequence) VALUES ('order', 'order-1', 'e', '{}', 'done', now(), now(), 1, '1')";
-    execute(&store, overtake).await;
+    claim(&store, "crashed").await;
+    expire_leases(&store).await;
+    back_off(&store).await;
+    overtake(&store).await;
     sent(&store, &claim(&store, "w").await[0], 2).await;
     assert_eq!(found(&store).await, [(Finding::OutOfOrder, 1, Some(2))]);
 }
@@ -294,7 +320,7 @@ async fn a_duplicate_of_a_message_that_a_person_sent_again_is_no_violation_but_w
     sent(&store, &successor[0], 3).await;
     assert_eq!(found(&store).await, [(Finding::SentAgain, 1, Some(2))]);
 
-    execute(&store, "UPDATE outbox SET lease_version = 2 WHERE id = 1").await;
+    execute(&store, "UPDATE outbox SET lease_version = 2, lease_expired_at = NULL WHERE id = 1").await;
     assert_eq!(found(&store).await, [(Finding::OutOfOrder, 1, Some(2))], "after the answer it was sent only once");
     let by_hand = "UPDATE outbox SET lease_version = 3, first_tried_at = first_tried_at - interval '1 hour'";
     execute(&store, by_hand).await;

@@ -19,7 +19,8 @@ SET status = 'dead',
     newest_at_death = (SELECT n.id FROM outbox AS n ORDER BY n.id DESC LIMIT 1),
     last_error = 'lease expired after max attempts (worker crash?)',
     lease_owner = NULL,
-    lease_until = NULL
+    lease_until = NULL,
+    lease_expired_at = now()
 -- a join to the ids could become a walk through the whole primary key; each row is locked and was checked then
 WHERE o.id = ANY (ARRAY(SELECT s.id FROM spent AS s))
 RETURNING o.id

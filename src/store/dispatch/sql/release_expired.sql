@@ -21,5 +21,6 @@ SET status = 'pending',
     attempts = greatest(o.attempts - 1, 0),
     last_error = $3::text,
     lease_owner = NULL,
-    lease_until = NULL
+    lease_until = NULL,
+    lease_expired_at = now()
 WHERE o.id = ANY (ARRAY(SELECT e.id FROM expired AS e))

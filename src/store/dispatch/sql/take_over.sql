@@ -47,7 +47,7 @@ WITH head AS MATERIALIZED (
 )
 UPDATE outbox AS o
 SET lease_owner = $1::text, lease_until = now() + make_interval(secs => $2::double precision), lease_version = o.lease_version + 1,
-    attempts = o.attempts + 1, first_tried_at = coalesce(o.first_tried_at, now())
+    attempts = o.attempts + 1, first_tried_at = coalesce(o.first_tried_at, now()), lease_expired_at = now()
 WHERE o.id = ANY (ARRAY(SELECT p.id FROM picked AS p))
 RETURNING o.id AS "id?", o.lease_version AS "lease_version?", o.attempts AS "attempts?", o.aggregate_type AS "aggregate_type?",
           o.aggregate_id AS "aggregate_id?", o.event_type AS "event_type?", o.payload::text AS "payload?",

@@ -7,8 +7,8 @@
 -- * a message that was first tried after the later one: its transaction committed late. Never two rows of one transaction;
 -- * one that was claimed together with the later one, and once more: the first send may have been accepted, in order, and
 --   its result lost. The number on record is that of the duplicate. If it had died before, it was claimed three times at least, and the
---   later one only after a person had answered. An extension claims the later one afterwards, so its lease can outlast that of
---   the earlier one. That is ruled out if the earlier one was dead by then, or if its only other claim followed a backoff.
+--   later one only after a person had answered. An extension claims the later one afterwards: then the lease of the
+--   earlier one must have expired since.
 SELECT earlier.id AS "id!",
        later.id AS "later_id!",
        earlier.aggregate_id AS "aggregate_id!",
@@ -18,17 +18,17 @@ SELECT earlier.id AS "id!",
            AND coalesce(earlier.first_tried_at > later.first_tried_at, earlier.status <> 'done') AS "is_late!",
        earlier.lease_version > 1
            AND (coalesce(earlier.first_tried_at = later.first_tried_at, false)
-                OR coalesce(
-                    CASE WHEN resolved.first_at IS NOT NULL
-                         THEN earlier.lease_version > 2 AND resolved.first_at <= later.first_tried_at
-                         ELSE earlier.first_tried_at < later.first_tried_at
-                              AND (earlier.died_at <= later.first_tried_at) IS NOT TRUE
-                              AND (earlier.lease_version > 2 OR earlier.available_at <= earlier.first_tried_at)
-                    END, false)) AS "is_repeated!"
+                OR coalesce(later.first_tried_at BETWEEN earlier.first_tried_at AND earlier.lease_expired_at, false)
+                OR earlier.lease_version > 2 AND EXISTS (
+                    SELECT FROM outbox_audit AS a
+                    WHERE a.kind = 'message'
+                      AND a.name = earlier.id::text COLLATE "C"
+                      AND a.action IN ('retry', 'replace')
+                      AND a.answered_at <= later.first_tried_at)) AS "is_repeated!"
 FROM unnest($1::bigint[], $2::bigint[], $3::boolean[]) AS pair (id, later_id, is_lower)
 CROSS JOIN LATERAL (
     SELECT o.id, o.aggregate_id, o.status, o.skip_reason, o.created_at, o.first_tried_at, o.lease_version, o.queue,
-           o.broker_sequence, o.available_at, o.died_at
+           o.broker_sequence, o.lease_expired_at
     FROM outbox AS o
     WHERE o.id = pair.id
     LIMIT 1
@@ -39,13 +39,6 @@ CROSS JOIN LATERAL (
     WHERE o.id = pair.later_id
     LIMIT 1
 ) AS later
-CROSS JOIN LATERAL (
-    SELECT min(a.answered_at) AS first_at
-    FROM outbox_audit AS a
-    WHERE a.kind = 'message'
-      AND a.name = earlier.id::text COLLATE "C"
-      AND a.action IN ('retry', 'replace')
-) AS resolved
 WHERE earlier.aggregate_id = later.aggregate_id
   AND later.status = 'done'
   AND later.skip_reason IS NULL
