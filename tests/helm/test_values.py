@@ -126,6 +126,10 @@ class Mistakes(unittest.TestCase):
             {"outboxes": {"shard-2": shard}}, "outboxes.shard-1 and outboxes.shard-2 both use the key dispatcher"
         )
 
+    def test_one_outbox_listed_with_and_without_its_schema(self) -> None:
+        shard = {"database": {"secret": "shard-1-database", "schema": "public"}}
+        self.rejects({"outboxes": {"shard-2": shard}}, "that is one table")
+
     def test_tenants_may_share_a_secret(self) -> None:
         objects = render(SHARDS, {"outboxes": {"shard-2": {"database": {"secret": "shard-1-database", "schema": "b"}}}})
         self.assertEqual(env(objects["Deployment/outbox-dispatcher-shard-2"])["OUTBOX_SCHEMA"], "b")

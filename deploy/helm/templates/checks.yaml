@@ -19,8 +19,9 @@
   {{- $unique := dict }}
   {{- range $role := ternary (list "dispatcher" "owner") (list "dispatcher") .migration.enabled }}
     {{- $login := include "outbox.login" (list $entry $role) | fromJson }}
-    {{- $what := printf "the key %s of the Secret %s with the schema %q" $login.key $login.secret $entry.database.schema }}
-    {{- $_ := set $unique $what "that is one table, so change database.secret or database.schema" }}
+    {{- $schema := $entry.database.schema | default "public" }}
+    {{- $what := printf "the key %s of the Secret %s with the schema %q" $login.key $login.secret $schema }}
+    {{- $_ := set $unique $what "that is one table, so give each its own database.secret or database.schema" }}
   {{- end }}
   {{- if $isInbox }}
     {{- $_ := set $unique (print "the queue " .queueUrl) "each would get only part of the messages, so use a topic and two queues" }}
