@@ -120,6 +120,21 @@ class Mistakes(unittest.TestCase):
         shard = {"queueUrl": QUEUE, "webhook": {"url": "https://example.com"}}
         self.rejects({"outboxes": {"shard-2": shard}}, "outboxes.shard-2 has 2 destinations")
 
+    def test_a_webhook_without_a_url_does_not_fall_back_to_the_queue(self) -> None:
+        shard = {"webhook": {"signingSecret": {"secret": "a"}}}
+        self.rejects({"outboxes": {"shard-2": shard}}, "outboxes.shard-2.webhook has no effect")
+
+    def test_the_key_of_a_webhook_file_without_its_secret(self) -> None:
+        for file in ("signingSecret", "headers"):
+            values = {"inboxes": {"billing": {"webhook": {file: {"key": "a"}}}}}
+            self.rejects(values, f"inboxes.billing.webhook.{file}.secret is missing", SHARDS)
+            render(SHARDS, {**values, "defaults": {"webhook": {file: {"secret": "shared"}}}})
+
+    def test_an_order_guard_for_an_inbox(self) -> None:
+        guard = {"migration": {"orderGuard": True}}
+        self.rejects({"inboxes": {"billing": guard}}, "inboxes.billing.migration.orderGuard has no effect")
+        render(SHARDS, {"defaults": guard})
+
     def test_one_outbox_listed_twice(self) -> None:
         shard = {"database": {"secret": "shard-1-database"}}
         self.rejects(

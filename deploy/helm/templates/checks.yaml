@@ -4,7 +4,7 @@
   {{- fail "nothing to install: list at least one entry in `outboxes` or `inboxes`" }}
 {{- end }}
 {{- $seen := dict }}
-{{- range $entry := $entries }}
+{{- range $name, $entry := $entries }}
   {{- $isInbox := eq .component "receiver" }}
   {{- $destinations := compact (list .webhook.url .routes (ternary "" .queueUrl $isInbox)) }}
   {{- if ne (len $destinations) 1 }}
@@ -13,6 +13,20 @@
   {{- end }}
   {{- if and $isInbox (not .database.schema) }}
     {{- fail (printf "%s.database.schema is missing: an inbox needs a schema of its own" .path) }}
+  {{- end }}
+
+  {{- /* A default may apply to only some entries, but an entry's own option must take effect. */}}
+  {{- $own := get (ternary $.Values.inboxes $.Values.outboxes $isInbox) $name }}
+  {{- if and $own.webhook (not (include "outbox.webhooks" .)) }}
+    {{- fail (printf "%s.webhook has no effect: set webhook.url, or a route to a webhook" .path) }}
+  {{- end }}
+  {{- range $file := list "signingSecret" "headers" }}
+    {{- if and (dig "webhook" $file "key" "" $own) (not (get $entry.webhook $file).secret) }}
+      {{- fail (printf "%s.webhook.%s.secret is missing: name the Secret that has the key" $entry.path $file) }}
+    {{- end }}
+  {{- end }}
+  {{- if and $isInbox ($own.migration).orderGuard }}
+    {{- fail (printf "%s.migration.orderGuard has no effect: only an outbox has an order guard" .path) }}
   {{- end }}
 
   {{- /* What no two entries may share, and why. */}}
