@@ -184,6 +184,12 @@ class Mistakes(unittest.TestCase):
     def test_one_account_created_twice(self) -> None:
         self.rejects({"serviceAccounts": {"receiver": {"name": "outbox-dispatcher"}}}, "both create the account")
 
+    def test_the_migration_shares_only_an_existing_account(self) -> None:
+        created, existing = {"name": "shared"}, {"name": "shared", "create": False}
+        for migration, console in ((created, existing), (existing, created), (created, created)):
+            self.rejects({"serviceAccounts": {"migration": migration, "console": console}}, "`create: false` on both")
+        render(PRODUCTION, {"serviceAccounts": {"migration": existing, "console": existing}})
+
     def test_a_console_with_two_authentication_methods(self) -> None:
         shard = {"database": {"auth": "rds-iam"}}
         self.rejects({"outboxes": {"shard-2": shard}}, "set outboxes.shard-2.database.operator.auth to password")

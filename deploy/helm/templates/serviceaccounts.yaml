@@ -18,6 +18,15 @@
 {{- end }}
 {{- end }}
 
+{{- /* A hook's account is deleted after the hooks, and an ordinary one is created only then. */}}
+{{- range $accounts }}
+{{- if and $shared.migration (ne .id.component "migration") (eq .id.name (include "outbox.account" (list $ "migration"))) }}
+  {{- if or (dig "create" true .values) (dig "create" true $.Values.serviceAccounts.migration) }}
+    {{- fail (printf "%s and serviceAccounts.migration share the account %s: create it yourself, and set `create: false` on both" .id.path .id.name) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
 {{- $created := dict }}
 {{- range $accounts }}
 {{- $id := .id }}
