@@ -20,7 +20,8 @@ outboxes: {}
 #    image: { tag: 0.3.0 } # pins this outbox, or tries a version on it first
 #    serviceAccount: { annotations: {} } # its own account; keys as in `serviceAccounts`
 
-# One entry per inbox, with the same keys except `source`. It does not inherit `defaults.queueUrl`.
+# One entry per inbox, with the same keys except `source`. From `defaults`, it inherits neither
+# `queueUrl` nor `migration.rolePrefix`.
 inboxes: {}
 #  billing:
 #    database: { secret: billing-database, schema: billing }

@@ -24,6 +24,7 @@ from chart import (
     pod,
     program,
     render,
+    secrets,
 )
 
 
@@ -69,6 +70,20 @@ class Merging(unittest.TestCase):
         images = [program(render(EVERYTHING)[f"Deployment/outbox-dispatcher-shard-{n}"])["image"] for n in (2, 3)]
         repository = "registry.example.com/ordered-outbox"
         self.assertEqual(images, [f"{repository}:0.3.1", f"{repository}@sha256:{'0' * 64}"])
+
+    def test_an_inbox_does_not_inherit_the_roles_of_the_outboxes(self) -> None:
+        objects = render(SHARDS, {"defaults": {"migration": {"rolePrefix": "shop"}}})
+        roles = [program(objects[f"Job/outbox-migration-{name}"])["args"][-1] for name in ("shard-1", "billing")]
+        self.assertEqual(roles, ["--roles=shop", "--roles=billing"])
+
+    def test_the_secret_of_a_consumer_overrides_that_of_the_default_reader(self) -> None:
+        values = {
+            "defaults": {"database": {"reader": {"secret": "readers"}}},
+            "reconcile": {"search": {"database": {"secret": "search"}}},
+        }
+        files = secrets(render(MINIMAL, values)["Deployment/outbox-reconcile-search-shop"])
+        self.assertEqual(files["/run/secrets/outbox/database-url"], "readers/reader")
+        self.assertEqual(files["/run/secrets/outbox/consumer-database-url"], "search/reader")
 
 
 class Mistakes(unittest.TestCase):

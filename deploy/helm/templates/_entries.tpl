@@ -26,6 +26,9 @@ All outboxes and inboxes with their defaults applied, as a JSON object by name. 
   {{- if or (eq $component "receiver") $own.routes ($own.webhook).url -}}
     {{- $_ := unset $entry "queueUrl" -}}
   {{- end -}}
+  {{- if eq $component "receiver" -}}
+    {{- $_ := unset $entry.migration "rolePrefix" -}}
+  {{- end -}}
   {{- if ($own.image).tag -}}
     {{- $_ := unset $entry.image "digest" -}}
   {{- end -}}

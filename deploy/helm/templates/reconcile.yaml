@@ -8,6 +8,7 @@
   {{- fail (printf "%s must either have the name of an inbox, or a `database` of its own" $path) }}
 {{- else if .database }}
   {{- $_ := set $target.database "schema" "" }}
+  {{- $_ := unset $target.database.reader "secret" }}
   {{- include "outbox.merge" (list $target.database .database) }}
 {{- else }}
   {{- $target = get $entries $consumer }}
