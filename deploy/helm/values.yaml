@@ -8,14 +8,16 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: [] # names of Secrets
 
-# One entry per outbox: a database, a shard or a tenant's schema. A name has up to 40 lowercase
-# letters, digits and hyphens. An entry takes every key of `defaults`, and those shown here.
+# One entry per outbox: a database, a shard or a tenant's schema. A name starts with a letter, and
+# has up to 40 lowercase letters, digits and hyphens. An entry takes every key of `defaults`, and
+# those shown here.
 outboxes: {}
 #  shop:
 #    database: { secret: shop-database }
 #    # One destination: queueUrl (a queue's URL or a topic's ARN), webhook.url or routes.
 #    queueUrl: https://sqs.eu-west-1.amazonaws.com/123456789012/orders.fifo
 #    routes: { order: QUEUE_URL, refund: "webhook:URL" }
+#    webhook: { url: "https://billing.example/events" }
 #    source: shop # overrides the stored source; rarely needed
 #    image: { tag: 0.3.0 } # pins this outbox, or tries a version on it first
 #    serviceAccount: { annotations: {} } # its own account; keys as in `serviceAccounts`
@@ -40,20 +42,22 @@ defaults:
     secret: ""
     schema: "" # default: `?schema=` in the URL, or the search_path; an inbox needs one
     auth: password # or rds-iam
-    # Each role can also have its own `secret` and `auth`.
+    # Each role can also have its own `secret` and `auth`. Set here, they take precedence over an
+    # entry's `database.secret` and `database.auth` too.
     dispatcher: { key: dispatcher } # dispatchers and receivers
     owner: { key: owner } # the migration
     reader: { key: reader } # reconciliation
     operator: { key: operator } # the console
 
   # Options of `outbox run` in camel case, such as `batchSize: 200` or `retention: 7d`.
-  # See docs/reference/configuration.md.
+  # See docs/reference/configuration.md. In an entry, `retention: ""` disables the default one.
   settings:
     logFormat: json
     shutdownGrace: 30s # in s or m; Kubernetes waits 10 s longer
 
-  # Both files are optional, and are reloaded when their Secret changes.
   webhook:
+    # format: payload # default: cloudevents
+    # Both files are optional, and are reloaded when their Secret changes.
     signingSecret: { secret: "", key: secret }
     headers: { secret: "", key: headers }
 
@@ -62,8 +66,8 @@ defaults:
     enabled: true
     roles: true # create the roles, and refresh their privileges
     rolePrefix: "" # default: `outbox`; for an inbox, its name with _ for -
-    another: false # allow a second outbox in the same database
-    orderGuard: false # outboxes only
+    another: false # set it for every outbox that shares its database with another
+    orderGuard: false # outboxes only; false does not remove an installed guard
     timeoutSeconds: 280 # keep it below Helm's --timeout, which is 5m by default
     pod: {} # merged over the entry's `pod`
 
@@ -78,6 +82,8 @@ defaults:
       requests: { cpu: 100m, memory: 64Mi }
       limits: { memory: 256Mi }
     # NAME: value, or NAME: { secretKeyRef: { name: ..., key: ... } }
+    # Allowed: AWS_*, OTEL_*, SSL_*, RUST_*, TOKIO_*, MALLOC_*, PG*, TZ, the proxy variables and
+    # OUTBOX_DATABASE_REGION. The program's other options belong in `settings`.
     env:
       # A pod without a role of its own must not fall back to the node's.
       AWS_EC2_METADATA_DISABLED: "true"
@@ -183,7 +189,7 @@ monitoring:
     enabled: false
     labels: {}
     alerts: true # they cover all releases, so set false in all but one per Prometheus
-    alertLabels: {} # added to every alert, for routing
+    alertLabels: {} # added to every alert, for routing; they do not override `severity`
     exclude: [] # names of alerts
     docsUrl: "" # prefix of runbook links: the URL of the directory that contains docs/
   # ConfigMaps for Grafana's dashboard sidecar. Enable them in one release per Grafana.
