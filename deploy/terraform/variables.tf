@@ -163,17 +163,27 @@ variable "alarm_age_seconds" {
   }
 }
 
+# Not an object type either, for the same reason as consumers.
 variable "eks" {
-  description = "Creates roles for the chart's service accounts: with pod_identity for EKS Pod Identity, or with irsa."
-  type = object({
-    namespace    = string
-    pod_identity = optional(object({ cluster_name = string }))
-    irsa         = optional(object({ oidc_provider_arn = string }))
-  })
-  default = null
+  description = "Creates roles for the chart's service accounts. It has namespace, and either pod_identity = { cluster_name = ... } or irsa = { oidc_provider_arn = ... }."
+  type        = any
+  default     = null
 
   validation {
-    condition     = try((var.eks.pod_identity == null) != (var.eks.irsa == null), true)
+    condition     = try(length(setsubtract(keys(var.eks), ["namespace", "pod_identity", "irsa"])) == 0, true)
+    error_message = "eks has an unknown attribute: use only namespace, pod_identity and irsa."
+  }
+
+  validation {
+    condition = alltrue([
+      for method, attribute in { pod_identity = "cluster_name", irsa = "oidc_provider_arn" } :
+      try(join(",", keys(var.eks[method])) == attribute, false) if try(var.eks[method] != null, false)
+    ])
+    error_message = "eks.pod_identity or eks.irsa has an unknown or missing attribute: write pod_identity = { cluster_name = ... } or irsa = { oidc_provider_arn = ... }."
+  }
+
+  validation {
+    condition     = var.eks == null || try(var.eks.pod_identity != null, false) != try(var.eks.irsa != null, false)
     error_message = "eks does not say how pods get their roles: set either pod_identity = { cluster_name = ... } or irsa = { oidc_provider_arn = ... }."
   }
 

@@ -7,10 +7,11 @@ import unittest
 from pathlib import Path
 from typing import Any
 
-from stack import KEY
+from stack import KEY, OIDC_PROVIDER
 from tofu import MODULE, Tofu
 
 POD_IDENTITY = {"namespace": "outbox", "pod_identity": {"cluster_name": "main"}}
+IRSA = {"oidc_provider_arn": OIDC_PROVIDER}
 
 
 def billing(**attributes: Any) -> dict[str, Any]:
@@ -27,6 +28,7 @@ ACCEPTED = [
     billing(namespace="billing") | {"eks": POD_IDENTITY},
     {"topic": True, "consumers": {"a": {}, "b": {"max_receive_count": 1000}, "c": {"filter": {"tenant": ["eu"]}}}},
     {"kms_key_arn": KEY, "retention_days": 4},
+    {"eks": {"namespace": "outbox", "pod_identity": None, "irsa": IRSA}},
 ]
 
 REJECTED = [
@@ -59,7 +61,13 @@ REJECTED = [
     ({"alarm_actions": ["on-call"]}, "alarm_actions has an entry"),
     ({"alarm_actions": ["arn:aws:sns:us-east-1:000000000000:orders.fifo"]}, "alarm_actions has an entry"),
     ({"alarm_age_seconds": 8 * 86400}, "alarm_age_seconds is out of range"),
-    ({"eks": {"namespace": "outbox", "cluster_name": "main"}}, "eks does not say how"),
+    ({"eks": {"namespace": "outbox"}}, "eks does not say how"),
+    ({"eks": POD_IDENTITY | {"irsa": IRSA}}, "eks does not say how"),
+    ({"eks": POD_IDENTITY | {"service_account": "mine"}}, "eks has an unknown attribute"),
+    ({"eks": {"namespace": "outbox", "irsa": IRSA | {"audience": "mine"}}}, "eks.pod_identity or eks.irsa has"),
+    ({"eks": POD_IDENTITY | {"pod_identity": {"cluster": "main"}}}, "eks.pod_identity or eks.irsa has"),
+    ({"eks": POD_IDENTITY | {"pod_identity": "main"}}, "eks.pod_identity or eks.irsa has"),
+    ({"eks": {"pod_identity": {"cluster_name": "main"}}}, "eks.namespace is not"),
     ({"eks": POD_IDENTITY | {"namespace": "*"}}, "eks.namespace is not"),
     ({"eks": {"namespace": "outbox", "irsa": {"oidc_provider_arn": "https://oidc.example.com"}}}, "eks.irsa"),
 ]
