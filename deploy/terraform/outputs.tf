@@ -25,11 +25,17 @@ locals {
       { for key, account in local.chart_accounts : "serviceAccount" => account if key == "${name}-receiver" },
     )
   }
+
+  # A release has one namespace, and a receiver can assume its role only in its own.
+  inboxes_beside_dispatchers = {
+    for name, values in local.inbox_values : name => values
+    if local.consumers[name].namespace == local.namespaces.dispatcher
+  }
 }
 
 output "helm_values" {
-  description = "A values file for a release with the dispatchers and every consumer's inbox."
-  value       = yamlencode(merge(local.dispatcher_values, { inboxes = local.inbox_values }))
+  description = "A values file for a release with the dispatchers and the inbox of every consumer in their namespace."
+  value       = yamlencode(merge(local.dispatcher_values, { inboxes = local.inboxes_beside_dispatchers }))
 
   # A pod gets its identity only when it is created.
   depends_on = [aws_iam_role_policy_attachment.role, aws_eks_pod_identity_association.role]

@@ -52,9 +52,16 @@ def commands(documents: list[dict[str, Any]]) -> list[tuple[str, str]]:
 class Chart(Applied):
     def test_shards_and_inboxes_get_their_destinations(self) -> None:
         outputs = self.stack.outputs["topic"]
-        documents = render(outputs["helm_values"], own_values(["one", "two"], ["billing", "shipping"]))
-        receivers = [("receive", consumer["queue_url"]) for consumer in outputs["consumers"].values()]
+        documents = render(outputs["helm_values"], own_values(["one", "two"], ["billing"]))
+        receivers = [("receive", outputs["consumers"]["billing"]["queue_url"])]
         self.assertEqual(commands(documents), receivers + 2 * [("run", outputs["dispatcher"]["destination"])])
+
+    def test_a_receiver_is_not_installed_where_it_cannot_assume_its_role(self) -> None:
+        with self.assertRaisesRegex(AssertionError, r"inboxes.shipping.*queueUrl"):
+            render(own_values(["one"], ["billing", "shipping"]), self.stack.outputs["topic"]["helm_values"])
+
+    def test_without_eks_the_values_have_every_inbox(self) -> None:
+        self.assertEqual(list(yaml.safe_load(self.stack.outputs["kms-topic"]["helm_values"])["inboxes"]), ["billing"])
 
     def test_dispatchers_of_a_topic_send_safe_attributes(self) -> None:
         [pod] = pods(render(self.stack.outputs["kms-topic"]["dispatcher"]["helm_values"], own_values(["one"], [])))
