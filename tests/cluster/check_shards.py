@@ -13,8 +13,8 @@ from services import sqs
 from services.postgres import Server
 from services.producer import Producer
 
-# Messages per second and shard. LocalStack is the limit.
-RATE = 2
+# Messages per second and shard. Twice as many saturate two cores, which also run LocalStack and all pods.
+RATE = 5
 WINDOW_SECONDS = 20
 LOWEST_RATIO = 0.9
 MOVED = "moved"
