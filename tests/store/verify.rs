@@ -247,21 +247,34 @@ async fn a_duplicate_that_was_sent_behind_a_later_message_is_reported_and_is_no_
     assert_eq!(verify(&store).await.violations(), 0);
 }
 
-/// The lane got its second message later, so only the first lease expired.
+/// Claims message 1, extends its lane by a second message, and sends that. Only the first lease expires.
+async fn lose_the_head_of_an_extended_lane(store: &Store) {
+    claim(store, "w1").await;
+    seed(store, &[("order-1", "e")]).await;
+    let lane = Extension { after: 1, owner: "w1".into(), rows: 1 };
+    let extension = store.session().extend(&request("#2", 100), &[lane]).await.unwrap();
+    execute(store, "UPDATE outbox SET lease_until = now() - interval '1 s' WHERE id = 1").await;
+    assert_eq!(sent(store, &extension[0], 2).await, Finalized::Finalized);
+}
+
 #[tokio::test]
 async fn a_duplicate_behind_a_message_of_its_extended_lane_is_no_violation() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("order-1", "e")]).await;
-    let head = claim(&store, "w1").await;
+    lose_the_head_of_an_extended_lane(&store).await;
+    sent(&store, &claim(&store, "w2").await[0], 3).await;
+    assert_eq!(found(&store).await, [(Finding::SentAgain, 1, Some(2))]);
+}
+
+#[tokio::test]
+async fn the_reaped_head_of_an_extended_lane_is_no_violation() {
+    let database = Database::new().await;
+    let store = database.store().await;
     seed(&store, &[("order-1", "e")]).await;
-    let lane = Extension { after: 1, owner: "w1".into(), rows: 1 };
-    let extension = store.session().extend(&request("#2", 100), &[lane]).await.unwrap();
-    execute(&store, "UPDATE outbox SET lease_until = now() - interval '1 s' WHERE id = 1").await;
-    let successor = claim(&store, "w2").await;
-    assert_eq!(sent(&store, &head[0], 1).await, Finalized::LeaseLost);
-    assert_eq!(sent(&store, &extension[0], 2).await, Finalized::Finalized);
-    sent(&store, &successor[0], 3).await;
+    back_off(&store).await;
+    lose_the_head_of_an_extended_lane(&store).await;
+    assert_eq!(store.reap(2, 10).await.unwrap(), [1]);
     assert_eq!(found(&store).await, [(Finding::SentAgain, 1, Some(2))]);
 }
 
