@@ -52,7 +52,8 @@ async fn a_database_that_cuts_every_connection_under_traffic_costs_no_attempt() 
     }
     eventually("all done", || outbox.all_done_afresh()).await;
     let summary = running.finish().await;
-    assert_eq!((summary.dead, summary.backoff, summary.lease_lost), (0, 0, 0), "{summary:?}");
+    // Not `lease_lost`: it also counts the repetition of a finalize that was cut after its commit.
+    assert_eq!((summary.dead, summary.backoff, summary.published), (0, 0, 600), "{summary:?}");
     // the pool the dispatcher had still holds connections that were cut
     outbox.store = outbox.database.store().await;
     outbox.assert_untouched_by_it().await;
