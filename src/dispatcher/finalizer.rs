@@ -246,7 +246,11 @@ impl Finalizer {
         let mut failures = 0;
         loop {
             let started = Instant::now();
-            let written = self.pulse.during(self.session.record(verdicts)).await;
+            let written = if failures == 0 {
+                self.pulse.during(self.session.record(verdicts)).await
+            } else {
+                self.pulse.during(self.session.record_again(verdicts)).await
+            };
             self.pulse.report(obstacle(&written));
             match written {
                 Ok(answers) => {

@@ -112,6 +112,27 @@ impl Session {
         self.write(Columns::of(verdicts)).await
     }
 
+    /// As [`record`](Self::record), after a write that failed and may have committed. A message that
+    /// this write made done has not lost its lease.
+    pub(crate) async fn record_again(&mut self, recorded: &[Recorded]) -> Result<Vec<Finalized>, StoreError> {
+        let mut answers = self.record(recorded).await?;
+        if !answers.contains(&Finalized::LeaseLost) {
+            return Ok(answers);
+        }
+        let (ids, versions): (Vec<_>, Vec<_>) =
+            recorded.iter().map(|recorded| (recorded.finalize.id, recorded.finalize.lease_version)).unzip();
+        let mut connection = self.connection("finalize").await?;
+        let done = sqlx::query_file_scalar!("src/store/dispatch/sql/already_done.sql", &ids, &versions)
+            .fetch_all(self.executor(&mut connection))
+            .await
+            .map_err(failed("finalize, search for written rows"))?;
+        self.keep(connection);
+        for (answer, _) in answers.iter_mut().zip(&ids).filter(|(_, id)| done.contains(id)) {
+            *answer = Finalized::Finalized;
+        }
+        Ok(answers)
+    }
+
     async fn write(&mut self, columns: Columns) -> Result<Vec<Finalized>, StoreError> {
         let mut connection = self.connection("finalize").await?;
         let written = sqlx::query_file_scalar!(

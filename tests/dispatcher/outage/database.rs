@@ -52,11 +52,37 @@ async fn a_database_that_cuts_every_connection_under_traffic_costs_no_attempt() 
     }
     eventually("all done", || outbox.all_done_afresh()).await;
     let summary = running.finish().await;
-    // Not `lease_lost`: it also counts the repetition of a finalize that was cut after its commit.
-    assert_eq!((summary.dead, summary.backoff, summary.published), (0, 0, 600), "{summary:?}");
+    assert_eq!((summary.dead, summary.backoff, summary.lease_lost), (0, 0, 0), "{summary:?}");
     // the pool the dispatcher had still holds connections that were cut
     outbox.store = outbox.database.store().await;
     outbox.assert_untouched_by_it().await;
+}
+
+/// The first write fails. By the second, the row is as a write whose response was lost leaves it.
+#[tokio::test]
+async fn a_repeated_finalize_loses_its_lease_only_if_another_wrote_the_result() {
+    for (change, lost) in [("", 0), (", lease_version = lease_version + 1", 1), (", skip_reason = 'x'", 1)] {
+        let outbox = Outbox::new().await;
+        outbox.seed(1, 1).await;
+        for statement in [
+            "CREATE SEQUENCE refusals",
+            "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM nextval('refusals'); \
+             RAISE EXCEPTION 'disk full' USING ERRCODE = 'disk_full'; END $$",
+            "CREATE TRIGGER refuse BEFORE UPDATE ON outbox FOR EACH ROW WHEN (NEW.status = 'done') \
+             EXECUTE FUNCTION refuse()",
+        ] {
+            execute(&outbox.store, statement).await;
+        }
+        let running = outbox.start(quick()).await;
+        let refused = "SELECT FROM refusals WHERE is_called";
+        eventually("the write failed", || async { execute(&outbox.store, refused).await == 1 }).await;
+        let written = format!(
+            "DO $$ BEGIN DROP TRIGGER refuse ON outbox; UPDATE outbox SET status = 'done', done_at = now(), \
+             lease_owner = NULL, lease_until = NULL{change}; END $$"
+        );
+        by_hand(&outbox, written).await;
+        assert_eq!(running.finish().await.lease_lost, lost, "{change}");
+    }
 }
 
 #[tokio::test]
