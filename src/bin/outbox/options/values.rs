@@ -45,6 +45,12 @@ impl Span {
                 "`M` could be minutes or months: write minutes as 5m, and months as days, for example 150d".to_owned()
             );
         }
+        // humantime would read `1 30m` as 130m. A space before three digits separates thousands.
+        let digits = |word: &str| word.bytes().take_while(u8::is_ascii_digit).count();
+        let mut pairs = text.split_whitespace().zip(text.split_whitespace().skip(1));
+        if pairs.any(|(left, right)| left.ends_with(|c: char| c.is_ascii_digit()) && ![0, 3].contains(&digits(right))) {
+            return Err("every number needs a unit, for example 1h 30m".to_owned());
+        }
         // Each term is checked first, because humantime panics on some sums near `Duration::MAX`.
         let terms = text.as_bytes().chunk_by(|a, b| !a.is_ascii_alphabetic() || b.is_ascii_alphabetic());
         let mut parts = terms.filter_map(|term| str::from_utf8(term).ok()).chain([text]);
@@ -233,6 +239,14 @@ mod tests {
         }
         assert_eq!(Span::any("5m"), Ok(Span(Duration::from_mins(5))));
         assert_eq!(Span::any("2 months"), Span::any("60d 21h 7m 12s"));
+    }
+
+    #[test]
+    fn a_number_without_a_unit_is_not_joined() {
+        for text in ["1 30m", "1 5d", "2h 1\t5s"] {
+            assert!(Span::any(text).unwrap_err().contains("needs a unit"), "{text}");
+        }
+        assert_eq!(Span::any("1 500 ms"), Span::any("1500ms"));
     }
 
     #[test]
