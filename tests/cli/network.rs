@@ -103,3 +103,11 @@ async fn sqs_names_a_proxy_unless_it_is_bypassed() {
     let ran = outbox().env("NO_PROXY", "127.0.0.1").run(&["check", "--json", &queue]);
     assert!(ran.code == 0 && !ran.stdout.contains("proxy"), "{ran}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sns_names_its_proxy() {
+    let (database, sns, (proxy, url)) = (Database::new().await, Sqs::start(), failing_proxy());
+    let outbox = Outbox::on(&database).with_aws().env("AWS_ENDPOINT_URL", &sns.endpoint()).env("HTTP_PROXY", &url);
+    let ran = outbox.run(&["check", "--json", "--topic-arn=arn:aws:sns:us-east-1:000000000000:t.fifo"]);
+    assert_names(&ran, &proxy, "HTTP_PROXY", "127.0.0.1");
+}

@@ -31,6 +31,11 @@ impl<C: Clone> Renewing<C> {
         Self { config, make: Box::new(make), client, is_refused: AtomicBool::new(false), reading: Mutex::new(()) }
     }
 
+    #[cfg(feature = "sns")]
+    pub(crate) const fn config(&self) -> &SdkConfig {
+        &self.config
+    }
+
     /// The client to send with. Of one that was refused, the next request waits until credentials are read.
     pub(crate) async fn get(&self) -> C {
         if self.is_refused.load(Ordering::Acquire) {

@@ -8,7 +8,7 @@ use aws_sdk_sns::types::PublishBatchRequestEntry;
 use futures::future::join_all;
 
 use super::attributes::Attributes;
-use super::client::{check_client, client};
+use super::client::{self, check_client, client};
 use super::connect::{check_region, parse_arn};
 use super::subscription::Subscription;
 use super::topic::{Topics, reclassify_invalid_arn};
@@ -87,7 +87,8 @@ async fn topic(
     let attributes = match tokio::time::timeout(CHECK_TIMEOUT, Attributes::read(client, arn)).await {
         Ok(Ok(attributes)) => attributes,
         Ok(Err(failed)) => {
-            return vec![region, Check::problem(TOPIC, &SnsError::of_topic(reclassify_invalid_arn(failed), arn))];
+            let failed = reclassify_invalid_arn(failed).at(client::endpoint(config).as_deref());
+            return vec![region, Check::problem(TOPIC, &SnsError::of_topic(failed, arn))];
         }
         Err(_) => return vec![region, check::timed_out::<Topics>(TOPIC)],
     };

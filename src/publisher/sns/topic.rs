@@ -10,6 +10,7 @@ use aws_sdk_sns::types::{MessageAttributeValue, PublishBatchRequestEntry};
 
 use super::SnsError;
 use super::attributes::Attributes;
+use super::client::endpoint;
 use super::values::is_unsafe;
 use crate::model::outcome::Trouble;
 use crate::publisher::Destination;
@@ -47,8 +48,9 @@ impl Topics {
 async fn fetch_size_limit(client: Arc<Renewing<Client>>, arn: String) -> Result<usize, Unusable<SnsError>> {
     let name = arn.as_str();
     let read = client.query("GetTopicAttributes", |client| async move { Attributes::read(&client, name).await });
+    let read = read.await.map_err(|failed| failed.at(endpoint(client.config()).as_deref()));
     let attributes =
-        read.await.map_err(|failed| Unusable { trouble: failed.trouble(), error: SnsError::of_topic(failed, &arn) })?;
+        read.map_err(|failed| Unusable { trouble: failed.trouble(), error: SnsError::of_topic(failed, &arn) })?;
     if attributes.is_fifo() {
         Ok(attributes.max_bytes())
     } else {
@@ -82,7 +84,7 @@ impl Service for Topics {
         let client = self.client.get().await;
         let request = client.publish_batch().topic_arn(destination.as_str());
         let reply = request.set_publish_batch_request_entries(Some(entries)).send().await.map_err(|error| {
-            let failed = reclassify_invalid_arn(Failed::of(STEP, &error));
+            let failed = reclassify_invalid_arn(Failed::of(STEP, &error)).at(endpoint(self.client.config()).as_deref());
             self.client.learn_from(&failed);
             failed
         })?;
