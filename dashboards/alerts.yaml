@@ -571,6 +571,8 @@ groups:
       - alert: OutboxSampleStale
         expr: |
           time() - max by (namespace, outbox) (outbox_sample_timestamp_seconds{job="outbox"} > 0) > 120
+          unless time() - max by (namespace, outbox) (outbox_sample_timestamp_seconds{job="outbox"})
+          <= 2 * max by (namespace, outbox) (outbox_sample_interval_seconds{job="outbox"})
         for: 3m
         labels:
           severity: page
@@ -587,6 +589,8 @@ groups:
         expr: |
           max by (namespace, outbox) (outbox_sample_timestamp_seconds{job="outbox"})
           - on (namespace, outbox) group_right () outbox_sample_timestamp_seconds{job="outbox"} > 120
+          unless on (namespace, outbox, instance)
+          time() - outbox_sample_timestamp_seconds{job="outbox"} <= 2 * outbox_sample_interval_seconds{job="outbox"}
         for: 10m
         labels:
           severity: ticket

@@ -894,6 +894,25 @@ tests:
               description: Dispatchers cannot query the database. Table metrics are stale.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
 
+  - name: a sample is not stale within two sample intervals
+    interval: 1m
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1x30 1800x70'}
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="b"}', values: '1x55 1800x45'}
+      - {series: 'outbox_sample_interval_seconds{job="outbox", instance="a"}', values: '1800x100'}
+      - {series: 'outbox_sample_interval_seconds{job="outbox", instance="b"}', values: '1800x100'}
+    alert_rule_test:
+      - {eval_time: 29m, alertname: OutboxSampleStale}
+      - {eval_time: 50m, alertname: OutboxSampleStale}
+      - eval_time: 94m
+        alertname: OutboxSampleStale
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations:
+              summary: The table was last sampled 1h 4m 0s ago.
+              description: Dispatchers cannot query the database. Table metrics are stale.
+              runbook_url: docs/operations/runbook.md#outboxsamplestale
+
   - name: a failover of the database of four minutes does not, and nor do samples two minutes apart
     interval: 15s
     input_series:

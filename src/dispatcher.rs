@@ -190,7 +190,7 @@ impl<P: Publisher> Dispatcher<P> {
         let (tried_sender, tried) = mpsc::channel(INVERSIONS_ROOM);
         maintenance.start("inversion check", |_| inversions::run(store.clone(), tried, maintenance_stop.clone()));
 
-        metrics::start(config.patience.max_attempts);
+        metrics::start(config.patience.max_attempts, config.sample_interval);
         let breakers = Arc::new(Breakers::new(config.breaker, config.concurrency));
         for destination in publisher.destinations() {
             breakers.know(&destination, &publisher);

@@ -361,6 +361,8 @@ pub(crate) const SAMPLED_AT: Metric = of_table(
 );
 pub(crate) const SAMPLE_DURATION: Metric =
     of_table("outbox_sample_duration_seconds", &[], "Duration of the last table sample");
+const SAMPLE_INTERVAL: Metric =
+    own("outbox_sample_interval_seconds", Kind::Gauge, &[], "The configured interval between table samples");
 
 const RECONCILE_DIFFERENCES: Metric = own(
     "outbox_reconcile_differences",
@@ -406,6 +408,7 @@ pub const CATALOG: &[Metric] = &[
     BUILD_INFO,
     SOURCE_INFO,
     MAX_ATTEMPTS,
+    SAMPLE_INTERVAL,
     CLAIMS,
     CLAIM_DURATION,
     CLAIMED,

@@ -15,12 +15,13 @@ use super::{
 use crate::model::outcome::Trouble;
 
 /// Every series that does not depend on the queues, at zero.
-pub(crate) fn start(max_attempts: u32) {
+pub(crate) fn start(max_attempts: u32, sample_interval: Duration) {
     for metric in CATALOG.iter().filter(|metric| !is_by_queue(metric)) {
         register(metric, "");
     }
     gauge!(BUILD_INFO.name, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     gauge!(MAX_ATTEMPTS.name).set(f64::from(max_attempts));
+    gauge!(super::SAMPLE_INTERVAL.name).set(sample_interval);
     route_conflicts(0);
 }
 
