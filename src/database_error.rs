@@ -12,6 +12,19 @@ pub(crate) fn describe(error: &sqlx::Error) -> String {
     }
 }
 
+/// [`describe`], with the remedy if the role lacks a privilege.
+#[cfg(feature = "dispatcher")]
+pub(crate) fn describe_with_remedy(error: &sqlx::Error) -> String {
+    const INSUFFICIENT_PRIVILEGE: &str = "42501";
+
+    match error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() {
+        Some(INSUFFICIENT_PRIVILEGE) => {
+            format!("{}; grant this login a role of `outbox migrate --roles`", describe(error))
+        }
+        _ => describe(error),
+    }
+}
+
 /// [`describe`] for a failed migration.
 #[cfg(feature = "dispatcher")]
 pub(crate) fn describe_migration(error: &sqlx::migrate::MigrateError) -> String {

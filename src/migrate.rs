@@ -7,7 +7,7 @@ use sqlx::migrate::MigrateError as SqlxMigrateError;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{AssertSqlSafe, Executor as _, PgExecutor, PgPool};
 
-use crate::database_error::{describe, describe_migration};
+use crate::database_error::{describe, describe_migration, describe_with_remedy};
 use crate::telemetry::repeated::{Repeated, repeated};
 
 #[doc(hidden)]
@@ -100,7 +100,7 @@ pub enum SchemaError {
         known: i64,
     },
     /// A database query failed.
-    #[error("read the schema version: {}", describe(.0))]
+    #[error("read the schema version: {}", describe_with_remedy(.0))]
     Query(#[from] sqlx::Error),
 }
 

@@ -159,7 +159,7 @@ async fn incomplete_or_unsafe_proxy_options_are_rejected() {
         (&["--user-header=X-User"], "--trusted-proxy"),
         (&[url, proxy], "nobody would have access"),
         (&[url, group, "--trusted-proxy=0.0.0.0/0"], "anyone"),
-        (&[proxy, group, "--public-url=https://example.com/outbox?a=b"], "without a user, query"),
+        (&[proxy, group, "--public-url=https://example.com/outbox?a=b"], "no user, query"),
         (&[proxy, group, "--public-url=https://example.com//other.example"], "single slashes"),
         (&[proxy, group, "--public-url=https://example.com/:outbox"], "write the path"),
         (&[url, proxy, "--viewer-group=a,b"], "repeat the option"),

@@ -139,7 +139,8 @@ async fn a_role_that_may_not_write_or_not_even_read_is_a_problem() {
         let reader = "role pg_read_all_data may not dispatch: grant it the dispatcher role, which \
                       `outbox migrate --roles` creates and updates";
         assert_eq!(as_role("pg_read_all_data").await, [(State::Problem, "privileges", reader.to_owned())]);
-        let stranger = "PostgreSQL rejected the query (permission denied for table outbox_migrations): correct that";
+        let stranger = "PostgreSQL rejected the query: permission denied for table outbox_migrations; grant this \
+                        login a role of `outbox migrate --roles`";
         assert_eq!(as_role("pg_monitor").await[0], (State::Problem, "schema version", stranger.to_owned()));
     }
 }

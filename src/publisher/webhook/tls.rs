@@ -20,6 +20,10 @@ const CA_FILE: &str = "webhook CA file";
 const CERTIFICATE_FILE: &str = "webhook certificate file";
 const KEY_FILE: &str = "webhook key file";
 
+const OLD_VERSION: &str = "UnsupportedCertVersion";
+const OLD_VERSION_REMEDY: &str = "reissue the certificate as X.509 v3; `openssl x509 -req` creates v1 unless \
+    `-extfile` adds an extension such as subjectAltName";
+
 pub(super) const CLIENT_REMEDY: &str =
     "set --webhook-cert-file and --webhook-key-file to a valid certificate that the handler trusts";
 
@@ -43,13 +47,16 @@ impl Certificates {
         let chain = certificates(CERTIFICATE_FILE, certificate)?;
         // The parser's error can quote the file.
         let private = PrivateKeyDer::from_pem_slice(&read(KEY_FILE, key)?).map_err(|_| {
-            invalid(KEY_FILE, key, "it has no unencrypted PEM private key: convert it with `openssl pkey`")
+            let remedy = if key == certificate { "set --webhook-key-file" } else { "convert it with `openssl pkey`" };
+            invalid(KEY_FILE, key, &format!("it has no unencrypted PEM private key: {remedy}"))
         })?;
         let pair = CertifiedKey::from_der(chain, private, &default_provider()).map_err(|error| {
-            let problem = format!(
-                "it cannot be used with the key ({error}): put the key's own X.509 v3 certificate first, before any \
-                 intermediates"
-            );
+            let remedy = if error.to_string().contains(OLD_VERSION) {
+                OLD_VERSION_REMEDY
+            } else {
+                "put the key's own X.509 v3 certificate first, before any intermediates"
+            };
+            let problem = format!("it cannot be used with the key ({error}): {remedy}");
             invalid(CERTIFICATE_FILE, certificate, &problem)
         })?;
         Ok(Self { identity: Some(([certificate.to_owned(), key.to_owned()], Arc::new(pair))), ..self })
@@ -124,6 +131,9 @@ pub(super) fn remedy(cause: &str) -> Option<&'static str> {
         let is_rejection = alert.contains("Certificate") || ["UnknownCA", "AccessDenied"].contains(&alert);
         return is_rejection.then_some(CLIENT_REMEDY);
     }
+    if cause.contains("InvalidContentType") {
+        return Some("this port does not speak TLS: correct it, or use http://");
+    }
     let problem = cause.strip_prefix("invalid peer certificate: ")?;
     Some(if problem.contains("CaUsedAsEndEntity") {
         "the handler presents a CA certificate, as `openssl req -x509` creates by default; create it with `-addext \
@@ -132,8 +142,10 @@ pub(super) fn remedy(cause: &str) -> Option<&'static str> {
         "set --webhook-ca-file to the certificate of its CA, and make the handler send any intermediate certificates"
     } else if problem.contains("not valid for name") {
         "use a host that the certificate's subjectAltName lists, or reissue it; the common name is ignored"
+    } else if problem.contains(OLD_VERSION) {
+        OLD_VERSION_REMEDY
     } else {
-        "renew the handler's certificate as X.509 v3, and check the system clock"
+        "renew the handler's certificate, and check the system clock"
     })
 }
 

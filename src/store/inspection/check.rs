@@ -8,7 +8,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use humantime::format_duration;
 use tokio::time::{Instant, timeout_at};
 
-use crate::database_error::describe;
+use crate::database_error::{describe, describe_with_remedy};
 use crate::migrate::{self, POSTGRES_VERSIONS, SchemaError};
 use crate::model::check::{CHECK_TIMEOUT, Check, READ_ONLY, State};
 use crate::model::config::{ConfigError, MIN_CONNECTIONS};
@@ -342,9 +342,9 @@ struct Failed {
 impl Failed {
     fn new(error: &sqlx::Error) -> Self {
         match error.as_database_error() {
-            Some(error) => Self {
+            Some(_) => Self {
                 state: State::Problem,
-                finding: format!("PostgreSQL rejected the query ({}): correct that", error.message()),
+                finding: format!("PostgreSQL rejected the query: {}", describe_with_remedy(error)),
             },
             None => Self {
                 state: State::Unknown,

@@ -12,6 +12,9 @@ const FORMATS: [&str; 2] = ["%Y-%m-%d %H:%M:%S%.f %#z", "%Y-%m-%d %H:%M %#z"];
 /// A point in time, with its offset from UTC.
 pub(crate) fn time(text: &str) -> Result<DateTime<Utc>, String> {
     let text = bare(text);
+    if !text.contains(':') && text.matches('-').count() < 2 {
+        return Err(format!("expected a date, time and UTC offset, for example {EXAMPLE}"));
+    }
     // chrono would read `27` as the year 27.
     let year_digits = text.trim_start_matches(['+', '-']).bytes().take_while(u8::is_ascii_digit).count();
     if (1..4).contains(&year_digits) {

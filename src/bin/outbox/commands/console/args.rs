@@ -164,7 +164,8 @@ fn public_url(text: &str) -> Result<Url, &'static str> {
             && url.as_str() == format!("{}{}", url.origin().ascii_serialization(), url.path())
     };
     let url = Url::parse(bare(text)).ok().filter(is_plain);
-    let url = url.ok_or("expected a URL without a user, query or fragment, for example https://example.com/outbox")?;
+    let url =
+        url.ok_or("expected a URL with a scheme and no user, query or fragment, such as https://example.com/outbox")?;
     // A link that starts with `//` would lead to another host.
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.~".contains(&byte);
     if url.path().contains("//") || !url.path().bytes().all(is_allowed) {
