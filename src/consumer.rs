@@ -12,14 +12,17 @@ mod deduplicate;
 mod delivery;
 mod envelope;
 #[cfg(feature = "dispatcher")]
-mod operator;
+pub(crate) mod marks;
+
+#[cfg(feature = "dispatcher")]
+pub(crate) use marks::late_checks_until;
 
 pub use deduplicate::{Arrival, admitted, deduplicate};
 pub use delivery::{Delivery, InvalidDelivery};
 pub use envelope::Envelope;
 #[cfg(feature = "dispatcher")]
 #[doc(hidden)]
-pub use operator::{Assignment, AuditRecord, LateMessage, Refusal, Resolution};
+pub use marks::{Assignment, AuditRecord, LateMessage, Refusal, Resolution};
 
 /// SQL that creates only the legacy table of high-water marks, which is enough for [`is_new`].
 pub const TABLE: &str = include_str!("consumer/table.sql");

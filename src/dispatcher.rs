@@ -13,50 +13,41 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
+use self::capacity::Capacity;
+use self::claim::Claimer;
+use self::claim::prefetch::Handlers;
+use self::claim::request::QueueOf;
+use self::destination::Breakers;
+use self::finalizer::Finalizer;
+use self::publish::PublishStage;
+use self::tasks::parking::Parker;
+use self::tasks::recovery::{self, LostClaims};
+use self::tasks::reporter::Reporter;
+use self::tasks::route_lease::RouteKeeper;
+use self::tasks::{Loops, bounds, inversions, purge, sampler};
+use self::wakeup::{Wakeup, listener};
 use crate::model::config::{ConfigError, DispatcherConfig, MIN_CONNECTIONS};
 use crate::publisher::{Destination, Publisher};
-use crate::store::{QueueOf, Store};
+use crate::store::Store;
 use crate::telemetry::health::Health;
 use crate::telemetry::metrics;
 
 mod capacity;
-mod claim;
-mod destinations;
-mod finalizer;
+pub(crate) mod claim;
+mod destination;
+pub(crate) mod finalizer;
 mod lane;
-mod loops;
-mod pause;
 mod publish;
 mod records;
-mod routes;
-mod summary;
-mod upkeep;
-mod wakeup;
+pub(crate) mod tasks;
+pub(crate) mod wakeup;
 
-use capacity::Capacity;
-use claim::handlers::Handlers;
-use claim::lost::LostClaims;
-use claim::parker::Parker;
-use claim::{Claimer, listener};
-use destinations::Breakers;
-use finalizer::Finalizer;
-use loops::Loops;
-use publish::PublishStage;
-use routes::RouteKeeper;
-use upkeep::reporter::Reporter;
-use upkeep::{inversions, purger, reaper, sampler, surveyor};
-use wakeup::Wakeup;
-
-// For the claim benchmark only; not part of the stable API.
-#[doc(hidden)]
-pub use claim::cursor::Cursor;
-#[doc(hidden)]
-pub use routes::{check_route_conflicts, check_shared_inbox};
-pub use summary::Summary;
+pub use crate::compat::dispatcher::*;
 
 /// Claims whose messages wait to be checked for inversions. More are not checked: nothing waits for that.
 const INVERSIONS_ROOM: usize = 1_000;
@@ -164,14 +155,14 @@ impl<P: Publisher> Dispatcher<P> {
         let (claimer_stop, publish_stop, maintenance_stop) = (stop.clone(), stop.clone(), stop.clone());
         // Dropping the set aborts them, as it does the stages below: no way out of here leaves a task running.
         let mut maintenance = Loops::new(&health);
-        let survey = surveyor::survey(store, drain);
+        let survey = bounds::survey(store, drain);
         let store = survey.store();
-        maintenance.start("surveyor", |_| surveyor::run(survey, maintenance_stop.clone()));
+        maintenance.start("surveyor", |_| bounds::run(survey, maintenance_stop.clone()));
         let lost = Arc::new(LostClaims::new(config.lease));
         let handlers = Handlers::of(&publisher);
         maintenance.start("reaper", |pulse| {
             let (attempts, types) = (config.patience.max_attempts, handlers.types.clone());
-            reaper::run(store.clone(), attempts, types, Arc::clone(&lost), pulse, maintenance_stop.clone())
+            recovery::run(store.clone(), attempts, types, Arc::clone(&lost), pulse, maintenance_stop.clone())
         });
         let parker = Arc::new(Parker::new(store.clone()));
         maintenance.start("parker", |pulse| Arc::clone(&parker).park(pulse, maintenance_stop.clone()));
@@ -185,7 +176,7 @@ impl<P: Publisher> Dispatcher<P> {
         maintenance
             .start("sampler", |pulse| sampler::run(store.clone(), source, interval, pulse, maintenance_stop.clone()));
         if let Some(retention) = config.retention {
-            maintenance.start("purger", |pulse| purger::run(store.clone(), retention, pulse, maintenance_stop.clone()));
+            maintenance.start("purger", |pulse| purge::run(store.clone(), retention, pulse, maintenance_stop.clone()));
         }
         let (tried_sender, tried) = mpsc::channel(INVERSIONS_ROOM);
         maintenance.start("inversion check", |_| inversions::run(store.clone(), tried, maintenance_stop.clone()));
@@ -283,4 +274,33 @@ fn routes_of(publisher: &impl Publisher) -> Vec<(Option<String>, Destination)> {
         Some(types) => types.into_iter().map(|aggregate_type| (Some(aggregate_type), to.clone())).collect(),
     });
     routes.collect()
+}
+
+/// Totals for one dispatcher run. All fields except `outages` count messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Summary {
+    /// Claimed, including retries.
+    pub claimed: u64,
+    /// Confirmed by the broker.
+    pub published: u64,
+    /// Failed and scheduled for a retry. Counts as an attempt.
+    pub backoff: u64,
+    /// Deferred. Does not count as an attempt.
+    pub deferred: u64,
+    /// Declared dead.
+    pub dead: u64,
+    /// Released without being sent. Does not count as an attempt.
+    pub released: u64,
+    /// Offered to a destination that was unavailable. Does not count as an attempt.
+    pub unavailable: u64,
+    /// How often a circuit breaker opened.
+    pub outages: u64,
+    /// Failed unexpectedly, and left for their lease to expire.
+    pub unclassified: u64,
+    /// Taken over before they could be finalized or released.
+    pub lease_lost: u64,
+    /// Parked heads with no predecessor, left by a manual change and now unparked.
+    pub stranded: u64,
+    /// Overtaken by a later message of their aggregate in one request. Zero without group batching.
+    pub order_gaps: u64,
 }

@@ -125,14 +125,17 @@
 //! requires a `tls-` feature on your own `sqlx`. Without one, connections are unencrypted, or fail
 //! if the URL requires TLS.
 //!
-//! * `dispatcher`: `Dispatcher`, `Store`, migrations and the `Publisher` trait
-//! * `sqs`: `SqsPublisher`, and the `operator` module
+//! * `dispatcher`: `Dispatcher`, `Store`, migrations, the `Publisher` trait and the `operator` module
+//! * `sqs`: `SqsPublisher` and `Receiver`
 //! * `sns`: `SnsPublisher` and `RoutedPublisher`
 //! * `webhook`: `WebhookPublisher`, without the AWS SDK
 //! * `monitoring`: `Monitor` and `Exporter`, for metrics and health over HTTP
 //! * `cli`: the `outbox` binary and all of the above
 //! * `console`: `outbox console` in that binary
 //! * `opentelemetry`: a span for each attempt
+
+// Without the commands, some internals have no caller. The full build finds dead code.
+#![cfg_attr(not(feature = "console"), allow(dead_code, unused_imports))]
 
 pub mod consumer;
 mod database_error;
@@ -141,21 +144,41 @@ pub mod message;
 mod sendable;
 
 #[cfg(feature = "dispatcher")]
+mod adopt;
+#[cfg(feature = "sqs")]
+mod aws;
+#[cfg(feature = "cli")]
+mod cli;
+#[cfg(feature = "dispatcher")]
+mod compat;
+#[cfg(feature = "console")]
+mod console;
+#[cfg(feature = "dispatcher")]
 pub mod dispatcher;
+#[cfg(feature = "cli")]
+mod frontend;
 #[cfg(feature = "dispatcher")]
-pub mod handler;
+mod inbox;
 #[cfg(feature = "dispatcher")]
-pub mod migrate;
+mod inspect;
 #[cfg(feature = "dispatcher")]
 mod model;
-#[cfg(feature = "sqs")]
+#[cfg(feature = "monitoring")]
+mod monitor;
+#[cfg(feature = "dispatcher")]
 pub mod operator;
+#[cfg(any(feature = "sqs", feature = "webhook"))]
+mod proxy;
 #[cfg(feature = "dispatcher")]
 pub mod publisher;
-#[cfg(feature = "sqs")]
-mod receiver;
 #[cfg(feature = "dispatcher")]
 pub mod reconcile;
+#[cfg(feature = "dispatcher")]
+mod resend;
+#[cfg(feature = "dispatcher")]
+mod routes;
+#[cfg(feature = "dispatcher")]
+mod schema;
 #[cfg(feature = "dispatcher")]
 pub mod store;
 #[cfg(feature = "dispatcher")]
@@ -166,35 +189,31 @@ pub use enqueue::{EnqueueError, enqueue, enqueue_many};
 #[doc(inline)]
 pub use message::{Message, MessageId, NewMessage, Status};
 
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub use cli::main as cli_main;
+#[cfg(feature = "sqs")]
+pub use inbox::{
+    Received,
+    receiver::{Receiver, ReceiverError},
+};
 #[cfg(feature = "dispatcher")]
 #[doc(inline)]
 pub use {
-    check::{Check, State},
-    config::{ConfigError, DispatcherConfig},
+    compat::root::*,
     dispatcher::{Dispatcher, DispatcherError, Summary},
-    model::config,
-    outcome::{Outcome, Trouble},
+    inbox::handler,
+    model::check::{Check, State},
+    model::config::{self, ConfigError, DispatcherConfig},
+    model::outcome::{Outcome, Trouble},
     publisher::Publisher,
     store::{Store, StoreError},
     telemetry::health::Health,
 };
-#[cfg(feature = "sqs")]
-pub use {
-    receiver::{Receiver, ReceiverError},
-    store::Received,
-};
 #[cfg(feature = "monitoring")]
 pub use {
+    monitor::Monitor,
     telemetry::exporter::{Exporter, ExporterError},
-    telemetry::http::Monitor,
-};
-
-// Internals that stay reachable at their released paths.
-#[cfg(feature = "dispatcher")]
-#[doc(hidden)]
-pub use {
-    model::{backoff, check, fingerprint, outcome},
-    telemetry::metrics,
 };
 
 // The Rust in these pages is compiled with the other documentation tests.

@@ -6,4 +6,5 @@ pub mod config;
 pub mod fingerprint;
 pub(crate) mod moment;
 pub mod outcome;
+pub(crate) mod target;
 pub(crate) mod unordered;

@@ -16,24 +16,27 @@ mod action;
 mod bulk;
 mod erase;
 mod error;
-mod hold;
-mod json;
+pub(crate) mod hold;
+pub(crate) mod json;
 // For `outbox move`.
 #[doc(hidden)]
 pub mod moves;
 mod obstacle;
-pub mod resend;
+pub(crate) mod recover;
+pub(crate) mod repair;
+pub(crate) mod resolution;
 mod view;
 mod wait;
+
+pub(crate) use hold::stored_aggregates;
 
 pub use action::{Action, Applied};
 pub use bulk::{Plan, Progress, Stopped};
 pub use erase::{EraseTarget, Erased, Erasure};
 pub use error::OperatorError;
-pub use hold::HoldTarget;
-// Shared with `outbox enqueue`.
-#[doc(hidden)]
-pub use json::check as check_json;
+pub use hold::target::HoldTarget;
 pub use obstacle::{Obstacle, Risk};
 pub use view::{Viewed, view};
 pub use wait::{Delay, NotSent, Waited, wait_until_sent};
+
+pub use crate::compat::operator::*;

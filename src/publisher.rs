@@ -4,32 +4,25 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::sqs::url;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 
-pub mod batch;
-pub mod recording;
-
 #[cfg(feature = "sqs")]
-mod aws;
+pub(crate) mod aws;
+pub mod batch;
 #[cfg(feature = "sqs")]
 pub mod lines;
 #[cfg(feature = "sqs")]
 mod preflight;
-#[cfg(any(feature = "sqs", feature = "webhook"))]
-mod proxy;
-#[cfg(feature = "sqs")]
-mod queue_url;
-#[cfg(feature = "sqs")]
-mod rejection;
+pub mod recording;
+pub(crate) mod rejection;
 #[cfg(feature = "sns")]
 pub mod routed;
 #[cfg(feature = "sns")]
 pub mod sns;
 #[cfg(feature = "sqs")]
 pub mod sqs;
-#[cfg(feature = "sns")]
-mod topic_arn;
 #[cfg(feature = "webhook")]
 pub mod webhook;
 
@@ -97,7 +90,7 @@ impl Destination {
             return ANY_WEBHOOK.to_owned();
         }
         #[cfg(feature = "sqs")]
-        if let Ok(url) = queue_url::QueueUrl::parse(self.as_str()) {
+        if let Ok(url) = url::QueueUrl::parse(self.as_str()) {
             let region = url.region().filter(|_| url.is_at_aws());
             let parts = [region, self.as_str().rsplit('/').nth(1), Some(self.label())];
             return parts.into_iter().flatten().collect::<Vec<_>>().join("/");

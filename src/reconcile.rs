@@ -16,29 +16,31 @@
 //! }
 //! ```
 
+use std::time::Duration;
+
+use self::candidates::Candidates;
+use self::scan::Scan;
+use self::sides::Sides;
+use self::tally::Tally;
+use crate::inbox;
+use crate::inbox::effects::Contradictions;
+use crate::schema::SchemaError;
+use crate::store::{Store, StoreError};
+use crate::telemetry::metrics;
+
 mod candidates;
-mod error;
+mod consumer;
+mod producer;
 mod report;
 mod scan;
 mod scope;
+mod server;
 mod sides;
 mod tally;
 
-pub use error::ReconcileError;
+pub use crate::model::moment::Moment;
 pub use report::{Difference, Kind, Parties, Reason, Totals};
 pub use scope::Scope;
-
-pub use crate::model::moment::Moment;
-
-use std::time::Duration;
-
-use candidates::Candidates;
-use scan::Scan;
-use sides::Sides;
-use tally::Tally;
-
-use crate::store::{Contradictions, Store};
-use crate::telemetry::metrics;
 
 /// One comparison in progress. Its memory does not grow with the number of messages.
 #[derive(Debug)]
@@ -99,7 +101,7 @@ impl Reconciliation {
         self.tally.has_records |= batch.has_records;
         let candidates = Box::pin(self.candidates.select(&self.sides, batch, &mut self.tally.totals)).await?;
         let messages = candidates.iter().map(|c| (c.aggregate_id.as_str(), c.id, c.aggregate_type.as_str())).collect();
-        let states = Box::pin(self.sides.consumer.states(&self.sides.subject, messages)).await;
+        let states = Box::pin(consumer::states(&self.sides.consumer, &self.sides.subject, messages)).await;
         let mut messages: Vec<_> = candidates.into_iter().zip(states.map_err(ReconcileError::Consumer)?).collect();
         candidates::exempt_erased(&self.sides, &mut messages).await.map_err(ReconcileError::Producer)?;
         let differences = self.tally.add(messages.into_iter());
@@ -116,13 +118,15 @@ impl Reconciliation {
         while self.step().await?.is_some() {}
         let mut totals = self.tally.finish(&self.sides.parties)?;
         totals.warnings.extend(self.candidates.unused_filters());
-        if self.sides.parties.inbox && self.sides.consumer.is_unverified().await.map_err(ReconcileError::Consumer)? {
+        if self.sides.parties.inbox
+            && inbox::is_unverified(&self.sides.consumer).await.map_err(ReconcileError::Consumer)?
+        {
             totals.warnings.push(Contradictions::UNVERIFIED.to_owned());
         }
-        let purged = self.sides.producer.purged_below().await.map_err(ReconcileError::Producer)?;
+        let purged = producer::purged_below(&self.sides.producer).await.map_err(ReconcileError::Producer)?;
         totals.purged_before = purged.map(|bound| bound.done_at).filter(|time| *time >= self.sides.at_producer.since);
         if totals.is_conclusive() {
-            let ended = self.sides.producer.server().await.map_err(ReconcileError::Producer)?.now;
+            let ended = server::server(&self.sides.producer).await.map_err(ReconcileError::Producer)?.now;
             let differences = totals.by_kind().map(|(kind, count)| (kind.as_str(), count));
             metrics::reconciled(&differences, totals.compared, totals.not_compared.values().sum(), ended.timestamp());
         }
@@ -134,4 +138,25 @@ impl Reconciliation {
 /// once, before the first run.
 pub fn export_interval(interval: Duration) {
     metrics::reconcile_scheduled(interval);
+}
+
+/// A reconciliation has no result.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReconcileError {
+    /// A query of the outbox failed.
+    #[error("the producer's database: {0}")]
+    Producer(#[source] StoreError),
+    /// A query of the consumer's records failed.
+    #[error("the consumer's database: {0}")]
+    Consumer(#[source] StoreError),
+    /// The outbox has an incompatible schema.
+    #[error("the producer's database: {0}")]
+    Schema(#[from] SchemaError),
+    /// A database, schema, source or consumer name is wrong or ambiguous. The text has the remedy.
+    #[error("{0}")]
+    Mismatch(String),
+    /// An earlier step failed or was cancelled.
+    #[error("an earlier step did not complete: start a new reconciliation")]
+    Interrupted,
 }

@@ -1,4 +1,4 @@
-//! Database access for dispatchers and operators. Each state transition is one SQL statement.
+//! Connections to one outbox, and their errors. Features are functions over a [`Store`].
 //!
 //! Each call is one short transaction (P5) and uses the database clock (P6). A transition whose
 //! precondition no longer holds changes nothing and reports that.
@@ -9,85 +9,29 @@ use std::time::Duration;
 use sqlx::{PgConnection, PgPool, Postgres, Transaction};
 use tokio::sync::watch;
 
-use connection::executor::{Begin, StoreExecutor, To};
-use connection::login::Renewal;
-use connection::pooler::needs_session;
-use dispatch::bounds::Bounds;
-use error::failed;
+use self::bounds::Bounds;
+use self::executor::{Begin, StoreExecutor, To};
+use self::login::Renewal;
 
-use crate::migrate::{self, MigrateError, Migrated, RolePrefix, RolesError, SchemaError};
+pub(crate) mod bounds;
+pub(crate) mod error;
+pub(crate) mod executor;
+mod login;
+pub(crate) mod pool;
+mod session;
+pub(crate) mod url;
 
-mod connection;
-mod dispatch;
-mod error;
-mod inbox;
-mod inspection;
-mod maintenance;
-mod operator;
-pub(crate) mod reconcile;
-mod resend;
-
-pub use connection::login::{Account, Login, Said};
 pub use error::StoreError;
-#[cfg(feature = "sqs")]
-pub use inbox::receive::Received;
-pub use inspection::gates::{Gate, GateFilter, GateGroup, GateOrder};
-pub use inspection::show::{Head, HeldBy};
-pub use operator::answer::{Answer, AnswerError, Death, NewContents, Overtaken, Replaced};
-pub use operator::audit::{Answered, AuditFilter};
-pub use operator::hold::{Hold, HoldError, HoldKind};
-#[cfg(feature = "sqs")]
-pub use operator::repair::Repair;
-pub use resend::records::Resend;
-
+pub(crate) use error::failed;
+pub use login::{Account, Login, Said};
 // Internals of the dispatcher and the binary. Released paths stay reachable.
 #[doc(hidden)]
-pub use {
-    connection::session::Session,
-    dispatch::claim::{Claim, ClaimRequest, Look, QueueOf, Window},
-    dispatch::destination::{InTrouble, WaitsForRoute},
-    dispatch::extend::Extension,
-    dispatch::finalize::{Finalize, Finalized, Release},
-    dispatch::handlers::Failing,
-    dispatch::listen::{Listener, News},
-    dispatch::position::Position,
-    dispatch::route_lease::RouteConflict,
-    inbox::Receipt,
-    inbox::effects::{Blocker, Contradiction, Contradictions, Effect},
-    inspection::census::{Cause, CountedGate},
-    inspection::history::{History, HistoryPart, PassedOver},
-    inspection::inversion::Inversions,
-    inspection::left::Left,
-    inspection::lookup::Access,
-    inspection::show::{Contents, Original, Row},
-    inspection::stats::{AttemptsCount, Stats, StatusCount},
-    inspection::surroundings::Surroundings,
-    inspection::verify::{Finding, Found, FoundOfAKind, QueueChange, QueueChanges, Verification, Verified},
-    maintenance::park::{Parked, Swept},
-    maintenance::purge::Purged,
-    maintenance::sample::{PastSample, Sample},
-    maintenance::survey::Survey,
-    operator::marks::Marks,
-    operator::recover::{Recovered, Untried},
-    operator::source::{NewSource, SourceError},
-    resend::records::Resent,
-};
+pub use bounds::Position;
+// Internals of the dispatcher and the binary. Released paths stay reachable.
+#[doc(hidden)]
+pub use session::Session;
 
-pub(crate) use dispatch::destination::FoundTrouble;
-pub(crate) use dispatch::finalize::Recorded;
-pub(crate) use dispatch::handlers::TypeSet;
-pub(crate) use dispatch::route_lease::{Consumer, RouteLease, RouteTable, destination};
-pub(crate) use dispatch::shared_inbox;
-pub(crate) use inbox::effects::{COMMIT_GRACE, Response};
-#[cfg(feature = "sqs")]
-pub(crate) use operator::moves::{MoveHold, MoveRelease, Standing};
-#[cfg(feature = "sqs")]
-pub(crate) use operator::{erase::Erasable, repair::Repaired};
-#[cfg(feature = "sqs")]
-pub(crate) use resend::{
-    draft::{Candidate, Item, NewResend, Scanned},
-    lease::{LeaseError, ResendLease},
-};
+pub use crate::compat::store::*;
 
 /// A dispatcher's statements take milliseconds. Without a timeout, one that the network silently
 /// dropped would wait forever.
@@ -96,18 +40,18 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// A handle to one outbox. Clones share the connection pool.
 #[derive(Clone, Debug)]
 pub struct Store {
-    pool: PgPool,
+    pub(crate) pool: PgPool,
     /// Through a pooler in transaction mode.
-    is_pooled: bool,
+    pub(crate) is_pooled: bool,
     /// `None` if the caller owns the pool.
-    renewal: Option<Arc<Renewal>>,
+    pub(crate) renewal: Option<Arc<Renewal>>,
     /// The query timeout.
-    within: Option<Duration>,
-    begin: Begin,
+    pub(crate) within: Option<Duration>,
+    pub(crate) begin: Begin,
     /// The outbox's schema, if one was specified.
-    schema: Option<Arc<str>>,
+    pub(crate) schema: Option<Arc<str>>,
     /// `None` without a [`Survey`].
-    bounds: Option<watch::Receiver<Bounds>>,
+    pub(crate) bounds: Option<watch::Receiver<Bounds>>,
 }
 
 impl Store {
@@ -141,16 +85,16 @@ impl Store {
         self.is_pooled
     }
 
-    fn bounds(&self) -> Bounds {
+    pub(crate) fn bounds(&self) -> Bounds {
         self.bounds.as_ref().map(|bounds| *bounds.borrow()).unwrap_or_default()
     }
 
     /// An executor that uses any connection of the pool.
-    fn executor(&self) -> StoreExecutor<'_> {
+    pub(crate) fn executor(&self) -> StoreExecutor<'_> {
         self.through(if self.is_pooled { To::OwnTransaction(self, None) } else { To::Pool(self) })
     }
 
-    fn through<'c>(&self, to: To<'c>) -> StoreExecutor<'c> {
+    pub(crate) fn through<'c>(&self, to: To<'c>) -> StoreExecutor<'c> {
         StoreExecutor { to, within: self.within, begin: self.begin.clone() }
     }
 
@@ -159,7 +103,7 @@ impl Store {
         clippy::disallowed_methods,
         reason = "two statements: the second needs a snapshot younger than the locks of the first"
     )]
-    async fn begin(&self) -> Result<Transaction<'static, Postgres>, sqlx::Error> {
+    pub(crate) async fn begin(&self) -> Result<Transaction<'static, Postgres>, sqlx::Error> {
         self.log_in(|| self.pool.begin_with(self.begin.sql())).await
     }
 
@@ -174,7 +118,7 @@ impl Store {
     }
 
     /// An executor for this transaction.
-    fn within<'t>(&self, tx: &'t mut PgConnection) -> StoreExecutor<'t> {
+    pub(crate) fn within<'t>(&self, tx: &'t mut PgConnection) -> StoreExecutor<'t> {
         self.through(if self.is_pooled { To::PooledTransaction(tx) } else { To::Connection(tx) })
     }
 
@@ -183,64 +127,9 @@ impl Store {
     pub const fn pool(&self) -> &PgPool {
         &self.pool
     }
+}
 
-    /// Applies pending migrations; see [`migrate::run`]. Creates the configured schema if it is
-    /// missing.
-    ///
-    /// # Errors
-    /// As [`migrate::run`], or a migration is pending and the connection goes through a pooler in
-    /// transaction mode.
-    pub async fn migrate(&self) -> Result<Migrated, MigrateError> {
-        if self.shares_backends().await? {
-            return match migrate::installed(self.executor()).await? {
-                Some(schema) if self.check_schema().await.is_ok() => {
-                    Ok(Migrated { from: schema.version, to: schema.version })
-                }
-                _ => Err(MigrateError::Failed(needs_session().into())),
-            };
-        }
-        if let Some(schema) = &self.schema {
-            migrate::create_schema(&self.pool, schema).await?;
-        }
-        migrate::run(&self.pool).await
-    }
-
-    /// Installs only a consumer's tables and functions; see [`migrate::create_consumer`]. Creates
-    /// the configured schema if it is missing.
-    ///
-    /// # Errors
-    /// As [`migrate::create_consumer`].
-    pub async fn migrate_consumer(&self) -> Result<(), sqlx::Error> {
-        if let Some(schema) = &self.schema {
-            migrate::create_schema(&self.pool, schema).await?;
-        }
-        migrate::create_consumer(&self.pool).await
-    }
-
-    /// Serializes plain `INSERT`s per aggregate; see [`migrate::guard_inserts`].
-    ///
-    /// # Errors
-    /// As [`migrate::guard_inserts`].
-    pub async fn guard_inserts(&self) -> Result<(), sqlx::Error> {
-        if self.shares_backends().await? {
-            return Err(needs_session());
-        }
-        migrate::guard_inserts(&self.pool).await
-    }
-
-    /// Creates the roles and grants their privileges; see [`migrate::grant_roles`].
-    ///
-    /// # Errors
-    /// As [`migrate::grant_roles`].
-    pub async fn grant_roles(&self, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
-        migrate::grant_roles(&self.pool, prefix).await
-    }
-
-    /// Checks that the schema version is compatible; see [`migrate::check`].
-    ///
-    /// # Errors
-    /// As [`migrate::check`].
-    pub async fn check_schema(&self) -> Result<(), SchemaError> {
-        migrate::check(self.executor()).await
-    }
+/// As the name of something in a statement.
+pub(crate) fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
 }

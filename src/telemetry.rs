@@ -3,8 +3,6 @@
 #[cfg(feature = "monitoring")]
 pub(crate) mod exporter;
 pub(crate) mod health;
-#[cfg(feature = "monitoring")]
-pub(crate) mod http;
 pub mod metrics;
 pub(crate) mod repeated;
 pub(crate) mod span;

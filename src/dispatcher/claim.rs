@@ -11,31 +11,33 @@ use tokio_util::sync::CancellationToken;
 
 use self::cursor::Cursor;
 use self::extender::{Extender, Plan};
-use self::handlers::{Budget, Handlers};
-use self::lost::LostClaims;
-use self::parker::Parker;
-use self::scans::{Next, Scans, Seen};
+use self::polling::{Next, Scans, Seen};
+use self::prefetch::{Budget, Handlers};
+use self::request::{Claim, ClaimRequest, Look, QueueOf};
 use super::capacity::{Capacity, Load, Room};
-use super::destinations::{Admission, Breakers, PROBE_ROWS};
+use super::destination::policy::TypeSet;
+use super::destination::{Admission, Breakers, PROBE_ROWS};
 use super::lane::Lane;
-use super::pause::DATABASE_BACKOFF;
-use super::routes::{Permit, RouteKeeper};
+use super::tasks::DATABASE_BACKOFF;
+use super::tasks::parking::Parker;
+use super::tasks::recovery::LostClaims;
+use super::tasks::route_lease::{Permit, RouteKeeper};
 use super::wakeup::{Reason, Wakeup};
+use crate::dispatcher::wakeup::listener;
 use crate::message::{Message, MessageId};
 use crate::model::config::DispatcherConfig;
-use crate::store::{Claim, ClaimRequest, Look, QueueOf, Session, StoreError, TypeSet};
+use crate::store::{Session, StoreError};
 use crate::telemetry::health::{Health, Pulse};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
 
 mod aside;
-pub(super) mod cursor;
+pub(crate) mod cursor;
 mod extender;
-pub(super) mod handlers;
-pub(super) mod listener;
-pub(super) mod lost;
-pub(super) mod parker;
-mod scans;
+mod polling;
+pub(super) mod prefetch;
+pub(crate) mod request;
+pub(crate) mod statements;
 
 /// Longest pause after a claim that only saw rows that wait. It is as long as the claim, which leaves half of the time to those
 /// who finish what is in front of them.
@@ -219,7 +221,7 @@ impl Claimer {
         let nothing_held = self.capacity.is_all_in(&room) && budget.full.is_empty();
         // Before the claim is sent: the lease begins at the database while the reply is still on its way (P6).
         let sent = Instant::now();
-        let claim = self.session.claim_lanes(&request, &self.handlers.types, &budget.untried_first);
+        let claim = statements::claim_lanes(&mut self.session, &request, &self.handlers.types, &budget.untried_first);
         let claim = self.pulse.during(claim).await;
         let (Claim { messages, window }, mut continued) =
             claim.inspect_err(|_| self.lost.add(request.owner.clone()))?;
@@ -258,8 +260,8 @@ impl Claimer {
         let request = ClaimRequest { owner: LostClaims::name(""), ..request };
         let sent = Instant::now();
         let extend = async {
-            let mut messages = self.session.extend(&request, &plan.extensions).await?;
-            self.session.add_revisions(&mut messages, &self.handlers.types).await.map(|()| messages)
+            let mut messages = statements::extend(&mut self.session, &request, &plan.extensions).await?;
+            statements::add_revisions(&mut self.session, &mut messages, &self.handlers.types).await.map(|()| messages)
         };
         let messages = self.pulse.during(extend).await.inspect_err(|_| {
             let owners: HashSet<_> = plan.extensions.iter().map(|lane| lane.owner.clone() + &request.owner).collect();
@@ -333,7 +335,7 @@ impl Claimer {
         if !self.wakeup.may_sleep() {
             return false;
         }
-        self.session.sleep().await.unwrap_or_else(|error| {
+        listener::sleep(&mut self.session).await.unwrap_or_else(|error| {
             repeated!(failed, warn, %error, "cannot request notifications; falling back to polling");
             false
         })

@@ -4,24 +4,26 @@
 //! and somebody sends it again. Repeating is safe, since every write is fenced (P4). After the database was away it also repeats what a
 //! crash may have taken back.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use self::unsure::Unsure;
+use self::statements::{Finalized, Recorded, Release};
 use super::capacity::Permit;
-use super::pause::DATABASE_BACKOFF;
 use super::records::Records;
+use super::tasks::DATABASE_BACKOFF;
 use super::wakeup::{Reason, Wakeup};
 use crate::message::{Message, MessageId};
-use crate::store::{Finalized, Recorded, Release, Session, StoreError};
+use crate::model::outcome::Verdict;
+use crate::store::{Session, StoreError};
 use crate::telemetry::health::{Obstacle, Pulse};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
 
-mod unsure;
+pub(crate) mod statements;
 
 /// Most rows of one write.
 const MAX_ROWS: usize = 500;
@@ -251,9 +253,9 @@ impl Finalizer {
         loop {
             let started = Instant::now();
             let written = if failures == 0 {
-                self.pulse.during(self.session.record(verdicts)).await
+                self.pulse.during(statements::record(&mut self.session, verdicts)).await
             } else {
-                self.pulse.during(self.session.record_again(verdicts)).await
+                self.pulse.during(statements::record_again(&mut self.session, verdicts)).await
             };
             self.pulse.report(obstacle(&written));
             match written {
@@ -289,7 +291,7 @@ impl Finalizer {
         let mut failures = 0;
         loop {
             let started = Instant::now();
-            let written = self.pulse.during(self.session.release(untried)).await;
+            let written = self.pulse.during(statements::release(&mut self.session, untried)).await;
             self.pulse.report(obstacle(&written));
             match written {
                 Ok(answers) => {
@@ -332,12 +334,46 @@ fn busy_wait(busy: &[Finish]) -> Duration {
     if busy.iter().all(|finish| finish.is_busy_for_long(now)) { LONG_BUSY_WAIT } else { BUSY_WAIT }
 }
 
+/// PostgreSQL has them on disk after three times `wal_writer_delay`, which is 0.6 s unless somebody changed it.
+const SETTLED_AFTER: Duration = Duration::from_secs(1);
+
+/// The results of the last second. To write them twice is safe: each is fenced.
+#[derive(Debug, Default)]
+pub(super) struct Unsure(VecDeque<(Instant, Vec<Recorded>)>);
+
+impl Unsure {
+    /// These were written just now, by a database that has not been away since the ones before.
+    pub(super) fn add(&mut self, written: Vec<Recorded>, now: Instant) {
+        let waited_for_disk = written.iter().any(|recorded| !matches!(recorded.finalize.verdict, Verdict::Done { .. }));
+        if waited_for_disk {
+            // and with it for all that was written before
+            self.0.clear();
+            return;
+        }
+        while self.0.front().is_some_and(|(at, _)| now - *at >= SETTLED_AFTER) {
+            self.0.pop_front();
+        }
+        if !written.is_empty() {
+            self.0.push_back((now, written));
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// All of them, to be written again.
+    pub(super) fn take(&mut self) -> Vec<Recorded> {
+        self.0.drain(..).flat_map(|(_, written)| written).collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use super::super::capacity::tests::held;
     use super::*;
+    use crate::dispatcher::capacity::tests::held;
+    use crate::dispatcher::finalizer::statements::Finalize;
     use crate::model::outcome::Verdict;
-    use crate::store::Finalize;
 
     fn insists(finish: &Finish) -> bool {
         matches!(&finish.how, How::Verdict(recorded) if recorded.finalize.insists)
@@ -368,5 +404,35 @@ mod tests {
         let now = Instant::now();
         let finish = Finish::release(&held("a", 1).message, Permit::none()).keep(now).keep(now + INSIST_AFTER);
         assert!(!insists(&finish) && finish.is_busy_for_long(now + INSIST_AFTER));
+    }
+
+    fn result(id: i64, verdict: Verdict) -> Vec<Recorded> {
+        vec![Recorded { finalize: Finalize::new(&held("a", id).message, verdict), queue: None }]
+    }
+
+    fn done(id: i64) -> Vec<Recorded> {
+        result(id, Verdict::Done { broker_message_id: None, broker_sequence: None })
+    }
+
+    fn ids(unsure: &mut Unsure) -> Vec<i64> {
+        unsure.take().iter().map(|recorded| recorded.finalize.id).collect()
+    }
+
+    #[tokio::test]
+    async fn results_are_unsure_for_a_second() {
+        let (mut unsure, now) = (Unsure::default(), Instant::now());
+        unsure.add(done(1), now);
+        unsure.add(done(2), now + SETTLED_AFTER / 2);
+        unsure.add(done(3), now + SETTLED_AFTER);
+        assert_eq!(ids(&mut unsure), [2, 3]);
+        assert!(unsure.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_write_that_waited_for_the_disk_settles_all_before_it() {
+        let (mut unsure, now) = (Unsure::default(), Instant::now());
+        unsure.add(done(1), now);
+        unsure.add(result(2, Verdict::Dead { error: "x".into() }), now);
+        assert!(unsure.is_empty());
     }
 }

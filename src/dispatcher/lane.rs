@@ -143,8 +143,8 @@ impl Lane {
 mod tests {
     use std::time::Duration;
 
-    use super::super::capacity::tests::held;
     use super::*;
+    use crate::dispatcher::capacity::tests::held;
 
     fn untried(lane: Lane) -> Vec<MessageId> {
         lane.into_untried().map(|held| held.message.id).collect()

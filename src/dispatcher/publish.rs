@@ -15,33 +15,33 @@ use tokio_util::sync::CancellationToken;
 
 use self::arrivals::Arrivals;
 use self::blame::{blame, request_end};
-use self::requests::EndedRequest;
-use self::requests::ready::{Batch, Ready};
-use self::requests::share::{Share, Tried};
+use self::ready::{Batch, Ready};
+use self::request::{EndedRequest, Share, Tried};
 use self::verdicts::{Ended, Retry, Verdicts};
+use super::Summary;
 use super::capacity::{Held, Load};
-use super::destinations::breaker::{RequestEnd, Turn};
-use super::destinations::suspects::{Counts, Suspects};
-use super::destinations::troubles::Found;
-use super::destinations::{Breakers, PROBE_ROWS, RequestStart};
+use super::destination::breaker::{RequestEnd, Turn};
+use super::destination::outages::Found;
+use super::destination::suspects::{Counts, Suspects};
+use super::destination::{Breakers, PROBE_ROWS, RequestStart};
 use super::finalizer::Finish;
 use super::lane::Lane;
 use super::records::Records;
-use super::summary::Summary;
 use super::wakeup::{Reason, Wakeup};
 use crate::message::Message;
 use crate::model::config::{DEDUPLICATION_WINDOW, DispatcherConfig};
 use crate::model::outcome::{Outcome, Trouble};
+use crate::model::target::HoldKind;
 use crate::publisher::{Destination, Publisher};
-use crate::store::HoldKind;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
 use crate::telemetry::span::Span;
 
 mod arrivals;
 mod blame;
-mod journal;
-mod requests;
+mod linger;
+mod ready;
+mod request;
 mod verdicts;
 
 /// Owns every lane between claim and finalize.
@@ -242,7 +242,7 @@ impl<P: Publisher> PublishStage<P> {
         let publisher = Arc::clone(&self.publisher);
         let timeout = self.config.publish_timeout;
         self.requests.spawn(async move {
-            let outcomes = requests::send(publisher.as_ref(), &destination, &sent, timeout).await;
+            let outcomes = request::send(publisher.as_ref(), &destination, &sent, timeout).await;
             EndedRequest {
                 destination,
                 request_start,
@@ -288,7 +288,7 @@ impl<P: Publisher> PublishStage<P> {
 
     async fn take_ended(&mut self, ended_request: EndedRequest) {
         let EndedRequest { destination, request_start, took, sent, rests, spans, outcomes, .. } = ended_request;
-        metrics::request_ends(destination.label(), requests::result(&outcomes), took);
+        metrics::request_ends(destination.label(), request::result(&outcomes), took);
         let is_handler = self.publisher.is_handler(&destination);
         let (outcomes, decided) = if let (true, [message], [outcome]) = (is_handler, &sent[..], &outcomes[..]) {
             let (outcome, request_end) = self.compare(&destination, request_start, message, outcome.clone());
@@ -395,8 +395,8 @@ fn report_lost(error: &JoinError) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::capacity::tests::held;
     use super::*;
+    use crate::dispatcher::capacity::tests::held;
     use crate::publisher::Limits;
 
     /// Reports how many messages each request has, and never answers.
@@ -435,7 +435,7 @@ mod tests {
         let (to_finalizer, mut written) = mpsc::channel(1_000);
         let wakeup = Arc::new(Wakeup::new(config.poll_interval));
         let stage =
-            PublishStage::new(publisher, config, to_finalizer, breakers, wakeup, super::super::records::open().0);
+            PublishStage::new(publisher, config, to_finalizer, breakers, wakeup, crate::dispatcher::records::open().0);
         let (claimed, lanes) = mpsc::channel(1);
         let messages = (0..90).map(|id| held(&format!("order-{:02}", id / 3), id)).collect();
         claimed.send(Lane::split(messages, Instant::now() + Duration::from_mins(1))).await.unwrap();

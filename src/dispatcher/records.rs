@@ -16,10 +16,13 @@ use futures::future::join_all;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::pause::DATABASE_BACKOFF;
+use super::finalizer::statements::Recorded;
+use super::tasks::DATABASE_BACKOFF;
+use crate::inbox;
+use crate::inbox::effects::{COMMIT_GRACE, Effect, Response};
 use crate::message::{Message, MessageId};
 use crate::model::outcome::{DELIBERATE, Outcome, RESPONSE, Trouble, without_response};
-use crate::store::{COMMIT_GRACE, Effect, Recorded, Response, Session, Store, StoreError};
+use crate::store::{Session, Store, StoreError};
 use crate::telemetry::health::{Obstacle, Pulse};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
@@ -183,11 +186,11 @@ impl Reader {
         }
         if matches!(mode, Mode::Required) && responses.iter().all(|(.., response)| *response == Response::Success) {
             let ids: Vec<_> = responses.iter().map(|(id, ..)| *id).collect();
-            if session.confirmed(&ids).await?.len() == ids.len() {
+            if inbox::confirmed(session, &ids).await?.len() == ids.len() {
                 return Ok(vec![Some(Effect::Applied); ids.len()]);
             }
         }
-        let (is_required, effects) = session.compare(responses).await?;
+        let (is_required, effects) = inbox::compare(session, responses).await?;
         self.mode.send_replace(if is_required { Mode::Required } else { Mode::Optional { read_at: Instant::now() } });
         Ok(effects)
     }

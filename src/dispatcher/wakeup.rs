@@ -7,6 +7,8 @@ use rand::RngExt as _;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+pub(crate) mod listener;
+
 /// The poll right after something was found.
 const FIRST_POLL: Duration = Duration::from_millis(10);
 

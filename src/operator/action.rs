@@ -5,11 +5,16 @@ use std::collections::{BTreeMap, HashSet};
 use super::error::OperatorError;
 use super::json;
 use super::obstacle::{Obstacle, Risk};
+use super::repair;
+use super::repair::{Repair, Repaired};
+use super::resolution;
+use super::resolution::{Answer, AnswerError, NewContents};
+use crate::inbox;
+use crate::inbox::effects::{Contradiction, Effect};
 use crate::message::{MessageId, Status};
+use crate::model::target::Death;
 use crate::sendable::text_body_size;
-use crate::store::{
-    Answer, AnswerError, Contradiction, Death, Effect, NewContents, Repair, Repaired, Store, StoreError,
-};
+use crate::store::{Store, StoreError};
 
 /// Why a refused message is not simply retried.
 pub(super) const RECORDED: &str = "its handler committed outbox_apply and then failed, so it would now be dropped as a \
@@ -183,7 +188,9 @@ impl<'a> Action<'a> {
     pub async fn apply(&self, store: &Store, id: MessageId) -> Result<Applied, OperatorError> {
         let (death, status) = self.target(store, id).await?;
         if status == Status::Done && self.applies_again {
-            let copy = store.copy_contradicted(death, self.by, self.reason).await?.ok_or(AnswerError::Changed(id))?;
+            let copy = resolution::copy_contradicted(store, death, self.by, self.reason)
+                .await?
+                .ok_or(AnswerError::Changed(id))?;
             let obstacle = Obstacle::find(store, copy).await.ok().flatten();
             return Ok(Applied { status: Status::Pending, obstacle, risk: None, moved: Vec::new(), copy: Some(copy) });
         }
@@ -212,7 +219,7 @@ impl<'a> Action<'a> {
         deaths: &[Death],
         status: Status,
     ) -> Result<Vec<MessageId>, StoreError> {
-        store.answer_those(deaths, status, self.resolution, self.by, self.reason, self.applies_again).await
+        resolution::answer_those(store, deaths, status, self.resolution, self.by, self.reason, self.applies_again).await
     }
 
     /// Those of these messages that a plain retry or replacement could not apply.
@@ -221,7 +228,8 @@ impl<'a> Action<'a> {
         store: &Store,
         ids: &[MessageId],
     ) -> Result<Vec<Contradiction>, StoreError> {
-        let mut found = if self.resolution == Answer::Skip { Vec::new() } else { store.after_grace(ids, true).await? };
+        let mut found =
+            if self.resolution == Answer::Skip { Vec::new() } else { inbox::after_grace(store, ids, true).await? };
         found.retain(|it| it.status == Status::Done || it.status == Status::Dead && it.effect == Effect::Refused);
         Ok(found)
     }
@@ -238,7 +246,7 @@ impl<'a> Action<'a> {
             Some(_) if !self.applies_again => {
                 return Err(OperatorError::Unsendable { id, reason: RECORDED.to_owned() });
             }
-            _ => match store.answerable(id, self.resolution).await {
+            _ => match resolution::answerable(store, id, self.resolution).await {
                 Err(AnswerError::NotDead { status: Status::Done, .. }) if self.applies_again => {
                     return Err(OperatorError::NotContradicted(id));
                 }
@@ -275,7 +283,7 @@ impl<'a> Action<'a> {
         Ok(match (self.resolution, self.repair) {
             (Answer::Skip, _) => HashSet::new(),
             (_, Some(_)) => ids.into_iter().collect(),
-            (_, None) => store.placeholders(&ids).await?.into_iter().collect(),
+            (_, None) => repair::placeholders(store, &ids).await?.into_iter().collect(),
         })
     }
 
@@ -292,6 +300,6 @@ impl<'a> Action<'a> {
             )));
         };
         let audit = (!is_dry_run).then_some((self.by, self.reason.unwrap_or_default()));
-        store.repair_gate(death, contents, self.repair.unwrap_or_default(), audit, self.applies_again).await
+        repair::repair_gate(store, death, contents, self.repair.unwrap_or_default(), audit, self.applies_again).await
     }
 }

@@ -9,8 +9,13 @@ use tokio::time::MissedTickBehavior;
 
 use super::action::{Action, RECORDED};
 use super::error::OperatorError;
+use super::repair::Repaired;
+use super::resolution::{Answer, Overtaken};
+use crate::inspect;
+use crate::inspect::gates::GateFilter;
 use crate::message::{MessageId, Status};
-use crate::store::{Answer, Death, GateFilter, Overtaken, Repaired, Store, StoreError};
+use crate::model::target::Death;
+use crate::store::{Store, StoreError};
 
 /// Maximum messages per transaction.
 const MAX_BATCH: u32 = 500;
@@ -90,7 +95,7 @@ impl<'a> Plan<'a> {
         if (GateFilter { fingerprint: None, ..filter.clone() }) == GateFilter::default() {
             return Err(OperatorError::NoFilter);
         }
-        let accepted = store.done_unapplied(filter).await?;
+        let accepted = inspect::done_unapplied(store, filter).await?;
         if accepted.is_empty() {
             return Err(OperatorError::NoMatch);
         }
@@ -117,7 +122,7 @@ impl<'a> Plan<'a> {
         if action.repair.is_some_and(|repair| repair.aggregate_id.is_some()) {
             return Err(OperatorError::BulkMove);
         }
-        let mut accepted = store.dead_messages(filter, include_blocked).await?;
+        let mut accepted = inspect::dead_messages(store, filter, include_blocked).await?;
         if accepted.is_empty() {
             return Err(OperatorError::NoMatch);
         }

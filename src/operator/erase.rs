@@ -3,8 +3,9 @@
 use serde::Serialize;
 
 use super::error::OperatorError;
-use crate::message::{MessageId, Status};
-use crate::store::{AnswerError, Erasable, Store};
+use super::resolution::AnswerError;
+use crate::message::{MessageId, Status, UnknownStatus};
+use crate::store::{Store, StoreError, failed};
 
 /// Maximum messages per statement and transaction.
 const BATCH: usize = 500;
@@ -43,7 +44,7 @@ impl Erasure {
     /// database failed.
     pub async fn new(store: &Store, target: EraseTarget<'_>, skip_unsent: bool) -> Result<Self, OperatorError> {
         let mut ids = match target {
-            EraseTarget::Aggregate(aggregate_id) => match store.ids_of_aggregate(aggregate_id).await? {
+            EraseTarget::Aggregate(aggregate_id) => match ids_of_aggregate(store, aggregate_id).await? {
                 ids if ids.is_empty() => return Err(OperatorError::NothingToErase),
                 ids => ids,
             },
@@ -53,7 +54,7 @@ impl Erasure {
         ids.dedup();
         let mut planned = Erased::default();
         for batch in ids.chunks(BATCH) {
-            let found = store.erasable(batch).await?;
+            let found = erasable(store, batch).await?;
             if matches!(target, EraseTarget::Messages(_))
                 && let Some(id) = batch.iter().find(|id| found.iter().all(|message| message.id != **id))
             {
@@ -85,7 +86,7 @@ impl Erasure {
         // Newest first. Skipping a gate earlier would release messages that are yet to be erased.
         for batch in erased.rchunks(BATCH) {
             let check = |id, status| check(id, status, confirmed.binary_search(&id).is_ok());
-            skipped.extend(store.erase(batch, check, by, reason).await?);
+            skipped.extend(erase(store, batch, check, by, reason).await?);
         }
         skipped.sort_unstable();
         Ok(Erased { erased, skipped })
@@ -98,4 +99,73 @@ const fn check(id: MessageId, status: Status, may_skip: bool) -> Result<(), Oper
         Status::Pending | Status::Dead if !may_skip => Err(OperatorError::Unsent { id, status }),
         Status::Pending | Status::Dead | Status::Done => Ok(()),
     }
+}
+
+/// A message that is stored, or that the audit log mentions.
+#[derive(Debug)]
+pub(crate) struct Erasable {
+    pub(crate) id: MessageId,
+    /// `Done` for a purged message.
+    pub(crate) status: Status,
+    /// False once it is erased.
+    pub(crate) has_data: bool,
+}
+
+fn parse(id: MessageId, status: &str) -> Result<Status, StoreError> {
+    status.parse().map_err(|error: UnknownStatus| StoreError::Row { step: "erase", id, reason: error.to_string() })
+}
+
+/// Includes the aggregate's unordered messages.
+async fn ids_of_aggregate(store: &Store, aggregate_id: &str) -> Result<Vec<MessageId>, StoreError> {
+    sqlx::query_file_scalar!("src/operator/sql/erase_aggregate.sql", aggregate_id)
+        .fetch_all(store.executor())
+        .await
+        .map_err(failed("list the aggregate's messages"))
+}
+
+/// The known messages among these, in id order.
+async fn erasable(store: &Store, ids: &[MessageId]) -> Result<Vec<Erasable>, StoreError> {
+    let rows = sqlx::query_file!("src/operator/sql/erasable.sql", ids)
+        .fetch_all(store.executor())
+        .await
+        .map_err(failed("list the messages to erase"))?;
+    let rows = rows.into_iter().map(|row| {
+        let status = row.status.map_or(Ok(Status::Done), |status| parse(row.id, &status))?;
+        Ok(Erasable { id: row.id, status, has_data: row.has_data })
+    });
+    rows.collect()
+}
+
+/// Erases the messages in one transaction, if `check` accepts each under its row lock. Skips
+/// the unsent ones first, and returns their ids.
+async fn erase<E: From<StoreError>>(
+    store: &Store,
+    ids: &[MessageId],
+    check: impl Fn(MessageId, Status) -> Result<(), E>,
+    by: &str,
+    reason: &str,
+) -> Result<Vec<MessageId>, E> {
+    let failed = failed("erase");
+    let mut tx = store.begin().await.map_err(&failed)?;
+    let lock = sqlx::query_file!("src/operator/sql/erase_lock.sql", ids);
+    let rows = lock.fetch_all(store.within(&mut tx)).await.map_err(&failed)?;
+    for row in &rows {
+        check(row.id, parse(row.id, &row.status)?)?;
+    }
+    let mut skipped = Vec::new();
+    for status in [Status::Dead, Status::Pending].map(Status::as_str) {
+        let (ids, versions): (Vec<_>, Vec<_>) =
+            rows.iter().filter(|row| row.status == status).map(|row| (row.id, row.lease_version)).unzip();
+        let skip = sqlx::query_file_scalar!("src/operator/sql/skip.sql", &ids, &versions, by, reason, status);
+        skipped.extend(skip.fetch_all(store.within(&mut tx)).await.map_err(&failed)?);
+    }
+    if !skipped.is_empty() {
+        let unpark = sqlx::query_file_scalar!("src/operator/sql/unpark_next.sql", &skipped);
+        unpark.fetch_all(store.within(&mut tx)).await.map_err(&failed)?;
+        sqlx::query_file!("src/store/sql/wake.sql").execute(store.within(&mut tx)).await.map_err(&failed)?;
+    }
+    let erase = sqlx::query_file_scalar!("src/operator/sql/erase.sql", ids, by, reason);
+    erase.fetch_all(store.within(&mut tx)).await.map_err(&failed)?;
+    tx.commit().await.map_err(&failed)?;
+    Ok(skipped)
 }

@@ -1,7 +1,10 @@
 //! Why an action was rejected or failed.
 
+use super::hold::HoldError;
+use super::resolution::AnswerError;
 use crate::message::{MessageId, Status};
-use crate::store::{AnswerError, HoldError, HoldKind, StoreError};
+use crate::model::target::HoldKind;
+use crate::store::StoreError;
 
 /// An operator's action was rejected, or the database failed.
 #[derive(Debug, thiserror::Error)]

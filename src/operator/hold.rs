@@ -1,192 +1,188 @@
-//! Placing and releasing holds by the names that operators type.
+//! Holds: an operator pauses an aggregate, an aggregate type or a queue, and releases it again.
+
+use std::collections::BTreeSet;
 
 use chrono::{DateTime, Utc};
+use serde::Serialize;
+use sqlx::{Postgres, Transaction};
 
-use super::error::OperatorError;
-use crate::publisher::{Destination, WEBHOOK_PREFIX};
-use crate::store::{HoldError, HoldKind, Store};
+use crate::message::MessageId;
+use crate::model::target::HoldKind;
+use crate::resend;
+use crate::store::{Store, StoreError, failed};
 
-/// Minimum Jaro-Winkler similarity of a suggested name.
-const MIN_SIMILARITY: f64 = 0.9;
-const MAX_SUGGESTIONS: usize = 3;
+pub(super) mod target;
 
-/// An aggregate, aggregate type or destination to hold or release.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HoldTarget {
-    kind: HoldKind,
-    name: String,
-    /// Earlier releases stored a hold on a queue under the input as typed.
-    input: String,
-    /// The input before whitespace and quotes were stripped, if it had any.
-    verbatim: Option<String>,
-    held_at: Option<DateTime<Utc>>,
-    abandons_move: bool,
-}
-
-impl HoldTarget {
-    /// Names a target. A destination may be given by name, URL or ARN.
-    ///
-    /// # Errors
-    /// The name is empty.
-    pub fn new(kind: HoldKind, input: &str) -> Result<Self, OperatorError> {
-        let name = if kind == HoldKind::Queue { destination_name(input) } else { input.to_owned() };
-        if name.trim().is_empty() {
-            return Err(OperatorError::EmptyName);
-        }
-        Ok(Self { kind, name, input: input.to_owned(), verbatim: None, held_at: None, abandons_move: false })
-    }
-
-    /// Records the name before whitespace and quotes were stripped. They may be part of it.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn typed_as(self, verbatim: &str) -> Self {
-        Self { verbatim: (verbatim != self.input).then(|| verbatim.to_owned()), ..self }
-    }
-
-    /// Switches to the name as typed, if messages have it. Kept for compatibility.
-    ///
-    /// # Errors
-    /// The database failed.
-    #[doc(hidden)]
-    pub async fn resolve(self, store: &Store) -> Result<Self, OperatorError> {
-        match &self.verbatim {
-            Some(name) if store.has_messages(self.kind, name).await? => Self::new(self.kind, name),
-            _ => Ok(self),
-        }
-    }
-
-    /// Restricts [`unhold`](Self::unhold) to the hold that was placed at this time.
-    #[must_use]
-    pub fn expecting(self, held_at: DateTime<Utc>) -> Self {
-        Self { held_at: Some(held_at), ..self }
-    }
-
-    /// Lets [`unhold`](Self::unhold) release the hold of a move between shards, at the risk of order.
-    #[must_use]
-    pub fn abandoning_move(self) -> Self {
-        Self { abandons_move: true, ..self }
-    }
-
+/// An operator's hold. Messages that it covers are not claimed.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Hold {
     /// The kind of target.
-    #[must_use]
-    pub const fn kind(&self) -> HoldKind {
-        self.kind
-    }
+    pub kind: HoldKind,
+    /// The target's name.
+    pub name: String,
+    /// The reason given.
+    pub reason: String,
+    /// The operator who placed it.
+    pub held_by: String,
+    /// When it was placed.
+    pub held_at: DateTime<Utc>,
+    /// Its age in seconds, by the database clock.
+    pub age_seconds: f64,
+    /// Its unfinished messages. Of an aggregate only: counting those of a type would read the table.
+    pub waiting: Option<i64>,
+}
 
-    /// The name under which a hold is stored.
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.name
-    }
+/// Placing or releasing a hold failed or was rejected.
+#[derive(Debug, thiserror::Error)]
+pub enum HoldError {
+    /// The target is already held.
+    #[error("{kind} `{name}` is already held: see `outbox holds`")]
+    AlreadyHeld {
+        /// The kind of target.
+        kind: HoldKind,
+        /// The target's name.
+        name: String,
+    },
+    /// The target is not held.
+    #[error("{kind} `{name}` is not held: list current holds with `outbox holds`")]
+    NotHeld {
+        /// The kind of target.
+        kind: HoldKind,
+        /// The target's name.
+        name: String,
+    },
+    /// A database query failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
 
-    /// Places a hold. Rejects unknown names, because a typo would silently hold nothing. Any queue
-    /// is accepted until a dispatcher has reported one, which those of version 0.1.0 never do.
-    ///
-    /// # Errors
-    /// The target is unknown or already held, or the database failed.
-    pub async fn hold(&self, store: &Store, by: &str, reason: &str) -> Result<(), OperatorError> {
-        let known = store.known(self.kind, &self.name).await?;
-        let can_verify = self.kind != HoldKind::Queue || !known.is_empty();
-        if can_verify && !known.contains(&self.name) {
-            let suggestions = similar(&self.name, known);
-            return Err(OperatorError::UnknownName { kind: self.kind, name: self.name.clone(), suggestions });
-        }
-        self.hold_in_advance(store, by, reason).await
+/// Holds an aggregate, an aggregate type or a queue: from the next claim on nothing of it is taken. What is claimed
+/// already is still sent. `by` names an operator; neither `reason` nor `by` is empty.
+///
+/// # Errors
+/// It is held already, or the statement failed.
+pub(crate) async fn hold(store: &Store, kind: HoldKind, name: &str, by: &str, reason: &str) -> Result<(), HoldError> {
+    let may_be_resent = kind == HoldKind::Aggregate && resend::has_resends(store).await?;
+    let mut tx = begin_hold(store, may_be_resent).await.map_err(failed("hold"))?;
+    if may_be_resent {
+        // The operator takes over the hold, so that it outlasts the resend.
+        resend::drop_resend_holds(store, &mut tx, &[name.to_owned()], None).await.map_err(failed("hold"))?;
     }
+    let held = sqlx::query_file_scalar!("src/operator/sql/hold.sql", kind.as_str(), name, reason, by)
+        .fetch_optional(store.within(&mut tx))
+        .await
+        .map_err(failed("hold"))?;
+    tx.commit().await.map_err(failed("hold"))?;
+    held.map(|_| ()).ok_or_else(|| HoldError::AlreadyHeld { kind, name: name.to_owned() })
+}
 
-    /// Places a hold even if the name is not known yet.
-    ///
-    /// # Errors
-    /// The target is already held, or the database failed.
-    pub async fn hold_in_advance(&self, store: &Store, by: &str, reason: &str) -> Result<(), OperatorError> {
-        Ok(store.hold(self.kind, &self.name, by, reason).await?)
+async fn begin_hold(store: &Store, may_be_resent: bool) -> sqlx::Result<Transaction<'static, Postgres>> {
+    if may_be_resent { resend::begin_resending(store).await } else { store.transaction().await }
+}
+
+/// Releases what is held; the head of a held aggregate can be claimed at once.
+/// An operator's hold passes to a resend that still needs it.
+///
+/// # Errors
+/// It is not held, or a statement failed.
+pub(crate) async fn unhold(
+    store: &Store,
+    kind: HoldKind,
+    name: &str,
+    by: &str,
+    reason: Option<&str>,
+) -> Result<Option<MessageId>, HoldError> {
+    release_hold(store, kind, name, None, by, reason).await
+}
+
+/// With `held_at`, a hold that was placed at another time counts as none.
+async fn release_hold(
+    store: &Store,
+    kind: HoldKind,
+    name: &str,
+    held_at: Option<DateTime<Utc>>,
+    by: &str,
+    reason: Option<&str>,
+) -> Result<Option<MessageId>, HoldError> {
+    let may_be_resent = kind == HoldKind::Aggregate && resend::has_resends(store).await?;
+    // Read committed, whatever the default is: the second statement must see what was parked before the first one
+    // had its lock.
+    let mut tx = begin_hold(store, may_be_resent).await.map_err(failed("unhold"))?;
+    let released = sqlx::query_file_scalar!("src/operator/sql/unhold.sql", kind.as_str(), name, by, reason, held_at)
+        .fetch_optional(store.within(&mut tx))
+        .await
+        .map_err(failed("unhold"))?;
+    if released.is_none() {
+        return Err(HoldError::NotHeld { kind, name: name.to_owned() });
     }
+    if may_be_resent && released == Some(true) {
+        resend::hold_for_resends(store, &mut tx, &[name.to_owned()], None).await.map_err(failed("unhold"))?;
+    }
+    let head = match kind {
+        HoldKind::Aggregate => sqlx::query_file_scalar!("src/operator/sql/unpark_head.sql", name)
+            .fetch_optional(store.within(&mut tx))
+            .await
+            .map_err(failed("unhold, make the next message ready"))?,
+        HoldKind::AggregateType | HoldKind::Queue => None,
+    };
+    let wake = sqlx::query_file!("src/store/sql/wake.sql").execute(store.within(&mut tx)).await;
+    wake.map_err(failed("unhold, wake dispatchers"))?;
+    tx.commit().await.map_err(failed("unhold"))?;
+    Ok(head)
+}
 
-    /// Releases the hold, and returns the name under which it was stored.
-    ///
-    /// # Errors
-    /// The target is not held, a move holds it, or the database failed.
-    pub async fn unhold(&self, store: &Store, by: &str, reason: Option<&str>) -> Result<&str, OperatorError> {
-        if self.kind == HoldKind::Aggregate && !self.abandons_move {
-            let names: Vec<_> = self.verbatim.iter().chain([&self.name]).cloned().collect();
-            if store.is_held_by_move(&names).await? {
-                return Err(OperatorError::Moving);
-            }
-        }
-        if let Some(name) = &self.verbatim {
-            match store.release_hold(self.kind, name, self.held_at, by, reason).await {
-                Ok(_) => return Ok(name),
-                // A repeated command must not release the hold on a different, similar name.
-                Err(HoldError::NotHeld { .. }) if !store.has_messages(self.kind, name).await? => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        match store.release_hold(self.kind, &self.name, self.held_at, by, reason).await {
-            Ok(_) => Ok(&self.name),
-            Err(HoldError::NotHeld { .. }) if self.input != self.name => {
-                store.release_hold(self.kind, &self.input, self.held_at, by, reason).await?;
-                Ok(&self.input)
-            }
-            Err(error) => Err(error.into()),
-        }
+/// Whether messages have exactly this aggregate id or type. A route for it does not count.
+pub(crate) async fn has_messages(store: &Store, kind: HoldKind, name: &str) -> Result<bool, StoreError> {
+    match kind {
+        HoldKind::Aggregate => Ok(!stored_aggregates(store, &[name.to_owned()]).await?.is_empty()),
+        HoldKind::AggregateType => sqlx::query_file_scalar!("src/operator/sql/aggregate_type_used.sql", name)
+            .fetch_one(store.executor())
+            .await
+            .map_err(failed("search for the aggregate type")),
+        HoldKind::Queue => Ok(false),
     }
 }
 
-/// The last segment of a URL or ARN, prefixed with `sns:` for a topic. A webhook is given by its
-/// name or as `webhook:URL`.
-fn destination_name(input: &str) -> String {
-    #[cfg(feature = "webhook")]
-    if let Some(Ok(webhook)) = input.trim().strip_prefix(WEBHOOK_PREFIX).map(crate::publisher::webhook::destination) {
-        return webhook.label().to_owned();
+/// Those of these aggregate ids that messages have, or unordered messages as their key.
+pub(crate) async fn stored_aggregates(store: &Store, ids: &[String]) -> Result<BTreeSet<String>, StoreError> {
+    if ids.is_empty() {
+        return Ok(BTreeSet::new());
     }
-    let destination = Destination::new(input.trim().trim_end_matches('/'));
-    let label = destination.label();
-    let has_prefix = label.starts_with("sns:") || label.starts_with(WEBHOOK_PREFIX);
-    if has_prefix { label } else { label.rsplit(':').next().unwrap_or_default() }.to_owned()
+    let query = sqlx::query_file_scalar!("src/operator/sql/stored_aggregates.sql", ids);
+    Ok(query.fetch_all(store.executor()).await.map_err(failed("search for aggregates"))?.into_iter().collect())
 }
 
-/// The known names that resemble `name`, best match first.
-fn similar(name: &str, known: Vec<String>) -> Vec<String> {
-    let normalize = |text: &str| text.trim().to_lowercase();
-    let scored = known.into_iter().map(|known| (strsim::jaro_winkler(&normalize(name), &normalize(&known)), known));
-    let mut similar: Vec<_> = scored.filter(|(score, _)| *score >= MIN_SIMILARITY).collect();
-    similar.sort_by(|(a, a_name), (b, b_name)| b.total_cmp(a).then_with(|| a_name.cmp(b_name)));
-    similar.into_iter().take(MAX_SUGGESTIONS).map(|(_, name)| name).collect()
+/// Up to `limit` of what is held, aggregates first, then types, then queues, each by name; beginning after `after`.
+pub(crate) async fn holds(store: &Store, after: Option<(HoldKind, &str)>, limit: u32) -> Result<Vec<Hold>, StoreError> {
+    let mut holds = store.holds_from(after, limit.saturating_add(1), i64::MAX).await?;
+    holds.retain(|hold| Some((hold.kind, hold.name.as_str())) != after);
+    holds.truncate(limit as usize);
+    Ok(holds)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_queue_is_named_by_its_name_its_url_or_its_arn() {
-        let queue_name = |text| HoldTarget::new(HoldKind::Queue, text).map(|target| target.name).map_err(drop);
-        for text in [
-            "orders.fifo",
-            " orders.fifo ",
-            "https://sqs.eu-west-1.amazonaws.com/123456789012/orders.fifo",
-            "http://127.0.0.1:4566/000000000000/orders.fifo/",
-            "arn:aws:sqs:eu-west-1:123456789012:orders.fifo",
-        ] {
-            assert_eq!(queue_name(text), Ok("orders.fifo".to_owned()), "{text}");
-        }
-        for text in ["sns:orders.fifo", "arn:aws:sns:eu-west-1:123456789012:orders.fifo"] {
-            assert_eq!(queue_name(text), Ok("sns:orders.fifo".to_owned()), "{text}");
-        }
-        assert!(queue_name(" ").is_err() && queue_name("/").is_err());
-    }
-
-    #[test]
-    fn only_similar_names_are_suggested() {
-        let known = ["order", "payment", "hv-orders.fifo", "payments.fifo"].map(str::to_owned);
-        for (name, meant) in [
-            ("Order", "order"),
-            ("order ", "order"),
-            ("hv-orders", "hv-orders.fifo"),
-            ("paymnet", "payment"),
-            ("refund", ""),
-        ] {
-            assert_eq!(similar(name, known.to_vec()).join(" "), meant, "{name}");
-        }
-    }
+/// Like `holds`, but includes `first`, and caps each count at `max_waiting`.
+pub(crate) async fn holds_from(
+    store: &Store,
+    first: Option<(HoldKind, &str)>,
+    limit: u32,
+    max_waiting: i64,
+) -> Result<Vec<Hold>, StoreError> {
+    let (kind, name) = first.map_or(("", ""), |(kind, name)| (kind.as_str(), name));
+    let rows = sqlx::query_file!("src/operator/sql/holds.sql", kind, name, i64::from(limit), max_waiting)
+        .fetch_all(store.executor())
+        .await
+        .map_err(failed("list holds"))?;
+    let holds = rows.into_iter().filter_map(|row| {
+        Some(Hold {
+            // the table's constraint knows no other
+            kind: HoldKind::parse(&row.kind)?,
+            name: row.name,
+            reason: row.reason,
+            held_by: row.held_by,
+            held_at: row.held_at,
+            age_seconds: row.age_seconds,
+            waiting: row.waiting,
+        })
+    });
+    Ok(holds.collect())
 }

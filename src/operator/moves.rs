@@ -9,13 +9,17 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use self::rules::{Shards, Step};
+use self::shard::{MoveHold, MoveRelease};
+use crate::inspect;
 use crate::message::MessageId;
-use crate::store::{MoveHold, MoveRelease, Store, StoreError};
+use crate::routes;
+use crate::store::{Store, StoreError};
 
 mod rules;
+pub(super) mod shard;
 
 pub use rules::{Allowed, Obstacle, Phase};
-use rules::{Shards, Step};
 
 /// The maximum number of aggregates that moves hold on one shard. Claims and samples read them.
 pub const MAX_AGGREGATES: usize = 10_000;
@@ -133,7 +137,7 @@ impl Move<'_> {
         if from == to {
             return Err(MoveError::SameSource(from));
         }
-        let writers = self.old.writers().await.map_err(MoveError::Old)?;
+        let writers = shard::writers(self.old).await.map_err(MoveError::Old)?;
         Ok(Shards { from, to, writers, allowed: self.allowed, ..Shards::default() })
     }
 
@@ -145,19 +149,19 @@ impl Move<'_> {
         is_dry_run: bool,
     ) -> Result<Vec<Result<Option<Step>, Obstacle>>, MoveError> {
         // Before the aggregates are read, so that the messages of an ended transaction are seen.
-        let writers = self.old.writers().await.map_err(MoveError::Old)?;
+        let writers = shard::writers(self.old).await.map_err(MoveError::Old)?;
         shards.writers.retain(|transaction| writers.contains(transaction));
-        shards.old_routes = self.old.route_leases().await.map_err(MoveError::Old)?;
-        shards.new_routes = self.new.route_leases().await.map_err(MoveError::New)?;
-        let old = self.old.standings(self.aggregates).await.map_err(MoveError::Old)?;
-        shards.old_last_id = self.old.raise_ids(0, self.by, self.reason).await.map_err(MoveError::Old)?;
+        shards.old_routes = routes::route_leases(self.old).await.map_err(MoveError::Old)?;
+        shards.new_routes = routes::route_leases(self.new).await.map_err(MoveError::New)?;
+        let old = shard::standings(self.old, self.aggregates).await.map_err(MoveError::Old)?;
+        shards.old_last_id = shard::raise_ids(self.old, 0, self.by, self.reason).await.map_err(MoveError::Old)?;
         shards.unknown = old.iter().filter(|standing| standing.last_id.is_none()).count();
         if phase == Phase::Finish && !is_dry_run {
             // The old shard's ids jump if its server restarts, or if it is the target of another move.
             let last_id = old.iter().map(|standing| shards.highest_id(standing)).max().unwrap_or(0);
-            self.new.raise_ids(last_id, self.by, self.reason).await.map_err(MoveError::New)?;
+            shard::raise_ids(self.new, last_id, self.by, self.reason).await.map_err(MoveError::New)?;
         }
-        let new = self.new.standings(self.aggregates).await.map_err(MoveError::New)?;
+        let new = shard::standings(self.new, self.aggregates).await.map_err(MoveError::New)?;
         Ok(old.iter().zip(&new).map(|(old, new)| shards.next_step(phase, old, new)).collect())
     }
 
@@ -167,33 +171,33 @@ impl Move<'_> {
         // One kind of step per round. The next round reads its effect, and finds the others again.
         let Some(&(step, _)) = due.iter().max() else { return Ok(0) };
         let aggregates: Vec<_> = due.iter().filter(|due| due.0 == step).map(|due| due.1.clone()).collect();
-        let release = |which| new.release_move_holds(&aggregates, which, by, reason);
+        let release = |which| shard::release_move_holds(new, &aggregates, which, by, reason);
         match step {
             Step::HoldOnNew => {
                 self.prepare(aggregates.len(), shards).await?;
                 let hold = MoveHold::MovingFrom(&shards.from);
-                new.place_move_holds(&aggregates, hold, by, reason).await.map_err(MoveError::New)
+                shard::place_move_holds(new, &aggregates, hold, by, reason).await.map_err(MoveError::New)
             }
             Step::HoldOnOld => {
                 let hold = MoveHold::MovedTo(&shards.to);
-                old.place_move_holds(&aggregates, hold, by, reason).await.map_err(MoveError::Old)
+                shard::place_move_holds(old, &aggregates, hold, by, reason).await.map_err(MoveError::Old)
             }
             Step::ReleaseOnNew => release(MoveRelease::Arrived(&shards.from)).await.map_err(MoveError::New),
             Step::CancelOnNew => release(MoveRelease::Cancelled(&shards.from)).await.map_err(MoveError::New),
             Step::ReleaseOnOld => {
-                old.release_move_holds(&aggregates, MoveRelease::Left, by, reason).await.map_err(MoveError::Old)
+                shard::release_move_holds(old, &aggregates, MoveRelease::Left, by, reason).await.map_err(MoveError::Old)
             }
         }
     }
 
     /// Raises the new shard's ids, so that they keep rising within each aggregate (P9).
     async fn prepare(&self, aggregates: usize, shards: &Shards) -> Result<(), MoveError> {
-        let on_old = self.old.move_holds().await.map_err(MoveError::Old)?.total;
-        let on_new = self.new.move_holds().await.map_err(MoveError::New)?.total;
+        let on_old = inspect::move_holds(self.old).await.map_err(MoveError::Old)?.total;
+        let on_new = inspect::move_holds(self.new).await.map_err(MoveError::New)?.total;
         if on_old.max(on_new) as usize + aggregates > MAX_AGGREGATES {
             return Err(MoveError::TooMany);
         }
         let minimum = shards.old_last_id.saturating_add(ID_MARGIN);
-        self.new.raise_ids(minimum, self.by, self.reason).await.map(drop).map_err(MoveError::New)
+        shard::raise_ids(self.new, minimum, self.by, self.reason).await.map(drop).map_err(MoveError::New)
     }
 }

@@ -2,9 +2,11 @@
 
 use std::fmt;
 
+use crate::inspect;
+use crate::inspect::show::{Head, HeldBy};
 use crate::message::{MessageId, Status};
 use crate::publisher::sqs::is_refusal;
-use crate::store::{Head, HeldBy, Store, StoreError};
+use crate::store::{Store, StoreError};
 
 /// Errors of messages that were never sent, and whose contents no destination has rejected: those
 /// of `outbox_enqueue_or_gate`, and that of an older dispatcher for a text body.
@@ -82,7 +84,7 @@ impl Risk {
 
 /// For each resolved failure, newest first: whether it was a definite rejection of the contents.
 async fn rejections(store: &Store, id: MessageId) -> Result<Vec<bool>, StoreError> {
-    let entries = store.resolutions(&[id]).await?;
+    let entries = inspect::resolutions(store, &[id]).await?;
     let errors = entries
         .iter()
         .rev()

@@ -1,8 +1,9 @@
 //! Shows a message's contents to an operator, and audits that.
 
 use super::error::OperatorError;
+use super::resolution::AnswerError;
 use crate::message::MessageId;
-use crate::store::{AnswerError, Store};
+use crate::store::{Store, StoreError, failed};
 
 /// The reserved header that says what the payload column holds.
 const BODY: &str = "outbox:body";
@@ -25,7 +26,7 @@ pub struct Viewed {
 /// # Errors
 /// The message does not exist, or the database failed.
 pub async fn view(store: &Store, id: MessageId, by: &str) -> Result<Viewed, OperatorError> {
-    if !store.audit_view(id, by).await? {
+    if !audit_view(store, id, by).await? {
         return Err(AnswerError::Unknown(id).into());
     }
     let contents = store.contents(id).await?.ok_or(AnswerError::Unknown(id))?;
@@ -43,4 +44,10 @@ pub async fn view(store: &Store, id: MessageId, by: &str) -> Result<Viewed, Oper
         }
         None => Viewed { payload: Some(contents.payload), is_text: false, headers },
     })
+}
+
+/// Records a view of a message's contents. Returns whether the message exists.
+async fn audit_view(store: &Store, id: MessageId, by: &str) -> Result<bool, StoreError> {
+    let query = sqlx::query_file!("src/operator/sql/view.sql", id, by);
+    Ok(query.execute(store.executor()).await.map_err(failed("audit the view"))?.rows_affected() == 1)
 }

@@ -6,8 +6,10 @@ use tokio::time::{Instant, sleep};
 
 use super::error::OperatorError;
 use super::obstacle::Obstacle;
+use super::resolution::AnswerError;
+use crate::inbox;
 use crate::message::{MessageId, Status};
-use crate::store::{AnswerError, Store};
+use crate::store::Store;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -73,7 +75,7 @@ pub async fn wait_until_sent(store: &Store, id: MessageId, timeout: Duration) ->
     };
     let error = row.last_error.unwrap_or_default();
     let sent = match row.status {
-        Status::Done if row.skip_reason.is_none() => match store.after_grace(&[id], true).await?.pop() {
+        Status::Done if row.skip_reason.is_none() => match inbox::after_grace(store, &[id], true).await?.pop() {
             Some(contradiction) => Err(NotSent::Contradicted(contradiction.effect.label())),
             None => Ok(()),
         },

@@ -4,19 +4,13 @@ use crate::sendable::MAX_BYTES;
 
 pub(super) mod batches;
 pub(super) mod check;
-pub(super) mod classify;
-pub(super) mod client;
 pub(super) mod entry;
-pub(super) mod failure;
-pub(super) mod renewing;
 pub(super) mod reply;
-pub(super) mod retry;
-pub(super) mod routes;
+pub(crate) mod routes;
 pub(super) mod size_limit;
-pub(super) mod tries;
 
 /// Maximum entries per request.
-pub(super) const MAX_ENTRIES: usize = 10;
+pub(crate) const MAX_ENTRIES: usize = 10;
 
 /// A limit in bytes as a queue or a topic reports it.
 pub(super) fn max_bytes(reported: Option<&str>, default: usize) -> usize {

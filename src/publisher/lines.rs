@@ -13,7 +13,8 @@ use serde_json::value::RawValue;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::{Destination, Limits, Publisher, preflight};
+use super::batch::Limits;
+use super::{Destination, Publisher, preflight};
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
 use crate::sendable::{MAX_BYTES, has_surrogate_escape};

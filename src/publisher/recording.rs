@@ -3,7 +3,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::{Destination, Limits, Publisher};
+use super::batch::Limits;
+use super::{Destination, Publisher};
 use crate::message::{Message, MessageId};
 use crate::model::outcome::Outcome;
 

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::aws::routes::Routes;
+use super::batch::Limits;
 use super::sns::{SnsError, SnsPublisher};
-use super::sqs::{Routes, SqsError, SqsPublisher};
-use super::{Destination, Limits, Publisher, preflight};
+use super::sqs::{SqsError, SqsPublisher};
+use super::{Destination, Publisher, preflight};
 use crate::message::Message;
 use crate::model::check::Check;
 use crate::model::outcome::Outcome;

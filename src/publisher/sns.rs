@@ -5,17 +5,17 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::exposure::Exposure;
+use self::topic::{DEFAULT_BYTES, Topics};
 use super::aws::MAX_ENTRIES;
 use super::aws::batches::Batches;
-pub use super::aws::routes::Routes;
 use super::aws::routes::Targets;
-use super::preflight;
-use super::{Destination, Limits, Publisher};
+use super::batch::Limits;
+use super::{Destination, Publisher, preflight};
 use crate::message::Message;
 use crate::model::check::Check;
 use crate::model::outcome::Outcome;
 
-mod attributes;
 mod check;
 mod client;
 mod connect;
@@ -25,12 +25,9 @@ mod filter;
 mod subscription;
 mod subscriptions;
 mod topic;
-mod values;
 
-use attributes::DEFAULT_BYTES;
+pub use super::aws::routes::Routes;
 pub use error::SnsError;
-use exposure::Exposure;
-use topic::Topics;
 
 /// Sends to SNS FIFO topics. Clones share one client.
 ///
@@ -185,7 +182,7 @@ impl Publisher for SnsPublisher {
 
     async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
         let topics = &self.batches.service;
-        let unsafe_names: Vec<_> = messages.iter().map(values::unsafe_attributes).collect();
+        let unsafe_names: Vec<_> = messages.iter().map(topic::unsafe_attributes).collect();
         let lookup = async {
             let is_exposed = unsafe_names.iter().any(|names| !names.is_empty());
             let exposure = self.shared.exposures.get(destination).filter(|_| is_exposed)?;

@@ -4,36 +4,35 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use self::queue::Queues;
 use super::aws::MAX_ENTRIES;
 use super::aws::batches::Batches;
-use super::aws::client::{credentials, load};
-pub use super::aws::routes::Routes;
 use super::aws::routes::Targets;
-use super::preflight;
+use super::batch::Limits;
 use super::rejection::Rejection;
-use super::{Destination, Limits, Publisher};
+use super::{Destination, Publisher, preflight};
+use crate::aws::{credentials, load};
 use crate::message::Message;
 use crate::model::check::Check;
 use crate::model::outcome::Outcome;
 use crate::sendable::MAX_BYTES;
 
-mod attributes;
-pub(crate) mod budget;
+pub(crate) mod attributes;
 mod check;
-mod client;
-mod connect;
-mod durability;
-mod endpoint;
+pub(crate) mod client;
+pub(crate) mod connect;
+pub(crate) mod durability;
+pub(crate) mod endpoint;
 mod error;
-pub(crate) mod inbound;
 mod queue;
 #[cfg(feature = "sns")]
 pub(super) mod subscribed;
+pub(crate) mod url;
 
+pub use super::aws::routes::Routes;
 #[cfg(feature = "sns")]
 pub(super) use connect::check_source;
 pub use error::SqsError;
-use queue::Queues;
 
 /// Credentials and region from the AWS default chain. Internal: it exposes SDK types.
 ///

@@ -23,29 +23,26 @@ use tokio::time::{Instant, timeout_at};
 use self::client::Pool;
 use self::endpoint::Endpoint;
 use self::request::Request;
-use super::{Destination, Limits, Publisher};
+use super::batch::Limits;
+use super::{Destination, Publisher};
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 
 mod client;
 mod config;
 mod endpoint;
-mod error;
 mod event;
-mod excerpt;
 mod file;
 mod headers;
 mod request;
 mod response;
 mod sections;
 mod signature;
-mod source;
 mod tls;
 
 pub use config::WebhookConfig;
-pub use error::WebhookError;
+pub use event::source_warning;
 pub use request::Format;
-pub use source::source_warning;
 
 /// A request ends this long before the dispatcher would drop it, so that its outcome is kept.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(20);
@@ -140,7 +137,7 @@ impl WebhookPublisher {
             return Outcome::published();
         }
         let sensitive = [endpoint.sensitive(), secrets.sensitive(), fixed.sensitive()].concat();
-        response::failure(endpoint, &reply, &excerpt::of(&body, sensitive), now())
+        response::failure(endpoint, &reply, &response::excerpt(&body, sensitive), now())
     }
 }
 
@@ -190,5 +187,16 @@ impl Publisher for WebhookPublisher {
             (None, _) => format!("{destination} is not among the routes"),
         };
         vec![Outcome::Unclassified { error }; messages.len()]
+    }
+}
+
+/// A webhook is misconfigured or unreachable. The message names the remedy, and has no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct WebhookError(String);
+
+impl WebhookError {
+    pub(super) fn new(message: impl Into<String>) -> Self {
+        Self(message.into())
     }
 }

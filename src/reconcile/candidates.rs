@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::error::ReconcileError;
+use super::ReconcileError;
+use super::consumer::{Lookup, Record, State};
+use super::producer;
+use super::producer::Written;
 use super::report::{Reason, Totals};
 use super::scan::Batch;
 use super::scope::Scope;
@@ -11,8 +14,6 @@ use super::sides::Sides;
 use crate::message::MessageId;
 use crate::model::unordered;
 use crate::store::StoreError;
-use crate::store::reconcile::consumer::{Lookup, Record, State};
-use crate::store::reconcile::producer::Written;
 
 /// A purge counts its rows in a second statement, so the very first one shows with a delay.
 const PURGE_COUNT_DELAY: Duration = Duration::from_secs(1);
@@ -90,7 +91,7 @@ impl Candidates {
         }
         let ids: Vec<_> = records.iter().map(|record| record.id).collect();
         let mut absent = Vec::new();
-        for (nearest, record) in sides.producer.nearest(&ids).await?.into_iter().zip(records) {
+        for (nearest, record) in producer::nearest(&sides.producer, &ids).await?.into_iter().zip(records) {
             let is_id_taken = nearest.id == Some(record.id);
             if is_id_taken && nearest.aggregate_id.as_ref() == Some(&record.aggregate_id) {
                 continue;
@@ -121,11 +122,11 @@ impl Candidates {
     }
 
     async fn purged_below(&mut self, sides: &Sides) -> Result<MessageId, StoreError> {
-        let mut bound = sides.producer.purged_below().await?;
+        let mut bound = producer::purged_below(&sides.producer).await?;
         if bound.is_none() && !self.has_awaited_purge {
             self.has_awaited_purge = true;
             tokio::time::sleep(PURGE_COUNT_DELAY).await;
-            bound = sides.producer.purged_below().await?;
+            bound = producer::purged_below(&sides.producer).await?;
         }
         Ok(bound.map_or(0, |bound| bound.id))
     }
@@ -149,7 +150,7 @@ pub(super) async fn exempt_erased(sides: &Sides, messages: &mut [(Candidate, Loo
     if ids.is_empty() {
         return Ok(());
     }
-    let erased = sides.producer.erased(&ids).await?;
+    let erased = producer::erased(&sides.producer, &ids).await?;
     for (message, _) in messages {
         if message.origin == Origin::Sent && erased.contains(&message.id) {
             message.origin = Origin::Exempt(Reason::Erased);

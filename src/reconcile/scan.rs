@@ -5,13 +5,15 @@
 
 use std::collections::VecDeque;
 
-use super::error::ReconcileError;
+use super::ReconcileError;
+use super::consumer;
+use super::consumer::{Record, Table};
+use super::producer;
+use super::producer::Written;
+use super::server::PAGE;
 use super::sides::Sides;
 use crate::message::MessageId;
 use crate::model::unordered;
-use crate::store::reconcile::PAGE;
-use crate::store::reconcile::consumer::{Record, Table};
-use crate::store::reconcile::producer::Written;
 
 #[derive(Debug)]
 pub(super) struct Scan {
@@ -107,8 +109,9 @@ impl Scan {
         };
         let messages = async {
             if let Some((aggregate_id, id)) = self.written.next_page() {
-                let mut page =
-                    sides.producer.written_after(aggregate_id, *id).await.map_err(ReconcileError::Producer)?;
+                let mut page = producer::written_after(&sides.producer, aggregate_id, *id)
+                    .await
+                    .map_err(ReconcileError::Producer)?;
                 page.retain(|message| is_in_range(&message.aggregate_id));
                 self.written.cursor = page.get(PAGE - 1).map(|last| (last.aggregate_id.clone(), last.id));
                 page.retain(|message| is_wanted(&message.aggregate_id, message.id));
@@ -119,7 +122,7 @@ impl Scan {
         let records = async {
             for (table, pages) in &mut self.records {
                 let Some(after) = pages.next_page() else { continue };
-                let page = sides.consumer.records_after(*table, &sides.subject, after).await;
+                let page = consumer::records_after(&sides.consumer, *table, &sides.subject, after).await;
                 let mut page = page.map_err(ReconcileError::Consumer)?;
                 page.iter().try_for_each(|record| sides.check_consumer(&record.consumer))?;
                 page.retain(|record| is_in_range(&record.aggregate_id));

@@ -1,10 +1,13 @@
 //! Finds the outbox and the consumer's records, and rejects a pair that cannot be meant.
 
-use super::error::ReconcileError::{self, Consumer, Mismatch, Producer};
+use super::ReconcileError::{self, Consumer, Mismatch, Producer};
+use super::consumer;
+use super::consumer::{Subject, Table};
 use super::report::Parties;
 use super::scope::{Period, Scope};
-use crate::store::reconcile::consumer::{Subject, Table};
-use crate::store::{Store, Surroundings};
+use super::server;
+use crate::inspect::surroundings::Surroundings;
+use crate::store::Store;
 
 /// Stands for the legacy form, whose marks have no consumer name.
 const LEGACY: &str = "outbox_consume";
@@ -29,8 +32,8 @@ impl Sides {
             Some(source) => source.clone(),
             None => producer.source().await.map_err(Producer)?,
         };
-        let ours = producer.server().await.map_err(Producer)?;
-        let theirs = consumer.server().await.map_err(Consumer)?;
+        let ours = server::server(&producer).await.map_err(Producer)?;
+        let theirs = server::server(&consumer).await.map_err(Consumer)?;
         let mut place = consumer.surroundings().await.map_err(Consumer)?;
         let table = if consumer.is_inbox().await.map_err(Consumer)? {
             Table::Inbox
@@ -53,7 +56,7 @@ impl Sides {
             since: scope.since.map(|since| since.resolve(ours.now)),
         };
         Ok(Self {
-            subject: consumer.subject(table, name, source).await.map_err(Consumer)?,
+            subject: consumer::subject(&consumer, table, name, source).await.map_err(Consumer)?,
             at_producer: scope.period(ours.now),
             at_consumer: scope.period(theirs.now),
             is_producer_standby: ours.is_standby,
@@ -95,7 +98,7 @@ async fn consumer_name(consumer: &Store, table: Table, wanted: Option<&str>) -> 
         }
         (Table::Marks, Some(name)) => Ok(name.to_owned()),
         (Table::Marks, None) => {
-            let mut names = consumer.consumers().await.map_err(Consumer)?;
+            let mut names = consumer::consumers(consumer).await.map_err(Consumer)?;
             if names.len() > 1 { Err(ambiguous(&names)) } else { Ok(names.pop().unwrap_or_default()) }
         }
     }

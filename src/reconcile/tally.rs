@@ -1,10 +1,10 @@
 //! Turns what both sides know of each message into differences and totals.
 
+use super::ReconcileError;
 use super::candidates::{Candidate, Origin};
-use super::error::ReconcileError;
+use super::consumer::{Lookup, State};
 use super::report::{Difference, Kind, Parties, Reason, Totals};
 use crate::message::MessageId;
-use crate::store::reconcile::consumer::{Lookup, State};
 
 const MAX_IDS: usize = 1_000;
 

@@ -1,11 +1,14 @@
 //! The store's error type, and the remedy that each failure suggests.
 
+use std::future::Future;
 use std::io::ErrorKind;
 
+use humantime::format_duration;
 use sqlx::postgres::PgDatabaseError;
+use tokio::time::{Instant, timeout_at};
 
-use crate::database_error::describe;
-use crate::model::check::READ_ONLY;
+use crate::database_error::{describe, describe_with_remedy};
+use crate::model::check::{CHECK_TIMEOUT, Check, READ_ONLY, State};
 use crate::telemetry::health::Obstacle;
 
 /// PgBouncer uses this SQLSTATE for all errors of its own.
@@ -164,8 +167,50 @@ fn query_remedy(error: &sqlx::Error) -> &'static str {
 }
 
 /// Names the step that failed.
-pub(super) fn failed(step: &'static str) -> impl Fn(sqlx::Error) -> StoreError {
+pub(crate) fn failed(step: &'static str) -> impl Fn(sqlx::Error) -> StoreError {
     move |source| StoreError::Query { step, source }
+}
+
+/// A check whose query failed or timed out.
+pub(crate) struct Unchecked {
+    pub(crate) state: State,
+    pub(crate) finding: String,
+}
+
+impl Unchecked {
+    pub(crate) fn new(error: &sqlx::Error) -> Self {
+        match error.as_database_error() {
+            Some(_) => Self {
+                state: State::Problem,
+                finding: format!("PostgreSQL rejected the query: {}", describe_with_remedy(error)),
+            },
+            None => Self {
+                state: State::Unknown,
+                finding: format!("no response from PostgreSQL ({}): check again", describe(error)),
+            },
+        }
+    }
+
+    pub(crate) fn late() -> Self {
+        let timeout = format_duration(CHECK_TIMEOUT);
+        let finding =
+            format!("no response from PostgreSQL within {timeout}: inspect pg_stat_activity, then check again");
+        Self { state: State::Unknown, finding }
+    }
+
+    pub(crate) fn of(self, name: &'static str) -> Check {
+        Check::new(name, self.state, self.finding)
+    }
+}
+
+pub(crate) async fn query_by<T>(
+    deadline: Instant,
+    query: impl Future<Output = Result<T, sqlx::Error>>,
+) -> Result<T, Unchecked> {
+    match timeout_at(deadline, query).await {
+        Ok(result) => result.map_err(|error| Unchecked::new(&error)),
+        Err(_) => Err(Unchecked::late()),
+    }
 }
 
 #[cfg(test)]

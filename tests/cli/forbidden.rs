@@ -138,7 +138,7 @@ async fn no_role_may_do_what_is_not_its_work() {
     }
 }
 
-/// What a later migration adds is decided on in `src/migrate/roles.sql`, or this fails.
+/// What a later migration adds is decided on in `src/schema/roles.sql`, or this fails.
 #[tokio::test]
 async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_on() {
     let logins = Logins::on(Postgres::Latest).await;

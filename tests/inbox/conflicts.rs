@@ -42,7 +42,7 @@ async fn an_upgrade_renames_unfinished_conflicts() {
         let database = Database::unmigrated(postgres).await;
         let inbox = Inbox { store: database.store().await, database };
         migrate_to(&inbox.store, 29).await;
-        inbox.sql(concat!("DO $$ BEGIN\n", include_str!("../../src/migrate/inbox/mark.sql"), "END $$")).await;
+        inbox.sql(concat!("DO $$ BEGIN\n", include_str!("../../src/schema/inbox/mark.sql"), "END $$")).await;
         inbox.receive(&[conflicting("a", 1), conflicting("b", 2).map(timeless)].concat()).await;
         let others = "headers - 'outbox:id'";
         let before = inbox.each(others).await;

@@ -118,7 +118,7 @@ async fn an_inbox_of_schema_29_opens_with_its_contradictions() {
         let login = Login::new(move || Ok(url.clone())).in_schema("ledger");
         let inbox = Inbox { store: Store::log_in_by(login, 2).await.unwrap(), database };
         migrate_to(&inbox.store, 29).await;
-        inbox.sql(&format!("DO $$ BEGIN {} END $$", include_str!("../../src/migrate/inbox/mark.sql"))).await;
+        inbox.sql(&format!("DO $$ BEGIN {} END $$", include_str!("../../src/schema/inbox/mark.sql"))).await;
         inbox.sql("SELECT setval('outbox_server', outbox_server_key()), setval('outbox_id_seq', 100)").await;
         inbox.receive(&[ours("a", 1), ours("b", 2), ours("c", 3)]).await;
         let released = "UPDATE outbox_identity SET source = 'in';

@@ -141,7 +141,7 @@ async fn the_horizon_of_another_server_sets_no_bound() {
         seed(&outbox.store, &[("a", "e")]).await;
         let claim = concat!(
             "PREPARE claim AS ",
-            include_str!("../../src/store/dispatch/sql/claim.sql"),
+            include_str!("../../src/dispatcher/sql/claim.sql"),
             "; EXECUTE claim ('w', 60, '{}', '0001-01-01', 0, 9, 9, 999, 1, 9, 99, '2020-01-01')"
         );
         sqlx::raw_sql(claim).execute(outbox.store.pool()).await.unwrap();

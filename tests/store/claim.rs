@@ -231,7 +231,7 @@ async fn a_claim_that_was_held_up_after_its_snapshot_takes_only_what_is_still_du
     let messages = ["a", "a", "a", "b", "b", "c", "c"].map(|aggregate| (aggregate, "e"));
     let [a1, _a2, _a3, _b1, b2, c1, _c2] = seed(&store, &messages).await[..] else { panic!() };
     // the very statement, with a gate behind its snapshot and ahead of its locks
-    let held_up = include_str!("../../src/store/dispatch/sql/claim.sql")
+    let held_up = include_str!("../../src/dispatcher/sql/claim.sql")
         .replacen("WITH scanned", "WITH gate AS MATERIALIZED (SELECT pg_advisory_xact_lock(7)), scanned", 1)
         .replacen("WHERE o.status = 'pending'", "WHERE (SELECT count(*) FROM gate) = 1 AND o.status = 'pending'", 1);
     let mut doorkeeper = sqlx::PgConnection::connect(database.url()).await.unwrap();

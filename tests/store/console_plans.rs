@@ -30,11 +30,11 @@ const LOAD: &str = "
     INSERT INTO outbox_received (message_id, outbox_id, source, producer_id, aggregate_id)
     SELECT n, n, 'shop', n, 'hot' FROM generate_series(1, 30000) AS n";
 
-const AUDIT: &str = include_str!("../../src/store/operator/sql/audit.sql");
-const HOLDS: &str = include_str!("../../src/store/operator/sql/holds.sql");
-const UNORDERED: &str = include_str!("../../src/store/inspection/sql/unordered.sql");
-const OLDEST: &str = include_str!("../../src/store/inspection/sql/oldest_waiting.sql");
-const RECORD: &str = include_str!("../../src/store/maintenance/sql/sample_record.sql");
+const AUDIT: &str = include_str!("../../src/inspect/sql/audit.sql");
+const HOLDS: &str = include_str!("../../src/operator/sql/holds.sql");
+const UNORDERED: &str = include_str!("../../src/inspect/sql/unordered.sql");
+const OLDEST: &str = include_str!("../../src/inspect/sql/oldest_waiting.sql");
+const RECORD: &str = include_str!("../../src/inspect/sql/sample_record.sql");
 
 /// A session's first insert also loads constraints and triggers.
 const CATALOG_BUFFERS: u64 = 150;
@@ -57,9 +57,9 @@ const CASES: &[(&str, &str, u64)] = &[
     (UNORDERED, "('hot', 20)", 5),
     (OLDEST, "(5)", 3_100),
     (RECORD, "", 10_100),
-    (include_str!("../../src/store/inspection/sql/traceparent.sql"), "(7)", 1),
-    (include_str!("../../src/store/operator/sql/view.sql"), "(7, 'ann')", 1),
-    (include_str!("../../src/store/inbox/sql/arrivals.sql"), "('{9, 29999}', '{hot, hot}', '{shop, other}')", 10),
+    (include_str!("../../src/inspect/sql/traceparent.sql"), "(7)", 1),
+    (include_str!("../../src/operator/sql/view.sql"), "(7, 'ann')", 1),
+    (include_str!("../../src/inbox/sql/arrivals.sql"), "('{9, 29999}', '{hot, hot}', '{shop, other}')", 10),
 ];
 
 /// Rows that the scans of tables returned or discarded.

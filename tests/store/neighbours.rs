@@ -63,7 +63,7 @@ async fn a_sweep_excludes_only_sweeps_of_its_own_outbox() {
         execute(store, "UPDATE outbox SET parked = true").await;
     }
     let mut sweeping = own.pool().begin().await.unwrap();
-    let sweep = sqlx::query(include_str!("../../src/store/maintenance/sql/sweep.sql"));
+    let sweep = sqlx::query(include_str!("../../src/dispatcher/sql/sweep.sql"));
     sweep.bind("z").bind(1_i64).execute(&mut *sweeping).await.unwrap();
     assert_eq!(own.sweep("", 10).await.unwrap().stranded, [0; 0]);
     assert_eq!(other.sweep("", 10).await.unwrap().stranded, stranded);

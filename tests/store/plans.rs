@@ -87,7 +87,7 @@ const LEFTOVERS: u64 = 6_000;
 const GUARDS: &[Guard] = &[
     Guard {
         name: "claim",
-        sql: include_str!("../../src/store/dispatch/sql/claim.sql"),
+        sql: include_str!("../../src/dispatcher/sql/claim.sql"),
         arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', '0001-01-01', 0, 1000, 100, 16777216, 10, 100, 9, now()",
         given: "",
         leads: "outbox_ready",
@@ -104,7 +104,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "claim_further_on",
-        sql: include_str!("../../src/store/dispatch/sql/claim.sql"),
+        sql: include_str!("../../src/dispatcher/sql/claim.sql"),
         arguments: "'w', 60, '{}', now() - interval '59 minutes 35 seconds', 0, 1000, 100, 16777216, 10, 100, 9, now()",
         given: "",
         leads: "outbox_ready",
@@ -121,7 +121,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "claim_beside_holds",
-        sql: include_str!("../../src/store/dispatch/sql/claim.sql"),
+        sql: include_str!("../../src/dispatcher/sql/claim.sql"),
         arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', '0001-01-01', 0, 1000, 100, 16777216, 10, 100, 9, now()",
         given: "INSERT INTO outbox_hold (kind, name, reason, held_by) SELECT kind, 'held-' || n, 'why', 'ann' \
             FROM generate_series(1, 10000) AS n CROSS JOIN (VALUES ('aggregate'), ('queue')) AS k (kind)",
@@ -139,7 +139,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "extend",
-        sql: include_str!("../../src/store/dispatch/sql/extend.sql"),
+        sql: include_str!("../../src/dispatcher/sql/extend.sql"),
         arguments: "'#2', 60, '{}', '{499, 500}', '{w, w}', '{50, 50}', 16777216, 9, now()",
         given: "UPDATE outbox SET status = 'processing', lease_owner = 'w', lease_until = now() + interval '1 minute' \
             WHERE id <= 500 AND aggregate_id IN (SELECT aggregate_id FROM outbox WHERE id IN (499, 500))",
@@ -150,7 +150,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "fronts",
-        sql: include_str!("../../src/store/maintenance/sql/fronts.sql"),
+        sql: include_str!("../../src/dispatcher/sql/fronts.sql"),
         arguments: "'0001-01-01', '0001-01-01', now(), 99000",
         given: "",
         leads: "outbox_ready",
@@ -160,7 +160,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "take_over",
-        sql: include_str!("../../src/store/dispatch/sql/take_over.sql"),
+        sql: include_str!("../../src/dispatcher/sql/take_over.sql"),
         arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', 13, 100, 16777216, '0001-01-01'",
         given: LEASED,
         leads: "outbox_leased",
@@ -176,7 +176,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "finalize",
-        sql: include_str!("../../src/store/dispatch/sql/finalize.sql"),
+        sql: include_str!("../../src/dispatcher/sql/finalize.sql"),
         arguments: "LEASES, array_fill('done'::text, ARRAY[500]), array_fill(0::float8, ARRAY[500]), \
             array_fill(NULL::text, ARRAY[500]), array_fill('m'::text, ARRAY[500]), array_fill('1'::text, ARRAY[500]), \
             array_fill('orders.fifo'::text, ARRAY[500]), array_fill(true, ARRAY[500]), array_fill(false, ARRAY[500])",
@@ -188,7 +188,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "busy",
-        sql: include_str!("../../src/store/dispatch/sql/busy.sql"),
+        sql: include_str!("../../src/dispatcher/sql/busy.sql"),
         arguments: "LEASES",
         given: LEASED,
         leads: "outbox_pkey",
@@ -198,7 +198,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "release",
-        sql: include_str!("../../src/store/dispatch/sql/release.sql"),
+        sql: include_str!("../../src/dispatcher/sql/release.sql"),
         arguments: "LEASES, array_fill(true, ARRAY[500])",
         given: LEASED,
         leads: "outbox_pkey",
@@ -208,7 +208,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "park",
-        sql: include_str!("../../src/store/maintenance/sql/park.sql"),
+        sql: include_str!("../../src/dispatcher/sql/park.sql"),
         arguments: "'0001-01-01', 0, 500, 0",
         given: "",
         leads: "outbox_ready",
@@ -224,7 +224,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "sweep",
-        sql: include_str!("../../src/store/maintenance/sql/sweep.sql"),
+        sql: include_str!("../../src/dispatcher/sql/sweep.sql"),
         arguments: "'', 500",
         given: "",
         leads: "outbox_parked",
@@ -234,7 +234,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "reap",
-        sql: include_str!("../../src/store/maintenance/sql/reap.sql"),
+        sql: include_str!("../../src/dispatcher/sql/reap.sql"),
         arguments: "12, 100, '0001-01-01'",
         given: LEASED,
         leads: "outbox_leased",
@@ -244,7 +244,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "purge",
-        sql: include_str!("../../src/store/maintenance/sql/purge.sql"),
+        sql: include_str!("../../src/dispatcher/sql/purge.sql"),
         arguments: "60, 500, '0001-01-01', 0",
         given: FINISHED,
         leads: "outbox_done",
@@ -254,7 +254,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "sample_take",
-        sql: include_str!("../../src/store/maintenance/sql/sample_take.sql"),
+        sql: include_str!("../../src/inspect/sql/sample_take.sql"),
         arguments: "0, '0001-01-01', '0001-01-01'",
         given: "SET LOCAL enable_bitmapscan = off; SET LOCAL enable_seqscan = off",
         leads: "outbox_ready",
@@ -275,7 +275,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "unpark_head",
-        sql: include_str!("../../src/store/operator/sql/unpark_head.sql"),
+        sql: include_str!("../../src/operator/sql/unpark_head.sql"),
         arguments: "'order-7'",
         given: "",
         leads: "outbox_unfinished",
@@ -285,7 +285,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "unpark_next",
-        sql: include_str!("../../src/store/operator/sql/unpark_next.sql"),
+        sql: include_str!("../../src/operator/sql/unpark_next.sql"),
         arguments: "'{1}'",
         given: "",
         leads: "outbox_unfinished",
@@ -300,7 +300,7 @@ const GUARDS: &[Guard] = &[
 const PEOPLES: &[Guard] = &[
     Guard {
         name: "inversions",
-        sql: include_str!("../../src/store/inspection/sql/inversions.sql"),
+        sql: include_str!("../../src/dispatcher/sql/inversions.sql"),
         arguments: "GATES, 50000, 900",
         given: GATED_HEADS,
         leads: "outbox_pkey",
@@ -310,7 +310,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "gates",
-        sql: include_str!("../../src/store/inspection/sql/gates.sql"),
+        sql: include_str!("../../src/inspect/sql/gates.sql"),
         arguments: "0, 10000, NULL, NULL, NULL, NULL, false",
         given: GATED_HEADS,
         leads: "outbox_dead",
@@ -320,7 +320,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "gates_waiting",
-        sql: include_str!("../../src/store/inspection/sql/gates_waiting.sql"),
+        sql: include_str!("../../src/inspect/sql/gates_waiting.sql"),
         // few enough for what waits behind each to be sorted, all together
         arguments: "GATES[1:20], 100",
         given: GATED_HEADS,
@@ -331,7 +331,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "retry",
-        sql: include_str!("../../src/store/operator/sql/retry.sql"),
+        sql: include_str!("../../src/operator/sql/retry.sql"),
         arguments: "GATES, array_fill(0::bigint, ARRAY[1000]), 'ann', 'why'",
         given: GATED_HEADS,
         leads: "outbox_pkey",
@@ -341,7 +341,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "replace",
-        sql: include_str!("../../src/store/operator/sql/replace.sql"),
+        sql: include_str!("../../src/operator/sql/replace.sql"),
         arguments: "GATES, array_fill(0::bigint, ARRAY[1000]), 'ann', 'why', '{}', '{}', '{}'",
         given: GATED_HEADS,
         leads: "outbox_pkey",
@@ -351,7 +351,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "skip",
-        sql: include_str!("../../src/store/operator/sql/skip.sql"),
+        sql: include_str!("../../src/operator/sql/skip.sql"),
         arguments: "GATES, array_fill(0::bigint, ARRAY[1000]), 'ann', 'why', 'dead'",
         given: GATED_HEADS,
         leads: "outbox_pkey",
@@ -361,7 +361,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "history",
-        sql: include_str!("../../src/store/inspection/sql/history.sql"),
+        sql: include_str!("../../src/inspect/sql/history.sql"),
         arguments: "'order-7', 99900, 100, NULL",
         given: FINISHED,
         leads: "outbox_done_by_aggregate",
@@ -372,7 +372,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "known_aggregates",
-        sql: include_str!("../../src/store/dispatch/sql/known_aggregates.sql"),
+        sql: include_str!("../../src/routes/sql/known_aggregates.sql"),
         arguments: "'{Order-7,order-7}'",
         given: "",
         leads: "outbox_unfinished",
@@ -383,7 +383,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "stored_aggregates",
-        sql: include_str!("../../src/store/operator/sql/stored_aggregates.sql"),
+        sql: include_str!("../../src/operator/sql/stored_aggregates.sql"),
         arguments: "'{Order-7,order-7}'",
         given: "",
         leads: "outbox_unfinished",
@@ -394,7 +394,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "verify_span",
-        sql: include_str!("../../src/store/inspection/sql/verify_span.sql"),
+        sql: include_str!("../../src/inspect/sql/verify_span.sql"),
         arguments: "",
         given: "",
         leads: "outbox_pkey",
@@ -404,7 +404,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "verify_rows",
-        sql: include_str!("../../src/store/inspection/sql/verify_rows.sql"),
+        sql: include_str!("../../src/inspect/sql/verify_rows.sql"),
         arguments: "50000, 2000",
         given: "",
         leads: "outbox_pkey",
@@ -414,7 +414,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "verify_order",
-        sql: include_str!("../../src/store/inspection/sql/verify_order.sql"),
+        sql: include_str!("../../src/inspect/sql/verify_order.sql"),
         arguments: "GATES, GATES, array_fill(true, ARRAY[1000])",
         given: GATED_HEADS,
         leads: "outbox_pkey",
@@ -424,7 +424,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "verify_leases",
-        sql: include_str!("../../src/store/inspection/sql/verify_leases.sql"),
+        sql: include_str!("../../src/inspect/sql/verify_leases.sql"),
         arguments: "10000",
         given: LEASED,
         leads: "outbox_leased",
@@ -434,7 +434,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "verify_parked",
-        sql: include_str!("../../src/store/inspection/sql/verify_parked.sql"),
+        sql: include_str!("../../src/inspect/sql/verify_parked.sql"),
         arguments: "'', 1000",
         given: "",
         leads: "outbox_parked",
@@ -702,7 +702,7 @@ async fn under_a_snapshot_a_claim_skips_what_its_aggregates_have_finished() {
 async fn the_order_check_of_a_retry_reads_only_its_aggregate() {
     let guard = Guard {
         name: "overtaken",
-        sql: include_str!("../../src/store/operator/sql/overtaken.sql"),
+        sql: include_str!("../../src/operator/sql/overtaken.sql"),
         arguments: "'{10}'",
         given: "",
         leads: "outbox_pkey",

@@ -20,7 +20,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::aside::Aside;
-use crate::store::{Look, Position, Window};
+use super::request::{Look, Window};
+use crate::store::Position;
 
 /// Time between two scans from the front, unless they take long.
 const REWIND_INTERVAL: Duration = Duration::from_secs(1);

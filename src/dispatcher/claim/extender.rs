@@ -3,11 +3,11 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use super::statements::Extension;
 use crate::dispatcher::lane::Lane;
 use crate::dispatcher::lane::feed::Feed;
 use crate::message::MessageId;
 use crate::model::config::DispatcherConfig;
-use crate::store::Extension;
 
 /// A lane is filled for this long, and again when half of that is left. With a slower destination,
 /// the pause between two claims is negligible.

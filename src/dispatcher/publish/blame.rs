@@ -1,8 +1,8 @@
 //! Whose fault it is that a request failed: its destination's, or that of a message in it.
 
-use crate::dispatcher::destinations::RequestStart;
-use crate::dispatcher::destinations::breaker::RequestEnd;
-use crate::dispatcher::destinations::suspects::{Counts, Suspects};
+use crate::dispatcher::destination::RequestStart;
+use crate::dispatcher::destination::breaker::RequestEnd;
+use crate::dispatcher::destination::suspects::{Counts, Suspects};
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
 

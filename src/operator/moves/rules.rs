@@ -2,9 +2,10 @@
 
 use serde::Serialize;
 
+use super::shard::Standing;
 use crate::message::MessageId;
 use crate::publisher::ANY_WEBHOOK;
-use crate::store::{RouteLease, Standing, destination};
+use crate::routes::lease::{RouteLease, destination};
 
 /// A phase of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

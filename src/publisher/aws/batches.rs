@@ -4,11 +4,11 @@ use std::collections::HashSet;
 
 use futures::future::join_all;
 
-use super::classify::{Fault, request_fault};
 use super::entry::{Entry, entry};
-use super::failure::Failed;
 use super::reply::{EntryResult, outcomes};
 use super::size_limit::SizeLimit;
+use crate::aws::classify::{Fault, request_fault};
+use crate::aws::failure::Failed;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::publisher::Destination;

@@ -1,14 +1,17 @@
 //! Checks and findings shared by queues and topics.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use aws_config::SdkConfig;
+use aws_sdk_sqs::config::retry::RetryConfig;
+use aws_sdk_sqs::config::timeout::TimeoutConfig;
 use humantime::format_duration;
 
 use super::batches::Service;
-use super::classify::{Cause, Failure, Fault, cause, request_fault};
-use super::client;
-use super::failure::{CERTIFICATE_REMEDY, Failed};
+use crate::aws;
+use crate::aws::classify::{Cause, Failure, Fault, cause, request_fault};
+use crate::aws::failure::{CERTIFICATE_REMEDY, Failed};
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::model::outcome::Trouble;
 
@@ -21,7 +24,7 @@ const ENCRYPTION: &str = "encryption";
 const PERMISSION: &str = "permission to send";
 
 pub(crate) async fn credentials(config: &SdkConfig, missing: impl Display) -> Check {
-    match client::credentials(config).await {
+    match aws::credentials(config).await {
         Ok(_) => Check::ok(CREDENTIALS, "found by the AWS default chain"),
         Err(Some(cause)) => {
             Check::problem(CREDENTIALS, &format!("their provider cannot be reached ({cause}): {CERTIFICATE_REMEDY}"))
@@ -101,4 +104,29 @@ pub(crate) async fn permission<S: Service>(
         }
         _ => Check::new(PERMISSION, State::Unknown, format!("{}: check again", failed.text)),
     }
+}
+
+const RETRIES: &str = "SDK retries";
+
+/// A try shorter than this may end before the service had a fair chance to reply.
+const SHORT_TRY: Duration = Duration::from_millis(500);
+
+/// What the very client is set to that would send, whatever the environment asks of SDKs.
+pub(crate) fn tries(retries: Option<&RetryConfig>, times: Option<&TimeoutConfig>, publish_timeout: Duration) -> Check {
+    let tries = retries.map_or(1, RetryConfig::max_attempts);
+    let times = times.map(|times| (times.operation_timeout(), times.operation_attempt_timeout()));
+    let Some((Some(whole), Some(one))) = times else {
+        return Check::problem(RETRIES, "SDK requests have no timeout: report this as a bug");
+    };
+    let [shown_whole, shown_one, shown_timeout] = [whole, one, publish_timeout].map(format_duration);
+    let finding = format!("{tries} attempts of {shown_one} within {shown_whole}, publish timeout {shown_timeout}");
+    if whole >= publish_timeout {
+        let finding = format!("{finding}: a request could exceed it; report this as a bug");
+        return Check::problem(RETRIES, &finding);
+    }
+    if one < SHORT_TRY {
+        let finding = format!("{finding}: AWS may need longer to respond; choose a publish timeout of 2s or more");
+        return Check::new(RETRIES, State::Warning, finding);
+    }
+    Check::ok(RETRIES, finding)
 }

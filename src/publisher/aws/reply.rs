@@ -4,7 +4,8 @@
 
 use std::collections::HashMap;
 
-use super::classify::{Fault, entry_fault};
+use crate::aws::classify::{Fault, entry_fault};
+use crate::aws::failure::describe;
 use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::rejection::Rejection;
 use crate::telemetry::repeated::{Repeated, repeated};
@@ -96,20 +97,6 @@ fn judge(service: &str, rejection: Rejection, results: Vec<EntryResult>) -> Resu
             })
         }
     }
-}
-
-/// Longest text of the service's own kept in an error, in characters.
-const MAX_TEXT: usize = 200;
-
-/// Formats the operation, error code and truncated service message as one line.
-pub(crate) fn describe(step: &str, code: Option<&str>, message: Option<&str>) -> String {
-    let short = |text: &str| text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_TEXT).collect();
-    [Some(step.to_owned()), code.map(short), message.map(short)]
-        .into_iter()
-        .flatten()
-        .filter(|part: &String| !part.is_empty())
-        .collect::<Vec<_>>()
-        .join(": ")
 }
 
 #[cfg(test)]

@@ -7,21 +7,19 @@ use aws_sdk_sns::Client;
 use aws_sdk_sns::types::PublishBatchRequestEntry;
 use futures::future::join_all;
 
-use super::attributes::Attributes;
 use super::client::{self, check_client, client};
-use super::connect::{check_region, parse_arn};
+use super::connect::{TopicArn, check_region, parse_arn};
+use super::error::SnsError;
 use super::subscription::Subscription;
-use super::topic::{Topics, reclassify_invalid_arn};
-use super::{SnsError, subscriptions};
+use super::subscriptions;
+use super::topic::{Attributes, Topics, reclassify_invalid_arn};
+use crate::aws::failure::Failed;
+use crate::aws::{has_authorities, load};
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::publisher::Destination;
 use crate::publisher::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
-use crate::publisher::aws::client::{has_authorities, load};
-use crate::publisher::aws::failure::Failed;
 use crate::publisher::aws::routes::{Routes, Targets};
-use crate::publisher::aws::tries;
 use crate::publisher::sqs::SqsError;
-use crate::publisher::topic_arn::TopicArn;
 
 /// Messages a second that a topic takes, unless each group is deduplicated by itself. Source: the SNS developer guide, "High throughput
 /// for FIFO topics".
@@ -57,7 +55,7 @@ pub(super) async fn checks(
     let settings = client(&config, publish_timeout);
     let settings = settings.config();
     let mut found =
-        vec![tries::check(settings.retry_config(), settings.timeout_config(), publish_timeout), credentials];
+        vec![check::tries(settings.retry_config(), settings.timeout_config(), publish_timeout), credentials];
     found.extend(join_all(topics).await.concat());
     found
 }

@@ -7,8 +7,7 @@ use aws_sdk_sns::Client;
 use aws_sdk_sns::config::Builder;
 use aws_sdk_sns::operation::publish_batch::PublishBatchError;
 
-use crate::publisher::aws::client::{check_timeouts, retries, timeouts};
-use crate::publisher::aws::retry::NoRetryOnThrottling;
+use crate::aws::{NoRetryOnThrottling, check_timeouts, retries, timeouts};
 
 pub(super) fn client(config: &SdkConfig, publish_timeout: Duration) -> Client {
     let config = Builder::from(config)

@@ -8,9 +8,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::filter::attribute_names;
 use super::subscription::Subscription;
+use crate::aws::renewing::Renewing;
 use crate::message::MessageId;
 use crate::publisher::Destination;
-use crate::publisher::aws::renewing::Renewing;
 use crate::sendable::{AGGREGATE_TYPE, EVENT_TYPE};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};

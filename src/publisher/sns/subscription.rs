@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use aws_sdk_sns::Client;
 use futures::future::join_all;
 
-use crate::publisher::aws::failure::Failed;
+use crate::aws::failure::Failed;
 
 pub(super) struct Subscription {
     /// Its ARN, or a status such as `PendingConfirmation`.

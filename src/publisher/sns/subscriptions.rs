@@ -5,10 +5,10 @@ use futures::future::join_all;
 
 use super::filter::{attribute_names, obstacle};
 use super::subscription::Subscription;
+use crate::aws::classify::{Cause, Failure, cause};
+use crate::aws::failure::Failed;
 use crate::model::check::{Check, State};
 use crate::model::outcome::Trouble;
-use crate::publisher::aws::classify::{Cause, Failure, cause};
-use crate::publisher::aws::failure::Failed;
 use crate::publisher::sqs::subscribed;
 use crate::sendable::OUTBOX_ID;
 

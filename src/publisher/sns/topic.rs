@@ -8,20 +8,21 @@ use aws_sdk_sns::error::BuildError;
 use aws_sdk_sns::primitives::Blob;
 use aws_sdk_sns::types::{MessageAttributeValue, PublishBatchRequestEntry};
 
-use super::SnsError;
-use super::attributes::Attributes;
 use super::client::endpoint;
-use super::values::is_unsafe;
+use super::error::SnsError;
+use crate::aws::classify::Failure;
+use crate::aws::failure::Failed;
+use crate::aws::renewing::Renewing;
+use crate::message::Message;
 use crate::model::outcome::Trouble;
 use crate::publisher::Destination;
 use crate::publisher::aws::batches::Service;
-use crate::publisher::aws::classify::Failure;
 use crate::publisher::aws::entry::Entry;
-use crate::publisher::aws::failure::Failed;
-use crate::publisher::aws::renewing::Renewing;
+use crate::publisher::aws::max_bytes;
 use crate::publisher::aws::reply::EntryResult;
 use crate::publisher::aws::size_limit::{SizeLimit, Unusable};
 use crate::publisher::rejection::Rejection;
+use crate::sendable::{AGGREGATE_TYPE, EVENT_TYPE};
 
 #[derive(Clone)]
 pub(super) struct Topics {
@@ -132,4 +133,51 @@ fn of_sns(entry: Entry, safe_attributes: bool) -> Result<PublishBatchRequestEntr
         .message_deduplication_id(entry.deduplication_id)
         .set_message_attributes(Some(attributes.collect::<Result<HashMap<_, _>, BuildError>>()?))
         .build()
+}
+
+/// What a topic takes in a message, and in a request, unless its `MaximumMessageSize` says otherwise. Source: the SNS API reference,
+/// `PublishBatch` and `CreateTopic`.
+pub(super) const DEFAULT_BYTES: usize = 256 * 1024;
+
+/// The attributes of a topic, as `GetTopicAttributes` reports them.
+#[derive(Debug)]
+pub(super) struct Attributes(HashMap<String, String>);
+
+impl Attributes {
+    pub(super) async fn read(client: &Client, arn: &str) -> Result<Self, Failed> {
+        let reply = client.get_topic_attributes().topic_arn(arn).send().await;
+        let reply = reply.map_err(|error| Failed::of("GetTopicAttributes", &error))?;
+        Ok(Self(reply.attributes.unwrap_or_default()))
+    }
+
+    /// Unless it is empty.
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    pub(super) fn is_fifo(&self) -> bool {
+        self.get("FifoTopic") == Some("true")
+    }
+
+    /// The most bytes the topic takes in a message.
+    pub(super) fn max_bytes(&self) -> usize {
+        max_bytes(self.get("MaximumMessageSize"), DEFAULT_BYTES)
+    }
+}
+
+/// Whether this value is unsafe in a `String` attribute.
+///
+/// A filter policy drops a message with a quote or a tab in any attribute, so everything that JSON
+/// escapes is suspect. Characters above U+FFFF are not supported at all.
+pub(super) fn is_unsafe(value: &str) -> bool {
+    value.chars().any(|c| c.is_control() || matches!(c, '"' | '\\' | '\u{10000}'..))
+}
+
+/// The names of the attributes of this message whose values are unsafe.
+pub(super) fn unsafe_attributes(message: &Message) -> Vec<String> {
+    let own = [(EVENT_TYPE, &message.event_type), (AGGREGATE_TYPE, &message.aggregate_type)];
+    // a message with malformed headers is never sent
+    let headers = message.headers().unwrap_or_default();
+    let all = own.into_iter().chain(headers.iter().map(|(name, value)| (name.as_str(), value)));
+    all.filter(|(_, value)| is_unsafe(value)).map(|(name, _)| name.to_owned()).collect()
 }

@@ -6,17 +6,17 @@ use aws_sdk_sqs::Client;
 use aws_sdk_sqs::config::Builder;
 use aws_sdk_sqs::types::QueueAttributeName;
 
-use crate::publisher::aws::failure::Failed;
+use crate::aws::failure::Failed;
 use crate::publisher::aws::max_bytes;
 use crate::sendable::MAX_BYTES;
 
 /// The attributes of a queue, as `GetQueueAttributes` reports them.
 #[derive(Debug)]
-pub(super) struct Attributes(HashMap<QueueAttributeName, String>);
+pub(crate) struct Attributes(HashMap<QueueAttributeName, String>);
 
 impl Attributes {
     /// `settings`: where to ask, and how long to wait.
-    pub(super) async fn read(client: &Client, url: &str, settings: Builder) -> Result<Self, Failed> {
+    pub(crate) async fn read(client: &Client, url: &str, settings: Builder) -> Result<Self, Failed> {
         // All, because AWS answers an error to a standard queue that is asked for FifoQueue by name
         let request = client.get_queue_attributes().queue_url(url).attribute_names(QueueAttributeName::All);
         let sent = request.customize().config_override(settings).send();
@@ -28,11 +28,11 @@ impl Attributes {
         self.0.get(name).map(String::as_str)
     }
 
-    pub(super) fn number(&self, name: &QueueAttributeName) -> Option<u64> {
+    pub(crate) fn number(&self, name: &QueueAttributeName) -> Option<u64> {
         self.get(name)?.parse().ok()
     }
 
-    pub(super) fn is_fifo(&self) -> bool {
+    pub(crate) fn is_fifo(&self) -> bool {
         self.get(&QueueAttributeName::FifoQueue) == Some("true")
     }
 

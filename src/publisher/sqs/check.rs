@@ -12,16 +12,16 @@ use super::client::{check_config, client};
 use super::connect::{check_authorities, check_region, check_source, parse_url, region_of};
 use super::durability::Account;
 use super::endpoint::Endpoints;
+use super::error::SqsError;
 use super::queue::Queues;
-use super::{Routes, SqsError};
+use super::url::{QueueUrl, shown};
+use crate::aws::failure::Failed;
+use crate::aws::load;
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
+use crate::proxy::Proxy;
 use crate::publisher::aws::MAX_ENTRIES;
 use crate::publisher::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
-use crate::publisher::aws::client::load;
-use crate::publisher::aws::failure::Failed;
-use crate::publisher::aws::tries;
-use crate::publisher::proxy::Proxy;
-use crate::publisher::queue_url::{QueueUrl, shown};
+use crate::publisher::aws::routes::Routes;
 
 /// Requests a second that a FIFO queue takes for each kind of them, high throughput mode aside. Source: the SQS developer
 /// guide, "Amazon SQS message quotas".
@@ -50,7 +50,7 @@ pub(super) async fn checks(
     let credentials = check::credentials(&config, SqsError::NoCredentials).await;
     let has_credentials = credentials.state == State::Ok;
     let settings = client.config();
-    let tries = tries::check(settings.retry_config(), settings.timeout_config(), publish_timeout);
+    let tries = check::tries(settings.retry_config(), settings.timeout_config(), publish_timeout);
     let mut found = vec![tries, credentials];
     let queues = urls.iter().map(|url| async {
         let checks = queue(&config, &endpoints, has_credentials.then_some(&client), url, expected_rate).await;

@@ -8,10 +8,9 @@ use aws_sdk_sqs::config::Builder;
 use aws_sdk_sqs::operation::send_message_batch::SendMessageBatchError;
 
 use super::endpoint::at;
-use crate::publisher::aws::client::{check_timeouts, retries, timeouts};
-use crate::publisher::aws::retry::NoRetryOnThrottling;
+use crate::aws::{NoRetryOnThrottling, check_timeouts, retries, timeouts};
 
-pub(super) fn client(config: &SdkConfig, publish_timeout: Duration) -> Client {
+pub(crate) fn client(config: &SdkConfig, publish_timeout: Duration) -> Client {
     let config = Builder::from(config)
         .timeout_config(timeouts(publish_timeout))
         .retry_config(retries())
@@ -21,6 +20,6 @@ pub(super) fn client(config: &SdkConfig, publish_timeout: Duration) -> Client {
 }
 
 /// What a check of a queue is sent with, to get there and to wait for its answer.
-pub(super) fn check_config(endpoint: Option<&str>) -> Builder {
+pub(crate) fn check_config(endpoint: Option<&str>) -> Builder {
     at(endpoint).timeout_config(check_timeouts())
 }

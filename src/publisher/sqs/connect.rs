@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use super::client::client;
 use super::endpoint::Endpoints;
+use super::error::SqsError;
 use super::queue::{Queue, Queues};
-use super::{Shared, SqsError, SqsPublisher};
+use super::url::{QueueUrl, shown};
+use super::{Shared, SqsPublisher};
+use crate::aws::renewing::Renewing;
+use crate::aws::{has_authorities, load};
 use crate::publisher::Destination;
 use crate::publisher::aws::batches::Batches;
-use crate::publisher::aws::client::{has_authorities, load};
-use crate::publisher::aws::renewing::Renewing;
 use crate::publisher::aws::routes::{Routes, Targets};
 use crate::publisher::preflight::is_source;
-use crate::publisher::queue_url::{QueueUrl, shown};
 
 /// Validates the configuration without contacting any destination.
 pub(super) async fn connect_lazy(
@@ -66,7 +67,7 @@ pub(crate) fn check_source(source: &str) -> Result<(), SqsError> {
     if is_source(source) { Ok(()) } else { Err(SqsError::Source(source.chars().take(200).collect())) }
 }
 
-pub(super) fn check_authorities() -> Result<(), SqsError> {
+pub(crate) fn check_authorities() -> Result<(), SqsError> {
     if has_authorities() { Ok(()) } else { Err(SqsError::NoAuthorities) }
 }
 
@@ -76,7 +77,7 @@ pub(super) fn parse_url(url: &str) -> Result<QueueUrl, SqsError> {
 }
 
 /// The region, if a queue can be in it: requests are signed for one region.
-pub(super) fn check_region(
+pub(crate) fn check_region(
     configured: Option<&str>,
     has_endpoint: bool,
     url: &str,

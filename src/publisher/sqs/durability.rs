@@ -23,11 +23,11 @@ const RETENTION: &str = "queue retention";
 pub(super) const DEAD_LETTERS: &str = "dead-letter queue";
 
 /// Reads the queues of one account in one region.
-pub(super) struct Account {
-    pub(super) client: Client,
-    pub(super) endpoint: Option<String>,
+pub(crate) struct Account {
+    pub(crate) client: Client,
+    pub(crate) endpoint: Option<String>,
     /// The URL of a queue, up to the slash before its name.
-    pub(super) url: String,
+    pub(crate) url: String,
 }
 
 impl Account {
@@ -49,7 +49,7 @@ impl Account {
     }
 
     /// Warnings about a queue that consumers read, and about its dead-letter queue.
-    pub(super) async fn check_queue(&self, queue: &str, attributes: &Attributes) -> Vec<Check> {
+    pub(crate) async fn check_queue(&self, queue: &str, attributes: &Attributes) -> Vec<Check> {
         let mut found = Vec::from_iter(retention(queue, attributes));
         let Some(redrive) = attributes.get(&QueueAttributeName::RedrivePolicy).and_then(Redrive::parse) else {
             return found;

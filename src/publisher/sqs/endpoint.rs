@@ -12,17 +12,17 @@ use aws_smithy_runtime_api::client::endpoint::EndpointResolverParams;
 use aws_smithy_runtime_api::client::interceptors::context::BeforeSerializationInterceptorContextRef;
 use url::Url;
 
-use crate::publisher::queue_url::{QueueUrl, is_aws_host};
+use super::url::{QueueUrl, is_aws_host};
 
 /// What there is to choose from.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Endpoints {
+pub(crate) struct Endpoints {
     configured: Option<String>,
     of_region: Option<String>,
 }
 
 impl Endpoints {
-    pub(super) async fn of(config: &SdkConfig) -> Self {
+    pub(crate) async fn of(config: &SdkConfig) -> Self {
         let listener = Listener::default();
         let _ended_before_it_was_sent =
             Client::new(config).list_queues().customize().interceptor(listener.clone()).send().await;
@@ -41,7 +41,7 @@ impl Endpoints {
     }
 
     /// Whether every request goes to one endpoint, whatever URLs say.
-    pub(super) const fn is_configured(&self) -> bool {
+    pub(crate) const fn is_configured(&self) -> bool {
         self.configured.is_some()
     }
 
@@ -52,19 +52,19 @@ impl Endpoints {
     }
 
     /// The endpoint for this queue. `None`: the SDK knows none, and says why when it is asked to send.
-    pub(super) fn of_queue(&self, queue: &QueueUrl) -> Option<String> {
+    pub(crate) fn of_queue(&self, queue: &QueueUrl) -> Option<String> {
         self.configured.clone().or_else(|| queue.endpoint().map(str::to_owned)).or_else(|| self.of_region.clone())
     }
 
     /// Whether requests for this queue go straight to AWS, and not to an emulator or a proxy.
-    pub(super) fn is_aws(&self, queue: &QueueUrl) -> bool {
+    pub(crate) fn is_aws(&self, queue: &QueueUrl) -> bool {
         let named = self.configured.as_deref().or_else(|| queue.endpoint());
         named.is_none_or(|endpoint| Url::parse(endpoint).is_ok_and(|url| url.host_str().is_some_and(is_aws_host)))
     }
 }
 
 /// What a request has to be sent with to go there. The SDK refuses FIPS and dual-stack together with an endpoint.
-pub(super) fn at(endpoint: Option<&str>) -> Builder {
+pub(crate) fn at(endpoint: Option<&str>) -> Builder {
     match endpoint {
         Some(endpoint) => Config::builder().endpoint_url(endpoint).use_fips(false).use_dual_stack(false),
         None => Config::builder(),

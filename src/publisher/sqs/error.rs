@@ -1,8 +1,8 @@
 //! Configuration and connection errors. Each message includes a remedy.
 
+use crate::aws::classify::{Cause, Failure, cause};
+use crate::aws::failure::{Failed, remedy};
 use crate::model::outcome::Trouble;
-use crate::publisher::aws::classify::{Cause, Failure, cause};
-use crate::publisher::aws::failure::{Failed, remedy};
 use crate::publisher::preflight::MAX_SOURCE_BYTES;
 
 const NETWORK: &str = "check network, region and AWS_ENDPOINT_URL_SQS";
@@ -96,7 +96,7 @@ pub enum SqsError {
 
 impl SqsError {
     /// Converts a failed request into an error with a remedy.
-    pub(super) fn of_queue(failed: Failed, url: &str) -> Self {
+    pub(crate) fn of_queue(failed: Failed, url: &str) -> Self {
         let (url, problem) = (url.to_owned(), failed.text);
         match failed.failure {
             Failure::NoReply | Failure::TimedOut | Failure::Garbled => Self::Unreachable { url, problem },

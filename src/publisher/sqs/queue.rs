@@ -7,15 +7,15 @@ use aws_sdk_sqs::Client;
 use aws_sdk_sqs::error::BuildError;
 use aws_sdk_sqs::types::{MessageAttributeValue, SendMessageBatchRequestEntry};
 
-use super::SqsError;
 use super::attributes::Attributes;
 use super::endpoint::at;
+use super::error::SqsError;
+use crate::aws::failure::Failed;
+use crate::aws::renewing::Renewing;
 use crate::model::outcome::Trouble;
 use crate::publisher::Destination;
 use crate::publisher::aws::batches::Service;
 use crate::publisher::aws::entry::Entry;
-use crate::publisher::aws::failure::Failed;
-use crate::publisher::aws::renewing::Renewing;
 use crate::publisher::aws::reply::EntryResult;
 use crate::publisher::aws::size_limit::{SizeLimit, Unusable};
 use crate::publisher::rejection::Rejection;

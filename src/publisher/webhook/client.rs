@@ -12,8 +12,8 @@ use tokio::time::{Instant, timeout};
 use tower::BoxError;
 use tower::util::MapResultLayer;
 
+use super::WebhookError;
 use super::endpoint::Endpoint;
-use super::error::WebhookError;
 use super::file::RELOAD_WAIT;
 use super::tls::{self, Certificates, Identity};
 use crate::model::outcome::{Outcome, Trouble};

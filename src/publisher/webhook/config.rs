@@ -6,14 +6,13 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 
-use super::client;
 use super::endpoint::Endpoint;
-use super::error::WebhookError;
 use super::file::WatchedFile;
 use super::headers::Headers;
 use super::request::Format;
 use super::signature::Secrets;
 use super::tls::{CLIENT_REMEDY, Certificates};
+use super::{WebhookError, client};
 use crate::model::check::{Check, State};
 use crate::publisher::Destination;
 

@@ -6,8 +6,8 @@ use percent_encoding::percent_decode_str;
 use sha2::{Digest as _, Sha256};
 use url::{Host, Url};
 
-use super::error::WebhookError;
-use crate::publisher::proxy::Proxy;
+use super::WebhookError;
+use crate::proxy::Proxy;
 use crate::publisher::{Destination, WEBHOOK_PREFIX};
 
 #[derive(Clone)]

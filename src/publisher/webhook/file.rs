@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use super::error::WebhookError;
+use super::WebhookError;
 use super::sections::{self, ByOrigin, Entries};
 use crate::telemetry::repeated::{Repeated, repeated};
 

@@ -12,7 +12,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, SignatureScheme};
 
-use super::error::WebhookError;
+use super::WebhookError;
 use super::file::{invalid, read_bytes};
 
 const MAX_BYTES: u64 = 1 << 20;

@@ -165,7 +165,7 @@ async fn a_role_that_writes_all_data_is_listed() {
     let (store, role) = (logins.database().store().await, logins.role("etl"));
     let mut tx = store.pool().begin().await.unwrap();
     tx.execute(AssertSqlSafe(format!("CREATE ROLE {role} IN ROLE pg_write_all_data"))).await.unwrap();
-    let query = sqlx::query(include_str!("../../../src/store/inspection/sql/check_roles.sql")).bind(["outbox"]);
+    let query = sqlx::query(include_str!("../../../src/inspect/sql/check_roles.sql")).bind(["outbox"]);
     let rows = query.fetch_all(&mut *tx).await.unwrap();
     assert_eq!(rows.iter().map(|row| row.get(0)).collect::<Vec<String>>(), [role]);
 }

@@ -14,7 +14,7 @@ const HEADER: &str = "\
 ";
 
 async fn objects(store: &Store) -> Vec<(String, String)> {
-    let query = sqlx::query_as(include_str!("../../../src/store/inspection/sql/check_catalog.sql"));
+    let query = sqlx::query_as(include_str!("../../../src/schema/sql/check_catalog.sql"));
     query.bind(None::<Vec<String>>).fetch_all(store.pool()).await.unwrap()
 }
 

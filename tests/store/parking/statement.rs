@@ -8,18 +8,18 @@ use tokio::task::JoinHandle;
 use super::connect;
 use test_support::{Database, LEASE, eventually};
 
-pub(crate) const CLAIM: &str = include_str!("../../../src/store/dispatch/sql/claim.sql");
-pub(crate) const FINALIZE: &str = include_str!("../../../src/store/dispatch/sql/finalize.sql");
-pub(crate) const PARK: &str = include_str!("../../../src/store/maintenance/sql/park.sql");
-const PURGE: &str = include_str!("../../../src/store/maintenance/sql/purge.sql");
-pub(crate) const REAP: &str = include_str!("../../../src/store/maintenance/sql/reap.sql");
-pub(crate) const RELEASE: &str = include_str!("../../../src/store/dispatch/sql/release.sql");
-pub(crate) const RETRY: &str = include_str!("../../../src/store/operator/sql/retry.sql");
-pub(crate) const SKIP: &str = include_str!("../../../src/store/operator/sql/skip.sql");
-pub(crate) const SWEEP: &str = include_str!("../../../src/store/maintenance/sql/sweep.sql");
-pub(crate) const UNHOLD: &str = include_str!("../../../src/store/operator/sql/unhold.sql");
-pub(crate) const UNPARK_HEAD: &str = include_str!("../../../src/store/operator/sql/unpark_head.sql");
-pub(crate) const UNPARK_NEXT: &str = include_str!("../../../src/store/operator/sql/unpark_next.sql");
+pub(crate) const CLAIM: &str = include_str!("../../../src/dispatcher/sql/claim.sql");
+pub(crate) const FINALIZE: &str = include_str!("../../../src/dispatcher/sql/finalize.sql");
+pub(crate) const PARK: &str = include_str!("../../../src/dispatcher/sql/park.sql");
+const PURGE: &str = include_str!("../../../src/dispatcher/sql/purge.sql");
+pub(crate) const REAP: &str = include_str!("../../../src/dispatcher/sql/reap.sql");
+pub(crate) const RELEASE: &str = include_str!("../../../src/dispatcher/sql/release.sql");
+pub(crate) const RETRY: &str = include_str!("../../../src/operator/sql/retry.sql");
+pub(crate) const SKIP: &str = include_str!("../../../src/operator/sql/skip.sql");
+pub(crate) const SWEEP: &str = include_str!("../../../src/dispatcher/sql/sweep.sql");
+pub(crate) const UNHOLD: &str = include_str!("../../../src/operator/sql/unhold.sql");
+pub(crate) const UNPARK_HEAD: &str = include_str!("../../../src/operator/sql/unpark_head.sql");
+pub(crate) const UNPARK_NEXT: &str = include_str!("../../../src/operator/sql/unpark_next.sql");
 
 /// A statement with its arguments.
 pub(crate) struct Statement {

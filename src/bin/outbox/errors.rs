@@ -1,5 +1,0 @@
-//! How the program fails.
-
-pub(crate) mod failure;
-pub(crate) mod sentence;
-mod usage;

@@ -1,0 +1,193 @@
+//! The command line: subcommands, and what they share.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::builder::EnumValueParser;
+use clap::error::ErrorKind;
+use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+
+use super::commands::{
+    adopt, audit, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves, purge, receive,
+    reconcile, recover, replace, resend, retry, run, show, skip, source, unhold, verify,
+};
+use super::options::database::DatabaseArgs;
+use super::output::LogFormat;
+use crate::frontend::values::{Bare, bare};
+
+/// Below the help of every subcommand.
+const AFTER_HELP: &str = "\
+Database: set DATABASE_URL=postgres://user:password@host:5432/database, or use --database-url-file. The \
+URL is never an argument, because other users of the machine can read arguments.
+
+Exit codes: 0 success; 1 failed or rejected; 2 invalid command line or environment.";
+
+/// Transactional outbox with per-aggregate ordering: PostgreSQL to Amazon SQS and SNS FIFO
+#[derive(Debug, Parser)]
+#[command(name = "outbox", version, max_term_width = 100, arg_required_else_help = false)]
+pub(crate) struct Cli {
+    /// Options shared by all subcommands.
+    #[command(flatten)]
+    pub(crate) global: Global,
+    /// What to do.
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+/// Options shared by all subcommands.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Global options")]
+pub(crate) struct Global {
+    /// Write one JSON document to standard output; errors and logs are JSON lines on standard error
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+    /// Log filter, for example `debug` or `info,ordered_outbox=debug`
+    #[arg(long, global = true, env = "OUTBOX_LOG", hide_env_values = true, value_name = "FILTER")]
+    #[arg(default_value = "info")]
+    pub(crate) log: String,
+    /// Format of logs and errors [default: `json` with --json, otherwise `human`]
+    #[arg(
+        long,
+        global = true,
+        env = "OUTBOX_LOG_FORMAT",
+        hide_env_values = true,
+        value_name = "FORMAT",
+        value_parser = Bare(EnumValueParser::<LogFormat>::new()),
+        ignore_case = true
+    )]
+    pub(crate) log_format: Option<LogFormat>,
+    /// Where the database is.
+    #[command(flatten)]
+    pub(crate) database: DatabaseArgs,
+}
+
+impl Global {
+    /// The explicit format, or else the format of the results.
+    pub(crate) fn log_format(&self) -> LogFormat {
+        let by_default = if self.json { LogFormat::Json } else { LogFormat::Human };
+        self.log_format.unwrap_or(by_default)
+    }
+}
+
+/// What to do.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Create or upgrade the schema, and repair schema drift; idempotent
+    Migrate(migrate::MigrateArgs),
+    /// Take over an existing outbox table without changing its producers
+    Adopt(adopt::AdoptArgs),
+    /// Check settings, database, queues and topics, and report each problem; sends nothing
+    Check(check::CheckArgs),
+    /// Dispatch messages to SQS FIFO queues and SNS FIFO topics until SIGTERM or SIGINT
+    Run(run::RunArgs),
+    /// Store the messages of an SQS queue in an inbox, and dispatch them to a handler
+    Receive(receive::ReceiveArgs),
+    /// Write messages into the outbox
+    Enqueue(enqueue::EnqueueArgs),
+    /// Show the backlog and what blocks it
+    Status,
+    /// Serve a web console to find and resolve what is stuck
+    #[cfg(feature = "console")]
+    Console(crate::cli::commands::console::ConsoleArgs),
+    /// List gates (dead messages that block their aggregate), with their errors and backlog
+    Gates(gates::GatesArgs),
+    /// Show one message, its history, and what blocks it
+    Show(show::ShowArgs),
+    /// List an aggregate's messages in order, with the state of each
+    History(history::HistoryArgs),
+    /// Resend dead messages with their attempts reset, by id or by filter
+    Retry(retry::RetryArgs),
+    /// Resend dead messages with a new payload, headers, type or aggregate; the originals are kept
+    Replace(replace::ReplaceArgs),
+    /// Mark dead or blocked messages as done without sending them
+    Skip(skip::SkipArgs),
+    /// Pause dispatch for an aggregate, aggregate type, queue or topic
+    Hold(hold::HoldArgs),
+    /// Release a hold
+    Unhold(unhold::UnholdArgs),
+    /// List holds, with their operators and reasons
+    Holds(holds::HoldsArgs),
+    /// Show the audit log of operator actions
+    Audit(audit::AuditArgs),
+    /// Check that messages were sent in order, and find stuck ones; read-only
+    Verify(verify::VerifyArgs),
+    /// Compare the outbox with a consumer's inbox or marks, and list the differences; read-only
+    Reconcile(reconcile::ReconcileArgs),
+    /// Deliver sent messages that a consumer is missing, or have them processed again; audited
+    #[command(arg_required_else_help = false)]
+    Resend(resend::ResendArgs),
+    /// Move aggregates to another shard, in order; audited
+    #[command(arg_required_else_help = false)]
+    Move(moves::MoveArgs),
+    /// Delete old sent and skipped messages
+    Purge(purge::PurgeArgs),
+    /// Erase the contents of one aggregate's messages, or of given messages; audited
+    Erase(erase::EraseArgs),
+    /// After a restore, advance message ids past every id used before; safe to repeat
+    Recover(recover::RecoverArgs),
+    /// Show or change the source: this outbox's name, which prefixes its deduplication ids
+    Source(source::SourceArgs),
+    /// Manage late messages and deduplication state in a consumer's database
+    #[command(arg_required_else_help = false)]
+    Consumer(consumer::ConsumerArgs),
+}
+
+/// Reads the command line and the environment.
+pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
+    let args: Vec<_> = args.into_iter().collect();
+    let command = recursively(Cli::command(), |command| {
+        if command.get_after_help().is_some() { command } else { command.after_help(AFTER_HELP) }
+    });
+    // `--to` takes precedence over the environment variables of the options that it replaces.
+    let is_to = |arg: &OsString| arg.to_str().is_some_and(|arg| arg == "--to" || arg.starts_with("--to="));
+    let has_to = args.iter().any(is_to);
+    let without_replaced = move |arg: Arg| {
+        let is_source = arg.get_env().is_some_and(|name| name == receive::QUEUE_VARIABLE);
+        if has_to && !is_source && ["queue_url", "route", "webhook"].contains(&arg.get_id().as_str()) {
+            arg.env(None::<&'static str>)
+        } else {
+            arg
+        }
+    };
+    let without_empty =
+        move |command: clap::Command| command.mut_args(without_empty_variable).mut_args(without_replaced);
+    let reading = recursively(command.clone(), without_empty);
+    match reading.try_get_matches_from(&args) {
+        // help names every variable, whatever it is set to
+        Err(error) if error.kind() == ErrorKind::DisplayHelp => {
+            Err(command.try_get_matches_from(args).err().unwrap_or(error))
+        }
+        matches => Cli::from_arg_matches(&matches?),
+    }
+}
+
+/// The program and subcommands as invoked, such as `outbox consumer late`, ignoring usage errors.
+pub(crate) fn command_path() -> String {
+    let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    let mut path = vec![program.file_name().and_then(|name| name.to_str()).unwrap_or("outbox")];
+    let matches = Cli::command().ignore_errors(true).try_get_matches().unwrap_or_default();
+    path.extend(std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand()).map(|(name, _)| name));
+    path.join(" ")
+}
+
+/// Changes a command and its subcommands at every depth.
+fn recursively(command: clap::Command, change: impl Fn(clap::Command) -> clap::Command + Copy) -> clap::Command {
+    change(command).mut_subcommands(|command| recursively(command, change))
+}
+
+/// Treats an empty variable as unset, as Compose files expect.
+fn without_empty_variable(arg: Arg) -> Arg {
+    let value = arg.get_env().and_then(std::env::var_os);
+    let is_empty = value.is_some_and(|value| value.to_str().is_some_and(|value| bare(value).is_empty()));
+    if is_empty { arg.env(None::<&'static str>) } else { arg }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        Cli::command().debug_assert();
+    }
+}

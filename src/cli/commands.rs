@@ -1,0 +1,30 @@
+//! One module per subcommand.
+
+pub(super) mod adopt;
+pub(super) mod audit;
+pub(super) mod check;
+#[cfg(feature = "console")]
+pub(super) mod console;
+pub(super) mod consumer;
+pub(super) mod enqueue;
+pub(super) mod erase;
+pub(super) mod gates;
+pub(super) mod history;
+pub(super) mod hold;
+pub(super) mod holds;
+pub(super) mod migrate;
+pub(super) mod moves;
+pub(super) mod purge;
+pub(super) mod receive;
+pub(super) mod reconcile;
+pub(super) mod recover;
+pub(super) mod replace;
+pub(super) mod resend;
+pub(super) mod retry;
+pub(super) mod run;
+pub(super) mod show;
+pub(super) mod skip;
+pub(super) mod source;
+pub(super) mod status;
+pub(super) mod unhold;
+pub(super) mod verify;

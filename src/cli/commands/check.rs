@@ -1,0 +1,86 @@
+//! `outbox check`
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use serde_json::json;
+
+use super::receive::QUEUE_VARIABLE;
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::options::dispatch::DispatchArgs;
+use crate::cli::output::Output;
+use crate::frontend::sentence::safe;
+use crate::frontend::text;
+use crate::frontend::values::bare;
+use crate::model::check::{Check, State};
+
+/// The options of the `run` to check. Roles other than the dispatcher's do not need them.
+#[derive(Args, Debug)]
+pub(crate) struct CheckArgs {
+    #[command(flatten)]
+    dispatch: DispatchArgs,
+    #[command(flatten)]
+    _of_run: OfRun,
+}
+
+/// Accepted and ignored, so that the command line of `run` or `receive` works unchanged.
+#[derive(Args, Debug)]
+struct OfRun {
+    #[arg(long, hide = true)]
+    drain: bool,
+    #[arg(long, hide = true)]
+    fail_if_left: bool,
+    #[arg(long, hide = true, value_name = "ADDRESS:PORT")]
+    listen: Option<String>,
+    #[arg(long, hide = true, value_name = "DURATION")]
+    visibility_timeout: Option<String>,
+    #[arg(long, hide = true, value_name = "DURATION")]
+    counter_lag: Option<String>,
+}
+
+/// Reports every problem; fails unless everything is known to be fine.
+pub(crate) async fn execute(mut args: CheckArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let variable = std::env::var(QUEUE_VARIABLE).ok().map(|url| bare(&url).to_owned()).filter(|url| !url.is_empty());
+    if (variable.is_some() || args.dispatch.has_queue_and_handler()) && database.is_inbox().await {
+        args.dispatch.take_queue_url(variable);
+    }
+    let setup = args.dispatch.read(database);
+    let (checks, more) = match setup.check_work().await {
+        Some(checks) => (checks, "\n\nto check a dispatcher, connect with its role"),
+        None => (setup.check().await.checks, ""),
+    };
+    let checks: Vec<_> = checks.into_iter().map(Check::strict).collect();
+    let failed = count(&checks, State::Problem) + count(&checks, State::Unknown);
+    output.write(&json!({ "ok": failed == 0, "checks": checks }), || text(&checks) + more)?;
+    if failed == 0 {
+        Ok(())
+    } else {
+        Err(anyhow::anyhow!("{}: apply the remedies in the report, then check again", sum(&checks)))
+    }
+}
+
+/// How many found this.
+fn count(checks: &[Check], state: State) -> usize {
+    checks.iter().filter(|check| check.state == state).count()
+}
+
+fn text(checks: &[Check]) -> String {
+    let queues: BTreeSet<_> = checks.iter().filter_map(|check| check.subject.as_deref()).collect();
+    let rows = checks.iter().map(|check| {
+        // the queue is named where there are several to mix up
+        let of = check.subject.as_deref().filter(|_| queues.len() > 1);
+        let name = of.map_or_else(|| check.name.to_owned(), |queue| format!("{} of {queue}", check.name));
+        [check.state.to_string(), name, safe(&check.finding)]
+    });
+    format!("{}\n\n{}", text::wrapped(["state", "check", "found"], rows), sum(checks))
+}
+
+fn sum(checks: &[Check]) -> String {
+    let names = [(State::Ok, ""), (State::Warning, "s"), (State::Unknown, ""), (State::Problem, "s")];
+    let counts = names.map(|(state, plural)| (count(checks, state), state, plural));
+    let counts = counts.iter().filter(|(count, ..)| *count > 0);
+    let counts: Vec<_> = counts
+        .map(|(count, state, plural)| format!("{count} {state}{}", if *count > 1 { plural } else { "" }))
+        .collect();
+    format!("{} checks: {}", checks.len(), counts.join(", "))
+}

@@ -1,0 +1,220 @@
+//! The command line of `outbox console`.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use axum::http::HeaderName;
+use clap::Args;
+use futures::future::join_all;
+use ipnet::IpNet;
+use serde_json::json;
+use tokio::net::TcpListener;
+use tokio::time::timeout;
+use url::Url;
+
+use crate::cli::failure::BadUsage;
+use crate::cli::options::by::By;
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::output::Output;
+use crate::cli::signals::stop_token;
+use crate::console::access::{Policy, Proxy, Token};
+use crate::console::app::App;
+use crate::console::connection::{Connection, Target};
+use crate::console::jobs::Jobs;
+use crate::console::server;
+use crate::frontend::values::{bare, name};
+
+const PROXY: &str = "Behind an authenticating proxy";
+const KEYS: [&str; 4] = ["schema", "url-file", "url-env", "queue-url"];
+const MAX_NAME: usize = 40;
+
+/// What the console shows, and to whom.
+#[derive(Args, Debug)]
+pub(crate) struct ConsoleArgs {
+    /// Address to listen on. Any but a loopback address requires --trusted-proxy
+    // Not OUTBOX_LISTEN, which a shared env file sets for the dispatcher.
+    #[arg(long, env = "OUTBOX_CONSOLE_LISTEN", hide_env_values = true, value_name = "ADDRESS:PORT")]
+    #[arg(default_value = "127.0.0.1:9470", value_parser = address)]
+    pub(super) listen: SocketAddr,
+    /// An outbox or inbox to show; repeatable. Keys: `schema`; `url-file` or `url-env` for its database
+    /// URL; `queue-url` to resend missing messages to an inbox [default: that of the global options]
+    #[arg(long, value_name = "NAME[,KEY=VALUE]...", value_parser = Connect::parse)]
+    connect: Vec<Connect>,
+    #[command(flatten)]
+    by: By,
+    /// Accept requests, with their identity headers, only from this address or network; repeatable
+    #[arg(long, help_heading = PROXY, value_name = "CIDR", value_parser = network, requires = "public_url")]
+    trusted_proxy: Vec<IpNet>,
+    /// The URL that users open, which may have a path. Requests for another host are rejected
+    #[arg(long, help_heading = PROXY, value_name = "URL", value_parser = public_url, requires = "trusted_proxy")]
+    public_url: Option<Url>,
+    /// Members may read, act and view payloads; repeatable
+    #[arg(long, help_heading = PROXY, value_name = "GROUP", value_parser = group, requires = "trusted_proxy")]
+    operator_group: Vec<String>,
+    /// Members may read everything but payloads; repeatable
+    #[arg(long, help_heading = PROXY, value_name = "GROUP", value_parser = group, requires = "trusted_proxy")]
+    viewer_group: Vec<String>,
+    /// The header with the user's name, for the audit log
+    #[arg(long, help_heading = PROXY, value_name = "NAME", default_value = "X-Forwarded-User")]
+    #[arg(requires = "trusted_proxy")]
+    user_header: HeaderName,
+    /// The header with the user's groups, separated by commas
+    #[arg(long, help_heading = PROXY, value_name = "NAME", default_value = "X-Forwarded-Groups")]
+    #[arg(requires = "trusted_proxy")]
+    groups_header: HeaderName,
+}
+
+impl ConsoleArgs {
+    pub(super) fn targets(&self, database: &DatabaseArgs) -> anyhow::Result<Vec<Target>> {
+        let default = [Connect { name: "default".to_owned(), keys: BTreeMap::new() }];
+        let connects = if self.connect.is_empty() { &default[..] } else { &self.connect };
+        let mut targets: Vec<Target> = Vec::new();
+        for Connect { name, keys } in connects {
+            if targets.iter().any(|other| other.name == *name) {
+                return Err(BadUsage::new(format!("--connect {name} is given twice: choose another name")).into());
+            }
+            let [schema, file, variable, queue_url] = KEYS.map(|key| keys.get(key).map(String::as_str));
+            let mut login = database.login_with(file, variable, schema);
+            if !self.connect.is_empty() {
+                // A name must never lead to another schema's outbox.
+                login = login.map(crate::store::Login::without_schema_fallback);
+                login = login.with_context(|| format!("--connect {name}"));
+            }
+            targets.push(Target { name: name.clone(), login: login?, queue_url: queue_url.map(str::to_owned) });
+        }
+        Ok(targets)
+    }
+
+    pub(super) fn policy(self) -> Result<Policy, BadUsage> {
+        match self.public_url {
+            None if self.listen.ip().to_canonical().is_loopback() => Ok(Policy::Token(Token::new(self.by.name()))),
+            None => Err(BadUsage::new(format!(
+                "other machines can reach {}, so it needs authentication: put a proxy in front and pass \
+                 --trusted-proxy, or listen on 127.0.0.1 and use an SSH tunnel",
+                self.listen
+            ))),
+            Some(_) if self.operator_group.is_empty() && self.viewer_group.is_empty() => {
+                Err(BadUsage::new("nobody would have access: pass --operator-group or --viewer-group"))
+            }
+            Some(url) => Ok(Policy::Proxy(Box::new(Proxy {
+                networks: self.trusted_proxy,
+                url,
+                operators: self.operator_group,
+                viewers: self.viewer_group,
+                user_header: self.user_header,
+                groups_header: self.groups_header,
+            }))),
+        }
+    }
+}
+
+/// One `--connect`.
+#[derive(Clone, Debug)]
+struct Connect {
+    name: String,
+    keys: BTreeMap<&'static str, String>,
+}
+
+impl Connect {
+    fn parse(text: &str) -> Result<Self, String> {
+        let mut parts = bare(text).split(',').map(str::trim);
+        let name = parts.next().unwrap_or_default().to_owned();
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        if name.is_empty() || name.len() > MAX_NAME || !name.bytes().all(is_allowed) {
+            return Err(format!(
+                "start with a name of up to {MAX_NAME} letters, digits, `-`, `_` or `.`, as in billing,schema=billing"
+            ));
+        }
+        let mut keys = BTreeMap::new();
+        for part in parts {
+            let (key, value) = part.split_once('=').map_or((part, ""), |(key, value)| (key.trim(), bare(value)));
+            let key = KEYS.into_iter().find(|known| *known == key);
+            let key =
+                key.ok_or_else(|| format!("expected KEY=VALUE after each comma, with a key of {}", KEYS.join(", ")))?;
+            if value.is_empty() {
+                return Err(format!("`{key}` has no value: give it one, or leave it out"));
+            }
+            if key == "queue-url" && !Url::parse(value).is_ok_and(|url| url.has_host()) {
+                return Err(
+                    "`queue-url` is not a URL: write it as https://sqs.REGION.amazonaws.com/ACCOUNT/NAME".to_owned()
+                );
+            }
+            if keys.insert(key, value.to_owned()).is_some() {
+                return Err(format!("`{key}` is given twice: remove one"));
+            }
+            if key.starts_with("url-") && value.contains("://") {
+                return Err(format!("`{key}` names where the URL is: other users of the machine can read arguments"));
+            }
+        }
+        if keys.contains_key("url-file") && keys.contains_key("url-env") {
+            return Err("give `url-file` or `url-env`, not both".to_owned());
+        }
+        Ok(Self { name, keys })
+    }
+}
+
+fn address(text: &str) -> Result<SocketAddr, &'static str> {
+    bare(text).parse().map_err(|_| "expected an address and port, for example 127.0.0.1:9470 or [::1]:9470")
+}
+
+fn network(text: &str) -> Result<IpNet, &'static str> {
+    let text = bare(text);
+    match text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)) {
+        Ok(network) if network.prefix_len() > 0 => Ok(network),
+        Ok(_) => Err("this would let anyone claim any identity: name the proxy's own address or network"),
+        Err(_) => Err("expected an IP address or a network, for example 127.0.0.1 or 10.0.8.0/24"),
+    }
+}
+
+fn public_url(text: &str) -> Result<Url, &'static str> {
+    let is_plain = |url: &Url| {
+        ["http", "https"].contains(&url.scheme())
+            && url.as_str() == format!("{}{}", url.origin().ascii_serialization(), url.path())
+    };
+    let url = Url::parse(bare(text)).ok().filter(is_plain);
+    let url =
+        url.ok_or("expected a URL with a scheme and no user, query or fragment, such as https://example.com/outbox")?;
+    // A link that starts with `//` would lead to another host.
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.~".contains(&byte);
+    if url.path().contains("//") || !url.path().bytes().all(is_allowed) {
+        return Err("write the path with letters, digits, `-`, `_`, `.`, `~` and single slashes");
+    }
+    Ok(url)
+}
+
+fn group(text: &str) -> Result<String, String> {
+    if text.contains(',') {
+        return Err("commas separate groups in the header: repeat the option for each group".to_owned());
+    }
+    name(text)
+}
+
+/// How long the link waits for the databases, so that the first page has their data.
+const STARTUP_WAIT: Duration = Duration::from_secs(2);
+
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(15);
+
+/// Serves until SIGTERM or SIGINT.
+pub(crate) async fn execute(args: ConsoleArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let (address, targets) = (args.listen, args.targets(database)?);
+    let policy = args.policy()?;
+    let listener = TcpListener::bind(address).await.map_err(|error| {
+        BadUsage::new(format!("cannot listen on {address} ({error}): choose another address with --listen"))
+    })?;
+    let address = listener.local_addr()?;
+    let stop = stop_token()?;
+    let connections: Vec<_> = targets.into_iter().map(Connection::open).collect();
+    let _late = timeout(STARTUP_WAIT, join_all(connections.iter().map(|it| it.first_probe()))).await;
+
+    let url = policy.link(address);
+    output.write(&json!({ "url": url, "address": address }), || format!("the console is at {url}"))?;
+    let app = Arc::new(App { connections, jobs: Jobs::new(stop.clone()), policy, port: address.port() });
+    let server = tokio::spawn(server::serve(listener, Arc::clone(&app), stop.clone()));
+    stop.cancelled().await;
+    let _late = timeout(SHUTDOWN_GRACE, async { tokio::join!(server, app.jobs.finished()) }).await;
+    join_all(app.connections.iter().map(|it| it.close())).await;
+    Ok(())
+}

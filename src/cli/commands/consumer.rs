@@ -1,0 +1,89 @@
+//! `outbox consumer`: commands for a consumer's database, which needs no outbox.
+
+use clap::{Args, Subcommand};
+
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::output::Output;
+use crate::consumer::Resolution;
+use crate::frontend::text::one_line;
+use crate::store::Store;
+
+mod assign;
+mod audit;
+mod erase;
+mod late;
+mod resolve;
+mod retention;
+
+/// The released log target.
+const LOG: &str = "outbox::commands::consumer";
+
+/// What to do in a consumer's database.
+#[derive(Args, Debug)]
+pub(crate) struct ConsumerArgs {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// List out-of-order messages (late, or unknown if possibly duplicates) not yet applied or
+    /// dismissed; exits with 1 if there are any
+    Late(late::LateArgs),
+    /// Let the consumer apply late messages, out of order
+    Admit {
+        #[command(flatten)]
+        args: resolve::ResolveArgs,
+        /// Also admit unknown messages, which may have been applied already
+        #[arg(long)]
+        allow_unknown: bool,
+    },
+    /// Never apply these late messages, and delete their stored copies
+    Dismiss(resolve::ResolveArgs),
+    /// Dismiss all late messages of one aggregate, to erase their stored copies
+    Erase(erase::EraseArgs),
+    /// Assign the highest applied ids that `outbox_consume` and `is_new` stored to a consumer and a source
+    /// (a producing outbox)
+    Assign(assign::AssignArgs),
+    /// Show or set how long the ids of applied messages are kept
+    Retention(retention::RetentionArgs),
+    /// Show the audit log of operator actions
+    Audit(audit::AuditArgs),
+}
+
+/// Runs the subcommand, if the consumer's tables exist.
+pub(crate) async fn execute(args: ConsumerArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let store = database.open_unchecked().await?;
+    if !store.has_consumer_schema().await? {
+        let marks = store.marks().await?;
+        let remedy = match marks.others.first() {
+            Some(other) if !marks.are_here => format!("use --schema={other:?}"),
+            _ => "connect to the consumer's database, and run `outbox migrate --consumer` there".to_owned(),
+        };
+        anyhow::bail!(
+            "the consumer tables are missing or outdated in this schema of database {}: {remedy}",
+            marks.database
+        );
+    }
+    warn_of_drift(&store).await?;
+    match args.command {
+        Command::Late(args) => late::execute(args, &store, output).await,
+        Command::Admit { args, allow_unknown } => {
+            let resolution = if allow_unknown { Resolution::AdmitUnknown } else { Resolution::Admit };
+            resolve::execute(args, resolution, &store, output).await
+        }
+        Command::Dismiss(args) => resolve::execute(args, Resolution::Dismiss, &store, output).await,
+        Command::Erase(args) => erase::execute(args, &store, output).await,
+        Command::Assign(args) => assign::execute(args, &store, output).await,
+        Command::Retention(args) => retention::execute(args, &store, output).await,
+        Command::Audit(args) => audit::execute(args, &store, output).await,
+    }
+}
+
+/// `outbox check` needs an outbox, which a consumer's database may not have.
+pub(super) async fn warn_of_drift(store: &Store) -> anyhow::Result<()> {
+    for check in store.consumer_drift().await? {
+        tracing::warn!(target: LOG, check = check.name, "{}", one_line(&check.finding));
+    }
+    Ok(())
+}

@@ -1,0 +1,229 @@
+//! `outbox gates`
+
+use std::fmt;
+
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+
+use crate::cli::failure::BadUsage;
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::options::filter::FilterArgs;
+use crate::cli::output::Output;
+use crate::frontend::inbox::{Receipts, WithReceipt, id_cell, id_heading};
+use crate::frontend::text::{self, age, one_line, shortened};
+use crate::inspect::gates::{Gate, GateFilter, GateGroup, GateOrder};
+use crate::message::MessageId;
+use crate::model::target::HoldKind;
+use crate::store::Store;
+
+/// Longest error text in the table, in characters; `outbox show` prints all of it.
+const ERROR_CHARS: usize = 80;
+
+/// Which gates to list.
+#[derive(Args, Debug)]
+pub(crate) struct GatesArgs {
+    /// Group by fingerprint: the error message without ids, numbers and quoted strings
+    #[arg(long, conflicts_with_all = ["sort", "after", "limit"])]
+    by_fingerprint: bool,
+    #[command(flatten)]
+    filter: FilterArgs,
+    /// Sort order; `widest` sorts by the number of blocked messages, with counts capped at 1000
+    #[arg(long, value_name = "ORDER", value_enum, default_value_t = Sort::Newest)]
+    sort: Sort,
+    /// Continue from the cursor printed by the previous page
+    #[arg(long, value_name = "CURSOR", value_parser = cursor)]
+    after: Option<Cursor>,
+    /// Maximum gates to list, 1 to 10000
+    #[arg(long, value_name = "GATES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    limit: u32,
+}
+
+/// A page of gates.
+#[derive(Serialize)]
+struct Page<G = Gate> {
+    gates: Vec<G>,
+    /// Where the next page begins; `None` on the last one.
+    next_after: Option<String>,
+}
+
+/// Groups of gates.
+#[derive(Serialize)]
+struct Groups {
+    groups: Vec<GateGroup>,
+}
+
+/// Prints a page of gates, or their groups.
+pub(crate) async fn execute(args: GatesArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let order = order(args.sort, args.after)?;
+    let store = database.open().await?;
+    let filter = args.filter.filter(&store).await?;
+    let is_all = filter == GateFilter::default() && args.after.is_none();
+    let unrouted = if is_all { unrouted(&store).await? } else { String::new() };
+    if args.by_fingerprint {
+        let groups = Groups { groups: store.gate_groups(&filter).await? };
+        return output.write(&groups, || groups_text(&groups.groups, is_all, &unrouted));
+    }
+    let page = read(&store, &filter, order, args.limit).await?;
+    let receipts = store.receipts(&page.gates.iter().map(|gate| gate.id).collect::<Vec<_>>()).await?;
+    let gates = page.gates.iter().map(|gate| WithReceipt { message: gate, received: receipts.get(&gate.id) }).collect();
+    output.write(&Page { gates, next_after: page.next_after.clone() }, || text(&page, &receipts, is_all, &unrouted))
+}
+
+/// Aggregate types without a route also need an operator, but are not gates.
+async fn unrouted(store: &Store) -> anyhow::Result<String> {
+    let troubles = store.troubles().await?;
+    let types = troubles.iter().filter(|known| known.kind == HoldKind::AggregateType);
+    let mut types: Vec<_> = types.map(|known| format!("`{}`", one_line(&known.name))).collect();
+    types.sort_unstable();
+    Ok(match &types[..] {
+        [] => String::new(),
+        types => {
+            format!("\n\nmessages of aggregate type {} wait for a route: see `outbox status`", types.join(", "))
+        }
+    })
+}
+
+async fn read(store: &Store, filter: &GateFilter, order: GateOrder, limit: u32) -> anyhow::Result<Page> {
+    // one more than asked for shows whether there is a next page
+    let mut gates = store.gates(filter, order, limit + 1).await?;
+    let more = gates.len() > limit as usize;
+    gates.truncate(limit as usize);
+    let next_after = gates.last().filter(|_| more).map(|gate| match order.after(gate) {
+        GateOrder::Newest(id) | GateOrder::Oldest(id) => Cursor { waiting: None, id }.to_string(),
+        GateOrder::Widest(waiting, id) => Cursor { waiting: Some(waiting), id }.to_string(),
+    });
+    Ok(Page { gates, next_after })
+}
+
+fn none(is_all: bool, unrouted: &str) -> String {
+    match is_all {
+        true if unrouted.is_empty() => "no gates: no aggregate needs an operator".to_owned(),
+        true => format!("no gates{unrouted}"),
+        false => "no matching gates: `outbox gates` lists all".to_owned(),
+    }
+}
+
+fn text(page: &Page, receipts: &Receipts, is_all: bool, unrouted: &str) -> String {
+    if page.gates.is_empty() {
+        return none(is_all, unrouted);
+    }
+    let rows = page.gates.iter().map(|gate| {
+        [
+            id_cell(gate.id, receipts),
+            one_line(&gate.aggregate_id),
+            one_line(&gate.aggregate_type),
+            one_line(&gate.event_type),
+            gate.attempts.to_string(),
+            age(gate.age_seconds),
+            gate.waiting.to_string(),
+            gate.oldest_waiting_seconds.map_or_else(|| "-".to_owned(), age),
+            gate.fingerprint.clone(),
+            shortened(&one_line(gate.last_error.as_deref().unwrap_or_default()), ERROR_CHARS),
+        ]
+    });
+    let header = [
+        id_heading(receipts),
+        "aggregate",
+        "type",
+        "event",
+        "attempts",
+        "age",
+        "waiting",
+        "waiting for",
+        "fingerprint",
+        "error",
+    ];
+    let table = text::fitted(header, rows.collect(), &["attempts", "waiting for", "type", "age", "event", "waiting"]);
+    let next = match &page.next_after {
+        Some(after) => format!("more: repeat with --after {after}; by cause: `outbox gates --by-fingerprint`"),
+        None => {
+            "resolve with `outbox retry`, `replace` or `skip`; details: `outbox show ID`; by cause: --by-fingerprint"
+                .to_owned()
+        }
+    };
+    format!("{table}\n\n{next}{unrouted}")
+}
+
+fn groups_text(groups: &[GateGroup], is_all: bool, unrouted: &str) -> String {
+    if groups.is_empty() {
+        return none(is_all, unrouted);
+    }
+    let rows = groups.iter().map(|group| {
+        let events: Vec<_> =
+            group.event_types.iter().map(|(event, gates)| format!("{} {gates}", one_line(event))).collect();
+        [
+            group.fingerprint.clone(),
+            group.gates.to_string(),
+            group.waiting.to_string(),
+            age(group.oldest_seconds),
+            events.join(", "),
+            group.sample_id.to_string(),
+            shortened(&one_line(&group.text), ERROR_CHARS),
+        ]
+    });
+    let header = ["fingerprint", "gates", "waiting", "oldest", "events", "sample", "error"];
+    let table = text::fitted(header, rows.collect(), &["sample", "oldest", "events"]);
+    format!(
+        "{table}\n\nresolve a group with `outbox retry`, `replace` or `skip`, for example: `outbox \
+         retry --fingerprint {} --dry-run`{unrouted}",
+        groups[0].fingerprint
+    )
+}
+
+/// Which gates come first.
+// a comment on a variant would give the help the long form
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Sort {
+    Newest,
+    Oldest,
+    Widest,
+}
+
+/// The end of a page: an id and, for `widest`, the number of blocked messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Cursor {
+    pub(crate) waiting: Option<i64>,
+    pub(crate) id: MessageId,
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.waiting {
+            Some(waiting) => write!(f, "{waiting}:{}", self.id),
+            None => write!(f, "{}", self.id),
+        }
+    }
+}
+
+/// Parses a cursor.
+pub(crate) fn cursor(text: &str) -> Result<Cursor, String> {
+    let number = |text: &str| text.parse().ok().filter(|number| *number >= 0);
+    let cursor = match text.split_once(':') {
+        Some((waiting, id)) => {
+            number(waiting).zip(number(id)).map(|(waiting, id)| Cursor { waiting: Some(waiting), id })
+        }
+        None => number(text).map(|id| Cursor { waiting: None, id }),
+    };
+    cursor.ok_or_else(|| {
+        "use the cursor from the previous page, for example 4711, or 120:4711 with --sort widest".to_owned()
+    })
+}
+
+/// Combines the sort order with its cursor.
+pub(crate) fn order(sort: Sort, after: Option<Cursor>) -> anyhow::Result<GateOrder> {
+    Ok(match (sort, after) {
+        (Sort::Newest, None) => GateOrder::NEWEST,
+        (Sort::Oldest, None) => GateOrder::OLDEST,
+        (Sort::Widest, None) => GateOrder::WIDEST,
+        (Sort::Newest, Some(Cursor { waiting: None, id })) => GateOrder::Newest(id),
+        (Sort::Oldest, Some(Cursor { waiting: None, id })) => GateOrder::Oldest(id),
+        (Sort::Widest, Some(Cursor { waiting: Some(waiting), id })) => GateOrder::Widest(waiting, id),
+        (_, Some(cursor)) => {
+            let sentence = format!(
+                "--after {cursor} is a cursor for another sort order: use the same --sort as \
+                    the previous page"
+            );
+            return Err(BadUsage::new(sentence).into());
+        }
+    })
+}

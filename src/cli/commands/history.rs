@@ -1,0 +1,195 @@
+//! `outbox history`
+
+use chrono::{DateTime, SecondsFormat, Utc};
+use clap::Args;
+use serde::Serialize;
+
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::output::Output;
+use crate::frontend;
+use crate::frontend::inbox::{Receipts, WithReceipt, id_cell, id_heading};
+use crate::frontend::name::Name;
+use crate::frontend::text::{self, one_line, precise_time};
+use crate::frontend::time::moment;
+use crate::frontend::values::{Span, message_id};
+use crate::inbox::effects::Effect;
+use crate::inspect;
+use crate::inspect::audit::Answered;
+use crate::inspect::history::{History, HistoryPart};
+use crate::inspect::show::Row;
+use crate::message::{MessageId, Status};
+use crate::model::moment::Moment;
+use crate::model::target::HoldKind;
+use crate::resend::records::Resent;
+
+/// Which messages to list.
+#[derive(Args, Debug)]
+pub(crate) struct HistoryArgs {
+    /// The aggregate id, for example order-42
+    #[arg(value_parser = Name::parse)]
+    aggregate: Name,
+    /// Only messages created since this time or within this duration, for example 2h
+    #[arg(long, value_name = "TIME|DURATION", value_parser = moment)]
+    since: Option<Moment>,
+    /// List messages before this id, as printed by the previous page
+    #[arg(long, value_name = "ID", value_parser = message_id, allow_negative_numbers = true)]
+    before: Option<MessageId>,
+    /// Maximum messages to list, 1 to 10000
+    #[arg(long, value_name = "MESSAGES", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    limit: u32,
+    /// Ignored; accepted for compatibility
+    #[arg(long, hide = true, value_name = "DURATION", default_value = "50ms", value_parser = Span::any)]
+    within: Span,
+}
+
+#[derive(Serialize)]
+struct Document<'a> {
+    aggregate_id: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    since: Option<DateTime<Utc>>,
+    messages: Vec<WithReceipt<'a, Row>>,
+    answers: &'a [Answered],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    resends: &'a [Resent],
+    next_before: Option<MessageId>,
+    // Always null; kept for compatibility.
+    read_back_to: (),
+    passed_over: (),
+}
+
+/// Prints a page of it.
+pub(crate) async fn execute(args: HistoryArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let HistoryArgs { aggregate, since, before, limit, within } = args;
+    let part = HistoryPart { before, since: None, limit, within: within.0 };
+    let store = database.open().await?;
+    let aggregate = aggregate.resolve(HoldKind::Aggregate, &store).await?;
+    let (history, since) = inspect::history_since(&store, &aggregate, part, since).await?;
+    let troubles = store.troubles().await?;
+    let unrouted = troubles.into_iter().filter(|known| known.kind == HoldKind::AggregateType).map(|known| known.name);
+    let unrouted: Vec<_> = unrouted.collect();
+    let ids: Vec<_> = history.messages.iter().map(|row| row.id).collect();
+    let (receipts, resends) = (store.receipts(&ids).await?, store.resent(&ids).await?);
+    let messages = history.messages.iter().map(|row| WithReceipt { message: row, received: receipts.get(&row.id) });
+    let document = Document {
+        aggregate_id: &aggregate,
+        since,
+        messages: messages.collect(),
+        answers: &history.answers,
+        resends: &resends,
+        next_before: history.next_before,
+        read_back_to: (),
+        passed_over: (),
+    };
+    output.write(&document, || {
+        let is_all = before.is_none() && since.is_none();
+        let period = since.map_or_else(String::new, |since| format!("since {}\n\n", precise_time(since)));
+        period + &text(&history, &receipts, &resends, &one_line(&aggregate), is_all, &unrouted)
+    })
+}
+
+fn text(
+    history: &History,
+    receipts: &Receipts,
+    resends: &[Resent],
+    aggregate: &str,
+    is_all: bool,
+    unrouted: &[String],
+) -> String {
+    let mut parts = Vec::new();
+    if !history.messages.is_empty() {
+        let rows = history.messages.iter().map(|row| {
+            let answers = history.answers.iter().filter(|answer| answer.name == row.id.to_string());
+            let applied = match receipts.get(&row.id).map(|receipt| (receipt.effect, receipt.applied_at)) {
+                Some((effect, _)) if effect.is_contradiction() || effect == Effect::Unverified => {
+                    format!("{}, ", effect.label())
+                }
+                Some((Effect::Applied, Some(at))) => format!("applied {}, ", time(at)),
+                Some((_, Some(at))) => format!("recorded {}, ", time(at)),
+                _ => String::new(),
+            };
+            let mut events = vec![story(row, answers, unrouted)];
+            events.extend(resends.iter().filter(|resent| resent.message_id == row.id).map(frontend::resend::event));
+            [
+                id_cell(row.id, receipts),
+                time(row.created_at),
+                one_line(&row.event_type),
+                applied + &one_line(&events.join(", ")),
+            ]
+        });
+        let created = if receipts.is_empty() { "created" } else { "received" };
+        parts.push(text::fitted([id_heading(receipts), created, "event", "state"], rows.collect(), &["event"]));
+    }
+    parts.extend(match history.next_before {
+        Some(before) => Some(format!("more: --before {before}")),
+        None if !history.messages.is_empty() => None,
+        None if is_all => Some(format!("no messages for {aggregate}: the id is wrong, or they were purged")),
+        None => Some(format!("no matching messages for {aggregate}")),
+    });
+    parts.join("\n\n")
+}
+
+fn time(at: DateTime<Utc>) -> String {
+    at.to_rfc3339_opts(SecondsFormat::Secs, true)
+}
+
+/// Operator actions on the message, then its current state.
+fn story<'a>(row: &Row, answers: impl Iterator<Item = &'a Answered>, unrouted: &[String]) -> String {
+    let mut story = Vec::new();
+    let mut skipped_by = None;
+    for answer in answers {
+        let what = match answer.action.as_str() {
+            "skip" => {
+                skipped_by = Some(&answer.answered_by);
+                continue;
+            }
+            "retry" => "retried",
+            "replace" => "replaced",
+            "erase" => "erased",
+            "reapply" => "released to be applied again",
+            other => other,
+        };
+        story.push(format!("{what} by {}", answer.answered_by));
+    }
+    story.push(match (&row.skip_reason, row.done_at) {
+        (Some(reason), Some(at)) => {
+            let by = skipped_by.map_or_else(String::new, |by| format!(" by {by}"));
+            format!("skipped {}{by}: {reason}", time(at))
+        }
+        _ => state(row, unrouted),
+    });
+    story.join(", ")
+}
+
+fn state(row: &Row, unrouted: &[String]) -> String {
+    let error =
+        |text: &str| row.last_error.as_ref().map_or_else(|| text.to_owned(), |error| format!("{text}: {error}"));
+    match (row.status, &row.waits_behind, &row.held) {
+        (Status::Done, ..) => {
+            let at = row.done_at.map_or_else(String::new, |at| format!(" {}", time(at)));
+            let sequence =
+                row.broker_sequence.as_ref().map_or_else(String::new, |number| format!(", sequence {number}"));
+            let queue = row.queue.as_ref().map_or_else(String::new, |queue| format!(" to {queue}"));
+            format!("sent{at}{queue}{sequence}")
+        }
+        (Status::Dead, ..) => {
+            let since = row.died_at.map_or_else(String::new, |at| format!(" since {}", time(at)));
+            error(&format!("dead{since}"))
+        }
+        (Status::Processing, ..) => {
+            let until = row.lease_until.map_or_else(String::new, |at| format!(", leased until {}", time(at)));
+            format!("in flight{until}")
+        }
+        (Status::Pending, Some(head), _) => format!("waits behind message {}, which is {}", head.id, head.status),
+        (Status::Pending, None, Some(held)) => {
+            format!("waits: its {} is held by {}: {}", held.kind, held.held_by, held.reason)
+        }
+        (Status::Pending, None, None) if unrouted.contains(&row.aggregate_type) => {
+            format!("waits: no route for its aggregate type `{}`, see `outbox status`", row.aggregate_type)
+        }
+        (Status::Pending, None, None) => {
+            let due = format!("waits, due {}", time(row.available_at));
+            // of a message that was retried the error is an old one
+            if row.attempts > 0 { error(&format!("{due} after a failure")) } else { due }
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! `outbox hold`
+
+use anyhow::anyhow;
+use clap::Args;
+use serde_json::json;
+
+use crate::cli::options::by::By;
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::options::held::What;
+use crate::cli::output::Output;
+use crate::frontend::text::{exact_name, one_line};
+use crate::frontend::values::not_blank;
+use crate::model::target::HoldKind;
+use crate::operator::OperatorError;
+
+/// What to hold, and why.
+#[derive(Args, Debug)]
+pub(crate) struct HoldArgs {
+    #[command(flatten)]
+    what: What,
+    /// Allow a name that the outbox has not seen yet
+    #[arg(long)]
+    in_advance: bool,
+    /// Reason, stored with the hold and in the audit log
+    #[arg(long, value_name = "TEXT", value_parser = not_blank)]
+    reason: String,
+    #[command(flatten)]
+    by: By,
+}
+
+/// Places a hold.
+pub(crate) async fn execute(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let HoldArgs { what, in_advance, reason, by } = args;
+    let store = database.open_to_write().await?;
+    let (target, by) = (what.target(&store).await?, by.name());
+    let (kind, name) = (target.kind(), target.name());
+    let is_unverified = kind == HoldKind::Queue && !in_advance && store.known(kind, name).await?.is_empty();
+    if in_advance {
+        target.hold_in_advance(&store, &by, &reason).await?;
+    } else {
+        target.hold(&store, &by, &reason).await.map_err(with_remedy)?;
+    }
+    // The hold is committed, so a failure of this query is not an error.
+    let is_idle = kind == HoldKind::Aggregate && matches!(store.head(name).await, Ok(None));
+    output.write(&json!({ "kind": kind, "name": name, "held": true, "held_by": by, "reason": reason }), || {
+        let held = format!("{kind} {} is held by {}", exact_name(name), one_line(&by));
+        if is_unverified {
+            format!("{held}; no dispatcher has reported its queues yet, so check the spelling")
+        } else if is_idle {
+            format!("{held}; it has no unsent messages")
+        } else {
+            format!("{held}: only messages already claimed will still be sent")
+        }
+    })
+}
+
+fn with_remedy(error: OperatorError) -> anyhow::Error {
+    let OperatorError::UnknownName { kind, name, suggestions, .. } = error else { return error.into() };
+    // Stray whitespace may be the only mistake, so keep it visible.
+    let quoted = |name: &String| format!("`{}`", name.escape_debug());
+    let suggestions: Vec<_> = suggestions.iter().map(quoted).collect();
+    let remedy =
+        if suggestions.is_empty() { "correct it".to_owned() } else { format!("use {}", suggestions.join(" or ")) };
+    anyhow!("no {kind} {} is known: {remedy}, or add --in-advance if it does not exist yet", quoted(&name))
+}

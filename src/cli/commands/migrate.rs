@@ -1,0 +1,186 @@
+//! `outbox migrate`
+
+use anyhow::Context as _;
+use clap::Args;
+use serde_json::json;
+
+use super::consumer::warn_of_drift;
+use crate::cli::failure::BadUsage;
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::output::Output;
+use crate::frontend::sentence::safe;
+use crate::frontend::values::boolean;
+use crate::inbox;
+use crate::schema::{RolePrefix, Script};
+use crate::store::Store;
+
+/// What to do beside the tables.
+#[derive(Args, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "command-line flags")]
+pub(crate) struct MigrateArgs {
+    /// Also create the roles `PREFIX_producer`, `_dispatcher`, `_operator`, `_reader` and
+    /// `_housekeeper`, or refresh their privileges; the default prefix is `outbox`
+    #[arg(long, value_name = "PREFIX", num_args = 0..=1, default_missing_value = "outbox")]
+    roles: Option<RolePrefix>,
+    /// Also install the order guard, a trigger that serializes plain INSERTs per aggregate, as the
+    /// library and `outbox_enqueue` already do. Remove it with `DROP TRIGGER outbox_guard ON outbox`
+    #[arg(long)]
+    order_guard: bool,
+    /// Install the consumer schema instead of an outbox: the function `outbox_deduplicate` and its
+    /// tables
+    #[arg(long, conflicts_with_all = ["roles", "order_guard"])]
+    consumer: bool,
+    /// Install an inbox for `outbox receive`, in the schema given by --schema. With --roles, this adds
+    /// `PREFIX_receiver` and `_handler`
+    #[arg(long, conflicts_with_all = ["consumer", "order_guard"])]
+    inbox: bool,
+    /// With --inbox: a message is done only once its handler has committed `outbox_apply`, and none
+    /// behind it is applied before. The inbox keeps this until you pass `--require-apply=false`
+    #[arg(long, requires = "inbox", value_name = "BOOL", value_parser = boolean)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    require_apply: Option<bool>,
+    /// Install in this schema even if another schema of the database already has an installation
+    #[arg(long)]
+    another: bool,
+    /// Print SQL for your own migration tool instead of connecting. The SQL installs or upgrades,
+    /// and is safe to repeat
+    #[arg(long)]
+    print: bool,
+}
+
+/// Applies what is missing, and repairs drift.
+pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    if args.inbox && !database.has_schema() {
+        return Err(
+            BadUsage::new("an inbox needs a schema of its own: add --schema, for example --schema=billing").into()
+        );
+    }
+    if args.print {
+        let script = Script::new(database.offline_schema()?, args.another);
+        let sql = if args.consumer {
+            script.consumer()
+        } else if args.inbox {
+            script.require_apply(args.require_apply).inbox(args.roles.as_ref())
+        } else {
+            script.outbox(args.order_guard, args.roles.as_ref())
+        };
+        return output.write(&json!({ "sql": sql }), || sql.trim_end().to_owned());
+    }
+    let store = if args.another || args.consumer {
+        database.open_to_install().await?
+    } else {
+        database.open_unchecked().await?
+    };
+    if store.is_pooled() {
+        anyhow::bail!(
+            "the database URL points to a pooler in transaction mode, which cannot keep the migration \
+             lock: connect directly to PostgreSQL, or use session mode"
+        );
+    }
+    store.check_writable().await?;
+    if args.consumer {
+        return install_consumer(&store, args.another, output).await;
+    }
+    let surroundings = store.surroundings().await?;
+    if surroundings.has_foreign_table {
+        anyhow::bail!(
+            "{} has a table named `outbox` that this program did not create: use a separate schema, for \
+             example --schema=messages, or rename that table",
+            surroundings.place()
+        );
+    }
+    if !surroundings.has_outbox
+        && !args.another
+        && !args.inbox
+        && let [other, ..] = &surroundings.others[..]
+    {
+        anyhow::bail!(
+            "schema {other} of database {} has an outbox already: use --schema={other:?} to migrate it, \
+             or --another to create a second one here",
+            surroundings.database
+        );
+    }
+    let migrated = if args.inbox { store.migrate_inbox().await? } else { store.migrate().await? };
+    let mut document = json!({ "from": migrated.from, "to": migrated.to });
+    let mut text = if migrated.from == migrated.to {
+        format!("the schema is up to date at version {}", migrated.to)
+    } else {
+        format!("migrated the schema from version {} to {}", migrated.from, migrated.to)
+    };
+    if store.is_inbox().await? {
+        text += "\nthis is an inbox: pass its --schema to every command";
+        document["inbox"] = json!(true);
+    }
+    // First: the order guard and the roles need the functions.
+    let (mut repaired, mut remaining) = repair(&store).await;
+    if let Some(is_required) = args.require_apply {
+        store.require_apply(is_required).await?;
+        text += requirement(&store, is_required).await?;
+        document["require_apply"] = json!(is_required);
+    }
+    if args.order_guard {
+        store.guard_inserts().await.context("install the order guard")?;
+        text = format!("{text}\norder guard installed: inserts are serialized per aggregate");
+        document["order_guard"] = json!(true);
+    }
+    if let Some(prefix) = args.roles {
+        let roles = store.grant_roles(&prefix).await?;
+        text =
+            format!("{text}\nprivileges are up to date; GRANT these roles to your login roles: {}", roles.join(", "));
+        document["roles"] = json!(roles);
+        if !remaining.is_empty() {
+            // Granting the roles also revokes privileges from PUBLIC.
+            let (more, rest) = repair(&store).await;
+            repaired.extend(more);
+            remaining = rest;
+        }
+    }
+    for (key, label, findings) in [("repaired", "repaired", repaired), ("not_repaired", "not repaired", remaining)] {
+        if !findings.is_empty() {
+            text.extend(findings.iter().map(|finding| format!("\n{label}: {}", safe(finding))));
+            document[key] = json!(findings);
+        }
+    }
+    output.write(&document, || text)
+}
+
+async fn requirement(store: &Store, is_required: bool) -> anyhow::Result<&'static str> {
+    Ok(if !is_required {
+        "\noutbox_apply is optional: the handler's response decides whether a message is done"
+    } else if inbox::contradictions(store, 0, false).await?.unverified {
+        "\noutbox_apply is required, but no handler has committed it so far: until yours does, it gets each \
+         aggregate's first message again and again; to undo this, pass --require-apply=false"
+    } else {
+        "\noutbox_apply is required: a message is done only with its record"
+    })
+}
+
+/// What was repaired and what was not. The migrations are applied, so a locked table must not fail a deployment here.
+async fn repair(store: &Store) -> (Vec<String>, Vec<String>) {
+    match store.repair().await {
+        Ok(repairs) => (repairs.repaired, repairs.remaining),
+        Err(error) => (Vec::new(), vec![format!("{error}; repeat `outbox migrate`")]),
+    }
+}
+
+/// Creates what is a consumer's. Marks elsewhere are not left behind unnoticed: without them, every duplicate is new.
+pub(super) async fn install_consumer(store: &Store, another: bool, output: Output) -> anyhow::Result<()> {
+    let marks = store.marks().await?;
+    if !marks.are_here
+        && !another
+        && let [other, ..] = &marks.others[..]
+    {
+        anyhow::bail!(
+            "schema {other} of database {} already has a consumer's high-water marks: use \
+             --schema={other:?} to add the function there, or \
+             --another to install a second consumer schema here",
+            marks.database
+        );
+    }
+    store.migrate_consumer().await.context("create the consumer schema")?;
+    warn_of_drift(store).await?;
+    output.write(&json!({ "consumer": true }), || {
+        "the consumer schema is up to date: GRANT EXECUTE ON FUNCTION outbox_deduplicate, outbox_admitted TO <role>"
+            .to_owned()
+    })
+}

@@ -1,0 +1,44 @@
+//! `outbox purge`
+
+use anyhow::Context as _;
+use clap::Args;
+use serde_json::json;
+
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::output::Output;
+use crate::cli::progress;
+use crate::frontend::text::messages;
+use crate::frontend::values::Span;
+
+/// What to delete.
+#[derive(Args, Debug)]
+pub(crate) struct PurgeArgs {
+    /// Delete messages sent or skipped longer ago than this, for example 12h or 7d
+    #[arg(long, value_name = "DURATION", value_parser = Span::any, allow_hyphen_values = true)]
+    older_than: Span,
+    /// Messages to delete per transaction, 1 to 100000
+    #[arg(long, value_name = "MESSAGES", default_value_t = 1_000)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    batch_size: u32,
+}
+
+/// Deletes done messages, batch by batch.
+pub(crate) async fn execute(args: PurgeArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let store = database.open_to_write().await?;
+    let progress = progress::counter("purged");
+    let (mut purged, mut from) = (0, None);
+    loop {
+        let batch = store
+            .purge(from, args.batch_size, args.older_than.0)
+            .await
+            .with_context(|| format!("purged {} before it failed, run it again for the rest", messages(purged)))?;
+        purged += batch.rows;
+        progress.set_position(purged);
+        if batch.ended {
+            break;
+        }
+        from = Some(batch.reached);
+    }
+    progress.finish_and_clear();
+    output.write(&json!({ "purged": purged }), || format!("purged {}", messages(purged)))
+}

@@ -1,0 +1,50 @@
+//! `outbox receive`
+
+use clap::Args;
+
+use super::run::{self, RunArgs, SourceQueue};
+use crate::cli::failure::BadUsage;
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::output::Output;
+use crate::frontend::values::Span;
+use crate::inbox::receiver::Receiver;
+
+/// Not `OUTBOX_QUEUE_URL`: a service that also has an outbox would consume its own outgoing queue.
+pub(crate) const QUEUE_VARIABLE: &str = "OUTBOX_RECEIVE_QUEUE_URL";
+
+/// The options of `run`, except that the queue is read.
+#[derive(Args, Debug)]
+#[command(mut_arg("queue_url", |queue| queue
+    .env(QUEUE_VARIABLE)
+    .visible_alias(None::<&'static str>)
+    .help_heading("Receiving")
+    .help("Receive from this SQS queue URL")))]
+#[command(mut_arg("drain", |drain| drain.help("Empty the queue, then dispatch until no messages are due, and exit")))]
+#[command(mut_arg("fail_if_left", |fail| fail
+    .help("With --drain, fail if any message is dead, waiting for a retry, or delayed in the queue")))]
+pub(crate) struct ReceiveArgs {
+    /// How long SQS hides a received message, 1s to 12h; it covers storing the message, not handling it
+    #[arg(long, env = "OUTBOX_VISIBILITY_TIMEOUT", hide_env_values = true, value_name = "DURATION")]
+    #[arg(value_parser = Span::positive, default_value_t = Span(Receiver::VISIBILITY_TIMEOUT))]
+    #[arg(help_heading = "Receiving", allow_hyphen_values = true)]
+    visibility_timeout: Span,
+    /// With --fail-if-left, keep receiving this long after the queue first looks empty, since its counts can lag
+    /// [default: 1m at AWS, 0s at other endpoints]
+    #[arg(long, requires = "fail_if_left", value_name = "DURATION", value_parser = Span::any)]
+    #[arg(help_heading = "Receiving", allow_hyphen_values = true)]
+    counter_lag: Option<Span>,
+    #[command(flatten)]
+    run: RunArgs,
+}
+
+/// Fills an inbox and dispatches it.
+pub(crate) async fn execute(mut args: ReceiveArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let missing = "no queue to receive from: pass --queue-url, or set OUTBOX_RECEIVE_QUEUE_URL";
+    let url = args.run.dispatch.take_queue_url(None).ok_or_else(|| BadUsage::new(missing))?;
+    let queue = SourceQueue {
+        url,
+        visibility_timeout: args.visibility_timeout.0,
+        counter_lag: args.counter_lag.map(|lag| lag.0),
+    };
+    Box::pin(run::execute(args.run, Some(queue), database, output)).await
+}

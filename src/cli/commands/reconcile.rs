@@ -1,0 +1,102 @@
+//! `outbox reconcile`
+
+use clap::Args;
+
+use self::job::Job;
+use super::run::listen::Listen;
+use crate::cli::failure::{BadUsage, NoVerdict};
+use crate::cli::options::database::{ConsumerDatabaseArgs, DatabaseArgs};
+use crate::cli::output::Output;
+use crate::frontend::name::Name;
+use crate::frontend::text::messages;
+use crate::frontend::time::moment;
+use crate::frontend::values::{Span, name, not_blank, unquoted};
+use crate::model::moment::Moment;
+use crate::reconcile::Scope;
+
+mod job;
+mod report;
+mod schedule;
+
+const FILTERS: &str = "Filters";
+const SCHEDULE: &str = "Schedule";
+
+const AFTER_HELP: &str = "\
+Databases: set DATABASE_URL to the producer's and CONSUMER_DATABASE_URL to the consumer's, or use the \
+options that name files. With --json, the report is JSON Lines.
+
+Exit codes: 0 no difference; 1 a difference; 2 invalid command line or environment; 3 failed, or nothing \
+was compared.";
+
+/// What to compare.
+#[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct ReconcileArgs {
+    #[command(flatten)]
+    consumer_database: ConsumerDatabaseArgs,
+    /// The name passed to `outbox_deduplicate`; required if the marks have several consumers
+    #[arg(long, value_name = "NAME", value_parser = quotable_name)]
+    consumer: Option<String>,
+    /// The source that dispatchers send under [default: the stored name, see `outbox source`]
+    #[arg(long, env = "OUTBOX_SOURCE", hide_env_values = true, value_name = "NAME", value_parser = name)]
+    source: Option<String>,
+    /// A message is missing only if it was sent longer ago than this
+    #[arg(long, value_name = "DURATION", value_parser = Span::any)]
+    #[arg(default_value_t = Span(Scope::default().older_than))]
+    older_than: Span,
+    /// Only this aggregate; repeatable
+    #[arg(long, alias = "aggregate-id", help_heading = FILTERS, value_name = "ID", value_parser = Name::parse)]
+    aggregate: Vec<Name>,
+    /// Only this aggregate type; repeatable
+    #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = quotable_name)]
+    aggregate_type: Vec<String>,
+    /// Only this event type; repeatable
+    #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = quotable_name)]
+    event_type: Vec<String>,
+    /// Only messages created since this time or within this duration, for example 7d
+    #[arg(long, help_heading = FILTERS, value_name = "TIME|DURATION", value_parser = moment)]
+    since: Option<Moment>,
+    /// Repeat at this interval until SIGTERM or SIGINT, and export the totals as metrics
+    #[arg(long, help_heading = SCHEDULE, value_name = "DURATION", value_parser = Span::positive)]
+    every: Option<Span>,
+    /// Address that serves /metrics, /healthz and /readyz; `off` disables them
+    #[arg(long, help_heading = SCHEDULE, value_name = "ADDRESS:PORT", requires = "every")]
+    #[arg(default_value = "127.0.0.1:9465")]
+    listen: Listen,
+}
+
+/// Whitespace counts only inside quotes.
+fn quotable_name(text: &str) -> Result<String, String> {
+    not_blank(unquoted(text))
+}
+
+/// Reports the differences; fails if there are any.
+pub(crate) async fn execute(args: ReconcileArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    if matches!(args.since, Some(Moment::Ago(period)) if period <= args.older_than.0) {
+        let limit = args.older_than;
+        let problem = format!("no message could count as missing: make --since longer than --older-than ({limit})");
+        return Err(BadUsage::new(problem).into());
+    }
+    let mut scope = Scope::default();
+    scope.source = args.source;
+    scope.consumer = args.consumer;
+    scope.aggregate_types.extend(args.aggregate_type);
+    scope.event_types.extend(args.event_type);
+    scope.since = args.since;
+    scope.older_than = args.older_than.0;
+    let job = Job {
+        producer: database.login()?,
+        consumer: args.consumer_database.login(database)?,
+        aggregates: args.aggregate,
+        scope,
+        output,
+        lists_differences: args.every.is_none(),
+    };
+    if let Some(interval) = args.every {
+        return schedule::repeat(&job, interval, args.listen).await;
+    }
+    match job.run().await.map_err(|error| error.context(NoVerdict))?.differences() {
+        0 => Ok(()),
+        count => Err(anyhow::anyhow!("the two sides differ in {}: see the report", messages(count))),
+    }
+}

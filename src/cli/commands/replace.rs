@@ -1,0 +1,79 @@
+//! `outbox replace`
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
+
+use crate::cli::options::by::By;
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::options::target::{Again, FILTERS, Target, Wait};
+use crate::cli::output::Output;
+use crate::cli::resolve;
+use crate::frontend::payload::{read_headers, read_payload};
+use crate::frontend::values::{name, not_blank};
+use crate::operator::Action;
+use crate::operator::repair::Repair;
+use crate::operator::resolution::NewContents;
+
+/// Which dead messages to send with which changes.
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("contents").required(true).multiple(true)))]
+pub(crate) struct ReplaceArgs {
+    #[command(flatten)]
+    target: Target,
+    /// File with the new payload, one JSON value unless --text is given; `-` is standard input. The
+    /// original is archived
+    // Not an argument, because other users of the machine can read those.
+    #[arg(long, value_name = "PATH", group = "contents")]
+    payload_file: Option<PathBuf>,
+    /// File with the complete new headers, a JSON object of strings; `-` is standard input. The
+    /// originals are archived
+    #[arg(long, value_name = "PATH", group = "contents")]
+    headers_file: Option<PathBuf>,
+    /// Remove this header and keep the others; repeatable
+    #[arg(long, value_name = "NAME", group = "contents", conflicts_with = "headers_file")]
+    remove_header: Vec<String>,
+    /// Send the payload byte for byte, even if it is not JSON: that of --payload-file, or else the
+    /// one that was written
+    #[arg(long, group = "contents")]
+    text: bool,
+    /// Move the message to this aggregate, if that keeps the order. If its aggregate id is invalid,
+    /// the messages behind it move too
+    #[arg(long, value_name = "ID", value_parser = name, group = "contents", conflicts_with_all = FILTERS)]
+    set_aggregate_id: Option<String>,
+    /// The new aggregate type, which selects the destination
+    #[arg(long, value_name = "NAME", value_parser = name, group = "contents")]
+    set_aggregate_type: Option<String>,
+    /// The new event type
+    #[arg(long, value_name = "NAME", value_parser = name, group = "contents")]
+    set_event_type: Option<String>,
+    /// Reason, for the audit log
+    #[arg(long, value_name = "TEXT", value_parser = not_blank)]
+    reason: String,
+    #[command(flatten)]
+    again: Again,
+    #[command(flatten)]
+    by: By,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+/// Resends dead messages with new contents.
+pub(crate) async fn execute(args: ReplaceArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let ReplaceArgs { target, payload_file, headers_file, remove_header, reason, again, by, wait, .. } = args;
+    let mut repair = Repair::default();
+    repair.aggregate_type = args.set_aggregate_type.as_deref();
+    repair.aggregate_id = args.set_aggregate_id.as_deref();
+    repair.event_type = args.set_event_type.as_deref();
+    repair.is_text = args.text;
+    let payload = payload_file.as_deref().map(read_payload).transpose()?;
+    let headers = headers_file.as_deref().map(read_headers).transpose()?;
+    let contents =
+        NewContents { payload: payload.as_deref(), headers: headers.as_deref(), without_headers: &remove_header };
+    let by = by.name();
+    let action = match Action::repair(contents, repair, &by, &reason) {
+        Err(_) if database.is_inbox().await => Action::repair_received(contents, repair, &by, &reason)?,
+        action => action?,
+    };
+    resolve::execute(again.of(action), target, wait.timeout(), database, output).await
+}

@@ -1,0 +1,118 @@
+//! `outbox resend`
+
+use std::io::{self, IsTerminal as _};
+
+use anyhow::ensure;
+use serde_json::json;
+
+use self::args::{Command, Common, Filters};
+use self::report::ReportFile;
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::output::Output;
+use crate::cli::progress;
+use crate::cli::resolve::confirm;
+use crate::frontend;
+use crate::frontend::resend::{self, Plan};
+use crate::frontend::text::messages;
+use crate::frontend::values::Rate;
+use crate::publisher::SqsPublisher;
+use crate::resend::{Draft, Purpose};
+use crate::store::Store;
+
+mod args;
+mod report;
+mod run;
+
+pub(crate) use args::ResendArgs;
+
+/// Where the messages of a new resend come from.
+enum Input {
+    Filters(Filters),
+    Report(ReportFile),
+}
+
+/// Starts, lists, resumes or cancels a resend.
+pub(crate) async fn execute(args: ResendArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let store = if args.command.is_read_only() { database.open().await? } else { database.open_to_write().await? };
+    match args.command {
+        Command::Missing { queue_url, from, no_hold, source, filters, common } => {
+            let source = source.unwrap_or(store.source().await?);
+            let input = match from {
+                Some(path) => Input::Report(ReportFile::open(&path, &source)?),
+                None => Input::Filters(filters),
+            };
+            // Before anything is held.
+            let publisher = resend::connect(&queue_url, &source).await?;
+            let purpose = Purpose::Missing { queue_url: &queue_url, source: &source, hold: !no_hold };
+            start(&store, purpose, input, common, Some(publisher), output).await
+        }
+        Command::Again { repeat, filters, common } => {
+            start(&store, Purpose::Again { repeat }, Input::Filters(filters), common, None, output).await
+        }
+        Command::List => {
+            let resends = store.resends().await?;
+            output.write(&json!({ "resends": resends }), || resend::list(&resends))
+        }
+        Command::Resume { id, rate } => {
+            let resend = crate::resend::unfinished(&store, id).await?;
+            let publisher = match resend.queue_url.zip(resend.source) {
+                Some((queue_url, source)) => Some(resend::connect(&queue_url, &source).await?),
+                None => None,
+            };
+            run::execute(&store, id, rate.map(Rate::per_second), publisher, None, output).await
+        }
+        Command::Cancel { id, reason, by } => {
+            let resend = crate::resend::cancel(&store, id, &by.name(), &reason).await?;
+            output.write(&resend, || frontend::resend::summary(&resend))
+        }
+    }
+}
+
+async fn start(
+    store: &Store,
+    purpose: Purpose<'_>,
+    input: Input,
+    common: Common,
+    publisher: Option<SqsPublisher>,
+    output: Output,
+) -> anyhow::Result<()> {
+    let Common { reason, by, dry_run, yes, rate } = common;
+    let can_start = !dry_run && (yes || io::stdin().is_terminal());
+    let mut draft = match reason.filter(|_| can_start) {
+        Some(reason) => Draft::new(store, purpose, rate.per_second(), &by.name(), &reason).await?,
+        None => Draft::dry_run(store, purpose).await?,
+    };
+    let plan = fill(store, &mut draft, input).await?;
+    draft.check()?;
+    let (count, unavailable) = (plan.preview.messages, plan.preview.unavailable());
+    let proposal = plan.proposal(purpose, rate);
+    if dry_run || count + unavailable == 0 {
+        output.write(&json!({ "dry_run": dry_run, "resent": 0, "preview": plan }), || proposal.join("\n"))?;
+        ensure!(unavailable == 0, "{} would not be resent: see above", messages(unavailable));
+        return Ok(());
+    }
+    if !yes {
+        confirm(&proposal.join(";\n"), count as usize, "resent")?;
+    }
+    run::execute(store, draft.start().await?, None, publisher, Some(plan), output).await
+}
+
+async fn fill(store: &Store, draft: &mut Draft, input: Input) -> anyhow::Result<Plan> {
+    let counter = progress::counter("read");
+    let (overtaken, warnings) = match input {
+        Input::Filters(filters) => {
+            draft.select(&filters.selection(store).await?, |scanned| counter.inc(scanned)).await?;
+            (None, Vec::new())
+        }
+        Input::Report(mut report) => {
+            while let Some(batch) = report.next_batch()? {
+                draft.add(&batch).await?;
+                counter.inc(batch.len() as u64);
+            }
+            draft.set_purged_before(report.purged_before);
+            (Some(report.overtaken), report.warnings)
+        }
+    };
+    counter.finish_and_clear();
+    Ok(Plan { preview: draft.preview().clone(), overtaken, warnings })
+}

@@ -1,0 +1,89 @@
+//! Runs a resend in the foreground: progress, signals and the exit code.
+
+use std::mem::discriminant;
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use anyhow::{anyhow, bail};
+use indicatif::ProgressBar;
+use serde::Serialize;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::cli::output::Output;
+use crate::cli::progress;
+use crate::cli::signals::stop_token;
+use crate::frontend::resend::{self, Plan, next_steps};
+use crate::frontend::text::{messages, one_line};
+use crate::publisher::sqs::SqsPublisher;
+use crate::resend::records::Resend;
+use crate::resend::{Report, ResendError, Run, Wait};
+use crate::store::Store;
+
+/// The released log target.
+const LOG: &str = "outbox::commands::resend::run";
+
+const LOG_EVERY: Duration = Duration::from_secs(10);
+
+#[derive(Serialize)]
+struct Document<'a> {
+    #[serde(flatten)]
+    report: &'a Report,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    preview: Option<&'a Plan>,
+}
+
+/// Fails unless every selected message was resent.
+pub(super) async fn execute(
+    store: &Store,
+    id: i64,
+    rate: Option<NonZeroU32>,
+    publisher: Option<SqsPublisher>,
+    plan: Option<Plan>,
+    output: Output,
+) -> anyhow::Result<()> {
+    let (stop, bar) = (stop_token()?, progress::bar(0, "resent"));
+    let result = Box::pin(async {
+        let run = Run::acquire(store, id, rate, stop.clone(), observer(&bar)).await?;
+        match &publisher {
+            Some(publisher) => run.publish(publisher).await,
+            None => run.copy().await,
+        }
+    });
+    let result = result.await;
+    bar.finish_and_clear();
+    let report = result.map_err(|error| match error {
+        ResendError::Store(_) => anyhow!("resend {id} failed: {error}; {}", next_steps(id)),
+        other => other.into(),
+    })?;
+    output.write(&Document { report: &report, preview: plan.as_ref() }, || resend::result(&report, plan.as_ref()))?;
+    let resend = report.resend;
+    if resend.finished_at.is_none() {
+        let cause = if stop.is_cancelled() { "was interrupted" } else { "has messages that failed" };
+        let held = if resend.holds { ", and its remaining aggregates stay held" } else { "" };
+        bail!("resend {id} {cause}{held}: {}", next_steps(id));
+    }
+    match resend.selected - resend.resent {
+        0 => Ok(()),
+        left => bail!("{left} of {} could not be resent: see above", messages(resend.selected as u64)),
+    }
+}
+
+/// Moves the bar, or logs progress if there is no terminal. Always logs a new kind of wait.
+fn observer(bar: &ProgressBar) -> impl FnMut(&Resend, Option<&Wait>) {
+    let (mut logged_at, mut logged_wait) = (Instant::now(), None);
+    move |resend, wait| {
+        let (id, pending, is_due) = (resend.id, resend.pending(), logged_at.elapsed() >= LOG_EVERY);
+        bar.set_length(resend.selected as u64);
+        bar.set_position((resend.selected - pending) as u64);
+        match wait {
+            Some(wait) if is_due || logged_wait != Some(discriminant(wait)) => {
+                bar.suspend(|| warn!(target: LOG, resend = id, pending, cause = one_line(&wait.to_string()), "resend is waiting"));
+                logged_wait = Some(discriminant(wait));
+            }
+            None if is_due && bar.is_hidden() => info!(target: LOG, resend = id, pending, "resend in progress"),
+            _ => return,
+        }
+        logged_at = Instant::now();
+    }
+}

@@ -1,0 +1,34 @@
+//! `outbox retry`
+
+use clap::Args;
+
+use crate::cli::options::by::By;
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::options::target::{Again, Target, Wait};
+use crate::cli::output::Output;
+use crate::cli::resolve;
+use crate::frontend::values::not_blank;
+use crate::operator::Action;
+
+/// Which dead messages to send again.
+#[derive(Args, Debug)]
+pub(crate) struct RetryArgs {
+    #[command(flatten)]
+    target: Target,
+    /// Reason, for the audit log
+    #[arg(long, value_name = "TEXT", value_parser = not_blank)]
+    reason: Option<String>,
+    #[command(flatten)]
+    again: Again,
+    #[command(flatten)]
+    by: By,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+/// Sends dead messages again.
+pub(crate) async fn execute(args: RetryArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let RetryArgs { target, reason, again, by, wait } = args;
+    let by = by.name();
+    resolve::execute(again.of(Action::retry(&by, reason.as_deref())), target, wait.timeout(), database, output).await
+}

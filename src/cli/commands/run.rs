@@ -1,0 +1,258 @@
+//! `outbox run`
+
+use std::time::Duration;
+
+use anyhow::bail;
+use clap::Args;
+use humantime::format_duration;
+use serde::Serialize;
+use tracing::{info, warn};
+
+use self::listen::Listen;
+use self::start::{Started, Waiting};
+use self::target::Target;
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::options::dispatch::{DispatchArgs, Setup};
+use crate::cli::options::routing::{To, Way};
+use crate::cli::output::Output;
+use crate::cli::signals;
+use crate::dispatcher::{Dispatcher, Summary};
+use crate::inbox::Received;
+use crate::inspect::stats::Left;
+use crate::model::config::DispatcherConfig;
+use crate::model::target::HoldKind;
+use crate::publisher::Publisher as _;
+use crate::publisher::aws::routes::Routes;
+use crate::store::Store;
+use crate::telemetry::health::Health;
+
+pub(super) mod listen;
+mod receiving;
+mod start;
+mod target;
+
+pub(crate) use receiving::SourceQueue;
+
+/// The target of its log lines, which filters name and JSON lines hold: it is the subcommand's, wherever this file is.
+const LOG: &str = "outbox::run";
+
+/// How to run a dispatcher.
+#[derive(Args, Debug)]
+pub(crate) struct RunArgs {
+    /// Exit once no messages are due
+    #[arg(long)]
+    drain: bool,
+    /// With --drain, fail if any message is dead or waiting for a retry
+    #[arg(long, requires = "drain")]
+    fail_if_left: bool,
+    /// Address that serves /metrics, /healthz and /readyz; `off` disables them
+    #[arg(
+        long,
+        env = "OUTBOX_LISTEN",
+        hide_env_values = true,
+        value_name = "ADDRESS:PORT",
+        default_value = "127.0.0.1:9464"
+    )]
+    listen: Listen,
+    #[command(flatten)]
+    pub(super) dispatch: DispatchArgs,
+}
+
+/// Dispatches until a signal, or until nothing due is left.
+pub(crate) async fn execute(
+    args: RunArgs,
+    queue: Option<SourceQueue>,
+    database: &DatabaseArgs,
+    output: Output,
+) -> anyhow::Result<()> {
+    let drain = args.drain;
+    let stop = signals::stop_token()?;
+    // Listen first, so that probes can observe the startup.
+    let server = listen::listen(args.listen).await?;
+    let address = server.as_ref().map_or(Listen::Off, |server| Listen::On(server.address));
+    let monitor = server.as_ref().map(|server| &*server.monitor);
+    let setup = args.dispatch.read(database);
+    // A drain or a usage error fails immediately with all problems. Otherwise startup retries.
+    let should_retry = !drain && setup.problems() == 0;
+    let mut waiting = Waiting::new(monitor);
+    let starting = async {
+        if should_retry {
+            start::with_retries(&setup, &mut waiting).await
+        } else {
+            start::without_retries(setup.clone()).await
+        }
+    };
+    let started = tokio::select! {
+        started = starting => started?,
+        () = stop.cancelled() => return report(None, &Summary::default(), &setup, output),
+    };
+    let Started { store, source, publisher, config } = started;
+    let queues = setup.way.as_ref().map(queues).unwrap_or_default();
+    let outbox = store.surroundings().await.map(|surroundings| surroundings.place()).unwrap_or_default();
+    announce(&config, &outbox, &queues, &source, address);
+    if let Some(Way::Lines(_)) = setup.way {
+        warn_of_queues(&store, &publisher).await;
+    }
+    let lease = config.lease;
+    let dispatcher = Dispatcher::new(store.clone(), publisher.clone(), config)?;
+    let (dispatcher, receiver) = match queue {
+        Some(queue) => (dispatcher.source_queue(&queue.url), Some(queue.open(&store, args.fail_if_left).await?)),
+        None => (dispatcher, None),
+    };
+    let health = dispatcher.health();
+    if let Some(monitor) = monitor {
+        monitor.watch(health.clone(), store.clone());
+    }
+    let ending = stop.child_token();
+    let dispatching = Box::pin(receiving::beside(receiver, dispatcher, drain, ending.clone()));
+    let mut obstacle = None;
+    let giving_up = async {
+        tokio::select! {
+            () = publisher.unread() => {}
+            why = blocked(&health, lease), if drain => obstacle = Some(why),
+        }
+        ending.cancel();
+        std::future::pending().await
+    };
+    let reaching = async {
+        if should_retry {
+            start::reach(&setup, &publisher, waiting).await;
+        }
+        std::future::pending().await
+    };
+    let ended = tokio::select! {
+        ended = dispatching => ended,
+        never = reaching => never,
+        never = giving_up => never,
+    };
+    let left = if args.fail_if_left && ended.is_ok() { store.left().await } else { Ok(Left::default()) };
+    store.close().await;
+    if let Some(obstacle) = obstacle {
+        bail!("the drain cannot finish: {obstacle}");
+    }
+    let (counts, summary) = ended?;
+    report(counts, &summary, &setup, output)?;
+    if publisher.is_unread() {
+        bail!("the reader closed {queues}: unwritten messages remain in the outbox, run again to get them");
+    }
+    let in_queue = counts.filter(|_| args.fail_if_left).and_then(|it| receiving::left(it, stop.is_cancelled()));
+    fail_if_left(left?, in_queue)
+}
+
+fn fail_if_left(Left { dead, tried }: Left, in_queue: Option<String>) -> anyhow::Result<()> {
+    let in_table = (dead > 0 || tried > 0).then(|| {
+        format!(
+            "unsent messages remain: {dead} dead, {tried} waiting for a retry; see `outbox gates` and `outbox status`"
+        )
+    });
+    let reasons: Vec<_> = in_table.into_iter().chain(in_queue).collect();
+    if reasons.is_empty() { Ok(()) } else { bail!(reasons.join("; ")) }
+}
+
+/// Ends when waiting no longer helps. The route lease of a killed dispatcher has expired by then.
+async fn blocked(health: &Health, lease: Duration) -> String {
+    loop {
+        if let Some(obstacle) = health.blocked(lease + Duration::from_secs(2)) {
+            return obstacle;
+        }
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
+}
+
+#[derive(Serialize)]
+struct Document<'a> {
+    #[serde(flatten)]
+    summary: &'a Summary,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    received: Option<Received>,
+}
+
+/// To standard output, unless messages are written there.
+fn report(received: Option<Received>, summary: &Summary, setup: &Setup, output: Output) -> anyhow::Result<()> {
+    let counts = received.map(|Received { stored, duplicates, gated, .. }| {
+        format!("received {}: {stored} stored, {duplicates} duplicate, {gated} gated; ", stored + duplicates + gated)
+    });
+    let text = counts.unwrap_or_default() + &text(summary);
+    if setup.way == Some(Way::Lines(To::Stdout)) {
+        info!(target: LOG, summary = text, "finished");
+        return Ok(());
+    }
+    output.write(&Document { summary, received }, || text)
+}
+
+fn queues(way: &Way) -> String {
+    match way {
+        Way::Lines(To::Stdout) => "stdout".to_owned(),
+        Way::Lines(To::File(path)) => path.display().to_string(),
+        Way::Routes(Routes::All(url)) => url.clone(),
+        Way::Routes(Routes::ByAggregateType(routes)) => {
+            let routes: Vec<_> = routes.iter().map(|(aggregate_type, url)| format!("{aggregate_type}={url}")).collect();
+            routes.join(",")
+        }
+    }
+}
+
+fn announce(config: &DispatcherConfig, outbox: &str, queues: &str, source: &str, listen: Listen) {
+    info!(
+        target: LOG,
+        version = env!("CARGO_PKG_VERSION"),
+        owner = config.owner,
+        outbox,
+        queues,
+        source,
+        lease = %format_duration(config.lease),
+        publish_timeout = %format_duration(config.publish_timeout),
+        batch_size = config.batch_size,
+        batch_bytes = config.batch_bytes,
+        run_length = config.run_length,
+        group_batching = config.group_batching,
+        concurrency = config.concurrency,
+        max_attempts = config.patience.max_attempts,
+        retention = config.retention.map(|retention| tracing::field::display(format_duration(retention))),
+        %listen,
+        "dispatching"
+    );
+}
+
+/// On a live outbox, `--to` diverts messages from its consumers.
+async fn warn_of_queues(store: &Store, publisher: &Target) {
+    let own = publisher.destinations();
+    let mut queues = store.known(HoldKind::Queue, "").await.unwrap_or_default();
+    queues.retain(|queue| own.iter().all(|own| own.label() != queue));
+    if !queues.is_empty() {
+        let queues = queues.join(",");
+        warn!(target: LOG, queues, "messages written here count as sent: these destinations will not receive them");
+    }
+}
+
+fn text(summary: &Summary) -> String {
+    let counts = [
+        ("published", summary.published),
+        ("backed off", summary.backoff),
+        ("deferred", summary.deferred),
+        ("dead", summary.dead),
+        ("released", summary.released),
+        ("unavailable", summary.unavailable),
+        ("outages", summary.outages),
+        ("unclassified", summary.unclassified),
+        ("lease lost", summary.lease_lost),
+        ("stranded", summary.stranded),
+        ("order gaps", summary.order_gaps),
+    ];
+    let others = counts.iter().skip(1).filter(|(_, count)| *count > 0);
+    let parts: Vec<_> = counts.iter().take(1).chain(others).map(|(name, count)| format!("{count} {name}")).collect();
+    format!("claimed {}: {}", summary.claimed, parts.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_summary_in_words_names_what_was_published_and_whatever_else_happened() {
+        assert_eq!(text(&Summary::default()), "claimed 0: 0 published");
+        let summary =
+            Summary { claimed: 9, published: 7, backoff: 1, released: 1, order_gaps: 1, ..Summary::default() };
+        assert_eq!(text(&summary), "claimed 9: 7 published, 1 backed off, 1 released, 1 order gaps");
+    }
+}

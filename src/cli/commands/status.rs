@@ -1,0 +1,156 @@
+//! `outbox status`
+
+use serde::Serialize;
+
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::output::Output;
+use crate::frontend;
+use crate::frontend::text::{self, age, exact_name, one_line};
+use crate::inbox;
+use crate::inbox::effects::{Blocker, Contradictions};
+use crate::inspect::stats::{Failing, Stats};
+use crate::model::check::Check;
+use crate::model::target::HoldKind;
+use crate::resend::records::Resend;
+use crate::routes;
+use crate::routes::lease::RouteConflict;
+use crate::routes::{InTrouble, WaitsForRoute};
+
+#[derive(Serialize)]
+struct Document {
+    #[serde(flatten)]
+    stats: Stats,
+    /// Where nothing goes, or of what.
+    troubles: Vec<InTrouble>,
+    /// The ten oldest that fail at a handler.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    failing_messages: Vec<Failing>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    blocking_sessions: Vec<Blocker>,
+    /// Only for an inbox.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    require_apply: Option<bool>,
+    /// Of an inbox; the ten newest are listed.
+    #[serde(skip_serializing_if = "Contradictions::is_empty")]
+    contradictions: Contradictions,
+    /// Who waits for a route that is missing.
+    waiting_for_route: Vec<WaitsForRoute>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    route_conflicts: Vec<RouteConflict>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    shared_inbox: Vec<String>,
+    /// Of consumers in this database.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    late_messages: Vec<Check>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    broken_adoptions: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unfinished_resends: Vec<Resend>,
+}
+
+/// Prints the state of the outbox.
+pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let store = database.open().await?;
+    let troubles = store.troubles().await?;
+    let unrouted = troubles.iter().filter(|known| known.kind == HoldKind::AggregateType);
+    let unrouted: Vec<_> = unrouted.map(|known| known.name.clone()).collect();
+    let waiting_for_route = if unrouted.is_empty() { Vec::new() } else { store.waiting_for_route(&unrouted).await? };
+    let route_conflicts = store.route_conflicts().await?;
+    let late_messages = store.late_checks().await;
+    let broken_adoptions = store.broken_adoptions().await?;
+    let document = Document {
+        troubles,
+        failing_messages: store.failing().await?,
+        blocking_sessions: inbox::blockers(&store).await?,
+        require_apply: if store.is_inbox().await? { Some(store.requires_apply().await?) } else { None },
+        contradictions: inbox::contradictions(&store, 10, true).await?,
+        waiting_for_route,
+        route_conflicts,
+        shared_inbox: routes::shared_inbox(&store).await?,
+        late_messages,
+        broken_adoptions,
+        unfinished_resends: store.resends().await?.into_iter().filter(|resend| resend.finished_at.is_none()).collect(),
+        stats: store.stats().await?,
+    };
+    output.write(&document, || text(&document))
+}
+
+fn text(
+    Document {
+        stats,
+        troubles,
+        failing_messages,
+        blocking_sessions,
+        require_apply,
+        contradictions,
+        waiting_for_route,
+        route_conflicts,
+        shared_inbox,
+        late_messages,
+        broken_adoptions,
+        unfinished_resends,
+    }: &Document,
+) -> String {
+    let depth = stats.depth.iter().map(|depth| [depth.status.clone(), depth.count.to_string()]);
+    let waiting = [
+        ("oldest undelivered", stats.oldest_undelivered_seconds.map_or_else(|| "none".to_owned(), age)),
+        ("not yet due (backoff, deferral)", stats.not_yet_due.to_string()),
+        ("waiting behind a head not yet due", stats.waiting_behind_not_yet_due.to_string()),
+        ("gated aggregates (see `outbox gates`)", stats.gated_aggregates.to_string()),
+        ("waiting behind gates", stats.waiting_behind_gates.to_string()),
+        ("expired leases", stats.expired_leases.to_string()),
+    ];
+    let mode = require_apply.map(|is_on| ("outbox_apply", if is_on { "required" } else { "optional" }.to_owned()));
+    let mut parts = vec![text::table(["status", "messages"], depth), text::fields(waiting.into_iter().chain(mode))];
+    if !stats.attempts.is_empty() {
+        let attempts = stats.attempts.iter().map(|spent| [spent.attempts.to_string(), spent.count.to_string()]);
+        parts.push(text::table(["attempts", "undelivered messages"], attempts));
+    }
+    if !troubles.is_empty() {
+        parts.push(failures(troubles));
+    }
+    if !failing_messages.is_empty() {
+        parts.push(failing(failing_messages));
+    }
+    parts.extend(blocking_sessions.iter().map(frontend::contradictions::blocker));
+    parts.extend(frontend::contradictions::text(contradictions));
+    parts.extend(waiting_for_route.iter().map(without_route));
+    parts.extend(route_conflicts.iter().map(|RouteConflict { dispatcher, reason, .. }| {
+        one_line(&format!("route conflict, {dispatcher} waits: {reason}"))
+    }));
+    parts.extend(shared_inbox.iter().map(|warning| format!("shared inbox: {}", one_line(warning))));
+    parts.extend(late_messages.iter().map(|late| format!("{}: {}", late.name, one_line(&late.finding))));
+    parts.extend(broken_adoptions.iter().map(|fault| format!("broken adoption: {}", one_line(fault))));
+    parts.extend(unfinished_resends.iter().map(frontend::resend::unfinished));
+    parts.join("\n\n")
+}
+
+fn failures(troubles: &[InTrouble]) -> String {
+    let rows = troubles.iter().map(|known| {
+        [
+            format!("{} {}", known.kind, exact_name(&known.name)),
+            age(known.age_seconds),
+            one_line(&known.reported_by),
+            known.trouble.clone(),
+            one_line(&known.error),
+        ]
+    });
+    text::wrapped(["failing", "for", "reported by", "cause", "error"], rows)
+}
+
+fn failing(messages: &[Failing]) -> String {
+    let rows = messages.iter().map(|message| {
+        [message.id.to_string(), exact_name(&message.aggregate_id), age(message.age_seconds), one_line(&message.error)]
+    });
+    let table = text::wrapped(["oldest failing messages", "aggregate", "for", "error"], rows);
+    format!("{table}\nThese are being retried. See `outbox show ID`, or discard one with `outbox skip ID`.")
+}
+
+fn without_route(of: &WaitsForRoute) -> String {
+    let first: Vec<_> = of.first.iter().map(|aggregate| one_line(aggregate)).collect();
+    let more = match of.aggregates - first.len() as i64 {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    format!("waiting for a route for `{}`: {}{more}", exact_name(&of.aggregate_type), first.join(", "))
+}

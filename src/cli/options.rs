@@ -1,0 +1,14 @@
+//! What options of several subcommands mean.
+
+pub(super) mod aggregates;
+pub(super) mod by;
+pub(super) mod database;
+pub(super) mod dispatch;
+pub(super) mod filter;
+pub(super) mod held;
+mod rds_iam;
+pub(super) mod routing;
+mod settings;
+pub(super) mod target;
+mod url_file;
+mod webhook;

@@ -1,0 +1,264 @@
+//! Where the database is, without a password on the command line.
+
+use std::ffi::OsString;
+use std::io::{self, IsTerminal as _, Write as _};
+use std::path::Path;
+
+use clap::Args;
+
+use super::rds_iam;
+use crate::cli::failure::BadUsage;
+use crate::frontend::inbox;
+use crate::frontend::sentence::sentence;
+use crate::frontend::text::one_line;
+use crate::frontend::values::{bare, database_url};
+use crate::schema::SchemaError;
+use crate::store::{Login, Store, StoreError};
+
+/// Enough for a command that does one thing at a time.
+const CONNECTIONS: u32 = 1;
+
+const CONSUMER_URL: &str = "CONSUMER_DATABASE_URL";
+const NEW_SHARD_URL: &str = "TO_DATABASE_URL";
+
+/// Where the database is.
+#[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Global options")]
+pub(crate) struct DatabaseArgs {
+    /// File containing the database URL, for example a mounted secret; takes precedence over
+    /// `DATABASE_URL`
+    #[arg(long, global = true, env = "DATABASE_URL_FILE", hide_env_values = true, value_name = "PATH")]
+    database_url_file: Option<OsString>,
+    /// Database authentication: `password` (from the URL) or `rds-iam` (a token signed with the AWS
+    /// credentials)
+    #[arg(long, global = true, env = "OUTBOX_DATABASE_AUTH", hide_env_values = true, value_name = "METHOD")]
+    #[arg(value_parser = Auth::parse, default_value = "password")]
+    database_auth: Auth,
+    /// Schema of the outbox; takes precedence over `?schema=` in the URL and the role's `search_path`
+    #[arg(long, global = true, env = "OUTBOX_SCHEMA", hide_env_values = true, value_name = "SCHEMA")]
+    schema: Option<String>,
+    /// Set for a command's further databases.
+    #[arg(skip)]
+    origin: Option<Origin>,
+}
+
+/// The variable that holds a URL, and the option that replaces it.
+#[derive(Clone, Debug)]
+struct Origin {
+    variable: String,
+    option: &'static str,
+}
+
+/// How to log in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Auth {
+    Password,
+    RdsIam,
+}
+
+impl Auth {
+    fn parse(text: &str) -> Result<Self, &'static str> {
+        match bare(text) {
+            // a set but empty variable is how a compose file says "not set"
+            "password" | "" => Ok(Self::Password),
+            "rds-iam" => Ok(Self::RdsIam),
+            _ => Err("expected `password` or `rds-iam`"),
+        }
+    }
+}
+
+impl DatabaseArgs {
+    /// The database, if it has the schema that this program needs.
+    pub(crate) async fn open(&self) -> anyhow::Result<Store> {
+        let store = self.open_unchecked().await?;
+        let checked = store.check_schema().await;
+        let is_seen = io::stderr().is_terminal();
+        if is_seen || matches!(checked, Err(SchemaError::Unmigrated)) {
+            let surroundings = store.surroundings().await?;
+            if let Some(missing) = surroundings.missing() {
+                anyhow::bail!(missing);
+            }
+            // Show which database this terminal is connected to.
+            writeln!(io::stderr(), "outbox: {}", one_line(&surroundings.place())).ok();
+        }
+        checked?;
+        Ok(store)
+    }
+
+    /// Like `open`, but rejects a read-only server.
+    pub(crate) async fn open_to_write(&self) -> anyhow::Result<Store> {
+        let store = self.open_unchecked().await?;
+        store.check_writable().await?;
+        store.check_schema().await?;
+        Ok(store)
+    }
+
+    /// The database, whatever its schema.
+    pub(crate) async fn open_unchecked(&self) -> anyhow::Result<Store> {
+        let store = Store::log_in_by(self.login()?, CONNECTIONS).await?;
+        inbox::detect(&store).await?;
+        Ok(store)
+    }
+
+    /// Like `open_unchecked`, but stays in the URL's schema even if the only outbox is elsewhere.
+    pub(crate) async fn open_to_install(&self) -> anyhow::Result<Store> {
+        Ok(Store::log_in_by(self.login()?.without_schema_fallback(), CONNECTIONS).await?)
+    }
+
+    /// The credentials. Files are reread and tokens signed again when the server requires new ones.
+    pub(crate) fn login(&self) -> anyhow::Result<Login> {
+        self.url()?;
+        let args = self.clone();
+        let login = Login::new(move || args.url().map_err(|error| sentence(&error).into()));
+        let login = match self.schema.as_deref().filter(|schema| !bare(schema).is_empty()) {
+            Some(schema) if schema == bare(schema) => login.in_schema(schema),
+            // Version 0.2.0 kept whitespace and quotes in the name of the schema that it created.
+            Some(schema) => login.in_schema(bare(schema)).preferring_schema(schema),
+            None => login,
+        };
+        Ok(match self.database_auth {
+            Auth::Password => login,
+            Auth::RdsIam => login.with_password(async |account| {
+                let token = rds_iam::token(&account.host, account.port, &account.user).await;
+                token.map_err(|error| sentence(&error).into())
+            }),
+        })
+    }
+
+    /// The credentials of one of several databases. What is not given comes from the global options,
+    /// except that a database with its own URL does not inherit the schema.
+    #[cfg(feature = "console")]
+    pub(crate) fn login_with(
+        &self,
+        url_file: Option<&str>,
+        url_variable: Option<&str>,
+        schema: Option<&str>,
+    ) -> anyhow::Result<Login> {
+        let mut database = self.clone();
+        if url_file.or(url_variable).is_some() {
+            database.database_url_file = url_file.map(OsString::from);
+            database.origin = url_variable.map(|name| Origin { variable: name.to_owned(), option: "url-file" });
+            database.schema = None;
+        }
+        database.schema = schema.map(str::to_owned).or(database.schema);
+        Login::check_url(&database.url()?).map_err(|error| {
+            BadUsage::new(error.to_string().replace("DATABASE_URL", url_variable.unwrap_or("DATABASE_URL")))
+        })?;
+        database.login()
+    }
+
+    /// False also if the database cannot be reached.
+    pub(crate) async fn is_inbox(&self) -> bool {
+        let Ok(store) = self.open_unchecked().await else { return false };
+        let is_inbox = store.is_inbox().await.unwrap_or(false);
+        store.close().await;
+        is_inbox
+    }
+
+    /// Whether `--schema` or its variable is set.
+    pub(crate) fn has_schema(&self) -> bool {
+        self.schema.as_deref().is_some_and(|schema| !bare(schema).is_empty())
+    }
+
+    /// The schema for `migrate --print`, whose output must not depend on the database URL.
+    pub(crate) fn offline_schema(&self) -> Result<Option<&str>, BadUsage> {
+        let schema = self.schema.as_deref().filter(|schema| !schema.is_empty());
+        if schema.is_none() && self.url().is_ok_and(|url| url.contains("?schema=") || url.contains("&schema=")) {
+            return Err(BadUsage::new("--print does not use `?schema=` in the database URL: pass --schema"));
+        }
+        Ok(schema)
+    }
+
+    /// Where it is, as the command line or the environment say.
+    fn url(&self) -> anyhow::Result<String> {
+        // a set but empty variable is how a compose file says "not set"
+        if let Some(path) = self.database_url_file.as_ref().filter(|path| !path.is_empty()) {
+            let verbatim = Path::new(path);
+            let stripped = path.to_str().filter(|_| !verbatim.exists()).map(bare);
+            return super::url_file::read(stripped.map_or(verbatim, Path::new));
+        }
+        let (variable, option) = match &self.origin {
+            Some(Origin { variable, option }) => (variable.as_str(), *option),
+            None => ("DATABASE_URL", "--database-url-file"),
+        };
+        match std::env::var(variable) {
+            Ok(url) if !database_url(&url).is_empty() => Ok(database_url(&url).to_owned()),
+            Err(std::env::VarError::NotUnicode(_)) => {
+                Err(BadUsage::new(format!("{variable} is not UTF-8: set it again")).into())
+            }
+            _ => Err(BadUsage::new(format!(
+                "{variable} is not set: set it to postgres://user:password@host:5432/database, or use {option}"
+            ))
+            .into()),
+        }
+    }
+}
+
+/// Where a consumer's database is, for a command that also reads the producer's.
+#[derive(Args, Debug)]
+pub(crate) struct ConsumerDatabaseArgs {
+    /// File containing the consumer's database URL; takes precedence over `CONSUMER_DATABASE_URL`
+    #[arg(long = "consumer-database-url-file", env = "CONSUMER_DATABASE_URL_FILE", hide_env_values = true)]
+    #[arg(value_name = "PATH")]
+    url_file: Option<OsString>,
+    /// Authentication at the consumer's database [default: as --database-auth]
+    #[arg(long, value_name = "METHOD", value_parser = Auth::parse)]
+    consumer_database_auth: Option<Auth>,
+    /// Schema of the consumer's inbox or marks
+    #[arg(long, value_name = "SCHEMA")]
+    consumer_schema: Option<String>,
+}
+
+impl ConsumerDatabaseArgs {
+    /// The consumer's credentials.
+    pub(crate) fn login(self, producer: &DatabaseArgs) -> anyhow::Result<Login> {
+        let database = DatabaseArgs {
+            database_url_file: self.url_file,
+            database_auth: self.consumer_database_auth.unwrap_or(producer.database_auth),
+            schema: self.consumer_schema,
+            origin: Some(Origin { variable: CONSUMER_URL.to_owned(), option: "--consumer-database-url-file" }),
+        };
+        Login::check_url(&database.url()?).map_err(|error| BadUsage::new(about_consumer(&error)))?;
+        Ok(database.login()?.without_schema_fallback())
+    }
+}
+
+/// A connection error whose remedy names the consumer's variable.
+pub(crate) fn about_consumer(error: &StoreError) -> String {
+    error.to_string().replace("DATABASE_URL", CONSUMER_URL)
+}
+
+/// Where the new shard of a move is.
+#[derive(Args, Debug)]
+pub(crate) struct NewShardArgs {
+    /// File containing the new shard's database URL; takes precedence over `TO_DATABASE_URL`
+    #[arg(long = "to-url-file", env = "TO_DATABASE_URL_FILE", hide_env_values = true, value_name = "PATH")]
+    url_file: Option<OsString>,
+    /// Schema of the new shard's outbox
+    #[arg(long, value_name = "SCHEMA")]
+    to_schema: Option<String>,
+}
+
+impl NewShardArgs {
+    /// Authenticates by the same method as the old shard.
+    pub(crate) async fn open_to_write(self, old: &DatabaseArgs) -> anyhow::Result<Store> {
+        let database = DatabaseArgs {
+            database_url_file: self.url_file,
+            database_auth: old.database_auth,
+            schema: self.to_schema,
+            origin: Some(Origin { variable: NEW_SHARD_URL.to_owned(), option: "--to-url-file" }),
+        };
+        let schema = database.schema.as_ref().map(|schema| format!(", schema {schema}")).unwrap_or_default();
+        let reworded = |error: &str| format!("new shard{schema}: {}", error.replace("DATABASE_URL", NEW_SHARD_URL));
+        Login::check_url(&database.url()?).map_err(|error| BadUsage::new(reworded(&error.to_string())))?;
+        // A mistyped schema must not select another outbox.
+        let login = database.login()?.without_schema_fallback();
+        let open = async {
+            let store = Store::log_in_by(login, CONNECTIONS).await?;
+            store.check_writable().await?;
+            store.check_schema().await?;
+            anyhow::Ok(store)
+        };
+        open.await.map_err(|error| anyhow::anyhow!(reworded(&sentence(&error))))
+    }
+}

@@ -1,0 +1,64 @@
+//! Which gates, by what they have in common.
+
+use clap::Args;
+
+use crate::frontend::name::Name;
+use crate::frontend::values::{Span, bare, name};
+use crate::inspect::gates::{GateFilter, GateOrder};
+use crate::model::target::HoldKind;
+use crate::store::{Store, StoreError};
+
+const FILTERS: &str = "Filters";
+
+/// Which gates.
+#[derive(Args, Debug, Default)]
+pub(crate) struct FilterArgs {
+    /// The gate of this aggregate
+    #[arg(long, help_heading = FILTERS, value_name = "ID", value_parser = Name::parse)]
+    aggregate: Option<Name>,
+    /// Gates of this aggregate type
+    #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = Name::parse)]
+    aggregate_type: Option<Name>,
+    /// Gates whose dead message is of this event type
+    #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = Name::parse)]
+    event_type: Option<Name>,
+    /// Gates with this error fingerprint (the error without ids, numbers and quoted strings): its text,
+    /// or the hex key from `outbox gates`
+    #[arg(long, help_heading = FILTERS, value_name = "FINGERPRINT", value_parser = name)]
+    fingerprint: Option<String>,
+    /// Gates whose dead message is older than this, for example 2h
+    #[arg(long, help_heading = FILTERS, value_name = "DURATION", value_parser = Span::any)]
+    older_than: Option<Span>,
+}
+
+impl FilterArgs {
+    /// Whether no filter is given.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.read(bare) == GateFilter::default()
+    }
+
+    /// Names lose surrounding whitespace and quotes, unless they exist exactly as typed.
+    pub(crate) async fn filter(&self, store: &Store) -> Result<GateFilter, StoreError> {
+        let mut filter = self.read(bare);
+        for (kind, typed, name) in [
+            (HoldKind::Aggregate, &self.aggregate, &mut filter.aggregate),
+            (HoldKind::AggregateType, &self.aggregate_type, &mut filter.aggregate_type),
+        ] {
+            if let Some(typed) = typed {
+                *name = Some(typed.resolve(kind, store).await?);
+            }
+        }
+        // A gate may be older than the messages that were searched above.
+        let typed = self.read(|name| name);
+        let by_names = GateFilter { fingerprint: None, older_than: None, ..typed.clone() };
+        let is_gated = typed != filter && !store.gates(&by_names, GateOrder::OLDEST, 1).await?.is_empty();
+        Ok(if is_gated { typed } else { filter })
+    }
+
+    fn read(&self, spelling: fn(&str) -> &str) -> GateFilter {
+        let [aggregate, aggregate_type, event_type] = [&self.aggregate, &self.aggregate_type, &self.event_type]
+            .map(|name| name.as_ref().map(|name| spelling(name.typed()).to_owned()));
+        let (fingerprint, older_than) = (self.fingerprint.clone(), self.older_than.map(|span| span.0));
+        GateFilter { aggregate, aggregate_type, event_type, fingerprint, older_than }
+    }
+}

@@ -1,0 +1,367 @@
+//! Where a message goes, as the command line says it.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::cli::failure::BadUsage;
+use crate::frontend::values::{bare, unquoted};
+use crate::publisher::aws::routes::Routes;
+use crate::publisher::webhook::{self, WebhookConfig};
+
+/// The start of a route to a webhook, and of its name.
+const WEBHOOK: &str = "webhook:";
+
+/// How a queue URL or a topic ARN starts.
+const PLACES: [&str; 3] = ["https://", "http://", "arn:"];
+
+const MALFORMED: &str =
+    "write AGGREGATE_TYPE= followed by webhook:URL, a queue URL or a topic ARN, and a comma in a URL as %2C";
+const UNSEPARATED: &str = "routes are separated by commas; if this is one URL, percent-encode its `;`, `|` or space";
+
+/// Which queue, topic or webhook a message goes to.
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Destinations (choose one)")]
+pub(crate) struct RoutingArgs {
+    /// Send all messages to this SQS FIFO queue URL or SNS FIFO topic ARN
+    #[arg(long, visible_alias = "topic-arn", value_name = "URL", env = "OUTBOX_QUEUE_URL", hide_env_values = true)]
+    #[arg(value_parser = place)]
+    queue_url: Option<String>,
+    /// POST all messages to this URL
+    // Validated later, because clap's errors would echo a token in the URL.
+    #[arg(long, value_name = "URL", env = "OUTBOX_WEBHOOK", hide_env_values = true)]
+    webhook: Option<String>,
+    /// Route an aggregate type to an SQS FIFO queue URL, an SNS FIFO topic ARN or webhook:URL;
+    /// repeatable or comma-separated
+    #[arg(long, value_name = "AGGREGATE_TYPE=URL", env = "OUTBOX_ROUTES", hide_env_values = true)]
+    #[arg(value_parser = routes)]
+    route: Vec<RouteList>,
+    /// For development and tests: append messages as JSON lines to `stdout` or a file. They count as
+    /// sent, and reach no queue or topic
+    #[arg(long, value_name = "stdout|FILE", value_parser = to)]
+    to: Option<To>,
+    /// Whether `--queue-url` was taken as the queue to receive from.
+    #[arg(skip)]
+    is_receiving: bool,
+}
+
+/// Where messages go in place of queues and topics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum To {
+    Stdout,
+    File(PathBuf),
+}
+
+/// Where messages go.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Way {
+    /// A webhook appears by its name, so this is safe to log.
+    Routes(Routes),
+    Lines(To),
+}
+
+/// Aggregate types, and the destination of each. The error of a list that names a webhook is
+/// reported later, because clap's error would echo a token in the URL.
+#[derive(Clone, Debug)]
+struct RouteList(Result<Vec<(String, String)>, &'static str>);
+
+impl Way {
+    /// The routes to queues and topics, if there are any.
+    pub(crate) fn aws_routes(&self) -> Option<Routes> {
+        match self {
+            Self::Lines(_) => None,
+            Self::Routes(Routes::All(place)) => (!is_webhook(place)).then(|| Routes::All(place.clone())),
+            Self::Routes(Routes::ByAggregateType(routes)) => {
+                let mut routes = routes.clone();
+                routes.retain(|_, place| !is_webhook(place));
+                (!routes.is_empty()).then_some(Routes::ByAggregateType(routes))
+            }
+        }
+    }
+}
+
+impl RoutingArgs {
+    pub(crate) const fn has_queue_and_handler(&self) -> bool {
+        self.queue_url.is_some() && (self.webhook.is_some() || self.to.is_some() || !self.route.is_empty())
+    }
+
+    pub(crate) fn take_queue_url(&mut self) -> Option<String> {
+        self.is_receiving = true;
+        self.queue_url.take().filter(|url| !url.is_empty())
+    }
+
+    /// The way, if exactly one was chosen, and the webhooks on it.
+    pub(crate) fn way(self) -> Result<(Way, Option<WebhookConfig>), BadUsage> {
+        match self.to {
+            Some(_) if self.queue_url.is_some() || !self.route.is_empty() => {
+                Err(BadUsage::new("--to replaces queues and topics: remove either --to, or --queue-url and --route"))
+            }
+            Some(_) if self.webhook.is_some() => {
+                Err(BadUsage::new("--to and --webhook are both given: keep one of them"))
+            }
+            Some(to) => Ok((Way::Lines(to), None)),
+            None => {
+                let mut routes = self.routes()?;
+                let webhooks = extract_webhooks(&mut routes)?;
+                Ok((Way::Routes(routes), webhooks))
+            }
+        }
+    }
+
+    fn routes(self) -> Result<Routes, BadUsage> {
+        let queue_url = self.queue_url.filter(|url| !url.is_empty());
+        let webhook = self.webhook.as_deref().map(bare).filter(|url| !url.is_empty());
+        let webhook = webhook.map(|url| format!("{WEBHOOK}{url}"));
+        let lists = self.route.into_iter().map(|list| list.0).collect::<Result<Vec<_>, _>>();
+        let lists = lists.map_err(|remedy| BadUsage::new(format!("a --route is invalid: {remedy}")))?;
+        let mut routes = BTreeMap::new();
+        for (aggregate_type, url) in lists.into_iter().flatten() {
+            if let Some(first) = routes.insert(aggregate_type.clone(), url) {
+                let first = public_name(&first)?;
+                return Err(BadUsage::new(format!(
+                    "aggregate type `{aggregate_type}` has two routes, one to {first}: keep one of them"
+                )));
+            }
+        }
+        if self.is_receiving && (webhook.is_none() && routes.is_empty() || !routes.values().all(|to| is_webhook(to))) {
+            return Err(BadUsage::new(
+                "received messages need a handler: use --webhook URL, or --route AGGREGATE_TYPE=webhook:URL",
+            ));
+        }
+        if webhook.is_some() && (queue_url.is_some() || !routes.is_empty()) {
+            let other = if queue_url.is_some() { "--queue-url" } else { "--route" };
+            return Err(BadUsage::new(format!(
+                "--webhook and {other} are both given (their variables count too): keep one of them, and combine \
+                 destinations with --route AGGREGATE_TYPE=webhook:URL"
+            )));
+        }
+        match (queue_url.or(webhook), routes.is_empty()) {
+            (Some(url), true) => Ok(Routes::All(url)),
+            (None, false) => Ok(Routes::ByAggregateType(with_stripped_names(&routes))),
+            (None, true) => Err(BadUsage::new(
+                "no destination is set: use --queue-url, --topic-arn or --webhook for all messages, or --route per \
+                 aggregate type",
+            )),
+            (Some(_), false) => Err(BadUsage::new(
+                "--queue-url and --route are both given (OUTBOX_QUEUE_URL and OUTBOX_ROUTES count too): \
+                 keep one of them",
+            )),
+        }
+    }
+}
+
+fn is_webhook(place: &str) -> bool {
+    place.starts_with(WEBHOOK)
+}
+
+/// Replaces a webhook's URL, which may contain a token, with its name.
+fn public_name(place: &str) -> Result<String, BadUsage> {
+    let Some(url) = place.strip_prefix(WEBHOOK) else { return Ok(place.to_owned()) };
+    webhook::destination(url).map(|name| name.to_string()).map_err(|error| BadUsage::new(error.to_string()))
+}
+
+/// Moves the URLs of webhooks out of the routes, and leaves their names.
+fn extract_webhooks(routes: &mut Routes) -> Result<Option<WebhookConfig>, BadUsage> {
+    let (config, places) = match routes {
+        Routes::All(place) => (place.strip_prefix(WEBHOOK).map(WebhookConfig::new), vec![place]),
+        Routes::ByAggregateType(routes) => {
+            let urls: Vec<_> =
+                routes.iter().filter_map(|(name, to)| Some((name.as_str(), to.strip_prefix(WEBHOOK)?))).collect();
+            ((!urls.is_empty()).then(|| WebhookConfig::by_aggregate_type(urls)), routes.values_mut().collect())
+        }
+    };
+    let config = config.transpose().map_err(|error| BadUsage::new(error.to_string()))?;
+    for place in places {
+        *place = public_name(place)?;
+    }
+    Ok(config)
+}
+
+/// Whitespace and quotes around a name may be syntax, or part of an aggregate type. So a route also
+/// serves the name without them, unless that has its own route or two candidates.
+fn with_stripped_names(typed: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let mut routes = typed.clone();
+    for strip in [unquoted, bare] {
+        for (name, url) in typed {
+            if typed.iter().all(|(other, other_url)| other_url == url || strip(other) != strip(name)) {
+                routes.entry(strip(name).to_owned()).or_insert_with(|| url.clone());
+            }
+        }
+    }
+    routes
+}
+
+fn to(text: &str) -> Result<To, String> {
+    match bare(text) {
+        "" => Err("expected `stdout` or a file path".to_owned()),
+        "stdout" | "-" => Ok(To::Stdout),
+        path => Ok(To::File(path.into())),
+    }
+}
+
+fn place(text: &str) -> Result<String, String> {
+    let text = bare(text);
+    let place = text.trim_end_matches('/');
+    // scripts give an empty one where their variable is not set
+    let is_place = PLACES.iter().any(|begin| place.starts_with(begin));
+    if text.is_empty() || is_place && !is_arn_of_queue(place) {
+        return Ok(place.to_owned());
+    }
+    Err("expected a queue URL (see `aws sqs get-queue-url`) or a topic ARN (see `aws sns list-topics`)".to_owned())
+}
+
+/// Whether this is what a queue is called in policies.
+fn is_arn_of_queue(place: &str) -> bool {
+    place.starts_with("arn:") && place.split(':').nth(2) == Some("sqs")
+}
+
+fn routes(text: &str) -> Result<RouteList, String> {
+    let entries = || bare(text).split(',').filter(|route| !bare(route).is_empty());
+    if entries().any(has_second_route) {
+        return Ok(RouteList(Err(UNSEPARATED)));
+    }
+    match entries().map(route).collect() {
+        Ok(routes) => Ok(RouteList(Ok(routes))),
+        Err(_) if text.to_ascii_lowercase().contains("webhook") => Ok(RouteList(Err(MALFORMED))),
+        Err(error) => Err(error),
+    }
+}
+
+/// Whether another route follows without a comma, which would become part of this one's URL.
+fn has_second_route(route: &str) -> bool {
+    let parts: Vec<_> = route.split('=').skip(1).collect();
+    parts.windows(2).any(|pair| {
+        // A query parameter may have a URL as its value.
+        let name = pair[0].trim().rsplit(['?', '&']).next().unwrap_or_default();
+        let value = pair[1].trim_start().trim_start_matches(['"', '\'']);
+        name.contains(|c: char| c.is_whitespace() || c == ';' || c == '|')
+            && PLACES.iter().chain([&WEBHOOK]).any(|begin| value.starts_with(begin))
+    })
+}
+
+fn route(text: &str) -> Result<(String, String), String> {
+    let (aggregate_type, url) = bare(text).split_once('=').unwrap_or_default();
+    if bare(aggregate_type).is_empty() || bare(url).is_empty() {
+        return Err(
+            "expected AGGREGATE_TYPE=URL, for example order=https://sqs.eu-west-1.amazonaws.com/123/orders.fifo"
+                .to_owned(),
+        );
+    }
+    let place = match bare(url).strip_prefix(WEBHOOK) {
+        Some(url) => format!("{WEBHOOK}{}", bare(url)),
+        None => place(url)?,
+    };
+    Ok((aggregate_type.to_owned(), place))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        routing: RoutingArgs,
+    }
+
+    pub(super) fn try_read(options: &[String]) -> Result<Routes, String> {
+        let line = std::iter::once("outbox").chain(options.iter().map(String::as_str));
+        let line = Line::try_parse_from(line).map_err(|error| error.to_string())?;
+        line.routing.routes().map_err(|error| error.to_string())
+    }
+
+    pub(super) fn read(options: &[String]) -> Routes {
+        try_read(options).unwrap()
+    }
+
+    #[test]
+    fn quotes_blanks_and_a_slash_at_the_end_are_no_part_of_a_route() {
+        let [order, payment] = ["https://sqs/1/orders.fifo", "https://sqs/1/payments.fifo"].map(str::to_owned);
+        let both = BTreeMap::from([("order".to_owned(), order.clone()), ("payment".to_owned(), payment)]);
+        for list in [
+            "\"order=https://sqs/1/orders.fifo,payment=https://sqs/1/payments.fifo\"",
+            "order= https://sqs/1/orders.fifo/ , payment=\"https://sqs/1/payments.fifo\"",
+            "'order=https://sqs/1/orders.fifo','payment=https://sqs/1/payments.fifo'",
+        ] {
+            assert_eq!(read(&["--route".to_owned(), list.to_owned()]), Routes::ByAggregateType(both.clone()), "{list}");
+        }
+        let topic = "arn:aws:sns:eu-west-1:1:orders.fifo";
+        let both = BTreeMap::from([("order".to_owned(), topic.to_owned()), ("refund".to_owned(), order.clone())]);
+        let list = format!("order={topic}, refund=https://sqs/1/orders.fifo");
+        assert_eq!(read(&["--route".to_owned(), list]), Routes::ByAggregateType(both));
+        assert_eq!(read(&["--topic-arn".to_owned(), format!("\"{topic}\"")]), Routes::All(topic.to_owned()));
+        for url in ["https://sqs/1/orders.fifo/", " \"https://sqs/1/orders.fifo\" "] {
+            assert_eq!(read(&["--queue-url".to_owned(), url.to_owned()]), Routes::All(order.clone()), "{url}");
+        }
+    }
+
+    #[test]
+    fn a_route_serves_its_name_as_typed_and_stripped() {
+        let routed = |list: &str| match read(&[format!("--route={}", list.replace('>', "=http://"))]) {
+            Routes::ByAggregateType(routes) => {
+                routes.iter().map(|(name, url)| format!("{name}>{}", &url[7..])).collect::<Vec<_>>()
+            }
+            Routes::All(_) => unreachable!(),
+        };
+        assert_eq!(routed("order >a"), ["order>a", "order >a"]);
+        assert_eq!(routed("' order '>a"), [" order >a", "' order '>a", "order>a"]);
+        assert_eq!(routed("'order'>a,order>b"), ["'order'>a", "order>b"]);
+        assert_eq!(routed("'order'>a,order >b"), ["'order'>a", "order >b"]);
+    }
+
+    #[test]
+    fn a_webhook_url_may_have_parameters() {
+        for url in ["webhook:http://h/e;v=1", "webhook:http://h/e;v=1?next=https://x&then=arn:y"] {
+            let expected = Routes::ByAggregateType([("order".to_owned(), url.to_owned())].into());
+            assert_eq!(read(&[format!("--route=order={url}")]), expected);
+        }
+    }
+}
+
+#[cfg(test)]
+mod properties {
+    use proptest::collection::btree_map;
+    use proptest::prelude::*;
+    use test_support::mutation::mutated_text;
+
+    use super::tests::{read, try_read};
+    use super::*;
+
+    const ROUTE: &str =
+        "[a-z]{1,5} ?= ?(webhook:https://h/s3cret(\\?a=b)?|https://sqs/1/q\\.fifo|arn:aws:sns:r:1:t\\.fifo)";
+    const SAMPLES: &[&str] =
+        &["order=webhook:https://h/e?t=s3cret, 'pay'=https://sqs/1/q.fifo,a=arn:aws:sns:r:1:t.fifo"];
+
+    proptest! {
+        #[test]
+        fn another_separator_is_rejected_without_the_url(first in ROUTE, between in "[;| \n] ?", second in ROUTE) {
+            let error = try_read(&[format!("--route={first}{between}{second}")]).unwrap_err();
+            prop_assert!(error.contains("separated by commas") && !error.contains("s3cret"), "{}", error);
+        }
+
+        #[test]
+        fn a_damaged_list_gives_only_destinations(list in mutated_text(SAMPLES)) {
+            if let Ok(Routes::ByAggregateType(routes)) = try_read(&[format!("--route={list}")]) {
+                for (name, place) in routes {
+                    prop_assert!(!name.trim().is_empty() && !place.contains(','));
+                    prop_assert!(is_webhook(&place) || PLACES.iter().any(|begin| place.starts_with(begin)));
+                }
+            }
+        }
+
+        #[test]
+        fn routes_are_the_same_one_by_one_and_in_a_list_whatever_blanks_are_in_it(
+            routes in btree_map("[A-Za-z][A-Za-z0-9._:-]{0,9}", "https?://[a-z.]{1,9}/[0-9]{1,3}/[a-zA-Z0-9_-]{1,9}\\.fifo", 1..5),
+            between in " ?,[ \n]{0,3}",
+        ) {
+            let each: Vec<_> = routes.iter().map(|(aggregate_type, url)| format!("{aggregate_type}={url}")).collect();
+            let one_by_one: Vec<_> = each.iter().map(|route| format!("--route={route}")).collect();
+            let list = format!("--route={}{between}", each.join(&between));
+            prop_assert_eq!(read(&one_by_one), Routes::ByAggregateType(routes.clone()));
+            prop_assert_eq!(read(&[list]), Routes::ByAggregateType(routes));
+        }
+    }
+}

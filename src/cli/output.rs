@@ -1,0 +1,55 @@
+//! Standard output: text for people, or one JSON document.
+
+use std::io::{self, ErrorKind, Write as _};
+
+use anyhow::Context as _;
+use clap::ValueEnum;
+use serde::Serialize;
+
+use crate::frontend::inbox;
+
+/// How a result is written.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Output {
+    json: bool,
+}
+
+impl Output {
+    /// JSON, or text for people.
+    pub(crate) const fn new(json: bool) -> Self {
+        Self { json }
+    }
+
+    pub(crate) const fn is_json(self) -> bool {
+        self.json
+    }
+
+    /// Writes the document as JSON, or else the text.
+    pub(crate) fn write(self, document: &impl Serialize, text: impl FnOnce() -> String) -> anyhow::Result<()> {
+        self.write_verbatim(document, || inbox::with_schema(text()))
+    }
+
+    /// Like [`write`](Self::write), for text that may contain a payload.
+    pub(crate) fn write_verbatim(self, document: &impl Serialize, text: impl FnOnce() -> String) -> anyhow::Result<()> {
+        let mut result = if self.json { serde_json::to_string(document)? } else { text() };
+        result.push('\n');
+        let mut stdout = io::stdout().lock();
+        match stdout.write_all(result.as_bytes()).and_then(|()| stdout.flush()).map_err(closed) {
+            Ok(()) | Err(None) => Ok(()),
+            Err(Some(error)) => Err(error).context("write to standard output"),
+        }
+    }
+}
+
+/// `None`: the reader has had enough, as `head` does. The work is done, and that is no failure.
+pub(crate) fn closed(error: io::Error) -> Option<io::Error> {
+    (error.kind() != ErrorKind::BrokenPipe).then_some(error)
+}
+
+/// How log lines are written: for people, in colours on a terminal, or one JSON object per line.
+// a comment on a variant would give every help the long form
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LogFormat {
+    Human,
+    Json,
+}

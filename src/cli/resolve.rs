@@ -1,0 +1,276 @@
+//! The terminal front end of `retry`, `replace` and `skip`: confirms an action and prints its result.
+
+use std::time::Duration;
+
+use anyhow::{anyhow, bail};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use self::words::{new, outcome, past, question, were};
+use super::failure::BadUsage;
+use super::options::database::DatabaseArgs;
+use super::options::target::{Bulk, Target};
+use super::output::Output;
+use super::progress;
+use crate::frontend::text::{messages, one_line};
+use crate::frontend::values::Rate;
+use crate::inspect::gates::GateFilter;
+use crate::message::MessageId;
+use crate::operator::resolution::Answer;
+use crate::operator::{Action, Applied, OperatorError, Plan, Progress, Risk, Stopped, wait_until_sent};
+use crate::store::Store;
+
+mod confirm;
+mod words;
+
+pub(crate) use confirm::confirm;
+
+/// Applies the action to the target. `wait` is the timeout for a single message to be sent.
+pub(crate) async fn execute(
+    action: Action<'_>,
+    target: Target,
+    wait: Option<Duration>,
+    database: &DatabaseArgs,
+    output: Output,
+) -> anyhow::Result<()> {
+    let Target { id, filter, bulk } = target;
+    if id.is_none() && filter.is_empty() {
+        let sentence = "no messages selected: pass a message id, or select gates with --aggregate, --aggregate-type, \
+                        --event-type, --fingerprint or --older-than";
+        return Err(BadUsage::new(sentence).into());
+    }
+    let store = if bulk.dry_run { database.open().await? } else { database.open_to_write().await? };
+    let id = match id {
+        Some(id) => Some(id.resolve(&store).await?),
+        None => None,
+    };
+    match id {
+        Some(id) if bulk.dry_run => {
+            let moved = action.dry_run(&store, id).await?;
+            write(output, json!({ "id": id, "dry_run": true }), &moved, || {
+                format!("message {id} would be {}", past(action.resolution()))
+            })
+        }
+        Some(id) => one(action, &store, id, wait, output).await,
+        None => many(action, &store, &filter.filter(&store).await?, &bulk, output).await,
+    }
+}
+
+async fn one(
+    action: Action<'_>,
+    store: &Store,
+    id: MessageId,
+    wait: Option<Duration>,
+    output: Output,
+) -> anyhow::Result<()> {
+    let Applied { status, obstacle, risk, moved, copy, .. } = action.apply(store, id).await?;
+    let mut document = json!({ "id": id, "status": status });
+    let mut done = format!("message {id} is {}", past(action.resolution()));
+    if let Some(copy) = copy {
+        document["copy_id"] = json!(copy);
+        done = format!("{done} as the new message {copy}");
+    }
+    let Some(timeout) = wait else {
+        if action.resolution() == Answer::Skip {
+            document["skip_reason"] = json!(action.reason());
+        }
+        return write(output, document, &moved, || match (obstacle, risk) {
+            (Some(obstacle), _) => one_line(&format!("{done}, but {obstacle}")),
+            (None, Some(risk)) => format!("{done}, but {risk}"),
+            (None, None) if copy.is_some() => format!("{done}, behind any later messages of its aggregate"),
+            (None, None) => format!("message {id} {}", outcome(action.resolution())),
+        });
+    };
+    let waited = wait_until_sent(store, copy.unwrap_or(id), timeout).await?;
+    document["status"] = json!(waited.status);
+    write(output, document, &moved, || match (&waited.sent, risk) {
+        (Err(_), _) => done.clone(),
+        (Ok(()), None | Some(Risk::RejectedAgain)) => format!("{done} and sent"),
+        (Ok(()), Some(risk)) => format!("{done} and sent, but {risk}"),
+    })?;
+    waited.sent.map_err(|cause| anyhow!("{done}, but {cause}"))
+}
+
+/// Prints the result for one message, and the messages that move with it.
+fn write(
+    output: Output,
+    mut document: Value,
+    moved: &[MessageId],
+    text: impl FnOnce() -> String,
+) -> anyhow::Result<()> {
+    if moved.is_empty() {
+        return output.write(&document, text);
+    }
+    document["moved"] = json!(moved);
+    output.write(&document, || {
+        let moved = messages(moved.len() as u64) + &listed(moved);
+        format!(
+            "{}\nthe new aggregate id also applies to {moved} behind it; any with another problem stay dead",
+            text()
+        )
+    })
+}
+
+async fn many(
+    action: Action<'_>,
+    store: &Store,
+    filter: &GateFilter,
+    bulk: &Bulk,
+    output: Output,
+) -> anyhow::Result<()> {
+    let verb = past(action.resolution());
+    let plan = if bulk.include_blocked {
+        Plan::including_blocked(store, action, filter).await
+    } else {
+        Plan::new(store, action, filter).await
+    };
+    let plan = match plan {
+        Err(OperatorError::NoMatch) => bail!("no gate matches, nothing was {verb}: see `outbox gates`"),
+        plan => plan?,
+    };
+    let question = question(action.resolution(), plan.accepted().len());
+    carry_out(plan, action.resolution(), &question, store, bulk, output).await
+}
+
+/// Skips the done messages without a record that match the target's filters.
+pub(crate) async fn skip_unapplied(
+    Target { filter, bulk, .. }: Target,
+    by: &str,
+    reason: &str,
+    database: &DatabaseArgs,
+    output: Output,
+) -> anyhow::Result<()> {
+    if filter.is_empty() {
+        return Err(BadUsage::new("--unapplied needs a filter: add, for example, --older-than=1h").into());
+    }
+    let store = if bulk.dry_run { database.open().await? } else { database.open_to_write().await? };
+    let plan = match Plan::skipping_unapplied(&store, &filter.filter(&store).await?, by, reason).await {
+        Err(OperatorError::NoMatch) => {
+            bail!("no done message without a record matches: check --schema and the filters")
+        }
+        plan => plan?,
+    };
+    let count = messages(plan.accepted().len() as u64);
+    let question = format!("this skips {count} without a record, and stops reporting them as not applied");
+    carry_out(plan, Answer::Skip, &question, &store, &bulk, output).await
+}
+
+/// Confirms a plan, executes it, and reports the result.
+async fn carry_out(
+    plan: Plan<'_>,
+    resolution: Answer<'_>,
+    question: &str,
+    store: &Store,
+    bulk: &Bulk,
+    output: Output,
+) -> anyhow::Result<()> {
+    let verb = past(resolution);
+    let mut rejected: Vec<_> =
+        plan.rejected().iter().map(|cause| Rejection { id: cause.id(), reason: cause.to_string() }).collect();
+    let unsendable = plan.unsendable().iter();
+    rejected.extend(unsendable.map(|(id, reason)| Rejection { id: *id, reason: format!("message {id}: {reason}") }));
+    let accepted = plan.accepted().len();
+    let matched = accepted + rejected.len();
+    let (resolved, changed) = if bulk.dry_run || accepted == 0 {
+        (plan.accepted().collect(), Vec::new())
+    } else {
+        if !bulk.yes {
+            confirm(question, accepted, verb)?;
+        }
+        let progress = execute_plan(plan, store, bulk.rate, verb).await?;
+        (progress.resolved, progress.changed)
+    };
+    let report = Report { matched, resolved, changed, rejected, dry_run: bulk.dry_run };
+    output.write(&report, || report.text(resolution))?;
+    match matched - report.resolved.len() {
+        0 => Ok(()),
+        left if bulk.dry_run => bail!("{left} of {} would not be {verb}: see above", messages(matched as u64)),
+        left => bail!("{left} of {} {} not {verb}: see above", messages(matched as u64), were(left)),
+    }
+}
+
+/// Shows a progress bar, and cancels on Ctrl-C.
+async fn execute_plan(plan: Plan<'_>, store: &Store, rate: Rate, verb: &'static str) -> anyhow::Result<Progress> {
+    let interrupt = async {
+        if tokio::signal::ctrl_c().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    };
+    let bar = progress::bar(plan.accepted().len() as u64, verb);
+    let show = |progress: &Progress| bar.set_position((progress.resolved.len() + progress.changed.len()) as u64);
+    let result = plan.execute(store, rate.per_second(), interrupt, show).await;
+    bar.finish_and_clear();
+    result.map_err(|Stopped { progress, failure, .. }| {
+        let done = format!("{} {verb}", messages(progress.resolved.len() as u64));
+        match failure {
+            Some(error) => anyhow!(error).context(format!("{done} before it failed, run it again for the rest")),
+            None => anyhow!("{done} before it was interrupted, run it again for the rest"),
+        }
+    })
+}
+
+/// Maximum ids in text output; JSON has them all.
+const LISTED: usize = 10;
+
+/// The result as `--json` prints it.
+#[derive(Serialize)]
+pub(crate) struct Report {
+    /// Gates that the filters matched.
+    pub(crate) matched: usize,
+    /// Resolved or, with `dry_run`, resolvable.
+    #[serde(rename = "answered")]
+    pub(crate) resolved: Vec<MessageId>,
+    /// Resolved by another operator, or dead again, since planning.
+    pub(crate) changed: Vec<MessageId>,
+    /// Would be invalid, or sent out of order.
+    #[serde(rename = "refused")]
+    pub(crate) rejected: Vec<Rejection>,
+    pub(crate) dry_run: bool,
+}
+
+/// A message that was left unchanged, and why.
+#[derive(Serialize)]
+pub(crate) struct Rejection {
+    pub(crate) id: MessageId,
+    pub(crate) reason: String,
+}
+
+impl Report {
+    /// The human-readable form.
+    pub(crate) fn text(&self, resolution: Answer<'_>) -> String {
+        let would_be = if self.dry_run { "would be " } else { "" };
+        let is_shared = resolution.new_contents().is_some() && self.resolved.len() > 1;
+        let same = if is_shared { format!(", each by the same new {}", new(resolution)) } else { String::new() };
+        let mut lines = vec![format!(
+            "{would_be}{}{same}: {}{}",
+            past(resolution),
+            messages(self.resolved.len() as u64),
+            listed(&self.resolved)
+        )];
+        if !self.changed.is_empty() {
+            let changed = &self.changed;
+            lines.push(format!(
+                "already resolved by another operator: {}{}",
+                messages(changed.len() as u64),
+                listed(changed)
+            ));
+        }
+        lines.extend(
+            self.rejected.iter().take(LISTED).map(|rejection| format!("rejected: {}", one_line(&rejection.reason))),
+        );
+        if self.rejected.len() > LISTED {
+            lines.push(format!("rejected: {} more, use --json to list all", self.rejected.len() - LISTED));
+        }
+        lines.join("\n")
+    }
+}
+
+/// The first ids, in parentheses.
+pub(crate) fn listed(ids: &[MessageId]) -> String {
+    let first: Vec<_> = ids.iter().take(LISTED).map(ToString::to_string).collect();
+    match ids.len() {
+        0 => String::new(),
+        1..=LISTED => format!(" ({})", first.join(", ")),
+        _ => format!(" ({}, ...)", first.join(", ")),
+    }
+}

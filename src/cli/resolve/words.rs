@@ -1,0 +1,72 @@
+//! The wording of resolutions.
+
+use crate::frontend::text::one_line;
+use crate::operator::resolution::{Answer, NewContents};
+
+/// What was done to a message.
+pub(crate) const fn past(resolution: Answer<'_>) -> &'static str {
+    match resolution {
+        Answer::Retry => "retried",
+        Answer::Replace(_) | Answer::ReplaceContents(_) => "replaced",
+        Answer::Skip => "skipped",
+    }
+}
+
+/// What of a message is replaced.
+pub(crate) const fn new(resolution: Answer<'_>) -> &'static str {
+    match resolution.new_contents() {
+        Some(NewContents { payload: None, headers: None, without_headers: [] }) => "type or body format",
+        Some(NewContents { payload: None, .. }) => "headers",
+        Some(NewContents { headers: None, without_headers: [], .. }) | None => "payload",
+        Some(_) => "payload and headers",
+    }
+}
+
+/// What will become of a message.
+pub(crate) const fn outcome(resolution: Answer<'_>) -> &'static str {
+    match resolution {
+        Answer::Retry => "is retried: it is pending with its attempts reset, and will fail again if the cause persists",
+        Answer::Replace(_) | Answer::ReplaceContents(_) => {
+            "is replaced: it is pending with its attempts reset; the previous contents are archived"
+        }
+        Answer::Skip => "is skipped, its aggregate continues",
+    }
+}
+
+/// Describes a bulk action for confirmation.
+pub(crate) fn question(resolution: Answer<'_>, count: usize) -> String {
+    let what = format!("{}, the {} of {}", dead_messages(count), heads(count), aggregates(count));
+    match resolution {
+        Answer::Retry => format!("this sends {what}, again"),
+        Answer::ReplaceContents(NewContents {
+            payload: None,
+            headers: None,
+            without_headers: without_headers @ [_, ..],
+        }) => {
+            let names: Vec<_> = without_headers.iter().map(|name| format!("`{}`", one_line(name))).collect();
+            format!("this sends {what}, each without the header {}", names.join(", "))
+        }
+        Answer::Replace(_) | Answer::ReplaceContents(_) => {
+            format!("this sends {what}, each with the same new {}", new(resolution))
+        }
+        Answer::Skip => {
+            format!("this skips {what}, without ever sending {}", if count == 1 { "it" } else { "them" })
+        }
+    }
+}
+
+fn dead_messages(count: usize) -> String {
+    if count == 1 { "1 dead message".to_owned() } else { format!("{count} dead messages") }
+}
+
+const fn heads(count: usize) -> &'static str {
+    if count == 1 { "head" } else { "heads" }
+}
+
+fn aggregates(count: usize) -> String {
+    if count == 1 { "1 aggregate".to_owned() } else { format!("{count} aggregates") }
+}
+
+pub(crate) const fn were(count: usize) -> &'static str {
+    if count == 1 { "was" } else { "were" }
+}

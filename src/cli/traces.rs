@@ -1,0 +1,46 @@
+//! Spans leave by OTLP, as the variables of OpenTelemetry say: <https://opentelemetry.io/docs/specs/otel/protocol/exporter/>.
+
+use std::time::Duration;
+
+use opentelemetry_otlp::{OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_EXPORTER_OTLP_TRACES_ENDPOINT, SpanExporter};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::trace::SdkTracerProvider;
+
+use super::failure::BadUsage;
+
+/// The released log target.
+const LOG: &str = "outbox::traces";
+
+/// Maximum wait at exit for an unresponsive collector.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Sends what is left when it is dropped.
+pub(crate) struct Exporting(SdkTracerProvider);
+
+/// `None`: no endpoint is set, so that nobody is asked for spans.
+pub(crate) fn export() -> anyhow::Result<Option<Exporting>> {
+    let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    if ![OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_EXPORTER_OTLP_TRACES_ENDPOINT].into_iter().any(is_set) {
+        return Ok(None);
+    }
+    // the exporter's client takes the TLS library of the process; nobody else sets one
+    let _is_set = rustls::crypto::ring::default_provider().install_default();
+    let exporter = SpanExporter::builder().with_http().build().map_err(|error| {
+        BadUsage::new(format!("spans cannot be exported ({error}): check the OTEL_EXPORTER_OTLP_* variables"))
+    })?;
+    let mut resource = Resource::builder();
+    if !is_set("OTEL_SERVICE_NAME") {
+        resource = resource.with_service_name("outbox");
+    }
+    let provider = SdkTracerProvider::builder().with_batch_exporter(exporter).with_resource(resource.build()).build();
+    opentelemetry::global::set_tracer_provider(provider.clone());
+    Ok(Some(Exporting(provider)))
+}
+
+impl Drop for Exporting {
+    fn drop(&mut self) {
+        if let Err(error) = self.0.shutdown_with_timeout(SHUTDOWN_TIMEOUT) {
+            tracing::warn!(target: LOG, %error, "the last spans were not exported");
+        }
+    }
+}

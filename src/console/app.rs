@@ -1,0 +1,42 @@
+//! The state that all requests share.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+
+use super::access::Policy;
+use super::connection::{Connection, Live};
+use super::failure::{Failure, READ_ONLY};
+use super::jobs::Jobs;
+
+pub(crate) struct App {
+    /// In the order of `--connect`; never empty.
+    pub(crate) connections: Vec<Arc<Connection>>,
+    pub(crate) jobs: Jobs,
+    pub(crate) policy: Policy,
+    pub(crate) port: u16,
+}
+
+impl App {
+    /// The connection of this name, or the first if there is no name.
+    pub(super) fn connection(&self, name: Option<&str>) -> Result<&Arc<Connection>, Failure> {
+        self.connections.iter().find(|it| name.is_none_or(|name| it.name == name)).ok_or_else(|| {
+            let names: Vec<_> = self.connections.iter().map(|it| it.name.as_str()).collect();
+            Failure::not_found(format!(
+                "This console has no outbox or inbox of that name. It has {}.",
+                names.join(", ")
+            ))
+        })
+    }
+
+    /// Like [`live`](Self::live), for an action.
+    pub(super) fn writable(&self, name: &str) -> Result<Arc<Live>, Failure> {
+        let live = self.live(name)?;
+        if live.access.can_operate { Ok(live) } else { Err(Failure::new(StatusCode::FORBIDDEN, READ_ONLY)) }
+    }
+
+    /// Fails immediately if the database is unreachable.
+    pub(super) fn live(&self, name: &str) -> Result<Arc<Live>, Failure> {
+        self.connection(Some(name))?.live()
+    }
+}

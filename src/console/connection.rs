@@ -1,0 +1,264 @@
+//! One outbox or inbox. A task probes it, so that no request waits for a database that is down.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use chrono::{DateTime, Utc};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use super::access::User;
+use super::cache::{Cache, Reading};
+use super::failure::Failure;
+use crate::frontend::sentence::{safe, sentence};
+use crate::inbox;
+use crate::inbox::effects::Contradictions;
+use crate::inspect::census::CountedGate;
+use crate::inspect::lookup::Access;
+use crate::inspect::sample::PastSample;
+use crate::inspect::show::Row;
+use crate::message::MessageId;
+use crate::model::check::Check;
+use crate::operator::hold::Hold;
+use crate::resend::records::Resend;
+use crate::routes;
+use crate::routes::InTrouble;
+use crate::routes::lease::RouteConflict;
+use crate::store::{Login, Store, StoreError};
+
+/// The released log target.
+const LOG: &str = "outbox::commands::console::connection";
+
+/// Requests queue for these, so tabs cannot add load beyond them.
+const POOL_SIZE: u32 = 4;
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+const MAX_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_mins(2);
+/// How long a page of several connections waits for one that has not been found unreachable yet.
+pub(super) const SHARED_PAGE_WAIT: Duration = Duration::from_millis(700);
+/// The status takes at most 5% of the time, and is mostly round trips. Counting gates costs CPU: 2%.
+const STATUS_REST: u32 = 20;
+const CENSUS_REST: u32 = 50;
+/// The oldest this many gates are kept in memory.
+pub(super) const MAX_GATES: usize = 200_000;
+
+/// Messages behind a gate or a hold are counted up to this.
+pub(super) const MAX_WAITING: i64 = 1_000;
+
+/// One `--connect`.
+pub(crate) struct Target {
+    pub(crate) name: String,
+    pub(crate) login: Login,
+    pub(crate) queue_url: Option<String>,
+}
+
+pub(crate) struct Connection {
+    pub(super) name: String,
+    /// The queue that feeds this inbox.
+    pub(super) queue_url: Option<String>,
+    /// The last probe's result; `None` before the first.
+    state: watch::Sender<Option<Result<Arc<Live>, String>>>,
+}
+
+/// A reachable outbox or inbox.
+#[derive(Clone)]
+pub(super) struct Live {
+    pub(super) name: String,
+    pub(super) store: Store,
+    pub(super) is_inbox: bool,
+    pub(super) database: String,
+    pub(super) schema: String,
+    pub(super) access: Access,
+    /// A connection of its own, so that a busy pool does not look like an outage.
+    probing: Store,
+    probed_at: Instant,
+    /// How long a lookup may delay a page of several connections. It grows with the distance.
+    lookup_timeout: Duration,
+    caches: Arc<(Cache<Status>, Cache<Vec<CountedGate>>)>,
+}
+
+impl Connection {
+    pub(crate) fn open(Target { name, login, queue_url }: Target) -> Arc<Self> {
+        let connection = Arc::new(Self { name, queue_url, state: watch::Sender::new(None) });
+        tokio::spawn(Arc::clone(&connection).watch(login));
+        connection
+    }
+
+    pub(crate) async fn first_probe(&self) {
+        drop(self.state.subscribe().wait_for(Option::is_some).await);
+    }
+
+    pub(super) fn live(&self) -> Result<Arc<Live>, Failure> {
+        match self.state.borrow().clone() {
+            Some(Ok(live)) => Ok(live),
+            Some(Err(error)) => Err(Failure::unavailable(format!("{} is unavailable: {error}", self.name))),
+            None => Err(Failure::unavailable(format!("{} has not responded yet. Reload in a moment.", self.name))),
+        }
+    }
+
+    /// Runs `read`, but does not wait long for it unless the page has no other connection.
+    pub(super) async fn briefly<T, F>(&self, is_alone: bool, read: impl FnOnce(Arc<Live>) -> F) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, StoreError>>,
+    {
+        let live = self.live()?;
+        let result = timeout(if is_alone { MAX_LOOKUP_TIMEOUT } else { live.lookup_timeout }, read(live)).await;
+        let result =
+            result.map_err(|_| Failure::unavailable(format!("{} did not respond in time. Reload.", self.name)))?;
+        result.map_err(|error| Failure::unavailable(format!("{} failed: {error}", self.name)))
+    }
+
+    pub(crate) async fn close(&self) {
+        if let Ok(live) = self.live() {
+            tokio::join!(live.store.close(), live.probing.close());
+        }
+    }
+
+    async fn watch(self: Arc<Self>, login: Login) {
+        loop {
+            let previous = self.live().ok();
+            let probe = async {
+                match &previous {
+                    Some(live) => live.probe().await,
+                    None => Live::connect(&self.name, login.clone()).await?.probe().await,
+                }
+            };
+            let probed = timeout(if previous.is_some() { PROBE_TIMEOUT } else { CONNECT_TIMEOUT }, probe).await;
+            let probed = probed.context("the database does not respond; check the server and the network").flatten();
+            let probed = probed.map(Arc::new).map_err(|error| safe(&sentence(&error)));
+            let was_down = matches!(self.state.send_replace(Some(probed.clone())), Some(Err(_)));
+            match probed {
+                Err(error) if !was_down => {
+                    warn!(target: LOG, name = self.name, error, "the console cannot use a database")
+                }
+                Ok(_) if was_down => info!(target: LOG, name = self.name, "the console has reconnected"),
+                _ => {}
+            }
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
+}
+
+impl Live {
+    async fn connect(name: &str, login: Login) -> anyhow::Result<Self> {
+        let store = Store::log_in_by(login.clone(), POOL_SIZE).await?;
+        let probing = Store::log_in_by(login, 1).await?;
+        let surroundings = store.surroundings().await?;
+        ensure!(
+            surroundings.has_outbox,
+            "{} has no outbox or inbox that this role can see: check the schema's name and the role's USAGE \
+             privilege on it, or run `outbox migrate`",
+            surroundings.place()
+        );
+        store.check_schema().await?;
+        Ok(Self {
+            name: name.to_owned(),
+            is_inbox: store.is_inbox().await?,
+            database: surroundings.database,
+            schema: surroundings.schema.unwrap_or_default(),
+            access: store.access().await?,
+            probing,
+            probed_at: Instant::now(),
+            lookup_timeout: MAX_LOOKUP_TIMEOUT,
+            caches: Arc::new((Cache::new(STATUS_REST), Cache::new(CENSUS_REST))),
+            store,
+        })
+    }
+
+    async fn probe(&self) -> anyhow::Result<Self> {
+        let started = Instant::now();
+        self.probing.check_schema().await?;
+        let access = self.probing.access().await?;
+        let lookup_timeout = (SHARED_PAGE_WAIT + 4 * started.elapsed()).min(MAX_LOOKUP_TIMEOUT);
+        Ok(Self { access, probed_at: Instant::now(), lookup_timeout, ..self.clone() })
+    }
+
+    /// The database clock (P6).
+    pub(super) fn now(&self) -> DateTime<Utc> {
+        self.access.now + self.probed_at.elapsed()
+    }
+
+    pub(super) const fn kind(&self) -> &'static str {
+        if self.is_inbox { "inbox" } else { "outbox" }
+    }
+
+    /// What happened to a message at its `created_at`.
+    pub(super) const fn created(&self) -> &'static str {
+        if self.is_inbox { "received" } else { "written" }
+    }
+
+    /// A row id as commands take it.
+    pub(super) fn reference(&self, id: MessageId) -> String {
+        format!("{}{id}", if self.is_inbox { "row:" } else { "" })
+    }
+
+    /// Whether to offer actions. `access` and the database's privileges enforce this.
+    pub(super) const fn allows(&self, user: &User) -> bool {
+        user.is_operator && self.access.can_operate
+    }
+
+    pub(super) async fn status(&self, wait: Duration) -> Option<Arc<Reading<Status>>> {
+        let live = self.clone();
+        self.caches.0.get(wait, bounded(async move { Status::read(&live.store, live.now()).await })).await
+    }
+
+    /// By ascending id.
+    pub(super) async fn gates(&self, wait: Duration) -> Option<Arc<Reading<Vec<CountedGate>>>> {
+        let store = self.store.clone();
+        self.caches.1.get(wait, bounded(async move { store.census(MAX_GATES).await })).await
+    }
+
+    /// Call this after an action, so that the next page shows its effect.
+    pub(super) fn changed(&self) {
+        self.caches.0.expire();
+        self.caches.1.expire();
+    }
+}
+
+async fn bounded<T>(read: impl Future<Output = Result<T, StoreError>>) -> Result<T, String> {
+    let result = timeout(READ_TIMEOUT, read).await;
+    result.map_err(|_| "reading it timed out; check for locks in pg_stat_activity")?.map_err(|error| error.to_string())
+}
+
+/// Holds are counted up to this.
+pub(crate) const MAX_HOLDS: u32 = 100;
+const OLDEST_LISTED: u32 = 5;
+
+pub(crate) struct Status {
+    /// Ages count until then, since a waiting message may have been sent afterwards.
+    pub(crate) read_at: DateTime<Utc>,
+    pub(crate) samples: Vec<PastSample>,
+    pub(crate) dispatchers: usize,
+    pub(crate) oldest: Vec<Row>,
+    pub(crate) holds: Vec<Hold>,
+    pub(crate) outages: Vec<InTrouble>,
+    pub(crate) conflicts: Vec<RouteConflict>,
+    pub(crate) shared_inbox: Vec<String>,
+    pub(crate) broken_adoptions: Vec<String>,
+    pub(crate) late: Vec<Check>,
+    pub(crate) contradictions: Contradictions,
+    pub(crate) unfinished_resends: Vec<Resend>,
+}
+
+impl Status {
+    pub(super) async fn read(store: &Store, now: DateTime<Utc>) -> Result<Self, StoreError> {
+        Ok(Self {
+            read_at: now,
+            samples: store.sample_history().await?,
+            dispatchers: store.running_dispatchers().await?,
+            oldest: store.oldest_waiting(OLDEST_LISTED).await?,
+            holds: store.holds_from(None, MAX_HOLDS, 0).await?,
+            outages: store.troubles().await?,
+            conflicts: store.route_conflicts().await?,
+            shared_inbox: routes::shared_inbox(store).await?,
+            broken_adoptions: store.broken_adoptions().await?,
+            late: store.late_checks().await,
+            contradictions: inbox::contradictions(store, OLDEST_LISTED as usize, false).await?,
+            unfinished_resends: store.resends().await?.into_iter().filter(|it| it.finished_at.is_none()).collect(),
+        })
+    }
+}

@@ -1,0 +1,72 @@
+//! Why a request failed. `server` turns it into a page.
+
+use axum::Extension;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+
+use crate::operator::OperatorError;
+use crate::operator::resolution::AnswerError;
+use crate::store::StoreError;
+
+pub(crate) const READ_ONLY: &str =
+    "The console's database role or server is read-only. Actions need the operator role on the primary.";
+
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    pub(crate) status: StatusCode,
+    /// The cause and the remedy. Backticks mark code.
+    pub(crate) text: String,
+}
+
+impl Failure {
+    pub(crate) fn new(status: StatusCode, text: impl Into<String>) -> Self {
+        Self { status, text: text.into() }
+    }
+
+    pub(crate) fn invalid(text: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, text)
+    }
+
+    pub(crate) fn not_found(text: impl Into<String>) -> Self {
+        Self::new(StatusCode::NOT_FOUND, text)
+    }
+
+    pub(crate) fn conflict(text: impl Into<String>) -> Self {
+        Self::new(StatusCode::CONFLICT, text)
+    }
+
+    pub(crate) fn unavailable(text: impl Into<String>) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, text)
+    }
+}
+
+impl From<StoreError> for Failure {
+    fn from(error: StoreError) -> Self {
+        Self::unavailable(error.to_string())
+    }
+}
+
+impl From<OperatorError> for Failure {
+    fn from(error: OperatorError) -> Self {
+        match error {
+            OperatorError::Store(error) => error.into(),
+            OperatorError::Resolve(AnswerError::Unknown(_)) => Self::not_found(error.to_string()),
+            OperatorError::Resolve(AnswerError::Changed(id) | AnswerError::NotDead { id, .. }) => {
+                Self::conflict(format!(
+                    "Message {id} has changed since this page was loaded, so nothing was done. Reload it and decide again. \
+                 If it keeps being retried, hold its aggregate first."
+                ))
+            }
+            OperatorError::Resolve(AnswerError::Overtaken(_)) | OperatorError::Hold(_) | OperatorError::Moving => {
+                Self::conflict(error.to_string())
+            }
+            _ => Self::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string()),
+        }
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        (self.status, Extension(self)).into_response()
+    }
+}

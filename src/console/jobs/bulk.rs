@@ -1,0 +1,154 @@
+//! Resolves the gates that match a filter.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::mpsc::{self, UnboundedReceiver};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::job::{Job, Request};
+use crate::inspect::gates::GateFilter;
+use crate::message::{MessageId, Status};
+use crate::operator::resolution::NewContents;
+use crate::operator::{Action, OperatorError, Plan, Progress};
+use crate::store::{Store, StoreError};
+
+const CHANGED: &str = "it changed after it was selected: it was resolved, or failed again";
+/// A header to remove must be on one of the first this many gates.
+const HEADER_SAMPLE: usize = 20;
+
+pub(crate) enum Resolution {
+    Retry,
+    Skip,
+    RemoveHeader(String),
+}
+
+pub(crate) struct Selection {
+    pub(crate) filter: GateFilter,
+    pub(crate) include_blocked: bool,
+}
+
+pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Selection) -> Result<(), String> {
+    let Request { live, by, reason, rate, .. } = &job.request;
+    let action = match &resolution {
+        Resolution::Retry => Action::retry(by, Some(reason)),
+        Resolution::Skip => Action::skip(by, reason),
+        Resolution::RemoveHeader(name) => {
+            let contents = NewContents { without_headers: std::slice::from_ref(name), ..NewContents::default() };
+            Action::replace(contents, by, reason).map_err(|error| error.to_string())?
+        }
+    };
+    let select = async {
+        if selection.include_blocked {
+            Plan::including_blocked(&live.store, action, &selection.filter).await
+        } else {
+            Plan::new(&live.store, action, &selection.filter).await
+        }
+    };
+    let plan = match job.stop.run_until_cancelled(select).await {
+        None => return Ok(()),
+        Some(Err(OperatorError::NoMatch)) => return Err("no gate matches any more, so nothing was changed".to_owned()),
+        Some(plan) => plan.map_err(|error| error.to_string())?,
+    };
+    if let Resolution::RemoveHeader(name) = &resolution
+        && !has_header(&live.store, plan.accepted(), name).await.map_err(|error| error.to_string())?
+    {
+        return Err(format!("the first gates have no header `{name}`: enter its exact name, without quotes"));
+    }
+    let example = match plan.accepted().next() {
+        Some(id) => live.store.show(id).await.map_err(|error| error.to_string())?.and_then(|row| row.last_error),
+        None => None,
+    };
+    job.update(|state| {
+        state.example = example;
+        if selection.include_blocked {
+            state.notes.push("This includes dead messages behind a gate.".to_owned());
+        }
+        plan.rejected().iter().for_each(|cause| state.reject(cause.id(), &cause.to_string()));
+        plan.unsendable().iter().for_each(|(id, cause)| state.reject(*id, cause));
+        state.notes.push(match &resolution {
+            Resolution::Retry => "Each is sent again, and the messages behind it follow in order.".to_owned(),
+            Resolution::Skip => "Skipped messages are never delivered. This cannot be undone.".to_owned(),
+            Resolution::RemoveHeader(name) => format!("Each is sent again without the header `{name}`."),
+        });
+    });
+    let total = plan.accepted().len() as u64;
+    if total == 0 {
+        return Err("every matching gate was rejected, so nothing was changed".to_owned());
+    }
+    if !job.confirmed(total).await {
+        return Ok(());
+    }
+    let (retried, receiver) = mpsc::unbounded_channel();
+    if !matches!(resolution, Resolution::Skip) {
+        job.update(|state| state.fate.get_or_insert_default().is_watched = true);
+        tokio::spawn(follow(Arc::clone(&job), receiver));
+    }
+    let (mut reported, mut followed) = (0, 0);
+    let mut report = |progress: &Progress| {
+        // Nothing follows a skip.
+        let _closed = progress.resolved[followed..].iter().try_for_each(|id| retried.send(*id));
+        followed = progress.resolved.len();
+        job.update(|state| {
+            state.done = progress.resolved.len() as u64;
+            progress.changed[reported..].iter().for_each(|id| state.reject(*id, CHANGED));
+        });
+        reported = progress.changed.len();
+    };
+    let Err(stopped) = plan.execute(&live.store, rate.per_second(), job.stop.cancelled(), &mut report).await else {
+        return Ok(());
+    };
+    report(&stopped.progress);
+    stopped.failure.map_or(Ok(()), |error| Err(format!("{error}; start it again for the remaining gates")))
+}
+
+/// Removing a header that no message has would only retry them. An empty selection passes.
+async fn has_header(store: &Store, ids: impl Iterator<Item = MessageId>, name: &str) -> Result<bool, StoreError> {
+    let ids: Vec<_> = ids.take(HEADER_SAMPLE).collect();
+    for id in &ids {
+        let written = store.original(*id).await?.and_then(|original| original.headers);
+        let stored = store.contents(*id).await?.map(|contents| contents.headers);
+        let has_it =
+            |json: &String| serde_json::from_str(json).is_ok_and(|it: serde_json::Value| it.get(name).is_some());
+        if written.iter().chain(&stored).any(has_it) {
+            return Ok(true);
+        }
+    }
+    Ok(ids.is_empty())
+}
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Messages per statement.
+const BATCH: usize = 1_000;
+/// How long it goes on after the last message was retried.
+const TIMEOUT: Duration = Duration::from_mins(10);
+
+/// `retried` is bounded by the job's selection.
+pub(super) async fn follow(job: Arc<Job>, mut retried: UnboundedReceiver<MessageId>) {
+    let mut unsettled = VecDeque::new();
+    let mut deadline = Instant::now() + TIMEOUT;
+    while Instant::now() < deadline && !(retried.is_closed() && retried.is_empty() && unsettled.is_empty()) {
+        sleep(INTERVAL).await;
+        while let Ok(id) = retried.try_recv() {
+            unsettled.push_back(id);
+            deadline = Instant::now() + TIMEOUT;
+        }
+        let ids: Vec<_> = unsettled.drain(..unsettled.len().min(BATCH)).collect();
+        let Ok(Ok(rows)) = timeout_at(deadline, job.request.live.store.rows(&ids)).await else {
+            unsettled.extend(ids);
+            continue;
+        };
+        let waiting: Vec<_> = rows.iter().filter(|row| !matches!(row.status, Status::Done | Status::Dead)).collect();
+        let dead = rows.iter().filter(|row| row.status == Status::Dead).count();
+        unsettled.extend(waiting.iter().map(|row| row.id));
+        job.update(|state| {
+            let fate = state.fate.get_or_insert_default();
+            fate.failed_again += dead as u64;
+            // A message that is missing was done, and then purged.
+            fate.finished += (ids.len() - waiting.len() - dead) as u64;
+        });
+    }
+    job.update(|state| state.fate.get_or_insert_default().is_watched = false);
+    job.request.live.changed();
+}

@@ -1,0 +1,65 @@
+//! Resends one aggregate's messages.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, ensure};
+
+use super::job::{Job, Request};
+use crate::frontend::resend::{Plan, connect, next_steps};
+use crate::frontend::sentence::{safe, sentence};
+use crate::resend::records::Resend;
+use crate::resend::{self, Draft, Purpose, Report, Run, Selection, Wait};
+
+/// Sends the originals to `queue_url`, or else makes copies.
+pub(crate) async fn run(job: Arc<Job>, selection: Selection, queue_url: Option<String>) -> Result<(), String> {
+    Box::pin(execute(&job, &selection, queue_url.as_deref())).await.map_err(|error| safe(&sentence(&error)))
+}
+
+async fn execute(job: &Job, selection: &Selection, queue_url: Option<&str>) -> anyhow::Result<()> {
+    let Request { live, by, reason, rate, .. } = &job.request;
+    let source = live.access.sources.first().map_or("", String::as_str);
+    let (purpose, publisher) = match queue_url {
+        Some(queue_url) => {
+            (Purpose::Missing { queue_url, source, hold: true }, Some(connect(queue_url, source).await?))
+        }
+        None => (Purpose::Again { repeat: false }, None),
+    };
+    let mut draft = Draft::new(&live.store, purpose, rate.per_second(), by, reason).await?;
+    let Some(selected) = job.stop.run_until_cancelled(draft.select(selection, drop)).await else { return Ok(()) };
+    selected?;
+    draft.check()?;
+    let plan = Plan { preview: draft.preview().clone(), overtaken: None, warnings: Vec::new() };
+    job.update(|state| state.notes = plan.proposal(purpose, *rate));
+    ensure!(plan.preview.messages > 0, "none of the selected messages can be resent, so nothing was changed");
+    if !job.confirmed(plan.preview.messages).await {
+        return Ok(());
+    }
+
+    let id = draft.start().await?;
+    live.changed();
+    let observe = |resend: &Resend, wait: Option<&Wait>| {
+        job.update(|state| (state.done, state.problem) = (resend.resent as u64, wait.map(Wait::to_string)));
+    };
+    let run = async {
+        let run = Run::acquire(&live.store, id, None, job.stop.clone(), observe).await?;
+        match &publisher {
+            Some(publisher) => run.publish(publisher).await,
+            None => run.copy().await,
+        }
+    };
+    let unfinished = || format!("resend {id} is unfinished, and keeps any holds: {}", next_steps(id));
+    let Report { resend, problems, .. } = run.await.with_context(unfinished)?;
+    job.update(|state| {
+        state.done = resend.resent as u64;
+        for problem in &problems {
+            state.reject(problem.id, &problem.cause);
+        }
+        state.rejected = state.rejected.max((resend.purged + resend.erased + resend.unsendable) as u64);
+    });
+    if resend.finished_at.is_none() {
+        // A shutdown leaves it resumable. An operator's stop also releases its holds.
+        let by = job.state().stopped_by.with_context(unfinished)?;
+        resend::cancel(&live.store, id, &by, "stopped in the console").await.with_context(unfinished)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,166 @@
+//! One aggregate: its messages from producer to consumer, and what blocks them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::State;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::timeline::{self, Arrivals};
+use super::{holds, resend};
+use crate::console::access::User;
+use crate::console::app::App;
+use crate::console::connection::Live;
+use crate::console::extract::Params;
+use crate::console::failure::Failure;
+use crate::console::ui::layout::{Page, Tone, empty, notice, table};
+use crate::console::ui::link::{self, aggregate_href, href, message_href, pager};
+use crate::console::ui::state::{remark, state};
+use crate::console::ui::text::{name, quote, since, time};
+use crate::frontend;
+use crate::inbox::Receipt;
+use crate::inspect::history::HistoryPart;
+use crate::inspect::show::Row;
+use crate::message::{MessageId, Status};
+use crate::model::target::HoldKind;
+use crate::resend::records::Resent;
+
+const PAGE_SIZE: u32 = 50;
+const MAX_UNORDERED: u32 = 20;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Address {
+    outbox: String,
+    id: String,
+    before: Option<MessageId>,
+}
+
+/// What the table shows beside each message.
+struct Records {
+    receipts: BTreeMap<MessageId, Receipt>,
+    resent: Vec<Resent>,
+    inboxes: Vec<Arrivals>,
+}
+
+pub(crate) async fn show(
+    State(app): State<Arc<App>>,
+    Extension(user): Extension<User>,
+    Params(Address { outbox, id, before }): Params<Address>,
+) -> Result<Page, Failure> {
+    let live = app.live(&outbox)?;
+    let part = HistoryPart { before, since: None, limit: PAGE_SIZE, within: Duration::ZERO };
+    let history = live.store.history(&id, part).await?;
+    let unordered = if before.is_none() { live.store.unordered(&id, MAX_UNORDERED).await? } else { Vec::new() };
+    let all = [&history.messages[..], &unordered].concat();
+    let ids: Vec<_> = all.iter().map(|row| row.id).collect();
+    let (head, hold) = (timeline::head(&live, &id).await?, holds::find(&live, HoldKind::Aggregate, &id).await?);
+    let (inboxes, unavailable) = timeline::arrivals(&app, &live, &id, &all).await;
+    let records =
+        Records { receipts: live.store.receipts(&ids).await?, resent: live.store.resent(&ids).await?, inboxes };
+    let earlier = history
+        .next_before
+        .map(|before| href("/aggregate", &[("outbox", &outbox), ("id", &id), ("before", &before.to_string())]));
+    let body = html! {
+        p.crumbs { (live.name) " / " @if let Some(row) = all.last() { (name(&row.aggregate_type)) } @else { "aggregate" } }
+        h1.long { (name(&id)) }
+        div #timeline data-live {
+            @if let Some(head) = &head { (obstacle(&live, head)) }
+            @for it in &records.inboxes { @if let Some(head) = &it.head { (obstacle(&it.inbox, head)) } }
+            (unavailable)
+            section.card {
+                header {
+                    h2 { "Timeline" }
+                    span.about {
+                        @for it in &records.inboxes { a href=(aggregate_href(&it.inbox.name, &id)) { "Open in " (it.inbox.name) } " · " }
+                        "Audit log: "
+                        @for (index, name) in std::iter::once(&live).chain(records.inboxes.iter().map(|it| &it.inbox)).map(|it| &it.name).enumerate() {
+                            @if index > 0 { ", " }
+                            a href=(href("/audit", &[("outbox", name), ("aggregate", &id)])) { (name) }
+                        }
+                    }
+                }
+                @if history.messages.is_empty() { (empty("No ordered messages are stored. Sent ones may have been purged.")) }
+                @else { (messages(&live, &history.messages, &records)) }
+                (pager(before.map(|_| aggregate_href(&outbox, &id)), earlier, "Earlier messages"))
+                @if !unordered.is_empty() {
+                    h3 { "Unordered messages" @if unordered.len() == MAX_UNORDERED as usize { ": the newest " (MAX_UNORDERED) } }
+                    (messages(&live, &unordered, &records))
+                }
+                @if records.inboxes.iter().any(|it| all.iter().any(|row| it.lacks(row))) {
+                    p.detail { "No record: still in the queue, not meant for that inbox, lost, or older than its records." }
+                }
+            }
+        }
+        div.halves {
+            section.card {
+                h2 { "Hold" }
+                @if let Some(hold) = &hold {
+                    p { "Held by " (name(&hold.held_by)) " since " (time(hold.held_at)) ": " (quote(&hold.reason)) }
+                    @if live.allows(&user) { (holds::unhold_form(&live, hold)) }
+                } @else {
+                    p.muted { "It has no hold of its own. A hold pauses its messages in " (live.name) ", except those already claimed." }
+                    @if live.allows(&user) { (holds::hold_form(&live, &id)) }
+                }
+            }
+            @if live.allows(&user) {
+                section.card { details { summary { h2 { "Resend" } } (resend::form(&app, &live, &id)) } }
+            }
+        }
+    };
+    Ok(Page::new("", &id, body).refreshed(5))
+}
+
+/// Why the aggregate's first unfinished message is not moving, if there is a reason.
+fn obstacle(live: &Live, head: &Row) -> Markup {
+    let (tone, what, cause) = match (&head.held, &head.last_error) {
+        (_, error) if head.status == Status::Dead => {
+            (Tone::Bad, "Blocked", quote(error.as_deref().unwrap_or_default()))
+        }
+        (Some(hold), _) => (
+            Tone::Warning,
+            "Held",
+            html! { (name(&hold.held_by)) " holds its " (hold.kind) ": " (quote(&hold.reason)) },
+        ),
+        (None, Some(error)) => (Tone::Warning, "Being retried", quote(error)),
+        (None, None) => return html! {},
+    };
+    let body = html! {
+        span {
+            strong { (what) " in " (live.name) } " at " (name(&head.event_type)) ", " (live.created()) " "
+            (since(head.created_at, live.now())) " ago. Later messages wait behind it."
+            span.why { (cause) }
+        }
+        a.button href=(message_href(&live.name, head.id)) { "Open message" }
+    };
+    notice(tone, &body)
+}
+
+fn messages(live: &Live, messages: &[Row], Records { receipts, resent, inboxes }: &Records) -> Markup {
+    let mut headings = vec!["Message", if live.is_inbox { "Received" } else { "Written" }, &live.name];
+    headings.extend(inboxes.iter().map(|it| it.inbox.name.as_str()));
+    let rows = messages.iter().map(|row| {
+        let receipt = receipts.get(&row.id);
+        let identity = receipt.map_or_else(|| row.id.to_string(), frontend::inbox::identity);
+        let own = html! {
+            (state(live, row, receipt))
+            (remark(row))
+            @if let Some(at) = receipt.and_then(|it| it.applied_at).or(row.died_at) { p.detail { (time(at)) } }
+            // It is recorded after the response, so it can be later than an inbox's receipt.
+            @else if let Some(at) = row.done_at { p.detail { @if row.skip_reason.is_none() { "confirmed " } (time(at)) } }
+            @if let Some(queue) = row.queue.as_ref().filter(|_| !live.is_inbox) { p.detail { "to " (name(queue)) } }
+            @for it in resent.iter().filter(|it| it.message_id == row.id) {
+                p.detail {
+                    @if let Some(copy) = it.copy_id { "copied as " (link::message(&live.name, copy)) }
+                    @else { "resent to " (name(it.queue.as_deref().unwrap_or_default())) }
+                }
+            }
+        };
+        let message = html! { a href=(message_href(&live.name, row.id)) { (name(&row.event_type)) } p.detail.id { (name(&identity)) } };
+        [message, time(row.created_at), own].into_iter().chain(inboxes.iter().map(|it| it.cell(row))).collect()
+    });
+    html! { div.timeline { (table(&headings, rows)) } }
+}

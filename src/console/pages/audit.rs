@@ -1,0 +1,183 @@
+//! The audit log, as a page and as CSV.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse as _, Response};
+use chrono::SecondsFormat;
+use futures::{StreamExt as _, stream};
+use maud::{Markup, html};
+use serde::Deserialize;
+use tokio::time::timeout;
+
+use crate::console::app::App;
+use crate::console::connection::Live;
+use crate::console::extract::Params;
+use crate::console::failure::Failure;
+use crate::console::ui::form::input;
+use crate::console::ui::layout::{Page, Tone, empty, notice, table, tabs};
+use crate::console::ui::link::{self, href, pager};
+use crate::console::ui::text::{name, prose, quote, time};
+use crate::frontend::message_ref::MessageRef;
+use crate::frontend::name::Name;
+use crate::frontend::sentence::sentence;
+use crate::inspect::audit::{Answered, AuditFilter};
+use crate::message::MessageId;
+
+const PAGE_SIZE: u32 = 50;
+const EXPORT_PAGE_SIZE: u32 = 1_000;
+const EXPORT_PAGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Address {
+    outbox: Option<String>,
+    aggregate: Option<String>,
+    /// As `outbox audit --message` takes it.
+    message: Option<String>,
+    before: Option<i64>,
+}
+
+impl Address {
+    async fn message(&self, live: &Live) -> Result<Option<MessageId>, Failure> {
+        let Some(text) = &self.message else { return Ok(None) };
+        let id = MessageRef::parse(text).map_err(Failure::invalid)?.resolve(&live.store).await;
+        id.map(Some).map_err(|error| Failure::invalid(sentence(&error)))
+    }
+
+    async fn aggregate(&self, live: &Live) -> Result<Option<String>, Failure> {
+        let Some(name) = self.aggregate.as_deref().and_then(|text| Name::parse(text).ok()) else { return Ok(None) };
+        Ok(Some(name.resolve_audited(&live.store).await?))
+    }
+
+    fn filter(&self, message: Option<MessageId>) -> AuditFilter<'_> {
+        AuditFilter { before: self.before, message, aggregate: self.aggregate.as_deref() }
+    }
+
+    fn href(&self, path: &str, outbox: &str, before: Option<i64>) -> String {
+        let [aggregate, message] = [&self.aggregate, &self.message].map(|text| text.as_deref().unwrap_or_default());
+        let before = before.map(|id| id.to_string()).unwrap_or_default();
+        href(path, &[("outbox", outbox), ("aggregate", aggregate), ("message", message), ("before", &before)])
+    }
+}
+
+pub(crate) async fn show(State(app): State<Arc<App>>, Params(address): Params<Address>) -> Result<Response, Failure> {
+    let connection = app.connection(address.outbox.as_deref())?;
+    let listed = async { list(&*connection.live()?, &address).await }.await;
+    let body = html! {
+        h1 { "Audit log" }
+        p.lead { "Every action from the console and the command line, newest first." }
+        (tabs("/audit", app.connections.iter().map(|it| it.name.as_str()), &connection.name))
+        form.filters action=(link::to("/audit")) aria-label="Filters" {
+            input type="hidden" name="outbox" value=(connection.name);
+            (input("Aggregate id", "aggregate", address.aggregate.as_deref().unwrap_or_default()))
+            (input("Message id", "message", address.message.as_deref().unwrap_or_default()))
+            div.buttons {
+                button { "Filter" }
+                a.button href=(address.href("/audit.csv", &connection.name, None)) { "Download CSV" }
+            }
+        }
+        section.card { @match &listed { Ok(listed) => (listed), Err(failure) => (notice(Tone::Bad, &prose(&failure.text))) } }
+    };
+    Ok((listed.err().map(|failure| failure.status).unwrap_or_default(), Page::new("/audit", "Audit log", body))
+        .into_response())
+}
+
+async fn list(live: &Live, address: &Address) -> Result<Markup, Failure> {
+    let (message, aggregate) = (address.message(live).await?, address.aggregate(live).await?);
+    let filter = AuditFilter { aggregate: aggregate.as_deref(), ..address.filter(message) };
+    let mut page = live.store.audit(filter, PAGE_SIZE + 1).await?;
+    let has_more = page.len() > PAGE_SIZE as usize;
+    page.truncate(PAGE_SIZE as usize);
+    let next = page.last().filter(|_| has_more).map(|last| address.href("/audit", &live.name, Some(last.id)));
+    Ok(html! {
+        @if page.is_empty() { (empty("No entries.")) } @else { (entries(live, &page)) }
+        (pager(address.before.map(|_| address.href("/audit", &live.name, None)), next, "Older entries"))
+    })
+}
+
+pub(super) fn entries(live: &Live, entries: &[Answered]) -> Markup {
+    let rows = entries.iter().map(|entry| {
+        let message = entry.name.parse().ok().filter(|_| ["message", "payload"].contains(&entry.kind.as_str()));
+        vec![
+            time(entry.answered_at),
+            html! { (name(&entry.answered_by)) @if let Some(login) = &entry.login { p.detail { "role " (name(login)) } } },
+            html! { strong { (entry.action) } " " (entry.kind.replace('_', " ")) },
+            html! {
+                @if let Some(aggregate) = &entry.aggregate_id { (link::aggregate(&live.name, aggregate)) }
+                @if let Some(id) = message { p.detail { (link::message(&live.name, id)) } }
+                @else if entry.aggregate_id.as_ref() != Some(&entry.name) { p { (name(&entry.name)) } }
+            },
+            quote(entry.reason.as_deref().unwrap_or("–")),
+        ]
+    });
+    table(&["When", "By", "Action", "Target", "Reason"], rows)
+}
+
+/// Streams every matching entry. A failure aborts the download, so a partial file is never complete.
+pub(crate) async fn export(State(app): State<Arc<App>>, Params(address): Params<Address>) -> Result<Response, Failure> {
+    let live = app.connection(address.outbox.as_deref())?.live()?;
+    let file = format!("attachment; filename=\"audit-{}.csv\"", live.name);
+    let message = address.message(&live).await?;
+    let address = Address { aggregate: address.aggregate(&live).await?, ..address };
+    let pages = stream::try_unfold((live, address), move |(live, address)| async move {
+        let page = timeout(EXPORT_PAGE_TIMEOUT, live.store.audit(address.filter(message), EXPORT_PAGE_SIZE)).await??;
+        let rest = page.last().map(|last| (live, Address { before: Some(last.id), ..address }));
+        anyhow::Ok(rest.map(|rest| (page.iter().map(line).collect::<String>(), rest)))
+    });
+    let body = Body::from_stream(stream::iter([Ok(HEADER.to_owned())]).chain(pages));
+    Ok(([(CONTENT_TYPE, "text/csv; charset=utf-8"), (CONTENT_DISPOSITION, &file)], body).into_response())
+}
+
+/// The byte order mark makes Excel read UTF-8.
+pub(super) const HEADER: &str = "\u{feff}id,at,by,login,action,kind,name,aggregate_id,reason,before,after\r\n";
+
+pub(super) fn line(entry: &Answered) -> String {
+    let cells = [
+        &entry.id.to_string(),
+        &entry.answered_at.to_rfc3339_opts(SecondsFormat::Micros, true),
+        &entry.answered_by,
+        entry.login.as_deref().unwrap_or_default(),
+        &entry.action,
+        &entry.kind,
+        &entry.name,
+        entry.aggregate_id.as_deref().unwrap_or_default(),
+        entry.reason.as_deref().unwrap_or_default(),
+        &entry.before.to_string(),
+        &entry.after.to_string(),
+    ];
+    cells.map(cell).join(",") + "\r\n"
+}
+
+/// A leading apostrophe stops formulas, and keeps 16-digit ids from being rounded.
+///
+/// A spreadsheet that expects another separator ignores the quotes, and starts a cell at a
+/// semicolon, tab or line break. A formula there gets an apostrophe too.
+fn cell(text: &str) -> String {
+    if text.is_empty() {
+        return String::new();
+    }
+    let mut cell = String::from("\"'");
+    for part in text.split_inclusive([';', '\t', '\n', '\r']) {
+        let is_formula = part.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+        if is_formula && !cell.ends_with('\'') {
+            cell.push('\'');
+        }
+        cell += &part.replace('"', "\"\"");
+    }
+    cell + "\""
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_cell_can_start_a_formula_or_a_number() {
+        let cells = ["=1+1", "1798222222222222", "a;=1; b\n\"@x", "größe, 注文", ""].map(cell);
+        assert_eq!(cells, ["\"'=1+1\"", "\"'1798222222222222\"", "\"'a;'=1; b\n'\"\"@x\"", "\"'größe, 注文\"", ""]);
+    }
+}

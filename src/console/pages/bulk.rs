@@ -1,0 +1,109 @@
+//! The form that starts a bulk action on one cause.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::{IntoResponse as _, Response};
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::actions;
+use super::filter::Filter;
+use crate::console::access::User;
+use crate::console::app::App;
+use crate::console::command::Command;
+use crate::console::extract::{self, Fields, Params};
+use crate::console::failure::Failure;
+use crate::console::jobs::Request;
+use crate::console::jobs::bulk::{self, Resolution, Selection};
+use crate::console::ui::form::{buttons, input, reason};
+use crate::frontend::values::Rate;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Form {
+    action: String,
+    header: String,
+    reason: String,
+    rate: String,
+    include_blocked: bool,
+    copy: bool,
+}
+
+pub(super) fn form(filter: &Filter) -> Markup {
+    html! {
+        form.stack method="post" action=(filter.href("/bulk", None)) {
+            fieldset {
+                legend { "Action" }
+                label.choice {
+                    input type="radio" name="action" value="retry" checked;
+                    span { strong { "Retry" } " if the cause is fixed" }
+                }
+                label.choice {
+                    input type="radio" name="action" value="replace";
+                    span { strong { "Remove a header" } " and retry" }
+                }
+                div.if-replace { (input("Header name", "header", "")) }
+                label.choice {
+                    input type="radio" name="action" value="skip";
+                    span { strong { "Skip" } ": never deliver them" }
+                }
+            }
+            (reason(""))
+            (input("Maximum messages per second", "rate", "100"))
+            label.choice {
+                input type="checkbox" name="include_blocked" value="true";
+                span { "Include dead messages behind a gate that have this cause too" }
+            }
+            (buttons("Review", "primary"))
+            p.detail { "Nothing changes until you confirm the count." }
+        }
+    }
+}
+
+pub(crate) async fn plan(
+    State(app): State<Arc<App>>,
+    Extension(user): Extension<User>,
+    Params(filter): Params<Filter>,
+    Fields(form): Fields<Form>,
+) -> Result<Response, Failure> {
+    let live = app.writable(&filter.outbox)?;
+    if filter.fingerprint.trim().is_empty() {
+        return Err(Failure::invalid("A bulk action needs a cause. Choose one under Causes."));
+    }
+    let selection = Selection { filter: filter.gates()?, include_blocked: form.include_blocked };
+    let rate = Rate::parse(&form.rate).map_err(|cause| Failure::invalid(format!("Messages per second: {cause}.")))?;
+    let (verb, resolution, header) = match (form.action.as_str(), form.header.as_str()) {
+        ("retry", _) => ("Retry", Resolution::Retry, ""),
+        ("skip", _) => ("Skip", Resolution::Skip, ""),
+        ("replace", "") => return Err(Failure::invalid("No header is named. Go back and enter the one to remove.")),
+        ("replace", header) => ("Replace", Resolution::RemoveHeader(header.to_owned()), header),
+        _ => return Err(Failure::invalid("No action is chosen. Go back and choose one.")),
+    };
+    let command = Command::new(&live, &form.action).option("fingerprint", &filter.fingerprint);
+    let command = filter
+        .narrowing()
+        .fold(command, |command, (name, value)| command.option(name, value))
+        .flag("include-blocked", form.include_blocked)
+        .option("remove-header", header)
+        .option("rate", &rate.to_string())
+        .reason(&form.reason);
+    if form.copy {
+        return Ok(command.into_response());
+    }
+    let conditions = filter.narrowing().map(|(name, value)| format!("{} {value}", name.replace('-', " ")));
+    let subject: Vec<_> = std::iter::once(format!("cause {}", filter.fingerprint)).chain(conditions).collect();
+    let request = Request {
+        live,
+        verb,
+        subject: subject.join(", "),
+        href: filter.href("/causes", None),
+        by: user.name,
+        reason: extract::reason(&form.reason)?.to_owned(),
+        rate,
+        command,
+    };
+    let job = app.jobs.start(request, |job| bulk::run(job, resolution, selection))?;
+    Ok(actions::open(&job).await.into_response())
+}

@@ -1,0 +1,180 @@
+//! Lists, places and releases holds.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use chrono::DateTime;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use crate::console::access::User;
+use crate::console::app::App;
+use crate::console::command::Command;
+use crate::console::connection::{Live, MAX_WAITING};
+use crate::console::extract::{self, Fields, Params};
+use crate::console::failure::Failure;
+use crate::console::ui::form::{buttons, reason};
+use crate::console::ui::layout::{Page, Tone, empty, notice, table, tabs};
+use crate::console::ui::link::{self, aggregate_href, href, pager};
+use crate::console::ui::text::{name, number, prose, quote, time};
+use crate::model::target::HoldKind;
+use crate::operator::hold::{Hold, HoldError};
+use crate::operator::{HoldTarget, OperatorError};
+use crate::store::StoreError;
+
+const PAGE_SIZE: u32 = 50;
+/// Each with its name in addresses, which is also its option.
+const KINDS: [(HoldKind, &str); 3] =
+    [(HoldKind::Aggregate, "aggregate"), (HoldKind::AggregateType, "aggregate-type"), (HoldKind::Queue, "queue")];
+
+/// A hold's target, or the first hold of a page.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Address {
+    outbox: Option<String>,
+    kind: String,
+    name: String,
+    /// When the hold that the page showed was placed, in microseconds.
+    since: Option<i64>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Form {
+    reason: String,
+    copy: bool,
+}
+
+impl Address {
+    fn kind(&self) -> Option<HoldKind> {
+        KINDS.into_iter().find(|(_, name)| *name == self.kind).map(|(kind, _)| kind)
+    }
+
+    fn target(&self, app: &App) -> Result<(Arc<Live>, HoldKind), Failure> {
+        let incomplete = || Failure::invalid("The form names no target. Reload its page.");
+        Ok((app.writable(self.outbox.as_deref().ok_or_else(incomplete)?)?, self.kind().ok_or_else(incomplete)?))
+    }
+
+    fn command(&self, live: &Live, subcommand: &str, form: &Form) -> Command {
+        let command = Command::new(live, subcommand).flag("in-advance", subcommand == "hold").reason(&form.reason);
+        if self.kind() == Some(HoldKind::Aggregate) {
+            command.argument(&self.name)
+        } else {
+            command.option(&self.kind, &self.name)
+        }
+    }
+
+    fn after_action(&self, live: &Live) -> Response {
+        live.changed();
+        let next = match self.kind() {
+            Some(HoldKind::Aggregate) => aggregate_href(&live.name, &self.name),
+            _ => href("/holds", &[("outbox", &live.name)]),
+        };
+        Redirect::to(&next).into_response()
+    }
+}
+
+fn address(path: &str, live: &Live, kind: HoldKind, name: &str, since: &str) -> String {
+    let kind = KINDS.into_iter().find(|(known, _)| *known == kind).map_or("", |(_, name)| name);
+    href(path, &[("outbox", &live.name), ("kind", kind), ("name", name), ("since", since)])
+}
+
+pub(super) async fn find(live: &Live, kind: HoldKind, name: &str) -> Result<Option<Hold>, StoreError> {
+    Ok(live
+        .store
+        .holds_from(Some((kind, name)), 1, 0)
+        .await?
+        .pop()
+        .filter(|hold| hold.kind == kind && hold.name == name))
+}
+
+pub(super) fn hold_form(live: &Live, aggregate: &str) -> Markup {
+    let action = address("/hold", live, HoldKind::Aggregate, aggregate, "");
+    html! { form.stack method="post" action=(action) { (reason("")) (buttons("Hold", "")) } }
+}
+
+pub(super) fn unhold_form(live: &Live, hold: &Hold) -> Markup {
+    let action = address("/unhold", live, hold.kind, &hold.name, &hold.held_at.timestamp_micros().to_string());
+    html! { form.stack method="post" action=(action) { (reason("")) (buttons("Release the hold", "")) } }
+}
+
+pub(crate) async fn show(
+    State(app): State<Arc<App>>,
+    Extension(user): Extension<User>,
+    Params(first): Params<Address>,
+) -> Result<Response, Failure> {
+    let connection = app.connection(first.outbox.as_deref())?;
+    let listed = async { list(&*connection.live()?, &user, &first).await }.await;
+    let body = html! {
+        h1 { "Holds" }
+        p.lead { "A hold pauses an aggregate, a type or a destination until an operator releases it." }
+        (tabs("/holds", app.connections.iter().map(|it| it.name.as_str()), &connection.name))
+        section.card { @match &listed { Ok(listed) => (listed), Err(failure) => (notice(Tone::Bad, &prose(&failure.text))) } }
+    };
+    Ok((listed.err().map(|failure| failure.status).unwrap_or_default(), Page::new("/holds", "Holds", body))
+        .into_response())
+}
+
+async fn list(live: &Live, user: &User, first: &Address) -> Result<Markup, Failure> {
+    let start = first.kind().map(|kind| (kind, first.name.as_str()));
+    let mut holds = live.store.holds_from(start, PAGE_SIZE + 1, MAX_WAITING).await?;
+    let next = (holds.len() > PAGE_SIZE as usize).then(|| holds.pop()).flatten();
+    let rows = holds.iter().map(|hold| {
+        vec![
+            html! {
+                @if hold.kind == HoldKind::Aggregate { (link::aggregate(&live.name, &hold.name)) } @else { (name(&hold.name)) }
+                p.detail { (hold.kind) }
+            },
+            html! { @match hold.waiting { Some(MAX_WAITING) => { (number(MAX_WAITING)) "+" }, Some(count) => (number(count)), None => "–" } },
+            html! { (name(&hold.held_by)) p.detail { (time(hold.held_at)) } },
+            html! {
+                (quote(&hold.reason))
+                @if live.allows(user) { details { summary { "Release" } (unhold_form(live, hold)) } }
+            },
+        ]
+    });
+    let next = next.map(|hold| address("/holds", live, hold.kind, &hold.name, ""));
+    Ok(html! {
+        @if holds.is_empty() { (empty("Nothing is held.")) } @else { (table(&["Held", "Waiting", "By", "Reason"], rows)) }
+        (pager(start.map(|_| href("/holds", &[("outbox", &live.name)])), next, "Next page"))
+    })
+}
+
+pub(crate) async fn hold(
+    State(app): State<Arc<App>>,
+    Extension(user): Extension<User>,
+    Params(address): Params<Address>,
+    Fields(form): Fields<Form>,
+) -> Result<Response, Failure> {
+    let (live, kind) = address.target(&app)?;
+    if form.copy {
+        return Ok(address.command(&live, "hold", &form).into_response());
+    }
+    // The name comes from a page and not from a keyboard, so there is no typo to catch.
+    HoldTarget::new(kind, &address.name)?
+        .hold_in_advance(&live.store, &user.name, extract::reason(&form.reason)?)
+        .await?;
+    Ok(address.after_action(&live))
+}
+
+pub(crate) async fn unhold(
+    State(app): State<Arc<App>>,
+    Extension(user): Extension<User>,
+    Params(address): Params<Address>,
+    Fields(form): Fields<Form>,
+) -> Result<Response, Failure> {
+    let (live, kind) = address.target(&app)?;
+    if form.copy {
+        return Ok(address.command(&live, "unhold", &form).into_response());
+    }
+    let stale = || Failure::conflict("This hold was released or replaced since the page was loaded. Reload it.");
+    let held_at = address.since.and_then(DateTime::from_timestamp_micros).ok_or_else(stale)?;
+    let target = HoldTarget::new(kind, &address.name)?.expecting(held_at);
+    match target.unhold(&live.store, &user.name, Some(extract::reason(&form.reason)?)).await {
+        Err(OperatorError::Hold(HoldError::NotHeld { .. })) => return Err(stale()),
+        released => released?,
+    };
+    Ok(address.after_action(&live))
+}

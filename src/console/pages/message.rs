@@ -1,0 +1,213 @@
+//! One message: why it is where it is, and its contents on request.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::{IntoResponse as _, Response};
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::resolve::{self, Outcome, Seen};
+use super::{audit, replace, timeline};
+use crate::console::access::User;
+use crate::console::app::App;
+use crate::console::command::Command;
+use crate::console::connection::Live;
+use crate::console::extract::{Fields, Params};
+use crate::console::failure::Failure;
+use crate::console::ui::form::{buttons, read_only};
+use crate::console::ui::json::indented;
+use crate::console::ui::layout::{Page, Tone, empty, notice};
+use crate::console::ui::link::{self, cause_href, href};
+use crate::console::ui::state::state;
+use crate::console::ui::text::{name, quote, time};
+use crate::frontend;
+use crate::inbox::Receipt;
+use crate::inbox::effects::Effect;
+use crate::inspect::audit::AuditFilter;
+use crate::inspect::show::Row;
+use crate::message::{MessageId, Status};
+use crate::model::fingerprint::Fingerprint;
+use crate::operator::resolution::AnswerError;
+use crate::operator::{self, OperatorError, Viewed};
+
+const MAX_ENTRIES: u32 = 20;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Address {
+    outbox: String,
+    id: MessageId,
+    /// Set by the redirect after an action.
+    done: Option<Outcome>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct PayloadForm {
+    #[serde(default)]
+    copy: bool,
+}
+
+pub(crate) async fn show(
+    State(app): State<Arc<App>>,
+    Extension(user): Extension<User>,
+    Params(address): Params<Address>,
+) -> Result<Page, Failure> {
+    page(&app, &user, &address, false).await
+}
+
+pub(crate) async fn show_payload(
+    State(app): State<Arc<App>>,
+    Extension(user): Extension<User>,
+    Params(address): Params<Address>,
+    Fields(form): Fields<PayloadForm>,
+) -> Result<Response, Failure> {
+    let live = app.writable(&address.outbox)?;
+    if form.copy {
+        return Ok(Command::for_message(&live, "show", address.id).flag("payload", true).into_response());
+    }
+    Ok(page(&app, &user, &address, true).await?.into_response())
+}
+
+async fn page(app: &App, user: &User, address: &Address, with_contents: bool) -> Result<Page, Failure> {
+    let (live, id) = (&*app.live(&address.outbox)?, address.id);
+    // The row is read first: if the message changes before its contents are read, the forms are stale.
+    let row = live.store.show(id).await?.ok_or(OperatorError::from(AnswerError::Unknown(id)))?;
+    let contents = if with_contents { Some(operator::view(&live.store, id, &user.name).await?) } else { None };
+    let receipt = live.store.receipts(&[id]).await?.remove(&id);
+    let effect = receipt.as_ref().map(|it| it.effect);
+    let trace = if live.access.can_read_headers {
+        trace_id(live.store.traceparent(id).await?)
+    } else {
+        html! { "needs the operator role" }
+    };
+    let entries = live.store.audit(AuditFilter { message: Some(id), ..AuditFilter::default() }, MAX_ENTRIES).await?;
+    let (inboxes, unavailable) = timeline::arrivals(app, live, &row.aggregate_id, std::slice::from_ref(&row)).await;
+    let (seen, can_skip) = (Seen::of(live, &row), live.store.can_skip(&row).await?);
+    let obstacles = obstacles(live, &row).await?;
+    let id_text = id.to_string();
+    let parameters = [("outbox", live.name.as_str()), ("id", &id_text)];
+    let body = html! {
+        p.crumbs { (live.name) " / " (link::aggregate(&live.name, &row.aggregate_id)) " / " span.id { (id) } }
+        h1.long { (name(&row.event_type)) " " (state(live, &row, receipt.as_ref())) }
+        @if let Some(outcome) = address.done { (outcome.notice(&row, effect)) }
+        (obstacles)
+        (unavailable)
+        div.columns {
+            div {
+                @if let Some(error) = row.last_error.as_ref().filter(|_| row.status != Status::Done) {
+                    section.card {
+                        header {
+                            h2 { "Error" }
+                            @if row.status == Status::Dead {
+                                span.about { a href=(cause_href(&live.name, &Fingerprint::of(error).key())) { "Gates with this cause" } }
+                            }
+                        }
+                        p.error { (quote(error)) }
+                    }
+                }
+                @if can_skip {
+                    section.card {
+                        h2 { "Resolve" }
+                        @if live.allows(user) { (resolve::forms(&seen, row.status, effect)) } @else { (read_only(user)) }
+                    }
+                }
+                section.card #payload {
+                    h2 { "Payload" @if row.status == Status::Dead && live.allows(user) { " and replacement" } }
+                    @if let Some(contents) = &contents {
+                        @if row.status == Status::Dead { (replace::editor(&seen, contents)) } @else { (read_out(contents)) }
+                    } @else if live.allows(user) {
+                        p.muted { "It may contain personal data, so the audit log records who views it." }
+                        form method="post" action={ (href("/message/payload", &parameters)) "#payload" } { (buttons("Show payload", "")) }
+                    } @else { (read_only(user)) }
+                }
+            }
+            section.card {
+                h2 { "Details" }
+                dl {
+                    (details(live, &row, receipt.as_ref()))
+                    dt { "Trace id" } dd { (trace) }
+                    @for it in &inboxes { dt { "In " (it.inbox.name) } dd { (it.cell(&row)) } }
+                }
+            }
+        }
+        section.card {
+            header {
+                h2 { "Operator actions" }
+                span.about { a href=(href("/audit", &[("outbox", &live.name), ("message", &live.reference(id))])) { "Audit log" } }
+            }
+            @if entries.is_empty() { (empty("None.")) } @else { (audit::entries(live, &entries)) }
+        }
+    };
+    Ok(Page::new("", &format!("Message {id}"), body))
+}
+
+async fn obstacles(live: &Live, row: &Row) -> Result<Markup, Failure> {
+    let gate = live.store.head(&row.aggregate_id).await?.filter(|head| head.status == Status::Dead && head.id > row.id);
+    let is_unrouted = row.status == Status::Pending && live.store.is_unrouted(&row.aggregate_type).await?;
+    let is_unserved = row.status == Status::Pending && live.store.running_dispatchers().await? == 0;
+    Ok(html! {
+        @if is_unserved { (notice(Tone::Bad, &html! { "No dispatcher is running." })) }
+        @if let Some(gate) = gate {
+            (notice(Tone::Bad, &html! { "Its aggregate is blocked at the later message " (link::message(&live.name, gate.id)) "." }))
+        }
+        @if is_unrouted {
+            (notice(Tone::Bad, &html! { "Its type " (name(&row.aggregate_type)) " has no route. Add one to the dispatchers." }))
+        }
+        @if let Some(head) = &row.waits_behind {
+            (notice(Tone::Warning, &html! { span { "It waits behind message " (link::message(&live.name, head.id)) ", which is " (head.status) "." } }))
+        }
+        @if let Some(held) = &row.held {
+            (notice(Tone::Warning, &html! { span { (name(&held.held_by)) " holds its " (held.kind) ": " (quote(&held.reason)) } }))
+        }
+    })
+}
+
+fn details(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup {
+    let done = match (&row.skip_reason, live.is_inbox) {
+        (Some(_), _) => "Skipped",
+        (None, true) => "Delivered",
+        (None, false) => "Sent",
+    };
+    let recorded = if receipt.is_some_and(|it| it.effect == Effect::Applied) { "Applied" } else { "Recorded" };
+    let fields = [
+        ("Aggregate", Some(link::aggregate(&live.name, &row.aggregate_id))),
+        ("Type", Some(name(&row.aggregate_type))),
+        ("Producer's id", receipt.map(|it| html! { span.id { (name(&frontend::inbox::identity(it))) } })),
+        ("Attempts", Some(html! { (row.attempts) })),
+        (if live.is_inbox { "Received" } else { "Written" }, Some(time(row.created_at))),
+        ("First attempt", row.first_tried_at.map(time)),
+        ("Due", (row.status == Status::Pending).then(|| time(row.available_at))),
+        ("Leased to", row.lease_owner.as_deref().map(name)),
+        ("Died", row.died_at.map(time)),
+        (done, row.done_at.map(time)),
+        ("Reason", row.skip_reason.as_deref().map(quote)),
+        ("Effect", receipt.map(|it| html! { (it.effect.label()) })),
+        (recorded, receipt.and_then(|it| it.applied_at).map(time)),
+        ("Destination", row.queue.as_deref().map(name)),
+        ("Broker's id", row.broker_message_id.as_deref().map(|id| html! { span.id { (name(id)) } })),
+    ];
+    html! { @for (label, value) in fields { @if let Some(value) = value { dt { (label) } dd { (value) } } } }
+}
+
+/// Only a well-formed id is shown, since other header values may be personal data.
+fn trace_id(traceparent: Option<String>) -> Markup {
+    let traceparent = traceparent.unwrap_or_default();
+    let id =
+        traceparent.split('-').nth(1).filter(|id| id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    html! { @if let Some(id) = id { span.id { (id) } } @else { span.muted { "none" } } }
+}
+
+fn read_out(contents: &Viewed) -> Markup {
+    let block = |label: &str, text: &str| html! { pre tabindex="0" role="group" aria-label=(label) { "\n" (text) } };
+    html! {
+        @match &contents.payload {
+            Some(payload) if contents.is_text => (block("Payload", payload)),
+            Some(payload) => (block("Payload", &indented(payload))),
+            None => (empty("It was erased, or its producer wrote none.")),
+        }
+        h3 { "Headers" }
+        (block("Headers", &indented(&contents.headers)))
+    }
+}

@@ -1,0 +1,280 @@
+//! The overview: is anything stuck?
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use axum::extract::State;
+use chrono::{DateTime, Utc};
+use futures::future::join_all;
+use maud::{Markup, html};
+
+use crate::console::app::App;
+use crate::console::command::{Command, with_schema};
+use crate::console::connection::{Connection, Live, MAX_GATES, MAX_HOLDS, MAX_WAITING, SHARED_PAGE_WAIT, Status};
+use crate::console::ui::layout::{Page, Tone, chip, notice, table};
+use crate::console::ui::link::{self, href};
+use crate::console::ui::state::{remark, state};
+use crate::console::ui::text::{as_of, counted, name, number, prose, quote, rate, since};
+use crate::frontend;
+use crate::frontend::text::age;
+use crate::inbox::effects::Contradictions;
+use crate::inspect::census::CountedGate;
+use crate::inspect::sample::PastSample;
+
+/// The default threshold of `OutboxOldestPendingTooOld`.
+const TOO_OLD_SECONDS: f64 = 300.0;
+/// Younger messages are ordinary traffic.
+const LISTED_AFTER_SECONDS: f64 = 30.0;
+/// The figures of an older sample show its age.
+const LATE_SAMPLE_SECONDS: f64 = 20.0;
+/// A sample counts no further.
+const EXACT_UP_TO: i64 = 10_000;
+const MAX_OUTAGES: usize = 10;
+
+type Finding = (Tone, Markup);
+
+pub(crate) async fn show(State(app): State<Arc<App>>) -> Page {
+    let cards = join_all(app.connections.iter().map(|connection| card(connection))).await;
+    let named = |tone| {
+        let matching = app.connections.iter().zip(&cards).filter(|(_, card)| card.0 == tone);
+        matching.map(|(connection, _)| connection.name.as_str()).collect::<Vec<_>>()
+    };
+    let tone = cards.iter().map(|card| card.0).max().unwrap_or(Tone::Good);
+    let verdict = match (tone, &named(tone)[..]) {
+        (Tone::Good, _) => "Nothing is stuck".to_owned(),
+        (Tone::Neutral, _) => "Still counting".to_owned(),
+        (_, [one]) if app.connections.len() > 1 => format!("{one} needs attention"),
+        (_, [_]) => "Attention needed".to_owned(),
+        (_, [first, second]) => format!("{first} and {second} need attention"),
+        (_, many) => format!("{} of {} need attention", many.len(), app.connections.len()),
+    };
+    let body = html! {
+        div #overview data-live {
+            h1.verdict.(tone.class()) { (verdict) }
+            @for (_, card) in &cards { (card) }
+        }
+        p.detail {
+            "Queues are not read, so a backlog there or a paused receiver does not show. "
+            code { "outbox reconcile" } " finds what a consumer lacks."
+        }
+    };
+    Page::new("/", "Overview", body).refreshed(5)
+}
+
+async fn card(connection: &Connection) -> Finding {
+    let frame = |tone: Tone, label: &str, about: Markup, body: Markup| {
+        let heading = html! { header { h2 { (connection.name) } (chip(tone, label)) span.about { (about) } } };
+        (tone, html! { section.card { (heading) (body) } })
+    };
+    let unavailable = |text: &str| frame(Tone::Bad, "Unavailable", html! {}, notice(Tone::Bad, &prose(text)));
+    let live = match connection.live() {
+        Ok(live) => live,
+        Err(failure) => return unavailable(&failure.text),
+    };
+    let (reading, census) = tokio::join!(live.status(SHARED_PAGE_WAIT), live.gates(SHARED_PAGE_WAIT));
+    let Some(reading) = reading else {
+        return frame(Tone::Neutral, "Reading", html! {}, html! { p.empty { "Waiting for the database." } });
+    };
+    let status = match &reading.value {
+        Ok(status) => status,
+        Err(error) => return unavailable(error),
+    };
+    let gates = census.as_ref().map(|census| census.value.as_deref());
+    let mut findings = Vec::from_iter(match gates {
+        None => Some((Tone::Neutral, html! { "Counting gates." })),
+        Some(Err(error)) => Some((Tone::Bad, html! { "Gates cannot be counted: " (prose(error)) })),
+        Some(Ok(gates)) => gate_finding(&live, gates),
+    });
+    findings.extend(contradiction_finding(&live, &status.contradictions));
+    findings.extend(other_findings(&live, status));
+    let tone = findings.iter().map(|finding| finding.0).max().unwrap_or(Tone::Good);
+    let label = match tone {
+        Tone::Good => "Flowing",
+        Tone::Neutral => "Counting",
+        Tone::Warning => "Delayed",
+        Tone::Bad => "Blocked",
+    };
+    let about = html! {
+        (live.kind()) " · " (name(&live.database)) "." (name(&live.schema)) " · " (counted(status.dispatchers, "dispatcher"))
+        (as_of(census.as_ref().map_or(reading.started, |census| census.started.min(reading.started))))
+    };
+    let body = html! {
+        @for (tone, finding) in &findings { (notice(*tone, finding)) }
+        (tiles(&live, status, gates.and_then(Result::ok)))
+        (oldest(&live, status))
+        @if status.contradictions.unverified { p.detail { "Delivery is confirmed, but " (prose(&with_schema(&live, Contradictions::UNVERIFIED))) "." } }
+    };
+    frame(tone, label, about, body)
+}
+
+fn gate_finding(live: &Live, gates: &[CountedGate]) -> Option<Finding> {
+    let oldest = gates.iter().map(|gate| gate.created_at).min()?;
+    let waiting: i64 = gates.iter().map(|gate| gate.waiting).sum();
+    let finding = html! {
+        span {
+            strong { @if gates.len() == MAX_GATES { "At least " } (counted(gates.len(), "gate")) }
+            " with " @if gates.iter().any(|gate| gate.waiting >= MAX_WAITING) { "at least " } (counted(waiting, "message")) " waiting. The oldest was " (live.created()) " " (since(oldest, live.now())) " ago."
+        }
+        a.button href=(href("/causes", &[("outbox", &live.name)])) { "See causes" }
+    };
+    Some((Tone::Bad, finding))
+}
+
+fn contradiction_finding(live: &Live, found: &Contradictions) -> Option<Finding> {
+    let finding = html! {
+        div {
+            strong { "The handler's responses contradict its records." }
+            ul.notes {
+                @for text in frontend::contradictions::explanations(found) { li { (prose(&with_schema(live, &text))) "." } }
+                @for it in &found.first {
+                    li { (link::message(&live.name, it.id)) " of " (link::aggregate(&live.name, &it.aggregate_id)) ": " (it.effect.label()) }
+                }
+            }
+        }
+    };
+    (found.total() > 0).then_some((Tone::Bad, finding))
+}
+
+fn other_findings(live: &Live, status: &Status) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let now = status.read_at;
+    if status.dispatchers == 0 {
+        let command = if live.is_inbox { "receive" } else { "run" };
+        findings.push((
+            Tone::Bad,
+            html! { span { strong { "No dispatcher is running." } " Start " code { "outbox " (command) } "." } },
+        ));
+    }
+    findings.extend(status.outages.iter().take(MAX_OUTAGES).map(|outage| {
+        let what =
+            html! { strong { "Outage of " (outage.kind) " " (name(&outage.name)) } " for " (since(outage.since, now)) };
+        (Tone::Bad, html! { span { (what) " (" (outage.trouble) "): " (quote(&outage.error)) } })
+    }));
+    if let Some(more) = status.outages.len().checked_sub(MAX_OUTAGES).filter(|more| *more > 0) {
+        findings.push((
+            Tone::Bad,
+            html! { span { (counted(more, "more outage")) ": see " code { (Command::new(live, "status")) } } },
+        ));
+    }
+    let sentences = status.conflicts.iter().map(|conflict| ("Route conflict: ", &conflict.reason));
+    let sentences = sentences.chain(status.broken_adoptions.iter().map(|fault| ("Broken adoption: ", fault)));
+    let sentences = sentences.chain(status.late.iter().map(|late| ("Late messages: ", &late.finding)));
+    findings.extend(sentences.map(|(what, text)| (Tone::Bad, html! { span { strong { (what) } (prose(text)) } })));
+    let shared = status.shared_inbox.iter().map(|text| html! { span { strong { "Shared inbox: " } (prose(text)) } });
+    findings.extend(shared.map(|finding| (Tone::Warning, finding)));
+    if status.oldest.first().is_some_and(|row| (now - row.created_at).as_seconds_f64() > TOO_OLD_SECONDS) {
+        findings.push((
+            Tone::Warning,
+            html! { span { strong { "Messages have waited over 5 minutes." } " The oldest are below." } },
+        ));
+    }
+    if !status.holds.is_empty() {
+        let at_least = if status.holds.len() == MAX_HOLDS as usize { "At least " } else { "" };
+        let finding = html! {
+            span { strong { (at_least) (counted(status.holds.len(), "hold")) } ". Held messages wait until an operator releases them." }
+            a.button href=(href("/holds", &[("outbox", &live.name)])) { "See holds" }
+        };
+        findings.push((Tone::Warning, finding));
+    }
+    findings.extend(status.unfinished_resends.iter().map(|resend| {
+        let resume = Command::new(live, &format!("resend resume {}", resend.id));
+        let next = html! { @if resend.lease_until.is_none() { ". Continue it with " code { (resume) } } };
+        (Tone::Warning, html! { span { (prose(&frontend::resend::summary(resend))) (next) } })
+    }));
+    findings
+}
+
+fn tiles(live: &Live, status: &Status, gates: Option<&[CountedGate]>) -> Markup {
+    let now = status.read_at;
+    let latest = status.samples.last().filter(|_| status.dispatchers > 0);
+    let sampled =
+        latest.map(|it| (now - it.taken_at).as_seconds_f64()).filter(|seconds| *seconds > LATE_SAMPLE_SECONDS);
+    let sampled = sampled.map(|seconds| format!(", {} ago", age(seconds))).unwrap_or_default();
+    let behind_gates: i64 = gates.unwrap_or_default().iter().map(|gate| gate.waiting).sum();
+    let undelivered = latest.map(|sample| match sample.waiting {
+        ..=EXACT_UP_TO => number(sample.waiting),
+        // The catalog's estimate lags behind a burst.
+        estimate => format!("~{}", number(estimate.max(behind_gates))),
+    });
+    let gates = gates.map(<[_]>::len);
+    let count = |value: f64| number(value as u64);
+    let oldest = status.oldest.first().map_or_else(
+        || if gates > Some(0) { "only gated" } else { "none" }.to_owned(),
+        |row| age((now - row.created_at).as_seconds_f64()),
+    );
+    let tile = |label: &str, current: Option<String>, value: fn(&PastSample) -> f64, format: fn(f64) -> String| {
+        let current = current.unwrap_or_else(|| "–".to_owned());
+        html! { div.tile { h3 { (label) } p.figure { (current) } (plot(&status.samples, now, value, format)) } }
+    };
+    let sent = if live.is_inbox { "Delivered" } else { "Sent" };
+    html! {
+        div.tiles {
+            (tile("Gates", gates.map(number), |it| it.gated_aggregates as f64, capped))
+            (tile(&format!("Undelivered{sampled}"), undelivered, |it| it.waiting as f64, count))
+            (tile("Oldest waiting", Some(oldest), |it| it.oldest_pending_seconds, age))
+            (tile(&format!("{sent}{sampled}"), latest.map(|it| rate(it.sent_per_second)), |it| it.sent_per_second, rate))
+        }
+    }
+}
+
+fn capped(count: f64) -> String {
+    if count as i64 > EXACT_UP_TO { number(EXACT_UP_TO) + "+" } else { number(count as i64) }
+}
+
+fn oldest(live: &Live, status: &Status) -> Markup {
+    let now = status.read_at;
+    let rows = status.oldest.iter().filter(|row| (now - row.created_at).as_seconds_f64() > LISTED_AFTER_SECONDS);
+    let rows: Vec<_> = rows
+        .map(|row| {
+            vec![
+                link::message(&live.name, row.id),
+                link::aggregate(&live.name, &row.aggregate_id),
+                name(&row.event_type),
+                since(row.created_at, now),
+                html! { (state(live, row, None)) (remark(row)) },
+            ]
+        })
+        .collect();
+    html! { @if !rows.is_empty() { (table(&["Oldest waiting", "Aggregate", "Event", "Age", "State"], rows)) } }
+}
+
+const WIDTH: f64 = 360.0;
+const HEIGHT: f64 = 48.0;
+/// Keeps the line inside the picture.
+const MARGIN: f64 = 3.0;
+/// The period that one sample stands for.
+const SAMPLE_SECONDS: f64 = 60.0;
+const MIN_SPAN_SECONDS: f64 = 600.0;
+/// A longer gap means that no dispatcher ran, and breaks the line.
+const MAX_GAP_SECONDS: f64 = 300.0;
+
+/// `value` picks the series, and `format` writes one of its values.
+pub(crate) fn plot(
+    samples: &[PastSample],
+    now: DateTime<Utc>,
+    value: fn(&PastSample) -> f64,
+    format: fn(f64) -> String,
+) -> Markup {
+    let points: Vec<_> = samples.iter().map(|it| ((now - it.taken_at).as_seconds_f64().max(0.0), value(it))).collect();
+    let Some((oldest, _)) = points.first() else { return html! { p.axis { "No samples yet" } } };
+    let span = (oldest + SAMPLE_SECONDS).max(MIN_SPAN_SECONDS);
+    let peak = points.iter().map(|(_, value)| *value).fold(0.0, f64::max);
+    let (mut line, mut area) = (String::new(), String::new());
+    for run in points.chunk_by(|(earlier, _), (later, _)| earlier - later <= MAX_GAP_SECONDS) {
+        let x = |ago: f64| MARGIN + (WIDTH - 2.0 * MARGIN) * (1.0 - ago / span);
+        let y = |value: f64| HEIGHT - MARGIN - (HEIGHT - 2.0 * MARGIN) * value / peak.max(1.0);
+        let start = (run[0].0 + SAMPLE_SECONDS, run[0].1);
+        let path: Vec<_> =
+            std::iter::once(&start).chain(run).map(|(ago, value)| format!("{:.1} {:.1}", x(*ago), y(*value))).collect();
+        let path = path.join(" ");
+        write!(line, "M{path}").and(write!(area, "M{:.1} {HEIGHT} {path}V{HEIGHT}Z", x(start.0))).ok();
+    }
+    let period = age((span / 60.0).round() * 60.0).replace(" 0s", "").replace(" 0m", "");
+    html! {
+        svg.plot viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) preserveAspectRatio="none" aria-hidden="true" {
+            path.area d=(area) {}
+            path.line d=(line) {}
+        }
+        p.axis { span { "last " (period) } span { "peak " (format(peak)) } }
+    }
+}

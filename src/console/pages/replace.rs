@@ -1,0 +1,277 @@
+//! Replaces a dead message's contents: edit, then validate and review the diff, then apply.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use maud::{Markup, html};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use sha2::{Digest as _, Sha256};
+use similar::{ChangeTag, TextDiff};
+
+use super::resolve::{self, Seen};
+use crate::console::access::User;
+use crate::console::app::App;
+use crate::console::command::Command;
+use crate::console::connection::Live;
+use crate::console::extract::{self, Fields, Params};
+use crate::console::failure::Failure;
+use crate::console::ui::form::{buttons, input, reason};
+use crate::console::ui::json::indented;
+use crate::console::ui::layout::{Page, Tone, notice};
+use crate::console::ui::link;
+use crate::console::ui::text::{counted, name, number, prose};
+use crate::frontend::payload::check_headers;
+use crate::frontend::text::shortened;
+use crate::frontend::values::bare;
+use crate::inbox::effects::Effect;
+use crate::operator::repair::Repair;
+use crate::operator::resolution::NewContents;
+use crate::operator::{self, Action, OperatorError, Viewed};
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Form {
+    payload: String,
+    headers: String,
+    text: bool,
+    /// Whether the payload is text whose line breaks are all CRLF.
+    crlf: bool,
+    aggregate_type: String,
+    aggregate_id: String,
+    event_type: String,
+    reason: String,
+    /// Digests of the payload and headers that the editor started with.
+    old_payload: String,
+    old_headers: String,
+    /// The digest of the contents whose diff was shown.
+    reviewed: String,
+    copy: bool,
+}
+
+/// Browsers submit every line break as CRLF.
+fn with_lf(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
+}
+
+fn digest(text: &str) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(with_lf(text)))
+}
+
+impl Form {
+    fn of(contents: &Viewed) -> Self {
+        let payload = contents.payload.as_deref().unwrap_or_default();
+        let payload = if contents.is_text { payload.to_owned() } else { indented(payload) };
+        let headers = indented(&contents.headers);
+        Self {
+            text: contents.is_text && serde_json::from_str::<IgnoredAny>(&payload).is_err(),
+            crlf: payload.contains("\r\n") && with_lf(&payload).replace('\n', "\r\n") == payload,
+            old_payload: digest(&payload),
+            old_headers: digest(&headers),
+            payload,
+            headers,
+            ..Self::default()
+        }
+    }
+
+    fn digest(&self) -> String {
+        digest(&format!("{:?}", (self.edited(), self.repair())))
+    }
+
+    /// The payload and headers, where they were edited. What was not stays as it is, byte for byte.
+    fn edited(&self) -> (Option<String>, Option<String>) {
+        let edited = |text: &str, old: &str| (digest(text) != old).then(|| with_lf(text));
+        let payload = edited(&self.payload, &self.old_payload);
+        let payload = if self.crlf { payload.map(|payload| payload.replace('\n', "\r\n")) } else { payload };
+        (payload, edited(&self.headers, &self.old_headers))
+    }
+
+    fn repair(&self) -> Repair<'_> {
+        let mut repair = Repair::default();
+        [repair.aggregate_type, repair.aggregate_id, repair.event_type] =
+            self.names().map(|(_, name)| Some(name).filter(|name| !name.is_empty()));
+        repair.is_text = self.text;
+        repair
+    }
+
+    fn names(&self) -> [(&'static str, &str); 3] {
+        [
+            ("aggregate-type", &self.aggregate_type),
+            ("aggregate-id", &self.aggregate_id),
+            ("event-type", &self.event_type),
+        ]
+        .map(|(option, value)| (option, bare(value)))
+    }
+
+    fn render(&self, seen: &Seen, reviewed: Option<String>) -> Markup {
+        let has_names = self.names().iter().any(|(_, value)| !value.is_empty());
+        html! {
+            form.stack method="post" action=(seen.href("/message/replace")) aria-label="Replace" {
+                input type="hidden" name="old_payload" value=(self.old_payload);
+                input type="hidden" name="old_headers" value=(self.old_headers);
+                input type="hidden" name="crlf" value=(self.crlf);
+                // HTML drops a line break right after the start tag.
+                label.wide { span { "Payload" } textarea name="payload" rows="12" spellcheck="false" { "\n" (self.payload) } }
+                label.wide { span { "Headers" } textarea name="headers" rows="4" spellcheck="false" { "\n" (self.headers) } }
+                label.choice {
+                    input type="checkbox" name="text" value="true" checked[self.text];
+                    span { "The payload is not JSON: send it as it is (" code { "--text" } ")" }
+                }
+                details open[has_names] {
+                    summary { "Change its type or aggregate" }
+                    div.filters {
+                        (input("New aggregate type", "aggregate_type", &self.aggregate_type))
+                        (input("New aggregate id", "aggregate_id", &self.aggregate_id))
+                        (input("New event type", "event_type", &self.event_type))
+                    }
+                }
+                (reason(&self.reason))
+                @if let Some(reviewed) = reviewed {
+                    input type="hidden" name="reviewed" value=(reviewed);
+                    (buttons("Replace and retry", "primary"))
+                    p.detail { "If you edit it again, you review the new diff first." }
+                } @else { (buttons("Validate and review", "primary")) }
+                p.detail { "For the command, save edited contents as " code { "payload.json" } " and " code { "headers.json" } "." }
+            }
+        }
+    }
+}
+
+pub(super) fn editor(seen: &Seen, contents: &Viewed) -> Markup {
+    Form::of(contents).render(seen, None)
+}
+
+pub(crate) async fn submit(
+    State(app): State<Arc<App>>,
+    Extension(user): Extension<User>,
+    Params(seen): Params<Seen>,
+    Fields(form): Fields<Form>,
+) -> Result<Response, Failure> {
+    let live = app.writable(&seen.outbox)?;
+    let (payload, headers) = form.edited();
+    let contents = NewContents { payload: payload.as_deref(), headers: headers.as_deref(), without_headers: &[] };
+    let is_refused = live.store.receipts(&[seen.id]).await?.values().any(|it| it.effect == Effect::Refused);
+    if form.copy {
+        return Ok(command(&live, &seen, &form, contents).flag("apply-again", is_refused).into_response());
+    }
+    let (action, moved) = match validate(&live, &user, &seen, &form, contents, is_refused).await {
+        Ok(valid) => valid,
+        // The form stays, so that the edit is not lost.
+        Err(failure) => {
+            let problem = notice(Tone::Bad, &html! { span { strong { "Not replaced. " } (prose(&failure.text)) } });
+            return Ok((failure.status, page(&live, &seen, &problem, &form.render(&seen, None))).into_response());
+        }
+    };
+    if form.reviewed == form.digest() {
+        return Ok(resolve::apply(&live, &seen, action).await?.into_response());
+    }
+    // The diff discloses the old contents, so it is audited like any view.
+    let old = Form::of(&operator::view(&live.store, seen.id, &user.name).await?);
+    let review = html! {
+        (notice(Tone::Good, &html! { "The new contents are valid. Nothing has changed yet." }))
+        section.card {
+            h2 { "Changes" }
+            @if let Some(payload) = &payload {
+                @if form.text { (diff("Payload", &old.payload, payload)) } @else { (changes("Payload", &old.payload, payload)) }
+            }
+            @if let Some(headers) = &headers { (changes("Headers", &old.headers, headers)) }
+            ul.notes {
+                @if form.text { li { "The payload is sent as text." } }
+                @for (option, value) in form.names() { @if !value.is_empty() { li { "New " (option.replace('-', " ")) ": " (name(value)) } } }
+                @if moved > 0 { li { "The new aggregate id also applies to " (counted(moved, "message")) " behind it." } }
+                @if is_refused { li { strong { "It is applied again" } ", although its handler recorded it. Check first that its effect is missing." } }
+                li { "The old contents are archived." }
+            }
+        }
+    };
+    Ok(page(&live, &seen, &review, &form.render(&seen, Some(form.digest()))).into_response())
+}
+
+/// Compares JSON in one layout, so that the diff shows values and not whitespace.
+fn changes(label: &str, old: &str, new: &str) -> Markup {
+    let (old_json, new_json) = (indented(old), indented(new));
+    if old_json == new_json { diff(label, old, new) } else { diff(label, &old_json, &new_json) }
+}
+
+/// The action, and how many later messages would move with this one.
+async fn validate<'a>(
+    live: &Live,
+    user: &'a User,
+    seen: &Seen,
+    form: &'a Form,
+    contents: NewContents<'a>,
+    applies_again: bool,
+) -> Result<(Action<'a>, usize), Failure> {
+    if contents == NewContents::default() && form.repair() == Repair::default() {
+        let text = "Nothing was edited. To send it unchanged, retry it.";
+        return Err(Failure::new(StatusCode::UNPROCESSABLE_ENTITY, text));
+    }
+    if let Some(headers) = contents.headers {
+        check_headers(headers).map_err(|cause| Failure::new(StatusCode::UNPROCESSABLE_ENTITY, cause))?;
+    }
+    let build: fn(_, _, _, _) -> Result<_, OperatorError> =
+        if live.is_inbox { Action::repair_received } else { Action::repair };
+    let action = build(contents, form.repair(), user.name.as_str(), extract::reason(&form.reason)?)?;
+    let action = if applies_again { action.applying_again() } else { action };
+    Ok((action, seen.fence(action)?.dry_run(&live.store, seen.id).await?.len()))
+}
+
+fn command(live: &Live, seen: &Seen, form: &Form, contents: NewContents<'_>) -> Command {
+    let command = Command::for_message(live, "replace", seen.id)
+        .option("payload-file", contents.payload.map_or("", |_| "payload.json"))
+        .option("headers-file", contents.headers.map_or("", |_| "headers.json"))
+        .flag("text", form.text);
+    let names = form.names().into_iter();
+    names.fold(command, |command, (option, value)| command.option(&format!("set-{option}"), value)).reason(&form.reason)
+}
+
+fn page(live: &Live, seen: &Seen, result: &Markup, form: &Markup) -> Page {
+    let body = html! {
+        p.crumbs { (live.name) " / " (link::message(&live.name, seen.id)) " / replace" }
+        h1 { "Replace the contents" }
+        (result)
+        section.card { (form) }
+    };
+    Page::new("", &format!("Replace message {}", seen.id), body)
+}
+
+const CONTEXT_LINES: usize = 3;
+const MAX_LINES: usize = 1_000;
+const MAX_LINE_CHARS: usize = 2_000;
+/// After this, the diff is still correct but no longer minimal.
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+pub(crate) fn diff(label: &str, old: &str, new: &str) -> Markup {
+    let diff = TextDiff::configure().timeout(TIMEOUT).diff_lines(old, new);
+    let groups = diff.grouped_ops(CONTEXT_LINES);
+    // `None` separates the groups.
+    let mut lines = groups.iter().enumerate().flat_map(|(index, group)| {
+        let changes = group.iter().flat_map(|operation| diff.iter_changes(operation)).map(Some);
+        (index > 0).then_some(None).into_iter().chain(changes)
+    });
+    let shown: Vec<_> = lines.by_ref().take(MAX_LINES).collect();
+    let omitted = lines.count();
+    html! {
+        h3 { (label) }
+        pre.diff tabindex="0" role="group" aria-label={ "Changes to " (label) } {
+            @for change in shown {
+                @if let Some(change) = change {
+                    @let line = change.value();
+                    @let text = shortened(&line.strip_suffix('\n').unwrap_or(line).replace('\r', "␍"), MAX_LINE_CHARS);
+                    @match change.tag() {
+                        ChangeTag::Delete => del { "- " (text) },
+                        ChangeTag::Insert => ins { "+ " (text) },
+                        ChangeTag::Equal => span { "  " (text) },
+                    }
+                } @else { span.muted { "  ⋯" } }
+            }
+        }
+        @if omitted > 0 { p.detail { (number(omitted)) " more lines of this diff are not shown." } }
+    }
+}

@@ -1,0 +1,176 @@
+//! Retries or skips one message, as the operator saw it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::State;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use crate::console::access::User;
+use crate::console::app::App;
+use crate::console::command::Command;
+use crate::console::connection::Live;
+use crate::console::extract::{self, Fields, Params};
+use crate::console::failure::Failure;
+use crate::console::ui::form::{buttons, reason};
+use crate::console::ui::layout::{Tone, notice};
+use crate::console::ui::link::{href, message_href};
+use crate::console::ui::text::prose;
+use crate::inbox::effects::Effect;
+use crate::inspect::show::Row;
+use crate::message::{MessageId, Status};
+use crate::operator::resolution::Answer;
+use crate::operator::{Action, Risk, wait_until_sent};
+
+/// How long an action waits for the dispatcher, so that the next page shows the result.
+const RESULT_WAIT: Duration = Duration::from_secs(2);
+
+/// The failure that a page showed. It is part of each form's address.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Seen {
+    pub(super) outbox: String,
+    pub(super) id: MessageId,
+    status: String,
+    version: i64,
+}
+
+impl Seen {
+    pub(super) fn of(live: &Live, row: &Row) -> Self {
+        Self { outbox: live.name.clone(), id: row.id, status: row.status.to_string(), version: row.lease_version }
+    }
+
+    pub(super) fn href(&self, path: &str) -> String {
+        let (id, version) = (self.id.to_string(), self.version.to_string());
+        href(path, &[("outbox", &self.outbox), ("id", &id), ("status", &self.status), ("version", &version)])
+    }
+
+    /// Makes the action fail if the message has changed since.
+    pub(super) fn fence<'a>(&self, action: Action<'a>) -> Result<Action<'a>, Failure> {
+        let status = self.status.parse().map_err(|_| Failure::invalid("The form is not valid. Reload the message."))?;
+        Ok(action.expecting(status, self.version))
+    }
+}
+
+/// What the page reports after an action.
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Outcome {
+    Retried,
+    Replaced,
+    /// Replaced, with [`Risk::Deduplicated`].
+    Risky,
+    Skipped,
+}
+
+impl Outcome {
+    pub(super) fn notice(self, row: &Row, effect: Option<Effect>) -> Markup {
+        let done = match self {
+            Self::Skipped if row.skip_reason.is_none() => return html! {},
+            Self::Skipped if effect.is_some() => return notice(Tone::Good, &html! { "It was skipped." }),
+            Self::Skipped => {
+                return notice(
+                    Tone::Good,
+                    &html! { "It was skipped. Tell its consumer's team that it will never arrive." },
+                );
+            }
+            Self::Retried => "It was retried",
+            Self::Replaced | Self::Risky => "It was replaced",
+        };
+        html! {
+            @match row.status {
+                Status::Done if effect.is_some_and(Effect::is_contradiction) => (notice(Tone::Bad, &html! { (done) ", but is not applied." })),
+                Status::Done => (notice(Tone::Good, &html! { (done) ", and is done." })),
+                Status::Dead => (notice(Tone::Bad, &html! { (done) ", but has failed again." })),
+                _ => (notice(Tone::Neutral, &html! { (done) ", and is not delivered yet. Reload to see the result." })),
+            }
+            @if matches!(self, Self::Risky) { (notice(Tone::Warning, &html! { span { "Note that " (prose(&Risk::Deduplicated.to_string())) "." } })) }
+        }
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Form {
+    action: String,
+    reason: String,
+    copy: bool,
+}
+
+/// Two forms, so that the Enter key can never skip a message that was meant to be retried.
+pub(super) fn forms(seen: &Seen, status: Status, effect: Option<Effect>) -> Markup {
+    let form = |action: &str, label: &str, class: &str| {
+        html! {
+            form.stack method="post" action=(seen.href("/message/resolve")) aria-label=(label) {
+                input type="hidden" name="action" value=(action);
+                (reason(""))
+                (buttons(label, class))
+            }
+        }
+    };
+    if effect == Some(Effect::Refused) && status != Status::Pending || status == Status::Done {
+        return html! {
+            p.muted {
+                "The handler's response contradicts its record. Fix the handler, and check whether your data has this message's effect. "
+                @if status == Status::Done { "A copy is then applied, behind any later messages." }
+            }
+            details { summary { "The effect is missing" } (form("again", "Apply again", "primary")) }
+            details { summary { "The effect is there, or not wanted" } (form("skip", "Skip", "danger")) }
+        };
+    }
+    html! {
+        @if status == Status::Dead {
+            p.muted { "Retry it if the cause is fixed. To correct its contents, show the payload below." }
+            (form("retry", "Retry", "primary"))
+        }
+        details {
+            summary { "Skip this message" }
+            p.muted { "It is never delivered, and the messages behind it continue. This cannot be undone." }
+            (form("skip", "Skip", "danger"))
+        }
+    }
+}
+
+pub(crate) async fn submit(
+    State(app): State<Arc<App>>,
+    Extension(user): Extension<User>,
+    Params(seen): Params<Seen>,
+    Fields(form): Fields<Form>,
+) -> Result<Response, Failure> {
+    let live = app.writable(&seen.outbox)?;
+    let action = match form.action.as_str() {
+        name @ ("retry" | "skip") if form.copy => {
+            return Ok(Command::for_message(&live, name, seen.id).reason(&form.reason).into_response());
+        }
+        "again" if form.copy => {
+            let command = Command::for_message(&live, "retry", seen.id).flag("apply-again", true);
+            return Ok(command.reason(&form.reason).into_response());
+        }
+        "again" => Action::retry(&user.name, Some(extract::reason(&form.reason)?)).applying_again(),
+        "retry" => Action::retry(&user.name, Some(extract::reason(&form.reason)?)),
+        "skip" => Action::skip(&user.name, extract::reason(&form.reason)?),
+        _ => return Err(Failure::invalid("The form names no action. Reload the message.")),
+    };
+    Ok(apply(&live, &seen, action).await?.into_response())
+}
+
+/// Applies the action if the message is unchanged, and leads to its result.
+pub(super) async fn apply(live: &Live, seen: &Seen, action: Action<'_>) -> Result<Redirect, Failure> {
+    let applied = seen.fence(action)?.apply(&live.store, seen.id).await?;
+    let id = applied.copy.unwrap_or(seen.id);
+    if applied.status == Status::Pending && applied.obstacle.is_none() {
+        // The action is committed, and the next page reads the state again.
+        let _shown_next = wait_until_sent(&live.store, id, RESULT_WAIT).await;
+    }
+    live.changed();
+    let outcome = match (action.resolution(), applied.risk) {
+        (Answer::Skip, _) => "skipped",
+        (Answer::Retry, _) => "retried",
+        (_, Some(Risk::Deduplicated)) => "risky",
+        _ => "replaced",
+    };
+    Ok(Redirect::to(&format!("{}&done={outcome}", message_href(&live.name, id))))
+}

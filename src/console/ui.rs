@@ -1,0 +1,8 @@
+//! The parts that pages are made of. maud escapes every interpolated value.
+
+pub(super) mod form;
+pub(super) mod json;
+pub(super) mod layout;
+pub(super) mod link;
+pub(super) mod state;
+pub(super) mod text;

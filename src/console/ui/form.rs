@@ -1,0 +1,40 @@
+//! Parts of forms.
+
+use maud::{Markup, html};
+
+use super::layout::empty;
+use crate::console::access::User;
+use crate::console::failure::READ_ONLY;
+
+pub(crate) fn input(label: &str, name: &str, value: &str) -> Markup {
+    html! { label { span { (label) } input name=(name) value=(value) autocomplete="off" autocapitalize="off"; } }
+}
+
+pub(crate) fn reason(value: &str) -> Markup {
+    html! {
+        label.wide {
+            span { "Reason, for the audit log" }
+            input name="reason" value=(value) required maxlength="1000" autocomplete="off";
+        }
+    }
+}
+
+/// The submit button, then "Copy as command". The Enter key uses the first.
+pub(crate) fn buttons(label: &str, class: &str) -> Markup {
+    html! { div.buttons { button class=(class) { (label) } (copy_button()) } (copied()) }
+}
+
+/// Submits the form with `copy=true`, to which a handler responds with the command and nothing else.
+pub(crate) fn copy_button() -> Markup {
+    html! { button.link name="copy" value="true" formnovalidate { "Copy as command" } }
+}
+
+/// Where the script shows the command.
+pub(crate) fn copied() -> Markup {
+    html! { output {} }
+}
+
+/// Stands in for the forms that this user cannot submit.
+pub(crate) fn read_only(user: &User) -> Markup {
+    empty(if user.is_operator { READ_ONLY } else { "You are a viewer. Actions and payloads need an operator." })
+}

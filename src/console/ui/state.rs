@@ -1,0 +1,42 @@
+//! A message's state in an operator's terms.
+
+use maud::{Markup, html};
+
+use super::layout::{Tone, chip};
+use super::text::quote;
+use crate::console::connection::Live;
+use crate::frontend::text::shortened;
+use crate::inbox::Receipt;
+use crate::inbox::effects::Effect;
+use crate::inspect::show::Row;
+use crate::message::Status;
+
+const BRIEF_CHARS: usize = 160;
+
+pub(crate) fn state(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup {
+    let effect = receipt.map(|it| it.effect);
+    let (tone, label) = match row.status {
+        Status::Done if row.skip_reason.is_some() => (Tone::Warning, "Skipped"),
+        Status::Done if effect == Some(Effect::Applied) => (Tone::Good, "Applied"),
+        Status::Done if effect == Some(Effect::Unapplied) => (Tone::Bad, "Not applied"),
+        Status::Done if effect == Some(Effect::Refused) => (Tone::Bad, "Refused but recorded"),
+        Status::Done if effect == Some(Effect::Resolved) => (Tone::Warning, "Resolved by an operator"),
+        Status::Done if live.is_inbox => (Tone::Neutral, "Delivered, not recorded as applied"),
+        Status::Done => (Tone::Good, "Sent"),
+        Status::Dead if row.waits_behind.is_some() => (Tone::Bad, "Dead"),
+        Status::Dead => (Tone::Bad, "Gate"),
+        Status::Processing => (Tone::Neutral, "Sending"),
+        Status::Pending if row.waits_behind.is_some() => (Tone::Neutral, "Waiting"),
+        Status::Pending if row.held.is_some() => (Tone::Warning, "Held"),
+        Status::Pending if row.available_at <= live.now() => (Tone::Neutral, "Due"),
+        Status::Pending if row.last_error.is_some() => (Tone::Warning, "Retrying"),
+        Status::Pending => (Tone::Neutral, "Scheduled"),
+    };
+    chip(tone, label)
+}
+
+/// The start of the error, or of the reason for a skip.
+pub(crate) fn remark(row: &Row) -> Markup {
+    let text = if row.status == Status::Done { &row.skip_reason } else { &row.last_error };
+    html! { @if let Some(text) = text { p.detail { (quote(&shortened(text, BRIEF_CHARS))) } } }
+}

@@ -1,0 +1,212 @@
+//! Route leases: at any time, each aggregate type goes to one destination.
+//!
+//! There is no order between two queues (P2). So a dispatcher claims only under a lease on its
+//! routes, and leases no route that conflicts with the lease of another dispatcher.
+//!
+//! It reads the other leases, writes its own, and reads again. Of two dispatchers that start
+//! together, at least one sees the other in its second read, and backs off. No lock is held, so a
+//! frozen process blocks only conflicting routes, and only until its lease expires.
+
+use std::slice;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::DATABASE_BACKOFF;
+use crate::dispatcher::wakeup::{Reason, Wakeup};
+use crate::model::config::DispatcherConfig;
+use crate::publisher::Destination;
+use crate::routes;
+use crate::routes::agreement::{self, Agreement};
+use crate::routes::lease::{RouteLease, RouteTable};
+use crate::routes::shared_inbox::{self, consumer};
+use crate::store::{Store, StoreError};
+use crate::telemetry::health::{Obstacle, Pulse};
+use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
+
+/// The released log target.
+const LOG: &str = "ordered_outbox::dispatcher::routes";
+
+/// The maximum interval between renewals during a conflict.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a shutdown waits for the release. After that, the lease expires by itself.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What the route lease allows a claim.
+#[derive(Clone, Debug)]
+pub(crate) struct Permit {
+    /// The aggregate types that must not be claimed; `None`: nothing may be claimed.
+    pub(crate) except: Option<Vec<String>>,
+    /// Counted from before the renewal was sent (P6).
+    pub(crate) until: Instant,
+}
+
+/// Holds and renews the route lease of one dispatcher.
+#[derive(Debug)]
+pub(crate) struct RouteKeeper {
+    store: Store,
+    configured: RouteTable,
+    source: Option<String>,
+    duration: Duration,
+    wakeup: Arc<Wakeup>,
+    permit: watch::Sender<Permit>,
+    /// Locked for a whole renewal.
+    renewal: Mutex<Renewal>,
+}
+
+#[derive(Debug, Default)]
+struct Renewal {
+    own: RouteLease,
+    others: Vec<RouteLease>,
+    /// A database outage lets every lease expire. Until this time the earlier holders keep their
+    /// routes, so that the first dispatcher to reconnect does not take them over.
+    grace_until: Option<Instant>,
+    is_released: bool,
+    /// The warnings that were last logged.
+    shared_inbox: Vec<String>,
+}
+
+impl Renewal {
+    fn log_shared_inbox(&mut self) {
+        let warnings: Vec<_> = shared_inbox::warnings(slice::from_ref(&self.own), &self.others).into_values().collect();
+        for error in warnings.iter().filter(|warning| !self.shared_inbox.contains(warning)) {
+            tracing::warn!(target: LOG, error, "another consumer shares this inbox");
+        }
+        if warnings.is_empty() && !self.shared_inbox.is_empty() {
+            tracing::info!(target: LOG, "the inbox is no longer shared");
+        }
+        self.shared_inbox = warnings;
+    }
+}
+
+impl RouteKeeper {
+    pub(crate) fn new(
+        store: Store,
+        config: &DispatcherConfig,
+        routes: Vec<(Option<String>, Destination)>,
+        source: Option<&str>,
+        source_queue: Option<&Destination>,
+        wakeup: Arc<Wakeup>,
+    ) -> Self {
+        let key = format!("{:016x}", rand::random::<u64>());
+        let consumer = source_queue.map(|queue| consumer(queue, &routes));
+        let own = RouteLease { key, dispatcher: config.owner.clone(), consumer, ..RouteLease::default() };
+        Self {
+            store,
+            configured: agreement::table(routes),
+            source: source.map(str::to_owned),
+            duration: config.lease,
+            wakeup,
+            permit: watch::Sender::new(Permit { except: None, until: Instant::now() }),
+            renewal: Mutex::new(Renewal { own, ..Renewal::default() }),
+        }
+    }
+
+    /// The current permit. Queries the database only if the lease has expired.
+    pub(crate) async fn permit(&self) -> Result<Permit, StoreError> {
+        if self.has_expired() {
+            let mut renewal = self.renewal.lock().await;
+            if self.has_expired() {
+                self.renew(&mut renewal).await?;
+            }
+        }
+        Ok(self.permit.borrow().clone())
+    }
+
+    /// Whether a claim that was sent under this permit is still covered by the lease.
+    pub(crate) fn covers(&self, permit: &Permit) -> bool {
+        !self.has_expired() && self.permit.borrow().except == permit.except || Instant::now() < permit.until
+    }
+
+    /// Renews the lease until it is released, also while the claimer waits.
+    pub(crate) async fn run(self: Arc<Self>, pulse: Pulse) {
+        let failed = Repeated::default();
+        loop {
+            let mut renewal = self.renewal.lock().await;
+            if renewal.is_released {
+                return;
+            }
+            if let Err(error) = pulse.during(self.renew(&mut renewal)).await {
+                repeated!(target: LOG, failed, warn, %error, "the route lease could not be renewed; retrying");
+            }
+            let conflict = renewal.own.conflict.clone();
+            drop(renewal);
+            let interval = self.duration / 3;
+            let interval = if conflict.is_some() { interval.min(RETRY_INTERVAL) } else { interval };
+            pulse.report(conflict.map(Obstacle::RouteConflict));
+            sleep(interval).await;
+        }
+    }
+
+    /// Lets a waiting dispatcher take over. Call it when nothing is in flight any more.
+    pub(crate) async fn release(&self) {
+        let release = async {
+            let mut renewal = self.renewal.lock().await;
+            renewal.is_released = true;
+            routes::release_route_lease(&self.store, &renewal.own.key).await
+        };
+        if !matches!(timeout(RELEASE_TIMEOUT, release).await, Ok(Ok(()))) {
+            tracing::info!(target: LOG, "the route lease was not released, and expires by itself");
+        }
+    }
+
+    fn has_expired(&self) -> bool {
+        Instant::now() >= self.permit.borrow().until
+    }
+
+    async fn renew(&self, renewal: &mut Renewal) -> Result<(), StoreError> {
+        let reported = renewal.own.conflict.clone();
+        let mut agreement = self.agree(renewal).await?;
+        let mut collisions = 0;
+        let until = loop {
+            renewal.own.routes.clone_from(&agreement.routes);
+            renewal.own.conflict = agreement.conflicts.first().cloned();
+            let sent = Instant::now();
+            routes::renew_route_lease(&self.store, &renewal.own, self.source.as_deref(), self.duration).await?;
+            agreement = self.agree(renewal).await?;
+            if agreement.routes == renewal.own.routes {
+                break sent + self.duration;
+            }
+            collisions += 1;
+            sleep(DATABASE_BACKOFF.full_jitter(collisions)).await;
+        };
+        metrics::route_conflicts(agreement.conflicts.len());
+        if reported != renewal.own.conflict {
+            log(&agreement.conflicts);
+        }
+        renewal.log_shared_inbox();
+        let except = agreement.except();
+        if self.permit.send_replace(Permit { except: except.clone(), until }).except != except && reported.is_some() {
+            self.wakeup.wake(Reason::Poll);
+        }
+        Ok(())
+    }
+
+    async fn agree(&self, renewal: &mut Renewal) -> Result<Agreement, StoreError> {
+        let mut leases = routes::route_leases(&self.store).await?;
+        let has_lapsed = leases.iter().all(|lease| lease.key != renewal.own.key);
+        if has_lapsed && renewal.own.conflict.is_some() {
+            renewal.grace_until = Some(Instant::now() + self.duration);
+        }
+        leases.retain(|lease| lease.key != renewal.own.key);
+        if renewal.grace_until.is_some_and(|until| Instant::now() < until) {
+            leases.extend_from_slice(&renewal.others);
+        } else {
+            renewal.others.clone_from(&leases);
+        }
+        Ok(Agreement::new(&self.configured, &leases))
+    }
+}
+
+fn log(conflicts: &[String]) {
+    for error in conflicts {
+        tracing::warn!(target: LOG, error, "route conflict; this dispatcher waits");
+    }
+    if conflicts.is_empty() {
+        tracing::info!(target: LOG, "the route conflict has ended");
+    }
+}

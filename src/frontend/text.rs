@@ -1,0 +1,243 @@
+//! Names, numbers, times and tables for a terminal or a page.
+
+use std::time::Duration;
+
+use chrono::{DateTime, SecondsFormat, Utc};
+use comfy_table::presets::NOTHING;
+use comfy_table::{ContentArrangement, Table};
+use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
+
+/// What no `Duration` can hold is reported as this.
+const LONGEST: Duration = Duration::from_hours(100 * 365 * 24);
+
+/// Text from the database or a library, safe on a terminal: line breaks become blanks, and what a terminal would obey and not show becomes
+/// visible (an error text may hold escape sequences, a name a mark that turns the rest of its line around).
+pub(crate) fn one_line(text: &str) -> String {
+    let mut line = String::with_capacity(text.len());
+    for part in text.split(['\n', '\r']).map(str::trim).filter(|part| !part.is_empty()) {
+        if !line.is_empty() {
+            line.push(' ');
+        }
+        for c in part.chars() {
+            if is_obeyed(c) { line.extend(c.escape_default()) } else { line.push(c) }
+        }
+    }
+    line
+}
+
+/// Like [`one_line`], but points out surrounding whitespace, which makes it a different name.
+pub(crate) fn exact_name(name: &str) -> String {
+    if name == name.trim() { one_line(name) } else { one_line(&format!("{name:?} (with whitespace)")) }
+}
+
+/// Control characters, marks of direction, and what breaks a line or has no width. Joiners stay: emoji are made with them.
+fn is_obeyed(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61C}' | '\u{200B}' | '\u{200E}' | '\u{200F}' | '\u{2028}'..='\u{202E}' | '\u{2066}'..='\u{2069}' | '\u{FEFF}')
+}
+
+/// The first so many characters, and a mark if there are more.
+pub(crate) fn shortened(text: &str, most: usize) -> String {
+    match text.char_indices().nth(most) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+/// `1 message`, `2 messages`.
+pub(crate) fn messages(count: u64) -> String {
+    if count == 1 { "1 message".to_owned() } else { format!("{count} messages") }
+}
+
+/// A time that an option gave, in a form that reads back as the same time.
+pub(crate) fn precise_time(at: DateTime<Utc>) -> String {
+    at.to_rfc3339_opts(SecondsFormat::AutoSi, true)
+}
+
+/// A span of time for people: seconds up to two units, for example `3h 12m`.
+pub(crate) fn age(seconds: f64) -> String {
+    let whole = Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(LONGEST).as_secs();
+    let (days, hours, minutes) = (whole / 86_400, whole / 3_600 % 24, whole / 60 % 60);
+    match (days, hours, minutes) {
+        (0, 0, 0) => format!("{whole}s"),
+        (0, 0, minutes) => format!("{minutes}m {}s", whole % 60),
+        (0, hours, minutes) => format!("{hours}h {minutes}m"),
+        (days, hours, _) => format!("{days}d {hours}h"),
+    }
+}
+
+/// Characters that have to be left of a column that is cut.
+const LEAST_CUT: usize = 20;
+
+/// Lines of a terminal that one long text may take.
+const MAX_LINES: usize = 8;
+
+/// Columns apart by blanks, one line per row, so that `grep` and `awk` work on it.
+pub(crate) fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+    let mut table = Table::new();
+    table.load_style(NOTHING).set_header(header);
+    for row in rows {
+        table.add_row(row);
+    }
+    plain(&table)
+}
+
+/// Names and values below each other.
+pub(crate) fn fields(rows: impl IntoIterator<Item = (&'static str, String)>) -> String {
+    let mut table = Table::new();
+    table.load_style(NOTHING);
+    for (name, value) in rows {
+        table.add_row([name.to_owned(), value]);
+    }
+    plain(&table)
+}
+
+fn plain(table: &Table) -> String {
+    let lines: Vec<_> = table.lines().map(|line| line.trim_end().trim_start_matches(' ').to_owned()).collect();
+    lines.join("\n")
+}
+
+/// A table that fits the terminal, since lines that wrap cannot be read: its last column is cut, and where too little would be left of that,
+/// columns go, the first of `spare` first. Whole where it is no terminal, and where even that does not help.
+pub(crate) fn fitted<const N: usize>(header: [&str; N], rows: Vec<[String; N]>, spare: &[&str]) -> String {
+    match Table::new().width() {
+        Some(width) => fit(header, rows, spare, width.into()),
+        None => table(header, rows),
+    }
+}
+
+/// A table whose long texts continue below each other on a terminal, for those that must be read to their end; as [`table`] anywhere else.
+pub(crate) fn wrapped<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    match Table::new().width() {
+        Some(width) => wrap(header, rows, width),
+        None => table(header, rows),
+    }
+}
+
+fn wrap<const N: usize>(header: [&str; N], rows: impl Iterator<Item = [String; N]>, width: u16) -> String {
+    let mut table = Table::new();
+    // one more: each line begins with a blank, which is cut
+    table.load_style(NOTHING).set_content_arrangement(ContentArrangement::Dynamic).set_width(width + 1);
+    table.set_header(header);
+    for row in rows {
+        table.add_row(row);
+    }
+    let lines: Vec<_> =
+        table.lines().map(|line| line.strip_prefix(' ').unwrap_or(&line).trim_end().to_owned()).collect();
+    lines.join("\n")
+}
+
+/// The begin of a long text on a terminal, which it would flood; all of it anywhere else.
+pub(crate) fn excerpt(text: &str) -> String {
+    match Table::new().width() {
+        Some(width) => shortened(text, MAX_LINES * usize::from(width)),
+        None => text.to_owned(),
+    }
+}
+
+fn fit<const N: usize>(header: [&str; N], rows: Vec<[String; N]>, spare: &[&str], width: usize) -> String {
+    for left_out in 0..=spare.len() {
+        let is_kept = |column: &usize| !spare[..left_out].contains(&header[*column]);
+        let columns: Vec<_> = (0..N).filter(is_kept).collect();
+        let mut table = Table::new();
+        table.load_style(NOTHING).set_header(columns.iter().map(|column| header[*column]));
+        for row in &rows {
+            table.add_row(columns.iter().map(|column| &row[*column]));
+        }
+        if let Some(table) = cut(&plain(&table), width) {
+            return table;
+        }
+    }
+    table(header, rows)
+}
+
+/// `None`: too little would be left of the last column.
+fn cut(table: &str, width: usize) -> Option<String> {
+    let header = table.lines().next().unwrap_or_default();
+    let before_last = header.rfind(' ').map_or(0, |end| header[..=end].width());
+    let is_wide = |line: &str| line.width() > width;
+    if before_last + LEAST_CUT > width && table.lines().any(is_wide) {
+        return None;
+    }
+    let lines =
+        table.lines().map(|line| if is_wide(line) { beginning(line, width - 1) + "…" } else { line.to_owned() });
+    Some(lines.collect::<Vec<_>>().join("\n"))
+}
+
+/// As much of a line as takes so many columns. Some characters take two.
+fn beginning(line: &str, columns: usize) -> String {
+    let mut used = 0;
+    let fits = |c: &char| {
+        used += c.width().unwrap_or_default();
+        used <= columns
+    };
+    line.chars().take_while(fits).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_a_terminal_would_obey_is_seen_instead() {
+        for (text, shown) in [
+            ("order-\u{202e}7-redro", "order-\\u{202e}7-redro"),
+            ("\u{2067}a\u{2069}\u{1b}]0;x\u{7}\u{9b}", "\\u{2067}a\\u{2069}\\u{1b}]0;x\\u{7}\\u{9b}"),
+            ("größe 注文 👩\u{200d}🚀", "größe 注文 👩\u{200d}🚀"),
+        ] {
+            assert_eq!(one_line(text), shown);
+        }
+    }
+
+    #[test]
+    fn a_text_is_cut_only_if_it_is_longer_and_between_characters() {
+        assert_eq!(["", "é", "éé", "ééé"].map(|text| shortened(text, 2)), ["", "é", "éé", "éé…"]);
+    }
+
+    #[test]
+    fn an_age_has_at_most_two_units() {
+        let ages = [-1.0, 59.9, 61.0, 3_700.0, 90_000.0, f64::MAX].map(age);
+        assert_eq!(ages, ["0s", "59s", "1m 1s", "1h 1m", "1d 1h", "36500d 0h"]);
+    }
+
+    #[test]
+    fn a_text_that_must_be_read_to_its_end_continues_below_itself() {
+        let rows = [["problem", "queue", "there is none of this name: create it"], ["ok", "FIFO", "it is"]];
+        let text = wrap(["state", "check", "found"], rows.map(|row| row.map(str::to_owned)).into_iter(), 40);
+        let lines = [
+            "state    check  found",
+            "problem  queue  there is none of this",
+            "                name: create it",
+            "ok       FIFO   it is",
+        ];
+        assert_eq!(text, lines.join("\n"));
+    }
+
+    fn gates(width: usize) -> String {
+        let rows = [["1", "order-7", "3", "customer é is unknown"], ["2", "注文-8", "12", "closed"]];
+        fit(
+            ["id", "aggregate", "attempts", "error"],
+            rows.map(|row| row.map(str::to_owned)).into(),
+            &["attempts"],
+            width,
+        )
+    }
+
+    #[test]
+    fn a_table_is_cut_where_the_terminal_ends_and_spare_columns_go_before_too_little_is_left() {
+        assert_eq!(
+            gates(45),
+            "id  aggregate  attempts  error\n1   order-7    3         customer é is unkno…\n2   注文-8     12        closed"
+        );
+        assert_eq!(gates(35), "id  aggregate  error\n1   order-7    customer é is unkno…\n2   注文-8     closed");
+        for width in [30, 46, 200] {
+            assert!(gates(width).contains("attempts  error\n") && gates(width).contains("is unknown"), "{width}");
+        }
+    }
+
+    #[test]
+    fn a_character_that_takes_two_columns_is_counted_so() {
+        assert_eq!(cut(&format!("error\n{}", "注文".repeat(6)), 21).unwrap(), format!("error\n{}…", "注文".repeat(5)));
+        assert_eq!(cut("error\n注文注文注文注文注文", 20).unwrap(), "error\n注文注文注文注文注文");
+    }
+}

@@ -1,0 +1,138 @@
+//! The inbox: its records of what was received and applied.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use serde::Serialize;
+
+use self::effects::Effect;
+use crate::inspect::show::Row;
+use crate::message::MessageId;
+use crate::schema;
+use crate::store::{Store, StoreError, failed};
+
+pub(crate) mod effects;
+pub mod handler;
+#[cfg(feature = "sqs")]
+pub(crate) mod receiver;
+
+pub(crate) use effects::{
+    after_grace, all_contradictions, blockers, compare, compare_done, confirmed, contradictions, is_unverified,
+};
+
+/// The record of a message in an inbox.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Receipt {
+    /// The row id in the inbox.
+    #[serde(skip)]
+    pub message_id: MessageId,
+    /// The source of the outbox that sent it, or else the queue or topic.
+    pub source: String,
+    /// The id that its producer knows.
+    pub producer_id: String,
+    /// When it was stored.
+    pub received_at: DateTime<Utc>,
+    /// When a handler called `outbox_apply`, if that transaction has committed.
+    pub applied_at: Option<DateTime<Utc>>,
+    /// Whether it was applied.
+    pub effect: Effect,
+}
+
+/// Whether this installation is an inbox.
+pub(crate) async fn is_inbox(store: &Store) -> Result<bool, StoreError> {
+    schema::inbox::is_marked(store.executor()).await.map_err(failed("search for the inbox"))
+}
+
+/// The records of these messages. An outbox has none.
+pub(crate) async fn receipts(store: &Store, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Receipt>, StoreError> {
+    if !has_records(store).await? {
+        return Ok(BTreeMap::new());
+    }
+    let query = sqlx::query_file_as!(Receipt, "src/inbox/sql/receipts.sql", ids);
+    let receipts = query.fetch_all(store.executor()).await.map_err(failed("read the producers' ids"))?;
+    Ok(receipts.into_iter().map(|receipt| (receipt.message_id, receipt)).collect())
+}
+
+/// The records of up to 100 messages with this producer's id, oldest first.
+pub(crate) async fn find_received(
+    store: &Store,
+    source: Option<&str>,
+    producer_id: &str,
+) -> Result<Vec<Receipt>, StoreError> {
+    let query = sqlx::query_file_scalar!("src/inbox/sql/find.sql", producer_id, source);
+    let ids = query.fetch_all(store.executor()).await.map_err(failed("search for the producer's id"))?;
+    Ok(store.receipts(&ids).await?.into_values().collect())
+}
+
+/// The records of these messages of an outbox that has used these sources.
+pub(crate) async fn arrivals(store: &Store, sent: &[Row], sources: &[String]) -> Result<Vec<Receipt>, StoreError> {
+    let (ids, groups): (Vec<_>, Vec<_>) = sent.iter().map(|row| (row.id, row.aggregate_id.clone())).unzip();
+    let query = sqlx::query_file_scalar!("src/inbox/sql/arrivals.sql", &ids, &groups, sources);
+    let ids = query.fetch_all(store.executor()).await.map_err(failed("search for received messages"))?;
+    Ok(store.receipts(&ids).await?.into_values().collect())
+}
+
+/// Deletes one batch of expired records. Returns whether none are left.
+pub(crate) async fn purge_records(store: &Store, limit: u32, retention: Duration) -> Result<bool, StoreError> {
+    if !has_records(store).await? {
+        return Ok(true);
+    }
+    sqlx::query_file_scalar!("src/inbox/sql/purge.sql", retention.as_secs_f64(), i64::from(limit))
+        .fetch_one(store.executor())
+        .await
+        .map_err(failed("purge the records of received and applied messages"))
+}
+
+/// Spares the roles of a plain outbox the privileges on the records.
+async fn has_records(store: &Store) -> Result<bool, StoreError> {
+    let query = sqlx::query_file_scalar!("src/inbox/sql/has_records.sql");
+    query.fetch_one(store.executor()).await.map_err(failed("search for received messages"))
+}
+
+const UNTRANSLATABLE_CHARACTER: &str = "22P05";
+
+/// What became of the messages that a receiver took from its queue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Received {
+    /// Stored as pending.
+    pub stored: u64,
+    /// Dropped, because exactly this message was stored before.
+    pub duplicates: u64,
+    /// Stored as gates, for an operator to retry or skip.
+    pub gated: u64,
+    /// Still in the queue at the end of a drain, because their delivery delay had not passed.
+    #[serde(skip)]
+    pub delayed: u64,
+}
+
+/// `records` is the argument of `outbox_receive`. The messages are committed when this returns.
+async fn receive(store: &Store, records: &str) -> Result<Received, StoreError> {
+    let result = match store_records(store, records).await {
+        // The database's encoding lacks a character. As an escape, it reaches the function.
+        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(UNTRANSLATABLE_CHARACTER) => {
+            store_records(store, &as_ascii(records)).await
+        }
+        result => result,
+    };
+    result.map_err(failed("store received messages"))
+}
+
+async fn store_records(store: &Store, records: &str) -> Result<Received, sqlx::Error> {
+    let row = sqlx::query_file!("src/inbox/sql/receive.sql", records).fetch_one(store.executor()).await?;
+    Ok(Received { stored: row.stored as u64, duplicates: row.duplicates as u64, gated: row.gated as u64, delayed: 0 })
+}
+
+fn as_ascii(json: &str) -> String {
+    let mut ascii = String::with_capacity(json.len());
+    for unit in json.encode_utf16() {
+        match unit {
+            ..0x80 => ascii.push(char::from(unit as u8)),
+            _ => write!(ascii, "\\u{unit:04x}").expect("writing to a String succeeds"),
+        }
+    }
+    ascii
+}

@@ -1,0 +1,214 @@
+//! The statements that write, each with parameters that match no row.
+
+use chrono::{DateTime, Utc};
+use serde_json::json;
+use sqlx::error::BoxDynError;
+use sqlx::postgres::PgArguments;
+use sqlx::{Execute, Postgres, query_file};
+
+use crate::inbox::effects::Effect;
+
+const NO_IDS: &[i64] = &[];
+const NO_TEXTS: &[String] = &[];
+const NO_FLAGS: &[bool] = &[];
+const NO_DELAYS: &[f64] = &[];
+const NO_TIMES: &[DateTime<Utc>] = &[];
+const EPOCH: DateTime<Utc> = DateTime::UNIX_EPOCH;
+
+/// No message and no resend has this id.
+const UNUSED_ID: &[i64] = &[0];
+
+/// `outbox_apply` raises an error for an unknown message, after it has run its statements.
+const APPLY: &str = "DO $$ BEGIN
+    PERFORM outbox_apply(coalesce((SELECT source FROM outbox_identity), outbox_location()) || '-0');
+EXCEPTION WHEN object_not_in_prerequisite_state THEN
+    IF SQLERRM NOT LIKE 'message 0 is unknown%' THEN RAISE; END IF;
+END $$";
+
+/// A statement that changes nothing.
+pub(super) struct Probe {
+    pub(super) name: &'static str,
+    pub(super) sql: String,
+    pub(super) arguments: Result<Option<PgArguments>, BoxDynError>,
+    /// Whether a dispatcher cannot deliver without it.
+    pub(super) is_essential: bool,
+}
+
+fn run<'q>(name: &'static str, mut query: impl Execute<'q, Postgres>) -> Probe {
+    Probe { name, arguments: query.take_arguments(), sql: query.sql().as_str().to_owned(), is_essential: false }
+}
+
+fn essential<'q>(name: &'static str, query: impl Execute<'q, Postgres>) -> Probe {
+    Probe { is_essential: true, ..run(name, query) }
+}
+
+/// For a statement that writes, locks or moves a sequence whatever its parameters are. EXPLAIN starts the executor,
+/// which checks privileges and replica identities, but fires no trigger.
+fn explain<'q>(name: &'static str, query: impl Execute<'q, Postgres>) -> Probe {
+    let probe = run(name, query);
+    Probe { sql: format!("EXPLAIN\n{}", probe.sql), ..probe }
+}
+
+/// The statements of a kind of work in `check_work.sql`, by the name of the task that runs them.
+pub(super) fn of(work: &str, is_inbox: bool) -> Vec<(&'static str, Vec<Probe>)> {
+    match work {
+        "dispatcher" => {
+            let tasks = [("dispatch", dispatcher()), ("delivery to handlers", handlers())];
+            tasks.into_iter().chain(is_inbox.then(|| ("comparison with records", comparison()))).collect()
+        }
+        "operator" => {
+            vec![("gates and holds", operator()), ("erase", erase()), ("move", moves()), ("resend", resend())]
+        }
+        "housekeeper" => vec![("purge", purge())],
+        "producer" => vec![("enqueue", enqueue())],
+        "receiver" if is_inbox => {
+            vec![("outbox_receive", vec![run("receive", query_file!("src/inbox/sql/receive.sql", "[]"))])]
+        }
+        "handler" if is_inbox => vec![("outbox_apply", vec![run("apply", sqlx::query(APPLY))])],
+        _ => Vec::new(),
+    }
+}
+
+fn dispatcher() -> Vec<Probe> {
+    let finalize = query_file!(
+        "src/dispatcher/sql/finalize.sql",
+        NO_IDS,
+        NO_IDS,
+        NO_TEXTS,
+        NO_DELAYS,
+        NO_TEXTS,
+        NO_TEXTS,
+        NO_TEXTS,
+        NO_TEXTS,
+        NO_FLAGS,
+        NO_FLAGS
+    );
+    let renew =
+        query_file!("src/routes/sql/route_lease_renew.sql", "", "", json!({}), "", 0.0, None::<&str>, "", json!({}));
+    vec![
+        essential(
+            "claim",
+            query_file!("src/dispatcher/sql/claim.sql", "", 0.0, json!({}), EPOCH, 0, 0, 0, 0, 0, 0, 0, EPOCH),
+        ),
+        essential(
+            "extend lanes",
+            query_file!("src/dispatcher/sql/extend.sql", "", 0.0, json!({}), NO_IDS, NO_TEXTS, NO_IDS, 0, 0, EPOCH),
+        ),
+        essential("take over", query_file!("src/dispatcher/sql/take_over.sql", "", 0.0, json!({}), 0, 0, 0, EPOCH)),
+        essential("finalize", finalize),
+        essential("release", query_file!("src/dispatcher/sql/release.sql", NO_IDS, NO_IDS, NO_FLAGS)),
+        Probe { is_essential: true, ..explain("renew the route lease", renew) },
+        run("release the route lease", query_file!("src/routes/sql/route_lease_release.sql", "")),
+        run("release lost claims", query_file!("src/dispatcher/sql/give_back.sql", NO_TEXTS, 0.0)),
+        run("park", query_file!("src/dispatcher/sql/park.sql", EPOCH, 0, 0, 0.0)),
+        explain("sweep", query_file!("src/dispatcher/sql/sweep.sql", "", 0)),
+        run("reap", query_file!("src/dispatcher/sql/reap.sql", 0, 0, EPOCH)),
+        explain("raise the horizon", query_file!("src/dispatcher/sql/horizon_raise.sql")),
+        run("sample", query_file!("src/inspect/sql/sample_take.sql", None::<f64>, EPOCH, EPOCH)),
+        explain("record the sample", query_file!("src/inspect/sql/sample_record.sql")),
+        explain("schedule a purge", query_file!("src/dispatcher/sql/purge_turn.sql", 0.0)),
+        run("record destinations", query_file!("src/routes/sql/destinations_known.sql", NO_TEXTS, NO_TEXTS, "")),
+        explain("expire destinations", query_file!("src/routes/sql/destinations_forgotten.sql")),
+        explain("record an outage", query_file!("src/routes/sql/trouble_found.sql", "", "", "", "", "", 0.0, 0.0)),
+        run("end an outage", query_file!("src/routes/sql/trouble_over.sql", "", "", "")),
+    ]
+}
+
+fn operator() -> Vec<Probe> {
+    vec![
+        run("retry", query_file!("src/operator/sql/retry.sql", NO_IDS, NO_IDS, "", "")),
+        run("replace", query_file!("src/operator/sql/replace.sql", NO_IDS, NO_IDS, "", "", "{}", "{}", NO_TEXTS)),
+        run("skip", query_file!("src/operator/sql/skip.sql", NO_IDS, NO_IDS, "", "", "")),
+        run("unpark after skip", query_file!("src/operator/sql/unpark_next.sql", NO_IDS)),
+        explain("hold", query_file!("src/operator/sql/hold.sql", "", "", "", "")),
+        run("unhold", query_file!("src/operator/sql/unhold.sql", "", "", "", "", EPOCH)),
+        run("unpark after unhold", query_file!("src/operator/sql/unpark_head.sql", "")),
+        explain("recover", query_file!("src/operator/sql/recover.sql", "", "")),
+        run("repair", query_file!("src/operator/sql/repair.sql", 0, 0, json!({}), "", "", false)),
+        run("apply again", query_file!("src/operator/sql/apply_again.sql", UNUSED_ID, UNUSED_ID, "", "")),
+        run("audit a view", query_file!("src/operator/sql/view.sql", 0, "")),
+    ]
+}
+
+fn handlers() -> Vec<Probe> {
+    vec![
+        run(
+            "claim untried messages",
+            query_file!("src/dispatcher/sql/claim_untried.sql", "", 0.0, json!({}), NO_TEXTS, 0, 0, EPOCH),
+        ),
+        run("release expired leases", query_file!("src/dispatcher/sql/release_expired.sql", NO_TEXTS, EPOCH, "")),
+        run("reap beside handlers", query_file!("src/dispatcher/sql/reap_except.sql", 0, 0, EPOCH, NO_TEXTS)),
+        run("read revisions", query_file!("src/dispatcher/sql/revisions.sql", NO_IDS)),
+    ]
+}
+
+fn comparison() -> Vec<Probe> {
+    vec![
+        run("compare responses", query_file!("src/inbox/sql/compare.sql", NO_IDS, NO_IDS, NO_TEXTS)),
+        // As compare_done.sql, with an empty batch.
+        run("compare done messages", sqlx::query("SELECT outbox_compare_done(0)")),
+        run("find contradictions", query_file!("src/inbox/sql/contradicted.sql", UNUSED_ID, 0.0)),
+    ]
+}
+
+fn erase() -> Vec<Probe> {
+    vec![
+        run("select for erasure", query_file!("src/operator/sql/erasable.sql", UNUSED_ID)),
+        run("lock for erasure", query_file!("src/operator/sql/erase_lock.sql", UNUSED_ID)),
+        run("erase", query_file!("src/operator/sql/erase.sql", UNUSED_ID, "", "")),
+    ]
+}
+
+fn moves() -> Vec<Probe> {
+    vec![
+        run("plan a move", query_file!("src/operator/sql/move_standings.sql", NO_TEXTS)),
+        run("hold for a move", query_file!("src/operator/sql/move_hold.sql", NO_TEXTS, "", "", "", "")),
+        run("unhold after a move", query_file!("src/operator/sql/move_unhold.sql", NO_TEXTS, "", "", "", false)),
+        run("raise ids", query_file!("src/operator/sql/move_raise_ids.sql", 0, "", "")),
+    ]
+}
+
+fn resend() -> Vec<Probe> {
+    vec![
+        run("select for a resend", query_file!("src/resend/sql/candidates.sql", UNUSED_ID, "")),
+        explain("draft a resend", query_file!("src/resend/sql/create.sql", "", "", "", false, 0, "", "")),
+        run("add to a resend", query_file!("src/resend/sql/add.sql", 0, NO_TEXTS, NO_IDS)),
+        run("start a resend", query_file!("src/resend/sql/start.sql", 0, json!({}), EPOCH)),
+        run("lease a resend", query_file!("src/resend/sql/acquire.sql", 0, 0.0, 0)),
+        run("renew a resend", query_file!("src/resend/sql/renew.sql", 0, 0, 0.0)),
+        run("hold for a resend", query_file!("src/resend/sql/hold.sql", NO_TEXTS, 0)),
+        run("copy messages", query_file!("src/resend/sql/copy.sql", 0, UNUSED_ID)),
+        run("record a resend", query_file!("src/resend/sql/record.sql", 0, NO_IDS, NO_TEXTS, NO_IDS)),
+        run("unhold after a resend", query_file!("src/resend/sql/unhold.sql", NO_TEXTS, 0)),
+        run("unpark after a resend", query_file!("src/resend/sql/unpark.sql", NO_TEXTS)),
+        run("finish a resend", query_file!("src/resend/sql/finish.sql", 0)),
+        run("fence a resend", query_file!("src/resend/sql/revoke.sql", 0)),
+        run("cancel a resend", query_file!("src/resend/sql/cancel.sql", 0, "", "")),
+    ]
+}
+
+fn purge() -> Vec<Probe> {
+    vec![
+        run("purge", query_file!("src/dispatcher/sql/purge.sql", 0.0, 0, EPOCH, 0)),
+        explain("count purged rows", query_file!("src/dispatcher/sql/purge_count.sql", 0)),
+        run("purge records", query_file!("src/inbox/sql/purge.sql", 0.0, 0)),
+        run("purge resends", query_file!("src/resend/sql/purge.sql", 0.0, 0)),
+    ]
+}
+
+fn enqueue() -> Vec<Probe> {
+    let many = query_file!(
+        "src/enqueue/sql/enqueue.sql",
+        NO_TEXTS,
+        NO_TEXTS,
+        NO_TEXTS,
+        NO_TEXTS,
+        NO_TEXTS,
+        NO_TIMES,
+        NO_FLAGS
+    );
+    vec![
+        explain("enqueue", query_file!("src/enqueue/sql/enqueue_one.sql", "", "", "", "{}", "{}", EPOCH, true)),
+        explain("enqueue a batch", many),
+    ]
+}

@@ -1,0 +1,55 @@
+//! Conditions that do no harm until a crash or a restore. They are reported only if they hold.
+
+use std::time::Duration;
+
+use humantime::format_duration;
+use tokio::time::Instant;
+
+use crate::message::MessageId;
+use crate::model::check::{CHECK_TIMEOUT, Check, State};
+use crate::store::Store;
+use crate::store::error::{Unchecked, query_by};
+
+const IDS: &str = "message ids";
+const TWO_PHASE: &str = "two-phase commit";
+
+/// Warns if ids are ahead of the clock, since a recovery relies on it to pass lost ids (P9).
+/// `issued` is an id that the caller knows of, or 0. Read-only, with a 15 s timeout.
+pub(crate) async fn check_ids(store: &Store, issued: MessageId) -> Option<Check> {
+    check_ids_until(store, Instant::now() + CHECK_TIMEOUT, issued).await
+}
+
+pub(crate) async fn check_ids_until(store: &Store, deadline: Instant, issued: MessageId) -> Option<Check> {
+    let query = sqlx::query_file_scalar!("src/inspect/sql/check_ids.sql", issued);
+    let seconds = match query_by(deadline, query.fetch_one(store.executor())).await {
+        Ok(seconds) => u64::try_from(seconds).ok().filter(|seconds| *seconds > 0)?,
+        Err(failed) => return unknown(failed, IDS),
+    };
+    let finding = format!(
+        "ids are {} ahead of the database's clock, so a restore or a lossy failover can reuse them until it \
+         catches up: correct the clock if it is slow; after a restore, keep producers stopped until then, or \
+         run `SELECT outbox_raise_ids(ID)` with an id above all that were sent",
+        format_duration(Duration::from_secs(seconds))
+    );
+    Some(Check::new(IDS, State::Warning, finding))
+}
+
+/// A crash empties an unlogged table, but keeps prepared transactions (P2). Logging the guard
+/// by default would cost every producer WAL.
+pub(crate) async fn check_two_phase(store: &Store, deadline: Instant) -> Option<Check> {
+    let query = sqlx::query_file!("src/inspect/sql/check_two_phase.sql");
+    let table = match query_by(deadline, query.fetch_optional(store.executor())).await {
+        Ok(guard) => guard.filter(|guard| guard.is_at_risk)?.table,
+        Err(failed) => return unknown(failed, TWO_PHASE),
+    };
+    let finding = format!(
+        "max_prepared_transactions is above 0, and a prepared transaction loses its order guard in a crash or a \
+         failover: if producers use two-phase commit, run `ALTER TABLE {table} SET LOGGED`"
+    );
+    Some(Check::new(TWO_PHASE, State::Warning, finding))
+}
+
+/// A rejected query means drift or a missing privilege, which other checks report where it matters.
+fn unknown(failed: Unchecked, name: &'static str) -> Option<Check> {
+    (failed.state == State::Unknown).then(|| failed.of(name))
+}

@@ -1,0 +1,333 @@
+//! Gates: the dead heads, why they died, and what waits behind them.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use serde::Serialize;
+
+use crate::inbox::effects::STEP;
+use crate::message::MessageId;
+use crate::model::fingerprint::Fingerprint;
+use crate::model::target::Death;
+use crate::store::{Store, StoreError, failed};
+
+/// Heads of one statement.
+const PAGE: u32 = 10_000;
+
+/// Rows counted behind one gate where each gate is scanned.
+pub(super) const MOST_COUNTED: i64 = 1_000;
+
+/// A dead head. It blocks its aggregate until an operator resolves it.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Gate {
+    /// The dead row.
+    pub id: MessageId,
+    /// The aggregate type.
+    pub aggregate_type: String,
+    /// The gated aggregate.
+    pub aggregate_id: String,
+    /// The event type.
+    pub event_type: String,
+    /// Attempts used.
+    pub attempts: i32,
+    /// Why it died.
+    pub last_error: Option<String>,
+    /// A hash of the error without its ids, numbers and quoted parts. Groups errors by cause.
+    pub fingerprint: String,
+    /// When its producer's transaction began.
+    pub created_at: DateTime<Utc>,
+    /// Age in seconds, by the database clock.
+    pub age_seconds: f64,
+    /// Unfinished rows of the aggregate behind it.
+    pub waiting: i64,
+    /// Age in seconds of the first of them.
+    pub oldest_waiting_seconds: Option<f64>,
+}
+
+/// Gates whose errors have one fingerprint.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct GateGroup {
+    /// The shared [`Gate::fingerprint`].
+    pub fingerprint: String,
+    /// What the errors have in common.
+    pub text: String,
+    /// How many gates.
+    pub gates: u64,
+    /// Unfinished messages behind these gates, capped at 1,000 per gate.
+    pub waiting: i64,
+    /// How many gates of each event type.
+    pub event_types: BTreeMap<String, u64>,
+    /// Age in seconds of the oldest gate.
+    pub oldest_seconds: f64,
+    /// The first of them, by id.
+    pub sample_id: MessageId,
+    /// Its full error message.
+    pub sample_error: Option<String>,
+}
+
+/// Selects gates. All fields that are set must match.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GateFilter {
+    /// Of this aggregate.
+    pub aggregate: Option<String>,
+    /// Of this aggregate type.
+    pub aggregate_type: Option<String>,
+    /// Of this event type.
+    pub event_type: Option<String>,
+    /// Whose error has the fingerprint with this key or this text.
+    pub fingerprint: Option<String>,
+    /// Older than this, by the database clock.
+    pub older_than: Option<Duration>,
+}
+
+impl GateFilter {
+    fn takes(&self, fingerprint: &Fingerprint) -> bool {
+        let wanted = self.fingerprint.as_ref();
+        wanted.is_none_or(|wanted| *wanted == fingerprint.key() || wanted == fingerprint.text())
+    }
+}
+
+/// The sort order and pagination cursor for listing gates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GateOrder {
+    /// By descending id, starting below this id.
+    Newest(MessageId),
+    /// By ascending id, starting above this id.
+    Oldest(MessageId),
+    /// By descending number of waiting messages (capped at 1,000), then by ascending id, starting
+    /// after this pair.
+    Widest(i64, MessageId),
+}
+
+impl GateOrder {
+    /// The first page, newest first.
+    pub const NEWEST: Self = Self::Newest(MessageId::MAX);
+    /// The first page, oldest first.
+    pub const OLDEST: Self = Self::Oldest(0);
+    /// The first page, largest backlog first.
+    pub const WIDEST: Self = Self::Widest(i64::MAX, 0);
+
+    /// The same order, after this gate.
+    #[must_use]
+    pub fn after(self, gate: &Gate) -> Self {
+        match self {
+            Self::Newest(_) => Self::Newest(gate.id),
+            Self::Oldest(_) => Self::Oldest(gate.id),
+            Self::Widest(..) => Self::Widest(gate.waiting.min(MOST_COUNTED), gate.id),
+        }
+    }
+
+    /// Sorts, what is listed first to the front.
+    const fn key(self, waiting: i64, id: MessageId) -> (i64, MessageId) {
+        match self {
+            Self::Newest(_) => (0, -id),
+            Self::Oldest(_) => (0, id),
+            Self::Widest(..) => (-waiting, id),
+        }
+    }
+
+    const fn begins_after(self) -> (i64, MessageId) {
+        match self {
+            Self::Newest(id) | Self::Oldest(id) => self.key(0, id),
+            Self::Widest(waiting, id) => self.key(waiting, id),
+        }
+    }
+}
+
+/// A dead head as it was read, its fingerprint with it.
+pub(super) struct DeadHead {
+    pub(super) death: Death,
+    pub(super) aggregate_type: String,
+    pub(super) event_type: String,
+    attempts: i32,
+    last_error: Option<String>,
+    pub(super) fingerprint: Fingerprint,
+    pub(super) created_at: DateTime<Utc>,
+    age_seconds: f64,
+}
+
+/// What waits behind one.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Waiting {
+    pub(super) rows: i64,
+    oldest_seconds: Option<f64>,
+}
+
+/// Up to `limit` gates that `filter` takes, in that order.
+///
+/// Reads every gate, at most 10,000 at a time, and keeps `limit` of them.
+pub(crate) async fn gates(
+    store: &Store,
+    filter: &GateFilter,
+    order: GateOrder,
+    limit: u32,
+) -> Result<Vec<Gate>, StoreError> {
+    let limit = limit as usize;
+    let mut first = BTreeMap::new();
+    let mut after = 0;
+    while let Some(heads) = dead_heads(store, filter, false, PAGE, &mut after).await? {
+        let counted = match order {
+            GateOrder::Widest(..) => waiting(store, &heads, MOST_COUNTED).await?,
+            GateOrder::Newest(_) | GateOrder::Oldest(_) => HashMap::new(),
+        };
+        for head in heads {
+            let rows = counted.get(&head.death.id).map_or(0, |waiting| waiting.rows);
+            let key = order.key(rows, head.death.id);
+            if key > order.begins_after() {
+                first.insert(key, head);
+            }
+            if first.len() > limit {
+                first.pop_last();
+            }
+        }
+    }
+    let heads: Vec<_> = first.into_values().collect();
+    let waiting = waiting(store, &heads, i64::MAX).await?;
+    Ok(heads.into_iter().map(|head| head.with(&waiting)).collect())
+}
+
+/// The gates that `filter` takes, by fingerprint; those with most gates first.
+pub(crate) async fn gate_groups(store: &Store, filter: &GateFilter) -> Result<Vec<GateGroup>, StoreError> {
+    let mut groups = BTreeMap::<Fingerprint, GateGroup>::new();
+    let mut after = 0;
+    while let Some(heads) = dead_heads(store, filter, false, PAGE, &mut after).await? {
+        let waiting = waiting(store, &heads, MOST_COUNTED).await?;
+        for head in heads {
+            let group = groups.entry(head.fingerprint).or_insert_with_key(|fingerprint| GateGroup {
+                fingerprint: fingerprint.key(),
+                text: fingerprint.text().to_owned(),
+                gates: 0,
+                waiting: 0,
+                event_types: BTreeMap::new(),
+                oldest_seconds: 0.0,
+                sample_id: head.death.id,
+                sample_error: head.last_error,
+            });
+            group.gates += 1;
+            group.waiting += waiting.get(&head.death.id).map_or(0, |waiting| waiting.rows);
+            *group.event_types.entry(head.event_type).or_default() += 1;
+            group.oldest_seconds = group.oldest_seconds.max(head.age_seconds);
+        }
+    }
+    let mut groups: Vec<_> = groups.into_values().collect();
+    groups.sort_by_key(|group| (std::cmp::Reverse(group.gates), group.sample_id));
+    Ok(groups)
+}
+
+/// The deaths that the gates which `filter` takes stand for, by rising id: what an operator answers at once.
+pub(crate) async fn deaths(store: &Store, filter: &GateFilter) -> Result<Vec<Death>, StoreError> {
+    dead_messages(store, filter, false).await
+}
+
+/// With `include_blocked`, also those behind an unfinished message.
+pub(crate) async fn dead_messages(
+    store: &Store,
+    filter: &GateFilter,
+    include_blocked: bool,
+) -> Result<Vec<Death>, StoreError> {
+    let mut deaths = Vec::new();
+    let mut after = 0;
+    while let Some(heads) = dead_heads(store, filter, include_blocked, PAGE, &mut after).await? {
+        deaths.extend(heads.into_iter().map(|head| head.death));
+    }
+    Ok(deaths)
+}
+
+/// A page of dead heads after the id `after`, which it moves on. `None` if there are no more.
+pub(super) async fn dead_heads(
+    store: &Store,
+    filter: &GateFilter,
+    include_blocked: bool,
+    limit: u32,
+    after: &mut MessageId,
+) -> Result<Option<Vec<DeadHead>>, StoreError> {
+    let rows = sqlx::query_file!(
+        "src/inspect/sql/gates.sql",
+        *after,
+        i64::from(limit),
+        filter.aggregate,
+        filter.aggregate_type,
+        filter.event_type,
+        filter.older_than.map(|age| age.as_secs_f64()),
+        include_blocked
+    )
+    .fetch_all(store.executor())
+    .await
+    .map_err(failed("list gates"))?;
+    let Some(last) = rows.last() else { return Ok(None) };
+    *after = last.id;
+    let heads = rows.into_iter().map(|row| DeadHead {
+        death: Death { id: row.id, aggregate_id: row.aggregate_id, lease_version: row.lease_version },
+        aggregate_type: row.aggregate_type,
+        event_type: row.event_type,
+        attempts: row.attempts,
+        fingerprint: Fingerprint::of(row.last_error.as_deref().unwrap_or_default()),
+        last_error: row.last_error,
+        created_at: row.created_at,
+        age_seconds: row.age_seconds,
+    });
+    Ok(Some(heads.filter(|head| filter.takes(&head.fingerprint)).collect()))
+}
+
+/// What waits behind each of these, counted up to `most` rows.
+pub(super) async fn waiting(
+    store: &Store,
+    heads: &[DeadHead],
+    most: i64,
+) -> Result<HashMap<MessageId, Waiting>, StoreError> {
+    let ids: Vec<_> = heads.iter().map(|head| head.death.id).collect();
+    let rows = sqlx::query_file!("src/inspect/sql/gates_waiting.sql", &ids, most)
+        .fetch_all(store.executor())
+        .await
+        .map_err(failed("count messages behind gates"))?;
+    let waiting =
+        rows.into_iter().map(|row| (row.id, Waiting { rows: row.waiting, oldest_seconds: row.oldest_waiting_seconds }));
+    Ok(waiting.collect())
+}
+
+impl DeadHead {
+    fn with(self, waiting: &HashMap<MessageId, Waiting>) -> Gate {
+        let waiting = waiting.get(&self.death.id).copied().unwrap_or_default();
+        Gate {
+            id: self.death.id,
+            aggregate_type: self.aggregate_type,
+            aggregate_id: self.death.aggregate_id,
+            event_type: self.event_type,
+            attempts: self.attempts,
+            last_error: self.last_error,
+            fingerprint: self.fingerprint.key(),
+            created_at: self.created_at,
+            age_seconds: self.age_seconds,
+            waiting: waiting.rows,
+            oldest_waiting_seconds: waiting.oldest_seconds,
+        }
+    }
+}
+
+/// The done messages without a record that match the filter. Reads every message.
+pub(crate) async fn done_unapplied(store: &Store, filter: &GateFilter) -> Result<Vec<Death>, StoreError> {
+    let GateFilter { aggregate, aggregate_type, event_type, older_than, .. } = filter;
+    let mut found = Vec::new();
+    let mut next = store.is_inbox().await?.then_some(0);
+    while let Some(above) = next {
+        let query = sqlx::query_file!(
+            "src/inspect/sql/unapplied_done.sql",
+            above,
+            STEP,
+            aggregate.as_deref(),
+            aggregate_type.as_deref(),
+            event_type.as_deref(),
+            older_than.map(|age| age.as_secs_f64())
+        );
+        let rows = query.fetch_all(store.executor()).await.map_err(failed("search for unapplied messages"))?;
+        next = rows.last().map(|row| row.id);
+        let matching = rows.into_iter().filter(|row| row.matches);
+        found.extend(matching.map(|row| Death {
+            id: row.id,
+            aggregate_id: row.aggregate_id,
+            lease_version: row.lease_version,
+        }));
+    }
+    Ok(found)
+}

@@ -1,0 +1,60 @@
+//! Bounded lookups for a front end that stays open.
+
+use chrono::{DateTime, Utc};
+
+use super::sample;
+use super::show::Row;
+use crate::message::MessageId;
+use crate::store::executor::To;
+use crate::store::{Store, StoreError, failed};
+
+/// What a connection may do, and facts that rarely change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Access {
+    /// The database clock.
+    pub now: DateTime<Utc>,
+    /// Whether the role may read headers.
+    pub can_read_headers: bool,
+    /// Whether the role may perform audited actions, and the server accepts writes.
+    pub can_operate: bool,
+    /// The sources that dispatchers have used, newest first, and the stored one.
+    pub sources: Vec<String>,
+}
+
+/// Reads the privileges of this connection's role.
+pub(crate) async fn access(store: &Store) -> Result<Access, StoreError> {
+    let query = sqlx::query_file_as!(Access, "src/inspect/sql/access.sql");
+    let mut access = query.fetch_one(store.executor()).await.map_err(failed("read the role's privileges"))?;
+    let stored = store.source().await?;
+    if !access.sources.contains(&stored) {
+        access.sources.push(stored);
+    }
+    Ok(access)
+}
+
+/// The oldest messages that are due, in backoff or leased, oldest first. Reads up to 3,000 rows.
+///
+/// # Errors
+/// A statement failed, or took more than 2 s.
+pub(crate) async fn oldest_waiting(store: &Store, limit: u32) -> Result<Vec<Row>, StoreError> {
+    let ids = sqlx::query_file_scalar!("src/inspect/sql/oldest_waiting.sql", i64::from(limit))
+        .fetch_all(store.through(To::OwnTransaction(store, Some(sample::SETTINGS))))
+        .await
+        .map_err(failed("search for the oldest waiting messages"))?;
+    let mut rows = store.rows(&ids).await?;
+    rows.sort_by_key(|row| row.created_at);
+    Ok(rows)
+}
+
+/// The newest unordered messages that were written for this key, by ascending id.
+pub(crate) async fn unordered(store: &Store, key: &str, limit: u32) -> Result<Vec<Row>, StoreError> {
+    let query = sqlx::query_file_scalar!("src/inspect/sql/unordered.sql", key, i64::from(limit));
+    store.rows(&query.fetch_all(store.executor()).await.map_err(failed("list unordered messages"))?).await
+}
+
+/// A message's `traceparent` header, unvalidated.
+pub(crate) async fn traceparent(store: &Store, id: MessageId) -> Result<Option<String>, StoreError> {
+    let query = sqlx::query_file_scalar!("src/inspect/sql/traceparent.sql", id);
+    Ok(query.fetch_optional(store.executor()).await.map_err(failed("read the trace context"))?.flatten())
+}

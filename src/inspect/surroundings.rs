@@ -1,0 +1,72 @@
+//! Surroundings: which outbox a connection leads to, and what else there is that could be meant.
+
+use crate::store::{Store, StoreError, failed};
+
+/// The schema that a connection uses, and its neighbours.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Surroundings {
+    /// The database.
+    pub database: String,
+    /// The schema of the outbox, or the one that would get it. `None`: none of those in the role's `search_path` exists.
+    pub schema: Option<String>,
+    /// Whether it has an outbox.
+    pub has_outbox: bool,
+    /// Other schemas that have one.
+    pub others: Vec<String>,
+    /// Whether it has a table or view named `outbox` that no migration of this program made.
+    pub has_foreign_table: bool,
+}
+
+impl Surroundings {
+    /// Database and schema, for people.
+    #[must_use]
+    pub fn place(&self) -> String {
+        match &self.schema {
+            Some(schema) => format!("database {}, schema {schema}", self.database),
+            None => format!("database {}, without a schema in search_path", self.database),
+        }
+    }
+
+    /// Where the outbox may be instead, in one sentence with the remedy; if there is none where the connection searches.
+    #[must_use]
+    pub fn missing(&self) -> Option<String> {
+        let schema =
+            self.schema.as_deref().map_or("any schema of search_path".to_owned(), |name| format!("schema {name}"));
+        let nothing = format!("database {} has no outbox in {schema}", self.database);
+        match &self.others[..] {
+            _ if self.has_outbox => None,
+            [] => Some(format!("{nothing}: run `outbox migrate` first")),
+            [other] => Some(format!("{nothing}, but schema {other} has one: use --schema={other:?}")),
+            others => Some(format!("{nothing}, but schemas {} have one: select one with --schema", others.join(", "))),
+        }
+    }
+}
+
+/// Checks which outbox this is.
+pub(crate) async fn surroundings(store: &Store) -> Result<Surroundings, StoreError> {
+    let found =
+        sqlx::query_file_as!(Surroundings, "src/inspect/sql/surroundings.sql").fetch_one(store.executor()).await;
+    let found = found.map_err(failed("search for the outbox"))?;
+    let schema = found.schema.or_else(|| store.schema.as_deref().map(str::to_owned));
+    Ok(Surroundings { schema, ..found })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn where_no_outbox_is_a_command_says_where_there_is_one() {
+        let finding = |has_outbox, others: &[&str]| {
+            let others = others.iter().map(|other| (*other).to_owned()).collect();
+            let (database, schema) = ("shop".to_owned(), Some("public".to_owned()));
+            Surroundings { database, schema, has_outbox, others, has_foreign_table: false }.missing()
+        };
+        assert_eq!(finding(true, &["app"]), None);
+        insta::assert_snapshot!([finding(false, &[]), finding(false, &["app"]), finding(false, &["a", "b"])].map(Option::unwrap).join("\n"), @r#"
+        database shop has no outbox in schema public: run `outbox migrate` first
+        database shop has no outbox in schema public, but schema app has one: use --schema="app"
+        database shop has no outbox in schema public, but schemas a, b have one: select one with --schema
+        "#);
+    }
+}

@@ -1,0 +1,5 @@
+//! The program `outbox`.
+
+fn main() -> std::process::ExitCode {
+    ordered_outbox::cli_main()
+}

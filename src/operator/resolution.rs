@@ -1,0 +1,393 @@
+//! Writes retries, replacements and skips, each with its audit entry.
+
+use std::collections::HashMap;
+
+use sqlx::PgConnection;
+
+use crate::inbox;
+use crate::inspect::show::Row;
+use crate::message::{MessageId, Status};
+use crate::model::outcome::HANDLER_FAILED;
+use crate::model::target::Death;
+use crate::sendable::{InvalidMessage, check_headers, check_payload};
+use crate::store::{Store, StoreError, failed};
+
+/// An operator's resolution of a dead message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer<'a> {
+    /// Resets its attempts and sends it again.
+    Retry,
+    /// Retries it with this JSON payload. The old payload is kept in `outbox_replaced`.
+    Replace(&'a str),
+    /// Retries it with a new payload, new headers, or both.
+    ReplaceContents(NewContents<'a>),
+    /// Marks it done without sending it.
+    Skip,
+}
+
+/// Replacement contents for a message. `None` keeps the current value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NewContents<'a> {
+    /// The payload, as JSON.
+    pub payload: Option<&'a str>,
+    /// A JSON object with string values.
+    pub headers: Option<&'a str>,
+    /// Headers to remove. Names that the message does not have are ignored.
+    pub without_headers: &'a [String],
+}
+
+impl NewContents<'_> {
+    /// Validates the new contents.
+    ///
+    /// # Errors
+    /// The payload or headers are invalid.
+    pub fn check(&self) -> Result<(), AnswerError> {
+        self.payload.map_or(Ok(()), check_payload).map_err(AnswerError::Payload)?;
+        self.headers.map_or(Ok(()), check_headers).map_err(AnswerError::Headers)
+    }
+}
+
+impl<'a> Answer<'a> {
+    /// The new contents, if this resolution replaces any.
+    #[must_use]
+    pub const fn new_contents(self) -> Option<NewContents<'a>> {
+        match self {
+            Self::Replace(payload) => Some(NewContents { payload: Some(payload), headers: None, without_headers: &[] }),
+            Self::ReplaceContents(contents) => Some(contents),
+            Self::Retry | Self::Skip => None,
+        }
+    }
+}
+
+/// A message's contents before an operator replaced them. `None` means unchanged.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replaced {
+    /// The audit log entry of the replacement.
+    pub audit_id: i64,
+    /// As JSON text.
+    pub payload: Option<String>,
+    /// As JSON text.
+    pub headers: Option<String>,
+}
+
+/// A resolution failed or was rejected.
+#[derive(Debug, thiserror::Error)]
+pub enum AnswerError {
+    /// No such row.
+    #[error("there is no message {0}: it never existed, or it was purged")]
+    Unknown(MessageId),
+    /// The row is in another state.
+    #[error(
+        "message {id} is {status}, not dead: only a dead one can be retried, replaced or skipped{}; see `outbox show {id}`",
+        unless_held(*status)
+    )]
+    NotDead {
+        /// The row.
+        id: MessageId,
+        /// Its state.
+        status: Status,
+    },
+    /// It would arrive behind a row that it must precede.
+    #[error(transparent)]
+    Overtaken(#[from] Overtaken),
+    /// The message changed concurrently.
+    #[error("message {0} changed while it was being resolved: check again with `outbox show {0}`")]
+    Changed(MessageId),
+    /// The new payload is invalid.
+    #[error("the new payload is invalid: {0}")]
+    Payload(#[from] InvalidMessage),
+    /// The new headers are invalid.
+    #[error("the new headers are invalid: {0}")]
+    Headers(#[source] InvalidMessage),
+    /// A database query failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// How a pending row can be skipped all the same.
+const fn unless_held(status: Status) -> &'static str {
+    match status {
+        Status::Pending => {
+            ", and a pending one skipped if it fails at a handler, has no route or its aggregate is held (`outbox hold`)"
+        }
+        Status::Processing | Status::Done | Status::Dead => "",
+    }
+}
+
+/// A later message of the aggregate was sent or is in flight.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Overtaken {
+    /// It was sent, for example after a manual update or an order gap.
+    #[error(
+        "message {by}, which comes after message {id} in its aggregate, was sent already: to send {id} now would break the \
+         order; skip it, and enqueue a new message if its contents are still needed"
+    )]
+    Sent {
+        /// The dead row.
+        id: MessageId,
+        /// The last one that was sent.
+        by: MessageId,
+    },
+    /// It is leased and may be in flight.
+    #[error(
+        "message {by}, which comes after message {id} in its aggregate, is leased and may be in \
+         flight: retry once the lease has ended; see `outbox show {by}`"
+    )]
+    OnItsWay {
+        /// The dead row.
+        id: MessageId,
+        /// The last leased message.
+        by: MessageId,
+    },
+}
+
+impl Overtaken {
+    /// The dead row.
+    #[must_use]
+    pub const fn id(&self) -> MessageId {
+        match self {
+            Self::Sent { id, .. } | Self::OnItsWay { id, .. } => *id,
+        }
+    }
+}
+
+/// Sends a dead row again, attempts afresh. `by` names an operator, and is not empty.
+///
+/// # Errors
+/// The row is unknown, not dead or overtaken, somebody else answered first, or the statement failed.
+pub(crate) async fn retry(store: &Store, id: MessageId, by: &str, reason: Option<&str>) -> Result<(), AnswerError> {
+    answer_one(store, id, Answer::Retry, by, reason).await
+}
+
+/// Sends a dead row again with another payload, attempts afresh, and keeps the one it had. Neither `by` nor `reason` is
+/// empty.
+///
+/// # Errors
+/// As `retry`, or the payload is not fit to be written.
+pub(crate) async fn replace(
+    store: &Store,
+    id: MessageId,
+    payload: &str,
+    by: &str,
+    reason: &str,
+) -> Result<(), AnswerError> {
+    store.replace_contents(id, NewContents { payload: Some(payload), ..NewContents::default() }, by, reason).await
+}
+
+/// As `replace`, for payload, headers or both.
+///
+/// # Errors
+/// As `replace`.
+pub(crate) async fn replace_contents(
+    store: &Store,
+    id: MessageId,
+    contents: NewContents<'_>,
+    by: &str,
+    reason: &str,
+) -> Result<(), AnswerError> {
+    contents.check()?;
+    answer_one(store, id, Answer::ReplaceContents(contents), by, Some(reason)).await
+}
+
+/// Declares a dead row done without sending it, and keeps the reason. `by` names an operator; neither is empty. The same for a
+/// pending row that cannot go by itself: its aggregate or its type is held, its type has no route, or it
+/// is a head that has failed at a handler. And for a done one whose response and record disagree.
+///
+/// # Errors
+/// The row is unknown, or neither dead nor such a pending one; somebody else answered first, or the statement failed.
+pub(crate) async fn skip(store: &Store, id: MessageId, by: &str, reason: &str) -> Result<(), AnswerError> {
+    answer_one(store, id, Answer::Skip, by, Some(reason)).await
+}
+
+/// Gives these deaths one answer, in one transaction; returns the ids that were answered, rising. The others are no
+/// longer dead, or died again since.
+///
+/// Searches for no `overtaken` ones: that is done once for many answers, and stays true for a row as long
+/// as it is a dead head, since nothing behind it can be claimed.
+///
+/// # Errors
+/// A statement failed; nothing was answered. A replacement or a skip needs a reason.
+pub(crate) async fn answer(
+    store: &Store,
+    deaths: &[Death],
+    answer: Answer<'_>,
+    by: &str,
+    reason: Option<&str>,
+) -> Result<Vec<MessageId>, StoreError> {
+    answer_those(store, deaths, Status::Dead, answer, by, reason, false).await
+}
+
+/// As `answer`, of rows with this status: only a skip takes others than dead ones.
+/// With `applies_again`, the records of refused messages are deleted first.
+pub(super) async fn answer_those(
+    store: &Store,
+    deaths: &[Death],
+    status: Status,
+    answer: Answer<'_>,
+    by: &str,
+    reason: Option<&str>,
+    applies_again: bool,
+) -> Result<Vec<MessageId>, StoreError> {
+    let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
+    let versions: Vec<_> = deaths.iter().map(|death| death.lease_version).collect();
+    let failed = failed(match answer {
+        Answer::Retry => "retry",
+        Answer::Replace(_) | Answer::ReplaceContents(_) => "replace",
+        Answer::Skip => "skip",
+    });
+    // Read committed, whatever the default is: unpark_next.sql must see what was parked before skip.sql had its locks.
+    let mut tx = store.begin().await.map_err(&failed)?;
+    if applies_again {
+        apply_again(store, &mut tx, deaths, by, reason).await.map_err(&failed)?;
+    }
+    let answered = match answer {
+        Answer::Retry => {
+            let retry = sqlx::query_file_scalar!("src/operator/sql/retry.sql", &ids, &versions, by, reason);
+            retry.fetch_all(store.within(&mut tx)).await
+        }
+        Answer::Replace(_) | Answer::ReplaceContents(_) => {
+            let NewContents { payload, headers, without_headers } = answer.new_contents().unwrap_or_default();
+            let replace = sqlx::query_file_scalar!(
+                "src/operator/sql/replace.sql",
+                &ids,
+                &versions,
+                by,
+                reason,
+                payload,
+                headers,
+                without_headers
+            );
+            replace.fetch_all(store.within(&mut tx)).await
+        }
+        Answer::Skip => {
+            let status = status.as_str();
+            let skip = sqlx::query_file_scalar!("src/operator/sql/skip.sql", &ids, &versions, by, reason, status);
+            skip.fetch_all(store.within(&mut tx)).await
+        }
+    };
+    let mut answered = answered.map_err(&failed)?;
+    answered.sort_unstable();
+    if answer == Answer::Skip {
+        let unpark = sqlx::query_file_scalar!("src/operator/sql/unpark_next.sql", &answered)
+            .fetch_all(store.within(&mut tx))
+            .await;
+        unpark.map_err(&failed)?;
+    }
+    sqlx::query_file!("src/store/sql/wake.sql").execute(store.within(&mut tx)).await.map_err(&failed)?;
+    tx.commit().await.map_err(&failed)?;
+    Ok(answered)
+}
+
+/// Those of these rows that must not be sent any more, because a later row of their aggregate was, or may be just now.
+pub(crate) async fn overtaken(store: &Store, deaths: &[Death]) -> Result<Vec<Overtaken>, StoreError> {
+    let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
+    let rows = sqlx::query_file!("src/operator/sql/overtaken.sql", &ids)
+        .fetch_all(store.executor())
+        .await
+        .map_err(failed("search for later messages that were sent"))?;
+    let last: HashMap<_, _> = rows.iter().map(|row| (&row.aggregate_id, (row.last_id, row.is_on_its_way))).collect();
+    let overtaken = deaths.iter().filter_map(|death| {
+        let (by, is_on_its_way) = *last.get(&death.aggregate_id)?;
+        let id = death.id;
+        let overtaken = if is_on_its_way { Overtaken::OnItsWay { id, by } } else { Overtaken::Sent { id, by } };
+        (by > id).then_some(overtaken)
+    });
+    Ok(overtaken.collect())
+}
+
+/// The payloads that a message had before people replaced them, each with the id of the answer, oldest first.
+pub(crate) async fn replaced(store: &Store, id: MessageId) -> Result<Vec<(i64, String)>, StoreError> {
+    let replaced = store.replaced_contents(id).await?;
+    Ok(replaced.into_iter().filter_map(|replaced| Some((replaced.audit_id, replaced.payload?))).collect())
+}
+
+/// What a message said before people replaced it, oldest first.
+pub(crate) async fn replaced_contents(store: &Store, id: MessageId) -> Result<Vec<Replaced>, StoreError> {
+    sqlx::query_file_as!(Replaced, "src/operator/sql/replaced.sql", id)
+        .fetch_all(store.executor())
+        .await
+        .map_err(failed("list replaced contents"))
+}
+
+/// The death of this row, if it can be given this answer; changes nothing. Of a pending row that can be skipped, what it would be.
+///
+/// # Errors
+/// The row is unknown, not dead, or overtaken and not to be skipped; or a statement failed.
+pub(crate) async fn death(store: &Store, id: MessageId, answer: Answer<'_>) -> Result<Death, AnswerError> {
+    Ok(answerable(store, id, answer).await?.0)
+}
+
+/// Whether a skip would accept this message.
+pub(crate) async fn can_skip(store: &Store, row: &Row) -> Result<bool, StoreError> {
+    Ok(match row.status {
+        Status::Dead => true,
+        Status::Pending => is_stuck(store, row).await?,
+        Status::Processing => false,
+        Status::Done => !inbox::after_grace(store, &[row.id], true).await?.is_empty(),
+    })
+}
+
+/// Whether this pending row may stay where it is until an operator does something.
+async fn is_stuck(store: &Store, row: &Row) -> Result<bool, StoreError> {
+    let has_failed = row.last_error.as_ref().is_some_and(|error| error.starts_with(HANDLER_FAILED));
+    Ok(has_failed && row.waits_behind.is_none() || row.held.is_some() || store.is_unrouted(&row.aggregate_type).await?)
+}
+
+pub(super) async fn answerable(
+    store: &Store,
+    id: MessageId,
+    answer: Answer<'_>,
+) -> Result<(Death, Status), AnswerError> {
+    let row = store.show(id).await?.ok_or(AnswerError::Unknown(id))?;
+    let status = row.status;
+    let is_taken = if answer == Answer::Skip { store.can_skip(&row).await? } else { status == Status::Dead };
+    if !is_taken {
+        return Err(AnswerError::NotDead { id, status });
+    }
+    let death = Death { id, aggregate_id: row.aggregate_id, lease_version: row.lease_version };
+    if answer != Answer::Skip
+        && let Some(overtaken) = store.overtaken(std::slice::from_ref(&death)).await?.first()
+    {
+        return Err((*overtaken).into());
+    }
+    Ok((death, status))
+}
+
+async fn answer_one(
+    store: &Store,
+    id: MessageId,
+    answer: Answer<'_>,
+    by: &str,
+    reason: Option<&str>,
+) -> Result<(), AnswerError> {
+    let (death, status) = answerable(store, id, answer).await?;
+    let answered = answer_those(store, &[death], status, answer, by, reason, false).await?;
+    answered.first().map(|_| ()).ok_or(AnswerError::Changed(id))
+}
+
+/// Appends a copy of a done message to its aggregate. `None` if it was resolved concurrently.
+pub(super) async fn copy_contradicted(
+    store: &Store,
+    message: Death,
+    by: &str,
+    reason: Option<&str>,
+) -> Result<Option<MessageId>, crate::store::StoreError> {
+    let failed = crate::store::failed("apply again");
+    let mut tx = store.begin().await.map_err(&failed)?;
+    let copies = apply_again(store, &mut tx, &[message], by, reason).await.map_err(&failed)?;
+    tx.commit().await.map_err(&failed)?;
+    Ok(copies.first().copied())
+}
+
+/// Deletes the records of the refused gates among these, and returns copies of the done ones.
+pub(super) async fn apply_again(
+    store: &Store,
+    tx: &mut PgConnection,
+    messages: &[Death],
+    by: &str,
+    reason: Option<&str>,
+) -> Result<Vec<MessageId>, sqlx::Error> {
+    let (ids, versions): (Vec<_>, Vec<_>) = messages.iter().map(|it| (it.id, it.lease_version)).unzip();
+    let query = sqlx::query_file_scalar!("src/operator/sql/apply_again.sql", &ids, &versions, by, reason);
+    query.fetch_all(store.within(tx)).await
+}

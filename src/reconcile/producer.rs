@@ -1,0 +1,61 @@
+//! What an outbox has.
+
+use chrono::{DateTime, Utc};
+
+use super::server;
+use super::server::PAGE;
+use crate::message::MessageId;
+use crate::store::{Store, StoreError, failed};
+
+/// A message, without its contents.
+#[derive(Debug)]
+pub(crate) struct Written {
+    pub(crate) aggregate_id: String,
+    pub(crate) id: MessageId,
+    pub(crate) aggregate_type: String,
+    pub(crate) event_type: String,
+    pub(crate) created_at: DateTime<Utc>,
+    pub(crate) done_at: Option<DateTime<Utc>>,
+    pub(crate) is_skipped: bool,
+}
+
+/// The first message at or above an id, if there is one.
+pub(crate) struct Nearest {
+    pub(crate) id: Option<MessageId>,
+    pub(crate) aggregate_id: Option<String>,
+    pub(crate) created_at: Option<DateTime<Utc>>,
+}
+
+/// No purged message has a higher id or was done later.
+pub(crate) struct PurgeBound {
+    pub(crate) id: MessageId,
+    pub(crate) done_at: DateTime<Utc>,
+}
+
+/// The next page of messages, by aggregate and id.
+pub(super) async fn written_after(
+    store: &Store,
+    aggregate_id: &str,
+    id: MessageId,
+) -> Result<Vec<Written>, StoreError> {
+    let query = sqlx::query_file_as!(Written, "src/reconcile/sql/written.sql", aggregate_id, id, PAGE as i64);
+    query.fetch_all(server::read_only(store)).await.map_err(failed("read messages"))
+}
+
+/// One result per id, in order.
+pub(super) async fn nearest(store: &Store, ids: &[MessageId]) -> Result<Vec<Nearest>, StoreError> {
+    let query = sqlx::query_file_as!(Nearest, "src/reconcile/sql/nearest.sql", ids);
+    query.fetch_all(server::read_only(store)).await.map_err(failed("look up messages"))
+}
+
+/// Those of the messages whose contents were erased.
+pub(super) async fn erased(store: &Store, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+    let query = sqlx::query_file_scalar!("src/reconcile/sql/erased.sql", ids);
+    query.fetch_all(server::read_only(store)).await.map_err(failed("look up erasures"))
+}
+
+/// `None` if no message was ever purged.
+pub(super) async fn purged_below(store: &Store) -> Result<Option<PurgeBound>, StoreError> {
+    let query = sqlx::query_file_as!(PurgeBound, "src/reconcile/sql/purged_below.sql");
+    query.fetch_optional(server::read_only(store)).await.map_err(failed("find the range of purged ids"))
+}

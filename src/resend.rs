@@ -1,0 +1,19 @@
+//! Sends done messages again: the code behind `outbox resend`.
+
+mod copy;
+mod draft;
+mod error;
+mod holds;
+mod items;
+mod lease;
+mod publish;
+pub(crate) mod records;
+mod run;
+
+pub(crate) use holds::{begin_resending, drop_resend_holds, hold_for_resends};
+pub(crate) use records::{has_resends, purge_resends};
+
+pub use crate::model::moment::Moment;
+pub use draft::{Draft, Preview, Purpose, Selection};
+pub use error::ResendError;
+pub use run::{Problem, Report, Run, Wait, cancel, unfinished};

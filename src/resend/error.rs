@@ -1,0 +1,72 @@
+//! Why a resend failed or was rejected.
+
+use super::lease::LeaseError;
+use crate::message::MessageId;
+use crate::store::StoreError;
+
+/// A resend failed or was rejected.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ResendError {
+    /// The selection has no condition.
+    #[error("no messages selected: select by aggregate, type or time")]
+    NoCondition,
+    /// The selection, or one of its names, matches nothing.
+    #[error(
+        "no sent message matches {0}, so nothing was resent: check names and times; purged messages cannot be resent"
+    )]
+    NoMatch(String),
+    /// A listed message is unfinished, or belongs to another aggregate.
+    #[error("message {0} was not sent under the reported aggregate: run `outbox reconcile` again on this database")]
+    Mismatch(MessageId),
+    /// A message was first sent under this source, which is part of its identity.
+    #[error(
+        "message {0} was sent under source {1}, and a consumer would apply it twice under another: pass that name as \
+         --source, also to `outbox reconcile`; if the source has changed, resend each period with --since and --until"
+    )]
+    OtherSource(MessageId, String),
+    /// Only an outbox can send to a queue.
+    #[error("an inbox cannot be sent to a queue: run this on the producer's outbox, or use `outbox resend again`")]
+    Inbox,
+    /// Two resends would repeat or reorder each other's messages.
+    #[error(
+        "resend {0} to the same destination is unfinished: wait for it, continue it with `outbox resend resume {0}`, \
+         or end it with `outbox resend cancel {0} --reason TEXT`"
+    )]
+    Unfinished(i64),
+    /// A repeated command would have these messages processed once more.
+    #[error(
+        "an earlier resend has already copied {0} of these messages: see `outbox resend list`, then narrow the \
+         selection, or pass --repeat to have them processed once more"
+    )]
+    Repeated(u64),
+    /// The draft cannot be started.
+    #[error(
+        "the selection is a dry run, or older than 12 hours or another resend: see `outbox resend list`, then select again"
+    )]
+    Stale,
+    /// There is no such resend, or it has ended.
+    #[error("resend {0} is unknown, done or cancelled: see `outbox resend list`")]
+    NotRunning(i64),
+    /// Another process keeps renewing the lease.
+    #[error("another process is running resend {0}: see `outbox resend list`")]
+    Leased(i64),
+    /// This process was fenced.
+    #[error("resend {0} was cancelled, or resumed by another process: see `outbox resend list`")]
+    Lost(i64),
+    /// The wrong method of a run was called.
+    #[error("resend {0} has another purpose: publish it if it has a queue, otherwise copy it")]
+    OtherPurpose(i64),
+    /// A database query failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl From<LeaseError> for ResendError {
+    fn from(error: LeaseError) -> Self {
+        match error {
+            LeaseError::Lost(id) => Self::Lost(id),
+            LeaseError::Store(error) => Self::Store(error),
+        }
+    }
+}

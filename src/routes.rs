@@ -1,0 +1,157 @@
+//! What dispatchers record about their destinations: names, outages and route leases.
+
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+use serde::Serialize;
+
+use crate::model::outcome::Trouble;
+use crate::model::target::HoldKind;
+use crate::store::{Store, StoreError, failed};
+
+pub(crate) mod agreement;
+pub(crate) mod lease;
+pub(crate) mod shared_inbox;
+
+pub(crate) use lease::{release_route_lease, renew_route_lease, route_leases};
+pub(crate) use shared_inbox::shared_inbox;
+
+/// A queue to which nothing goes, or an aggregate type of which nothing goes.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct InTrouble {
+    /// A queue or an aggregate type.
+    pub kind: HoldKind,
+    /// Its name; of a queue, the last part of its URL.
+    pub name: String,
+    /// [`as_str`](Trouble::as_str) of what it is troubled by.
+    pub trouble: String,
+    /// What went wrong.
+    pub error: String,
+    /// Since when.
+    pub since: DateTime<Utc>,
+    /// The same in seconds, by the database clock.
+    pub age_seconds: f64,
+    /// The dispatcher that reported it last.
+    pub reported_by: String,
+}
+
+/// Who waits for a route.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct WaitsForRoute {
+    /// The type without one.
+    pub aggregate_type: String,
+    /// How many aggregates wait with a message of it.
+    pub aggregates: i64,
+    /// Up to three of them.
+    pub first: Vec<String>,
+}
+
+/// What a dispatcher found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FoundTrouble<'a> {
+    pub(crate) kind: HoldKind,
+    pub(crate) name: &'a str,
+    pub(crate) trouble: Trouble,
+    pub(crate) error: &'a str,
+    /// How long ago it began.
+    pub(crate) since: Duration,
+}
+
+/// What keeps messages from going, as dispatchers reported within the last minute or two: queues that are down, and aggregate types
+/// without a route. What lasts longest comes first, at most 1,000.
+pub(crate) async fn troubles(store: &Store) -> Result<Vec<InTrouble>, StoreError> {
+    let rows = sqlx::query_file!("src/routes/sql/troubles.sql")
+        .fetch_all(store.executor())
+        .await
+        .map_err(failed("list failing destinations"))?;
+    let troubles = rows.into_iter().filter_map(|row| {
+        Some(InTrouble {
+            // the table's constraint knows no other
+            kind: HoldKind::parse(&row.kind)?,
+            name: row.name,
+            trouble: row.trouble,
+            error: row.error,
+            since: row.since,
+            age_seconds: row.age_seconds,
+            reported_by: row.reported_by,
+        })
+    });
+    Ok(troubles.collect())
+}
+
+/// Which aggregates wait for a route for one of these aggregate types, as far as the 10,000 messages show that are due first.
+pub(crate) async fn waiting_for_route(
+    store: &Store,
+    aggregate_types: &[String],
+) -> Result<Vec<WaitsForRoute>, StoreError> {
+    sqlx::query_file_as!(WaitsForRoute, "src/routes/sql/unrouted.sql", aggregate_types)
+        .fetch_all(store.executor())
+        .await
+        .map_err(failed("search for messages without a route"))
+}
+
+/// Whether a dispatcher has messages of this aggregate type and no route for them.
+pub(crate) async fn is_unrouted(store: &Store, aggregate_type: &str) -> Result<bool, StoreError> {
+    let troubles = store.troubles().await?;
+    Ok(troubles.iter().any(|known| known.kind == HoldKind::AggregateType && known.name == aggregate_type))
+}
+
+/// What of this kind is known by that name or a similar one, as far as a quick scan shows: of queues and aggregate types all that
+/// dispatchers reported, and the types of the newest messages and of those that are due; of aggregates those that have messages, and
+/// are this one or next to it by name.
+pub(crate) async fn known(store: &Store, kind: HoldKind, name: &str) -> Result<Vec<String>, StoreError> {
+    let known = match kind {
+        HoldKind::Queue | HoldKind::AggregateType => {
+            sqlx::query_file_scalar!("src/routes/sql/known_names.sql", kind.as_str()).fetch_all(store.executor()).await
+        }
+        HoldKind::Aggregate => {
+            let names = [name.to_owned(), name.trim().to_lowercase()];
+            sqlx::query_file_scalar!("src/routes/sql/known_aggregates.sql", &names).fetch_all(store.executor()).await
+        }
+    };
+    known.map_err(failed("search for similar names"))
+}
+
+/// Writes down where `dispatcher` sends messages, and forgets what nobody has reported for long.
+pub(crate) async fn record_names(
+    store: &Store,
+    names: &[(HoldKind, String)],
+    dispatcher: &str,
+) -> Result<(), StoreError> {
+    let failed = failed("record destinations");
+    let (kinds, names): (Vec<_>, Vec<_>) =
+        names.iter().map(|(kind, name)| (kind.as_str().to_owned(), name.clone())).unzip();
+    let query = sqlx::query_file!("src/routes/sql/destinations_known.sql", &kinds, &names, dispatcher);
+    query.execute(store.executor()).await.map_err(&failed)?;
+    let forgotten = sqlx::query_file!("src/routes/sql/destinations_forgotten.sql");
+    forgotten.execute(store.executor()).await.map_err(&failed)?;
+    Ok(())
+}
+
+/// Writes down what `dispatcher` found. It counts for so long, unless it is reported again.
+pub(crate) async fn record_outage(
+    store: &Store,
+    found: &FoundTrouble<'_>,
+    dispatcher: &str,
+    lasts: Duration,
+) -> Result<(), StoreError> {
+    let query = sqlx::query_file!(
+        "src/routes/sql/trouble_found.sql",
+        found.kind.as_str(),
+        found.name,
+        dispatcher,
+        found.trouble.as_str(),
+        found.error,
+        found.since.as_secs_f64(),
+        lasts.as_secs_f64()
+    );
+    query.execute(store.executor()).await.map_err(failed("record an outage"))?;
+    Ok(())
+}
+
+/// Writes down that `dispatcher` found the end of it.
+pub(crate) async fn end_outage(store: &Store, kind: HoldKind, name: &str, dispatcher: &str) -> Result<(), StoreError> {
+    let query = sqlx::query_file!("src/routes/sql/trouble_over.sql", kind.as_str(), name, dispatcher);
+    query.execute(store.executor()).await.map_err(failed("record the end of an outage"))?;
+    Ok(())
+}

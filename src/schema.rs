@@ -1,0 +1,239 @@
+//! Schema migrations, version checks and database roles.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sqlx::migrate::MigrateError as SqlxMigrateError;
+use sqlx::postgres::PgPoolOptions;
+use sqlx::{AssertSqlSafe, Executor as _, PgExecutor, PgPool};
+
+use crate::database_error::{describe, describe_migration, describe_with_remedy};
+use crate::store::quoted;
+use crate::telemetry::repeated::{Repeated, repeated};
+
+pub(crate) mod defaults;
+pub(crate) mod drift;
+mod history;
+pub(crate) mod inbox;
+mod index;
+pub(crate) mod install;
+mod roles;
+mod script;
+pub(crate) mod source;
+
+pub(crate) use drift::check_drift;
+
+pub use install::{create_consumer, guard_inserts};
+pub use roles::{InvalidRolePrefix, RolePrefix, RolesError, grant_roles};
+#[doc(hidden)]
+pub use script::Script;
+
+/// The released log target.
+const LOG: &str = "ordered_outbox::migrate";
+
+/// Lowest and highest PostgreSQL major version this is tested on.
+pub const POSTGRES_VERSIONS: std::ops::RangeInclusive<i32> = 15..=18;
+
+/// SQLSTATE of a table that does not exist.
+const UNDEFINED_TABLE: &str = "42P01";
+
+/// SQLSTATE of a lock timeout.
+const LOCK_NOT_AVAILABLE: &str = "55P03";
+
+/// Producers queue behind a migration that waits for a lock, so the wait is short. It exceeds
+/// `deadlock_timeout`, after which PostgreSQL cancels a blocking autovacuum.
+const LOCK_TIMEOUT: &str = "SET lock_timeout = '2s'";
+
+/// The delay before a retry, in which queued sessions proceed.
+pub(crate) const LET_PASS: Duration = Duration::from_secs(5);
+
+pub(crate) static LOCKED_OUT: Repeated = Repeated::new();
+
+/// A migration failed or was rejected. Earlier migrations stay applied.
+#[derive(Debug, thiserror::Error)]
+pub enum MigrateError {
+    /// The server is older than this project is tested on.
+    #[error("PostgreSQL {found} is too old: use version {oldest} or later", oldest = POSTGRES_VERSIONS.start())]
+    ServerTooOld {
+        /// The server's major version.
+        found: i32,
+    },
+    /// The schema requires a newer program.
+    #[error(
+        "the database has schema version {found}, this program supports up to {known}: use the newer program, \
+         migrations only go forward"
+    )]
+    Newer {
+        /// Version in the database.
+        found: i64,
+        /// Version this program was built with.
+        known: i64,
+    },
+    /// A migration's own statement failed.
+    #[error("migrate: {}", describe_migration(.0))]
+    Failed(#[from] SqlxMigrateError),
+    /// A database query failed.
+    #[error("read the schema version: {}", describe(.0))]
+    Query(#[from] sqlx::Error),
+}
+
+/// The database is not at the version this program needs.
+#[derive(Debug, thiserror::Error)]
+pub enum SchemaError {
+    /// No migration is recorded.
+    #[error(
+        "the database has no outbox, or a schema-only dump or a test cleaner left its migration history empty: \
+         run `outbox migrate` first"
+    )]
+    Unmigrated,
+    /// An older release migrated this database.
+    #[error("the database has schema version {found}, this program needs {known}: run `outbox migrate`")]
+    Older {
+        /// Version in the database.
+        found: i64,
+        /// Version this program was built with.
+        known: i64,
+    },
+    /// The schema requires a newer program.
+    #[error("the database has schema version {found}, this program supports up to {known}: use the newer program")]
+    Newer {
+        /// Version in the database.
+        found: i64,
+        /// Version this program was built with.
+        known: i64,
+    },
+    /// A database query failed.
+    #[error("read the schema version: {}", describe_with_remedy(.0))]
+    Query(#[from] sqlx::Error),
+}
+
+/// The schema versions before and after migrating.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Migrated {
+    /// Schema version before; 0 if there was none.
+    pub from: i64,
+    /// Schema version now.
+    pub to: i64,
+}
+
+/// The schema version this program was built with.
+#[must_use]
+pub fn known_version() -> i64 {
+    history::files().iter().map(|migration| migration.version).max().unwrap_or(0)
+}
+
+/// Applies pending migrations. Concurrent callers are serialized. Waits for long transactions,
+/// blocking other sessions for at most 2 s at a time. A newer, compatible schema is left unchanged.
+/// An empty migration history, as after a schema-only dump, is first restored from the catalog.
+/// Default privileges do not apply to a new installation; the roles that this affects are logged.
+///
+/// # Errors
+/// The server is too old, the schema requires a newer program, or a statement failed.
+pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
+    let found = sqlx::query_file_scalar!("src/schema/sql/server_version.sql").fetch_one(pool).await?;
+    if found < *POSTGRES_VERSIONS.start() {
+        return Err(MigrateError::ServerTooOld { found });
+    }
+    let known = known_version();
+    let Installed { version: mut from, oldest_program } = installed(pool).await?.unwrap_or_default();
+    if oldest_program > known {
+        return Err(MigrateError::Newer { found: from, known });
+    }
+    if from > known {
+        return Ok(Migrated { from, to: from });
+    }
+    while let Err(error) = apply(pool, &mut from).await {
+        if index::is_needed(&error) {
+            let own = limited(pool).await?;
+            let built = index::build(&own).await;
+            own.close().await;
+            if built.map_err(SqlxMigrateError::Execute)? {
+                continue;
+            }
+        } else if !is_locked_out(&error) {
+            return Err(error.into());
+        }
+        let error = describe_migration(&error);
+        let hint = "see pg_stat_activity for the oldest xact_start";
+        repeated!(target: LOG, LOCKED_OUT, warn, %error, hint, "blocked by a long transaction or another migration; retrying");
+        tokio::time::sleep(LET_PASS).await;
+    }
+    Ok(Migrated { from, to: known })
+}
+
+/// A connection of its own that does not wait long for a lock, and searches for names where those of the pool do.
+pub(crate) async fn limited(pool: &PgPool) -> Result<PgPool, sqlx::Error> {
+    let path = sqlx::query_file_scalar!("src/schema/sql/search_path.sql").fetch_one(pool).await?;
+    let settings: Arc<str> = format!("{LOCK_TIMEOUT}; SET search_path = {path}").into();
+    let limited = PgPoolOptions::new().max_connections(1).after_connect(move |connection, _| {
+        let settings = AssertSqlSafe(Arc::clone(&settings));
+        Box::pin(async move { connection.execute(settings).await.map(|_| ()) })
+    });
+    Ok(limited.connect_lazy_with((*pool.connect_options()).clone()))
+}
+
+/// Creates a schema for the outbox, unless there is one.
+pub(crate) async fn create_schema(pool: &PgPool, schema: &str) -> Result<(), sqlx::Error> {
+    if !sqlx::query_file_scalar!("src/schema/sql/schema_exists.sql", schema).fetch_one(pool).await? {
+        pool.execute(AssertSqlSafe(format!("CREATE SCHEMA IF NOT EXISTS {}", quoted(schema)))).await?;
+    }
+    Ok(())
+}
+
+/// Sets `from` if the history had to be restored.
+async fn apply(pool: &PgPool, from: &mut i64) -> Result<(), SqlxMigrateError> {
+    let own = limited(pool).await?;
+    let applied = async {
+        if *from == 0 {
+            *from = history::restore(&own).await?.unwrap_or(0);
+            history::create(&own).await?;
+        }
+        history::migrator().run(&own).await
+    }
+    .await;
+    // a migration that failed left its connection with the lock that keeps other migrations out
+    own.close().await;
+    applied
+}
+
+fn is_locked_out(error: &SqlxMigrateError) -> bool {
+    let (SqlxMigrateError::Execute(error) | SqlxMigrateError::ExecuteMigration(error, _)) = error else { return false };
+    is_lock_timeout(error)
+}
+
+pub(crate) fn is_lock_timeout(error: &sqlx::Error) -> bool {
+    error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some(LOCK_NOT_AVAILABLE)
+}
+
+/// Checks that the schema has this program's version, or a newer, compatible one.
+///
+/// # Errors
+/// The schema is missing, older, or requires a newer program; or the query failed.
+pub async fn check(database: impl PgExecutor<'_>) -> Result<(), SchemaError> {
+    let known = known_version();
+    match installed(database).await? {
+        None => Err(SchemaError::Unmigrated),
+        Some(Installed { version: found, .. }) if found < known => Err(SchemaError::Older { found, known }),
+        Some(schema) if schema.oldest_program > known => Err(SchemaError::Newer { found: schema.version, known }),
+        Some(_) => Ok(()),
+    }
+}
+
+/// The schema that a database has.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Installed {
+    pub(crate) version: i64,
+    /// The lowest [`known_version`] of a program that may use it.
+    oldest_program: i64,
+}
+
+/// `None`: the database is not migrated.
+pub(crate) async fn installed(database: impl PgExecutor<'_>) -> Result<Option<Installed>, sqlx::Error> {
+    let row = match sqlx::query_file!("src/schema/sql/schema_version.sql").fetch_one(database).await {
+        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(UNDEFINED_TABLE) => return Ok(None),
+        other => other?,
+    };
+    // a schema always allows the program that made it
+    let oldest = |version: i64| row.oldest_program.map_or(version, |oldest| oldest.min(version));
+    Ok(row.version.map(|version| Installed { version, oldest_program: oldest(version) }))
+}

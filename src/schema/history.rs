@@ -1,0 +1,106 @@
+//! The migration history in `outbox_migrations`, and how it is restored when only the catalog is
+//! left: after a schema-only dump or a test cleaner.
+
+use std::fmt::Write as _;
+
+use sqlx::migrate::{Migration, Migrator};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool, Row as _, SqlSafeStr as _};
+
+use super::defaults;
+
+/// The released log target.
+const LOG: &str = "ordered_outbox::migrate::history";
+
+/// PL/pgSQL that creates the table if it is missing.
+pub(super) const CREATE: &str = include_str!("history/create.sql");
+
+/// Older programs apply the migrations up to this one, and would leave a stamp outdated.
+const LAST_UNSTAMPED: i64 = 18;
+
+/// Consumers identify messages by the source, so a lost one is taken from the audit log if possible.
+pub(crate) const RESTORE_SOURCE: &str = "INSERT INTO outbox_identity (source) VALUES (coalesce(
+            (SELECT after ->> 'source' FROM outbox_audit
+             WHERE kind = 'outbox' AND action = 'source' ORDER BY id DESC LIMIT 1),
+            outbox_location())) ON CONFLICT DO NOTHING";
+
+/// The migration files.
+pub(super) fn files() -> Migrator {
+    sqlx::migrate!()
+}
+
+/// Applies each file together with its [`stamp`]. The checksums remain those of the files.
+pub(super) fn migrator() -> Migrator {
+    let mut migrator = files();
+    // The application may run sqlx migrations of its own under the default table name.
+    migrator.dangerous_set_table_name("outbox_migrations");
+    for migration in migrator.migrations.to_mut() {
+        let sql = defaults::suspended(defaults::OUTBOX, &(stamp(migration) + migration.sql.as_str()));
+        migration.sql = AssertSqlSafe(sql).into_sql_str();
+    }
+    migrator
+}
+
+/// Records the version as a column default, which a dump keeps even without rows and comments.
+pub(super) fn stamp(migration: &Migration) -> String {
+    match migration.version {
+        ..=LAST_UNSTAMPED => String::new(),
+        version => format!("ALTER TABLE outbox_migrations ALTER version SET DEFAULT {version};"),
+    }
+}
+
+/// The version, description and hexadecimal checksum, as SQL literals.
+pub(super) fn entry(migration: &Migration) -> String {
+    let mut entry = format!("{}, '{}', '", migration.version, migration.description.replace('\'', "''"));
+    for byte in &*migration.checksum {
+        write!(entry, "{byte:02x}").expect("writing to a String succeeds");
+    }
+    entry + "'"
+}
+
+/// PL/pgSQL that takes the migration lock, and restores an empty history of an existing outbox.
+pub(super) fn lock_and_restore() -> String {
+    let files = files();
+    format!(
+        include_str!("history/restore.sql"),
+        known = files.iter().map(|file| file.version).max().unwrap_or(0),
+        history = files.iter().map(|file| format!("({})", entry(file))).collect::<Vec<_>>().join(",\n        "),
+        restore_source = RESTORE_SOURCE,
+    )
+}
+
+/// Creates the table before sqlx does, which would apply default privileges.
+pub(super) async fn create(pool: &PgPool) -> Result<(), sqlx::Error> {
+    defaults::install(
+        pool,
+        defaults::OUTBOX,
+        &format!("DO $$ BEGIN\n{}END $$;", lock_and_restore()),
+        &format!("DO $$ BEGIN\n{CREATE}END $$;"),
+    )
+    .await
+}
+
+/// Returns the schema version if the history had to be restored.
+pub(super) async fn restore(pool: &PgPool) -> Result<Option<i64>, sqlx::Error> {
+    let sql = format!(
+        "DO $$ BEGIN\n{}END $$; SELECT nullif(current_setting('outbox.restored', true), '')::bigint",
+        lock_and_restore()
+    );
+    let restored: Option<i64> = pool.fetch_one(AssertSqlSafe(sql)).await?.try_get(0)?;
+    if let Some(version) = restored {
+        let hint = "if this outbox has consumers, check `outbox source`: a lost source is reset to the \
+                    last audited one, or else the default";
+        tracing::warn!(target: LOG, version, hint, "restored the empty migration history from the catalog");
+    }
+    Ok(restored)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A stamp commits with its migration, and a printed script is one statement.
+    #[test]
+    fn every_migration_is_transactional() {
+        assert!(files().iter().all(|file| !file.no_tx));
+    }
+}

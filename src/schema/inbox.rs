@@ -1,0 +1,52 @@
+//! The triggers that make an installation an inbox, and make it require `outbox_apply`.
+
+use sqlx::migrate::MigrateError as SqlxMigrateError;
+use sqlx::{AssertSqlSafe, Executor as _, PgExecutor, PgPool};
+
+use super::{LET_PASS, LOCKED_OUT, MigrateError, Migrated, is_locked_out, limited, run};
+use crate::telemetry::repeated::repeated;
+
+/// The released log target.
+const LOG: &str = "ordered_outbox::migrate::inbox";
+
+/// PL/pgSQL that runs before the migrations.
+pub(super) const CHECK: &str = include_str!("inbox/check.sql");
+/// PL/pgSQL that runs after them.
+pub(super) const MARK: &str = include_str!("inbox/mark.sql");
+
+pub(crate) async fn install(pool: &PgPool) -> Result<Migrated, MigrateError> {
+    execute(pool, CHECK).await?;
+    let migrated = run(pool).await?;
+    execute(pool, &format!("LOCK outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;\n{CHECK}{MARK}")).await?;
+    Ok(migrated)
+}
+
+/// PL/pgSQL that turns `--require-apply` on or off.
+pub(super) const fn requirement(is_required: bool) -> &'static str {
+    if is_required { include_str!("inbox/require.sql") } else { include_str!("inbox/waive.sql") }
+}
+
+/// Waits for long transactions as [`run`] does.
+pub(crate) async fn require_apply(pool: &PgPool, is_required: bool) -> Result<(), MigrateError> {
+    loop {
+        match execute(pool, requirement(is_required)).await {
+            Err(error) if is_locked_out(&error) => {
+                repeated!(target: LOG, LOCKED_OUT, warn, %error, "blocked by a long transaction or another migration; retrying");
+                tokio::time::sleep(LET_PASS).await;
+            }
+            result => return Ok(result?),
+        }
+    }
+}
+
+async fn execute(pool: &PgPool, steps: &str) -> Result<(), SqlxMigrateError> {
+    let own = limited(pool).await?;
+    let result = own.execute(AssertSqlSafe(format!("DO $$ BEGIN\n{steps}END $$"))).await;
+    own.close().await;
+    result?;
+    Ok(())
+}
+
+pub(crate) async fn is_marked(database: impl PgExecutor<'_>) -> Result<bool, sqlx::Error> {
+    sqlx::query_file_scalar!("src/schema/sql/is_inbox.sql").fetch_one(database).await
+}

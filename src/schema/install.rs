@@ -1,0 +1,136 @@
+//! Installs an outbox, an inbox, a consumer or the order guard in the schema of a store.
+
+use sqlx::{Executor as _, PgPool};
+
+use super::roles::{self, RolePrefix, RolesError};
+use super::{LET_PASS, LOCKED_OUT, MigrateError, Migrated, SchemaError, defaults, is_lock_timeout, limited};
+use crate::consumer::SCHEMA;
+use crate::schema;
+use crate::store::Store;
+use crate::store::pool::needs_session;
+use crate::telemetry::repeated::repeated;
+
+/// The released log target.
+const LOG: &str = "ordered_outbox::migrate::guard";
+
+pub(super) const TRIGGER: &str = "CREATE OR REPLACE TRIGGER outbox_guard BEFORE INSERT ON outbox \
+                       FOR EACH ROW WHEN (NEW.ordered) EXECUTE FUNCTION outbox_guard_insert()";
+
+/// Extends the order guard to plain `INSERT`s: each waits for other transactions that write to the
+/// same aggregate before it gets its id. Requires a migrated outbox, and waits for long
+/// transactions as [`run`](super::run) does.
+///
+/// # Errors
+/// The role does not own the table, or the database is unavailable.
+pub async fn guard_inserts(pool: &PgPool) -> Result<(), sqlx::Error> {
+    let own = limited(pool).await?;
+    let guarded = loop {
+        match own.execute(TRIGGER).await {
+            Err(error) if is_lock_timeout(&error) => {
+                repeated!(target: LOG, LOCKED_OUT, warn, %error, "blocked by a long transaction or another migration; retrying");
+                tokio::time::sleep(LET_PASS).await;
+            }
+            done => break done.map(|_| ()),
+        }
+    };
+    own.close().await;
+    guarded
+}
+
+/// Creates a consumer's tables and functions. Idempotent, and does not require an outbox.
+///
+/// # Errors
+/// The role may not create them or does not own the existing ones, or the database is unavailable.
+pub async fn create_consumer(pool: &PgPool) -> Result<(), sqlx::Error> {
+    defaults::install(pool, defaults::CONSUMER, "", SCHEMA).await
+}
+
+/// Applies pending migrations; see [`migrate::run`]. Creates the configured schema if it is
+/// missing.
+///
+/// # Errors
+/// As [`migrate::run`], or a migration is pending and the connection goes through a pooler in
+/// transaction mode.
+pub(crate) async fn migrate(store: &Store) -> Result<Migrated, MigrateError> {
+    if store.shares_backends().await? {
+        return match schema::installed(store.executor()).await? {
+            Some(schema) if store.check_schema().await.is_ok() => {
+                Ok(Migrated { from: schema.version, to: schema.version })
+            }
+            _ => Err(MigrateError::Failed(needs_session().into())),
+        };
+    }
+    if let Some(schema) = &store.schema {
+        schema::create_schema(&store.pool, schema).await?;
+    }
+    schema::run(&store.pool).await
+}
+
+/// Installs only a consumer's tables and functions; see [`migrate::create_consumer`]. Creates
+/// the configured schema if it is missing.
+///
+/// # Errors
+/// As [`migrate::create_consumer`].
+pub(crate) async fn migrate_consumer(store: &Store) -> Result<(), sqlx::Error> {
+    if let Some(schema) = &store.schema {
+        schema::create_schema(&store.pool, schema).await?;
+    }
+    create_consumer(&store.pool).await
+}
+
+/// Serializes plain `INSERT`s per aggregate; see [`migrate::guard_inserts`].
+///
+/// # Errors
+/// As [`migrate::guard_inserts`].
+pub(crate) async fn install_guard(store: &Store) -> Result<(), sqlx::Error> {
+    if store.shares_backends().await? {
+        return Err(needs_session());
+    }
+    guard_inserts(&store.pool).await
+}
+
+/// Creates the roles and grants their privileges; see [`migrate::grant_roles`].
+///
+/// # Errors
+/// As [`migrate::grant_roles`].
+pub(crate) async fn install_roles(store: &Store, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
+    roles::grant_roles(&store.pool, prefix).await
+}
+
+/// Checks that the schema version is compatible; see [`migrate::check`].
+///
+/// # Errors
+/// As [`migrate::check`].
+pub(crate) async fn check_schema(store: &Store) -> Result<(), SchemaError> {
+    schema::check(store.executor()).await
+}
+
+/// Like `migrate`, but installs an inbox. Give it a schema of its own with
+/// [`Login::in_schema`](super::Login::in_schema).
+///
+/// # Errors
+/// As `migrate`, or the schema has an outbox that is in use.
+pub(crate) async fn migrate_inbox(store: &Store) -> Result<Migrated, MigrateError> {
+    if schema::inbox::is_marked(store.executor()).await? {
+        return store.migrate().await;
+    }
+    if store.shares_backends().await? {
+        return Err(MigrateError::Failed(needs_session().into()));
+    }
+    if let Some(schema) = &store.schema {
+        schema::create_schema(&store.pool, schema).await?;
+    }
+    schema::inbox::install(&store.pool).await
+}
+
+/// Sets whether a message of this inbox is done only once its handler has committed
+/// `outbox_apply`. The setting is stored, and running dispatchers obey it immediately.
+///
+/// # Errors
+/// This is not a migrated inbox, the role does not own it, or the database failed.
+pub(crate) async fn require_apply(store: &Store, is_required: bool) -> Result<(), MigrateError> {
+    if store.shares_backends().await? {
+        return Err(MigrateError::Failed(needs_session().into()));
+    }
+    schema::inbox::require_apply(&store.pool, is_required).await
+}

@@ -1,0 +1,159 @@
+//! Least-privilege roles for producers, dispatchers and operators, as defined in `roles.sql`.
+
+use std::str::FromStr;
+
+use sqlx::{AssertSqlSafe, Executor as _, PgPool};
+
+use super::inbox;
+use crate::database_error::describe;
+
+/// Where its role names begin with `outbox`, another prefix is put in.
+const GRANTS: &str = include_str!("roles.sql");
+
+/// What the names end in.
+const ROLES: [&str; 5] = ["producer", "dispatcher", "operator", "reader", "housekeeper"];
+
+/// What an inbox has in addition.
+const INBOX_GRANTS: &str = include_str!("inbox/roles.sql");
+const INBOX_ROLES: [&str; 2] = ["receiver", "handler"];
+
+/// SQLSTATE of what a role has no right to.
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
+
+/// SQLSTATEs of a role that somebody made a moment earlier: found before its creation, or at its end.
+const EXISTS: [&str; 2] = ["42710", "23505"];
+
+/// The prefix of role names. Roles are cluster-wide, so two outboxes may need different prefixes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RolePrefix(String);
+
+impl Default for RolePrefix {
+    fn default() -> Self {
+        Self("outbox".to_owned())
+    }
+}
+
+/// The prefix is not valid in an unquoted role name.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("use 1 to 50 lowercase letters, digits and _, starting with a letter and not with the reserved prefix pg_")]
+pub struct InvalidRolePrefix;
+
+impl FromStr for RolePrefix {
+    type Err = InvalidRolePrefix;
+
+    fn from_str(text: &str) -> Result<Self, InvalidRolePrefix> {
+        let is_plain = text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
+        let is_begin = text.starts_with(|c: char| c.is_ascii_lowercase()) && text.len() <= 50;
+        let is_reserved = text == "pg" || text.starts_with("pg_");
+        if is_plain && is_begin && !is_reserved { Ok(Self(text.to_owned())) } else { Err(InvalidRolePrefix) }
+    }
+}
+
+/// Creating the roles or granting their privileges failed.
+#[derive(Debug, thiserror::Error)]
+pub enum RolesError {
+    /// The current role lacks `CREATEROLE`.
+    #[error(
+        "role {role} may not create roles: ask an administrator to run `{statements}`, then repeat \
+         `outbox migrate --roles`"
+    )]
+    MayNotCreate {
+        /// The current role.
+        role: String,
+        /// SQL that creates the missing roles.
+        statements: String,
+    },
+    /// The current role is not the owner, so `GRANT` would succeed without granting anything.
+    #[error("role {role} does not own the outbox and cannot grant privileges: run `outbox migrate --roles` as {owner}")]
+    NotOwner {
+        /// The current role.
+        role: String,
+        /// The owner of the outbox.
+        owner: String,
+    },
+    /// A statement failed.
+    #[error("{step}: {}", describe(.source))]
+    Query {
+        /// The operation that failed.
+        step: &'static str,
+        /// The driver's error.
+        source: sqlx::Error,
+    },
+}
+
+fn failed(step: &'static str) -> impl Fn(sqlx::Error) -> RolesError {
+    move |source| RolesError::Query { step, source }
+}
+
+/// Creates missing roles as `NOLOGIN`, grants their privileges on a migrated database, and returns
+/// their names.
+///
+/// # Errors
+/// The current role may not create roles or does not own the tables, or a statement failed.
+/// Privileges change atomically.
+pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
+    let is_inbox = inbox::is_marked(pool).await.map_err(failed("search for the roles"))?;
+    let names = names(prefix, is_inbox);
+    let found = sqlx::query_file!("src/schema/sql/roles.sql", &names)
+        .fetch_one(pool)
+        .await
+        .map_err(failed("search for the roles"))?;
+    if !found.is_owner {
+        return Err(RolesError::NotOwner { role: found.role, owner: found.owner });
+    }
+    let create = |name: &String| format!("CREATE ROLE {name} NOLOGIN");
+    for name in &found.missing {
+        let Err(error) = pool.execute(AssertSqlSafe(create(name))).await else { continue };
+        match error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() {
+            Some(INSUFFICIENT_PRIVILEGE) => {
+                let statements = found.missing.iter().map(create).collect::<Vec<_>>().join("; ");
+                return Err(RolesError::MayNotCreate { role: found.role, statements });
+            }
+            Some(code) if EXISTS.contains(&code) => {}
+            _ => return Err(failed("create a role")(error)),
+        }
+    }
+    let step = failed("grant privileges to the roles");
+    let mut tx = pool.begin().await.map_err(&step)?;
+    tx.execute(AssertSqlSafe(with_prefix(prefix, is_inbox))).await.map_err(&step)?;
+    tx.commit().await.map_err(&step)?;
+    Ok(names)
+}
+
+pub(super) fn names(prefix: &RolePrefix, is_inbox: bool) -> Vec<String> {
+    let roles = ROLES.iter().chain(INBOX_ROLES.iter().filter(|_| is_inbox));
+    roles.map(|role| format!("{}_{role}", prefix.0)).collect()
+}
+
+pub(super) fn with_prefix(prefix: &RolePrefix, is_inbox: bool) -> String {
+    let grants = [GRANTS, if is_inbox { INBOX_GRANTS } else { "" }].concat();
+    let renames = names(&RolePrefix::default(), is_inbox).into_iter().zip(names(prefix, is_inbox));
+    renames.fold(grants, |sql, (from, to)| sql.replace(&from, &to))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prefix_needs_no_quotes_in_sql() {
+        for good in ["outbox", "orders2", "a_b", &"x".repeat(50)] {
+            assert_eq!(good.parse(), Ok(RolePrefix(good.to_owned())));
+        }
+        for bad in ["", "Orders", "2x", "_x", "a-b", "a b", "a;b", "ä", "pg", "pg_x", &"x".repeat(51)] {
+            assert_eq!(bad.parse::<RolePrefix>(), Err(InvalidRolePrefix), "{bad}");
+        }
+    }
+
+    #[test]
+    fn privileges_are_revoked_up_to_the_current_schema() {
+        assert!(GRANTS.contains(&format!("<= {} THEN", crate::schema::known_version())));
+    }
+
+    #[test]
+    fn only_the_names_of_roles_get_the_prefix() {
+        let sql = with_prefix(&RolePrefix("orders".to_owned()), true);
+        assert!(sql.contains("ON outbox_sample TO orders_dispatcher;"), "{sql}");
+        assert!(ROLES.iter().all(|role| !sql.contains(&format!("outbox_{role}"))), "{sql}");
+    }
+}

@@ -1,0 +1,118 @@
+//! The SQL that `outbox migrate --print` writes for other migration tools.
+//!
+//! It is one `DO` statement. So it is atomic with or without a surrounding transaction, and does not
+//! depend on how a tool splits statements. The files in `script/` are its `format!` templates.
+
+use sqlx::migrate::Migration;
+
+use super::roles::{self, RolePrefix};
+use super::{POSTGRES_VERSIONS, defaults, history, inbox, install};
+
+/// A script that installs into one schema.
+#[derive(Clone, Copy, Debug)]
+pub struct Script<'a> {
+    schema: Option<&'a str>,
+    allows_another: bool,
+    requires_apply: Option<bool>,
+}
+
+impl<'a> Script<'a> {
+    /// Without a schema, the `search_path` of the session that runs the script decides.
+    #[must_use]
+    pub const fn new(schema: Option<&'a str>, allows_another: bool) -> Self {
+        Self { schema, allows_another, requires_apply: None }
+    }
+
+    /// Makes [`inbox`](Self::inbox) set whether `outbox_apply` is required. `None` keeps the setting.
+    #[must_use]
+    pub const fn require_apply(self, is_required: Option<bool>) -> Self {
+        Self { requires_apply: is_required, ..self }
+    }
+
+    /// Installs or upgrades an outbox.
+    #[must_use]
+    pub fn outbox(self, order_guard: bool, roles: Option<&RolePrefix>) -> String {
+        self.install(false, order_guard, roles)
+    }
+
+    /// Installs or upgrades an inbox.
+    #[must_use]
+    pub fn inbox(self, roles: Option<&RolePrefix>) -> String {
+        Self { allows_another: true, ..self }.install(true, false, roles)
+    }
+
+    fn install(self, is_inbox: bool, order_guard: bool, roles: Option<&RolePrefix>) -> String {
+        let row = |file: &Migration| {
+            format!("({},\n'{}',\n{})", history::entry(file), history::stamp(file), verbatim(file.sql.as_str()))
+        };
+        let files = history::files();
+        let migrations = files.iter().map(row).collect::<Vec<_>>().join(",\n\n");
+        let apply = format!(include_str!("script/apply.sql"), migrations = migrations);
+        let apply = defaults::suspended(defaults::OUTBOX, &[history::CREATE, &apply].concat());
+        let mut steps = vec![history::lock_and_restore(), apply];
+        if is_inbox {
+            steps.insert(1, inbox::CHECK.to_owned());
+            steps.push(inbox::MARK.to_owned());
+            steps.extend(self.requires_apply.map(|is_required| inbox::requirement(is_required).to_owned()));
+        }
+        if order_guard {
+            steps.push(execute(install::TRIGGER));
+        }
+        if let Some(prefix) = roles {
+            let names: Vec<_> = roles::names(prefix, is_inbox).iter().map(|name| literal(name)).collect();
+            steps.push(format!(include_str!("script/create_roles.sql"), roles = names.join(", ")));
+            steps.push(execute(&roles::with_prefix(prefix, is_inbox)));
+        }
+        self.frame(defaults::OUTBOX, &steps.join("\n"))
+    }
+
+    /// Installs or upgrades a consumer's tables and functions.
+    #[must_use]
+    pub fn consumer(self) -> String {
+        self.frame(defaults::CONSUMER, &defaults::suspended(defaults::CONSUMER, &execute(crate::consumer::SCHEMA)))
+    }
+
+    /// `anchor` is the table by which an existing installation is found.
+    fn frame(self, anchor: &str, steps: &str) -> String {
+        format!(
+            include_str!("script/frame.sql"),
+            release = env!("CARGO_PKG_VERSION"),
+            oldest_server = POSTGRES_VERSIONS.start(),
+            schema = self.schema.map_or_else(|| "NULL".to_owned(), literal),
+            another = self.allows_another,
+            anchor = anchor,
+            steps = steps,
+        )
+    }
+}
+
+fn execute(sql: &str) -> String {
+    format!("EXECUTE replace({}, carriage_return, '');\n", verbatim(sql))
+}
+
+/// Only for this crate's own SQL.
+fn verbatim(sql: &str) -> String {
+    format!("$outbox_sql${sql}$outbox_sql$")
+}
+
+/// Escapes all punctuation, which could end a dollar quote or start a tool's placeholder.
+fn literal(text: &str) -> String {
+    let escape = |c: char| {
+        if c.is_ascii_alphanumeric() || c == '_' { c.to_string() } else { format!("\\U{:08X}", u32::from(c)) }
+    };
+    let escaped: String = text.chars().map(escape).collect();
+    if escaped == text { format!("'{text}'") } else { format!("E'{escaped}'") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_has_no_flyway_placeholder() {
+        let script = Script::new(Some("${name}"), false);
+        for sql in [script.outbox(true, Some(&RolePrefix::default())), script.consumer()] {
+            assert!(!sql.contains("${"));
+        }
+    }
+}

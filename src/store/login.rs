@@ -1,0 +1,207 @@
+//! Database credentials, refreshed when the server rejects them.
+
+use std::error::Error;
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use sqlx::PgPool;
+use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use tokio::time::Instant;
+use tracing::subscriber::NoSubscriber;
+
+use super::error::{PROTOCOL_VIOLATION, StoreError, failed};
+use super::{Store, url};
+
+/// The released log target.
+const LOG: &str = "ordered_outbox::store::connection::schema";
+
+/// The result of a URL or password callback. The error is displayed, so it must not contain a
+/// secret.
+pub type Said<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// How long a generated password is reused. An RDS token is valid for 15 minutes.
+const PASSWORD_TTL: Duration = Duration::from_mins(10);
+
+/// The server and role for which a password is requested.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Account {
+    /// Name or address of the server.
+    pub host: String,
+    /// Its port.
+    pub port: u16,
+    /// The role.
+    pub user: String,
+}
+
+type Url = dyn Fn() -> Said<String> + Send + Sync;
+type Password = dyn Fn(Account) -> BoxFuture<'static, Said<String>> + Send + Sync;
+
+/// A database's address and credentials, for [`Store::log_in_by`](crate::Store::log_in_by).
+#[derive(Clone)]
+pub struct Login {
+    url: Arc<Url>,
+    password: Option<Arc<Password>>,
+    pub(crate) is_pooled: bool,
+    pub(super) schema: SchemaChoice,
+}
+
+/// Omits the URL and password.
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Login").field("makes_passwords", &self.password.is_some()).finish_non_exhaustive()
+    }
+}
+
+impl Login {
+    /// Validates a URL without connecting.
+    ///
+    /// # Errors
+    /// [`StoreError::Url`] or [`StoreError::UrlProtection`].
+    pub fn check_url(url: &str) -> Result<(), StoreError> {
+        // Warnings are logged once, when the URL is used.
+        tracing::subscriber::with_default(NoSubscriber::default(), || url::read(url).map(drop))
+    }
+
+    /// Calls `url` on connect, and again whenever the server rejects the credentials.
+    pub fn new(url: impl Fn() -> Said<String> + Send + Sync + 'static) -> Self {
+        Self { url: Arc::new(url), password: None, is_pooled: false, schema: SchemaChoice::default() }
+    }
+
+    /// Uses a short-lived password, such as an RDS IAM token. It is refreshed after 10 minutes and
+    /// only ever sent over TLS.
+    #[must_use]
+    pub fn with_password<F>(self, password: impl Fn(Account) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Said<String>> + Send + 'static,
+    {
+        Self { password: Some(Arc::new(move |account| Box::pin(password(account)))), ..self }
+    }
+
+    /// Assumes a pooler in transaction mode (`PgBouncer`), even if none is detected.
+    #[must_use]
+    pub fn through_pooler(self) -> Self {
+        Self { is_pooled: true, ..self }
+    }
+
+    /// Uses the outbox in this schema. Takes precedence over the URL and the role's `search_path`.
+    #[must_use]
+    pub fn in_schema(mut self, schema: impl Into<String>) -> Self {
+        self.schema.explicit = Some(schema.into());
+        self
+    }
+
+    /// Uses this schema instead of any other, if it already contains an outbox or a consumer.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn preferring_schema(mut self, schema: impl Into<String>) -> Self {
+        self.schema.preferred = Some(schema.into());
+        self
+    }
+
+    /// Uses the URL's schema even if the database's only outbox is in another one.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn without_schema_fallback(mut self) -> Self {
+        self.schema.is_strict = true;
+        self
+    }
+
+    /// The connection options and the URL's schema.
+    pub(crate) async fn options(&self) -> Result<(PgConnectOptions, Option<String>), StoreError> {
+        let unknown = |source| StoreError::Connect { target: "?".into(), source: sqlx::Error::Configuration(source) };
+        let (options, schema) = url::read(&(self.url)().map_err(unknown)?)?;
+        // Poolers reject extra_float_digits as a startup parameter, and no query needs it.
+        let options = options.application_name("outbox").extra_float_digits(None);
+        let Some(password) = &self.password else { return Ok((options, schema)) };
+        let (host, port, user) = (options.get_host(), options.get_port(), options.get_username());
+        let account = Account { host: host.to_owned(), port, user: user.to_owned() };
+        let target = url::target(&options);
+        let password = password(account).await;
+        let password =
+            password.map_err(|source| StoreError::Connect { target, source: sqlx::Error::Configuration(source) })?;
+        let is_weak = matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer);
+        let options = if is_weak { options.ssl_mode(PgSslMode::Require) } else { options };
+        Ok((options.password(&password), schema))
+    }
+}
+
+/// Keeps a pool's credentials current.
+#[derive(Debug)]
+pub(crate) struct Renewal {
+    login: Login,
+    /// Through a pooler in transaction mode.
+    is_pooled: bool,
+    asked: Mutex<Instant>,
+}
+
+impl Renewal {
+    pub(crate) fn new(login: Login, is_pooled: bool) -> Self {
+        Self { login, is_pooled, asked: Mutex::new(Instant::now()) }
+    }
+
+    /// Whether new connections need a newer password.
+    pub(crate) fn is_due(&self) -> bool {
+        let asked = *self.asked.lock().unwrap_or_else(PoisonError::into_inner);
+        self.login.password.is_some() && asked.elapsed() >= PASSWORD_TTL
+    }
+
+    /// Fetches new credentials for future connections.
+    pub(crate) async fn renew(&self, pool: &PgPool) -> Result<(), sqlx::Error> {
+        let (options, _) = self.login.options().await.map_err(|error| sqlx::Error::Configuration(error.into()))?;
+        pool.set_connect_options(if self.is_pooled { options.statement_cache_capacity(0) } else { options });
+        *self.asked.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        Ok(())
+    }
+}
+
+/// Whether authentication failed. PostgreSQL reports SQLSTATE class 28. PgBouncer has one SQLSTATE
+/// for all its errors, so only the message identifies these.
+pub(crate) fn is_refused(error: &sqlx::Error) -> bool {
+    let Some(error) = error.as_database_error() else { return false };
+    let code = error.code().unwrap_or_default();
+    let is_about_credentials =
+        ["auth", "login", "password", "no such user"].iter().any(|word| error.message().contains(word));
+    code.starts_with("28") || code == PROTOCOL_VIOLATION && is_about_credentials
+}
+
+/// The settings that select a schema, apart from the URL.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SchemaChoice {
+    /// Takes precedence over the URL.
+    pub(super) explicit: Option<String>,
+    /// Takes precedence over everything, if it contains an installation.
+    pub(super) preferred: Option<String>,
+    /// Use the URL's schema even if the only outbox is elsewhere.
+    pub(super) is_strict: bool,
+}
+
+impl SchemaChoice {
+    /// `None` leaves `search_path` unchanged. Queries `catalog` only if there are two candidates.
+    pub(super) async fn select(&self, in_url: Option<String>, catalog: &Store) -> Result<Option<String>, StoreError> {
+        let may_ignore_url = in_url.is_some() && self.explicit.is_none() && !self.is_strict;
+        let named = self.explicit.clone().or(in_url);
+        if !may_ignore_url && self.preferred.is_none() {
+            return Ok(named);
+        }
+        let found = sqlx::query_file!("src/store/sql/installations.sql")
+            .fetch_all(catalog.executor())
+            .await
+            .map_err(failed("search for the outbox"))?;
+        let is_installed = |schema: Option<&String>| found.iter().any(|found| Some(&found.schema) == schema);
+        if is_installed(self.preferred.as_ref()) {
+            return Ok(self.preferred.clone());
+        }
+        // Version 0.1.0 ignored `?schema=`, and created its outbox in the role's search_path.
+        let outboxes: Vec<_> = found.iter().filter(|found| found.is_outbox).collect();
+        match outboxes[..] {
+            [only] if may_ignore_url && only.is_in_search_path && !is_installed(named.as_ref()) => {
+                let schema = only.schema.as_str();
+                tracing::warn!(target: LOG, schema, "the schema in the database URL has no outbox; using the only one");
+                Ok(Some(schema.to_owned()))
+            }
+            _ => Ok(named),
+        }
+    }
+}
