@@ -1,12 +1,76 @@
-//! Queries are compiled against the committed `.sqlx/` folder: a build needs no database, and never asks one that
-//! happens to be in `DATABASE_URL`, which in an application's build is the application's. `make prepare` sets
-//! `SQLX_OFFLINE=false` to renew the folder.
+//! Composes the dispatcher's statements, and compiles all queries against the committed `.sqlx/`.
+//!
+//! So a build needs no database, and never uses the one in an application's `DATABASE_URL`.
+//! `make prepare` sets `SQLX_OFFLINE=false` to regenerate the folder.
 
 fn main() {
-    // the migrations are part of the library, and a new one is a change the compiler does not see by itself
+    // The compiler does not notice a new migration by itself.
     println!("cargo::rerun-if-changed=migrations");
     println!("cargo::rerun-if-env-changed=SQLX_OFFLINE");
     if std::env::var_os("SQLX_OFFLINE").is_none() {
         println!("cargo::rustc-env=SQLX_OFFLINE=true");
+    }
+    #[cfg(feature = "dispatcher")]
+    statements::compose().expect("the statements in src/dispatcher/sql are valid templates");
+}
+
+/// A statement with the header line `-- Parameters: a, b` may write `@a` for `$1`, and call the
+/// Jinja macros of `rules.sql`. Rust runs it with `statement!(file_name, a = .., b = ..)`.
+#[cfg(feature = "dispatcher")]
+mod statements {
+    use std::error::Error;
+    use std::fmt::Write as _;
+    use std::path::Path;
+    use std::{env, fs};
+
+    use minijinja::{Environment, UndefinedBehavior, context};
+
+    const FOLDER: &str = "src/dispatcher/sql";
+
+    pub(crate) fn compose() -> Result<(), Box<dyn Error>> {
+        println!("cargo::rerun-if-changed={FOLDER}");
+        let rules = fs::read_to_string(Path::new(FOLDER).join("rules.sql"))?;
+        let mut jinja = Environment::new();
+        jinja.set_undefined_behavior(UndefinedBehavior::Strict);
+        let mut paths = fs::read_dir(FOLDER)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
+        paths.sort();
+        let (mut arms, mut texts) = (String::new(), String::new());
+        for path in paths.iter().filter(|path| path.extension().is_some_and(|extension| extension == "sql")) {
+            // A checkout may have converted the line breaks, and `.sqlx/` is keyed by the text.
+            let template = fs::read_to_string(path)?.replace('\r', "");
+            let parameters = template.lines().filter_map(|line| line.strip_prefix("-- Parameters: "));
+            let parameters: Vec<_> = parameters.flat_map(|line| line.split(", ")).collect();
+            if parameters.is_empty() {
+                continue;
+            }
+            let name = path.file_stem().unwrap_or_default().to_string_lossy();
+            let rendered = jinja.render_str(&(rules.replace('\r', "") + &template), context! {})?;
+            let sql = numbered(rendered.trim_start(), &parameters).map_err(|error| format!("{name}.sql: {error}"))?;
+            let pattern: Vec<_> = parameters.iter().map(|name| format!("{name} = ${name}:expr")).collect();
+            let (pattern, arguments) = (pattern.join(", "), parameters.join(", $"));
+            writeln!(arms, "({name}, {pattern} $(,)?) => {{ sqlx::query!({sql:?}, ${arguments}) }};")?;
+            writeln!(texts, "/// `{name}.sql`\npub const {}: &str = {sql:?};", name.to_uppercase())?;
+        }
+        let out = env::var("OUT_DIR")?;
+        fs::write(Path::new(&out).join("statements.rs"), format!("macro_rules! statement {{\n{arms}}}\n"))?;
+        Ok(fs::write(Path::new(&out).join("texts.rs"), texts)?)
+    }
+
+    /// Replaces each `@name` with its position.
+    fn numbered(sql: &str, parameters: &[&str]) -> Result<String, String> {
+        let mut parts = sql.split('@');
+        let mut numbered = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let rest = part.trim_start_matches(|c: char| c.is_ascii_lowercase() || c == '_');
+            let name = &part[..part.len() - rest.len()];
+            let placeholder = match parameters.iter().position(|parameter| *parameter == name) {
+                Some(index) => format!("${}", index + 1),
+                // An operator, such as `@>`.
+                None if name.is_empty() => "@".to_owned(),
+                None => return Err(format!("@{name} is not among its parameters")),
+            };
+            numbered.extend([placeholder.as_str(), rest]);
+        }
+        Ok(numbered)
     }
 }

@@ -30,7 +30,8 @@ CREATE TABLE outbox (
     ordered boolean NOT NULL DEFAULT true,
     queue text,
     done_below bigint,
-    lease_expired_at timestamp with time zone
+    lease_expired_at timestamp with time zone,
+    error_code text
 ) WITH (
     fillfactor=80,
     autovacuum_vacuum_scale_factor=0.01,

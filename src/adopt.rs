@@ -1,9 +1,9 @@
-//! Adopts an outbox table that a team has: a trigger writes each new row to our outbox too, in the producer's own transaction, and the rows
-//! that wait are copied.
+//! Adopts an existing outbox table. A trigger forwards each new row in the producer's transaction,
+//! and the waiting rows are copied.
 //!
-//! A waiting row is copied and marked as sent in the same statement, so it is in one of both places at any time, and whoever is interrupted
-//! just begins again. Order: rows are copied as the table sorts them, and ids are drawn as they are copied. The last of them go in the
-//! transaction that installs the trigger, while nobody else can write.
+//! One statement copies a row and marks it as sent, so an interrupted run can simply be repeated.
+//! Rows get their ids in the table's order. The last ones are copied in the transaction that installs
+//! the trigger, while writers are locked out.
 
 use serde::Serialize;
 use sqlx::PgPool;

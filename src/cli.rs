@@ -14,6 +14,7 @@ use self::output::Output;
 
 mod args;
 mod commands;
+mod destinations;
 mod failure;
 mod logging;
 mod options;

@@ -3,6 +3,7 @@
 //! The module named after each of these re-exports it, so that the released path resolves.
 
 mod methods;
+mod superseded;
 
 pub(crate) mod root {
     #[doc(hidden)]
@@ -41,7 +42,8 @@ pub(crate) mod operator {
     ///
     /// 1. Fill a [`Draft`](resend::Draft), and show its [`Preview`](resend::Preview).
     /// 2. [`Draft::start`](resend::Draft::start) audits it and returns its id.
-    /// 3. [`Run::acquire`](resend::Run::acquire) leases it, also after an interruption. Call [`Run::publish`](resend::Run::publish) or [`Run::copy`](resend::Run::copy),
+    /// 3. [`Run::acquire`](resend::Run::acquire) leases it, also after an interruption. Call
+    ///    [`Run::publish`](resend::Run::publish) or [`Run::copy`](resend::Run::copy),
     ///    according to its [`Purpose`](resend::Purpose).
     ///
     /// [`cancel`](resend::cancel) ends it from any process.
@@ -51,18 +53,26 @@ pub(crate) mod operator {
     }
 }
 
+pub(crate) mod publisher {
+    /// Superseded by `publisher::Limits`.
+    #[doc(hidden)]
+    pub mod batch {
+        pub use crate::publisher::Limits;
+    }
+}
+
 pub(crate) mod store {
     #[doc(hidden)]
     pub use {
+        super::superseded::{Finalize, Release},
         crate::consumer::marks::Marks,
-        crate::dispatcher::claim::request::{Claim, ClaimRequest, Look, QueueOf, Window},
-        crate::dispatcher::claim::statements::Extension,
-        crate::dispatcher::finalizer::statements::{Finalize, Finalized, Release},
+        crate::dispatcher::claim::request::{Claim, ClaimRequest, Extension, Look, QueueOf, Window},
+        crate::dispatcher::finalizer::statements::Finalized,
         crate::dispatcher::tasks::bounds::Survey,
         crate::dispatcher::tasks::inversions::Inversions,
+        crate::dispatcher::tasks::listener::{Listener, News},
         crate::dispatcher::tasks::parking::{Parked, Swept},
         crate::dispatcher::tasks::purge::Purged,
-        crate::dispatcher::wakeup::listener::{Listener, News},
         crate::inbox::Receipt,
         crate::inspect::census::{Cause, CountedGate},
         crate::inspect::history::{History, HistoryPart, PassedOver},

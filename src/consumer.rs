@@ -15,7 +15,10 @@ mod envelope;
 pub(crate) mod marks;
 
 #[cfg(feature = "dispatcher")]
-pub(crate) use marks::late_checks_until;
+pub(crate) use marks::{
+    assign_marks, consumer_audit, consumer_drift, consumer_retention, has_consumer_schema, late_checks,
+    late_checks_until, late_messages, marks, resolve_late, set_consumer_retention,
+};
 
 pub use deduplicate::{Arrival, admitted, deduplicate};
 pub use delivery::{Delivery, InvalidDelivery};

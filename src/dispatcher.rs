@@ -10,27 +10,31 @@
 //! writes the remaining results. After any other exit, lease expiry recovers the rows.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use serde::Serialize;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
 use self::capacity::Capacity;
 use self::claim::Claimer;
-use self::claim::prefetch::Handlers;
 use self::claim::request::QueueOf;
-use self::destination::Breakers;
+use self::destination::Destinations;
+use self::destination::policy::{Expiry, Identity, Policy};
 use self::finalizer::Finalizer;
 use self::publish::PublishStage;
-use self::tasks::parking::Parker;
-use self::tasks::recovery::{self, LostClaims};
+use self::tasks::inversions::InversionCheck;
+use self::tasks::listener::Notifications;
+use self::tasks::parking::{Parker, Sweeper};
+use self::tasks::purge::Purger;
+use self::tasks::recovery::{LostClaims, Reaper};
 use self::tasks::reporter::Reporter;
-use self::tasks::route_lease::RouteKeeper;
-use self::tasks::{Loops, bounds, inversions, purge, sampler};
-use self::wakeup::{Wakeup, listener};
+use self::tasks::route_lease::{Renewer, RouteKeeper};
+use self::tasks::{Loops, bounds, sampler};
+use self::wakeup::Wakeup;
 use crate::model::config::{ConfigError, DispatcherConfig, MIN_CONNECTIONS};
 use crate::publisher::{Destination, Publisher};
 use crate::store::Store;
@@ -39,18 +43,17 @@ use crate::telemetry::metrics;
 
 mod capacity;
 pub(crate) mod claim;
-mod destination;
+pub(crate) mod destination;
 pub(crate) mod finalizer;
 mod lane;
 mod publish;
 mod records;
 pub(crate) mod tasks;
-pub(crate) mod wakeup;
+mod wakeup;
+
+pub(crate) use tasks::purge::purge;
 
 pub use crate::compat::dispatcher::*;
-
-/// Claims whose messages wait to be checked for inversions. More are not checked: nothing waits for that.
-const INVERSIONS_ROOM: usize = 1_000;
 
 /// Sends an outbox's committed messages to a publisher. Any number can run concurrently.
 #[derive(Debug)]
@@ -97,7 +100,8 @@ impl<P: Publisher> Dispatcher<P> {
     /// than 3 connections.
     pub fn new(store: Store, publisher: P, config: DispatcherConfig) -> Result<Self, ConfigError> {
         let destinations = publisher.destinations();
-        if !destinations.is_empty() && destinations.iter().all(|to| publisher.is_handler(to)) {
+        let is_recorded = |to| Policy::of(&publisher, to).identity == Identity::Recorded;
+        if !destinations.is_empty() && destinations.iter().all(is_recorded) {
             config.validate_for_handlers()?;
         } else {
             config.validate()?;
@@ -147,61 +151,56 @@ impl<P: Publisher> Dispatcher<P> {
 
     async fn dispatch(self, stop: CancellationToken, drain: bool) -> Result<Summary, DispatcherError> {
         let Self { store, publisher, config, health, source_queue } = self;
-        // More than the rows that are held at a time; see the capacity.
-        let room = config.batch_size as usize * 4;
-        let wakeup = Arc::new(Wakeup::new(config.poll_interval));
-        let (lane_sender, lanes) = mpsc::channel(room);
-        let (finish_sender, finishes) = mpsc::channel(room);
-        let (claimer_stop, publish_stop, maintenance_stop) = (stop.clone(), stop.clone(), stop.clone());
-        // Dropping the set aborts them, as it does the stages below: no way out of here leaves a task running.
-        let mut maintenance = Loops::new(&health);
-        let survey = bounds::survey(store, drain);
-        let store = survey.store();
-        maintenance.start("surveyor", |_| bounds::run(survey, maintenance_stop.clone()));
-        let lost = Arc::new(LostClaims::new(config.lease));
-        let handlers = Handlers::of(&publisher);
-        maintenance.start("reaper", |pulse| {
-            let (attempts, types) = (config.patience.max_attempts, handlers.types.clone());
-            recovery::run(store.clone(), attempts, types, Arc::clone(&lost), pulse, maintenance_stop.clone())
-        });
-        let parker = Arc::new(Parker::new(store.clone()));
-        maintenance.start("parker", |pulse| Arc::clone(&parker).park(pulse, maintenance_stop.clone()));
-        maintenance
-            .start("sweeper", |pulse| Arc::clone(&parker).sweep(Arc::clone(&wakeup), pulse, maintenance_stop.clone()));
-        if config.wake_up && !store.is_pooled() {
-            maintenance
-                .start("listener", |_| listener::run(store.clone(), Arc::clone(&wakeup), maintenance_stop.clone()));
-        }
-        let (source, interval) = (publisher.source_name().map(str::to_owned), config.sample_interval);
-        maintenance
-            .start("sampler", |pulse| sampler::run(store.clone(), source, interval, pulse, maintenance_stop.clone()));
-        if let Some(retention) = config.retention {
-            maintenance.start("purger", |pulse| purge::run(store.clone(), retention, pulse, maintenance_stop.clone()));
-        }
-        let (tried_sender, tried) = mpsc::channel(INVERSIONS_ROOM);
-        maintenance.start("inversion check", |_| inversions::run(store.clone(), tried, maintenance_stop.clone()));
-
         metrics::start(config.patience.max_attempts, config.sample_interval);
-        let breakers = Arc::new(Breakers::new(config.breaker, config.concurrency));
-        for destination in publisher.destinations() {
-            breakers.know(&destination, &publisher);
-        }
+        let destinations = Arc::new(Destinations::new(&config, &publisher));
+        let wakeup = Arc::new(Wakeup::new(config.poll_interval));
+        let survey = bounds::survey(store, drain);
+        let (store, source) = (survey.store(), publisher.source_name());
         let routes = routes_of(&publisher);
         let queues: Vec<_> = routes
             .iter()
             .map(|(name, to)| QueueOf { aggregate_type: name.clone(), queue: to.label().to_owned() })
             .collect();
-        let (source, queue) = (publisher.source_name(), source_queue.as_ref());
-        let routes = Arc::new(RouteKeeper::new(store.clone(), &config, routes, source, queue, Arc::clone(&wakeup)));
-        maintenance.start("route keeper", |pulse| Arc::clone(&routes).run(pulse));
-        let reporter = Arc::new(Reporter::new(store.clone(), &config, Arc::clone(&breakers), &queues));
-        maintenance.start("reporter", |_| Arc::clone(&reporter).run(maintenance_stop));
+        let routes =
+            RouteKeeper::new(store.clone(), &config, routes, source, source_queue.as_ref(), Arc::clone(&wakeup));
+        let routes = Arc::new(routes);
+        let reporter = Reporter::new(store.clone(), &config, Arc::clone(&destinations.outages), &queues);
+        let lost = LostClaims::new(store.clone(), config.lease);
+        let (inversion_check, tried) = InversionCheck::new(store.clone());
+        let (saw_waiting, stranded) = (Arc::new(Notify::new()), Arc::new(AtomicU64::new(0)));
+        let refunded = destinations.types_where(|policy| policy.expiry == Expiry::Refunds);
+        let (sampler, gauges, source_info) = sampler::tasks(&store, source, config.sample_interval);
+        let (records, reader) = records::open();
+
+        // Dropping `tasks` or `stages` aborts them, so no return leaves a loop running.
+        let mut tasks = Loops::new(&health);
+        tasks.repeat(survey, &stop);
+        tasks.repeat(Reaper { store: store.clone(), max_attempts: config.patience.max_attempts, refunded }, &stop);
+        tasks.repeat(lost.clone(), &stop);
+        tasks.repeat(Parker::new(store.clone(), Arc::clone(&saw_waiting)), &stop);
+        tasks.repeat(Sweeper::new(store.clone(), Arc::clone(&wakeup), Arc::clone(&stranded)), &stop);
+        tasks.repeat(inversion_check, &stop);
+        tasks.repeat(reporter.clone(), &stop);
+        tasks.repeat(sampler, &stop);
+        tasks.repeat(gauges, &stop);
+        tasks.repeat(source_info, &stop);
+        if config.wake_up && !store.is_pooled() {
+            tasks.repeat(Notifications::new(store.clone(), Arc::clone(&wakeup)), &stop);
+        }
+        if let Some(retention) = config.retention {
+            tasks.repeat(Purger::new(store.clone(), retention), &stop);
+        }
+        // Requests in flight need these two during the shutdown as well.
+        tasks.repeat(Renewer::new(Arc::clone(&routes)), &CancellationToken::new());
+        tasks.start("record reader", |pulse| reader.run(store.clone(), pulse));
+
         let capacity = Capacity::new(config.batch_size, config.batch_bytes);
         let held = capacity.held();
-        let (records, reader) = records::open();
-        maintenance.start("record reader", |pulse| reader.run(store.clone(), pulse));
-        let (shared, waking) = (Arc::clone(&breakers), Arc::clone(&wakeup));
-        let publish = PublishStage::new(publisher, config.clone(), finish_sender, shared, waking, records.clone());
+        // More than the capacity, so that no channel fills up.
+        let room = config.batch_size as usize * 4;
+        let ((to_publish, lanes), (to_finalizer, settlements)) = (mpsc::channel(room), mpsc::channel(room));
+        let (shared, waking) = (Arc::clone(&destinations), Arc::clone(&wakeup));
+        let publish = PublishStage::new(publisher, config.clone(), to_finalizer, shared, waking, records.clone());
         let claimer = |pulse| Claimer {
             session: store.session(),
             pulse,
@@ -210,25 +209,21 @@ impl<P: Publisher> Dispatcher<P> {
             capacity,
             load: publish.load(),
             wakeup: Arc::clone(&wakeup),
-            parker: Arc::clone(&parker),
+            saw_waiting,
             lost,
-            breakers,
-            lanes: lane_sender,
-            tried: tried_sender,
+            destinations,
+            lanes: to_publish,
+            tried,
             queues,
-            handlers,
             routes: Arc::clone(&routes),
             drain,
         };
         health.begins();
         let mut stages = Loops::new(&health);
-        stages.start("claimer", |pulse| claimer(pulse).run(claimer_stop).map(Ended::Claimer));
-        stages.start("publish stage", |_| publish.run(lanes, publish_stop).map(Ended::Publish));
-        stages.start("finalizer", |pulse| {
-            Finalizer::new(store.session(), pulse, wakeup, records, config.batch_size)
-                .run(finishes)
-                .map(Ended::Finalizer)
-        });
+        stages.start("claimer", |pulse| claimer(pulse).run(stop.clone()).map(Ended::Claimer));
+        stages.start("publish stage", |_| publish.run(lanes, stop.clone()).map(Ended::Publish));
+        let finalizer = |pulse| Finalizer::new(store.session(), pulse, wakeup, records, config.batch_size);
+        stages.start("finalizer", |pulse| finalizer(pulse).run(settlements).map(Ended::Finalizer));
 
         let summary = tokio::select! {
             summary = join(&mut stages) => summary?,
@@ -236,14 +231,14 @@ impl<P: Publisher> Dispatcher<P> {
                 return Err(DispatcherError::GraceExceeded { grace: config.shutdown_grace, held: held.count() });
             }
         };
-        tokio::join!(reporter.end(), routes.release());
-        // whoever continues from here may close the database
-        maintenance.shutdown().await;
+        tokio::join!(reporter.flush(), routes.release());
+        // The caller may close the pool next.
+        tasks.shutdown().await;
         if stop.is_cancelled() {
             let since_seconds = health.stopping_for().as_secs_f64();
             tracing::info!(since_seconds, "stopping: all results written");
         }
-        Ok(Summary { stranded: parker.stranded(), ..summary })
+        Ok(Summary { stranded: stranded.load(Ordering::Relaxed), ..summary })
     }
 }
 

@@ -8,7 +8,6 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use self::effects::Effect;
-use crate::inspect::show::Row;
 use crate::message::MessageId;
 use crate::schema;
 use crate::store::{Store, StoreError, failed};
@@ -20,6 +19,7 @@ pub(crate) mod receiver;
 
 pub(crate) use effects::{
     after_grace, all_contradictions, blockers, compare, compare_done, confirmed, contradictions, is_unverified,
+    requires_apply,
 };
 
 /// The record of a message in an inbox.
@@ -38,7 +38,7 @@ pub struct Receipt {
     /// When a handler called `outbox_apply`, if that transaction has committed.
     pub applied_at: Option<DateTime<Utc>>,
     /// Whether it was applied.
-    pub effect: Effect,
+    pub(crate) effect: Effect,
 }
 
 /// Whether this installation is an inbox.
@@ -64,15 +64,7 @@ pub(crate) async fn find_received(
 ) -> Result<Vec<Receipt>, StoreError> {
     let query = sqlx::query_file_scalar!("src/inbox/sql/find.sql", producer_id, source);
     let ids = query.fetch_all(store.executor()).await.map_err(failed("search for the producer's id"))?;
-    Ok(store.receipts(&ids).await?.into_values().collect())
-}
-
-/// The records of these messages of an outbox that has used these sources.
-pub(crate) async fn arrivals(store: &Store, sent: &[Row], sources: &[String]) -> Result<Vec<Receipt>, StoreError> {
-    let (ids, groups): (Vec<_>, Vec<_>) = sent.iter().map(|row| (row.id, row.aggregate_id.clone())).unzip();
-    let query = sqlx::query_file_scalar!("src/inbox/sql/arrivals.sql", &ids, &groups, sources);
-    let ids = query.fetch_all(store.executor()).await.map_err(failed("search for received messages"))?;
-    Ok(store.receipts(&ids).await?.into_values().collect())
+    Ok(receipts(store, &ids).await?.into_values().collect())
 }
 
 /// Deletes one batch of expired records. Returns whether none are left.

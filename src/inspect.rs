@@ -12,8 +12,19 @@ pub(crate) mod stats;
 pub(crate) mod surroundings;
 pub(crate) mod verify;
 
+pub(crate) use audit::audit;
+pub(crate) use census::census;
 pub(crate) use check::risks::check_ids;
-pub(crate) use gates::{dead_messages, done_unapplied};
-pub(crate) use history::{history_since, resolutions};
-pub(crate) use stats::move_holds;
-pub(crate) use verify::suspects;
+pub(crate) use check::work::check_work;
+pub(crate) use check::{broken_adoptions, check_retention, check_routes, checks};
+pub(crate) use gates::{dead_messages, done_unapplied, gate_groups, gates};
+pub(crate) use history::{history, history_since, resolutions};
+pub(crate) use lookup::{access, oldest_waiting, traceparent, unordered};
+pub(crate) use sample::sample_history;
+pub(crate) use show::{contents, head, original, rows, show};
+pub(crate) use stats::{failing, left, move_holds, stats};
+pub(crate) use surroundings::surroundings;
+pub(crate) use verify::verification;
+
+pub(crate) use lookup::arrivals;
+pub(crate) use sample::sample;

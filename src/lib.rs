@@ -161,6 +161,9 @@ mod frontend;
 mod inbox;
 #[cfg(feature = "dispatcher")]
 mod inspect;
+#[cfg(feature = "internals")]
+#[doc(hidden)]
+pub mod internals;
 #[cfg(feature = "dispatcher")]
 mod model;
 #[cfg(feature = "monitoring")]

@@ -16,6 +16,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};
 
 use crate::model::check::READ_ONLY;
+use crate::schema;
 use crate::store::Store;
 use crate::telemetry::exporter::Exporter;
 use crate::telemetry::health::Health;
@@ -140,7 +141,7 @@ impl Monitor {
         }
         let asked = async {
             let _turn = self.asks.lock().await;
-            store.check_schema().await.map_err(|error| error.to_string())?;
+            schema::check_schema(store).await.map_err(|error| error.to_string())?;
             let is_writable = store.is_writable().await.map_err(|error| error.to_string())?;
             if is_writable { Ok(()) } else { Err(READ_ONLY.to_owned()) }
         };

@@ -28,7 +28,9 @@ pub(crate) mod resolution;
 mod view;
 mod wait;
 
-pub(crate) use hold::stored_aggregates;
+pub(crate) use hold::{has_messages, holds, holds_from, stored_aggregates};
+pub(crate) use recover::recover;
+pub(crate) use resolution::{can_skip, replaced_contents};
 
 pub use action::{Action, Applied};
 pub use bulk::{Plan, Progress, Stopped};

@@ -4,15 +4,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::sqs::url;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 
 #[cfg(feature = "sqs")]
 pub(crate) mod aws;
-pub mod batch;
+mod limits;
 #[cfg(feature = "sqs")]
 pub mod lines;
+pub(crate) mod names;
 #[cfg(feature = "sqs")]
 mod preflight;
 pub mod recording;
@@ -26,8 +26,7 @@ pub mod sqs;
 #[cfg(feature = "webhook")]
 pub mod webhook;
 
-#[doc(inline)]
-pub use batch::Limits;
+pub use limits::Limits;
 #[cfg(feature = "sqs")]
 pub use lines::LinePublisher;
 pub use recording::RecordingPublisher;
@@ -40,11 +39,7 @@ pub use sqs::SqsPublisher;
 #[cfg(feature = "webhook")]
 pub use webhook::WebhookPublisher;
 
-/// The start of every webhook's name.
-pub(crate) const WEBHOOK_PREFIX: &str = "webhook:";
-
-/// The identity of every webhook.
-pub(crate) const ANY_WEBHOOK: &str = "a webhook";
+pub use crate::compat::publisher::*;
 
 /// An SQS queue URL, an SNS topic ARN, a webhook's name, or a name defined by a custom publisher.
 /// Each request goes to one destination.
@@ -61,12 +56,7 @@ impl Destination {
     /// Creates a destination with this name.
     #[must_use]
     pub fn new(name: &str) -> Self {
-        let label = match name.strip_prefix("arn:").and_then(|arn| arn.split(':').nth(1)) {
-            // a queue of the same name is another place
-            Some("sns") => format!("sns:{}", name.rsplit(':').next().unwrap_or_default()).into(),
-            _ => name.rsplit('/').next().unwrap_or(name).into(),
-        };
-        Self(Arc::new(Names { name: name.into(), label }))
+        Self(Arc::new(Names { name: name.into(), label: names::label(name).into() }))
     }
 
     /// The name.
@@ -80,22 +70,6 @@ impl Destination {
     #[must_use]
     pub fn label(&self) -> &str {
         &self.0.label
-    }
-
-    /// What dispatchers compare to agree on a route. It is the same for one queue behind any
-    /// endpoint, and differs between regions and accounts.
-    pub(crate) fn identity(&self) -> String {
-        // A handler has finished when it responds, so a change of handler cannot reorder.
-        if self.label().starts_with(WEBHOOK_PREFIX) {
-            return ANY_WEBHOOK.to_owned();
-        }
-        #[cfg(feature = "sqs")]
-        if let Ok(url) = url::QueueUrl::parse(self.as_str()) {
-            let region = url.region().filter(|_| url.is_at_aws());
-            let parts = [region, self.as_str().rsplit('/').nth(1), Some(self.label())];
-            return parts.into_iter().flatten().collect::<Vec<_>>().join("/");
-        }
-        if self.as_str().starts_with("arn:") { self.as_str() } else { self.label() }.to_owned()
     }
 }
 
@@ -176,17 +150,4 @@ pub trait Publisher: Send + Sync + 'static {
     /// [`Unclassified`](Outcome::Unclassified) for the whole request. The future is dropped when the
     /// publish timeout expires.
     fn publish(&self, destination: &Destination, messages: &[Message]) -> impl Future<Output = Vec<Outcome>> + Send;
-}
-
-#[cfg(all(test, feature = "sqs"))]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_queue_is_identified_by_region_account_and_name() {
-        for host in ["sqs.eu-west-1.amazonaws.com", "vpce-1.sqs.eu-west-1.vpce.amazonaws.com"] {
-            let queue = Destination::new(&format!("https://{host}/123/orders.fifo"));
-            assert_eq!(queue.identity(), "eu-west-1/123/orders.fifo");
-        }
-    }
 }

@@ -11,7 +11,7 @@ pub(crate) mod records;
 mod run;
 
 pub(crate) use holds::{begin_resending, drop_resend_holds, hold_for_resends};
-pub(crate) use records::{has_resends, purge_resends};
+pub(crate) use records::{has_resends, purge_resends, resends, resent};
 
 pub use crate::model::moment::Moment;
 pub use draft::{Draft, Preview, Purpose, Selection};

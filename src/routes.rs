@@ -13,7 +13,7 @@ pub(crate) mod agreement;
 pub(crate) mod lease;
 pub(crate) mod shared_inbox;
 
-pub(crate) use lease::{release_route_lease, renew_route_lease, route_leases};
+pub(crate) use lease::{release_route_lease, renew_route_lease, route_conflicts, route_leases, running_dispatchers};
 pub(crate) use shared_inbox::shared_inbox;
 
 /// A queue to which nothing goes, or an aggregate type of which nothing goes.
@@ -57,8 +57,7 @@ pub(crate) struct FoundTrouble<'a> {
     pub(crate) since: Duration,
 }
 
-/// What keeps messages from going, as dispatchers reported within the last minute or two: queues that are down, and aggregate types
-/// without a route. What lasts longest comes first, at most 1,000.
+/// Current outages and missing routes, as dispatchers report them. The 1,000 oldest.
 pub(crate) async fn troubles(store: &Store) -> Result<Vec<InTrouble>, StoreError> {
     let rows = sqlx::query_file!("src/routes/sql/troubles.sql")
         .fetch_all(store.executor())
@@ -79,7 +78,7 @@ pub(crate) async fn troubles(store: &Store) -> Result<Vec<InTrouble>, StoreError
     Ok(troubles.collect())
 }
 
-/// Which aggregates wait for a route for one of these aggregate types, as far as the 10,000 messages show that are due first.
+/// The aggregates of these types among the first 10,000 due messages.
 pub(crate) async fn waiting_for_route(
     store: &Store,
     aggregate_types: &[String],
@@ -92,13 +91,12 @@ pub(crate) async fn waiting_for_route(
 
 /// Whether a dispatcher has messages of this aggregate type and no route for them.
 pub(crate) async fn is_unrouted(store: &Store, aggregate_type: &str) -> Result<bool, StoreError> {
-    let troubles = store.troubles().await?;
+    let troubles = troubles(store).await?;
     Ok(troubles.iter().any(|known| known.kind == HoldKind::AggregateType && known.name == aggregate_type))
 }
 
-/// What of this kind is known by that name or a similar one, as far as a quick scan shows: of queues and aggregate types all that
-/// dispatchers reported, and the types of the newest messages and of those that are due; of aggregates those that have messages, and
-/// are this one or next to it by name.
+/// Candidates for a mistyped name: reported queues, recent aggregate types, or the aggregates that
+/// sort next to it.
 pub(crate) async fn known(store: &Store, kind: HoldKind, name: &str) -> Result<Vec<String>, StoreError> {
     let known = match kind {
         HoldKind::Queue | HoldKind::AggregateType => {

@@ -22,6 +22,11 @@ mod script;
 pub(crate) mod source;
 
 pub(crate) use drift::check_drift;
+pub(crate) use drift::repair::repair;
+pub(crate) use install::{
+    check_schema, install_guard, install_roles, migrate, migrate_consumer, migrate_inbox, require_apply,
+};
+pub(crate) use source::{check_identity, set_source, source};
 
 pub use install::{create_consumer, guard_inserts};
 pub use roles::{InvalidRolePrefix, RolePrefix, RolesError, grant_roles};
@@ -155,7 +160,10 @@ pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
         }
         let error = describe_migration(&error);
         let hint = "see pg_stat_activity for the oldest xact_start";
-        repeated!(target: LOG, LOCKED_OUT, warn, %error, hint, "blocked by a long transaction or another migration; retrying");
+        repeated!(
+            target: LOG, LOCKED_OUT, warn, %error, hint,
+            "blocked by a long transaction or another migration; retrying"
+        );
         tokio::time::sleep(LET_PASS).await;
     }
     Ok(Migrated { from, to: known })

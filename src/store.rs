@@ -21,17 +21,19 @@ pub(crate) mod pool;
 mod session;
 pub(crate) mod url;
 
+#[doc(hidden)]
+pub use bounds::Position;
 pub use error::StoreError;
 pub(crate) use error::failed;
 pub use login::{Account, Login, Said};
-// Internals of the dispatcher and the binary. Released paths stay reachable.
-#[doc(hidden)]
-pub use bounds::Position;
-// Internals of the dispatcher and the binary. Released paths stay reachable.
 #[doc(hidden)]
 pub use session::Session;
 
 pub use crate::compat::store::*;
+
+// `statement!`, which runs a statement that `build.rs` has composed.
+include!(concat!(env!("OUT_DIR"), "/statements.rs"));
+pub(crate) use statement;
 
 /// A dispatcher's statements take milliseconds. Without a timeout, one that the network silently
 /// dropped would wait forever.

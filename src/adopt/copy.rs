@@ -40,7 +40,10 @@ pub(super) async fn let_pass(error: AdoptError) -> Result<(), AdoptError> {
         return Err(error);
     }
     let hint = "see pg_stat_activity for the oldest xact_start";
-    repeated!(target: LOG, LOCKED_OUT, warn, %error, hint, "blocked by a long transaction or another migration; retrying");
+    repeated!(
+        target: LOG, LOCKED_OUT, warn, %error, hint,
+        "blocked by a long transaction or another migration; retrying"
+    );
     tokio::time::sleep(LET_PASS).await;
     Ok(())
 }

@@ -5,15 +5,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::consumer::{self, Assignment, AuditRecord, LateMessage, Refusal, Resolution};
-use crate::message::{Message, MessageId};
+use crate::message::MessageId;
 use crate::model::check::{Check, Repairs};
 use crate::schema::{self, MigrateError, Migrated, RolePrefix, RolesError, SchemaError};
 use crate::store::Session;
 use crate::store::{
-    Access, Answer, AnswerError, Answered, AuditFilter, Claim, ClaimRequest, Contents, CountedGate, Death, Extension,
-    Failing, Finalize, Finalized, FoundOfAKind, Gate, GateFilter, GateGroup, GateOrder, Head, History, HistoryPart,
-    Hold, HoldError, HoldKind, InTrouble, Inversions, Left, Listener, Marks, NewContents, NewSource, Original,
-    Overtaken, Parked, PastSample, Position, Purged, Receipt, Recovered, Release, Replaced, Resend, Resent,
+    Access, Answered, AuditFilter, Contents, CountedGate, Death, Failing, FoundOfAKind, Gate, GateFilter, GateGroup,
+    GateOrder, Head, History, HistoryPart, Hold, HoldError, HoldKind, InTrouble, Inversions, Left, Listener, Marks,
+    NewSource, Original, Overtaken, Parked, PastSample, Position, Purged, Receipt, Recovered, Replaced, Resend, Resent,
     RouteConflict, Row, Sample, SourceError, Stats, Store, StoreError, Surroundings, Swept, Verification, Verified,
     WaitsForRoute,
 };
@@ -236,32 +235,12 @@ impl Store {
         resend::records::resent(self, ids).await
     }
 
-    pub async fn claim(&self, request: &ClaimRequest) -> Result<Claim, StoreError> {
-        dispatcher::claim::statements::claim_once(self, request).await
-    }
-
-    pub async fn finalize(&self, verdicts: &[Finalize]) -> Result<Vec<Finalized>, StoreError> {
-        dispatcher::finalizer::statements::finalize_once(self, verdicts).await
-    }
-
-    pub async fn release(&self, untried: &[Release]) -> Result<Vec<Finalized>, StoreError> {
-        dispatcher::finalizer::statements::release_once(self, untried).await
-    }
-
     pub async fn park(&self, from: Option<Position>, limit: u32, due_for: Duration) -> Result<Parked, StoreError> {
         dispatcher::tasks::parking::park(self, from, limit, due_for).await
     }
 
     pub async fn sweep(&self, after: &str, limit: u32) -> Result<Swept, StoreError> {
         dispatcher::tasks::parking::sweep(self, after, limit).await
-    }
-
-    pub async fn reap(&self, max_attempts: u32, limit: u32) -> Result<Vec<MessageId>, StoreError> {
-        dispatcher::tasks::recovery::reap(self, max_attempts, limit).await
-    }
-
-    pub async fn give_back(&self, owners: &[String], lease: Duration) -> Result<Vec<MessageId>, StoreError> {
-        dispatcher::tasks::recovery::give_back(self, owners, lease).await
     }
 
     pub async fn purge(&self, from: Option<Position>, limit: u32, done_for: Duration) -> Result<Purged, StoreError> {
@@ -282,7 +261,7 @@ impl Store {
     }
 
     pub async fn listen(&self) -> Result<Listener, StoreError> {
-        dispatcher::wakeup::listener::listen(self).await
+        dispatcher::tasks::listener::listen(self).await
     }
 
     pub async fn troubles(&self) -> Result<Vec<InTrouble>, StoreError> {
@@ -318,7 +297,7 @@ impl Store {
     }
 
     pub async fn arrivals(&self, sent: &[Row], sources: &[String]) -> Result<Vec<Receipt>, StoreError> {
-        inbox::arrivals(self, sent, sources).await
+        inspect::lookup::arrivals(self, sent, sources).await
     }
 
     pub async fn stats(&self) -> Result<Stats, StoreError> {
@@ -330,7 +309,7 @@ impl Store {
     }
 
     pub async fn failing(&self) -> Result<Vec<Failing>, StoreError> {
-        inspect::stats::failing(self).await
+        inspect::stats::failing(self, None).await
     }
 
     pub async fn sample_history(&self) -> Result<Vec<PastSample>, StoreError> {
@@ -353,52 +332,12 @@ impl Store {
         schema::drift::repair::repair(self).await
     }
 
-    pub async fn retry(&self, id: MessageId, by: &str, reason: Option<&str>) -> Result<(), AnswerError> {
-        operator::resolution::retry(self, id, by, reason).await
-    }
-
-    pub async fn replace(&self, id: MessageId, payload: &str, by: &str, reason: &str) -> Result<(), AnswerError> {
-        operator::resolution::replace(self, id, payload, by, reason).await
-    }
-
-    pub async fn replace_contents(
-        &self,
-        id: MessageId,
-        contents: NewContents<'_>,
-        by: &str,
-        reason: &str,
-    ) -> Result<(), AnswerError> {
-        operator::resolution::replace_contents(self, id, contents, by, reason).await
-    }
-
-    pub async fn skip(&self, id: MessageId, by: &str, reason: &str) -> Result<(), AnswerError> {
-        operator::resolution::skip(self, id, by, reason).await
-    }
-
-    pub async fn answer(
-        &self,
-        deaths: &[Death],
-        answer: Answer<'_>,
-        by: &str,
-        reason: Option<&str>,
-    ) -> Result<Vec<MessageId>, StoreError> {
-        operator::resolution::answer(self, deaths, answer, by, reason).await
-    }
-
     pub async fn overtaken(&self, deaths: &[Death]) -> Result<Vec<Overtaken>, StoreError> {
         operator::resolution::overtaken(self, deaths).await
     }
 
-    pub async fn replaced(&self, id: MessageId) -> Result<Vec<(i64, String)>, StoreError> {
-        operator::resolution::replaced(self, id).await
-    }
-
     pub async fn replaced_contents(&self, id: MessageId) -> Result<Vec<Replaced>, StoreError> {
         operator::resolution::replaced_contents(self, id).await
-    }
-
-    pub async fn death(&self, id: MessageId, answer: Answer<'_>) -> Result<Death, AnswerError> {
-        operator::resolution::death(self, id, answer).await
     }
 
     pub async fn can_skip(&self, row: &Row) -> Result<bool, StoreError> {
@@ -499,23 +438,7 @@ impl Store {
 
 #[doc(hidden)]
 impl Session {
-    pub async fn extend(&mut self, request: &ClaimRequest, lanes: &[Extension]) -> Result<Vec<Message>, StoreError> {
-        dispatcher::claim::statements::extend(self, request, lanes).await
-    }
-
-    pub async fn claim(&mut self, request: &ClaimRequest) -> Result<Claim, StoreError> {
-        dispatcher::claim::statements::claim(self, request).await
-    }
-
-    pub async fn finalize(&mut self, verdicts: &[Finalize]) -> Result<Vec<Finalized>, StoreError> {
-        dispatcher::finalizer::statements::finalize(self, verdicts).await
-    }
-
-    pub async fn release(&mut self, untried: &[Release]) -> Result<Vec<Finalized>, StoreError> {
-        dispatcher::finalizer::statements::release(self, untried).await
-    }
-
     pub async fn sleep(&mut self) -> Result<bool, StoreError> {
-        dispatcher::wakeup::listener::sleep(self).await
+        dispatcher::tasks::listener::sleep(self).await
     }
 }

@@ -12,20 +12,25 @@ use tracing::{info, warn};
 use super::access::User;
 use super::cache::{Cache, Reading};
 use super::failure::Failure;
+use crate::consumer;
 use crate::frontend::sentence::{safe, sentence};
 use crate::inbox;
 use crate::inbox::effects::Contradictions;
+use crate::inspect;
 use crate::inspect::census::CountedGate;
 use crate::inspect::lookup::Access;
 use crate::inspect::sample::PastSample;
 use crate::inspect::show::Row;
 use crate::message::MessageId;
 use crate::model::check::Check;
+use crate::operator;
 use crate::operator::hold::Hold;
+use crate::resend;
 use crate::resend::records::Resend;
 use crate::routes;
 use crate::routes::InTrouble;
 use crate::routes::lease::RouteConflict;
+use crate::schema;
 use crate::store::{Login, Store, StoreError};
 
 /// The released log target.
@@ -133,7 +138,7 @@ impl Connection {
             let was_down = matches!(self.state.send_replace(Some(probed.clone())), Some(Err(_)));
             match probed {
                 Err(error) if !was_down => {
-                    warn!(target: LOG, name = self.name, error, "the console cannot use a database")
+                    warn!(target: LOG, name = self.name, error, "the console cannot use a database");
                 }
                 Ok(_) if was_down => info!(target: LOG, name = self.name, "the console has reconnected"),
                 _ => {}
@@ -147,20 +152,20 @@ impl Live {
     async fn connect(name: &str, login: Login) -> anyhow::Result<Self> {
         let store = Store::log_in_by(login.clone(), POOL_SIZE).await?;
         let probing = Store::log_in_by(login, 1).await?;
-        let surroundings = store.surroundings().await?;
+        let surroundings = inspect::surroundings(&store).await?;
         ensure!(
             surroundings.has_outbox,
             "{} has no outbox or inbox that this role can see: check the schema's name and the role's USAGE \
              privilege on it, or run `outbox migrate`",
             surroundings.place()
         );
-        store.check_schema().await?;
+        schema::check_schema(&store).await?;
         Ok(Self {
             name: name.to_owned(),
-            is_inbox: store.is_inbox().await?,
+            is_inbox: inbox::is_inbox(&store).await?,
             database: surroundings.database,
             schema: surroundings.schema.unwrap_or_default(),
-            access: store.access().await?,
+            access: inspect::access(&store).await?,
             probing,
             probed_at: Instant::now(),
             lookup_timeout: MAX_LOOKUP_TIMEOUT,
@@ -171,8 +176,8 @@ impl Live {
 
     async fn probe(&self) -> anyhow::Result<Self> {
         let started = Instant::now();
-        self.probing.check_schema().await?;
-        let access = self.probing.access().await?;
+        schema::check_schema(&self.probing).await?;
+        let access = inspect::access(&self.probing).await?;
         let lookup_timeout = (SHARED_PAGE_WAIT + 4 * started.elapsed()).min(MAX_LOOKUP_TIMEOUT);
         Ok(Self { access, probed_at: Instant::now(), lookup_timeout, ..self.clone() })
     }
@@ -209,7 +214,7 @@ impl Live {
     /// By ascending id.
     pub(super) async fn gates(&self, wait: Duration) -> Option<Arc<Reading<Vec<CountedGate>>>> {
         let store = self.store.clone();
-        self.caches.1.get(wait, bounded(async move { store.census(MAX_GATES).await })).await
+        self.caches.1.get(wait, bounded(async move { inspect::census(&store, MAX_GATES).await })).await
     }
 
     /// Call this after an action, so that the next page shows its effect.
@@ -248,17 +253,21 @@ impl Status {
     pub(super) async fn read(store: &Store, now: DateTime<Utc>) -> Result<Self, StoreError> {
         Ok(Self {
             read_at: now,
-            samples: store.sample_history().await?,
-            dispatchers: store.running_dispatchers().await?,
-            oldest: store.oldest_waiting(OLDEST_LISTED).await?,
-            holds: store.holds_from(None, MAX_HOLDS, 0).await?,
-            outages: store.troubles().await?,
-            conflicts: store.route_conflicts().await?,
+            samples: inspect::sample_history(store).await?,
+            dispatchers: routes::running_dispatchers(store).await?,
+            oldest: inspect::oldest_waiting(store, OLDEST_LISTED).await?,
+            holds: operator::holds_from(store, None, MAX_HOLDS, 0).await?,
+            outages: routes::troubles(store).await?,
+            conflicts: routes::route_conflicts(store).await?,
             shared_inbox: routes::shared_inbox(store).await?,
-            broken_adoptions: store.broken_adoptions().await?,
-            late: store.late_checks().await,
+            broken_adoptions: inspect::broken_adoptions(store).await?,
+            late: consumer::late_checks(store).await,
             contradictions: inbox::contradictions(store, OLDEST_LISTED as usize, false).await?,
-            unfinished_resends: store.resends().await?.into_iter().filter(|it| it.finished_at.is_none()).collect(),
+            unfinished_resends: resend::resends(store)
+                .await?
+                .into_iter()
+                .filter(|it| it.finished_at.is_none())
+                .collect(),
         })
     }
 }

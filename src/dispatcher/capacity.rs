@@ -1,4 +1,4 @@
-//! Capacity: how many rows and bytes a dispatcher may hold, from before a claim until a row has left `processing`.
+//! Backpressure: the rows and bytes that a dispatcher may hold, from a claim until its finalize.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,15 +13,14 @@ use crate::telemetry::metrics;
 /// Bytes are counted in units of this many, so that a semaphore can count them.
 const UNIT: u32 = 1024;
 
-/// Rows that a dispatcher holds, in batches: one is claimed while one is published and one is finalized. Measured: with two,
-/// claims and finalizes of 20 busy aggregates take turns.
+/// One batch for each stage. With two, claims and finalizes of 20 busy aggregates take turns.
 const BATCHES: u32 = 3;
 
-/// Largest row the table takes (`outbox_size_bounded`): a claim always returns one row if there is any.
+/// The limit of `outbox_size_bounded`. Every claim has room for one such row.
 const LARGEST_ROW: u32 = 4 << 20;
 
-/// How long a claim waits for room for half a batch, rather than fetch a row or two at the price of a batch.
-const GATHER: Duration = Duration::from_millis(10);
+/// How long a claim waits for half a batch of capacity: a tiny claim costs as much as a full one.
+const ROOM_WAIT: Duration = Duration::from_millis(10);
 
 /// Rows per claim without a backlog. A new message waits for the claim in progress, so that is short.
 const SMALL_CLAIM: u32 = 100;
@@ -35,8 +34,8 @@ pub(super) struct Load {
     pub(super) round_trip: Option<Duration>,
 }
 
-/// What is free, in rows and in units of bytes: three batches of rows, and of bytes two and one row more, so that there is
-/// room for any row as long as less than two batches are held.
+/// Three batches of rows. Two batches of bytes, plus the largest row, so that any row fits while
+/// less than two batches are held.
 #[derive(Debug)]
 pub(super) struct Capacity {
     rows: Arc<Semaphore>,
@@ -68,7 +67,7 @@ pub(super) struct Room {
     held: HeldRows,
 }
 
-/// One held row's part of the capacity: free again when this is dropped.
+/// One row's capacity, which is freed on drop.
 #[derive(Debug)]
 pub(super) struct Permit {
     #[expect(dead_code, reason = "given back when this is dropped")]
@@ -123,7 +122,7 @@ impl Capacity {
     /// Room for at least one row, however large, and at most a batch.
     pub(super) async fn room(&self) -> Room {
         let mut rows = acquire(&self.rows, 1).await;
-        let gathered = tokio::time::timeout(GATHER, acquire(&self.rows, (self.claim_rows / 2).saturating_sub(1)));
+        let gathered = tokio::time::timeout(ROOM_WAIT, acquire(&self.rows, (self.claim_rows / 2).saturating_sub(1)));
         if let Ok(more) = gathered.await {
             rows.merge(more);
         }
@@ -146,25 +145,25 @@ impl Room {
         self.rows.num_permits() as u32
     }
 
-    /// Rows behind heads may fill two batches. The last one is kept for heads: a few aggregates with long lanes and a slow
-    /// broker must not take all there is from the others.
+    /// Successors may fill two batches. The third is reserved for heads, so that a few long lanes
+    /// cannot starve other aggregates.
     pub(super) fn fill_up_to(&self) -> u32 {
         self.fill_up_to
     }
 
     pub(super) fn bytes(&self) -> u32 {
-        // a single row may be larger, and there is room for it
+        // A single row may be larger; `LARGEST_ROW` covers it.
         self.batch_units.min(self.units.num_permits() as u32).saturating_mul(UNIT)
     }
 
-    /// Gives each message its part; the rest is free again.
+    /// Gives each message its permit, and frees the rest.
     pub(super) fn hold(mut self, messages: Vec<Message>) -> Vec<Held> {
         let gauge = metrics::held(messages.len());
         self.held.0.fetch_add(messages.len(), Ordering::Relaxed);
         messages
             .into_iter()
             .map(|message| {
-                // rounded up, so the last rows of a full claim may find a unit too few: they take what is there
+                // Sizes are rounded up, so the last rows of a full claim may get a unit too few.
                 let units = message.size_bytes().div_ceil(UNIT as usize).min(self.units.num_permits());
                 let (held, gauge) = (self.held.clone(), gauge.clone());
                 let permit = Permit { row: self.rows.split(1), units: self.units.split(units), held, gauge };
@@ -232,7 +231,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn three_batches_of_rows_fit_and_a_fourth_waits_for_one_to_end() {
+    async fn a_fourth_batch_waits_for_capacity() {
         let capacity = Capacity::new(4, 1 << 20);
         let messages = |count| (0..count).map(|_| message(10)).collect::<Vec<_>>();
         let first = capacity.room().await;
@@ -260,7 +259,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn claims_grow_only_with_a_backlog_and_destinations_that_keep_up() {
+    fn claims_grow_only_with_a_flowing_backlog() {
         let mut capacity = Capacity::new(500, 1 << 20);
         let sizes = [(false, 0), (true, 0), (true, 0), (true, 0), (true, 500), (false, 0)].map(|(filled, waiting)| {
             capacity.adapt(filled, Load { waiting, round_trip: None });
@@ -270,7 +269,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn bytes_that_are_held_leave_less_to_claim_but_room_for_the_largest_row_there_can_be() {
+    async fn the_largest_row_always_fits() {
         let capacity = Capacity::new(100, 8 << 20);
         let first = capacity.room().await;
         assert_eq!(first.bytes(), 8 << 20);
@@ -285,7 +284,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn small_batches_still_overlap_and_a_row_larger_than_two_of_them_holds_up_the_next() {
+    async fn an_oversized_row_delays_the_next_claim() {
         let capacity = Capacity::new(10, 1 << 20);
         let first = capacity.room().await;
         assert_eq!(first.bytes(), 1 << 20);

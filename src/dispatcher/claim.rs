@@ -1,29 +1,28 @@
-//! The claimer: turns due rows into lanes, as many as this dispatcher may hold.
+//! The claimer: turns due messages into lanes, within the dispatcher's capacity.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::cursor::Cursor;
 use self::extender::{Extender, Plan};
-use self::polling::{Next, Scans, Seen};
-use self::prefetch::{Budget, Handlers};
+use self::polling::{Next, Observed, Polling};
+use self::prefetch::{Budget, Limiter};
 use self::request::{Claim, ClaimRequest, Look, QueueOf};
+use self::statements::Special;
 use super::capacity::{Capacity, Load, Room};
-use super::destination::policy::TypeSet;
-use super::destination::{Admission, Breakers, PROBE_ROWS};
+use super::destination::policy::{Expiry, Identity, TypeSet};
+use super::destination::{Admission, Destinations, PROBE_ROWS};
 use super::lane::Lane;
-use super::tasks::DATABASE_BACKOFF;
-use super::tasks::parking::Parker;
 use super::tasks::recovery::LostClaims;
 use super::tasks::route_lease::{Permit, RouteKeeper};
+use super::tasks::{DATABASE_BACKOFF, listener};
 use super::wakeup::{Reason, Wakeup};
-use crate::dispatcher::wakeup::listener;
 use crate::message::{Message, MessageId};
 use crate::model::config::DispatcherConfig;
 use crate::store::{Session, StoreError};
@@ -31,22 +30,21 @@ use crate::telemetry::health::{Health, Pulse};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
 
-mod aside;
+mod contention;
 pub(crate) mod cursor;
 mod extender;
 mod polling;
-pub(super) mod prefetch;
+mod prefetch;
 pub(crate) mod request;
 pub(crate) mod statements;
 
-/// Longest pause after a claim that only saw rows that wait. It is as long as the claim, which leaves half of the time to those
-/// who finish what is in front of them.
+/// After a claim that saw only blocked rows, it pauses as long as that claim took, up to this.
 const MAX_PAUSE: Duration = Duration::from_millis(10);
 
-/// Maximum cursors kept: one for each combination of eight full handlers.
+/// Maximum cursors kept: one for each combination of eight full destinations.
 const MAX_CURSORS: usize = 256;
 
-/// Claims until asked to stop, or, when draining, until nothing due is left.
+/// Claims until it is stopped or, in a drain, until no due message is left.
 pub(super) struct Claimer {
     pub(super) session: Session,
     pub(super) pulse: Pulse,
@@ -55,15 +53,14 @@ pub(super) struct Claimer {
     pub(super) capacity: Capacity,
     pub(super) load: watch::Receiver<Load>,
     pub(super) wakeup: Arc<Wakeup>,
-    pub(super) parker: Arc<Parker>,
-    pub(super) lost: Arc<LostClaims>,
-    pub(super) breakers: Arc<Breakers>,
+    /// Wakes the parker.
+    pub(super) saw_waiting: Arc<Notify>,
+    pub(super) lost: LostClaims,
+    pub(super) destinations: Arc<Destinations>,
     pub(super) lanes: mpsc::Sender<Vec<Lane>>,
-    /// Messages that are tried for the first time, and may have been committed late.
+    /// Feeds the inversion check.
     pub(super) tried: mpsc::Sender<Vec<MessageId>>,
-    /// So that a queue can be held.
     pub(super) queues: Vec<QueueOf>,
-    pub(super) handlers: Handlers,
     pub(super) routes: Arc<RouteKeeper>,
     pub(super) drain: bool,
 }
@@ -72,8 +69,7 @@ fn first_tries(messages: &[Message]) -> Vec<MessageId> {
     messages.iter().filter(|message| message.first_tried.is_none()).map(|message| message.id).collect()
 }
 
-/// Counts what came of a claim.
-fn count(messages: &[Message], ended: bool, sent: Instant) {
+fn record_metrics(messages: &[Message], ended: bool, sent: Instant) {
     let result = match messages.len() {
         0 if ended => "empty",
         0 => "window_exhausted",
@@ -84,71 +80,79 @@ fn count(messages: &[Message], ended: bool, sent: Instant) {
 
 /// What the claimer remembers between statements.
 struct State {
-    scans: Scans,
+    polling: Polling,
     cursor: Cursor,
-    /// The types of full handlers that `cursor` passes over, and the cursors for other such sets.
-    passes_over: TypeSet,
+    /// The types of full destinations that `cursor` excludes, and the cursors for other such sets.
+    excluded: TypeSet,
     other_cursors: HashMap<TypeSet, Cursor>,
     extender: Extender,
+    limiter: Limiter,
+    special: Special,
     /// Extensions and claims of new heads take turns.
     may_extend: bool,
     claimed: u64,
     /// Consecutive failed statements.
     failures: u32,
     failed: Repeated,
-    sleepless: Repeated,
+    sleep_failed: Repeated,
 }
 
 impl State {
-    /// A busy handler is full after every claim. A single cursor would rewind each time that it has
+    /// A slow destination is full after every claim. A single cursor would rewind each time that it has
     /// room again, and never reach the messages behind its backlog.
-    fn pass_over(&mut self, full: &TypeSet, rows: u32) {
-        if *full == self.passes_over {
+    fn switch_cursor(&mut self, full: &TypeSet, rows: u32) {
+        if *full == self.excluded {
             return;
         }
         let cursor = self.other_cursors.remove(full).unwrap_or_else(|| Cursor::new(rows, Instant::now()));
         if self.other_cursors.len() >= MAX_CURSORS {
             self.other_cursors.clear();
         }
-        let passed_over = std::mem::replace(&mut self.passes_over, full.clone());
-        self.other_cursors.insert(passed_over, std::mem::replace(&mut self.cursor, cursor));
+        let excluded = std::mem::replace(&mut self.excluded, full.clone());
+        self.other_cursors.insert(excluded, std::mem::replace(&mut self.cursor, cursor));
     }
 }
 
 impl Claimer {
-    /// Returns how many rows were claimed. Dropping `lanes` shows the next stage that no more will come.
+    /// Returns how many messages were claimed. Dropping `lanes` then ends the publish stage.
     pub(super) async fn run(mut self, stop: CancellationToken) -> u64 {
         let mut state = State {
-            scans: Scans::new(self.drain),
+            polling: Polling::new(self.drain),
             cursor: Cursor::new(self.capacity.claim_rows(), Instant::now()),
-            passes_over: TypeSet::default(),
+            excluded: TypeSet::default(),
             other_cursors: HashMap::new(),
             extender: Extender::new(&self.config),
+            limiter: Limiter::new(&self.destinations),
+            special: Special {
+                refunded: self.destinations.types_where(|policy| policy.expiry == Expiry::Refunds),
+                recorded: self.destinations.types_where(|policy| policy.identity == Identity::Recorded),
+                untried_first: TypeSet::default(),
+            },
             may_extend: false,
             claimed: 0,
             failures: 0,
             failed: Repeated::default(),
-            sleepless: Repeated::default(),
+            sleep_failed: Repeated::default(),
         };
         while let Some(room) = self.room(&stop).await {
             let started = Instant::now();
-            // Not raced against `stop`: a claim dropped half-way would leave rows leased and forgotten.
+            // Not cancelled by `stop`, which could leave messages leased and unknown.
             match self.step(room, &mut state, &stop).await {
                 Ok(Next::Scan) => {}
                 Ok(Next::Rewind) => state.cursor.rewind(),
                 Ok(Next::End) => break,
-                Ok(Next::Pause) if state.cursor.steps_aside() => {}
+                Ok(Next::Pause) if state.cursor.avoids_contention() => {}
                 Ok(_) if state.extender.plan(self.load().round_trip, 1).is_some() => {}
                 Ok(Next::Pause) => {
                     self.wait(&stop, self.wakeup.pause(started.elapsed().min(MAX_PAUSE))).await;
                 }
-                Ok(Next::Wait { asks: true, .. }) if self.sleep(&state.sleepless).await => {}
-                Ok(Next::Wait { idle, rests, .. }) => {
-                    if rests {
+                Ok(Next::Wait { subscribes: true, .. }) if self.sleep(&state.sleep_failed).await => {}
+                Ok(Next::Wait { idle, frees_connection, .. }) => {
+                    if frees_connection {
                         self.session.rest();
                     }
                     if self.wait(&stop, self.wakeup.wait(idle)).await == Reason::Enqueued {
-                        state.scans.got_news();
+                        state.polling.notified();
                     }
                 }
                 Err(error) => self.back_off(&error, started, &mut state, &stop).await,
@@ -170,22 +174,22 @@ impl Claimer {
             self.wait(stop, self.wakeup.wait_until(permit.until)).await;
             return Ok(Next::Scan);
         };
-        let mut admission = match self.breakers.admission(Instant::now()) {
+        let mut admission = match self.destinations.admission(Instant::now()) {
             Ok(admission) => admission,
             Err(until) => {
                 self.wait_for_probe(until, stop).await;
                 return Ok(Next::Scan);
             }
         };
-        let budget = self.handlers.budget(&self.breakers, &self.config);
+        let budget = state.limiter.budget(&self.config);
         if budget.full.is_all() {
             self.wait(stop, self.wakeup.pause(self.config.poll_interval)).await;
             return Ok(Next::Scan);
         }
-        state.pass_over(&budget.full, self.capacity.claim_rows());
+        state.switch_cursor(&budget.full, self.capacity.claim_rows());
         admission.except.extend_from_slice(in_conflict);
-        if state.scans.except(&admission.except) || admission.probes {
-            // what was passed over is behind the position
+        if state.polling.except(&admission.except) || admission.probes {
+            // The excluded rows are behind the cursor.
             state.cursor.rewind();
         }
         admission.except.extend_from_slice(budget.full.names());
@@ -198,13 +202,13 @@ impl Claimer {
             Some(plan) => (self.extend(plan, request, room, &permit, state).await?, Next::Scan),
             None => self.claim(request, &budget, room, &permit, state).await?,
         };
-        self.handlers.count(&mut lanes);
+        state.limiter.count(&mut lanes);
         if state.failures > 0 {
             tracing::info!(failures = state.failures, "claims succeed again");
             self.pulse.report(None);
             state.failures = 0;
         }
-        // all at once, so that requests fill up instead of leaving with the first of them
+        // Sent together, so that requests fill up.
         Ok(if lanes.is_empty() || self.lanes.send(lanes).await.is_ok() { next } else { Next::End })
     }
 
@@ -219,33 +223,35 @@ impl Claimer {
         request.batch_size = request.batch_size.min(budget.rows);
         request.run_length = request.run_length.min(budget.run_length);
         let nothing_held = self.capacity.is_all_in(&room) && budget.full.is_empty();
-        // Before the claim is sent: the lease begins at the database while the reply is still on its way (P6).
+        // Read first: the lease starts before the response arrives (P6).
         let sent = Instant::now();
-        let claim = statements::claim_lanes(&mut self.session, &request, &self.handlers.types, &budget.untried_first);
+        state.special.untried_first.clone_from(&budget.untried_first);
+        let claim = statements::claim(&mut self.session, &request, &state.special);
         let claim = self.pulse.during(claim).await;
         let (Claim { messages, window }, mut continued) =
             claim.inspect_err(|_| self.lost.add(request.owner.clone()))?;
         state.claimed += messages.len() as u64;
-        count(&messages, window.ended, sent);
+        record_metrics(&messages, window.ended, sent);
         let is_filled = messages.len() == request.batch_size as usize;
         self.capacity.adapt(is_filled && request.batch_size < budget.rows, self.load());
         let at_end = state.cursor.saw(&window, is_filled, sent.elapsed(), Instant::now());
-        let seen = Seen { found: !messages.is_empty(), at_end, from_front: request.look.from.is_none(), nothing_held };
+        let seen =
+            Observed { found: !messages.is_empty(), at_end, from_front: request.look.from.is_none(), nothing_held };
         if window.waiting > window.excepted {
-            self.parker.wake();
+            self.saw_waiting.notify_one();
         }
-        if state.scans.may_be_late(seen) {
-            // a full channel: nobody waits for this
-            let _looked_at = self.tried.try_send(first_tries(&messages));
+        if state.polling.may_be_late(seen) {
+            // Dropped if the check is behind.
+            let _queued = self.tried.try_send(first_tries(&messages));
         }
-        self.breakers.claimed(&messages, sent + self.config.lease);
-        self.handlers.claimed(&messages, &request.except);
-        for message in messages.iter().filter(|message| self.handlers.is_slow(message)) {
+        self.destinations.claimed(&messages, sent + self.config.lease);
+        state.limiter.claimed(&messages, &request.except);
+        for message in messages.iter().filter(|message| state.limiter.is_slow(message)) {
             continued.remove(&message.id);
         }
         let mut lanes = Lane::split(room.hold(messages), self.start_by(sent, permit));
         state.extender.claimed(&mut lanes, &continued, &request.owner);
-        Ok((lanes, state.scans.next(seen)))
+        Ok((lanes, state.polling.next(seen)))
     }
 
     /// Returns the runs that no lane took.
@@ -257,12 +263,9 @@ impl Claimer {
         permit: &Permit,
         state: &mut State,
     ) -> Result<Vec<Lane>, StoreError> {
-        let request = ClaimRequest { owner: LostClaims::name(""), ..request };
+        let request = ClaimRequest { owner: LostClaims::owner(""), ..request };
         let sent = Instant::now();
-        let extend = async {
-            let mut messages = statements::extend(&mut self.session, &request, &plan.extensions).await?;
-            statements::add_revisions(&mut self.session, &mut messages, &self.handlers.types).await.map(|()| messages)
-        };
+        let extend = statements::extend(&mut self.session, &request, &plan.extensions, &state.special);
         let messages = self.pulse.during(extend).await.inspect_err(|_| {
             let owners: HashSet<_> = plan.extensions.iter().map(|lane| lane.owner.clone() + &request.owner).collect();
             for owner in owners {
@@ -270,7 +273,7 @@ impl Claimer {
             }
         })?;
         state.claimed += messages.len() as u64;
-        count(&messages, true, sent);
+        record_metrics(&messages, true, sent);
         Ok(state.extender.extended(plan, Lane::split(room.hold(messages), self.start_by(sent, permit))))
     }
 
@@ -295,14 +298,14 @@ impl Claimer {
         self.wait(stop, pause.map(|()| Reason::Poll)).await;
     }
 
-    /// Until then nothing may be claimed for any queue.
+    /// Waits while every breaker is open.
     async fn wait_for_probe(&mut self, until: Instant, stop: &CancellationToken) {
         self.session.rest();
         let woken = self.wakeup.wait_until(until);
         self.wait(stop, woken.map(|reason| if reason == Reason::Poll { Reason::ProbeDue } else { reason })).await;
     }
 
-    /// Room for at least one row; `None` when it is time to stop.
+    /// Capacity for at least one row; `None` at shutdown.
     async fn room(&mut self, stop: &CancellationToken) -> Option<Room> {
         let room = async {
             self.load.wait_for(|load| !self.capacity.is_saturated(*load)).await.ok()?;
@@ -317,7 +320,7 @@ impl Claimer {
 
     fn request(&self, room: &Room, look: Look, Admission { except, probes }: Admission) -> ClaimRequest {
         ClaimRequest {
-            owner: LostClaims::name(&self.config.owner),
+            owner: LostClaims::owner(&self.config.owner),
             lease: self.config.lease,
             max_attempts: self.config.patience.max_attempts,
             batch_size: if probes { room.rows().min(PROBE_ROWS) } else { room.rows() },
@@ -330,9 +333,9 @@ impl Claimer {
         }
     }
 
-    /// Asks to be notified of new messages; `false` if that was asked before and there were none.
+    /// Requests a notification. Returns whether to scan once more before waiting.
     async fn sleep(&mut self, failed: &Repeated) -> bool {
-        if !self.wakeup.may_sleep() {
+        if !self.wakeup.is_listening() {
             return false;
         }
         listener::sleep(&mut self.session).await.unwrap_or_else(|error| {
@@ -341,9 +344,9 @@ impl Claimer {
         })
     }
 
-    /// Ends early when more may be claimed again. What ended it.
+    /// Also ends with a destination's pause.
     async fn wait(&self, stop: &CancellationToken, until: impl Future<Output = Reason>) -> Reason {
-        let admits_more_at = self.breakers.admits_more_at();
+        let admits_more_at = self.destinations.admits_more_at();
         let reason = tokio::select! {
             () = stop.cancelled() => return Reason::Poll,
             reason = until => reason,

@@ -11,7 +11,7 @@ use crate::message::{Message, MessageId};
 
 pub(super) mod feed;
 
-/// Messages of one aggregate, in id order. At most one request holds messages of it, and strictly only one (P2).
+/// Messages of one aggregate, in id order. At most one request has messages of it (P2).
 #[derive(Debug)]
 pub(super) struct Lane {
     /// The current run.
@@ -21,7 +21,7 @@ pub(super) struct Lane {
     intake: Intake,
     /// An earlier message failed while these were being claimed. They must be released unsent.
     is_cancelled: bool,
-    /// Its reference count is the number of a handler's lanes.
+    /// Its reference count is the number of its destination's lanes.
     pub(super) counter: Option<Arc<()>>,
 }
 
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_claim_splits_into_one_lane_an_aggregate_oldest_head_first_each_in_order() {
+    async fn a_claim_splits_into_one_lane_per_aggregate() {
         let claimed = vec![held("a", 4), held("a", 9), held("b", 1), held("b", 2), held("b", 7), held("c", 3)];
         let lanes = Lane::split(claimed, Instant::now());
         assert_eq!(lanes.into_iter().map(untried).collect::<Vec<_>>(), [vec![1, 2, 7], vec![3], vec![4, 9]]);

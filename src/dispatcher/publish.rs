@@ -1,9 +1,8 @@
 //! The publish stage: fills requests with the heads of lanes, and turns outcomes into verdicts.
 //!
-//! Continuous batching: a request goes out as soon as a destination has a free slot and a lane waits, with as many
-//! heads as are ready then. Under load the slots are taken and requests fill up; only long lanes linger for
-//! others. No aggregate has two requests in flight, and no request holds two messages of one aggregate (P2), unless
-//! group batching allows some: then what heads leave free is filled with the messages right behind them.
+//! A request starts as soon as its destination has a free slot and a lane waits, so requests fill up
+//! only under load. No aggregate has two requests in flight. No request has two messages of one
+//! aggregate (P2), unless group batching fills the space that the heads leave.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,32 +12,27 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use self::arrivals::Arrivals;
-use self::blame::{blame, request_end};
 use self::ready::{Batch, Ready};
 use self::request::{EndedRequest, Share, Tried};
-use self::verdicts::{Ended, Retry, Verdicts};
+use self::verdicts::{Next, Verdicts};
 use super::Summary;
-use super::capacity::{Held, Load};
-use super::destination::breaker::{RequestEnd, Turn};
-use super::destination::outages::Found;
-use super::destination::suspects::{Counts, Suspects};
-use super::destination::{Breakers, PROBE_ROWS, RequestStart};
-use super::finalizer::Finish;
+use super::capacity::{Held, Load, Permit};
+use super::destination::breaker::Transition;
+use super::destination::outages::Outage;
+use super::destination::policy::{Identity, Policy};
+use super::destination::{Destinations, PROBE_ROWS, Target};
+use super::finalizer::statements::Settlement;
 use super::lane::Lane;
 use super::records::Records;
 use super::wakeup::{Reason, Wakeup};
-use crate::message::Message;
 use crate::model::config::{DEDUPLICATION_WINDOW, DispatcherConfig};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::model::target::HoldKind;
-use crate::publisher::{Destination, Publisher};
+use crate::publisher::Publisher;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
 use crate::telemetry::span::Span;
 
-mod arrivals;
-mod blame;
 mod linger;
 mod ready;
 mod request;
@@ -53,8 +47,7 @@ pub(super) struct PublishStage<P> {
     requests: JoinSet<EndedRequest>,
     /// Responses that wait for their record. They occupy no request slot.
     comparisons: JoinSet<EndedRequest>,
-    breakers: Arc<Breakers>,
-    suspects: Suspects,
+    destinations: Arc<Destinations>,
     wakeup: Arc<Wakeup>,
     records: Records,
     load: watch::Sender<Load>,
@@ -65,20 +58,19 @@ impl<P: Publisher> PublishStage<P> {
     pub(super) fn new(
         publisher: P,
         config: DispatcherConfig,
-        finishes: mpsc::Sender<Finish>,
-        breakers: Arc<Breakers>,
+        finalizer: mpsc::Sender<(Settlement, Permit)>,
+        destinations: Arc<Destinations>,
         wakeup: Arc<Wakeup>,
         records: Records,
     ) -> Self {
         Self {
             publisher: Arc::new(publisher),
-            verdicts: Verdicts::new(config.patience, finishes),
+            verdicts: Verdicts::new(config.patience, finalizer),
             config,
             ready: Ready::default(),
             requests: JoinSet::new(),
             comparisons: JoinSet::new(),
-            breakers,
-            suspects: Suspects::default(),
+            destinations,
             wakeup,
             records,
             load: watch::Sender::default(),
@@ -90,44 +82,38 @@ impl<P: Publisher> PublishStage<P> {
         self.load.subscribe()
     }
 
-    /// Runs until no more lanes come and every message has its verdict. After `stop` nothing new is sent: what waits
-    /// is handed back, what is in flight ends.
+    /// Runs until the claimer has ended and every message is settled. After `stop`, waiting lanes
+    /// are released, and requests in flight complete.
     pub(super) async fn run(mut self, mut lanes: mpsc::Receiver<Vec<Lane>>, stop: CancellationToken) -> Summary {
-        let (mut more, mut arrivals) = (true, Arrivals::default());
+        let mut more = true;
         let mut before_stop = self.verdicts.summary;
-        while more || !arrivals.is_empty() || !self.ready.is_empty() || self.requests.len() + self.comparisons.len() > 0
-        {
-            for lane in arrivals.pop() {
-                self.accept(lane).await;
-            }
+        while more || !self.ready.is_empty() || self.requests.len() + self.comparisons.len() > 0 {
             if stop.is_cancelled() {
-                for lane in self.ready.take_all() {
-                    self.verdicts.release_all(lane).await;
-                }
+                self.verdicts.release_lanes(self.ready.take_all()).await;
             } else {
                 before_stop = self.verdicts.summary;
             }
             let later = self.start_requests().await;
             self.load.send_replace(self.ready.load());
             tokio::select! {
-                claimed = lanes.recv(), if more => match claimed {
-                    Some(claimed) => arrivals.push(claimed, self.publisher.as_ref()),
-                    None => more = false,
-                },
-                // lets the runtime send the last request and read responses
-                () = tokio::task::yield_now(), if !arrivals.is_empty() => {}
-                Some(ended_request) = self.requests.join_next() => match ended_request {
-                    Ok(ended_request) => self.take_response(ended_request).await,
-                    // the request's own panics are caught inside it
+                claimed = lanes.recv(), if more => {
+                    more = claimed.is_some();
+                    for lane in claimed.into_iter().flatten() {
+                        self.accept(lane).await;
+                    }
+                }
+                Some(ended) = self.requests.join_next() => match ended {
+                    Ok(ended) => self.take_response(ended).await,
+                    // A publisher's panic is caught inside the task.
                     Err(error) => report_lost(&error),
                 },
                 Some(compared) = self.comparisons.join_next() => match compared {
-                    Ok(ended_request) => self.take_ended(ended_request).await,
+                    Ok(ended) => self.conclude(ended).await,
                     Err(error) => report_lost(&error),
                 },
                 () = tokio::time::sleep_until(later.unwrap_or_else(Instant::now)), if later.is_some() => {}
                 () = stop.cancelled(), if !self.ready.is_empty() => {}
-                // the last waiting lanes were just handed back
+                // The last waiting lanes were just released.
                 else => {}
             }
         }
@@ -141,42 +127,33 @@ impl<P: Publisher> PublishStage<P> {
         self.verdicts.summary
     }
 
-    async fn accept(&mut self, lane: Lane) {
+    /// Queues the lane for the destination of its head.
+    async fn accept(&mut self, mut lane: Lane) {
         if lane.is_cancelled() {
-            return self.verdicts.release_all(lane).await;
+            return self.verdicts.release_lanes([lane]).await;
         }
         let Some(head) = lane.head() else { return };
-        match self.publisher.destination(head) {
-            Some(destination) if self.breakers.is_open(&destination, self.publisher.as_ref()) => {
-                self.verdicts.release_all(lane).await;
+        let Some(destination) = self.publisher.destination(head) else { return self.defer_unrouted(lane).await };
+        let target = self.destinations.target(&destination, self.publisher.as_ref());
+        if !target.is_closed() {
+            // A probe may hang. Only its candidates may occupy capacity meanwhile, not a whole batch.
+            if target.is_open() || self.ready.count(&target) >= PROBE_ROWS as usize {
+                return self.verdicts.release_lanes([lane]).await;
             }
-            Some(destination) if self.breakers.is_half_open(&destination, self.publisher.as_ref()) => {
-                self.accept_for_probe(&destination, lane).await;
+            for held in lane.take_tail() {
+                self.verdicts.release(held).await;
             }
-            Some(destination) => self.ready.push(&destination, lane),
-            None => self.refuse(lane).await,
         }
+        self.ready.push(&target, lane);
     }
 
-    /// Keeps as much as a claim for a probe brings. A whole batch may come, if such a claim found nothing to probe with, and the
-    /// probe may hang: what waits for it is held all the while, and so is the room it takes from other destinations.
-    async fn accept_for_probe(&mut self, destination: &Destination, mut lane: Lane) {
-        if self.ready.count(destination) >= PROBE_ROWS as usize {
-            return self.verdicts.release_all(lane).await;
-        }
-        for held in lane.take_tail() {
-            self.verdicts.release(held).await;
-        }
-        self.ready.push(destination, lane);
-    }
-
-    /// A lane without a route waits like one whose destination is down: it may be a missing flag of this process.
-    async fn refuse(&mut self, mut lane: Lane) {
+    /// A missing route is treated like an outage: it may be a mistake in this process's options.
+    async fn defer_unrouted(&mut self, mut lane: Lane) {
         let Some(Held { message, permit }) = lane.take_head() else { return };
         let aggregate_type = &message.aggregate_type;
         let error = format!("no route for aggregate type `{aggregate_type}`: add one and restart");
-        let found = Found { trouble: Trouble::Route, error: error.clone(), since: Instant::now() };
-        if self.breakers.troubles.found(HoldKind::AggregateType, aggregate_type, found) {
+        let outage = Outage { trouble: Trouble::Route, error: error.clone(), since: Instant::now() };
+        if self.destinations.outages.observe(HoldKind::AggregateType, aggregate_type, outage) {
             tracing::error!(
                 message.id = message.id,
                 aggregate.id = message.aggregate_id,
@@ -184,14 +161,13 @@ impl<P: Publisher> PublishStage<P> {
                 "no route for this aggregate type; its messages wait until one is added by --route, or they are skipped"
             );
         }
-        // the older, the less often: somebody has to do something about it
+        // Older messages are retried less often, since only an operator can help them.
         let wait = message.age.max(self.config.patience.backoff.base);
         let tried = vec![Tried { message, permit, outcome: Outcome::Unavailable { trouble: Trouble::Route, error } }];
-        // an outcome that is not Published ends the lane
-        let _ended = self.verdicts.conclude(tried, lane, None, Retry { wait, is_handler: false }).await;
+        let _ended = self.verdicts.conclude(tried, lane, None, Policy::BROKER.retry, wait).await;
     }
 
-    /// Starts what may start now. Returns when a destination that a lane waits for takes requests again.
+    /// Starts what may start now. Returns when to try again, if only time is missing.
     async fn start_requests(&mut self) -> Option<Instant> {
         self.honour_pauses().await;
         for lane in self.ready.take_too_late(Instant::now()) {
@@ -201,62 +177,47 @@ impl<P: Publisher> PublishStage<P> {
                 message.id = lane.head().map(|head| head.id),
                 "lease about to expire; released unsent messages"
             );
-            self.verdicts.release_all(lane).await;
+            self.verdicts.release_lanes([lane]).await;
         }
+        // One instant for both calls: a pause that ended between them would wake nobody.
         let (now, group_batching) = (Instant::now(), self.config.group_batching as usize);
-        let breakers = Arc::clone(&self.breakers);
-        let access = |destination: &Destination| breakers.access(destination, now);
-        while let Some(batch) = self.ready.take(self.publisher.as_ref(), access, group_batching, &self.suspects) {
+        let access = |target: &Target| target.access(now);
+        while let Some(batch) = self.ready.take(self.publisher.as_ref(), access, group_batching) {
             self.start(batch);
         }
-        // asked of the same moment: at a later one the destination could be open, and nobody would come back to it
         self.ready.later(access)
     }
 
-    /// Releases what waits for a destination that asked for a pause, which may outlast the lease.
+    /// Releases the lanes of a destination that asked for a pause, which may outlast the lease.
     async fn honour_pauses(&mut self) {
-        let pauses = self.ready.destinations().filter_map(|destination| {
-            let pause = self.publisher.retry_after(destination).filter(|pause| !pause.is_zero())?;
-            Some((destination.clone(), pause))
+        let pauses = self.ready.targets().filter_map(|target| {
+            let pause = self.publisher.retry_after(&target.destination).filter(|pause| !pause.is_zero())?;
+            Some((Arc::clone(target), pause))
         });
-        for (destination, pause) in pauses.collect::<Vec<_>>() {
-            self.breakers.pause(&destination, self.publisher.as_ref(), pause);
-            for lane in self.ready.take_of(&destination) {
-                self.verdicts.release_all(lane).await;
-            }
+        for (target, pause) in pauses.collect::<Vec<_>>() {
+            target.pause(pause);
+            self.verdicts.release_lanes(self.ready.take_of(&target)).await;
         }
     }
 
-    fn start(&mut self, batch: Batch) {
-        let Batch { destination, shares, taken_at } = batch;
-        if !self.publisher.is_handler(&destination) {
+    fn start(&mut self, Batch { target, shares, taken_at }: Batch) {
+        if target.policy.identity == Identity::Windowed {
             self.count_late_copies(&shares);
         }
-        let mut sent = Vec::new();
+        let (mut sent, label) = (Vec::new(), target.destination.label());
         let rests = shares.into_iter().map(|share| share.take_into(&mut sent)).collect();
-        let bytes = sent.iter().map(|message| self.publisher.size(message)).sum();
-        metrics::request_starts(destination.label(), sent.len(), bytes);
-        let system = self.publisher.system_of(&destination);
-        let spans = sent.iter().map(|message| Span::start(message, destination.label(), system)).collect();
-        let request_start = self.breakers.request_starts(&destination, self.publisher.as_ref(), Instant::now());
-        let publisher = Arc::clone(&self.publisher);
-        let timeout = self.config.publish_timeout;
+        metrics::request_starts(label, sent.len(), sent.iter().map(|message| self.publisher.size(message)).sum());
+        let system = self.publisher.system_of(&target.destination);
+        let spans = sent.iter().map(|message| Span::start(message, label, system)).collect();
+        let start = target.request_starts(Instant::now());
+        let (publisher, timeout) = (Arc::clone(&self.publisher), self.config.publish_timeout);
         self.requests.spawn(async move {
-            let outcomes = request::send(publisher.as_ref(), &destination, &sent, timeout).await;
-            EndedRequest {
-                destination,
-                request_start,
-                taken_at,
-                took: request_start.started.elapsed(),
-                sent,
-                rests,
-                spans,
-                outcomes,
-            }
+            let outcomes = request::send(publisher.as_ref(), &target.destination, &sent, timeout).await;
+            EndedRequest { target, start, taken_at, took: start.started.elapsed(), sent, rests, spans, outcomes }
         });
     }
 
-    /// Counts messages whose first try SQS may have forgotten by now.
+    /// Counts messages whose first try has left the deduplication window.
     fn count_late_copies(&self, shares: &[Share]) {
         let now = Instant::now();
         let late = shares.iter().map(|Share { messages, lane }| {
@@ -267,17 +228,16 @@ impl<P: Publisher> PublishStage<P> {
         metrics::dedup_window_exceeded(late.sum());
     }
 
-    /// How long ago its claim was sent.
     fn since_claim(&self, lane: &Lane, now: Instant) -> Duration {
         (now + self.config.start_within()).saturating_duration_since(lane.start_by())
     }
 
-    /// Frees the request's slot. In an inbox, a handler's response counts only together with its record.
+    /// Frees the request's slot. In an inbox, a response counts only together with its record.
     async fn take_response(&mut self, mut ended: EndedRequest) {
-        self.ready.ended_request(&ended.destination, ended.taken_at);
-        let is_handler = self.publisher.is_handler(&ended.destination);
-        if !(is_handler && matches!(&ended.outcomes[..], [outcome] if self.records.can_change(outcome))) {
-            return self.take_ended(ended).await;
+        self.ready.ended_request(&ended.target, ended.taken_at);
+        let is_recorded = ended.target.policy.identity == Identity::Recorded;
+        if !(is_recorded && matches!(&ended.outcomes[..], [outcome] if self.records.can_change(outcome))) {
+            return self.conclude(ended).await;
         }
         let records = self.records.clone();
         self.comparisons.spawn(async move {
@@ -286,105 +246,45 @@ impl<P: Publisher> PublishStage<P> {
         });
     }
 
-    async fn take_ended(&mut self, ended_request: EndedRequest) {
-        let EndedRequest { destination, request_start, took, sent, rests, spans, outcomes, .. } = ended_request;
-        metrics::request_ends(destination.label(), request::result(&outcomes), took);
-        let is_handler = self.publisher.is_handler(&destination);
-        let (outcomes, decided) = if let (true, [message], [outcome]) = (is_handler, &sent[..], &outcomes[..]) {
-            let (outcome, request_end) = self.compare(&destination, request_start, message, outcome.clone());
-            (vec![outcome], Some(request_end))
-        } else {
-            let counts = self.count(&destination, request_start, &outcomes);
-            (blame(&mut self.suspects, request_start, counts, &sent, outcomes), None)
-        };
+    /// Attributes the request's failures, settles its messages, and continues or ends their lanes.
+    async fn conclude(&mut self, ended: EndedRequest) {
+        let EndedRequest { target, start, took, sent, rests, spans, outcomes, .. } = ended;
+        let label = target.destination.label();
+        metrics::request_ends(label, request::result(&outcomes), took);
+        let (outcomes, transition) = target.request_ends(start, &sent, outcomes);
         spans.into_iter().zip(&outcomes).for_each(|(span, outcome)| span.end(outcome));
-        let wait = self.note(&destination, request_start, &outcomes, decided).await;
-        let accepted = metrics::Accepted::of(destination.label());
+        match transition {
+            Some(Transition::Opened | Transition::StaysOpen) => {
+                self.verdicts.summary.outages += u64::from(transition == Some(Transition::Opened));
+                self.verdicts.release_lanes(self.ready.take_of(&target)).await;
+            }
+            Some(Transition::Closed) => self.wakeup.wake(Reason::BreakerClosed),
+            None => {}
+        }
+        // An open breaker delays the retry by itself.
+        let wait = if target.is_open() { Duration::ZERO } else { self.config.patience.backoff.base };
+        let accepted = metrics::Accepted::of(label);
         if outcomes.iter().any(Outcome::is_published) {
             accepted.request();
         }
-        let queue = destination.label().into();
-        let mut answers = sent.into_iter().zip(outcomes);
+        let (queue, mut responses) = (label.into(), sent.into_iter().zip(outcomes));
         for rest in rests {
-            let (tried, lane) = rest.with_outcomes(&mut answers);
+            let (tried, lane) = rest.with_outcomes(&mut responses);
             let since_claim = self.since_claim(&lane, Instant::now());
             let published = tried.iter().filter(|tried| tried.is_published());
             accepted.messages(published.map(|tried| tried.message.age.saturating_add(since_claim)));
-            match self.verdicts.conclude(tried, lane, Some(&queue), Retry { wait, is_handler }).await {
-                Ended::Advances(lane) => {
+            match self.verdicts.conclude(tried, lane, Some(&queue), target.policy.retry, wait).await {
+                Next::Advance(lane) => {
                     if lane.runs_low() {
                         self.wakeup.wake(Reason::LaneEnded);
                     }
                     self.accept(lane).await;
                 }
-                // The same reply may have opened the breaker, and an open one took out what waited before: a lane that
-                // came after would be held, unsent, until something else is claimed.
-                Ended::Waits(lane) if self.breakers.is_open(&destination, self.publisher.as_ref()) => {
-                    self.verdicts.release_all(lane).await;
-                }
-                Ended::Waits(lane) => self.ready.push_front(&destination, lane),
-                Ended::Over => {}
+                // This response may have opened the breaker, which has released the other lanes already.
+                Next::Repeat(lane) if target.is_open() => self.verdicts.release_lanes([lane]).await,
+                Next::Repeat(lane) => self.ready.push_front(&target, lane),
+                Next::End => {}
             }
-        }
-    }
-
-    /// Attributes a handler's outcome to the message or the handler.
-    fn compare(
-        &self,
-        destination: &Destination,
-        request_start: RequestStart,
-        message: &Message,
-        outcome: Outcome,
-    ) -> (Outcome, RequestEnd) {
-        let outcome = match outcome {
-            // it may have aged in an outage, so age alone must not kill it
-            Outcome::Defer { reason, .. } if message.age >= self.config.patience.max_defer_age => {
-                Outcome::Backoff { error: format!("deferred past the maximum age: {reason}") }
-            }
-            outcome => outcome,
-        };
-        self.breakers.judge(destination, self.publisher.as_ref(), request_start, message, outcome)
-    }
-
-    /// Counts a request that was answered, or not. The counts of its destination.
-    fn count(&self, destination: &Destination, request_start: RequestStart, outcomes: &[Outcome]) -> Counts {
-        let publisher = self.publisher.as_ref();
-        if outcomes.iter().any(|outcome| matches!(outcome, Outcome::TimedOut { .. })) {
-            self.breakers.count(destination, publisher, true)
-        } else if outcomes.iter().any(Outcome::is_published) {
-            self.breakers.count(destination, publisher, false)
-        } else {
-            request_start.counts
-        }
-    }
-
-    /// Reports to the breaker what came back. Returns how long a message waits that the destination did not take.
-    async fn note(
-        &mut self,
-        destination: &Destination,
-        request_start: RequestStart,
-        outcomes: &[Outcome],
-        decided: Option<RequestEnd>,
-    ) -> Duration {
-        let (request_end, error) = request_end(outcomes);
-        let request_end = decided.unwrap_or(request_end);
-        let publisher = self.publisher.as_ref();
-        let turn = self.breakers.request_ends(destination, publisher, request_start, request_end, error);
-        match turn {
-            Some(Turn::Opened | Turn::StaysOpen) => {
-                self.verdicts.summary.outages += u64::from(turn == Some(Turn::Opened));
-                for lane in self.ready.take_of(destination) {
-                    self.verdicts.release_all(lane).await;
-                }
-            }
-            Some(Turn::Closed) => self.wakeup.wake(Reason::BreakerClosed),
-            None => {}
-        }
-        if self.breakers.is_open(destination, self.publisher.as_ref()) {
-            // due at once: the breaker holds it back
-            Duration::ZERO
-        } else {
-            self.config.patience.backoff.base
         }
     }
 }
@@ -397,9 +297,11 @@ fn report_lost(error: &JoinError) {
 mod tests {
     use super::*;
     use crate::dispatcher::capacity::tests::held;
-    use crate::publisher::Limits;
+    use crate::dispatcher::destination::tests::{destinations, open};
+    use crate::message::Message;
+    use crate::publisher::{Destination, Limits};
 
-    /// Reports how many messages each request has, and never answers.
+    /// Reports how many messages each request has, and never responds.
     struct Hanging(mpsc::UnboundedSender<usize>);
 
     impl Publisher for Hanging {
@@ -423,19 +325,23 @@ mod tests {
 
     // P8
     #[tokio::test]
-    async fn while_a_probe_hangs_ten_messages_are_held_however_many_were_claimed() {
+    async fn a_hanging_probe_holds_only_ten_messages() {
         let (sent, mut requests) = mpsc::unbounded_channel();
         let (publisher, queue) = (Hanging(sent), Destination::new("queue"));
-        let config = DispatcherConfig::default();
-        let breakers = Arc::new(Breakers::new(config.breaker, config.concurrency));
-        let request_start = breakers.request_starts(&queue, &publisher, Instant::now());
-        breakers.request_ends(&queue, &publisher, request_start, RequestEnd::Failed(Trouble::Network), None);
-        assert!(breakers.admission(Instant::now() + config.breaker.cap).unwrap().probes);
+        let (config, destinations) = (DispatcherConfig::default(), Arc::new(destinations(&publisher)));
+        open(&destinations.target(&queue, &publisher));
+        assert!(destinations.admission(Instant::now() + config.breaker.cap).unwrap().probes);
 
         let (to_finalizer, mut written) = mpsc::channel(1_000);
         let wakeup = Arc::new(Wakeup::new(config.poll_interval));
-        let stage =
-            PublishStage::new(publisher, config, to_finalizer, breakers, wakeup, crate::dispatcher::records::open().0);
+        let stage = PublishStage::new(
+            publisher,
+            config,
+            to_finalizer,
+            destinations,
+            wakeup,
+            crate::dispatcher::records::open().0,
+        );
         let (claimed, lanes) = mpsc::channel(1);
         let messages = (0..90).map(|id| held(&format!("order-{:02}", id / 3), id)).collect();
         claimed.send(Lane::split(messages, Instant::now() + Duration::from_mins(1))).await.unwrap();

@@ -16,7 +16,7 @@ use futures::future::join_all;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::finalizer::statements::Recorded;
+use super::finalizer::statements::Settlement;
 use super::tasks::DATABASE_BACKOFF;
 use crate::inbox;
 use crate::inbox::effects::{COMMIT_GRACE, Effect, Response};
@@ -41,7 +41,7 @@ const MODE_MAX_AGE: Duration = Duration::from_secs(1);
 /// The wait for a late commit starts with this, and doubles.
 const FIRST_POLL: Duration = Duration::from_millis(2);
 /// Without a response for this long, the connection returns to the pool.
-const REST_AFTER: Duration = Duration::from_secs(1);
+const IDLE_AFTER: Duration = Duration::from_secs(1);
 
 /// The statuses with which a gateway reports that it gave up waiting for the handler.
 const GATEWAY_TIMEOUTS: [&str; 3] = ["HTTP 408", "HTTP 504", "HTTP 524"];
@@ -121,8 +121,8 @@ impl Records {
 
     /// The results that may be written again after a crash of the database. In an inbox, the crash
     /// can have undone the handler's commit too. A message without a record is delivered again.
-    pub(super) async fn replayable(&self, results: Vec<Recorded>) -> Vec<Recorded> {
-        let asked = results.iter().map(|it| self.ask((it.finalize.id, it.finalize.lease_version, Response::Success)));
+    pub(super) async fn replayable(&self, results: Vec<Settlement>) -> Vec<Settlement> {
+        let asked = results.iter().map(|it| self.ask((it.id, it.lease_version, Response::Success)));
         let effects = join_all(asked).await;
         let has_record = |effect: &Option<Effect>| matches!(effect, Some(Effect::Applied | Effect::Refused));
         results.into_iter().zip(effects).filter(|(_, effect)| has_record(effect)).map(|(result, _)| result).collect()
@@ -145,7 +145,7 @@ impl Reader {
     pub(super) async fn run(mut self, store: Store, pulse: Pulse) {
         let (mut session, failed, mut batch) = (store.session(), Repeated::default(), Vec::new());
         loop {
-            let received = timeout(REST_AFTER, self.questions.recv_many(&mut batch, MAX_BATCH)).await;
+            let received = timeout(IDLE_AFTER, self.questions.recv_many(&mut batch, MAX_BATCH)).await;
             if received.is_err() {
                 session.rest();
                 self.questions.recv_many(&mut batch, MAX_BATCH).await;
@@ -179,7 +179,7 @@ impl Reader {
         responses: &[(MessageId, i64, Response)],
     ) -> Result<Vec<Option<Effect>>, StoreError> {
         let mode = *self.mode.borrow();
-        if matches!(mode, Mode::Outbox) || matches!(mode, Mode::Unknown) && !store.is_inbox().await? {
+        if matches!(mode, Mode::Outbox) || matches!(mode, Mode::Unknown) && !inbox::is_inbox(store).await? {
             // An outbox has no records, so every response stands.
             self.mode.send_replace(Mode::Outbox);
             return Ok(vec![Some(Effect::Applied); responses.len()]);

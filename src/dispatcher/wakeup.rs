@@ -1,4 +1,4 @@
-//! Wake-up: when to search for due rows again after a claim found fewer than it asked for.
+//! Wakes an idle claimer.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
@@ -7,9 +7,7 @@ use rand::RngExt as _;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-pub(crate) mod listener;
-
-/// The poll right after something was found.
+/// The poll delay right after a claim that found messages.
 const FIRST_POLL: Duration = Duration::from_millis(10);
 
 /// Why the claimer checks again.
@@ -28,8 +26,8 @@ pub(super) enum Reason {
     Unparked,
     /// There are new messages.
     Enqueued,
-    /// A person has answered, or released a hold.
-    Answered,
+    /// An operator has resolved a gate, or released a hold.
+    Resolved,
 }
 
 impl Reason {
@@ -40,10 +38,10 @@ impl Reason {
         Self::ProbeDue,
         Self::Unparked,
         Self::Enqueued,
-        Self::Answered,
+        Self::Resolved,
     ];
 
-    /// As metrics name it.
+    /// The metric label.
     pub(super) const fn as_str(self) -> &'static str {
         match self {
             Self::Poll => "poll",
@@ -52,20 +50,19 @@ impl Reason {
             Self::ProbeDue => "probe_due",
             Self::Unparked => "unparked",
             Self::Enqueued => "enqueued",
-            Self::Answered => "answered",
+            Self::Resolved => "answered",
         }
     }
 }
 
-/// Wakes the claimer, at the latest after a jittered poll interval. Wake-ups are coalesced, and one that comes before
-/// the claimer sleeps is not lost.
+/// Wake-ups are coalesced, and one that precedes the wait is not lost.
 #[derive(Debug)]
 pub(super) struct Wakeup {
     notify: Notify,
-    /// Of the last call; only for people.
+    /// Of the last wake-up.
     reason: AtomicU8,
-    /// Whether PostgreSQL notifies this dispatcher of new messages, if it asks for that.
-    notified: AtomicBool,
+    /// Whether the listener is connected.
+    is_listening: AtomicBool,
     poll_interval: Duration,
 }
 
@@ -74,19 +71,17 @@ impl Wakeup {
         Self {
             notify: Notify::new(),
             reason: AtomicU8::new(Reason::Poll as u8),
-            notified: AtomicBool::new(false),
+            is_listening: AtomicBool::new(false),
             poll_interval,
         }
     }
 
-    /// The listener listens, or no longer does.
-    pub(super) fn is_notified(&self, notified: bool) {
-        self.notified.store(notified, Ordering::Relaxed);
+    pub(super) fn set_listening(&self, is_listening: bool) {
+        self.is_listening.store(is_listening, Ordering::Relaxed);
     }
 
-    /// Whether to ask for notifications.
-    pub(super) fn may_sleep(&self) -> bool {
-        self.notified.load(Ordering::Relaxed)
+    pub(super) fn is_listening(&self) -> bool {
+        self.is_listening.load(Ordering::Relaxed)
     }
 
     /// There may be something to claim.
@@ -95,21 +90,17 @@ impl Wakeup {
         self.notify.notify_one();
     }
 
-    /// Waits for a wake-up, or for the poll. The poll comes soon after something was found, and later with each idle check
-    /// until it is the poll interval: a pause of milliseconds between two messages must not cost a second.
-    ///
-    /// Polls of many dispatchers started together drift apart: each waits between half the time and the whole.
+    /// Waits for a wake-up or the next poll. The delay doubles with each empty scan, up to the poll
+    /// interval, so a short gap between messages stays cheap. Jitter keeps dispatchers apart.
     pub(super) async fn wait(&self, idle_scans: u32) -> Reason {
         let wait = self.delay(idle_scans).mul_f64(rand::rng().random_range(0.5..=1.0));
         self.wait_until(Instant::now() + wait).await
     }
 
-    /// Waits for a wake-up, but not for long.
-    pub(super) async fn pause(&self, most: Duration) -> Reason {
-        self.wait_until(Instant::now() + most).await
+    pub(super) async fn pause(&self, max: Duration) -> Reason {
+        self.wait_until(Instant::now() + max).await
     }
 
-    /// Waits for a wake-up, or until then.
     pub(super) async fn wait_until(&self, until: Instant) -> Reason {
         match tokio::time::timeout_at(until, self.notify.notified()).await {
             Ok(()) => Reason::ALL[usize::from(self.reason.load(Ordering::Relaxed))],
@@ -127,14 +118,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_poll_comes_soon_after_a_find_and_twice_as_late_with_each_idle_scan_up_to_the_interval() {
+    fn the_poll_delay_doubles_up_to_the_interval() {
         let wakeup = Wakeup::new(Duration::from_millis(100));
         assert_eq!([0, 1, 2, 3, 4, u32::MAX].map(|scans| wakeup.delay(scans).as_millis()), [10, 20, 40, 80, 100, 100]);
         assert_eq!(Wakeup::new(Duration::from_millis(5)).delay(0), Duration::from_millis(5));
     }
 
     #[tokio::test]
-    async fn a_wait_says_what_ended_it() {
+    async fn a_wait_returns_its_reason() {
         let wakeup = Wakeup::new(Duration::from_millis(1));
         assert_eq!(wakeup.wait(0).await, Reason::Poll);
         for reason in Reason::ALL {

@@ -6,7 +6,9 @@ use std::sync::OnceLock;
 use serde::Serialize;
 
 use super::text::one_line;
+use crate::inbox;
 use crate::inbox::Receipt;
+use crate::inspect;
 use crate::message::MessageId;
 use crate::store::{Store, StoreError};
 
@@ -17,8 +19,8 @@ static COMMAND: OnceLock<String> = OnceLock::new();
 
 /// Returns whether the store is an inbox. If so, suggested commands name its schema from now on.
 pub(crate) async fn detect(store: &Store) -> Result<bool, StoreError> {
-    let is_inbox = store.is_inbox().await?;
-    if is_inbox && let Some(schema) = store.surroundings().await?.schema {
+    let is_inbox = inbox::is_inbox(store).await?;
+    if is_inbox && let Some(schema) = inspect::surroundings(store).await?.schema {
         let is_plain = schema.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         let word = if is_plain { schema } else { one_line(&format!("'{}'", schema.replace('\'', r"'\''"))) };
         COMMAND.get_or_init(|| format!("`outbox --schema={word} "));

@@ -4,6 +4,7 @@ use anyhow::bail;
 
 use super::inbox::identity;
 use super::values::{bare, message_id};
+use crate::inbox;
 use crate::message::MessageId;
 use crate::store::Store;
 
@@ -42,7 +43,7 @@ impl MessageRef {
             Ok(Self::Producer { source, id }) => (None, source, id),
             Err(_) => (None, None, bare(text).to_owned()),
         };
-        let received = if is_inbox { store.find_received(source.as_deref(), &id).await? } else { Vec::new() };
+        let received = if is_inbox { inbox::find_received(store, source.as_deref(), &id).await? } else { Vec::new() };
         Ok(row.into_iter().chain(received.iter().map(|receipt| receipt.message_id)).collect())
     }
 
@@ -50,19 +51,19 @@ impl MessageRef {
     pub(crate) async fn resolve(&self, store: &Store) -> anyhow::Result<MessageId> {
         match self {
             Self::Row(id) => Ok(*id),
-            Self::Number(id) if !store.is_inbox().await? => Ok(*id),
+            Self::Number(id) if !inbox::is_inbox(store).await? => Ok(*id),
             Self::Number(id) => {
-                let found = store.find_received(None, &id.to_string()).await?;
+                let found = inbox::find_received(store, None, &id.to_string()).await?;
                 let Some(other) = found.iter().find(|receipt| receipt.message_id != *id) else { return Ok(*id) };
                 bail!(
                     "{id} is a producer's id in this inbox: write {} for that message, or row:{id} for a row id",
                     identity(other)
                 )
             }
-            Self::Producer { .. } if !store.is_inbox().await? => {
+            Self::Producer { .. } if !inbox::is_inbox(store).await? => {
                 bail!("only an inbox has ids of the form SOURCE/ID: select it with --schema, or pass a row id")
             }
-            Self::Producer { source, id } => match &store.find_received(source.as_deref(), id).await?[..] {
+            Self::Producer { source, id } => match &inbox::find_received(store, source.as_deref(), id).await?[..] {
                 [] => bail!("no such message was received, or its record has expired: see `outbox history AGGREGATE`"),
                 [only] => Ok(only.message_id),
                 several => {

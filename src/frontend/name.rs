@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::values::{bare, not_blank, unquoted};
+use crate::inspect;
 use crate::inspect::audit::AuditFilter;
 use crate::model::target::HoldKind;
 use crate::operator;
@@ -46,7 +47,7 @@ impl Name {
     /// The first spelling that messages have.
     pub(crate) async fn resolve(&self, kind: HoldKind, store: &Store) -> Result<String, StoreError> {
         for spelling in self.alternatives() {
-            if store.has_messages(kind, spelling).await? {
+            if operator::has_messages(store, kind, spelling).await? {
                 return Ok(spelling.to_owned());
             }
         }
@@ -57,7 +58,9 @@ impl Name {
     pub(crate) async fn resolve_audited(&self, store: &Store) -> Result<String, StoreError> {
         for spelling in self.alternatives() {
             let filter = AuditFilter { before: None, message: None, aggregate: Some(spelling) };
-            if store.has_messages(HoldKind::Aggregate, spelling).await? || !store.audit(filter, 1).await?.is_empty() {
+            if operator::has_messages(store, HoldKind::Aggregate, spelling).await?
+                || !inspect::audit(store, filter, 1).await?.is_empty()
+            {
                 return Ok(spelling.to_owned());
             }
         }

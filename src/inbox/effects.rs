@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::inspect;
-use crate::inspect::verify::{Found, FoundOfAKind};
+use super::is_inbox;
 use crate::message::{MessageId, Status};
 use crate::store::{Session, Store, StoreError, failed};
 
@@ -20,8 +19,7 @@ pub(crate) const COMMIT_GRACE: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, sqlx::Type)]
 #[serde(rename_all = "snake_case")]
 #[sqlx(type_name = "text", rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum Effect {
+pub(crate) enum Effect {
     /// Its record is committed, and no response contradicts that.
     Applied,
     /// It is unfinished, and has no record yet.
@@ -40,14 +38,12 @@ pub enum Effect {
 
 impl Effect {
     /// Whether response and record disagree.
-    #[must_use]
-    pub const fn is_contradiction(self) -> bool {
+    pub(crate) const fn is_contradiction(self) -> bool {
         matches!(self, Self::Unapplied | Self::Refused)
     }
 
     /// The wording of commands and console.
-    #[must_use]
-    pub const fn label(self) -> &'static str {
+    pub(crate) const fn label(self) -> &'static str {
         match self {
             Self::Applied => "applied",
             Self::Waiting => "not applied yet",
@@ -62,16 +58,15 @@ impl Effect {
 
 /// A message whose response and record disagree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub(crate) struct Contradiction {
     /// The row id in the inbox.
-    pub id: MessageId,
+    pub(crate) id: MessageId,
     /// Its aggregate.
-    pub aggregate_id: String,
+    pub(crate) aggregate_id: String,
     /// If it is done, later messages were not held back.
-    pub status: Status,
+    pub(crate) status: Status,
     /// `Unapplied` or `Refused`.
-    pub effect: Effect,
+    pub(crate) effect: Effect,
     #[serde(skip)]
     pub(crate) lease_version: i64,
     /// Its record may still come.
@@ -81,16 +76,15 @@ pub(crate) struct Contradiction {
 
 /// The contradictions of an inbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub(crate) struct Contradictions {
     /// See [`Effect::Unapplied`].
-    pub unapplied: u64,
+    pub(crate) unapplied: u64,
     /// See [`Effect::Refused`].
-    pub refused: u64,
+    pub(crate) refused: u64,
     /// The newest of them.
-    pub first: Vec<Contradiction>,
+    pub(crate) first: Vec<Contradiction>,
     /// Messages are done, but no handler has committed a record, so nothing can be compared.
-    pub unverified: bool,
+    pub(crate) unverified: bool,
 }
 
 impl Contradictions {
@@ -100,22 +94,13 @@ impl Contradictions {
         the messages so far are listed as not applied, unless you purge them or run `outbox skip --unapplied`";
 
     /// Of both kinds.
-    #[must_use]
     pub(crate) const fn total(&self) -> u64 {
         self.unapplied + self.refused
     }
 
     /// Whether there is nothing to report.
-    #[must_use]
     pub(crate) const fn is_empty(&self) -> bool {
         self.total() == 0 && !self.unverified
-    }
-
-    /// In the form of a verification's findings.
-    #[must_use]
-    pub(crate) fn findings(&self) -> FoundOfAKind {
-        let found = |it: &Contradiction| Found { id: it.id, aggregate_id: it.aggregate_id.clone(), later_id: None };
-        FoundOfAKind { total: self.total(), first: self.first.iter().map(found).collect() }
     }
 
     fn add(&mut self, found: impl IntoIterator<Item = Contradiction>, listed: usize) {
@@ -130,20 +115,19 @@ impl Contradictions {
 
 /// A handler's open transaction, for which the retries of a message wait.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-#[non_exhaustive]
 pub(crate) struct Blocker {
     /// The message that fails.
-    pub id: MessageId,
+    pub(crate) id: MessageId,
     /// Its aggregate.
-    pub aggregate_id: String,
+    pub(crate) aggregate_id: String,
     /// The session's process id; `None` for a prepared transaction.
-    pub pid: Option<i32>,
+    pub(crate) pid: Option<i32>,
     /// Its role.
-    pub user: Option<String>,
+    pub(crate) user: Option<String>,
     /// Its `application_name`.
-    pub application: Option<String>,
+    pub(crate) application: Option<String>,
     /// The age of its transaction, if this role may see that.
-    pub age_seconds: Option<f64>,
+    pub(crate) age_seconds: Option<f64>,
 }
 
 /// How a request to a handler ended.
@@ -205,10 +189,10 @@ pub(crate) async fn compare(
 /// table. It leaves out successes of the last second, unless it `may_wait` for their records.
 pub(crate) async fn contradictions(store: &Store, listed: usize, may_wait: bool) -> Result<Contradictions, StoreError> {
     let mut all = Contradictions::default();
-    if store.is_inbox().await? {
-        let suspects;
-        (suspects, all.unverified) = inspect::suspects(store).await?;
-        all.add(after_grace(store, &suspects, may_wait).await?, listed);
+    if is_inbox(store).await? {
+        let ids;
+        (ids, all.unverified) = suspects(store).await?;
+        all.add(after_grace(store, &ids, may_wait).await?, listed);
     }
     Ok(all)
 }
@@ -216,10 +200,10 @@ pub(crate) async fn contradictions(store: &Store, listed: usize, may_wait: bool)
 /// Like `contradictions`, but reads every message.
 pub(crate) async fn all_contradictions(store: &Store, listed: usize) -> Result<Contradictions, StoreError> {
     let mut all = Contradictions::default();
-    if !store.is_inbox().await? {
+    if !is_inbox(store).await? {
         return Ok(all);
     }
-    let (suspects, unverified) = inspect::suspects(store).await?;
+    let (suspects, unverified) = suspects(store).await?;
     all.unverified = unverified;
     all.add(after_grace(store, &suspects, true).await?, listed);
     let suspects = BTreeSet::from_iter(suspects);
@@ -236,7 +220,7 @@ pub(crate) async fn all_contradictions(store: &Store, listed: usize) -> Result<C
 
 /// Up to ten transactions of handlers that make retries fail. May read every undelivered row.
 pub(crate) async fn blockers(store: &Store) -> Result<Vec<Blocker>, StoreError> {
-    if !store.is_inbox().await? {
+    if !is_inbox(store).await? {
         return Ok(Vec::new());
     }
     let query = sqlx::query_file_as!(Blocker, "src/inbox/sql/blockers.sql");
@@ -252,7 +236,7 @@ pub(crate) async fn requires_apply(store: &Store) -> Result<bool, StoreError> {
 
 /// Those of these messages whose response and record disagree right now.
 async fn contradicted(store: &Store, ids: &[MessageId]) -> Result<Vec<Contradiction>, StoreError> {
-    if ids.is_empty() || !store.is_inbox().await? {
+    if ids.is_empty() || !is_inbox(store).await? {
         return Ok(Vec::new());
     }
     sqlx::query_file!("src/inbox/sql/contradicted.sql", ids, COMMIT_GRACE.as_secs_f64())
@@ -295,5 +279,12 @@ pub(crate) async fn compare_done(store: &Store) -> Result<bool, StoreError> {
 
 /// See [`Contradictions::unverified`].
 pub(crate) async fn is_unverified(store: &Store) -> Result<bool, StoreError> {
-    Ok(inspect::suspects(store).await?.1)
+    Ok(suspects(store).await?.1)
+}
+
+/// The messages that may be contradictions, and whether the inbox is unverified.
+async fn suspects(store: &Store) -> Result<(Vec<MessageId>, bool), StoreError> {
+    let query = sqlx::query_file!("src/inbox/sql/suspects.sql");
+    let row = query.fetch_one(store.executor()).await.map_err(failed("search for unapplied messages"))?;
+    Ok((row.ids, row.unverified))
 }

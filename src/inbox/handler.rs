@@ -36,6 +36,7 @@ use crate::database_error::describe;
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::{Destination, Limits, Publisher};
+use crate::schema;
 use crate::store::{Store, StoreError};
 
 mod error;
@@ -107,7 +108,7 @@ impl<F: for<'t> HandlerFn<'t>> Handler<F> {
         Ok(Self {
             pool,
             function,
-            source: inbox.source().await?,
+            source: schema::source(inbox).await?,
             apply: include_str!("handler/sql/apply.sql").replace("{schema}", &schema).into(),
             acquire_timeout: publish_timeout / 4,
             destination: Destination::new("handler"),

@@ -7,6 +7,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use humantime::format_duration;
 use tokio::time::{Instant, timeout_at};
 
+use super::surroundings;
 use crate::adopt::Installed;
 use crate::consumer;
 use crate::inbox;
@@ -74,9 +75,9 @@ pub(crate) async fn checks(store: &Store) -> Vec<Check> {
 /// Only for an inbox. A failed query is left to the other checks.
 async fn check_applying(store: &Store, deadline: Instant) -> Option<Check> {
     let read = async {
-        store.is_inbox().await.ok().filter(|is_inbox| *is_inbox)?;
+        inbox::is_inbox(store).await.ok().filter(|is_inbox| *is_inbox)?;
         let (is_required, found) =
-            (store.requires_apply().await.ok()?, inbox::contradictions(store, 0, false).await.ok()?);
+            (inbox::requires_apply(store).await.ok()?, inbox::contradictions(store, 0, false).await.ok()?);
         let warning = |finding: &str| Check::new(APPLYING, State::Warning, finding);
         Some(match found.total() {
             0 if found.unverified => warning(Contradictions::UNVERIFIED),
@@ -218,7 +219,7 @@ async fn check_version(store: &Store, deadline: Instant) -> (Check, Option<i64>)
             return (Check::ok(SCHEMA, format!("{version}{}", place(store, deadline).await)), Some(version));
         }
         Ok(Err(SchemaError::Unmigrated)) => {
-            let surroundings = timeout_at(deadline, store.surroundings()).await.ok().and_then(Result::ok);
+            let surroundings = timeout_at(deadline, surroundings::surroundings(store)).await.ok().and_then(Result::ok);
             let missing = surroundings.and_then(|surroundings| surroundings.missing());
             Check::problem(SCHEMA, &missing.unwrap_or_else(|| SchemaError::Unmigrated.to_string()))
         }
@@ -232,7 +233,7 @@ async fn check_version(store: &Store, deadline: Instant) -> (Check, Option<i64>)
 
 /// Where the schema is, as the end of a finding.
 async fn place(store: &Store, deadline: Instant) -> String {
-    let surroundings = timeout_at(deadline, store.surroundings()).await.ok().and_then(Result::ok);
+    let surroundings = timeout_at(deadline, surroundings::surroundings(store)).await.ok().and_then(Result::ok);
     let schema = surroundings.and_then(|surroundings| surroundings.schema);
     schema.map(|schema| format!(", in schema {schema}")).unwrap_or_default()
 }

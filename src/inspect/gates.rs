@@ -6,6 +6,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
+use crate::inbox;
 use crate::inbox::effects::STEP;
 use crate::message::MessageId;
 use crate::model::fingerprint::Fingerprint;
@@ -309,7 +310,7 @@ impl DeadHead {
 pub(crate) async fn done_unapplied(store: &Store, filter: &GateFilter) -> Result<Vec<Death>, StoreError> {
     let GateFilter { aggregate, aggregate_type, event_type, older_than, .. } = filter;
     let mut found = Vec::new();
-    let mut next = store.is_inbox().await?.then_some(0);
+    let mut next = inbox::is_inbox(store).await?.then_some(0);
     while let Some(above) = next {
         let query = sqlx::query_file!(
             "src/inspect/sql/unapplied_done.sql",

@@ -6,6 +6,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use super::audit::Answered;
+use super::show;
 use super::show::Row;
 use crate::message::MessageId;
 use crate::model::moment::Moment;
@@ -83,7 +84,7 @@ pub(crate) async fn history_since(
         .map_err(failed("list messages"))?;
     let newest: Vec<_> = ids.iter().take(part.limit as usize).rev().copied().collect();
     let next_before = newest.first().copied().filter(|_| ids.len() > newest.len());
-    let messages = store.rows(&newest).await?;
+    let messages = show::rows(store, &newest).await?;
     let answers = resolutions(store, &newest).await?;
     Ok((History { messages, answers, next_before, read_back_to: None, passed_over: None }, since))
 }

@@ -3,8 +3,11 @@
 use chrono::{DateTime, Utc};
 
 use super::sample;
+use super::show;
 use super::show::Row;
+use crate::inbox::{self, Receipt};
 use crate::message::MessageId;
+use crate::schema;
 use crate::store::executor::To;
 use crate::store::{Store, StoreError, failed};
 
@@ -26,7 +29,7 @@ pub struct Access {
 pub(crate) async fn access(store: &Store) -> Result<Access, StoreError> {
     let query = sqlx::query_file_as!(Access, "src/inspect/sql/access.sql");
     let mut access = query.fetch_one(store.executor()).await.map_err(failed("read the role's privileges"))?;
-    let stored = store.source().await?;
+    let stored = schema::source(store).await?;
     if !access.sources.contains(&stored) {
         access.sources.push(stored);
     }
@@ -42,7 +45,7 @@ pub(crate) async fn oldest_waiting(store: &Store, limit: u32) -> Result<Vec<Row>
         .fetch_all(store.through(To::OwnTransaction(store, Some(sample::SETTINGS))))
         .await
         .map_err(failed("search for the oldest waiting messages"))?;
-    let mut rows = store.rows(&ids).await?;
+    let mut rows = show::rows(store, &ids).await?;
     rows.sort_by_key(|row| row.created_at);
     Ok(rows)
 }
@@ -50,11 +53,19 @@ pub(crate) async fn oldest_waiting(store: &Store, limit: u32) -> Result<Vec<Row>
 /// The newest unordered messages that were written for this key, by ascending id.
 pub(crate) async fn unordered(store: &Store, key: &str, limit: u32) -> Result<Vec<Row>, StoreError> {
     let query = sqlx::query_file_scalar!("src/inspect/sql/unordered.sql", key, i64::from(limit));
-    store.rows(&query.fetch_all(store.executor()).await.map_err(failed("list unordered messages"))?).await
+    show::rows(store, &query.fetch_all(store.executor()).await.map_err(failed("list unordered messages"))?).await
 }
 
 /// A message's `traceparent` header, unvalidated.
 pub(crate) async fn traceparent(store: &Store, id: MessageId) -> Result<Option<String>, StoreError> {
     let query = sqlx::query_file_scalar!("src/inspect/sql/traceparent.sql", id);
     Ok(query.fetch_optional(store.executor()).await.map_err(failed("read the trace context"))?.flatten())
+}
+
+/// The records of these messages of an outbox that has used these sources.
+pub(crate) async fn arrivals(store: &Store, sent: &[Row], sources: &[String]) -> Result<Vec<Receipt>, StoreError> {
+    let (ids, groups): (Vec<_>, Vec<_>) = sent.iter().map(|row| (row.id, row.aggregate_id.clone())).unzip();
+    let query = sqlx::query_file_scalar!("src/inspect/sql/arrivals.sql", &ids, &groups, sources);
+    let ids = query.fetch_all(store.executor()).await.map_err(failed("search for received messages"))?;
+    Ok(inbox::receipts(store, &ids).await?.into_values().collect())
 }

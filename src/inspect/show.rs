@@ -122,7 +122,7 @@ pub(crate) async fn head(store: &Store, aggregate_id: &str) -> Result<Option<Hea
 /// # Errors
 /// The statement failed, or the row has a status this version does not know.
 pub(crate) async fn show(store: &Store, id: MessageId) -> Result<Option<Row>, StoreError> {
-    Ok(store.rows(&[id]).await?.pop())
+    Ok(rows(store, &[id]).await?.pop())
 }
 
 /// Those of these rows that are there, by rising id.

@@ -138,11 +138,13 @@ pub struct Failing {
     pub error: String,
 }
 
-/// The ten oldest messages that are failing at a handler. May read every undelivered row.
-pub(crate) async fn failing(store: &Store) -> Result<Vec<Failing>, StoreError> {
-    let rows = sqlx::query_file_as!(Failing, "src/inspect/sql/failing.sql", HANDLER_FAILED)
+/// The ten oldest messages that are failing at a handler. Without `only`, it may read every
+/// undelivered row.
+pub(crate) async fn failing(store: &Store, only: Option<MessageId>) -> Result<Vec<Failing>, StoreError> {
+    let rows = sqlx::query_file_as!(Failing, "src/inspect/sql/failing.sql", HANDLER_FAILED, only)
         .fetch_all(store.executor())
         .await
         .map_err(failed("list failing messages"))?;
-    Ok(rows.into_iter().map(|row| Failing { error: without_response(&row.error).to_owned(), ..row }).collect())
+    let cause = |error: &str| without_response(error).trim_start_matches(HANDLER_FAILED).to_owned();
+    Ok(rows.into_iter().map(|row| Failing { error: cause(&row.error), ..row }).collect())
 }

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use self::walk::{Candidates, Passing, Suspects, Walk};
 use crate::inbox;
+use crate::inbox::effects::{Contradiction, Contradictions};
 use crate::message::MessageId;
 use crate::store::{Store, StoreError, failed};
 
@@ -46,7 +47,7 @@ pub(crate) async fn verify(
     patience: Duration,
     progress: impl FnMut(u64, u64),
 ) -> Result<Verified, StoreError> {
-    Ok(store.verification(listed, patience, progress).await?.verified)
+    Ok(verification(store, listed, patience, progress).await?.verified)
 }
 
 /// As `verify`, and also names the aggregates that went to more than one queue.
@@ -194,12 +195,10 @@ async fn stuck(store: &Store) -> Result<Vec<Stuck>, StoreError> {
 /// whose handlers commit records.
 pub(crate) async fn unapplied(store: &Store, listed: usize) -> Result<Option<FoundOfAKind>, StoreError> {
     let all = inbox::all_contradictions(store, listed).await?;
-    Ok((store.is_inbox().await? && !all.unverified).then(|| all.findings()))
+    Ok((inbox::is_inbox(store).await? && !all.unverified).then(|| findings_of(&all)))
 }
 
-/// The messages that may be contradictions, and whether the inbox is unverified.
-pub(crate) async fn suspects(store: &Store) -> Result<(Vec<MessageId>, bool), StoreError> {
-    let query = sqlx::query_file!("src/inspect/sql/suspects.sql");
-    let row = query.fetch_one(store.executor()).await.map_err(failed("search for unapplied messages"))?;
-    Ok((row.ids, row.unverified))
+pub(crate) fn findings_of(contradictions: &Contradictions) -> FoundOfAKind {
+    let found = |it: &Contradiction| Found { id: it.id, aggregate_id: it.aggregate_id.clone(), later_id: None };
+    FoundOfAKind { total: contradictions.total(), first: contradictions.first.iter().map(found).collect() }
 }

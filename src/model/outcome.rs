@@ -13,8 +13,7 @@ pub const MAX_ERROR_CHARS: usize = 500;
 #[doc(hidden)]
 pub const MAX_OUTAGE_WAIT: Duration = Duration::from_secs(30);
 
-/// Starts the `last_error` of a message that failed at a handler and will be retried. `status` lists
-/// such messages, and `skip` accepts them.
+/// Starts the `last_error` of [`ErrorCode::HandlerFailed`]. Programs up to 0.3.0 have only this text.
 pub(crate) const HANDLER_FAILED: &str = "handler failed: ";
 
 /// In an error, what follows this came from a handler and may quote the payload.
@@ -162,6 +161,37 @@ impl Outcome {
             Self::TimedOut { .. } => "timed out",
             Self::Unclassified { .. } => "unclassified",
             Self::Untried => "untried",
+        }
+    }
+}
+
+/// The kind of a message's last failure, as `error_code` stores it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ErrorCode {
+    /// It spent an attempt, or is dead.
+    Failed,
+    Deferred,
+    /// Its destination was unavailable, or it has none.
+    Unavailable,
+    /// It failed at a handler and will be retried. `status` lists it, and `skip` accepts it.
+    HandlerFailed,
+}
+
+impl ErrorCode {
+    pub(crate) const fn of(outcome: &Outcome) -> Self {
+        match outcome {
+            Outcome::Defer { .. } => Self::Deferred,
+            Outcome::Unavailable { .. } | Outcome::TimedOut { .. } => Self::Unavailable,
+            _ => Self::Failed,
+        }
+    }
+
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Failed => "failed",
+            Self::Deferred => "deferred",
+            Self::Unavailable => "unavailable",
+            Self::HandlerFailed => "handler_failed",
         }
     }
 }

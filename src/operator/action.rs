@@ -219,7 +219,7 @@ impl<'a> Action<'a> {
         deaths: &[Death],
         status: Status,
     ) -> Result<Vec<MessageId>, StoreError> {
-        resolution::answer_those(store, deaths, status, self.resolution, self.by, self.reason, self.applies_again).await
+        resolution::resolve(store, deaths, status, self.resolution, self.by, self.reason, self.applies_again).await
     }
 
     /// Those of these messages that a plain retry or replacement could not apply.
@@ -246,11 +246,11 @@ impl<'a> Action<'a> {
             Some(_) if !self.applies_again => {
                 return Err(OperatorError::Unsendable { id, reason: RECORDED.to_owned() });
             }
-            _ => match resolution::answerable(store, id, self.resolution).await {
+            _ => match resolution::resolvable(store, id, self.resolution).await {
                 Err(AnswerError::NotDead { status: Status::Done, .. }) if self.applies_again => {
                     return Err(OperatorError::NotContradicted(id));
                 }
-                answerable => answerable?,
+                resolvable => resolvable?,
             },
         };
         if self.seen.is_some_and(|seen| seen != (status, death.lease_version)) {

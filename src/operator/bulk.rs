@@ -10,6 +10,7 @@ use tokio::time::MissedTickBehavior;
 use super::action::{Action, RECORDED};
 use super::error::OperatorError;
 use super::repair::Repaired;
+use super::resolution;
 use super::resolution::{Answer, Overtaken};
 use crate::inspect;
 use crate::inspect::gates::GateFilter;
@@ -126,8 +127,11 @@ impl<'a> Plan<'a> {
         if accepted.is_empty() {
             return Err(OperatorError::NoMatch);
         }
-        let rejected =
-            if action.resolution() == Answer::Skip { Vec::new() } else { store.overtaken(&accepted).await? };
+        let rejected = if action.resolution() == Answer::Skip {
+            Vec::new()
+        } else {
+            resolution::overtaken(store, &accepted).await?
+        };
         let mut rejected_ids: HashSet<_> = rejected.iter().map(Overtaken::id).collect();
         let needs_repair = action.needs_repair(store, &accepted).await?;
         let mut unsendable = Vec::new();

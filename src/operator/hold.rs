@@ -154,7 +154,7 @@ pub(crate) async fn stored_aggregates(store: &Store, ids: &[String]) -> Result<B
 
 /// Up to `limit` of what is held, aggregates first, then types, then queues, each by name; beginning after `after`.
 pub(crate) async fn holds(store: &Store, after: Option<(HoldKind, &str)>, limit: u32) -> Result<Vec<Hold>, StoreError> {
-    let mut holds = store.holds_from(after, limit.saturating_add(1), i64::MAX).await?;
+    let mut holds = holds_from(store, after, limit.saturating_add(1), i64::MAX).await?;
     holds.retain(|hold| Some((hold.kind, hold.name.as_str())) != after);
     holds.truncate(limit as usize);
     Ok(holds)

@@ -11,9 +11,11 @@ use tokio::time::{Instant, sleep};
 
 use self::rules::{Shards, Step};
 use self::shard::{MoveHold, MoveRelease};
+use crate::inbox;
 use crate::inspect;
 use crate::message::MessageId;
 use crate::routes;
+use crate::schema;
 use crate::store::{Store, StoreError};
 
 mod rules;
@@ -129,11 +131,13 @@ impl Move<'_> {
     }
 
     async fn shards(&self) -> Result<Shards, MoveError> {
-        if self.old.is_inbox().await.map_err(MoveError::Old)? || self.new.is_inbox().await.map_err(MoveError::New)? {
+        if inbox::is_inbox(self.old).await.map_err(MoveError::Old)?
+            || inbox::is_inbox(self.new).await.map_err(MoveError::New)?
+        {
             return Err(MoveError::Inbox);
         }
-        let from = self.old.source().await.map_err(MoveError::Old)?;
-        let to = self.new.source().await.map_err(MoveError::New)?;
+        let from = schema::source(self.old).await.map_err(MoveError::Old)?;
+        let to = schema::source(self.new).await.map_err(MoveError::New)?;
         if from == to {
             return Err(MoveError::SameSource(from));
         }

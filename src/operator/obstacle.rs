@@ -2,10 +2,12 @@
 
 use std::fmt;
 
+use crate::inbox;
 use crate::inspect;
 use crate::inspect::show::{Head, HeldBy};
 use crate::message::{MessageId, Status};
-use crate::publisher::sqs::is_refusal;
+use crate::publisher::rejection::Rejection;
+use crate::routes;
 use crate::store::{Store, StoreError};
 
 /// Errors of messages that were never sent, and whose contents no destination has rejected: those
@@ -28,16 +30,16 @@ pub enum Obstacle {
 
 impl Obstacle {
     pub(super) async fn find(store: &Store, id: MessageId) -> Result<Option<Self>, StoreError> {
-        let Some(row) = store.show(id).await? else { return Ok(None) };
+        let Some(row) = inspect::show(store, id).await? else { return Ok(None) };
         if let Some(obstacle) = row.waits_behind.map(Self::Behind).or(row.held.map(Self::Held)) {
             return Ok(Some(obstacle));
         }
-        Ok(store.is_unrouted(&row.aggregate_type).await?.then_some(Self::NoRoute(row.aggregate_type)))
+        Ok(routes::is_unrouted(store, &row.aggregate_type).await?.then_some(Self::NoRoute(row.aggregate_type)))
     }
 
     pub(super) async fn after_skip(store: &Store, skipped: MessageId) -> Result<Option<Self>, StoreError> {
-        let Some(row) = store.show(skipped).await? else { return Ok(None) };
-        match store.head(&row.aggregate_id).await? {
+        let Some(row) = inspect::show(store, skipped).await? else { return Ok(None) };
+        match inspect::head(store, &row.aggregate_id).await? {
             Some(head) if head.status == Status::Dead => Ok(Some(Self::NextDead(head.id))),
             Some(head) => Self::find(store, head.id).await,
             None => Ok(None),
@@ -75,7 +77,7 @@ impl Risk {
 
     pub(super) async fn after_replace(store: &Store, id: MessageId) -> Result<Option<Self>, StoreError> {
         // `outbox_apply` raises an error instead of dropping a replacement.
-        if store.is_inbox().await? {
+        if inbox::is_inbox(store).await? {
             return Ok(None);
         }
         Ok(rejections(store, id).await?.contains(&false).then_some(Self::Deduplicated))
@@ -90,7 +92,8 @@ async fn rejections(store: &Store, id: MessageId) -> Result<Vec<bool>, StoreErro
         .rev()
         .filter(|entry| entry.action != "reapply")
         .map(|entry| entry.before["last_error"].as_str().unwrap_or_default());
-    Ok(errors.filter(|error| !HARMLESS.iter().any(|start| error.starts_with(start))).map(is_refusal).collect())
+    let errors = errors.filter(|error| !HARMLESS.iter().any(|start| error.starts_with(start)));
+    Ok(errors.map(|error| Rejection::parse(error).is_some()).collect())
 }
 
 impl fmt::Display for Risk {

@@ -5,10 +5,11 @@ use std::collections::HashMap;
 use sqlx::PgConnection;
 
 use crate::inbox;
+use crate::inspect;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
-use crate::model::outcome::HANDLER_FAILED;
 use crate::model::target::Death;
+use crate::routes;
 use crate::sendable::{InvalidMessage, check_headers, check_payload};
 use crate::store::{Store, StoreError, failed};
 
@@ -151,75 +152,12 @@ impl Overtaken {
     }
 }
 
-/// Sends a dead row again, attempts afresh. `by` names an operator, and is not empty.
+/// Resolves these failures in one transaction, and returns the ids that took it, in order. The others
+/// have changed. Only a skip accepts another status than dead.
 ///
-/// # Errors
-/// The row is unknown, not dead or overtaken, somebody else answered first, or the statement failed.
-pub(crate) async fn retry(store: &Store, id: MessageId, by: &str, reason: Option<&str>) -> Result<(), AnswerError> {
-    answer_one(store, id, Answer::Retry, by, reason).await
-}
-
-/// Sends a dead row again with another payload, attempts afresh, and keeps the one it had. Neither `by` nor `reason` is
-/// empty.
-///
-/// # Errors
-/// As `retry`, or the payload is not fit to be written.
-pub(crate) async fn replace(
-    store: &Store,
-    id: MessageId,
-    payload: &str,
-    by: &str,
-    reason: &str,
-) -> Result<(), AnswerError> {
-    store.replace_contents(id, NewContents { payload: Some(payload), ..NewContents::default() }, by, reason).await
-}
-
-/// As `replace`, for payload, headers or both.
-///
-/// # Errors
-/// As `replace`.
-pub(crate) async fn replace_contents(
-    store: &Store,
-    id: MessageId,
-    contents: NewContents<'_>,
-    by: &str,
-    reason: &str,
-) -> Result<(), AnswerError> {
-    contents.check()?;
-    answer_one(store, id, Answer::ReplaceContents(contents), by, Some(reason)).await
-}
-
-/// Declares a dead row done without sending it, and keeps the reason. `by` names an operator; neither is empty. The same for a
-/// pending row that cannot go by itself: its aggregate or its type is held, its type has no route, or it
-/// is a head that has failed at a handler. And for a done one whose response and record disagree.
-///
-/// # Errors
-/// The row is unknown, or neither dead nor such a pending one; somebody else answered first, or the statement failed.
-pub(crate) async fn skip(store: &Store, id: MessageId, by: &str, reason: &str) -> Result<(), AnswerError> {
-    answer_one(store, id, Answer::Skip, by, Some(reason)).await
-}
-
-/// Gives these deaths one answer, in one transaction; returns the ids that were answered, rising. The others are no
-/// longer dead, or died again since.
-///
-/// Searches for no `overtaken` ones: that is done once for many answers, and stays true for a row as long
-/// as it is a dead head, since nothing behind it can be claimed.
-///
-/// # Errors
-/// A statement failed; nothing was answered. A replacement or a skip needs a reason.
-pub(crate) async fn answer(
-    store: &Store,
-    deaths: &[Death],
-    answer: Answer<'_>,
-    by: &str,
-    reason: Option<&str>,
-) -> Result<Vec<MessageId>, StoreError> {
-    answer_those(store, deaths, Status::Dead, answer, by, reason, false).await
-}
-
-/// As `answer`, of rows with this status: only a skip takes others than dead ones.
+/// It does not search for overtaken messages: nothing behind a dead head can be claimed.
 /// With `applies_again`, the records of refused messages are deleted first.
-pub(super) async fn answer_those(
+pub(crate) async fn resolve(
     store: &Store,
     deaths: &[Death],
     status: Status,
@@ -295,26 +233,12 @@ pub(crate) async fn overtaken(store: &Store, deaths: &[Death]) -> Result<Vec<Ove
     Ok(overtaken.collect())
 }
 
-/// The payloads that a message had before people replaced them, each with the id of the answer, oldest first.
-pub(crate) async fn replaced(store: &Store, id: MessageId) -> Result<Vec<(i64, String)>, StoreError> {
-    let replaced = store.replaced_contents(id).await?;
-    Ok(replaced.into_iter().filter_map(|replaced| Some((replaced.audit_id, replaced.payload?))).collect())
-}
-
 /// What a message said before people replaced it, oldest first.
 pub(crate) async fn replaced_contents(store: &Store, id: MessageId) -> Result<Vec<Replaced>, StoreError> {
     sqlx::query_file_as!(Replaced, "src/operator/sql/replaced.sql", id)
         .fetch_all(store.executor())
         .await
         .map_err(failed("list replaced contents"))
-}
-
-/// The death of this row, if it can be given this answer; changes nothing. Of a pending row that can be skipped, what it would be.
-///
-/// # Errors
-/// The row is unknown, not dead, or overtaken and not to be skipped; or a statement failed.
-pub(crate) async fn death(store: &Store, id: MessageId, answer: Answer<'_>) -> Result<Death, AnswerError> {
-    Ok(answerable(store, id, answer).await?.0)
 }
 
 /// Whether a skip would accept this message.
@@ -329,40 +253,29 @@ pub(crate) async fn can_skip(store: &Store, row: &Row) -> Result<bool, StoreErro
 
 /// Whether this pending row may stay where it is until an operator does something.
 async fn is_stuck(store: &Store, row: &Row) -> Result<bool, StoreError> {
-    let has_failed = row.last_error.as_ref().is_some_and(|error| error.starts_with(HANDLER_FAILED));
-    Ok(has_failed && row.waits_behind.is_none() || row.held.is_some() || store.is_unrouted(&row.aggregate_type).await?)
+    Ok(row.held.is_some()
+        || row.waits_behind.is_none() && !inspect::failing(store, Some(row.id)).await?.is_empty()
+        || routes::is_unrouted(store, &row.aggregate_type).await?)
 }
 
-pub(super) async fn answerable(
+pub(crate) async fn resolvable(
     store: &Store,
     id: MessageId,
     answer: Answer<'_>,
 ) -> Result<(Death, Status), AnswerError> {
-    let row = store.show(id).await?.ok_or(AnswerError::Unknown(id))?;
+    let row = inspect::show(store, id).await?.ok_or(AnswerError::Unknown(id))?;
     let status = row.status;
-    let is_taken = if answer == Answer::Skip { store.can_skip(&row).await? } else { status == Status::Dead };
+    let is_taken = if answer == Answer::Skip { can_skip(store, &row).await? } else { status == Status::Dead };
     if !is_taken {
         return Err(AnswerError::NotDead { id, status });
     }
     let death = Death { id, aggregate_id: row.aggregate_id, lease_version: row.lease_version };
     if answer != Answer::Skip
-        && let Some(overtaken) = store.overtaken(std::slice::from_ref(&death)).await?.first()
+        && let Some(overtaken) = overtaken(store, std::slice::from_ref(&death)).await?.first()
     {
         return Err((*overtaken).into());
     }
     Ok((death, status))
-}
-
-async fn answer_one(
-    store: &Store,
-    id: MessageId,
-    answer: Answer<'_>,
-    by: &str,
-    reason: Option<&str>,
-) -> Result<(), AnswerError> {
-    let (death, status) = answerable(store, id, answer).await?;
-    let answered = answer_those(store, &[death], status, answer, by, reason, false).await?;
-    answered.first().map(|_| ()).ok_or(AnswerError::Changed(id))
 }
 
 /// Appends a copy of a done message to its aggregate. `None` if it was resolved concurrently.

@@ -2,6 +2,7 @@
 
 use super::error::OperatorError;
 use super::resolution::AnswerError;
+use crate::inspect;
 use crate::message::MessageId;
 use crate::store::{Store, StoreError, failed};
 
@@ -29,7 +30,7 @@ pub async fn view(store: &Store, id: MessageId, by: &str) -> Result<Viewed, Oper
     if !audit_view(store, id, by).await? {
         return Err(AnswerError::Unknown(id).into());
     }
-    let contents = store.contents(id).await?.ok_or(AnswerError::Unknown(id))?;
+    let contents = inspect::contents(store, id).await?.ok_or(AnswerError::Unknown(id))?;
     let Ok(mut headers) = serde_json::from_str::<serde_json::Map<_, _>>(&contents.headers) else {
         return Ok(Viewed { payload: Some(contents.payload), is_text: false, headers: contents.headers });
     };
@@ -39,7 +40,8 @@ pub async fn view(store: &Store, id: MessageId, by: &str) -> Result<Viewed, Oper
     Ok(match body.as_ref().and_then(serde_json::Value::as_str) {
         Some("text") => Viewed { payload: serde_json::from_str(&contents.payload).ok(), is_text: true, headers },
         Some(_) => {
-            let (payload, written) = store.original(id).await?.map(|it| (it.payload, it.headers)).unwrap_or_default();
+            let (payload, written) =
+                inspect::original(store, id).await?.map(|it| (it.payload, it.headers)).unwrap_or_default();
             Viewed { payload, is_text: false, headers: written.unwrap_or(headers) }
         }
         None => Viewed { payload: Some(contents.payload), is_text: false, headers },

@@ -8,6 +8,7 @@ use super::error::OperatorError;
 use super::obstacle::Obstacle;
 use super::resolution::AnswerError;
 use crate::inbox;
+use crate::inspect;
 use crate::message::{MessageId, Status};
 use crate::store::Store;
 
@@ -67,7 +68,7 @@ pub enum Delay {
 pub async fn wait_until_sent(store: &Store, id: MessageId, timeout: Duration) -> Result<Waited, OperatorError> {
     let started = Instant::now();
     let row = loop {
-        let row = store.show(id).await?.ok_or(AnswerError::Unknown(id))?;
+        let row = inspect::show(store, id).await?.ok_or(AnswerError::Unknown(id))?;
         if matches!(row.status, Status::Done | Status::Dead) || started.elapsed() >= timeout {
             break row;
         }

@@ -41,7 +41,7 @@ mod signature;
 mod tls;
 
 pub use config::WebhookConfig;
-pub use event::source_warning;
+pub(crate) use event::source_warning;
 pub use request::Format;
 
 /// A request ends this long before the dispatcher would drop it, so that its outcome is kept.

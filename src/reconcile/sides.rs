@@ -6,7 +6,10 @@ use super::consumer::{Subject, Table};
 use super::report::Parties;
 use super::scope::{Period, Scope};
 use super::server;
+use crate::inbox;
+use crate::inspect;
 use crate::inspect::surroundings::Surroundings;
+use crate::schema;
 use crate::store::Store;
 
 /// Stands for the legacy form, whose marks have no consumer name.
@@ -30,14 +33,14 @@ impl Sides {
         check_outbox(&producer).await?;
         let source = match &scope.source {
             Some(source) => source.clone(),
-            None => producer.source().await.map_err(Producer)?,
+            None => schema::source(&producer).await.map_err(Producer)?,
         };
         let ours = server::server(&producer).await.map_err(Producer)?;
         let theirs = server::server(&consumer).await.map_err(Consumer)?;
-        let mut place = consumer.surroundings().await.map_err(Consumer)?;
-        let table = if consumer.is_inbox().await.map_err(Consumer)? {
+        let mut place = inspect::surroundings(&consumer).await.map_err(Consumer)?;
+        let table = if inbox::is_inbox(&consumer).await.map_err(Consumer)? {
             Table::Inbox
-        } else if consumer.has_consumer_schema().await.map_err(Consumer)? {
+        } else if crate::consumer::has_consumer_schema(&consumer).await.map_err(Consumer)? {
             Table::Marks
         } else if theirs.has_legacy_marks {
             Table::Legacy
@@ -77,8 +80,8 @@ impl Sides {
 }
 
 async fn check_outbox(producer: &Store) -> Result<(), ReconcileError> {
-    let place = producer.surroundings().await.map_err(Producer)?;
-    if producer.is_inbox().await.map_err(Producer)? {
+    let place = inspect::surroundings(producer).await.map_err(Producer)?;
+    if inbox::is_inbox(producer).await.map_err(Producer)? {
         let place = place.place();
         return Err(Mismatch(format!(
             "{place} is an inbox: DATABASE_URL and --schema must name the producer's outbox"
@@ -87,7 +90,7 @@ async fn check_outbox(producer: &Store) -> Result<(), ReconcileError> {
     if !place.has_outbox {
         return Err(not_found("the producer's outbox", &place, "DATABASE_URL and --schema"));
     }
-    Ok(producer.check_schema().await?)
+    Ok(schema::check_schema(producer).await?)
 }
 
 async fn consumer_name(consumer: &Store, table: Table, wanted: Option<&str>) -> Result<String, ReconcileError> {

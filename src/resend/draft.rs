@@ -10,6 +10,8 @@ use serde_json::{Value, json};
 use super::error::ResendError;
 use super::items;
 use super::items::{Candidate, Item, NewResend, Scanned};
+use super::records;
+use crate::inbox;
 use crate::message::MessageId;
 use crate::model::moment::Moment;
 use crate::model::unordered;
@@ -141,7 +143,7 @@ impl Draft {
     /// database failed.
     pub async fn dry_run(store: &Store, purpose: Purpose<'_>) -> Result<Self, ResendError> {
         let (queue, source) = match purpose {
-            Purpose::Missing { .. } if store.is_inbox().await? => return Err(ResendError::Inbox),
+            Purpose::Missing { .. } if inbox::is_inbox(store).await? => return Err(ResendError::Inbox),
             Purpose::Missing { queue_url, source, .. } => {
                 (Some(Destination::new(queue_url).label().to_owned()), Some(source.to_owned()))
             }
@@ -294,7 +296,7 @@ impl Draft {
     }
 
     async fn check_alone(&self) -> Result<(), ResendError> {
-        let resends = self.store.resends().await?;
+        let resends = records::resends(&self.store).await?;
         let other = resends.iter().find(|other| other.finished_at.is_none() && other.queue == self.queue);
         other.map_or(Ok(()), |other| Err(ResendError::Unfinished(other.id)))
     }

@@ -31,7 +31,10 @@ pub(crate) async fn require_apply(pool: &PgPool, is_required: bool) -> Result<()
     loop {
         match execute(pool, requirement(is_required)).await {
             Err(error) if is_locked_out(&error) => {
-                repeated!(target: LOG, LOCKED_OUT, warn, %error, "blocked by a long transaction or another migration; retrying");
+                repeated!(
+                    target: LOG, LOCKED_OUT, warn, %error,
+                    "blocked by a long transaction or another migration; retrying"
+                );
                 tokio::time::sleep(LET_PASS).await;
             }
             result => return Ok(result?),

@@ -27,7 +27,10 @@ pub async fn guard_inserts(pool: &PgPool) -> Result<(), sqlx::Error> {
     let guarded = loop {
         match own.execute(TRIGGER).await {
             Err(error) if is_lock_timeout(&error) => {
-                repeated!(target: LOG, LOCKED_OUT, warn, %error, "blocked by a long transaction or another migration; retrying");
+                repeated!(
+                    target: LOG, LOCKED_OUT, warn, %error,
+                    "blocked by a long transaction or another migration; retrying"
+                );
                 tokio::time::sleep(LET_PASS).await;
             }
             done => break done.map(|_| ()),
@@ -54,7 +57,7 @@ pub async fn create_consumer(pool: &PgPool) -> Result<(), sqlx::Error> {
 pub(crate) async fn migrate(store: &Store) -> Result<Migrated, MigrateError> {
     if store.shares_backends().await? {
         return match schema::installed(store.executor()).await? {
-            Some(schema) if store.check_schema().await.is_ok() => {
+            Some(schema) if check_schema(store).await.is_ok() => {
                 Ok(Migrated { from: schema.version, to: schema.version })
             }
             _ => Err(MigrateError::Failed(needs_session().into())),
@@ -112,7 +115,7 @@ pub(crate) async fn check_schema(store: &Store) -> Result<(), SchemaError> {
 /// As `migrate`, or the schema has an outbox that is in use.
 pub(crate) async fn migrate_inbox(store: &Store) -> Result<Migrated, MigrateError> {
     if schema::inbox::is_marked(store.executor()).await? {
-        return store.migrate().await;
+        return migrate(store).await;
     }
     if store.shares_backends().await? {
         return Err(MigrateError::Failed(needs_session().into()));

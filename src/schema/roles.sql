@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 32 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 33 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
@@ -62,7 +62,7 @@ GRANT SELECT, INSERT ON outbox_new_message TO outbox_producer;
 -- Dispatchers: where a message stands, never what it says. `outbox run`, `check`, `verify`
 GRANT SELECT, UPDATE (status, available_at, attempts, first_tried_at, lease_owner, lease_until, lease_version, parked,
                       last_error, died_at, newest_at_death, done_at, broker_message_id, broker_sequence, queue,
-                      done_below, lease_expired_at) ON outbox TO outbox_dispatcher;
+                      done_below, lease_expired_at, error_code) ON outbox TO outbox_dispatcher;
 GRANT SELECT ON outbox_reopened TO outbox_dispatcher;
 GRANT EXECUTE ON FUNCTION outbox_raise_horizon TO outbox_dispatcher;
 GRANT SELECT, UPDATE (held_at) ON outbox_hold TO outbox_dispatcher;
@@ -87,7 +87,8 @@ GRANT EXECUTE ON FUNCTION outbox_erase, outbox_recover, outbox_repair TO outbox_
 -- `holds`, `audit`, `verify`
 GRANT SELECT (id, aggregate_type, aggregate_id, event_type, created_at, status, available_at, attempts, first_tried_at,
               lease_owner, lease_until, lease_version, parked, last_error, died_at, newest_at_death, done_at, skip_reason,
-              broker_message_id, broker_sequence, queue, size_bytes, ordered, lease_expired_at) ON outbox TO outbox_reader;
+              broker_message_id, broker_sequence, queue, size_bytes, ordered, lease_expired_at, error_code)
+    ON outbox TO outbox_reader;
 GRANT SELECT ON outbox_audit, outbox_destination, outbox_guard, outbox_hold, outbox_new_message, outbox_sample TO outbox_reader;
 
 -- Who deletes. `outbox purge`, and, beside the rights of a dispatcher, `outbox run --retention`

@@ -60,7 +60,7 @@ pub(crate) async fn set_source(
     reason: &str,
 ) -> Result<String, SourceError> {
     let source = match new {
-        NewSource::Keep => store.source().await?,
+        NewSource::Keep => source(store).await?,
         NewSource::Random => format!("{:012x}", rand::random::<u64>() >> 16),
         NewSource::Named(name) => name.to_owned(),
     };

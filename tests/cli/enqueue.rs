@@ -177,7 +177,7 @@ fn a_message_half_given_or_given_twice_is_bad_usage() {
         exit 2
         stderr: outbox: invalid value 'x' for '--header <NAME=VALUE>': expected NAME=VALUE
         exit 2
-        stderr: outbox: invalid value 'tomorrow' for '--available-at <TIME>': include the UTC offset, for example 2027-01-31T08:00:00Z
+        stderr: outbox: invalid value 'tomorrow' for '--available-at <TIME>': expected a date, time and UTC offset, for example 2027-01-31T08:00:00Z
         exit 2
         stderr: outbox: the argument '--aggregate-type <NAME>' cannot be used with '--stdin'; see `outbox enqueue --help`
         exit 2

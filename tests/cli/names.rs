@@ -64,6 +64,8 @@ async fn the_key_of_unordered_messages_is_stored() {
     let store = database.store().await;
     execute(&store, "SELECT outbox_enqueue('order', 'key', 'e', '{}', ordered => false)").await;
     execute(&store, "SELECT outbox_enqueue('order', 'other#1', 'e', '{}')").await;
-    let stored = store.stored_aggregates(&["key", "other", "order"].map(str::to_owned)).await.unwrap();
+    let stored = ordered_outbox::internals::stored_aggregates(&store, &["key", "other", "order"].map(str::to_owned))
+        .await
+        .unwrap();
     assert_eq!(Vec::from_iter(stored), ["key"]);
 }

@@ -289,7 +289,7 @@ async fn who_may_not_create_roles_learns_what_an_administrator_has_to_run() {
         logins.execute(rest.split_once('`').unwrap().0).await;
         insta::allow_duplicates! {
             insta::assert_snapshot!(migrate().to_string().replace(prefix, "PREFIX"), @"
-            the schema is up to date at version 32
+            the schema is up to date at version 33
             privileges are up to date; GRANT these roles to your login roles: PREFIX_producer, PREFIX_dispatcher, PREFIX_operator, PREFIX_reader, PREFIX_housekeeper
             exit 0
             ");
@@ -347,7 +347,7 @@ async fn the_check_misses_every_single_right_of_a_dispatcher() {
     let written = "SELECT attname::text FROM pg_attribute WHERE attrelid = 'outbox'::regclass AND attnum > 0 \
                    AND has_column_privilege('outbox', attname, 'UPDATE')";
     let written: Vec<String> = sqlx::query_scalar(written).fetch_all(store.pool()).await.unwrap();
-    assert_eq!(written.len(), 17, "{written:?}");
+    assert_eq!(written.len(), 18, "{written:?}");
     let columns = written.iter().map(|column| format!("UPDATE ({column}) ON outbox"));
     let rights = columns
         .chain(["SELECT ON outbox", "UPDATE (held_at) ON outbox_hold", "UPDATE ON outbox_sample"].map(str::to_owned))

@@ -115,9 +115,7 @@ async fn requests_for(messages: &[(&str, &str)], group_batching: u32) -> Vec<Vec
     eventually("the slot is taken", || async { publisher.recording.requests() == [[1]] }).await;
     seed(&store, messages).await;
     let lanes: HashSet<_> = messages.iter().map(|(aggregate, _)| aggregate).collect();
-    // a lane is routed when it arrives, and again when it starts to wait
-    eventually("every lane waits", || async { publisher.routed.load(Ordering::Relaxed) == 2 * (1 + lanes.len()) })
-        .await;
+    eventually("every lane waits", || async { publisher.routed.load(Ordering::Relaxed) == 1 + lanes.len() }).await;
     publisher.let_go.add_permits(1);
     eventually("all done", || async { rows(&store).await.iter().all(|(_, status, _)| status == "done") }).await;
     stop.cancel();

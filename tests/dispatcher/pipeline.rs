@@ -710,7 +710,7 @@ async fn rows_whose_claim_took_too_long_are_handed_back_and_claimed_again_before
     eventually("the claim waits for the table", || async {
         let waiting: i64 = sqlx::query_scalar(
             "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock' \
-             AND query LIKE '-- Called by Store::claim%'",
+             AND query LIKE '-- Called by claim::statements. Claims heads%'",
         )
         .fetch_one(store.pool())
         .await

@@ -51,7 +51,7 @@ async fn a_result_without_a_record_is_not_replayed() {
     let crash = "UPDATE outbox SET status = 'processing', done_at = NULL, queue = NULL, lease_owner = 'a',
                                    lease_until = now() + interval '3s';
                  SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-                 WHERE datname = current_database() AND query LIKE '%Called by Store::finalize%' AND pid <> pg_backend_pid()";
+                 WHERE datname = current_database() AND query LIKE '%Writes fenced verdicts%' AND pid <> pg_backend_pid()";
     ledger.inbox.sql(crash).await;
     ledger.reaches(&["done"]).await;
     assert_eq!(ledger.entries().await, [1]);

@@ -25,6 +25,11 @@ impl Engine {
         if let Some(by) = state.dispatchers.iter().position(Dispatcher::is_idle) {
             self.claims(&state.table, by, steps);
         }
+        for id in (0..MESSAGES).filter(|id| state.table.rows[*id].status == Status::Processing) {
+            steps.push(Step::ReleaseExpired { id });
+            let is_unknown = state.dispatchers.iter().all(|dispatcher| dispatcher.held[id].is_none());
+            steps.extend(is_unknown.then_some(Step::ReleaseLost { id }));
+        }
     }
 
     /// `extend.sql`: the first unfinished message that is not the lane's own.
@@ -62,6 +67,7 @@ impl Engine {
             match row.status {
                 Status::Pending if row.parked == Parked::No => {
                     steps.extend((1..=table.run(id).count()).map(|rows| Step::Claim { by, head: id, rows }));
+                    steps.extend((row.attempts == 0).then_some(Step::ClaimUntried { by, id }));
                 }
                 Status::Processing if row.attempts < MAX_ATTEMPTS => steps.push(Step::TakeOver { by, id }),
                 _ => {}

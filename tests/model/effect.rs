@@ -21,7 +21,7 @@ impl Engine {
                     state.dispatchers[by].judge(id, Some(Verdict::Refund));
                 }
             }
-            Step::TakeOver { by, id } => self.claim(&mut state, by, id),
+            Step::ClaimUntried { by, id } | Step::TakeOver { by, id } => self.claim(&mut state, by, id),
             Step::Confirmed { by, id } => {
                 self.arrive(&mut state, id);
                 let behind = &state.dispatchers[by].held[id + 1..];
@@ -45,6 +45,10 @@ impl Engine {
             Step::Sweep { id } => state.table.ready(id, guards),
             Step::Reap { id } => {
                 state.table.write(id, Status::Dead, 0, guards);
+                state.lose_lease(id);
+            }
+            Step::ReleaseExpired { id } | Step::ReleaseLost { id } => {
+                state.table.write(id, Status::Pending, before.table.rows[id].attempts - 1, guards);
                 state.lose_lease(id);
             }
             Step::Retry { id } => state.table.write(id, Status::Pending, 0, guards),

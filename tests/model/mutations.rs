@@ -100,10 +100,9 @@ fn a_parker_that_parks_behind_a_claimed_message_leaves_a_parked_head() {
     insta::assert_snapshot!(counterexample(Guard::NoParkingBehindClaims, Promise::NoHeadIsParked), @r"
     dispatcher 1 claims A1 and 1 behind it
     dispatcher 1 sends A1: confirmed
-    dispatcher 1 sends A2: confirmed
-    dispatcher 1 writes A2
-    a parker sees A3 wait
-    the parker parks A3
+    the expired A2 is released
+    a parker sees A2 wait
+    the parker parks A2
     dispatcher 1 writes A1
     ");
 }

@@ -6,11 +6,13 @@ use super::dispatcher::Verdict;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// `claim.sql`: a head and the rows behind it. How many of these are due, and fit, is left open.
+    /// A head and the rows behind it. How many of these are due, and fit, is left open.
     Claim { by: usize, head: usize, rows: usize },
-    /// `extend.sql`: the message behind those of a lane.
+    /// The message behind those of a lane.
     Extend { by: usize, id: usize },
-    /// `take_over.sql`: a lease ran out, and attempts are left.
+    /// A head that was never tried.
+    ClaimUntried { by: usize, id: usize },
+    /// A lease expired, and attempts are left.
     TakeOver { by: usize, id: usize },
     /// The head of the lane is sent, and confirmed.
     Confirmed { by: usize, id: usize },
@@ -34,9 +36,13 @@ pub(crate) enum Step {
     Park { id: usize },
     /// `sweep.sql`
     Sweep { id: usize },
-    /// `reap.sql`
+    /// The last lease expired.
     Reap { id: usize },
-    /// `overtaken.sql` and `retry.sql`
+    /// A lease expired at a handler, so the attempt is refunded.
+    ReleaseExpired { id: usize },
+    /// The response to a claim was lost, so nobody holds the message.
+    ReleaseLost { id: usize },
+    /// A retry or a replacement, unless `overtaken.sql` objects. The model has no payloads.
     Retry { id: usize },
     /// `skip.sql` and `unpark_next.sql`
     Skip { id: usize },
@@ -44,6 +50,25 @@ pub(crate) enum Step {
     Flush,
     /// The database server crashes, and comes back with what was on the disk.
     Restart,
+}
+
+impl Step {
+    /// The statements that it stands for, of those that change a status.
+    pub(crate) const fn transitions(self) -> &'static [&'static str] {
+        match self {
+            Self::Claim { .. } => &["claim"],
+            Self::ClaimUntried { .. } => &["claim_untried"],
+            Self::Extend { .. } => &["extend"],
+            Self::TakeOver { .. } => &["take_over"],
+            Self::Write { .. } => &["finalize", "release"],
+            Self::Reap { .. } => &["reap"],
+            Self::ReleaseExpired { .. } => &["release_expired"],
+            Self::ReleaseLost { .. } => &["release_lost"],
+            Self::Retry { .. } => &["retry", "replace"],
+            Self::Skip { .. } => &["skip"],
+            _ => &[],
+        }
+    }
 }
 
 /// What becomes of a message that was not confirmed.
@@ -66,6 +91,7 @@ impl fmt::Debug for Step {
                 write!(f, "dispatcher {} claims A{} and {} behind it", by + 1, head + 1, rows - 1)
             }
             Self::Extend { by, id } => write!(f, "dispatcher {} extends its lane by A{}", by + 1, id + 1),
+            Self::ClaimUntried { by, id } => write!(f, "dispatcher {} claims the untried A{}", by + 1, id + 1),
             Self::TakeOver { by, id } => write!(f, "dispatcher {} takes over A{}", by + 1, id + 1),
             Self::Confirmed { by, id } => write!(f, "dispatcher {} sends A{}: confirmed", by + 1, id + 1),
             Self::Refused { by, id, verdict } => {
@@ -83,6 +109,8 @@ impl fmt::Debug for Step {
             Self::Park { id } => write!(f, "the parker parks A{}", id + 1),
             Self::Sweep { id } => write!(f, "a sweep unparks A{}", id + 1),
             Self::Reap { id } => write!(f, "A{} is reaped", id + 1),
+            Self::ReleaseExpired { id } => write!(f, "the expired A{} is released", id + 1),
+            Self::ReleaseLost { id } => write!(f, "the lost claim of A{} is released", id + 1),
             Self::Retry { id } => write!(f, "a person retries A{}", id + 1),
             Self::Skip { id } => write!(f, "a person skips A{}", id + 1),
             Self::Flush => write!(f, "what was committed is on the disk"),

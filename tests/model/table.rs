@@ -1,4 +1,4 @@
-//! The table: the messages of one aggregate, as the statements of `src/store/` see and leave them.
+//! The table: the messages of one aggregate, as the statements of `src/dispatcher/sql/` see and leave them.
 //!
 //! What no longer matters is forgotten, the attempts of a dead message for example, so that states that behave alike are one.
 
@@ -73,7 +73,7 @@ impl Table {
         (self.rows[next].status == Status::Pending).then_some(next)
     }
 
-    /// `NOT EXISTS` in `claim.sql`.
+    /// `is_head` in `rules.sql`.
     pub(crate) fn is_free(&self, id: usize, guards: Guards) -> bool {
         let holds_back = |row: &Row| match row.status {
             Status::Pending | Status::Processing => guards.have(Guard::HeadCheck),

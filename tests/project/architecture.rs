@@ -1,14 +1,46 @@
-//! Arrows point one way: bin -> dispatcher, operator -> store, publisher -> vocabulary.
+//! The boundaries between the features in `src/`.
 
 use std::path::Path;
 
+use super::circles::paths;
 use super::sources;
 
-/// Lines of code that hold `word`, in files whose path begins with none of `except`.
+/// Each may use only those before it.
+const FEATURES: [&str; 27] = [
+    "message",
+    "database_error",
+    "sendable",
+    "enqueue",
+    "model",
+    "telemetry",
+    "proxy",
+    "store",
+    "consumer",
+    "schema",
+    "monitor",
+    "adopt",
+    "aws",
+    "publisher",
+    "routes",
+    "inbox",
+    "inspect",
+    "resend",
+    "reconcile",
+    "operator",
+    "dispatcher",
+    "frontend",
+    "console",
+    "cli",
+    "internals",
+    "compat",
+    "lib",
+];
+
+/// Lines of code that hold `word`, outside these modules and their parts.
 fn offenders(word: &str, except: &[&str]) -> Vec<String> {
     sources(Path::new("src"))
         .into_iter()
-        .filter(|(path, _)| !except.iter().any(|allowed| path.starts_with(allowed)))
+        .filter(|(path, _)| !except.iter().any(|allowed| path.with_extension("").starts_with(allowed)))
         .flat_map(|(path, text)| {
             text.lines()
                 .enumerate()
@@ -20,110 +52,106 @@ fn offenders(word: &str, except: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn sql_is_spoken_only_by_the_store_the_sides_of_producer_and_consumer_and_the_migrations() {
-    // The last three only name the driver's log targets and error types.
-    let allowed = [
-        "src/store.rs",
-        "src/store",
-        "src/database_error.rs",
-        "src/enqueue.rs",
-        "src/handler.rs",
-        "src/handler",
-        "src/consumer.rs",
-        "src/consumer",
-        "src/migrate.rs",
-        "src/migrate",
-        "src/bin/outbox/logging.rs",
-        "src/bin/outbox/errors/sentence.rs",
-        "src/database_error.rs",
-    ];
-    assert_eq!(offenders("sqlx::", &allowed), [""; 0]);
-}
-
-#[test]
-fn aws_is_named_only_by_the_publishers_to_queues_and_topics_and_what_they_share() {
-    let [shared, sqs, sns] = ["aws", "sqs", "sns"]
-        .map(|service| [format!("src/publisher/{service}.rs"), format!("src/publisher/{service}")]);
-    let of = |parts: &[&[String; 2]]| parts.iter().copied().flatten().cloned().collect::<Vec<_>>();
-    let offenders = |word, allowed: Vec<String>| {
-        let allowed: Vec<_> = allowed.iter().map(String::as_str).collect();
-        offenders(word, &allowed)
-    };
-    assert_eq!(offenders("aws_sdk_sqs::", of(&[&shared, &sqs])), [""; 0]);
-    assert_eq!(offenders("aws_sdk_sns::", of(&[&sns])), [""; 0]);
-    assert_eq!(offenders("aws_config::", of(&[&shared, &sqs, &sns])), [""; 0]);
-}
-
-#[test]
-fn operator_actions_go_through_the_operator_module() {
-    for method in ["answer", "retry", "replace", "replace_contents", "skip", "hold", "unhold"] {
-        assert_eq!(offenders(&format!("store.{method}("), &["src/operator"]), [""; 0]);
+fn a_feature_uses_only_earlier_ones() {
+    let rank = |name: &str| FEATURES.iter().position(|feature| *feature == name);
+    for (path, text) in sources(Path::new("src")).into_iter().filter(|(path, _)| !path.ends_with("main.rs")) {
+        let feature = Path::new(path.iter().nth(1).unwrap()).file_stem().unwrap().to_str().unwrap();
+        let own = rank(feature).unwrap_or_else(|| panic!("add {feature} to FEATURES"));
+        // A module re-exports the released names that it no longer defines.
+        let is_code =
+            |line: &&str| !line.trim_start().starts_with("//") && !line.starts_with("pub use crate::compat::");
+        let code = text.lines().filter(is_code).collect::<Vec<_>>().join("\n");
+        for used in code.split("crate::").skip(1).flat_map(paths).filter(|path| !path[0].is_empty()) {
+            assert!(rank(&used[0]).is_some_and(|used| used <= own), "{} uses {}", path.display(), used[0]);
+        }
     }
+}
+
+#[test]
+fn only_the_store_and_compat_extend_the_store() {
+    for block in ["impl Store {", "impl Session {"] {
+        assert_eq!(offenders(block, &["src/store", "src/compat"]), [""; 0]);
+    }
+}
+
+#[test]
+fn only_the_policy_asks_for_the_kind_of_destination() {
+    let allowed = ["src/dispatcher/destination/policy", "src/cli/destinations"];
+    assert_eq!(offenders(".is_handler(", &allowed), [""; 0]);
+}
+
+#[test]
+fn front_ends_and_publishers_have_no_sql() {
+    let with_sql = [
+        "store",
+        "enqueue",
+        "consumer",
+        "schema",
+        "adopt",
+        "routes",
+        "inbox",
+        "inspect",
+        "resend",
+        "reconcile",
+        "operator",
+        "dispatcher",
+    ];
+    let with_sql = with_sql.map(|feature| format!("src/{feature}"));
+    assert_eq!(offenders("sqlx::query(", &with_sql.each_ref().map(String::as_str)), [""; 0]);
+    assert_eq!(offenders("query_file", &with_sql.each_ref().map(String::as_str)), [""; 0]);
+}
+
+#[test]
+fn only_aws_destinations_use_its_sdk() {
+    let sqs = ["src/aws", "src/publisher/aws", "src/publisher/sqs", "src/inbox/receiver"];
+    assert_eq!(offenders("aws_sdk_sqs::", &sqs), [""; 0]);
+    assert_eq!(offenders("aws_sdk_sns::", &["src/publisher/sns"]), [""; 0]);
+    assert_eq!(offenders("aws_config::", &["src/aws", "src/publisher"]), [""; 0]);
 }
 
 /// A loop that `Loops` did not start could die while `/healthz` stays green.
 #[test]
 fn every_background_task_is_watched() {
     let allowed = [
-        "src/dispatcher/loops.rs",
+        "src/dispatcher/tasks",
         // These await each request's task, and so notice its panic.
-        "src/dispatcher/publish.rs",
-        "src/receiver/pipeline.rs",
+        "src/dispatcher/publish",
+        "src/inbox/receiver/pipeline",
         // One task for each connection, and the tests of `Health`.
-        "src/telemetry/http.rs",
-        "src/telemetry/health.rs",
-        "src/bin/outbox/signals.rs",
-        "src/bin/outbox/commands/run/listen.rs",
-        "src/bin/outbox/commands/console.rs",
-        "src/bin/outbox/commands/console",
+        "src/monitor",
+        "src/telemetry/health",
+        "src/cli/signals",
+        "src/cli/commands/run/listen",
+        "src/cli/commands/console",
+        "src/console",
     ];
-    assert_eq!(offenders("spawn(", &allowed), [""; 0]);
+    let mut found = offenders("spawn(", &allowed);
+    found.extend(offenders("spawn(", &[]).into_iter().filter(|line| line.starts_with("src/dispatcher/tasks/")));
+    assert_eq!(found, [""; 0]);
 }
 
 #[test]
 fn check_runs_every_statement_that_writes() {
-    let probes = std::fs::read_to_string("src/store/inspection/check/probes.rs").unwrap();
-    let code: String = sources(Path::new("src")).into_iter().map(|(_, text)| text).collect();
-    let files = code.split('"').filter(|text| text.starts_with("src/") && text.contains("/sql/"));
-    let writes = |file: &&str| {
-        let sql = std::fs::read_to_string(file).unwrap();
-        ["INSERT INTO outbox", "UPDATE outbox", "DELETE FROM outbox"].iter().any(|verb| sql.contains(verb))
-    };
-    // No role of `migrate --roles` may run these.
-    let is_for_owner = |file: &str| file.contains("/marks/") || file.ends_with("/source_set.sql");
-    let missing: Vec<_> = files.filter(writes).filter(|file| !is_for_owner(file) && !probes.contains(file)).collect();
-    assert_eq!(missing, [""; 0]);
-}
-
-#[test]
-fn anyhow_stays_in_the_program() {
-    assert_eq!(offenders("anyhow", &["src/bin"]), [""; 0]);
-}
-
-#[test]
-fn the_store_and_the_publishers_know_nothing_of_the_dispatcher_nor_of_each_other() {
-    let others = [
-        "src/lib.rs",
-        "src/telemetry/http.rs",
-        "src/dispatcher.rs",
-        "src/dispatcher",
-        "src/receiver.rs",
-        "src/receiver",
-        "src/bin",
-    ];
-    assert_eq!(offenders("crate::dispatcher", &others), [""; 0]);
-    let mut not_publisher = others.to_vec();
-    not_publisher.extend(["src/store.rs", "src/store", "src/operator", "src/handler.rs"]);
-    not_publisher.extend(["src/reconcile.rs", "src/reconcile"]);
-    assert_eq!(offenders("crate::store", &not_publisher), [""; 0]);
-    let mut not_store = others.to_vec();
-    not_store.extend(["src/publisher.rs", "src/publisher", "src/operator", "src/handler.rs"]);
-    assert_eq!(offenders("crate::publisher", &not_store), [""; 0]);
-}
-
-#[test]
-fn the_program_uses_the_library_as_everybody_else_does() {
-    for (path, text) in sources(Path::new("src/bin")) {
-        assert!(!text.contains("#[path"), "{}", path.display());
+    let probes = std::fs::read_to_string("src/inspect/check/probes.rs").unwrap();
+    let probes: String = probes.split_whitespace().collect();
+    let folders = FEATURES.iter().filter_map(|feature| std::fs::read_dir(format!("src/{feature}/sql")).ok());
+    let mut writing = 0;
+    for path in folders.flatten().map(|entry| entry.unwrap().path()) {
+        let (sql, name) = (std::fs::read_to_string(&path).unwrap(), path.file_stem().unwrap().to_str().unwrap());
+        let writes =
+            ["INSERT INTO outbox", "UPDATE outbox", "DELETE FROM outbox"].iter().any(|verb| sql.contains(verb));
+        // No role of `migrate --roles` may run these.
+        let is_for_owner = path.starts_with("src/consumer") || name == "source_set";
+        if writes && !is_for_owner {
+            let is_probed = probes.contains(path.to_str().unwrap()) || probes.contains(&format!("statement!({name},"));
+            assert!(is_probed, "{}", path.display());
+            writing += 1;
+        }
     }
+    assert!(writing > 40, "{writing}");
+}
+
+#[test]
+fn anyhow_stays_in_the_front_ends() {
+    assert_eq!(offenders("anyhow", &["src/cli", "src/console", "src/frontend"]), [""; 0]);
 }

@@ -9,7 +9,7 @@ use super::sources;
 type Module = Vec<String>;
 
 /// Every path that begins at this text, which may be a group: `a::{b, c::D}`.
-fn paths(text: &str) -> Vec<Module> {
+pub(crate) fn paths(text: &str) -> Vec<Module> {
     let is_name = |c: char| c.is_alphanumeric() || c == '_';
     let name: String = text.chars().take_while(|c| is_name(*c)).collect();
     let Some(group) = text.strip_prefix('{') else {
@@ -95,10 +95,8 @@ fn circle(uses: &BTreeMap<Module, BTreeSet<Module>>) -> Option<Vec<String>> {
 }
 
 #[test]
-fn no_file_of_library_program_demo_or_soak_uses_one_that_uses_it() {
-    for (root, except, least) in
-        [("src", "bin", 100), ("src/bin/outbox", "-", 60), ("examples/demo", "-", 15), ("benches/soak", "-", 3)]
-    {
+fn no_files_import_each_other() {
+    for (root, except, least) in [("src", "compat", 100), ("examples/demo", "-", 15), ("benches/soak", "-", 3)] {
         let uses = uses(Path::new(root), except);
         let arrows: usize = uses.values().map(BTreeSet::len).sum();
         assert!(arrows >= least, "{root}: only {arrows} uses were found");

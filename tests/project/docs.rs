@@ -51,7 +51,7 @@ fn strings_between<'a>(text: &'a str, from: &str, to: &str) -> Vec<&'a str> {
 #[test]
 fn every_error_code_and_every_trouble_of_a_destination_is_explained_in_failures() {
     let failures = read("docs/reference/failures.md");
-    let classify = read("src/publisher/aws/classify.rs");
+    let classify = read("src/aws/classify.rs");
     let codes = strings_between(&classify, "    Some(match code {", "\n/// Whose fault the refusal of one entry");
     assert!(codes.len() > 60, "{}", codes.len());
     for code in codes {

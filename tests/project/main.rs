@@ -6,6 +6,7 @@ mod architecture;
 mod benchmarks;
 mod circles;
 mod docs;
+mod log_targets;
 
 /// Every Rust file below a folder, with its text.
 fn sources(folder: &Path) -> Vec<(PathBuf, String)> {

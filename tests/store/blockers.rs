@@ -1,5 +1,6 @@
 //! Sessions that keep an inbox's message from being applied.
 
+use ordered_outbox::internals::blockers;
 use test_support::{Database, execute, request};
 
 #[tokio::test]
@@ -19,7 +20,7 @@ async fn only_a_transaction_older_than_the_claim_blocks() {
 
     let mut handler = store.pool().begin().await.unwrap();
     sqlx::raw_sql("SELECT pg_advisory_xact_lock(outbox_apply_lock('a'))").execute(&mut *handler).await.unwrap();
-    assert!(store.blockers().await.unwrap().is_empty());
+    assert_eq!(blockers(&store).await.unwrap(), 0);
     execute(&store, retry).await;
-    assert_eq!(store.blockers().await.unwrap().len(), 1);
+    assert_eq!(blockers(&store).await.unwrap(), 1);
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::sql;
 use ordered_outbox::outcome::Verdict;
 use ordered_outbox::store::{Finalize, Survey};
 use ordered_outbox::{MessageId, Store};
@@ -139,12 +140,9 @@ async fn a_bound_does_not_move_to_another_aggregate() {
 async fn the_horizon_of_another_server_sets_no_bound() {
     for outbox in Bounded::all().await {
         seed(&outbox.store, &[("a", "e")]).await;
-        let claim = concat!(
-            "PREPARE claim AS ",
-            include_str!("../../src/dispatcher/sql/claim.sql"),
-            "; EXECUTE claim ('w', 60, '{}', '0001-01-01', 0, 9, 9, 999, 1, 9, 99, '2020-01-01')"
-        );
-        sqlx::raw_sql(claim).execute(outbox.store.pool()).await.unwrap();
+        let arguments = "'w', 60, '{}', '0001-01-01', 0, 9, 9, 999, 1, 9, 99, '2020-01-01'";
+        let claim = format!("PREPARE claim AS {}; EXECUTE claim ({arguments})", sql::CLAIM);
+        sqlx::raw_sql(sqlx::AssertSqlSafe(claim)).execute(outbox.store.pool()).await.unwrap();
         assert_eq!(execute(&outbox.store, "SELECT FROM outbox WHERE attempts = 1 AND done_below IS NULL").await, 1);
     }
 }

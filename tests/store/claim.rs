@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use ordered_outbox::internals::sql;
 use ordered_outbox::outcome::Verdict;
 use ordered_outbox::store::{ClaimRequest, Finalize, Finalized, Release};
 use ordered_outbox::{Message, MessageId, Store};
@@ -231,7 +232,7 @@ async fn a_claim_that_was_held_up_after_its_snapshot_takes_only_what_is_still_du
     let messages = ["a", "a", "a", "b", "b", "c", "c"].map(|aggregate| (aggregate, "e"));
     let [a1, _a2, _a3, _b1, b2, c1, _c2] = seed(&store, &messages).await[..] else { panic!() };
     // the very statement, with a gate behind its snapshot and ahead of its locks
-    let held_up = include_str!("../../src/dispatcher/sql/claim.sql")
+    let held_up = sql::CLAIM
         .replacen("WITH scanned", "WITH gate AS MATERIALIZED (SELECT pg_advisory_xact_lock(7)), scanned", 1)
         .replacen("WHERE o.status = 'pending'", "WHERE (SELECT count(*) FROM gate) = 1 AND o.status = 'pending'", 1);
     let mut doorkeeper = sqlx::PgConnection::connect(database.url()).await.unwrap();
@@ -375,7 +376,7 @@ async fn claims_of_an_empty_table_leave_no_plan_behind_that_later_ones_would_use
         assert_eq!(claimed(&store, &runs(10)).await, [0; 0]);
     }
     let plans: (i64, i64) = sqlx::query_as(
-        "SELECT generic_plans, custom_plans FROM pg_prepared_statements WHERE statement LIKE '-- Called by Store::claim%'",
+        "SELECT generic_plans, custom_plans FROM pg_prepared_statements WHERE statement LIKE '-- Called by claim::statements. Claims heads%'",
     )
     .fetch_one(store.pool())
     .await

@@ -59,7 +59,7 @@ const CASES: &[(&str, &str, u64)] = &[
     (RECORD, "", 10_100),
     (include_str!("../../src/inspect/sql/traceparent.sql"), "(7)", 1),
     (include_str!("../../src/operator/sql/view.sql"), "(7, 'ann')", 1),
-    (include_str!("../../src/inbox/sql/arrivals.sql"), "('{9, 29999}', '{hot, hot}', '{shop, other}')", 10),
+    (include_str!("../../src/inspect/sql/arrivals.sql"), "('{9, 29999}', '{hot, hot}', '{shop, other}')", 10),
 ];
 
 /// Rows that the scans of tables returned or discarded.

@@ -15,7 +15,7 @@ use rand::seq::IndexedRandom as _;
 use situation::Situation;
 use stage::Stage;
 
-use test_support::Postgres;
+use test_support::{Database, Postgres, execute, transitions};
 
 /// P1 to P4 for each pair of operations: one after the other, either way round; and if each has something to write then, in every order
 /// of their steps.
@@ -47,21 +47,39 @@ macro_rules! pairs {
 }
 
 pairs! {
-    any_two_operations_at_once_keep_every_promise_while_all_wait: Waiting,
-    any_two_operations_at_once_keep_every_promise_while_all_but_the_head_are_parked: Parked,
-    any_two_operations_at_once_keep_every_promise_while_two_are_on_their_way: Leased,
-    any_two_operations_at_once_keep_every_promise_while_one_is_on_its_way_and_the_others_are_parked: LeasedAlone,
-    any_two_operations_at_once_keep_every_promise_after_a_lease_ran_out: Expired,
-    any_two_operations_at_once_keep_every_promise_after_the_last_attempt_ran_out: Spent,
-    any_two_operations_at_once_keep_every_promise_at_a_gate: Gated,
-    any_two_operations_at_once_keep_every_promise_at_a_gate_with_all_behind_it_parked: GatedParked,
-    any_two_operations_at_once_keep_every_promise_while_the_aggregate_is_held: Held,
-    any_two_operations_at_once_keep_every_promise_while_the_aggregate_is_held_and_one_is_on_its_way: HeldLeased,
+    pairs_race_while_all_wait: Waiting,
+    pairs_race_while_successors_are_parked: Parked,
+    pairs_race_while_two_are_leased: Leased,
+    pairs_race_while_the_head_alone_is_leased: LeasedAlone,
+    pairs_race_after_a_lease_expired: Expired,
+    pairs_race_after_the_last_lease_expired: Spent,
+    pairs_race_at_a_gate: Gated,
+    pairs_race_at_a_gate_with_parked_successors: GatedParked,
+    pairs_race_under_a_hold: Held,
+    pairs_race_under_a_hold_with_a_lease: HeldLeased,
+}
+
+#[tokio::test]
+async fn every_transition_is_an_operation() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    sqlx::raw_sql(include_str!("interleavings/seen.sql")).execute(store.pool()).await.unwrap();
+    let mut seen: Vec<String> = Vec::new();
+    for situation in [Situation::Waiting, Situation::Leased, Situation::Expired, Situation::Spent, Situation::Gated] {
+        for operation in Operation::ALL {
+            let subject = situation.bring_about(&store, &format!("{situation:?}-{operation:?}")).await;
+            execute(&store, "DELETE FROM seen").await;
+            operation.run(&store, &subject).await;
+            seen.extend(sqlx::query_scalar::<_, String>("TABLE seen").fetch_all(store.pool()).await.unwrap());
+            execute(&store, "DELETE FROM outbox").await;
+        }
+    }
+    transitions::assert_all(|transition| seen.iter().any(|sql| transition.is(sql)));
 }
 
 /// P1 to P4. Another seed each time; `INTERLEAVINGS_SEED` repeats one, `INTERLEAVINGS` says how many schedules to try.
 #[tokio::test]
-async fn any_three_operations_at_once_keep_every_promise() {
+async fn random_triples_keep_every_promise() {
     let number = |name| std::env::var(name).ok().map(|value| value.parse::<u64>().expect("a number"));
     let seed = number("INTERLEAVINGS_SEED").unwrap_or_else(|| rand::random::<u32>().into());
     println!("INTERLEAVINGS_SEED={seed}");

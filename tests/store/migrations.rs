@@ -206,14 +206,15 @@ async fn the_committed_query_data_matches_the_migrated_schema() {
         assert_eq!(committed, live, "{query}: run `make prepare`");
         checked.insert(query);
     }
-    let store_folders = ["connection", "dispatch", "inspection", "maintenance", "operator", "operator/marks"];
-    let folders =
-        store_folders.map(|name| format!("store/{name}")).into_iter().chain(["enqueue".into(), "migrate".into()]);
-    for entry in folders.flat_map(|folder| std::fs::read_dir(format!("src/{folder}/sql")).unwrap()) {
-        let path = entry.unwrap().path();
+    let features = std::fs::read_dir("src").unwrap().map(|feature| feature.unwrap().path().join("sql"));
+    let statements = features.flat_map(std::fs::read_dir).flatten().map(|entry| entry.unwrap().path());
+    for path in statements.filter(|path| !path.ends_with("rules.sql")) {
         let text = std::fs::read_to_string(&path).unwrap();
-        assert!(checked.contains(&text), "{} is not in .sqlx: run `make prepare`", path.display());
         let head: Vec<_> = text.lines().take(3).collect();
+        // `build.rs` keeps the header of a statement that it composes.
+        let is_composed = |query: &String| text.contains("-- Parameters:") && query.starts_with(head[0]);
+        let is_checked = checked.contains(&text) || checked.iter().any(is_composed);
+        assert!(is_checked, "{} is not in .sqlx: run `make prepare`", path.display());
         assert!(head[0].starts_with("-- Called by "), "{}: who calls it", path.display());
         assert!(head[1].starts_with("-- Locks "), "{}: what it locks", path.display());
         assert!(head[2].starts_with("-- "), "{}: what zero rows mean", path.display());

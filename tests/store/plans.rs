@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ordered_outbox::Store;
+use ordered_outbox::internals::sql;
 use ordered_outbox::store::{ClaimRequest, Look};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection};
 
-use test_support::{Database, Postgres, ids, request, seed};
+use test_support::{Database, Postgres, ids, request, seed, transitions};
 
 /// Rows of each table.
 const ROWS: u64 = 100_000;
@@ -84,10 +85,13 @@ const BOUND_LOOKUPS: u64 = 2_000;
 /// but also refresh the stale statistics under test. How many get pruned depends on other sessions.
 const LEFTOVERS: u64 = 6_000;
 
+/// The rows that `claim_untried.sql` scans and sorts.
+const UNTRIED_WINDOW: u64 = 10_000;
+
 const GUARDS: &[Guard] = &[
     Guard {
         name: "claim",
-        sql: include_str!("../../src/dispatcher/sql/claim.sql"),
+        sql: sql::CLAIM,
         arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', '0001-01-01', 0, 1000, 100, 16777216, 10, 100, 9, now()",
         given: "",
         leads: "outbox_ready",
@@ -104,7 +108,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "claim_further_on",
-        sql: include_str!("../../src/dispatcher/sql/claim.sql"),
+        sql: sql::CLAIM,
         arguments: "'w', 60, '{}', now() - interval '59 minutes 35 seconds', 0, 1000, 100, 16777216, 10, 100, 9, now()",
         given: "",
         leads: "outbox_ready",
@@ -121,7 +125,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "claim_beside_holds",
-        sql: include_str!("../../src/dispatcher/sql/claim.sql"),
+        sql: sql::CLAIM,
         arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', '0001-01-01', 0, 1000, 100, 16777216, 10, 100, 9, now()",
         given: "INSERT INTO outbox_hold (kind, name, reason, held_by) SELECT kind, 'held-' || n, 'why', 'ann' \
             FROM generate_series(1, 10000) AS n CROSS JOIN (VALUES ('aggregate'), ('queue')) AS k (kind)",
@@ -139,7 +143,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "extend",
-        sql: include_str!("../../src/dispatcher/sql/extend.sql"),
+        sql: sql::EXTEND,
         arguments: "'#2', 60, '{}', '{499, 500}', '{w, w}', '{50, 50}', 16777216, 9, now()",
         given: "UPDATE outbox SET status = 'processing', lease_owner = 'w', lease_until = now() + interval '1 minute' \
             WHERE id <= 500 AND aggregate_id IN (SELECT aggregate_id FROM outbox WHERE id IN (499, 500))",
@@ -147,6 +151,22 @@ const GUARDS: &[Guard] = &[
         others: &["outbox_pkey", "outbox_hold_pkey", "outbox_reopened_pkey"],
         rows: 1_000,
         buffers: 9_000 + LEFTOVERS,
+    },
+    Guard {
+        name: "claim_untried",
+        sql: sql::CLAIM_UNTRIED,
+        arguments: "'w', 60, '{}', '{order}', 100, 16777216, '0001-01-01'",
+        given: "",
+        leads: "outbox_ready",
+        others: &[
+            "outbox_done_by_aggregate",
+            "outbox_reopened_pkey",
+            "outbox_unfinished",
+            "outbox_pkey",
+            "outbox_hold_pkey",
+        ],
+        rows: UNTRIED_WINDOW + 1_500,
+        buffers: 14_000 + BOUND_LOOKUPS,
     },
     Guard {
         name: "fronts",
@@ -160,7 +180,7 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "take_over",
-        sql: include_str!("../../src/dispatcher/sql/take_over.sql"),
+        sql: sql::TAKE_OVER,
         arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', 13, 100, 16777216, '0001-01-01'",
         given: LEASED,
         leads: "outbox_leased",
@@ -176,10 +196,11 @@ const GUARDS: &[Guard] = &[
     },
     Guard {
         name: "finalize",
-        sql: include_str!("../../src/dispatcher/sql/finalize.sql"),
+        sql: sql::FINALIZE,
         arguments: "LEASES, array_fill('done'::text, ARRAY[500]), array_fill(0::float8, ARRAY[500]), \
             array_fill(NULL::text, ARRAY[500]), array_fill('m'::text, ARRAY[500]), array_fill('1'::text, ARRAY[500]), \
-            array_fill('orders.fifo'::text, ARRAY[500]), array_fill(true, ARRAY[500]), array_fill(false, ARRAY[500])",
+            array_fill('orders.fifo'::text, ARRAY[500]), array_fill(true, ARRAY[500]), array_fill(false, ARRAY[500]), \
+            array_fill(NULL::text, ARRAY[500])",
         given: LEASED,
         leads: "outbox_pkey",
         others: &["outbox_unfinished"],
@@ -235,7 +256,7 @@ const GUARDS: &[Guard] = &[
     Guard {
         name: "reap",
         sql: include_str!("../../src/dispatcher/sql/reap.sql"),
-        arguments: "12, 100, '0001-01-01'",
+        arguments: "12, 100, '0001-01-01', '{payment}'",
         given: LEASED,
         leads: "outbox_leased",
         others: &["outbox_pkey"],
@@ -457,6 +478,30 @@ fn stepped_over(node: &Value) -> u64 {
     (a_loop * of("Actual Loops")).ceil() as u64
 }
 
+/// These run last, so that no other guard steps over the leases that they roll back.
+const RECOVERIES: &[Guard] = &[
+    Guard {
+        name: "release_expired",
+        sql: include_str!("../../src/dispatcher/sql/release_expired.sql"),
+        arguments: "'{order}', '0001-01-01', 'expired'",
+        given: LEASED,
+        leads: "outbox_leased",
+        others: &["outbox_pkey"],
+        rows: 1_200,
+        buffers: 18_000 + LEFTOVERS,
+    },
+    Guard {
+        name: "release_lost",
+        sql: include_str!("../../src/dispatcher/sql/release_lost.sql"),
+        arguments: "'{w}', 60",
+        given: LEASED,
+        leads: "outbox_leased",
+        others: &["outbox_pkey"],
+        rows: 1_200,
+        buffers: 18_000 + LEFTOVERS,
+    },
+];
+
 impl Guard {
     /// Whether its arguments name rows that have to be there.
     fn is_of_some_rows(&self) -> bool {
@@ -524,7 +569,8 @@ impl Guard {
         {
             fails("reads by another index");
         }
-        if sorted.is_some_and(|sorted| sorted > 2_000) {
+        let window = if self.name == "claim_untried" { UNTRIED_WINDOW } else { 2_000 };
+        if sorted.is_some_and(|sorted| sorted > window) {
             fails("sorts more than its window");
         }
         if rows > self.rows + more_rows || buffers > self.buffers {
@@ -590,11 +636,11 @@ async fn hold_shape(shape: &Shape) {
         let (database, mut connection) = empty(postgres).await;
         connection.execute("ANALYZE outbox").await.unwrap();
         let mut early = ours(&database).await;
-        for guard in GUARDS.iter().chain(PEOPLES) {
+        for guard in GUARDS.iter().chain(PEOPLES).chain(RECOVERIES) {
             guard.prepare(&mut early).await;
         }
         for _ in 0..20 {
-            for guard in GUARDS.iter().chain(PEOPLES).filter(|guard| !guard.is_of_some_rows()) {
+            for guard in GUARDS.iter().chain(PEOPLES).chain(RECOVERIES).filter(|guard| !guard.is_of_some_rows()) {
                 let settings = if guard.given.starts_with("SET LOCAL") { guard.given } else { "" };
                 let execute = format!("BEGIN; {settings}; EXECUTE {}; COMMIT", guard.call(guard.arguments));
                 early.execute(sqlx::raw_sql(AssertSqlSafe(execute))).await.unwrap();
@@ -602,7 +648,7 @@ async fn hold_shape(shape: &Shape) {
         }
         load(&mut connection, shape).await;
         let case = |statistics: &str| format!("{} on {version}, {statistics}", shape.name);
-        for guards in [GUARDS, PEOPLES] {
+        for guards in [GUARDS, PEOPLES, RECOVERIES] {
             for guard in guards {
                 guard.hold(&mut early, &case("planned while it was empty"), 0).await;
             }
@@ -610,10 +656,17 @@ async fn hold_shape(shape: &Shape) {
         }
         // or claims would step over what people's statements have left
         connection.execute("VACUUM (ANALYZE) outbox").await.unwrap();
-        for guards in [GUARDS, PEOPLES] {
+        for guards in [GUARDS, PEOPLES, RECOVERIES] {
             hold(&database, guards, &case("fresh statistics"), true).await;
         }
     }
+}
+
+#[test]
+fn every_transition_has_a_guard() {
+    transitions::assert_all(|transition| {
+        GUARDS.iter().chain(PEOPLES).chain(RECOVERIES).any(|guard| transition.is(guard.sql))
+    });
 }
 
 #[tokio::test]

@@ -32,10 +32,10 @@ async fn a_session_sends_nothing_but_its_statements_on_one_connection() {
     let mut session = store.session();
     assert_eq!(ids(&session.claim(&request("w", 10)).await.unwrap().messages), [1]);
     let [(pid, last)] = &ours(&store).await[..] else { panic!("one connection is kept") };
-    assert!(last.starts_with("-- Called by Store::claim."), "{last}");
+    assert!(last.starts_with("-- Called by claim::statements. Claims heads"), "{last}");
     assert_eq!(session.release(&[test_support::untried(1, 1)]).await.unwrap().len(), 1);
     let [(same, last)] = &ours(&store).await[..] else { panic!("one connection is kept") };
-    assert!(same == pid && last.starts_with("-- Called by Store::release."), "{last}");
+    assert!(same == pid && last.starts_with("-- Called by dispatcher::release."), "{last}");
     session.rest();
     test_support::eventually("the connection is back in the pool", || async {
         store.pool().num_idle() == store.pool().size() as usize

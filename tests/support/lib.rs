@@ -19,6 +19,7 @@ pub mod running;
 pub mod server;
 pub mod sqs;
 pub mod topic;
+pub mod transitions;
 
 pub use database::{Database, Postgres};
 

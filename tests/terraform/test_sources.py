@@ -12,8 +12,9 @@ from tofu import MODULE, PROGRAM
 
 
 def operations_in_source() -> set[str]:
-    # tests/project/architecture.rs confines the SDKs to the publishers.
-    source = "".join(path.read_text() for path in (ROOT / "src/publisher").rglob("*.rs"))
+    # tests/project/architecture.rs confines the SDKs to these modules.
+    patterns = ("aws.rs", "aws/**/*.rs", "publisher/**/*.rs", "inbox/receiver/**/*.rs")
+    source = "".join(path.read_text() for pattern in patterns for path in (ROOT / "src").glob(pattern))
     called = set(re.findall(r"\.\s*([a-z_]+)\(\)", source))
     return {
         f"{service}:{operation}"

@@ -11,6 +11,7 @@ use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::frontend::text::{self, messages, one_line};
 use crate::frontend::values::{not_blank, pair};
+use crate::inspect;
 use crate::publisher::sqs::SqsPublisher;
 use crate::store::Store;
 
@@ -158,13 +159,9 @@ pub(crate) async fn execute(args: AdoptArgs, database: &DatabaseArgs, output: Ou
     if args.drop {
         return remove(&args, &store, output).await;
     }
-    let schema = store.surroundings().await?.schema.unwrap_or_default();
-    let mut decisions = Decisions::default();
-    decisions.stored_order = args.stored_order;
-    decisions.accept_refusals = args.accept_refusals;
-    decisions.accept_gates = args.accept_gates;
-    decisions.accept_reordering = args.accept_reordering;
-    decisions.missed = args.missed;
+    let schema = inspect::surroundings(&store).await?.schema.unwrap_or_default();
+    let AdoptArgs { stored_order, accept_refusals, accept_gates, accept_reordering, missed, .. } = args;
+    let decisions = Decisions { stored_order, accept_refusals, accept_gates, accept_reordering, missed };
     let mut plan = Plan::new(pool, &schema, &args.table, args.columns.into_mapping(), decisions).await?;
     let mut old_queue = None;
     if let Some(url) = &args.old_queue

@@ -8,6 +8,7 @@ use crate::cli::output::Output;
 use crate::frontend::message_ref::MessageRef;
 use crate::frontend::name::Name;
 use crate::frontend::text::{self, one_line};
+use crate::inspect;
 use crate::inspect::audit::{Answered, AuditFilter};
 
 /// Which audit entries to list.
@@ -48,7 +49,7 @@ pub(crate) async fn execute(args: AuditArgs, database: &DatabaseArgs, output: Ou
     };
     let filter = AuditFilter { before: args.before, message, aggregate: aggregate.as_deref() };
     // one more than asked for shows whether there is a next page
-    let mut answers = store.audit(filter, args.limit + 1).await?;
+    let mut answers = inspect::audit(&store, filter, args.limit + 1).await?;
     let more = answers.len() > args.limit as usize;
     answers.truncate(args.limit as usize);
     let next_before = answers.last().map(|answer| answer.id).filter(|_| more);

@@ -11,9 +11,12 @@ use crate::cli::options::filter::FilterArgs;
 use crate::cli::output::Output;
 use crate::frontend::inbox::{Receipts, WithReceipt, id_cell, id_heading};
 use crate::frontend::text::{self, age, one_line, shortened};
+use crate::inbox;
+use crate::inspect;
 use crate::inspect::gates::{Gate, GateFilter, GateGroup, GateOrder};
 use crate::message::MessageId;
 use crate::model::target::HoldKind;
+use crate::routes;
 use crate::store::Store;
 
 /// Longest error text in the table, in characters; `outbox show` prints all of it.
@@ -60,18 +63,18 @@ pub(crate) async fn execute(args: GatesArgs, database: &DatabaseArgs, output: Ou
     let is_all = filter == GateFilter::default() && args.after.is_none();
     let unrouted = if is_all { unrouted(&store).await? } else { String::new() };
     if args.by_fingerprint {
-        let groups = Groups { groups: store.gate_groups(&filter).await? };
+        let groups = Groups { groups: inspect::gate_groups(&store, &filter).await? };
         return output.write(&groups, || groups_text(&groups.groups, is_all, &unrouted));
     }
     let page = read(&store, &filter, order, args.limit).await?;
-    let receipts = store.receipts(&page.gates.iter().map(|gate| gate.id).collect::<Vec<_>>()).await?;
+    let receipts = inbox::receipts(&store, &page.gates.iter().map(|gate| gate.id).collect::<Vec<_>>()).await?;
     let gates = page.gates.iter().map(|gate| WithReceipt { message: gate, received: receipts.get(&gate.id) }).collect();
     output.write(&Page { gates, next_after: page.next_after.clone() }, || text(&page, &receipts, is_all, &unrouted))
 }
 
 /// Aggregate types without a route also need an operator, but are not gates.
 async fn unrouted(store: &Store) -> anyhow::Result<String> {
-    let troubles = store.troubles().await?;
+    let troubles = routes::troubles(store).await?;
     let types = troubles.iter().filter(|known| known.kind == HoldKind::AggregateType);
     let mut types: Vec<_> = types.map(|known| format!("`{}`", one_line(&known.name))).collect();
     types.sort_unstable();
@@ -85,7 +88,7 @@ async fn unrouted(store: &Store) -> anyhow::Result<String> {
 
 async fn read(store: &Store, filter: &GateFilter, order: GateOrder, limit: u32) -> anyhow::Result<Page> {
     // one more than asked for shows whether there is a next page
-    let mut gates = store.gates(filter, order, limit + 1).await?;
+    let mut gates = inspect::gates(store, filter, order, limit + 1).await?;
     let more = gates.len() > limit as usize;
     gates.truncate(limit as usize);
     let next_after = gates.last().filter(|_| more).map(|gate| match order.after(gate) {

@@ -12,6 +12,7 @@ use crate::frontend::name::Name;
 use crate::frontend::text::{self, one_line, precise_time};
 use crate::frontend::time::moment;
 use crate::frontend::values::{Span, message_id};
+use crate::inbox;
 use crate::inbox::effects::Effect;
 use crate::inspect;
 use crate::inspect::audit::Answered;
@@ -20,7 +21,9 @@ use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::model::moment::Moment;
 use crate::model::target::HoldKind;
+use crate::resend;
 use crate::resend::records::Resent;
+use crate::routes;
 
 /// Which messages to list.
 #[derive(Args, Debug)]
@@ -64,11 +67,11 @@ pub(crate) async fn execute(args: HistoryArgs, database: &DatabaseArgs, output: 
     let store = database.open().await?;
     let aggregate = aggregate.resolve(HoldKind::Aggregate, &store).await?;
     let (history, since) = inspect::history_since(&store, &aggregate, part, since).await?;
-    let troubles = store.troubles().await?;
+    let troubles = routes::troubles(&store).await?;
     let unrouted = troubles.into_iter().filter(|known| known.kind == HoldKind::AggregateType).map(|known| known.name);
     let unrouted: Vec<_> = unrouted.collect();
     let ids: Vec<_> = history.messages.iter().map(|row| row.id).collect();
-    let (receipts, resends) = (store.receipts(&ids).await?, store.resent(&ids).await?);
+    let (receipts, resends) = (inbox::receipts(&store, &ids).await?, resend::resent(&store, &ids).await?);
     let messages = history.messages.iter().map(|row| WithReceipt { message: row, received: receipts.get(&row.id) });
     let document = Document {
         aggregate_id: &aggregate,

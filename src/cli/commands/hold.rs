@@ -10,8 +10,10 @@ use crate::cli::options::held::What;
 use crate::cli::output::Output;
 use crate::frontend::text::{exact_name, one_line};
 use crate::frontend::values::not_blank;
+use crate::inspect;
 use crate::model::target::HoldKind;
 use crate::operator::OperatorError;
+use crate::routes;
 
 /// What to hold, and why.
 #[derive(Args, Debug)]
@@ -34,14 +36,14 @@ pub(crate) async fn execute(args: HoldArgs, database: &DatabaseArgs, output: Out
     let store = database.open_to_write().await?;
     let (target, by) = (what.target(&store).await?, by.name());
     let (kind, name) = (target.kind(), target.name());
-    let is_unverified = kind == HoldKind::Queue && !in_advance && store.known(kind, name).await?.is_empty();
+    let is_unverified = kind == HoldKind::Queue && !in_advance && routes::known(&store, kind, name).await?.is_empty();
     if in_advance {
         target.hold_in_advance(&store, &by, &reason).await?;
     } else {
         target.hold(&store, &by, &reason).await.map_err(with_remedy)?;
     }
     // The hold is committed, so a failure of this query is not an error.
-    let is_idle = kind == HoldKind::Aggregate && matches!(store.head(name).await, Ok(None));
+    let is_idle = kind == HoldKind::Aggregate && matches!(inspect::head(&store, name).await, Ok(None));
     output.write(&json!({ "kind": kind, "name": name, "held": true, "held_by": by, "reason": reason }), || {
         let held = format!("{kind} {} is held by {}", exact_name(name), one_line(&by));
         if is_unverified {

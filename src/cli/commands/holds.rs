@@ -6,6 +6,7 @@ use serde::Serialize;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::frontend::text::{self, age, exact_name, one_line};
+use crate::operator;
 use crate::operator::hold::Hold;
 
 /// Rows read at a time.
@@ -33,7 +34,7 @@ pub(crate) async fn execute(args: HoldsArgs, database: &DatabaseArgs, output: Ou
     let mut holds: Vec<Hold> = Vec::new();
     loop {
         let after = holds.last().map(|hold| (hold.kind, hold.name.as_str()));
-        let page = store.holds(after, PAGE).await?;
+        let page = operator::holds(&store, after, PAGE).await?;
         let is_last = page.len() < PAGE as usize;
         holds.extend(page);
         if is_last || holds.len() > wanted {

@@ -8,9 +8,12 @@ use super::consumer::warn_of_drift;
 use crate::cli::failure::BadUsage;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
+use crate::consumer;
 use crate::frontend::sentence::safe;
 use crate::frontend::values::boolean;
 use crate::inbox;
+use crate::inspect;
+use crate::schema;
 use crate::schema::{RolePrefix, Script};
 use crate::store::Store;
 
@@ -81,7 +84,7 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
     if args.consumer {
         return install_consumer(&store, args.another, output).await;
     }
-    let surroundings = store.surroundings().await?;
+    let surroundings = inspect::surroundings(&store).await?;
     if surroundings.has_foreign_table {
         anyhow::bail!(
             "{} has a table named `outbox` that this program did not create: use a separate schema, for \
@@ -100,31 +103,31 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
             surroundings.database
         );
     }
-    let migrated = if args.inbox { store.migrate_inbox().await? } else { store.migrate().await? };
+    let migrated = if args.inbox { schema::migrate_inbox(&store).await? } else { schema::migrate(&store).await? };
     let mut document = json!({ "from": migrated.from, "to": migrated.to });
     let mut text = if migrated.from == migrated.to {
         format!("the schema is up to date at version {}", migrated.to)
     } else {
         format!("migrated the schema from version {} to {}", migrated.from, migrated.to)
     };
-    if store.is_inbox().await? {
+    if inbox::is_inbox(&store).await? {
         text += "\nthis is an inbox: pass its --schema to every command";
         document["inbox"] = json!(true);
     }
     // First: the order guard and the roles need the functions.
     let (mut repaired, mut remaining) = repair(&store).await;
     if let Some(is_required) = args.require_apply {
-        store.require_apply(is_required).await?;
+        schema::require_apply(&store, is_required).await?;
         text += requirement(&store, is_required).await?;
         document["require_apply"] = json!(is_required);
     }
     if args.order_guard {
-        store.guard_inserts().await.context("install the order guard")?;
+        schema::install_guard(&store).await.context("install the order guard")?;
         text = format!("{text}\norder guard installed: inserts are serialized per aggregate");
         document["order_guard"] = json!(true);
     }
     if let Some(prefix) = args.roles {
-        let roles = store.grant_roles(&prefix).await?;
+        let roles = schema::install_roles(&store, &prefix).await?;
         text =
             format!("{text}\nprivileges are up to date; GRANT these roles to your login roles: {}", roles.join(", "));
         document["roles"] = json!(roles);
@@ -157,7 +160,7 @@ async fn requirement(store: &Store, is_required: bool) -> anyhow::Result<&'stati
 
 /// What was repaired and what was not. The migrations are applied, so a locked table must not fail a deployment here.
 async fn repair(store: &Store) -> (Vec<String>, Vec<String>) {
-    match store.repair().await {
+    match schema::repair(store).await {
         Ok(repairs) => (repairs.repaired, repairs.remaining),
         Err(error) => (Vec::new(), vec![format!("{error}; repeat `outbox migrate`")]),
     }
@@ -165,7 +168,7 @@ async fn repair(store: &Store) -> (Vec<String>, Vec<String>) {
 
 /// Creates what is a consumer's. Marks elsewhere are not left behind unnoticed: without them, every duplicate is new.
 pub(super) async fn install_consumer(store: &Store, another: bool, output: Output) -> anyhow::Result<()> {
-    let marks = store.marks().await?;
+    let marks = consumer::marks(store).await?;
     if !marks.are_here
         && !another
         && let [other, ..] = &marks.others[..]
@@ -177,7 +180,7 @@ pub(super) async fn install_consumer(store: &Store, another: bool, output: Outpu
             marks.database
         );
     }
-    store.migrate_consumer().await.context("create the consumer schema")?;
+    schema::migrate_consumer(store).await.context("create the consumer schema")?;
     warn_of_drift(store).await?;
     output.write(&json!({ "consumer": true }), || {
         "the consumer schema is up to date: GRANT EXECUTE ON FUNCTION outbox_deduplicate, outbox_admitted TO <role>"

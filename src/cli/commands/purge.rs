@@ -7,6 +7,7 @@ use serde_json::json;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::cli::progress;
+use crate::dispatcher;
 use crate::frontend::text::messages;
 use crate::frontend::values::Span;
 
@@ -28,8 +29,7 @@ pub(crate) async fn execute(args: PurgeArgs, database: &DatabaseArgs, output: Ou
     let progress = progress::counter("purged");
     let (mut purged, mut from) = (0, None);
     loop {
-        let batch = store
-            .purge(from, args.batch_size, args.older_than.0)
+        let batch = dispatcher::purge(&store, from, args.batch_size, args.older_than.0)
             .await
             .with_context(|| format!("purged {} before it failed, run it again for the rest", messages(purged)))?;
         purged += batch.rows;

@@ -77,13 +77,15 @@ pub(crate) async fn execute(args: ReconcileArgs, database: &DatabaseArgs, output
         let problem = format!("no message could count as missing: make --since longer than --older-than ({limit})");
         return Err(BadUsage::new(problem).into());
     }
-    let mut scope = Scope::default();
-    scope.source = args.source;
-    scope.consumer = args.consumer;
-    scope.aggregate_types.extend(args.aggregate_type);
-    scope.event_types.extend(args.event_type);
-    scope.since = args.since;
-    scope.older_than = args.older_than.0;
+    let scope = Scope {
+        source: args.source,
+        consumer: args.consumer,
+        aggregate_types: args.aggregate_type.into_iter().collect(),
+        event_types: args.event_type.into_iter().collect(),
+        since: args.since,
+        older_than: args.older_than.0,
+        ..Scope::default()
+    };
     let job = Job {
         producer: database.login()?,
         consumer: args.consumer_database.login(database)?,

@@ -9,6 +9,7 @@ use crate::cli::output::Output;
 use crate::frontend::text::messages;
 use crate::frontend::values::not_blank;
 use crate::inspect;
+use crate::operator;
 use crate::operator::recover::{Recovered, Untried};
 
 /// Details for the audit log.
@@ -33,7 +34,7 @@ struct Document {
 /// Makes ids jump ahead, and reports where they continue.
 pub(crate) async fn execute(args: RecoverArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open_to_write().await?;
-    let recovered = store.recover(&args.by.name(), args.reason.as_deref()).await?;
+    let recovered = operator::recover(&store, &args.by.name(), args.reason.as_deref()).await?;
     let warning = inspect::check_ids(&store, recovered.next_id).await.map(|check| check.finding);
     let document = Document { recovered, warning };
     output.write(&document, || text(&document))

@@ -61,11 +61,13 @@ pub(crate) struct ReplaceArgs {
 /// Resends dead messages with new contents.
 pub(crate) async fn execute(args: ReplaceArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let ReplaceArgs { target, payload_file, headers_file, remove_header, reason, again, by, wait, .. } = args;
-    let mut repair = Repair::default();
-    repair.aggregate_type = args.set_aggregate_type.as_deref();
-    repair.aggregate_id = args.set_aggregate_id.as_deref();
-    repair.event_type = args.set_event_type.as_deref();
-    repair.is_text = args.text;
+    let repair = Repair {
+        aggregate_type: args.set_aggregate_type.as_deref(),
+        aggregate_id: args.set_aggregate_id.as_deref(),
+        event_type: args.set_event_type.as_deref(),
+        is_text: args.text,
+        ..Repair::default()
+    };
     let payload = payload_file.as_deref().map(read_payload).transpose()?;
     let headers = headers_file.as_deref().map(read_headers).transpose()?;
     let contents =

@@ -17,6 +17,7 @@ use crate::frontend::text::messages;
 use crate::frontend::values::Rate;
 use crate::publisher::SqsPublisher;
 use crate::resend::{Draft, Purpose};
+use crate::schema;
 use crate::store::Store;
 
 mod args;
@@ -36,7 +37,7 @@ pub(crate) async fn execute(args: ResendArgs, database: &DatabaseArgs, output: O
     let store = if args.command.is_read_only() { database.open().await? } else { database.open_to_write().await? };
     match args.command {
         Command::Missing { queue_url, from, no_hold, source, filters, common } => {
-            let source = source.unwrap_or(store.source().await?);
+            let source = source.unwrap_or(schema::source(&store).await?);
             let input = match from {
                 Some(path) => Input::Report(ReportFile::open(&path, &source)?),
                 None => Input::Filters(filters),
@@ -50,7 +51,7 @@ pub(crate) async fn execute(args: ResendArgs, database: &DatabaseArgs, output: O
             start(&store, Purpose::Again { repeat }, Input::Filters(filters), common, None, output).await
         }
         Command::List => {
-            let resends = store.resends().await?;
+            let resends = crate::resend::resends(&store).await?;
             output.write(&json!({ "resends": resends }), || resend::list(&resends))
         }
         Command::Resume { id, rate } => {

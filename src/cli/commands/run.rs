@@ -10,7 +10,7 @@ use tracing::{info, warn};
 
 use self::listen::Listen;
 use self::start::{Started, Waiting};
-use self::target::Target;
+use crate::cli::destinations::Publishers;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::dispatch::{DispatchArgs, Setup};
 use crate::cli::options::routing::{To, Way};
@@ -18,18 +18,19 @@ use crate::cli::output::Output;
 use crate::cli::signals;
 use crate::dispatcher::{Dispatcher, Summary};
 use crate::inbox::Received;
+use crate::inspect;
 use crate::inspect::stats::Left;
 use crate::model::config::DispatcherConfig;
 use crate::model::target::HoldKind;
 use crate::publisher::Publisher as _;
 use crate::publisher::aws::routes::Routes;
+use crate::routes;
 use crate::store::Store;
 use crate::telemetry::health::Health;
 
 pub(super) mod listen;
 mod receiving;
 mod start;
-mod target;
 
 pub(crate) use receiving::SourceQueue;
 
@@ -88,7 +89,7 @@ pub(crate) async fn execute(
     };
     let Started { store, source, publisher, config } = started;
     let queues = setup.way.as_ref().map(queues).unwrap_or_default();
-    let outbox = store.surroundings().await.map(|surroundings| surroundings.place()).unwrap_or_default();
+    let outbox = inspect::surroundings(&store).await.map(|surroundings| surroundings.place()).unwrap_or_default();
     announce(&config, &outbox, &queues, &source, address);
     if let Some(Way::Lines(_)) = setup.way {
         warn_of_queues(&store, &publisher).await;
@@ -125,7 +126,7 @@ pub(crate) async fn execute(
         never = reaching => never,
         never = giving_up => never,
     };
-    let left = if args.fail_if_left && ended.is_ok() { store.left().await } else { Ok(Left::default()) };
+    let left = if args.fail_if_left && ended.is_ok() { inspect::left(&store).await } else { Ok(Left::default()) };
     store.close().await;
     if let Some(obstacle) = obstacle {
         bail!("the drain cannot finish: {obstacle}");
@@ -215,9 +216,9 @@ fn announce(config: &DispatcherConfig, outbox: &str, queues: &str, source: &str,
 }
 
 /// On a live outbox, `--to` diverts messages from its consumers.
-async fn warn_of_queues(store: &Store, publisher: &Target) {
+async fn warn_of_queues(store: &Store, publisher: &Publishers) {
     let own = publisher.destinations();
-    let mut queues = store.known(HoldKind::Queue, "").await.unwrap_or_default();
+    let mut queues = routes::known(store, HoldKind::Queue, "").await.unwrap_or_default();
     queues.retain(|queue| own.iter().all(|own| own.label() != queue));
     if !queues.is_empty() {
         let queues = queues.join(",");

@@ -13,10 +13,14 @@ use crate::frontend;
 use crate::frontend::inbox::{identity, with_schema};
 use crate::frontend::message_ref::MessageRef;
 use crate::frontend::text::{self, one_line};
+use crate::inbox;
 use crate::inbox::Receipt;
+use crate::inspect;
 use crate::inspect::audit::{Answered, AuditFilter};
 use crate::inspect::show::{Contents, Head, HeldBy, Original, Row};
+use crate::operator;
 use crate::operator::resolution::{AnswerError, Replaced};
+use crate::resend;
 use crate::resend::records::Resent;
 
 /// Which message to show.
@@ -71,9 +75,9 @@ struct Before<'a> {
 pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open().await?;
     let id = args.id.resolve(&store).await?;
-    let receipts = store.receipts(&[id]).await?;
+    let receipts = inbox::receipts(&store, &[id]).await?;
     let received = receipts.get(&id);
-    let row = match (store.show(id).await?, received) {
+    let row = match (inspect::show(&store, id).await?, received) {
         (Some(row), _) => row,
         (None, None) => return Err(AnswerError::Unknown(id).into()),
         (None, Some(receipt)) => {
@@ -81,11 +85,16 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
             anyhow::bail!("message {id} was purged; {}", record.join(", "))
         }
     };
-    let mut history = store.audit(AuditFilter { message: Some(id), ..AuditFilter::default() }, ENTRIES).await?;
+    let mut history =
+        inspect::audit(&store, AuditFilter { message: Some(id), ..AuditFilter::default() }, ENTRIES).await?;
     history.reverse();
-    let resends = store.resent(&[id]).await?;
+    let resends = resend::resent(&store, &[id]).await?;
     let (contents, replaced, original) = if args.payload {
-        (store.contents(id).await?, store.replaced_contents(id).await?, store.original(id).await?)
+        (
+            inspect::contents(&store, id).await?,
+            operator::replaced_contents(&store, id).await?,
+            inspect::original(&store, id).await?,
+        )
     } else {
         (None, Vec::new(), None)
     };

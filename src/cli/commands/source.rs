@@ -8,6 +8,7 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::frontend::values::{name, not_blank};
 use crate::publisher::webhook::source_warning;
+use crate::schema;
 use crate::schema::source::NewSource;
 
 /// The released log target.
@@ -41,8 +42,10 @@ pub(crate) async fn execute(args: SourceArgs, database: &DatabaseArgs, output: O
         None => args.keep.then_some(NewSource::Keep),
     };
     let source = match change.zip(args.reason) {
-        Some((new, reason)) => database.open_to_write().await?.set_source(new, &args.by.name(), &reason).await?,
-        None => database.open().await?.source().await?,
+        Some((new, reason)) => {
+            schema::set_source(&database.open_to_write().await?, new, &args.by.name(), &reason).await?
+        }
+        None => schema::source(&database.open().await?).await?,
     };
     if let Some(warning) = args.set.as_deref().and_then(source_warning) {
         tracing::warn!(target: LOG, warning, "the source is not valid in CloudEvents");

@@ -4,13 +4,16 @@ use serde::Serialize;
 
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
+use crate::consumer;
 use crate::frontend;
 use crate::frontend::text::{self, age, exact_name, one_line};
 use crate::inbox;
 use crate::inbox::effects::{Blocker, Contradictions};
+use crate::inspect;
 use crate::inspect::stats::{Failing, Stats};
 use crate::model::check::Check;
 use crate::model::target::HoldKind;
+use crate::resend;
 use crate::resend::records::Resend;
 use crate::routes;
 use crate::routes::lease::RouteConflict;
@@ -51,26 +54,31 @@ struct Document {
 /// Prints the state of the outbox.
 pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open().await?;
-    let troubles = store.troubles().await?;
+    let troubles = routes::troubles(&store).await?;
     let unrouted = troubles.iter().filter(|known| known.kind == HoldKind::AggregateType);
     let unrouted: Vec<_> = unrouted.map(|known| known.name.clone()).collect();
-    let waiting_for_route = if unrouted.is_empty() { Vec::new() } else { store.waiting_for_route(&unrouted).await? };
-    let route_conflicts = store.route_conflicts().await?;
-    let late_messages = store.late_checks().await;
-    let broken_adoptions = store.broken_adoptions().await?;
+    let waiting_for_route =
+        if unrouted.is_empty() { Vec::new() } else { routes::waiting_for_route(&store, &unrouted).await? };
+    let route_conflicts = routes::route_conflicts(&store).await?;
+    let late_messages = consumer::late_checks(&store).await;
+    let broken_adoptions = inspect::broken_adoptions(&store).await?;
     let document = Document {
         troubles,
-        failing_messages: store.failing().await?,
+        failing_messages: inspect::failing(&store, None).await?,
         blocking_sessions: inbox::blockers(&store).await?,
-        require_apply: if store.is_inbox().await? { Some(store.requires_apply().await?) } else { None },
+        require_apply: if inbox::is_inbox(&store).await? { Some(inbox::requires_apply(&store).await?) } else { None },
         contradictions: inbox::contradictions(&store, 10, true).await?,
         waiting_for_route,
         route_conflicts,
         shared_inbox: routes::shared_inbox(&store).await?,
         late_messages,
         broken_adoptions,
-        unfinished_resends: store.resends().await?.into_iter().filter(|resend| resend.finished_at.is_none()).collect(),
-        stats: store.stats().await?,
+        unfinished_resends: resend::resends(&store)
+            .await?
+            .into_iter()
+            .filter(|resend| resend.finished_at.is_none())
+            .collect(),
+        stats: inspect::stats(&store).await?,
     };
     output.write(&document, || text(&document))
 }

@@ -11,6 +11,7 @@ use crate::frontend::text::{self, messages, one_line};
 use crate::frontend::values::Span;
 use crate::inbox;
 use crate::inbox::effects::Contradictions;
+use crate::inspect;
 use crate::inspect::verify::{Finding, FoundOfAKind, QueueChanges, Verification};
 
 /// How to check.
@@ -43,7 +44,7 @@ struct Document<'a> {
 pub(crate) async fn execute(args: VerifyArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open().await?;
     let bar = progress::bar(0, "ids verified");
-    let report = store.verification(args.limit as usize, args.patience.0, |reached, of| {
+    let report = inspect::verification(&store, args.limit as usize, args.patience.0, |reached, of| {
         bar.set_length(of);
         bar.set_position(reached);
     });
@@ -51,9 +52,9 @@ pub(crate) async fn execute(args: VerifyArgs, database: &DatabaseArgs, output: O
     let contradictions = inbox::all_contradictions(&store, args.limit as usize).await?;
     bar.finish_and_clear();
     let violations = report.verified.violations() + contradictions.total();
-    let is_compared = store.is_inbox().await? && (!contradictions.unverified || contradictions.total() > 0);
-    let not_applied = is_compared.then(|| contradictions.findings());
-    let dead = store.left().await?.dead;
+    let is_compared = inbox::is_inbox(&store).await? && (!contradictions.unverified || contradictions.total() > 0);
+    let not_applied = is_compared.then(|| inspect::verify::findings_of(&contradictions));
+    let dead = inspect::left(&store).await?.dead;
     let document = Document { ok: violations == 0, dead, report: &report, not_applied, contradictions };
     output.write(&document, || text(&report, &document.contradictions, dead))?;
     match violations {

@@ -79,7 +79,10 @@ pub(crate) async fn reject_rows(ids: &[Name], store: &Store) -> anyhow::Result<(
         }
     }
     if let Some(first) = unknown.first() {
-        warn!(target: LOG, count = unknown.len(), aggregate.id = shown(first), "unknown aggregate ids look like rows of a table");
+        warn!(
+            target: LOG, count = unknown.len(), aggregate.id = shown(first),
+            "unknown aggregate ids look like rows of a table"
+        );
     }
     Ok(())
 }

@@ -12,6 +12,8 @@ use crate::frontend::inbox;
 use crate::frontend::sentence::sentence;
 use crate::frontend::text::one_line;
 use crate::frontend::values::{bare, database_url};
+use crate::inspect;
+use crate::schema;
 use crate::schema::SchemaError;
 use crate::store::{Login, Store, StoreError};
 
@@ -71,10 +73,10 @@ impl DatabaseArgs {
     /// The database, if it has the schema that this program needs.
     pub(crate) async fn open(&self) -> anyhow::Result<Store> {
         let store = self.open_unchecked().await?;
-        let checked = store.check_schema().await;
+        let checked = schema::check_schema(&store).await;
         let is_seen = io::stderr().is_terminal();
         if is_seen || matches!(checked, Err(SchemaError::Unmigrated)) {
-            let surroundings = store.surroundings().await?;
+            let surroundings = inspect::surroundings(&store).await?;
             if let Some(missing) = surroundings.missing() {
                 anyhow::bail!(missing);
             }
@@ -89,7 +91,7 @@ impl DatabaseArgs {
     pub(crate) async fn open_to_write(&self) -> anyhow::Result<Store> {
         let store = self.open_unchecked().await?;
         store.check_writable().await?;
-        store.check_schema().await?;
+        schema::check_schema(&store).await?;
         Ok(store)
     }
 
@@ -150,7 +152,7 @@ impl DatabaseArgs {
     /// False also if the database cannot be reached.
     pub(crate) async fn is_inbox(&self) -> bool {
         let Ok(store) = self.open_unchecked().await else { return false };
-        let is_inbox = store.is_inbox().await.unwrap_or(false);
+        let is_inbox = crate::inbox::is_inbox(&store).await.unwrap_or(false);
         store.close().await;
         is_inbox
     }
@@ -256,7 +258,7 @@ impl NewShardArgs {
         let open = async {
             let store = Store::log_in_by(login, CONNECTIONS).await?;
             store.check_writable().await?;
-            store.check_schema().await?;
+            schema::check_schema(&store).await?;
             anyhow::Ok(store)
         };
         open.await.map_err(|error| anyhow::anyhow!(reworded(&sentence(&error))))

@@ -11,7 +11,9 @@ use super::webhook::WebhookArgs;
 use crate::frontend::inbox::detect;
 use crate::frontend::sentence::sentence;
 use crate::frontend::values::{boolean, name, number};
+use crate::inbox;
 use crate::inbox::receiver::{Receiver, ReceiverError};
+use crate::inspect;
 use crate::model::check::{Check, State};
 use crate::model::config::DispatcherConfig;
 use crate::publisher::aws::routes::Routes;
@@ -19,6 +21,7 @@ use crate::publisher::webhook::{WebhookConfig, source_warning};
 use crate::publisher::{Destination, RoutedPublisher, SqsPublisher};
 use crate::routes::agreement::check_route_conflicts;
 use crate::routes::shared_inbox::check_shared_inbox;
+use crate::schema;
 use crate::schema::SchemaError;
 use crate::store::{Login, Store, StoreError};
 
@@ -162,7 +165,7 @@ impl Setup {
     /// What the login is for, and whether all is well for that, if it is not for dispatchers.
     pub(crate) async fn check_work(&self) -> Option<Vec<Check>> {
         let store = Store::log_in_by(self.login.clone()?, 1).await.ok()?;
-        let checks = store.check_work(self.way.is_some()).await;
+        let checks = inspect::check_work(&store, self.way.is_some()).await;
         store.close().await;
         checks
     }
@@ -216,21 +219,21 @@ impl Setup {
                 PostgreSQL to receive them";
             checks.push(Check::new("pooler", State::Warning, finding));
         }
-        checks.extend(store.checks().await);
-        let is_newer = matches!(store.check_schema().await, Err(SchemaError::Newer { .. }));
+        checks.extend(inspect::checks(&store).await);
+        let is_newer = matches!(schema::check_schema(&store).await, Err(SchemaError::Newer { .. }));
         // of a schema that does not fit is reported already
         let is_well = |checks: &[Check]| checks.iter().all(|check| check.state != State::Problem);
         if self.config.retention.is_some() && is_well(&checks) {
-            checks.push(store.check_retention().await);
+            checks.push(inspect::check_retention(&store).await);
         }
         if let Some(Routes::ByAggregateType(routes)) = self.routes()
             && is_well(&checks)
         {
             let aggregate_types: Vec<_> = routes.keys().cloned().collect();
-            checks.push(store.check_routes(&aggregate_types).await);
+            checks.push(inspect::check_routes(&store, &aggregate_types).await);
         }
         if is_well(&checks) {
-            checks.push(store.check_identity(self.source.as_deref()).await);
+            checks.push(schema::check_identity(&store, self.source.as_deref()).await);
             if let Some(routes) = self.routes() {
                 checks.push(check_route_conflicts(&store, destinations(routes)).await);
                 if let Some(queue) = &self.source_queue {
@@ -240,7 +243,7 @@ impl Setup {
         }
         let source = match &self.source {
             Some(source) => Ok(source.clone()),
-            None => store.source().await,
+            None => schema::source(&store).await,
         };
         let opened = match source {
             Ok(source) => {
@@ -301,8 +304,9 @@ impl Intent<'_> {
     /// A problem, and whether it is a usage error. A schema that is still to be migrated is none.
     /// A failed query is left to the other checks.
     pub(super) async fn check(&self, store: &Store) -> Option<(Check, bool)> {
-        let check =
-            async { Some((Check::problem("inbox", &self.mismatch(store).await?), store.check_schema().await.is_ok())) };
+        let check = async {
+            Some((Check::problem("inbox", &self.mismatch(store).await?), schema::check_schema(store).await.is_ok()))
+        };
         tokio::time::timeout(TIMEOUT, Box::pin(check)).await.ok()?
     }
 
@@ -317,14 +321,14 @@ impl Intent<'_> {
                     .to_owned(),
             );
         }
-        if self.writes_lines && store.requires_apply().await.ok()? {
+        if self.writes_lines && inbox::requires_apply(store).await.ok()? {
             return Some(
                 "this inbox requires outbox_apply, so --to could finish no message: use --webhook, or first run \
                  `outbox migrate --inbox --require-apply=false`"
                     .to_owned(),
             );
         }
-        (self.source? != store.source().await.ok()?).then(|| {
+        (self.source? != schema::source(store).await.ok()?).then(|| {
             "outbox_apply accepts only the stored source of an inbox: remove --source and OUTBOX_SOURCE".to_owned()
         })
     }

@@ -4,6 +4,7 @@ use clap::Args;
 
 use crate::frontend::name::Name;
 use crate::frontend::values::{Span, bare, name};
+use crate::inspect;
 use crate::inspect::gates::{GateFilter, GateOrder};
 use crate::model::target::HoldKind;
 use crate::store::{Store, StoreError};
@@ -51,7 +52,7 @@ impl FilterArgs {
         // A gate may be older than the messages that were searched above.
         let typed = self.read(|name| name);
         let by_names = GateFilter { fingerprint: None, older_than: None, ..typed.clone() };
-        let is_gated = typed != filter && !store.gates(&by_names, GateOrder::OLDEST, 1).await?.is_empty();
+        let is_gated = typed != filter && !inspect::gates(store, &by_names, GateOrder::OLDEST, 1).await?.is_empty();
         Ok(if is_gated { typed } else { filter })
     }
 

@@ -8,6 +8,7 @@ use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::job::{Job, Request};
+use crate::inspect;
 use crate::inspect::gates::GateFilter;
 use crate::message::{MessageId, Status};
 use crate::operator::resolution::NewContents;
@@ -57,7 +58,9 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
         return Err(format!("the first gates have no header `{name}`: enter its exact name, without quotes"));
     }
     let example = match plan.accepted().next() {
-        Some(id) => live.store.show(id).await.map_err(|error| error.to_string())?.and_then(|row| row.last_error),
+        Some(id) => {
+            inspect::show(&live.store, id).await.map_err(|error| error.to_string())?.and_then(|row| row.last_error)
+        }
         None => None,
     };
     job.update(|state| {
@@ -107,8 +110,8 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
 async fn has_header(store: &Store, ids: impl Iterator<Item = MessageId>, name: &str) -> Result<bool, StoreError> {
     let ids: Vec<_> = ids.take(HEADER_SAMPLE).collect();
     for id in &ids {
-        let written = store.original(*id).await?.and_then(|original| original.headers);
-        let stored = store.contents(*id).await?.map(|contents| contents.headers);
+        let written = inspect::original(store, *id).await?.and_then(|original| original.headers);
+        let stored = inspect::contents(store, *id).await?.map(|contents| contents.headers);
         let has_it =
             |json: &String| serde_json::from_str(json).is_ok_and(|it: serde_json::Value| it.get(name).is_some());
         if written.iter().chain(&stored).any(has_it) {
@@ -135,7 +138,7 @@ pub(super) async fn follow(job: Arc<Job>, mut retried: UnboundedReceiver<Message
             deadline = Instant::now() + TIMEOUT;
         }
         let ids: Vec<_> = unsettled.drain(..unsettled.len().min(BATCH)).collect();
-        let Ok(Ok(rows)) = timeout_at(deadline, job.request.live.store.rows(&ids)).await else {
+        let Ok(Ok(rows)) = timeout_at(deadline, inspect::rows(&job.request.live.store, &ids)).await else {
             unsettled.extend(ids);
             continue;
         };

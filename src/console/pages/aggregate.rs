@@ -21,7 +21,9 @@ use crate::console::ui::link::{self, aggregate_href, href, message_href, pager};
 use crate::console::ui::state::{remark, state};
 use crate::console::ui::text::{name, quote, since, time};
 use crate::frontend;
+use crate::inbox;
 use crate::inbox::Receipt;
+use crate::inspect;
 use crate::inspect::history::HistoryPart;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
@@ -53,14 +55,18 @@ pub(crate) async fn show(
 ) -> Result<Page, Failure> {
     let live = app.live(&outbox)?;
     let part = HistoryPart { before, since: None, limit: PAGE_SIZE, within: Duration::ZERO };
-    let history = live.store.history(&id, part).await?;
-    let unordered = if before.is_none() { live.store.unordered(&id, MAX_UNORDERED).await? } else { Vec::new() };
+    let history = inspect::history(&live.store, &id, part).await?;
+    let unordered =
+        if before.is_none() { inspect::unordered(&live.store, &id, MAX_UNORDERED).await? } else { Vec::new() };
     let all = [&history.messages[..], &unordered].concat();
     let ids: Vec<_> = all.iter().map(|row| row.id).collect();
     let (head, hold) = (timeline::head(&live, &id).await?, holds::find(&live, HoldKind::Aggregate, &id).await?);
     let (inboxes, unavailable) = timeline::arrivals(&app, &live, &id, &all).await;
-    let records =
-        Records { receipts: live.store.receipts(&ids).await?, resent: live.store.resent(&ids).await?, inboxes };
+    let records = Records {
+        receipts: inbox::receipts(&live.store, &ids).await?,
+        resent: crate::resend::resent(&live.store, &ids).await?,
+        inboxes,
+    };
     let earlier = history
         .next_before
         .map(|before| href("/aggregate", &[("outbox", &outbox), ("id", &id), ("before", &before.to_string())]));

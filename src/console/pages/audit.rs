@@ -24,6 +24,7 @@ use crate::console::ui::text::{name, prose, quote, time};
 use crate::frontend::message_ref::MessageRef;
 use crate::frontend::name::Name;
 use crate::frontend::sentence::sentence;
+use crate::inspect;
 use crate::inspect::audit::{Answered, AuditFilter};
 use crate::message::MessageId;
 
@@ -89,7 +90,7 @@ pub(crate) async fn show(State(app): State<Arc<App>>, Params(address): Params<Ad
 async fn list(live: &Live, address: &Address) -> Result<Markup, Failure> {
     let (message, aggregate) = (address.message(live).await?, address.aggregate(live).await?);
     let filter = AuditFilter { aggregate: aggregate.as_deref(), ..address.filter(message) };
-    let mut page = live.store.audit(filter, PAGE_SIZE + 1).await?;
+    let mut page = inspect::audit(&live.store, filter, PAGE_SIZE + 1).await?;
     let has_more = page.len() > PAGE_SIZE as usize;
     page.truncate(PAGE_SIZE as usize);
     let next = page.last().filter(|_| has_more).map(|last| address.href("/audit", &live.name, Some(last.id)));
@@ -124,7 +125,8 @@ pub(crate) async fn export(State(app): State<Arc<App>>, Params(address): Params<
     let message = address.message(&live).await?;
     let address = Address { aggregate: address.aggregate(&live).await?, ..address };
     let pages = stream::try_unfold((live, address), move |(live, address)| async move {
-        let page = timeout(EXPORT_PAGE_TIMEOUT, live.store.audit(address.filter(message), EXPORT_PAGE_SIZE)).await??;
+        let page = timeout(EXPORT_PAGE_TIMEOUT, inspect::audit(&live.store, address.filter(message), EXPORT_PAGE_SIZE))
+            .await??;
         let rest = page.last().map(|last| (live, Address { before: Some(last.id), ..address }));
         anyhow::Ok(rest.map(|rest| (page.iter().map(line).collect::<String>(), rest)))
     });

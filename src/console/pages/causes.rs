@@ -23,6 +23,7 @@ use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, pager};
 use crate::console::ui::text::{as_of, counted, name, number, prose, quote, since};
 use crate::frontend::text::shortened;
+use crate::inspect;
 use crate::inspect::census::CountedGate;
 use crate::inspect::gates::GateFilter;
 use crate::message::Status;
@@ -167,7 +168,7 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
     let gates: Vec<_> = all.iter().filter(|gate| gate.matches(wanted, now)).collect();
     let remaining = &gates[gates.partition_point(|gate| Some(gate.id) <= filter.after)..];
     let listed = &remaining[..remaining.len().min(PAGE_SIZE)];
-    let current = live.store.rows(&listed.iter().map(|gate| gate.id).collect::<Vec<_>>()).await?;
+    let current = inspect::rows(&live.store, &listed.iter().map(|gate| gate.id).collect::<Vec<_>>()).await?;
     let error = |id| current.iter().find(|row| row.id == id && row.status == Status::Dead).map(|row| &row.last_error);
     let rows = listed.iter().map(|gate| {
         vec![

@@ -20,6 +20,7 @@ use crate::console::ui::layout::{Page, Tone, empty, notice, table, tabs};
 use crate::console::ui::link::{self, aggregate_href, href, pager};
 use crate::console::ui::text::{name, number, prose, quote, time};
 use crate::model::target::HoldKind;
+use crate::operator;
 use crate::operator::hold::{Hold, HoldError};
 use crate::operator::{HoldTarget, OperatorError};
 use crate::store::StoreError;
@@ -82,9 +83,7 @@ fn address(path: &str, live: &Live, kind: HoldKind, name: &str, since: &str) -> 
 }
 
 pub(super) async fn find(live: &Live, kind: HoldKind, name: &str) -> Result<Option<Hold>, StoreError> {
-    Ok(live
-        .store
-        .holds_from(Some((kind, name)), 1, 0)
+    Ok(operator::holds_from(&live.store, Some((kind, name)), 1, 0)
         .await?
         .pop()
         .filter(|hold| hold.kind == kind && hold.name == name))
@@ -119,7 +118,7 @@ pub(crate) async fn show(
 
 async fn list(live: &Live, user: &User, first: &Address) -> Result<Markup, Failure> {
     let start = first.kind().map(|kind| (kind, first.name.as_str()));
-    let mut holds = live.store.holds_from(start, PAGE_SIZE + 1, MAX_WAITING).await?;
+    let mut holds = operator::holds_from(&live.store, start, PAGE_SIZE + 1, MAX_WAITING).await?;
     let next = (holds.len() > PAGE_SIZE as usize).then(|| holds.pop()).flatten();
     let rows = holds.iter().map(|hold| {
         vec![

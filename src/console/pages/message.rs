@@ -23,14 +23,17 @@ use crate::console::ui::link::{self, cause_href, href};
 use crate::console::ui::state::state;
 use crate::console::ui::text::{name, quote, time};
 use crate::frontend;
+use crate::inbox;
 use crate::inbox::Receipt;
 use crate::inbox::effects::Effect;
+use crate::inspect;
 use crate::inspect::audit::AuditFilter;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::model::fingerprint::Fingerprint;
 use crate::operator::resolution::AnswerError;
 use crate::operator::{self, OperatorError, Viewed};
+use crate::routes;
 
 const MAX_ENTRIES: u32 = 20;
 
@@ -73,18 +76,19 @@ pub(crate) async fn show_payload(
 async fn page(app: &App, user: &User, address: &Address, with_contents: bool) -> Result<Page, Failure> {
     let (live, id) = (&*app.live(&address.outbox)?, address.id);
     // The row is read first: if the message changes before its contents are read, the forms are stale.
-    let row = live.store.show(id).await?.ok_or(OperatorError::from(AnswerError::Unknown(id)))?;
+    let row = inspect::show(&live.store, id).await?.ok_or(OperatorError::from(AnswerError::Unknown(id)))?;
     let contents = if with_contents { Some(operator::view(&live.store, id, &user.name).await?) } else { None };
-    let receipt = live.store.receipts(&[id]).await?.remove(&id);
+    let receipt = inbox::receipts(&live.store, &[id]).await?.remove(&id);
     let effect = receipt.as_ref().map(|it| it.effect);
     let trace = if live.access.can_read_headers {
-        trace_id(live.store.traceparent(id).await?)
+        trace_id(inspect::traceparent(&live.store, id).await?)
     } else {
         html! { "needs the operator role" }
     };
-    let entries = live.store.audit(AuditFilter { message: Some(id), ..AuditFilter::default() }, MAX_ENTRIES).await?;
+    let entries =
+        inspect::audit(&live.store, AuditFilter { message: Some(id), ..AuditFilter::default() }, MAX_ENTRIES).await?;
     let (inboxes, unavailable) = timeline::arrivals(app, live, &row.aggregate_id, std::slice::from_ref(&row)).await;
-    let (seen, can_skip) = (Seen::of(live, &row), live.store.can_skip(&row).await?);
+    let (seen, can_skip) = (Seen::of(live, &row), operator::can_skip(&live.store, &row).await?);
     let obstacles = obstacles(live, &row).await?;
     let id_text = id.to_string();
     let parameters = [("outbox", live.name.as_str()), ("id", &id_text)];
@@ -144,9 +148,11 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
 }
 
 async fn obstacles(live: &Live, row: &Row) -> Result<Markup, Failure> {
-    let gate = live.store.head(&row.aggregate_id).await?.filter(|head| head.status == Status::Dead && head.id > row.id);
-    let is_unrouted = row.status == Status::Pending && live.store.is_unrouted(&row.aggregate_type).await?;
-    let is_unserved = row.status == Status::Pending && live.store.running_dispatchers().await? == 0;
+    let gate = inspect::head(&live.store, &row.aggregate_id)
+        .await?
+        .filter(|head| head.status == Status::Dead && head.id > row.id);
+    let is_unrouted = row.status == Status::Pending && routes::is_unrouted(&live.store, &row.aggregate_type).await?;
+    let is_unserved = row.status == Status::Pending && routes::running_dispatchers(&live.store).await? == 0;
     Ok(html! {
         @if is_unserved { (notice(Tone::Bad, &html! { "No dispatcher is running." })) }
         @if let Some(gate) = gate {

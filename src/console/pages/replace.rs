@@ -30,6 +30,7 @@ use crate::console::ui::text::{counted, name, number, prose};
 use crate::frontend::payload::check_headers;
 use crate::frontend::text::shortened;
 use crate::frontend::values::bare;
+use crate::inbox;
 use crate::inbox::effects::Effect;
 use crate::operator::repair::Repair;
 use crate::operator::resolution::NewContents;
@@ -156,7 +157,7 @@ pub(crate) async fn submit(
     let live = app.writable(&seen.outbox)?;
     let (payload, headers) = form.edited();
     let contents = NewContents { payload: payload.as_deref(), headers: headers.as_deref(), without_headers: &[] };
-    let is_refused = live.store.receipts(&[seen.id]).await?.values().any(|it| it.effect == Effect::Refused);
+    let is_refused = inbox::receipts(&live.store, &[seen.id]).await?.values().any(|it| it.effect == Effect::Refused);
     if form.copy {
         return Ok(command(&live, &seen, &form, contents).flag("apply-again", is_refused).into_response());
     }

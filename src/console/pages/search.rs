@@ -20,7 +20,11 @@ use crate::console::ui::text::{name, prose};
 use crate::frontend::message_ref::MessageRef;
 use crate::frontend::name::Name;
 use crate::frontend::values::bare;
+use crate::inbox;
+use crate::inspect;
 use crate::model::target::HoldKind;
+use crate::operator;
+use crate::routes;
 use crate::store::StoreError;
 
 const MAX_QUERY_BYTES: usize = 2_000;
@@ -97,19 +101,20 @@ async fn find(live: Arc<Live>, typed: &Name) -> Result<Found, StoreError> {
     let mut hits = Vec::new();
     // A search lists every spelling that exists.
     for id in typed.spellings() {
-        if store.has_messages(HoldKind::Aggregate, id).await? {
+        if operator::has_messages(store, HoldKind::Aggregate, id).await? {
             let (href, label) = (aggregate_href(&live.name, id), html! { "Aggregate " (name(id)) });
             hits.push(Hit { live: Arc::clone(&live), is_aggregate: true, href, label });
         }
     }
     let ids = MessageRef::search(typed.typed(), store, live.is_inbox).await?;
-    let receipts = store.receipts(&ids).await?;
-    for row in store.rows(&ids).await? {
+    let receipts = inbox::receipts(store, &ids).await?;
+    for row in inspect::rows(store, &ids).await? {
         let state = state(&live, &row, receipts.get(&row.id));
         let label = html! { (name(&row.event_type)) " of " (name(&row.aggregate_id)) " " (state) };
         hits.push(Hit { live: Arc::clone(&live), is_aggregate: false, href: message_href(&live.name, row.id), label });
     }
-    let mut similar = if hits.is_empty() { store.known(HoldKind::Aggregate, query).await? } else { Vec::new() };
+    let mut similar =
+        if hits.is_empty() { routes::known(store, HoldKind::Aggregate, query).await? } else { Vec::new() };
     similar.retain(|id| id.trim().to_lowercase().starts_with(&query.to_lowercase()));
     similar.sort();
     let similar = similar.iter().map(|id| html! { (link::aggregate(&live.name, id)) " " span.muted { (live.name) } });

@@ -15,6 +15,7 @@ use crate::console::ui::state::{remark, state};
 use crate::console::ui::text::{prose, time};
 use crate::inbox::Receipt;
 use crate::inbox::effects::Effect;
+use crate::inspect;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::store::StoreError;
@@ -35,9 +36,9 @@ pub(super) async fn arrivals(app: &App, outbox: &Live, aggregate: &str, sent: &[
         if !inbox.is_inbox {
             return Ok(None);
         }
-        let receipts = inbox.store.arrivals(sent, &outbox.access.sources).await?;
+        let receipts = inspect::arrivals(&inbox.store, sent, &outbox.access.sources).await?;
         let ids: Vec<_> = receipts.iter().map(|receipt| receipt.message_id).collect();
-        let rows = inbox.store.rows(&ids).await?.into_iter().map(|row| (row.id, row)).collect();
+        let rows = inspect::rows(&inbox.store, &ids).await?.into_iter().map(|row| (row.id, row)).collect();
         Ok(Some(Arrivals { head: head(&inbox, aggregate).await?, inbox, receipts, rows }))
     };
     let results = join_all(others.map(|other| other.briefly(false, read))).await;
@@ -47,8 +48,8 @@ pub(super) async fn arrivals(app: &App, outbox: &Live, aggregate: &str, sent: &[
 }
 
 pub(super) async fn head(live: &Live, aggregate: &str) -> Result<Option<Row>, StoreError> {
-    match live.store.head(aggregate).await? {
-        Some(head) => live.store.show(head.id).await,
+    match inspect::head(&live.store, aggregate).await? {
+        Some(head) => inspect::show(&live.store, head.id).await,
         None => Ok(None),
     }
 }

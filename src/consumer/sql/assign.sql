@@ -1,4 +1,4 @@
--- Called by Store::assign_marks. Records whether ($3) the legacy marks cover consumer $1, source $2.
+-- Called by consumer::assign_marks. Records whether ($3) the legacy marks cover consumer $1, source $2.
 -- Locks the assignment, and the legacy marks that it raises to what the consumer applied without one.
 -- Never zero rows: always one.
 WITH assigned AS (

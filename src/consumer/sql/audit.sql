@@ -1,4 +1,4 @@
--- Called by Store::consumer_audit. Up to $2 actions of operators before $1, newest first.
+-- Called by consumer::consumer_audit. Up to $2 actions of operators before $1, newest first.
 -- Locks nothing.
 -- Zero rows: there are none.
 SELECT id, acted_at, acted_by, role, action, subject, reason

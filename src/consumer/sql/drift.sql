@@ -1,4 +1,4 @@
--- Called by Store::consumer_drift. How each consumer schema differs from the script $1 that makes it.
+-- Called by consumer::consumer_drift. How each consumer schema differs from the script $1 that makes it.
 -- Locks nothing.
 -- Zero rows: there is no difference, or no such schema that this role may use.
 --

@@ -1,4 +1,4 @@
--- Called by Store::late_messages. Up to $2 unresolved entries after $1.
+-- Called by consumer::late_messages. Up to $2 unresolved entries after $1.
 -- Locks nothing.
 -- Zero rows: none is unresolved.
 SELECT entry, nullif(consumer, '') AS consumer, nullif(source, '') AS source,

@@ -1,4 +1,4 @@
--- Called by Store::marks. Where the marks of consumers are: in the schema that this connection creates tables in, and in others.
+-- Called by consumer::marks. Where the marks of consumers are: in the schema that this connection creates tables in, and in others.
 -- Locks nothing.
 -- Never zero rows: always one.
 WITH marks AS MATERIALIZED (

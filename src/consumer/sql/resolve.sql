@@ -1,4 +1,4 @@
--- Called by Store::resolve_late. Admits ($2) or dismisses all of the entries $1, or none of them.
+-- Called by consumer::resolve_late. Admits ($2) or dismisses all of the entries $1, or none of them.
 -- Locks the entries in order, then their copies; waits for a consumer that is applying one.
 -- Zero rows: done. Otherwise the first entry that prevents it.
 WITH listed AS MATERIALIZED (

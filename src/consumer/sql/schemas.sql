@@ -1,4 +1,4 @@
--- Called by Store::late_checks. The schemas of consumers in which this role can count late messages.
+-- Called by consumer::late_checks. The schemas of consumers in which this role can count late messages.
 -- Locks nothing.
 -- Zero rows: there are none.
 SELECT n.nspname::text AS "schema!"

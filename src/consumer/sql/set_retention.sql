@@ -1,4 +1,4 @@
--- Called by Store::set_consumer_retention. Keeps single ids for $1 seconds.
+-- Called by consumer::set_consumer_retention. Keeps single ids for $1 seconds.
 -- Locks the row of settings.
 -- Never zero rows: always writes one.
 WITH changed AS (

@@ -1,52 +1,46 @@
-//! The cursor: where a claim scans, and how much.
+//! The cursor: where a claim scans, and how many rows.
 //!
-//! Due rows are scanned in (`available_at`, id) order, a window at a time, and a claim continues where the one before it
-//! ended. So nothing is stepped over twice: not what waits, and not the dead index entries of what was finished, which an
-//! old snapshot anywhere in the database keeps for hours. What becomes claimable is written with `available_at` as of now,
-//! at the *tail*. As long as the position is behind the tail, each claim scans a window there, too: what becomes claimable
-//! does not wait until a long backlog, of rows that wait perhaps, has been scanned.
+//! Due rows are scanned in (`available_at`, id) order, and each claim resumes where the last one
+//! stopped. So blocked rows and dead index entries are not scanned twice. A message becomes due as of
+//! now, at the *tail*. While the position is behind the tail, each claim also scans a window there, so
+//! that a backlog does not delay it.
 //!
-//! A row can still turn up behind the position: its transaction took long to commit, or another dispatcher had it locked
-//! just then. Therefore the cursor rewinds to the front at least every second. A scan from there that takes long is
-//! repeated less often, so that rewinding takes no more than a tenth of the time; but ten seconds after it was over, since
-//! what took long may have been a database that stood still. Leases that ran out are searched for whenever it rewinds, and on
-//! the way once ten seconds have gone by; and by each claim as long as some are found. What a dispatcher held of one aggregate
-//! when it died is taken over row by row, and would otherwise take a second per row.
+//! A row can still appear behind the position: it committed late, or was locked. So the cursor rewinds
+//! every second, or up to every ten if that would take more than a tenth of the time.
 //!
-//! Where other dispatchers scan the same rows, it steps [aside](super::aside).
+//! Expired leases are searched at each rewind, at least every ten seconds, and by every claim while
+//! some are found. A crashed dispatcher's lane is taken over one message at a time.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::aside::Aside;
+use super::contention::Detour;
 use super::request::{Look, Window};
 use crate::store::Position;
 
-/// Time between two scans from the front, unless they take long.
+/// The minimum interval between rewinds.
 const REWIND_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How many times longer than the scan from the front lasted the next one waits.
+/// The interval is this many times as long as the last catch-up took.
 const REWIND_SHARE: u32 = 10;
 
-/// Longest time between two scans from the front.
 const MAX_REWIND_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Most due rows one claim scans, and as many at the tail. Measured: a row scanned costs about 1 us, so this adds a
-/// millisecond.
+/// Maximum rows per scan. Each costs about 1 µs.
 const MAX_WINDOW: u32 = 1_000;
 
-/// Most aggregates one claim should see: each costs a probe, about 5 us.
+/// The aggregates that one scan should see. Each costs an index lookup, about 5 µs.
 const MAX_AGGREGATES: u32 = 250;
 
-/// How long a backlog in which nearly everything waits is only waded through beside claims that the tail fills. Then it goes
-/// first: somewhere in it may be a row that does not wait.
-const WADE_FOR: Duration = Duration::from_secs(1);
+/// While the tail fills claims, a mostly blocked backlog gets a small window for this long. Then it
+/// has priority, since it may hide a head.
+const DEPRIORITIZE_FOR: Duration = Duration::from_secs(1);
 
-/// For how long leases that ran out are searched for after one was found.
+/// How long every claim searches for expired leases after one was found.
 const TAKE_OVER_FOR: Duration = Duration::from_secs(1);
 
-/// Scans due rows front to back, and from the front again.
+/// The scan position of a claimer.
 #[derive(Debug)]
 pub struct Cursor {
     from: Option<Position>,
@@ -56,25 +50,24 @@ pub struct Cursor {
     catching_up: Option<CatchUp>,
     rewind_at: Instant,
     took_over_at: Instant,
-    /// Until then there may be more leases that ran out.
     take_over_until: Instant,
-    /// The position has been behind the tail since then.
+    /// Since when the position has been behind the tail.
     backlog_since: Option<Instant>,
-    aside: Aside,
-    aside_at_tail: Aside,
+    detour: Detour,
+    tail_detour: Detour,
 }
 
-/// A scan from the front, until it is where the one before it had got to.
+/// The scans from a rewind until the previous position is reached again.
 #[derive(Debug)]
 struct CatchUp {
     to: Option<Position>,
-    /// That was the tail. It has moved since, and was scanned all the while.
+    /// That position was the tail, which has been scanned meanwhile.
     to_tail: bool,
     took: Duration,
 }
 
 impl Cursor {
-    /// At the front. A window is at least `min_window` rows: a batch, which is enough when no row waits behind another.
+    /// Starts at the front. `min_window` is the size of a claim, which suffices if no row is blocked.
     #[must_use]
     pub fn new(min_window: u32, now: Instant) -> Self {
         let mut cursor = Self {
@@ -87,8 +80,8 @@ impl Cursor {
             took_over_at: now,
             take_over_until: now,
             backlog_since: None,
-            aside: Aside::new(),
-            aside_at_tail: Aside::new(),
+            detour: Detour::new(),
+            tail_detour: Detour::new(),
         };
         cursor.rewind();
         cursor
@@ -114,27 +107,27 @@ impl Cursor {
                 || now - self.took_over_at >= MAX_REWIND_INTERVAL,
             from: self.from,
             window: self.window,
-            skip: self.aside.skip(),
+            skip: self.detour.skip(),
             tail: self.tail,
             tail_window,
-            tail_skip: self.aside_at_tail.skip(),
+            tail_skip: self.tail_detour.skip(),
         }
     }
 
-    /// The next claim begins at the front, and searches for leases that ran out.
+    /// The next claim begins at the front, and searches for expired leases.
     pub fn rewind(&mut self) {
         let to_tail = !self.has_backlog();
-        let to = self.aside.end().or(self.from);
+        let to = self.detour.end().or(self.from);
         self.from = None;
         self.catching_up = Some(CatchUp { to, to_tail, took: Duration::ZERO });
     }
 
-    /// Whether the next claim steps over rows that others are at.
-    pub(super) const fn steps_aside(&self) -> bool {
-        self.aside.skip() > 0 || self.aside_at_tail.skip() > 0
+    /// Whether the next claim skips contended rows.
+    pub(super) const fn avoids_contention(&self) -> bool {
+        self.detour.skip() > 0 || self.tail_detour.skip() > 0
     }
 
-    /// Takes in what a claim saw; `was_filled`: it took as much as it was asked to. Whether nothing is left to scan.
+    /// Advances past a claim, and returns whether all due rows have been scanned.
     pub fn saw(&mut self, window: &Window, was_filled: bool, took: Duration, now: Instant) -> bool {
         let had_backlog = self.has_backlog();
         if self.from.is_none() || now - self.took_over_at >= MAX_REWIND_INTERVAL {
@@ -143,10 +136,10 @@ impl Cursor {
         if window.expired > 0 {
             self.take_over_until = now + TAKE_OVER_FOR;
         }
-        let at_end = self.go_on(window, was_filled);
+        let at_end = self.advance(window, was_filled);
         if let Some(catch_up) = &mut self.catching_up {
             catch_up.took += took;
-            if at_end || !self.aside.is_under_way() && catch_up.to.is_none_or(|to| self.from >= Some(to)) {
+            if at_end || !self.detour.is_active() && catch_up.to.is_none_or(|to| self.from >= Some(to)) {
                 self.rewind_at = now + (catch_up.took * REWIND_SHARE).clamp(REWIND_INTERVAL, MAX_REWIND_INTERVAL);
                 if catch_up.to_tail {
                     self.from = self.tail;
@@ -163,42 +156,42 @@ impl Cursor {
         at_end
     }
 
-    /// Where the next claim scans. Whether nothing is left to scan.
-    fn go_on(&mut self, window: &Window, was_filled: bool) -> bool {
+    /// Returns whether all due rows have been scanned.
+    fn advance(&mut self, window: &Window, was_filled: bool) -> bool {
         let batch = self.min_window;
-        if window.ended && !self.aside.is_under_way() && !self.aside_at_tail.is_under_way() {
+        if window.ended && !self.detour.is_active() && !self.tail_detour.is_active() {
             (self.from, self.tail) = (Some(window.reached), Some(window.tail));
             return true;
         }
         let continues = was_filled && !window.ended;
-        let tail = self.aside_at_tail.place(self.tail, window.tail, window.lost_of_tail, continues, batch);
+        let tail = self.tail_detour.place(self.tail, window.tail, window.lost_of_tail, continues, batch);
         let is_over = window.reached == window.tail;
-        self.from = if is_over && !self.aside.is_under_way() {
-            // along with the tail
+        self.from = if is_over && !self.detour.is_active() {
+            // Without a backlog, the position follows the tail.
             Some(tail)
         } else {
-            Some(self.aside.place(self.from, window.reached, window.lost_of_backlog, was_filled && !is_over, batch))
+            Some(self.detour.place(self.from, window.reached, window.lost_of_backlog, was_filled && !is_over, batch))
         };
         self.tail = Some(tail);
         false
     }
 
     fn next_window(&self, seen: &Window, was_filled: bool, had_backlog: bool, now: Instant) -> u32 {
-        let backlog_waits = had_backlog && was_filled && seen.waiting > self.window / 2;
-        let wades = backlog_waits && self.backlog_since.is_none_or(|since| now - since < WADE_FOR);
-        let found_enough = was_filled && (wades || !backlog_waits);
-        let least = if wades { self.min_window.div_ceil(4) } else { self.min_window };
-        // where the backlog goes first, the claim is dear but for a short while
-        let most = if backlog_waits && !wades { 4 * MAX_AGGREGATES } else { MAX_AGGREGATES };
-        // Few heads among many rows: scan more. Many aggregates, each a probe, or enough heads: at fewer.
-        let window = if found_enough || seen.aggregates > most {
+        let backlog_is_blocked = had_backlog && was_filled && seen.waiting > self.window / 2;
+        let favours_tail = backlog_is_blocked && self.backlog_since.is_none_or(|since| now - since < DEPRIORITIZE_FOR);
+        let found_enough = was_filled && (favours_tail || !backlog_is_blocked);
+        let min = if favours_tail { self.min_window.div_ceil(4) } else { self.min_window };
+        // A backlog that has priority may make claims expensive, but briefly.
+        let max_aggregates = if backlog_is_blocked && !favours_tail { 4 * MAX_AGGREGATES } else { MAX_AGGREGATES };
+        // Shrink the window if the batch filled, or needed too many index lookups. Grow it if heads are rare.
+        let window = if found_enough || seen.aggregates > max_aggregates {
             self.window / 2
-        } else if seen.ended || seen.aggregates > most / 2 {
+        } else if seen.ended || seen.aggregates > max_aggregates / 2 {
             self.window
         } else {
             self.window.saturating_mul(2)
         };
-        window.clamp(least, MAX_WINDOW.max(self.min_window))
+        window.clamp(min, MAX_WINDOW.max(self.min_window))
     }
 
     fn has_backlog(&self) -> bool {
@@ -239,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn it_begins_at_the_front_with_a_batch_and_continues_where_the_last_claim_ended() {
+    fn a_claim_resumes_where_the_last_stopped() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         assert_eq!(cursor.next(now), Look::from_the_front(100));
@@ -250,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn it_rewinds_a_second_after_a_scan_from_the_front_was_over() {
+    fn it_rewinds_after_a_second() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&ended(1), false, MS, now);
@@ -260,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_from_the_front_is_over_when_it_is_where_the_one_before_it_had_got_to() {
+    fn a_catch_up_ends_at_the_previous_position() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&saw(5), true, MS, now);
@@ -277,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_that_came_to_the_end_before_is_over_too() {
+    fn a_catch_up_ends_with_the_due_rows() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&saw(5), true, MS, now);
@@ -287,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn scans_from_the_front_take_a_tenth_of_the_time() {
+    fn rewinds_take_a_tenth_of_the_time() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&saw(5), true, 100 * MS, now);
@@ -303,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_from_the_front_that_took_however_long_is_repeated_after_ten_seconds() {
+    fn rewinds_are_at_most_ten_seconds_apart() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&ended(5), false, 60_000 * MS, now);
@@ -312,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_scan_is_over_with_its_first_claim() {
+    fn the_first_scan_needs_no_catch_up() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&saw(1), true, MS, now);
@@ -321,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rewind_asked_for_begins_at_the_front_at_once_and_keeps_where_to_catch_up() {
+    fn a_requested_rewind_starts_immediately() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&ended(9), false, MS, now);
@@ -335,7 +328,7 @@ mod tests {
 
     /// The tail was scanned all the while; so was what came after `to`.
     #[test]
-    fn a_scan_from_the_front_continues_at_the_tail_if_there_was_no_backlog_when_it_began() {
+    fn without_a_backlog_it_resumes_at_the_tail() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&ended(9), false, MS, now);
@@ -347,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_from_the_front_continues_in_the_backlog_if_there_was_one() {
+    fn with_a_backlog_it_resumes_there() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&saw(9), true, MS, now);
@@ -363,17 +356,17 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_that_lost_a_quarter_of_a_batch_steps_aside_where_it_lost_and_twice_as_far_the_next_time() {
+    fn a_collision_skips_further_each_time() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&Window { lost_of_backlog: 24, lost_of_tail: 24, ..saw(1) }, false, MS, now);
-        assert!(!cursor.steps_aside());
+        assert!(!cursor.avoids_contention());
         let mut skips = Vec::new();
         for reached in 2..402 {
             cursor.saw(&collided(reached), false, MS, now);
             let look = cursor.next(now);
             assert_eq!((look.from, look.tail_skip), (Some(at(reached)), 0));
-            assert!(cursor.steps_aside());
+            assert!(cursor.avoids_contention());
             skips.push(look.skip);
         }
         assert_eq!(skips[0], 100);
@@ -386,16 +379,16 @@ mod tests {
     }
 
     #[test]
-    fn it_comes_back_after_64_claims_or_when_one_is_not_filled_or_the_tail_is_reached() {
+    fn a_detour_returns_to_its_start() {
         let now = Instant::now();
-        let aside = || {
+        let detoured = || {
             let mut cursor = Cursor::new(100, now);
             cursor.saw(&collided(1), false, MS, now);
             cursor.saw(&saw(50), true, MS, now);
             assert_eq!((cursor.next(now).from, cursor.next(now).skip), (Some(at(50)), 0));
             cursor
         };
-        let mut cursor = aside();
+        let mut cursor = detoured();
         for reached in 51..113 {
             cursor.saw(&saw(reached), true, MS, now);
             assert_eq!(cursor.next(now).from, Some(at(reached)));
@@ -404,10 +397,10 @@ mod tests {
         assert_eq!(cursor.next(now).from, Some(at(1)));
         cursor.saw(&saw(2), true, MS, now);
         assert_eq!(cursor.next(now).from, Some(at(2)), "it is at home");
-        let mut cursor = aside();
+        let mut cursor = detoured();
         cursor.saw(&saw(51), false, MS, now);
         assert_eq!(cursor.next(now).from, Some(at(1)));
-        let mut cursor = aside();
+        let mut cursor = detoured();
         assert!(!cursor.saw(&ended(60), true, MS, now), "not everything was looked at");
         assert_eq!((cursor.next(now).from, cursor.next(now).tail), (Some(at(1)), Some(at(60))));
         assert!(cursor.saw(&ended(61), false, MS, now));
@@ -415,13 +408,13 @@ mod tests {
     }
 
     #[test]
-    fn aside_at_the_tail_without_a_backlog_the_position_goes_along_and_comes_back() {
+    fn the_position_follows_a_detour_at_the_tail() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&ended(1), false, MS, now);
         let at_tail = |reached, lost_of_tail| Window { tail: at(reached), lost_of_tail, ..saw(reached) };
         cursor.saw(&at_tail(2, 100), false, MS, now);
-        assert!(cursor.steps_aside());
+        assert!(cursor.avoids_contention());
         let look = cursor.next(now);
         assert_eq!((look.from, look.tail, look.skip, look.tail_skip), (Some(at(2)), Some(at(2)), 0, 100));
         cursor.saw(&at_tail(9, 0), true, MS, now);
@@ -431,7 +424,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_from_the_front_ends_a_way_round_and_continues_where_that_began() {
+    fn a_rewind_ends_a_detour() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&collided(3), false, MS, now);
@@ -444,7 +437,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_from_the_front_is_not_over_aside() {
+    fn a_catch_up_does_not_end_on_a_detour() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&saw(9), true, MS, now);
@@ -456,11 +449,11 @@ mod tests {
     }
 
     #[test]
-    fn where_everything_was_scanned_it_does_not_step_aside() {
+    fn a_complete_scan_needs_no_detour() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         assert!(cursor.saw(&Window { lost_of_backlog: 100, lost_of_tail: 100, ..ended(9) }, false, MS, now));
-        assert!(!cursor.steps_aside());
+        assert!(!cursor.avoids_contention());
         assert_eq!((cursor.next(now).from, cursor.next(now).tail), (Some(at(9)), Some(at(9))));
     }
 
@@ -478,7 +471,7 @@ mod tests {
     }
 
     #[test]
-    fn the_window_doubles_while_claims_find_few_heads_and_halves_when_they_find_enough() {
+    fn the_window_follows_the_share_of_heads() {
         let few = || (false, saw(1));
         let filled = || (true, saw(1));
         let scans = [few(), few(), few(), few(), few(), filled(), filled(), filled(), filled(), filled()];
@@ -486,14 +479,14 @@ mod tests {
     }
 
     #[test]
-    fn the_window_halves_when_it_has_more_than_enough_aggregates_and_stays_between() {
+    fn the_window_limits_the_aggregates() {
         let of = |aggregates| (false, Window { aggregates, ..saw(1) });
         let scans = [of(125), of(126), of(250), of(251), of(125), of(126)];
         assert_eq!(windows(100, &scans), [200, 200, 200, 100, 200, 200]);
     }
 
     #[test]
-    fn the_window_shrinks_to_a_quarter_of_a_batch_while_the_backlog_only_waits_and_the_tail_fills_claims() {
+    fn a_blocked_backlog_yields_to_the_tail() {
         // and not for longer than a second: `windows` takes no time
         let waiting = |was_filled, waiting| (was_filled, Window { waiting, ..saw(1) });
         let scans = [waiting(true, 100), waiting(true, 100), waiting(true, 26), waiting(true, 0), waiting(false, 100)];
@@ -505,18 +498,18 @@ mod tests {
     }
 
     #[test]
-    fn a_backlog_that_was_waded_through_for_a_second_is_scanned_as_if_no_claim_was_filled() {
+    fn a_blocked_backlog_gets_priority_after_a_second() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         let mut window = |after: Duration, aggregates| {
             cursor.saw(&Window { waiting: 1_000, aggregates, ..saw(1) }, true, MS, now + after);
             cursor.next(now).window
         };
-        assert_eq!([Duration::ZERO, WADE_FOR / 2].map(|after| window(after, 10)), [50, 25]);
-        let seen = [10, 10, 251, 501, 1_001, 500].map(|aggregates| window(WADE_FOR, aggregates));
+        assert_eq!([Duration::ZERO, DEPRIORITIZE_FOR / 2].map(|after| window(after, 10)), [50, 25]);
+        let seen = [10, 10, 251, 501, 1_001, 500].map(|aggregates| window(DEPRIORITIZE_FOR, aggregates));
         assert_eq!(seen, [100, 200, 400, 400, 200, 400]);
-        cursor.saw(&ended(9), false, MS, now + WADE_FOR);
-        let rewound = now + WADE_FOR + REWIND_INTERVAL;
+        cursor.saw(&ended(9), false, MS, now + DEPRIORITIZE_FOR);
+        let rewound = now + DEPRIORITIZE_FOR + REWIND_INTERVAL;
         assert_eq!(cursor.next(rewound).from, None);
         for _ in 0..4 {
             cursor.saw(&Window { waiting: 1_000, ..saw(1) }, true, MS, rewound);
@@ -525,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn leases_that_ran_out_are_searched_at_the_front_and_ten_seconds_later_on_the_way() {
+    fn expired_leases_are_searched_periodically() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         assert!(cursor.next(now).takes_over);
@@ -542,7 +535,7 @@ mod tests {
     }
 
     #[test]
-    fn leases_that_ran_out_are_searched_by_each_claim_for_a_second_after_one_was_found() {
+    fn an_expired_lease_keeps_the_search_going() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         cursor.saw(&Window { expired: 1, ..ended(100) }, false, MS, now);
@@ -558,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tail_is_scanned_with_a_batch_beside_a_backlog_and_with_the_window_otherwise() {
+    fn the_tail_window_is_small_beside_a_backlog() {
         let now = Instant::now();
         let mut cursor = Cursor::new(100, now);
         assert_eq!(cursor.next(now).tail_window, 100);
@@ -569,12 +562,12 @@ mod tests {
     }
 
     #[test]
-    fn the_window_stays_when_it_came_to_the_end() {
+    fn the_window_stays_at_the_end() {
         assert_eq!(windows(100, &[(false, saw(1)), (false, ended(2)), (false, ended(3))]), [200, 200, 200]);
     }
 
     #[test]
-    fn a_batch_larger_than_any_window_is_scanned_whole() {
+    fn a_large_batch_widens_the_window() {
         assert_eq!(windows(3_000, &[(false, saw(1)), (true, saw(2))]), [3_000, 3_000]);
         assert_eq!(windows(u32::MAX, &[(false, saw(1))]), [u32::MAX]);
     }

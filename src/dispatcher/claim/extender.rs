@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use super::statements::Extension;
+use super::request::Extension;
 use crate::dispatcher::lane::Lane;
 use crate::dispatcher::lane::feed::Feed;
 use crate::message::MessageId;

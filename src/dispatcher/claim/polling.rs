@@ -1,34 +1,34 @@
-//! What the scans of a claimer have found so far, and what follows from it for the next one. Pure.
+//! Decides what the claimer does between two claims. No I/O.
 
-/// After so many scans that found nothing the polls are further apart, and the connection goes back to the pool in between.
-const REST_AFTER: u32 = 6;
+/// After this many empty scans, the connection returns to the pool between polls.
+const IDLE_AFTER: u32 = 6;
 
-/// After so many scans that found nothing it asks to be notified of new messages. Not after the first: while messages keep coming,
-/// a scan now and then finds none, and producers would pay for each time it asks.
+/// After this many empty scans, it requests a notification. One empty scan also happens under load,
+/// where producers would pay for each request.
 const SLEEP_AFTER: u32 = 2;
 
-/// What the claims before the next one leave to be known.
+/// Polling state between claims.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is true or false whatever the others are")]
-pub(super) struct Scans {
-    /// Ends when nothing due is left.
+pub(super) struct Polling {
+    /// Stop when no due message is left.
     drains: bool,
-    /// Scans the end of the due rows since one that found something.
+    /// Consecutive empty scans that reached the end.
     idle: u32,
-    /// The last claim had seen everything: what the next one finds has come since.
+    /// The last claim reached the end of the due rows.
     was_at_end: bool,
-    /// There are new messages, and none was found yet.
-    has_news: bool,
+    /// A notification arrived, and no message has been found since.
+    is_notified: bool,
     /// Nothing was found or held since a claim at the front.
-    is_barren: bool,
-    /// Aggregate types that the last claim passed over.
+    is_drained: bool,
+    /// Aggregate types that the last claim excluded.
     excepted: Vec<String>,
 }
 
-/// One claim, as far as it matters for the next.
+/// The result of one claim.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is true or false whatever the others are")]
-pub(super) struct Seen {
+pub(super) struct Observed {
     /// It took rows.
     pub(super) found: bool,
     /// It has seen the last due row.
@@ -42,69 +42,67 @@ pub(super) struct Seen {
 /// What to do before the next claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// Nothing: there is more.
+    /// Claim again at once.
     Scan,
     /// Go back to the front.
     Rewind,
-    /// Let those continue who finish what is in front of the rows that were seen.
+    /// All scanned rows were blocked: leave time for their predecessors to finish.
     Pause,
-    /// Wait for news, or for the poll.
+    /// Wait for a wake-up, or for the poll.
     Wait {
         /// How many scans in a row have found nothing.
         idle: u32,
-        /// Ask to be notified of new messages. If that can be had, scan once more before waiting: one may have come meanwhile.
-        asks: bool,
+        /// Request a notification, and scan once more: a message may have come meanwhile.
+        subscribes: bool,
         /// Give the connection back to the pool.
-        rests: bool,
+        frees_connection: bool,
     },
     /// Nothing due is left.
     End,
 }
 
-impl Scans {
+impl Polling {
     pub(super) const fn new(drains: bool) -> Self {
-        Self { drains, idle: 0, was_at_end: false, has_news: false, is_barren: false, excepted: Vec::new() }
+        Self { drains, idle: 0, was_at_end: false, is_notified: false, is_drained: false, excepted: Vec::new() }
     }
 
-    /// Notes which aggregate types the next claim passes over. Whether rows that the last one passed over lie behind it.
+    /// Sets the excluded types. Returns whether one was dropped, whose rows are behind the cursor.
     pub(super) fn except(&mut self, types: &[String]) -> bool {
         let is_behind = self.excepted.iter().any(|aggregate_type| !types.contains(aggregate_type));
         self.excepted = types.to_vec();
         is_behind
     }
 
-    /// Whether what this claim took may have been committed late: behind rows that were seen before it was there.
-    pub(super) const fn may_be_late(&self, seen: Seen) -> bool {
+    /// Whether this claim's messages may have been committed late.
+    pub(super) const fn may_be_late(&self, seen: Observed) -> bool {
         seen.found && (self.was_at_end || seen.from_front)
     }
 
-    /// Takes in what a claim has seen.
-    pub(super) fn next(&mut self, seen: Seen) -> Next {
-        let Seen { found, at_end, from_front, nothing_held } = seen;
+    pub(super) fn next(&mut self, seen: Observed) -> Next {
+        let Observed { found, at_end, from_front, nothing_held } = seen;
         let is_idle = !found && nothing_held && self.excepted.is_empty();
         self.was_at_end = at_end;
-        self.is_barren = is_idle && (self.is_barren || from_front);
-        self.has_news &= !found;
+        self.is_drained = is_idle && (self.is_drained || from_front);
+        self.is_notified &= !found;
         self.idle = if found { 0 } else { self.idle + u32::from(at_end) };
         if !at_end {
             return if found { Next::Scan } else { Next::Pause };
         }
         if self.drains && is_idle {
-            // only scans from the front can show it
-            return if self.is_barren { Next::End } else { Next::Rewind };
+            // Only a scan from the front can prove it.
+            return if self.is_drained { Next::End } else { Next::Rewind };
         }
-        if std::mem::take(&mut self.has_news) {
-            // Others took it, or the transaction was long, and what it wrote is behind the position. If others take it
-            // all, producers must not pay for this one to ask again at once.
+        if std::mem::take(&mut self.is_notified) {
+            // Others took the message, or it committed late, behind the cursor. If others take them all,
+            // this dispatcher must not make producers notify it again at once.
             self.idle = 0;
             return Next::Rewind;
         }
-        Next::Wait { idle: self.idle, asks: self.idle >= SLEEP_AFTER, rests: self.idle >= REST_AFTER }
+        Next::Wait { idle: self.idle, subscribes: self.idle >= SLEEP_AFTER, frees_connection: self.idle >= IDLE_AFTER }
     }
 
-    /// A wait was ended by news of messages.
-    pub(super) const fn got_news(&mut self) {
-        self.has_news = true;
+    pub(super) const fn notified(&mut self) {
+        self.is_notified = true;
     }
 }
 
@@ -112,73 +110,77 @@ impl Scans {
 mod tests {
     use super::*;
 
-    const ROWS: Seen = Seen { found: true, at_end: false, from_front: false, nothing_held: false };
-    const NOTHING: Seen = Seen { found: false, at_end: true, from_front: false, nothing_held: true };
-    const NOTHING_AT_ALL: Seen = Seen { from_front: true, ..NOTHING };
+    const ROWS: Observed = Observed { found: true, at_end: false, from_front: false, nothing_held: false };
+    const NOTHING: Observed = Observed { found: false, at_end: true, from_front: false, nothing_held: true };
+    const NOTHING_AT_ALL: Observed = Observed { from_front: true, ..NOTHING };
 
     const fn wait(idle: u32) -> Next {
-        Next::Wait { idle, asks: idle >= 2, rests: idle >= 6 }
+        Next::Wait { idle, subscribes: idle >= 2, frees_connection: idle >= 6 }
     }
 
     #[test]
-    fn while_there_are_rows_it_continues_and_where_all_of_them_wait_it_lets_others_finish() {
-        let mut scans = Scans::new(false);
-        assert_eq!(scans.next(ROWS), Next::Scan);
-        assert_eq!(scans.next(Seen { found: false, ..ROWS }), Next::Pause);
-        assert_eq!(scans.next(Seen { at_end: true, ..ROWS }), wait(0));
+    fn it_pauses_only_if_all_rows_are_blocked() {
+        let mut polling = Polling::new(false);
+        assert_eq!(polling.next(ROWS), Next::Scan);
+        assert_eq!(polling.next(Observed { found: false, ..ROWS }), Next::Pause);
+        assert_eq!(polling.next(Observed { at_end: true, ..ROWS }), wait(0));
     }
 
     #[test]
-    fn at_the_end_it_waits_asks_to_be_notified_after_two_scans_and_rests_after_six() {
-        let mut scans = Scans::new(false);
+    fn empty_scans_subscribe_and_then_free_the_connection() {
+        let mut polling = Polling::new(false);
         for idle in 1..=7 {
-            assert_eq!(scans.next(NOTHING), wait(idle));
+            assert_eq!(polling.next(NOTHING), wait(idle));
         }
-        assert_eq!(scans.next(Seen { at_end: true, ..ROWS }), wait(0), "what is found begins it anew");
-        assert_eq!(scans.next(NOTHING), wait(1));
+        assert_eq!(polling.next(Observed { at_end: true, ..ROWS }), wait(0), "what is found begins it anew");
+        assert_eq!(polling.next(NOTHING), wait(1));
     }
 
     #[test]
-    fn news_of_which_nothing_is_found_send_it_to_the_front_once() {
-        let mut scans = Scans::new(false);
-        assert_eq!([scans.next(NOTHING), scans.next(NOTHING)], [wait(1), wait(2)]);
-        scans.got_news();
-        assert_eq!(scans.next(NOTHING), Next::Rewind);
-        assert_eq!(scans.next(NOTHING_AT_ALL), wait(1));
-        scans.got_news();
-        assert_eq!(scans.next(Seen { at_end: true, ..ROWS }), wait(0), "found");
+    fn a_notification_without_messages_rewinds_once() {
+        let mut polling = Polling::new(false);
+        assert_eq!([polling.next(NOTHING), polling.next(NOTHING)], [wait(1), wait(2)]);
+        polling.notified();
+        assert_eq!(polling.next(NOTHING), Next::Rewind);
+        assert_eq!(polling.next(NOTHING_AT_ALL), wait(1));
+        polling.notified();
+        assert_eq!(polling.next(Observed { at_end: true, ..ROWS }), wait(0), "found");
     }
 
     #[test]
-    fn a_drain_ends_only_after_a_scan_from_the_front_that_found_nothing_while_nothing_was_held_or_passed_over() {
-        let mut scans = Scans::new(true);
-        assert_eq!(scans.next(NOTHING), Next::Rewind);
-        assert_eq!(scans.next(Seen { nothing_held: false, ..NOTHING_AT_ALL }), wait(2), "what is held may come back");
-        assert!(!scans.except(&["order".to_owned()]));
-        assert_eq!(scans.next(NOTHING_AT_ALL), wait(3), "a queue is down");
-        assert!(scans.except(&[]));
-        assert_eq!(scans.next(Seen { at_end: false, ..NOTHING_AT_ALL }), Next::Pause);
-        assert_eq!(scans.next(NOTHING), Next::End, "begun at the front, and empty ever since");
+    fn a_drain_ends_after_a_complete_empty_scan() {
+        let mut polling = Polling::new(true);
+        assert_eq!(polling.next(NOTHING), Next::Rewind);
+        assert_eq!(
+            polling.next(Observed { nothing_held: false, ..NOTHING_AT_ALL }),
+            wait(2),
+            "what is held may come back"
+        );
+        assert!(!polling.except(&["order".to_owned()]));
+        assert_eq!(polling.next(NOTHING_AT_ALL), wait(3), "a queue is down");
+        assert!(polling.except(&[]));
+        assert_eq!(polling.next(Observed { at_end: false, ..NOTHING_AT_ALL }), Next::Pause);
+        assert_eq!(polling.next(NOTHING), Next::End, "begun at the front, and empty ever since");
     }
 
     #[test]
-    fn what_a_claim_passed_over_lies_behind_the_next_one_only_if_that_takes_it() {
-        let mut scans = Scans::new(false);
+    fn a_dropped_exclusion_needs_a_rewind() {
+        let mut polling = Polling::new(false);
         let [order, payment] = ["order", "payment"].map(str::to_owned);
-        assert!(!scans.except(&[order.clone(), payment.clone()]));
-        assert!(scans.except(std::slice::from_ref(&order)));
-        assert!(!scans.except(&[order, payment]));
+        assert!(!polling.except(&[order.clone(), payment.clone()]));
+        assert!(polling.except(std::slice::from_ref(&order)));
+        assert!(!polling.except(&[order, payment]));
     }
 
     #[test]
-    fn what_is_found_at_the_front_or_after_the_end_may_have_been_committed_late() {
-        let mut scans = Scans::new(false);
-        assert!(!scans.may_be_late(ROWS));
-        assert!(scans.may_be_late(Seen { from_front: true, ..ROWS }));
-        scans.next(NOTHING);
-        assert!(scans.may_be_late(ROWS));
-        assert!(!scans.may_be_late(NOTHING));
-        scans.next(ROWS);
-        assert!(!scans.may_be_late(ROWS));
+    fn late_commits_appear_at_the_front_or_end() {
+        let mut polling = Polling::new(false);
+        assert!(!polling.may_be_late(ROWS));
+        assert!(polling.may_be_late(Observed { from_front: true, ..ROWS }));
+        polling.next(NOTHING);
+        assert!(polling.may_be_late(ROWS));
+        assert!(!polling.may_be_late(NOTHING));
+        polling.next(ROWS);
+        assert!(!polling.may_be_late(ROWS));
     }
 }

@@ -1,34 +1,34 @@
-//! Claim: takes due messages under a lease, each aggregate's oldest first.
+//! What a claim asks for, and what it returns.
 
 use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::message::Message;
+use crate::message::{Message, MessageId};
 use crate::store::Position;
 
 /// What a claim asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimRequest {
-    /// Name of this dispatcher, for people.
+    /// The lease owner.
     pub owner: String,
-    /// How long the rows are this dispatcher's.
+    /// The duration of the lease.
     pub lease: Duration,
-    /// A row whose lease ran out is taken over only while it has spent fewer attempts than this.
+    /// An expired lease is taken over only with fewer attempts than this.
     pub max_attempts: u32,
-    /// Most rows to take.
+    /// Maximum rows.
     pub batch_size: u32,
-    /// Most bytes of payload and headers to take; a row that is larger by itself is taken alone.
+    /// Maximum bytes of payload and headers. A larger row is claimed alone.
     pub batch_bytes: u32,
-    /// Most rows of one aggregate to take.
+    /// Maximum rows per aggregate.
     pub run_length: u32,
-    /// Rows behind heads are taken only as long as all that is taken stays within this many rows.
+    /// Rows behind heads are added only up to this total.
     pub fill_up_to: u32,
-    /// Which due rows to scan: the cost of a claim that finds little.
+    /// Which due rows to scan.
     pub look: Look,
-    /// No head of these aggregate types is taken: their destination is down.
+    /// Aggregate types to exclude.
     pub except: Vec<String>,
-    /// Which queue each aggregate type goes to, so that nothing is taken for a queue that an operator holds.
+    /// The destination of each aggregate type, to which holds apply.
     pub queues: Vec<QueueOf>,
 }
 
@@ -46,52 +46,49 @@ impl ClaimRequest {
 pub struct QueueOf {
     /// `None`: every aggregate type.
     pub aggregate_type: Option<String>,
-    /// Name of the queue, as metrics name it.
+    /// The destination's label.
     pub queue: String,
 }
 
-/// Which due rows a claim scans: some of the backlog, from a position up to the tail, and some at the tail, where rows
-/// become due.
+/// The due rows that a claim scans: a window of the backlog, and one at the tail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Look {
-    /// Whether to search for leases that ran out, too.
+    /// Whether to search for expired leases too.
     pub takes_over: bool,
     /// Where to begin: the position an earlier claim reached. `None`: at the front.
     pub from: Option<Position>,
-    /// Most rows to scan from there on. What they reach beyond the tail counts as the tail's.
+    /// Maximum rows to scan from there. The window may reach beyond the tail.
     pub window: u32,
-    /// Rows to step over there first, because others are at them. Where fewer than a window are left behind them, the
-    /// position stays.
+    /// Contended rows to skip first. If less than a window follows them, the position stays.
     pub skip: u32,
-    /// The tail that an earlier claim reported. `None`: `from` is at the tail; or, at the front, the tail is where the due rows
-    /// end just now.
+    /// The tail of an earlier claim. `None` means `from` or, at the front, the end of the due rows.
     pub tail: Option<Position>,
-    /// Most rows to scan from the tail on.
+    /// Maximum rows to scan from the tail.
     pub tail_window: u32,
-    /// Rows to step over there first. Where fewer than a window are left behind them, the tail stays.
+    /// Like `skip`, at the tail.
     pub tail_skip: u32,
 }
 
 impl Look {
-    /// At up to `rows` rows from the front on, at as many from the tail on, and at leases that ran out.
+    /// Scans `rows` at the front and at the tail, and expired leases.
     #[must_use]
     pub const fn from_the_front(rows: u32) -> Self {
         Self { takes_over: true, from: None, window: rows, skip: 0, tail: None, tail_window: rows, tail_skip: 0 }
     }
 
-    /// At up to `rows` rows from where an earlier claim ended, and at as many from the tail on.
+    /// Scans `rows` after an earlier claim, and at the tail.
     #[must_use]
     pub const fn after(earlier: &Window, rows: u32) -> Self {
         Self { takes_over: false, from: Some(earlier.reached), tail: Some(earlier.tail), ..Self::from_the_front(rows) }
     }
 }
 
-/// What a claim took, and what it saw.
+/// The result of a claim.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Claim {
     /// The rows taken, in (aggregate id, id) order.
     pub messages: Vec<Message>,
-    /// What the window was like.
+    /// What was scanned.
     pub window: Window,
 }
 
@@ -100,21 +97,21 @@ pub struct Claim {
 pub struct Window {
     /// Where the next claim continues; the tail, once the backlog has been scanned.
     pub reached: Position,
-    /// The tail. Where it is the end of the due rows, 0.2 s ago: rows of that time may still be about to commit.
+    /// The new tail. At the end of the due rows it is 0.2 s ago, since such rows may still commit.
     pub tail: Position,
-    /// No due row is left to scan, neither on the way to the tail nor after it.
+    /// All due rows have been scanned.
     pub ended: bool,
     /// Aggregates seen.
     pub aggregates: u32,
-    /// Rows seen and left for good: they wait behind others, or somebody else has them locked.
+    /// Scanned rows that are blocked or locked.
     pub waiting: u32,
-    /// Of these, rows of aggregate types that were not to be taken.
+    /// Of these, the rows of excluded types.
     pub excepted: u32,
-    /// Heads in the backlog's window that somebody else took or had locked just then. Zero if the batch was filled.
+    /// Heads of the backlog that were lost to other dispatchers. Zero if the batch filled.
     pub lost_of_backlog: u32,
     /// The same at the tail.
     pub lost_of_tail: u32,
-    /// Heads whose lease had run out. The rows behind them may have been somebody's, too: each is a head once the one before it is done.
+    /// Heads that were taken over. Their successors may have expired leases too.
     pub expired: u32,
 }
 
@@ -134,4 +131,15 @@ impl Window {
             expired: 0,
         }
     }
+}
+
+/// A request for more messages of one lane.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Extension {
+    /// The lane's last message.
+    pub after: MessageId,
+    /// The owner of the claim that started the lane. No other claim's owner may start with it.
+    pub owner: String,
+    /// Maximum rows to claim.
+    pub rows: u32,
 }

@@ -1,4 +1,5 @@
-//! Decodes the columns that every claiming statement returns.
+//! The statements of a claim. Most claims need one: expired leases are searched once a second, and the
+//! tail is scanned separately only beside a backlog.
 
 use std::collections::{HashMap, HashSet};
 
@@ -6,12 +7,12 @@ use serde_json::Value;
 use sqlx::Postgres;
 use sqlx::pool::PoolConnection;
 
-use super::request::{Claim, ClaimRequest, Window};
+use super::request::{Claim, ClaimRequest, Extension, Window};
 use crate::dispatcher::destination::policy::TypeSet;
 use crate::message::{Message, MessageId};
 use crate::model::outcome::HANDLER_FAILED;
 use crate::store::bounds::Bounds;
-use crate::store::{Position, Session, Store, StoreError, failed};
+use crate::store::{Position, Session, StoreError, failed, statement};
 
 /// Makes a message of a row, if it has one.
 macro_rules! message {
@@ -38,27 +39,112 @@ macro_rules! message {
     };
 }
 
-/// A claim under way.
-pub(super) struct Scan<'c> {
+/// The aggregate types whose policy needs more than the usual statements.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Special {
+    /// Their expired leases are released, not taken over.
+    pub(crate) refunded: TypeSet,
+    /// Their messages carry a revision.
+    pub(crate) recorded: TypeSet,
+    /// Their untried messages go first.
+    pub(crate) untried_first: TypeSet,
+}
+
+/// Leases heads and the messages right behind them (P2). Waits for no lock. Also returns the heads
+/// whose lanes may be extended.
+///
+/// Read the monotonic clock before calling: the lease starts before the response arrives (P6).
+/// After an error, messages may be leased anyway.
+pub(crate) async fn claim(
+    session: &mut Session,
+    request: &ClaimRequest,
+    special: &Special,
+) -> Result<(Claim, HashSet<MessageId>), StoreError> {
+    let mut connection = session.connection("claim").await?;
+    let mut scan = Scan::new(session, &mut connection, request);
+    let window = scan.all(special).await?;
+    let (messages, continued) = (scan.messages, scan.continued);
+    session.keep(connection);
+    Ok((Claim { messages: complete(session, messages, special).await?, window }, continued))
+}
+
+/// Leases the messages that follow these lanes. The caller must send them only after all earlier
+/// messages of their lane were published (P2), and name an aggregate at most once.
+///
+/// `request` supplies the lease, the byte limit and the routes. Its owner is appended to the lane's.
+pub(crate) async fn extend(
+    session: &mut Session,
+    request: &ClaimRequest,
+    lanes: &[Extension],
+    special: &Special,
+) -> Result<Vec<Message>, StoreError> {
+    let (last_ids, owners, max_rows): (Vec<_>, Vec<_>, Vec<_>) =
+        lanes.iter().map(|lane| (lane.after, lane.owner.clone(), i64::from(lane.rows))).collect();
+    let horizon = session.store.bounds().horizon;
+    let mut connection = session.connection("claim").await?;
+    let query = statement!(
+        extend,
+        owner_suffix = request.owner,
+        lease = request.lease.as_secs_f64(),
+        routes = request.routes(),
+        last_ids = &last_ids,
+        owners = &owners,
+        max_rows = &max_rows,
+        max_bytes = i64::from(request.batch_bytes),
+        horizon = horizon.id,
+        horizon_server = horizon.server,
+    );
+    let rows = query.fetch_all(session.executor(&mut connection)).await.map_err(failed("claim"))?;
+    session.keep(connection);
+    complete(session, rows.into_iter().filter_map(|row| message!(row)).collect(), special).await
+}
+
+/// Sorts claimed messages by aggregate and id, and adds revisions. Those match the payloads, because
+/// an operator cannot retry or replace a leased message.
+async fn complete(
+    session: &mut Session,
+    mut messages: Vec<Message>,
+    special: &Special,
+) -> Result<Vec<Message>, StoreError> {
+    messages.sort_by(|one, other| (&one.aggregate_id, one.id).cmp(&(&other.aggregate_id, other.id)));
+    let recorded: Vec<_> = messages.iter_mut().filter(|message| special.recorded.contains(message)).collect();
+    if recorded.is_empty() {
+        return Ok(messages);
+    }
+    let ids: Vec<_> = recorded.iter().map(|message| message.id).collect();
+    let mut connection = session.connection("claim").await?;
+    let rows = sqlx::query_file!("src/dispatcher/sql/revisions.sql", &ids)
+        .fetch_all(session.executor(&mut connection))
+        .await
+        .map_err(failed("read revisions"))?;
+    session.keep(connection);
+    let revisions: HashMap<_, _> = rows.into_iter().map(|row| (row.id, row.revision)).collect();
+    for message in recorded {
+        message.set_revision(revisions.get(&message.id).copied());
+    }
+    Ok(messages)
+}
+
+/// A claim in progress.
+struct Scan<'c> {
     session: &'c Session,
     connection: &'c mut PoolConnection<Postgres>,
     request: &'c ClaimRequest,
-    /// As claim.sql wants it.
     routes: Value,
     bounds: Bounds,
-    pub(super) messages: Vec<Message>,
+    messages: Vec<Message>,
     /// The heads that have a due message behind them.
-    pub(super) continued: HashSet<MessageId>,
+    continued: HashSet<MessageId>,
 }
 
-/// Some due rows.
+/// A range of due rows.
 struct Part {
     from: Position,
     window: u32,
     skip: u32,
 }
 
-/// What became of them.
+/// The result of scanning a [`Part`].
 #[derive(Clone, Copy)]
 struct Scanned {
     rows: i64,
@@ -66,7 +152,7 @@ struct Scanned {
     reached: Position,
     /// Nothing due is left behind them.
     ended: bool,
-    /// Some heads had no room.
+    /// Some heads did not fit.
     is_cut: bool,
     /// The end of the due rows, if they were read.
     end: Option<Position>,
@@ -81,28 +167,24 @@ fn count(count: i64) -> u32 {
 }
 
 impl<'c> Scan<'c> {
-    pub(super) fn new(
-        session: &'c Session,
-        connection: &'c mut PoolConnection<Postgres>,
-        request: &'c ClaimRequest,
-    ) -> Self {
+    fn new(session: &'c Session, connection: &'c mut PoolConnection<Postgres>, request: &'c ClaimRequest) -> Self {
         let (routes, bounds) = (request.routes(), session.store.bounds());
         Self { session, connection, request, routes, bounds, messages: Vec::new(), continued: HashSet::new() }
     }
 
-    /// Leases that ran out, then the backlog, then the tail, as far as there is room.
-    pub(super) async fn all(&mut self, handlers: &TypeSet, untried_first: &TypeSet) -> Result<Window, StoreError> {
+    /// Expired leases, then the backlog, then the tail, as far as there is room.
+    async fn all(&mut self, special: &Special) -> Result<Window, StoreError> {
         let look = &self.request.look;
         let mut window = Window::before(look, self.bounds.fronts.position());
         if look.takes_over {
-            if !handlers.is_empty() {
-                self.release_expired(handlers).await?;
+            if !special.refunded.is_empty() {
+                self.release_expired(&special.refunded).await?;
             }
             self.take_over().await?;
             window.expired = self.messages.len() as u32;
         }
-        if !untried_first.is_empty() && self.room() > 0 {
-            self.claim_untried(untried_first).await?;
+        if !special.untried_first.is_empty() && self.room() > 0 {
+            self.claim_untried(&special.untried_first).await?;
         }
         let tail = look.tail.or(look.from);
         if (look.from.is_none() || look.from < tail) && self.room() > 0 {
@@ -110,7 +192,7 @@ impl<'c> Scan<'c> {
             window.add(&scanned);
             window.lost_of_backlog = scanned.lost;
             (window.reached, window.ended) = (scanned.reached, scanned.ended);
-            // a window may reach beyond the tail
+            // A window may reach beyond the tail.
             window.tail = tail.or(scanned.end).map_or(scanned.reached, |tail| tail.max(scanned.reached));
             if scanned.ended {
                 window.tail = scanned.reached;
@@ -142,15 +224,15 @@ impl<'c> Scan<'c> {
     }
 
     async fn take_over(&mut self) -> Result<(), StoreError> {
-        let rows = sqlx::query_file!(
-            "src/dispatcher/sql/take_over.sql",
-            self.request.owner,
-            self.request.lease.as_secs_f64(),
-            self.routes,
-            i32::try_from(self.request.max_attempts).unwrap_or(i32::MAX),
-            self.room(),
-            self.bytes(),
-            self.bounds.fronts.leased
+        let rows = statement!(
+            take_over,
+            owner = self.request.owner,
+            lease = self.request.lease.as_secs_f64(),
+            routes = self.routes,
+            max_attempts = i32::try_from(self.request.max_attempts).unwrap_or(i32::MAX),
+            max_rows = self.room(),
+            max_bytes = self.bytes(),
+            front = self.bounds.fronts.leased,
         )
         .fetch_all(self.session.executor(self.connection))
         .await
@@ -159,9 +241,9 @@ impl<'c> Scan<'c> {
         Ok(())
     }
 
-    async fn release_expired(&mut self, handlers: &TypeSet) -> Result<(), StoreError> {
+    async fn release_expired(&mut self, types: &TypeSet) -> Result<(), StoreError> {
         let error = format!("{HANDLER_FAILED}the lease expired without a result (dispatcher crash?)");
-        sqlx::query_file!("src/dispatcher/sql/release_expired.sql", handlers.names(), self.bounds.fronts.leased, error)
+        sqlx::query_file!("src/dispatcher/sql/release_expired.sql", types.names(), self.bounds.fronts.leased, error)
             .execute(self.session.executor(self.connection))
             .await
             .map_err(failed("claim"))?;
@@ -169,15 +251,15 @@ impl<'c> Scan<'c> {
     }
 
     async fn claim_untried(&mut self, types: &TypeSet) -> Result<(), StoreError> {
-        let rows = sqlx::query_file!(
-            "src/dispatcher/sql/claim_untried.sql",
-            self.request.owner,
-            self.request.lease.as_secs_f64(),
-            self.routes,
-            types.names(),
-            self.room(),
-            self.bytes(),
-            self.bounds.fronts.due
+        let rows = statement!(
+            claim_untried,
+            owner = self.request.owner,
+            lease = self.request.lease.as_secs_f64(),
+            routes = self.routes,
+            types = types.names(),
+            max_rows = self.room(),
+            max_bytes = self.bytes(),
+            front = self.bounds.fronts.due,
         )
         .fetch_all(self.session.executor(self.connection))
         .await
@@ -192,7 +274,7 @@ impl<'c> Scan<'c> {
         let (room, bytes) = (self.room(), self.bytes());
         let mut scanned = self.claim(start, part.window, room, bytes).await?;
         if is_first && self.messages.is_empty() && scanned.is_cut {
-            // a row that is larger than all room is taken alone
+            // A row that exceeds the byte limit is claimed alone.
             scanned = self.claim(start, part.window, 1, i64::MAX).await?;
         }
         if part.skip > 0 && scanned.rows < i64::from(part.window) {
@@ -201,7 +283,7 @@ impl<'c> Scan<'c> {
         Ok(scanned)
     }
 
-    /// Behind what is to be stepped over; `None`: nothing is there.
+    /// The position after the skipped rows; `None` if there are not that many.
     async fn start(&mut self, part: &Part) -> Result<Option<Position>, StoreError> {
         if part.skip == 0 {
             return Ok(Some(part.from));
@@ -219,25 +301,25 @@ impl<'c> Scan<'c> {
     }
 
     async fn claim(&mut self, from: Position, window: u32, room: i64, bytes: i64) -> Result<Scanned, StoreError> {
-        let rows = sqlx::query_file!(
-            "src/dispatcher/sql/claim.sql",
-            self.request.owner,
-            self.request.lease.as_secs_f64(),
-            self.routes,
-            from.at,
-            from.id,
-            i64::from(window),
-            room,
-            bytes,
-            i64::from(self.request.run_length),
-            i64::from(self.request.fill_up_to) - self.messages.len() as i64,
-            self.bounds.horizon.id,
-            self.bounds.horizon.server
+        let rows = statement!(
+            claim,
+            owner = self.request.owner,
+            lease = self.request.lease.as_secs_f64(),
+            routes = self.routes,
+            from_at = from.at,
+            from_id = from.id,
+            window = i64::from(window),
+            max_rows = room,
+            max_bytes = bytes,
+            run_length = i64::from(self.request.run_length),
+            fill_up_to = i64::from(self.request.fill_up_to) - self.messages.len() as i64,
+            horizon = self.bounds.horizon.id,
+            horizon_server = self.bounds.horizon.server,
         )
         .fetch_all(self.session.executor(self.connection))
         .await
         .map_err(failed("claim"))?;
-        // the statement never answers without a row
+        // The statement always returns a row.
         let Some(seen) = rows.first() else { return Ok(Scanned::nothing(from)) };
         let ended = seen.dealt == seen.rows && seen.rows < i64::from(window);
         let end = Position::new(seen.end, 0);
@@ -281,116 +363,4 @@ impl Window {
         self.waiting += scanned.waiting;
         self.excepted += scanned.excepted;
     }
-}
-
-/// A request for more messages of one lane.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Extension {
-    /// The lane's last message.
-    pub after: MessageId,
-    /// The owner of the claim that started the lane. No other claim's owner may start with it.
-    pub owner: String,
-    /// Maximum rows to claim.
-    pub rows: u32,
-}
-
-/// Returns the messages in (aggregate id, id) order. The caller must send them only after all
-/// earlier messages of their lane were published (P2), and name an aggregate at most once.
-///
-/// `request` supplies the lease, the byte limit and the routes. Its owner is appended to the lane's.
-///
-/// # Errors
-/// As [`Session::claim`].
-pub(crate) async fn extend(
-    session: &mut Session,
-    request: &ClaimRequest,
-    lanes: &[Extension],
-) -> Result<Vec<Message>, StoreError> {
-    let (after, owners, rows): (Vec<_>, Vec<_>, Vec<_>) =
-        lanes.iter().map(|lane| (lane.after, lane.owner.clone(), i64::from(lane.rows))).collect();
-    let horizon = session.store.bounds().horizon;
-    let mut connection = session.connection("claim").await?;
-    let rows = sqlx::query_file!(
-        "src/dispatcher/sql/extend.sql",
-        request.owner,
-        request.lease.as_secs_f64(),
-        request.routes(),
-        &after,
-        &owners,
-        &rows,
-        i64::from(request.batch_bytes),
-        horizon.id,
-        horizon.server
-    )
-    .fetch_all(session.executor(&mut connection))
-    .await
-    .map_err(failed("claim"))?;
-    session.keep(connection);
-    let mut messages: Vec<_> = rows.into_iter().filter_map(|row| message!(row)).collect();
-    messages.sort_by(|one, other| (&one.aggregate_id, one.id).cmp(&(&other.aggregate_id, other.id)));
-    Ok(messages)
-}
-
-/// Sets the revision of the claimed messages that go to handlers. It matches their payload,
-/// because an operator cannot retry or replace a leased message.
-pub(crate) async fn add_revisions(
-    session: &mut Session,
-    messages: &mut [Message],
-    handlers: &TypeSet,
-) -> Result<(), StoreError> {
-    let messages: Vec<_> = messages.iter_mut().filter(|message| handlers.contains(message)).collect();
-    if messages.is_empty() {
-        return Ok(());
-    }
-    let ids: Vec<_> = messages.iter().map(|message| message.id).collect();
-    let mut connection = session.connection("claim").await?;
-    let rows = sqlx::query_file!("src/dispatcher/sql/revisions.sql", &ids)
-        .fetch_all(session.executor(&mut connection))
-        .await
-        .map_err(failed("read revisions"))?;
-    session.keep(connection);
-    let revisions: HashMap<_, _> = rows.into_iter().map(|row| (row.id, row.revision)).collect();
-    for message in messages {
-        message.set_revision(revisions.get(&message.id).copied());
-    }
-    Ok(())
-}
-
-/// One [`Session::claim`] on any connection of the pool.
-///
-/// # Errors
-/// As [`Session::claim`].
-pub(crate) async fn claim_once(store: &Store, request: &ClaimRequest) -> Result<Claim, StoreError> {
-    claim(&mut store.session(), request).await
-}
-
-/// Takes up to `batch_size` rows: `lease_version` and `attempts` + 1.
-///
-/// Only heads of aggregates and the rows right behind them (P2). Waits for no lock. Read the monotonic clock
-/// *before* calling: the lease begins at the database while the reply is still on its way (P6).
-///
-/// # Errors
-/// A statement failed. Rows may be claimed all the same, if only the reply was lost; their lease runs out.
-pub(crate) async fn claim(session: &mut Session, request: &ClaimRequest) -> Result<Claim, StoreError> {
-    Ok(claim_lanes(session, request, &TypeSet::default(), &TypeSet::default()).await?.0)
-}
-
-/// Also returns the heads that have a due message behind them, whose lanes may be extended.
-///
-/// The types `handlers` go to handlers. Of those in `untried_first`, untried messages go first.
-pub(crate) async fn claim_lanes(
-    session: &mut Session,
-    request: &ClaimRequest,
-    handlers: &TypeSet,
-    untried_first: &TypeSet,
-) -> Result<(Claim, HashSet<MessageId>), StoreError> {
-    let mut connection = session.connection("claim").await?;
-    let mut scan = Scan::new(session, &mut connection, request);
-    let window = scan.all(handlers, untried_first).await?;
-    let (mut messages, continued) = (scan.messages, scan.continued);
-    // each statement answers in this order, but there may have been several
-    messages.sort_by(|one, other| (&one.aggregate_id, one.id).cmp(&(&other.aggregate_id, other.id)));
-    session.keep(connection);
-    add_revisions(session, &mut messages, handlers).await?;
-    Ok((Claim { messages, window }, continued))
 }

@@ -1,12 +1,12 @@
-//! Decides by comparison whether a handler or a message caused a failure (P7). Pure: it is given
-//! the time.
+//! Decides by comparison whether a message or its destination caused a failure (P7). No I/O.
 //!
-//! A failure counts against a message if another request started after its previous counted (or
-//! first) failure, and succeeded before this try started. So a success in flight at either edge of
-//! an outage proves nothing, and one success costs each message at most one attempt.
+//! An ambiguous failure counts against a message that was sent alone, if another request started
+//! after its previous counted (or first) failure, and succeeded before this try started. So a
+//! success in flight at either edge of an outage proves nothing, and one success costs each message
+//! at most one attempt. Until then the message is a *suspect*, and is sent alone.
 //!
-//! A failure counts against the handler if several aggregates have failed for a while and none has
-//! succeeded. Messages that have already failed beside successes are left out of that.
+//! Every other failure is the destination's. Where one message can cause it, an outage is declared
+//! only after several aggregates have failed for a while, and none has succeeded.
 //!
 //! The evidence is per process. Losing it can only delay a gate.
 
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::breaker::RequestEnd;
+use super::breaker::Signal;
 use crate::message::{Message, MessageId};
 use crate::model::backoff::Backoff;
 use crate::model::outcome::{Outcome, Trouble};
@@ -26,24 +26,47 @@ const SEVERAL: usize = 3;
 /// After this long without a success, every failing message suggests an outage.
 const QUIET: Duration = Duration::from_mins(5);
 
-/// Maximum failing messages remembered. Further ones spend no attempts until there is room.
-const MAX_MARKS: usize = 100_000;
+/// Maximum suspects. Further failing messages spend no attempts until there is room.
+const MAX_SUSPECTS: usize = 100_000;
 
-/// A mark that was unused for this long may be evicted: its message was finished elsewhere.
+/// A suspect that was not tried for this long may be evicted: it was finished elsewhere.
 const STALE: Duration = Duration::from_mins(10);
 
 /// Up to this many messages can be throttled again and again without slowing the others.
 const MAX_THROTTLED: usize = 32;
 
-/// What one handler's responses have shown.
+/// The part of a destination's policy that attribution follows.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Rules {
+    pub(crate) ambiguous: Ambiguous,
+    /// Successes needed for each failure of another request. With fewer, it is a brownout.
+    pub(crate) successes_per_failure: u64,
+    /// A suspect's previous try counts only within this time.
+    pub(crate) max_evidence_age: Duration,
+    /// Whether one message's failure or throttling is too little to slow the destination. Untried
+    /// messages are then preferred as probes.
+    pub(crate) corroborates_outages: bool,
+}
+
+/// The failures that either side may have caused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ambiguous {
+    /// A broker's other responses name the culprit.
+    Timeouts,
+    /// Any error of application code may come from a bad deployment.
+    Failures,
+}
+
+/// What one destination's responses have shown.
 #[derive(Debug)]
-pub(super) struct Evidence {
+pub(super) struct Attribution {
+    rules: Rules,
     /// The breaker's delays, which are also how long failures must last to open it.
     pause: Backoff,
-    /// The latest start of a request that succeeded.
-    last_success: Option<Instant>,
+    max_defer_age: Duration,
+    history: History,
     quiet_at: Instant,
-    marks: HashMap<MessageId, Mark>,
+    suspects: HashMap<MessageId, Suspect>,
     evict_at: Instant,
     streak: Streak,
     /// The messages that were throttled most recently.
@@ -56,13 +79,23 @@ pub(super) struct Evidence {
     latency: Option<Duration>,
 }
 
+/// The destination's requests up to some moment.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct History {
+    /// The latest start of a request that succeeded.
+    last_success: Option<Instant>,
+    successes: u64,
+    /// Only ambiguous ones.
+    failures: u64,
+}
+
 #[derive(Debug)]
-struct Mark {
+struct Suspect {
     /// Only later successes count against the message.
     since: Instant,
     /// Its next attempt number. If that differs, another dispatcher has used the same evidence.
     attempts: i32,
-    used_at: Instant,
+    last_try: Call,
 }
 
 /// The failures since the last success.
@@ -79,19 +112,29 @@ struct Streak {
 pub(super) struct Call {
     pub(super) started: Instant,
     pub(super) ended: Instant,
-    /// [`Evidence::last_success`] when it started.
-    pub(super) last_success: Option<Instant>,
+    /// [`Attribution::history`] when it started.
+    pub(super) before: History,
     /// The breaker is open or half open.
     pub(super) is_down: bool,
 }
 
-impl Evidence {
-    pub(super) fn new(pause: Backoff, now: Instant) -> Self {
+/// An ambiguous failure.
+struct Failure {
+    trouble: Trouble,
+    error: String,
+    /// Whether it can count against the message at all.
+    may_count: bool,
+}
+
+impl Attribution {
+    pub(super) fn new(rules: Rules, pause: Backoff, max_defer_age: Duration, now: Instant) -> Self {
         Self {
+            rules,
             pause,
-            last_success: None,
+            max_defer_age,
+            history: History::default(),
             quiet_at: now + QUIET,
-            marks: HashMap::new(),
+            suspects: HashMap::new(),
             evict_at: now,
             streak: Streak::default(),
             throttled: VecDeque::new(),
@@ -101,8 +144,12 @@ impl Evidence {
         }
     }
 
-    pub(super) const fn last_success(&self) -> Option<Instant> {
-        self.last_success
+    pub(super) const fn history(&self) -> History {
+        self.history
+    }
+
+    pub(super) fn is_suspect(&self, id: MessageId) -> bool {
+        self.suspects.contains_key(&id)
     }
 
     /// How long the next requests are expected to take.
@@ -115,158 +162,299 @@ impl Evidence {
         if is_down { !self.probed_untried } else { self.crowded.is_some_and(|(until, _)| now < until) }
     }
 
-    /// Returns the outcome for the message, and what to tell the breaker.
-    pub(super) fn judge(&mut self, message: &Message, outcome: Outcome, call: Call) -> (Outcome, RequestEnd) {
+    /// Returns each message's attributed outcome, and what to tell the breaker.
+    pub(super) fn judge(&mut self, sent: &[Message], outcomes: Vec<Outcome>, call: Call) -> (Vec<Outcome>, Signal) {
         let took = call.ended - call.started;
         self.latency = Some(self.latency.map_or(took, |before| (before * 7 + took) / 8));
-        self.probed_untried = call.is_down && message.first_tried.is_none() && !self.probed_untried;
-        let (trouble, error, may_count) = match outcome {
-            Outcome::Published { .. } => {
-                self.marks.remove(&message.id);
-                self.last_success = self.last_success.max(Some(call.started));
-                (self.streak, self.quiet_at) = (Streak::default(), call.ended + QUIET);
-                return (outcome, RequestEnd::Answered);
+        let is_untried = sent.iter().all(|message| message.first_tried.is_none());
+        self.probed_untried = call.is_down && is_untried && !self.probed_untried;
+
+        let has_success = outcomes.iter().any(Outcome::is_published);
+        let classified: Vec<_> = sent.iter().zip(outcomes).map(|(message, it)| self.classify(message, it)).collect();
+        if classified.iter().any(Result::is_err) {
+            self.history.failures += 1;
+            self.streak.failures += 1;
+            if self.streak.failures >= SEVERAL {
+                self.crowded = Some((call.ended + (took * 2).max(Duration::from_secs(1)), took));
             }
-            Outcome::Permanent { .. } | Outcome::Defer { .. } | Outcome::Untried => return (outcome, RequestEnd::Mute),
-            Outcome::Unavailable { trouble: Trouble::Throttled, .. } => {
-                return (outcome, self.throttle(message.id, call.is_down));
-            }
-            Outcome::Unavailable { trouble: Trouble::Network, .. } => {
-                return (outcome, RequestEnd::Failed(Trouble::Network));
-            }
-            Outcome::Unavailable { trouble, error } => {
-                (trouble, error, matches!(trouble, Trouble::Access | Trouble::Queue | Trouble::Timeout))
-            }
-            Outcome::TimedOut { error } => (Trouble::Timeout, error, true),
-            Outcome::Backoff { error } | Outcome::Unclassified { error } => (Trouble::Internal, error, true),
-        };
-        self.streak.failures += 1;
-        if self.streak.failures >= SEVERAL {
-            self.crowded = Some((call.ended + (took * 2).max(Duration::from_secs(1)), took));
+        } else if has_success {
+            self.history.successes += 1;
+            self.history.last_success = self.history.last_success.max(Some(call.started));
+            (self.streak, self.quiet_at) = (Streak::default(), call.ended + QUIET);
         }
-        let mark = self.marks.get(&message.id).filter(|mark| mark.attempts == message.attempts);
-        let since = mark.map_or(call.ended, |mark| mark.since);
-        let looks_up = !call.is_down && self.streak.witnesses.len() < SEVERAL;
-        if may_count && looks_up && call.last_success > Some(since) {
-            self.mark(message.id, call.ended, message.attempts.saturating_add(1), call.ended);
-            return (Outcome::Backoff { error }, RequestEnd::Mute);
-        }
-        self.mark(message.id, since, message.attempts, call.ended);
-        let is_suspect = (message.attempts > 1 || self.last_success > Some(since)) && call.ended < self.quiet_at;
-        let is_outage = call.is_down || !is_suspect && self.witness(message.id, may_count, call.ended);
-        let request_end = if is_outage { RequestEnd::Failed(trouble) } else { RequestEnd::Mute };
-        (Outcome::Unavailable { trouble, error }, request_end)
+        let judged = sent.iter().zip(classified).map(|(message, classified)| match classified {
+            Ok(outcome) => {
+                let signal = self.signal(message.id, &outcome, call.is_down);
+                (outcome, signal)
+            }
+            Err(failure) => self.compare(message, failure, sent.len() == 1, call),
+        });
+        let (outcomes, signals): (Vec<_>, Vec<_>) = judged.unzip();
+        (outcomes, combine(signals, has_success))
     }
 
-    /// A message slows its handler down once; then its own backoff spaces its retries. Otherwise a
-    /// limit on one aggregate would hold all of them at the slowest pace.
-    fn throttle(&mut self, id: MessageId, is_down: bool) -> RequestEnd {
+    /// `Err` if the outcome does not show who caused it.
+    fn classify(&self, message: &Message, outcome: Outcome) -> Result<Outcome, Failure> {
+        let (trouble, error, may_count) = match outcome {
+            Outcome::TimedOut { error } => (Trouble::Timeout, error, true),
+            outcome if self.rules.ambiguous == Ambiguous::Timeouts => return Ok(outcome),
+            Outcome::Backoff { error } | Outcome::Unclassified { error } => (Trouble::Internal, error, true),
+            // It may have aged in an outage, so age alone must not make it dead.
+            Outcome::Defer { reason, .. } if message.age >= self.max_defer_age => {
+                (Trouble::Internal, format!("deferred past the maximum age: {reason}"), true)
+            }
+            Outcome::Unavailable { trouble, error } if ![Trouble::Throttled, Trouble::Network].contains(&trouble) => {
+                (trouble, error, matches!(trouble, Trouble::Access | Trouble::Queue | Trouble::Timeout))
+            }
+            outcome => return Ok(outcome),
+        };
+        Err(Failure { trouble, error, may_count })
+    }
+
+    /// What an unambiguous outcome says about the destination.
+    fn signal(&mut self, id: MessageId, outcome: &Outcome, is_down: bool) -> Signal {
+        let is_trusted = self.rules.ambiguous == Ambiguous::Timeouts;
+        let signal = match outcome {
+            Outcome::Published { .. } => Signal::Success,
+            // The broker responded about this very message. A permanent error may be our own.
+            Outcome::Backoff { .. } | Outcome::Defer { .. } if is_trusted => Signal::Success,
+            Outcome::Unavailable { trouble: Trouble::Throttled, .. } if self.is_throttled_again(id) && !is_down => {
+                Signal::Inconclusive
+            }
+            Outcome::Unavailable { trouble, .. } => Signal::Failure(*trouble),
+            _ => Signal::Inconclusive,
+        };
+        if signal == Signal::Success {
+            self.suspects.remove(&id);
+        }
+        signal
+    }
+
+    fn compare(&mut self, message: &Message, failure: Failure, is_alone: bool, call: Call) -> (Outcome, Signal) {
+        let Failure { trouble, error, may_count } = failure;
+        let suspect = self.suspects.get(&message.id).filter(|suspect| {
+            suspect.attempts == message.attempts
+                && call.started - suspect.last_try.started < self.rules.max_evidence_age
+        });
+        let since = suspect.map_or(call.ended, |suspect| suspect.since);
+        let is_healthy = !call.is_down
+            && self.streak.witnesses.len() < SEVERAL
+            && suspect.is_some_and(|suspect| !self.is_brownout(suspect.last_try.before));
+        if may_count && is_alone && is_healthy && call.before.last_success > Some(since) {
+            self.suspect(message.id, call.ended, message.attempts.saturating_add(1), call);
+            return (Outcome::Backoff { error }, Signal::Inconclusive);
+        }
+        self.suspect(message.id, since, message.attempts, call);
+        let failed_beside_successes =
+            (message.attempts > 1 || self.history.last_success > Some(since)) && call.ended < self.quiet_at;
+        let is_outage = !self.rules.corroborates_outages
+            || call.is_down
+            || !failed_beside_successes && self.witness(message.id, may_count, call.ended);
+        let signal = if is_outage { Signal::Failure(trouble) } else { Signal::Inconclusive };
+        (Outcome::Unavailable { trouble, error }, signal)
+    }
+
+    /// Since the start of a suspect's previous try. Its own two tries are no evidence.
+    fn is_brownout(&self, since: History) -> bool {
+        let failures = (self.history.failures - since.failures).saturating_sub(2);
+        self.history.successes - since.successes < self.rules.successes_per_failure * failures
+    }
+
+    /// A message slows its destination down once; then its own backoff spaces its retries.
+    /// Otherwise a limit on one aggregate would hold all of them at the slowest pace.
+    fn is_throttled_again(&mut self, id: MessageId) -> bool {
         let is_repeat = self.throttled.contains(&id);
-        if !is_repeat {
+        if !is_repeat && self.rules.corroborates_outages {
             self.throttled.truncate(MAX_THROTTLED - 1);
             self.throttled.push_front(id);
         }
-        if is_repeat && !is_down { RequestEnd::Mute } else { RequestEnd::Failed(Trouble::Throttled) }
+        is_repeat
     }
 
     /// Records a failure that suggests an outage, and returns whether there is one. Waiting gives
     /// healthy messages behind a run of failing ones their turn.
-    fn witness(&mut self, id: MessageId, is_ambiguous: bool, now: Instant) -> bool {
+    fn witness(&mut self, id: MessageId, may_be_message: bool, now: Instant) -> bool {
         if self.streak.witnesses.len() < SEVERAL {
             self.streak.witnesses.insert(id);
         }
         let lasted = now - *self.streak.since.get_or_insert(now);
-        if is_ambiguous {
+        if may_be_message {
             self.streak.witnesses.len() >= SEVERAL && lasted >= self.pause.cap
         } else {
             lasted >= self.pause.base
         }
     }
 
-    fn mark(&mut self, id: MessageId, since: Instant, attempts: i32, now: Instant) {
-        if self.marks.len() >= MAX_MARKS && now >= self.evict_at {
-            self.marks.retain(|_, mark| now - mark.used_at < STALE);
+    fn suspect(&mut self, id: MessageId, since: Instant, attempts: i32, last_try: Call) {
+        let now = last_try.ended;
+        if self.suspects.len() >= MAX_SUSPECTS && now >= self.evict_at {
+            self.suspects.retain(|_, suspect| now - suspect.last_try.ended < STALE);
             self.evict_at = now + STALE;
         }
-        if self.marks.len() < MAX_MARKS || self.marks.contains_key(&id) {
-            self.marks.insert(id, Mark { since, attempts, used_at: now });
+        if self.suspects.len() < MAX_SUSPECTS || self.suspects.contains_key(&id) {
+            self.suspects.insert(id, Suspect { since, attempts, last_try });
         }
     }
+}
+
+/// One signal for a request. Beside an accepted message, only throttling matters.
+fn combine(signals: Vec<Signal>, has_success: bool) -> Signal {
+    let rank = |signal: &Signal| match signal {
+        Signal::Failure(Trouble::Throttled) => 1,
+        Signal::Failure(_) if !has_success => 0,
+        Signal::Success => 2,
+        Signal::Failure(_) | Signal::Inconclusive => 3,
+    };
+    signals.into_iter().min_by_key(rank).unwrap_or(Signal::Inconclusive)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::dispatcher::capacity::tests::held;
+    use crate::dispatcher::destination::policy::Policy;
 
     const SECOND: Duration = Duration::from_secs(1);
 
+    fn timeout() -> Outcome {
+        Outcome::TimedOut { error: String::new() }
+    }
+
     /// Each step takes a second.
-    struct Timeline(Evidence, Instant);
+    struct Timeline(Attribution, Instant);
 
     impl Timeline {
-        fn new() -> Self {
-            Self(Evidence::new(Backoff { base: SECOND, cap: 10 * SECOND }, Instant::now()), Instant::now())
+        fn new(policy: Policy) -> Self {
+            let pause = Backoff { base: SECOND, cap: 10 * SECOND };
+            Self(Attribution::new(policy.attribution, pause, Duration::MAX, Instant::now()), Instant::now())
         }
 
         fn start(&mut self) -> Call {
             self.1 += SECOND;
-            Call { started: self.1, ended: self.1, last_success: self.0.last_success(), is_down: false }
+            Call { started: self.1, ended: self.1, before: self.0.history(), is_down: false }
         }
 
-        fn end(&mut self, call: Call, id: MessageId, attempts: i32, outcome: Outcome) -> &'static str {
+        /// Who is blamed for the first of these messages.
+        fn end(&mut self, call: Call, ids: &[MessageId], attempts: i32, outcome: Outcome) -> &'static str {
             self.1 += SECOND;
-            let message = Message { attempts, ..held("a", id).message };
-            match self.0.judge(&message, outcome, Call { ended: self.1, ..call }) {
+            let sent: Vec<_> = ids.iter().map(|id| Message { attempts, ..held("a", *id).message }).collect();
+            let (outcomes, signal) = self.0.judge(&sent, vec![outcome; ids.len()], Call { ended: self.1, ..call });
+            match (&outcomes[0], signal) {
                 (Outcome::Backoff { .. }, _) => "message",
-                (_, RequestEnd::Failed(_)) => "handler",
+                (_, Signal::Failure(_)) => "destination",
                 _ => "unknown",
             }
         }
 
         fn fail(&mut self, id: MessageId, attempts: i32) -> &'static str {
             let call = self.start();
-            self.end(call, id, attempts, Outcome::Backoff { error: String::new() })
+            self.end(call, &[id], attempts, Outcome::Backoff { error: String::new() })
         }
 
-        fn succeed(&mut self) {
+        fn hang(&mut self, ids: &[MessageId]) -> &'static str {
             let call = self.start();
-            self.end(call, 99, 1, Outcome::published());
+            self.end(call, ids, 1, timeout())
+        }
+
+        fn succeed(&mut self, id: MessageId) {
+            let call = self.start();
+            self.end(call, &[id], 1, Outcome::published());
         }
     }
 
     #[test]
-    fn a_success_in_flight_when_the_outage_began_proves_nothing() {
-        let mut time = Timeline::new();
+    fn a_success_in_flight_proves_nothing() {
+        let mut time = Timeline::new(Policy::HANDLER);
         let slow = time.start();
         time.fail(1, 1);
-        time.end(slow, 2, 1, Outcome::published());
+        time.end(slow, &[2], 1, Outcome::published());
         assert_eq!(time.fail(1, 1), "unknown");
     }
 
     #[test]
-    fn a_success_during_a_timeout_counts_only_for_the_next_try() {
-        let mut time = Timeline::new();
+    fn a_concurrent_success_counts_for_the_next_try() {
+        let mut time = Timeline::new(Policy::HANDLER);
         time.fail(1, 1);
         let hanging = time.start();
-        time.succeed();
-        assert_eq!(time.end(hanging, 1, 1, Outcome::TimedOut { error: String::new() }), "unknown");
+        time.succeed(99);
+        assert_eq!(time.end(hanging, &[1], 1, timeout()), "unknown");
         assert_eq!([time.fail(1, 1), time.fail(1, 2)], ["message", "unknown"]);
     }
 
     #[test]
     fn an_attempt_counted_elsewhere_uses_up_the_evidence() {
-        let mut time = Timeline::new();
+        let mut time = Timeline::new(Policy::HANDLER);
         time.fail(1, 1);
-        time.succeed();
+        time.succeed(99);
         assert_eq!(time.fail(1, 2), "unknown");
     }
 
     #[test]
-    fn suspects_suggest_an_outage_only_after_a_long_time_without_success() {
-        let mut time = Timeline::new();
+    fn suspects_suggest_an_outage_only_after_long_silence() {
+        let mut time = Timeline::new(Policy::HANDLER);
         assert!((1..20).all(|id| time.fail(id, 2) == "unknown"));
         time.1 += QUIET;
-        assert!((1..20).any(|id| time.fail(id, 2) == "handler"));
+        assert!((1..20).any(|id| time.fail(id, 2) == "destination"));
+    }
+
+    #[test]
+    fn a_broker_names_the_culprit_itself() {
+        assert_eq!(Timeline::new(Policy::BROKER).fail(1, 1), "message");
+    }
+
+    #[test]
+    fn a_timeout_makes_suspects_until_they_succeed() {
+        let mut time = Timeline::new(Policy::BROKER);
+        assert_eq!(time.hang(&[1, 2]), "destination");
+        time.succeed(1);
+        assert_eq!([1, 2, 3].map(|id| time.0.is_suspect(id)), [false, true, false]);
+    }
+
+    #[test]
+    fn only_a_message_sent_alone_is_blamed() {
+        let mut time = Timeline::new(Policy::BROKER);
+        time.hang(&[1]);
+        time.succeed(99);
+        assert_eq!([time.hang(&[1, 2]), time.hang(&[1])], ["destination", "message"]);
+    }
+
+    // P7
+    #[test]
+    fn no_message_is_blamed_without_a_success() {
+        let mut time = Timeline::new(Policy::BROKER);
+        time.succeed(99);
+        assert!((0..100).all(|_| time.hang(&[1]) == "destination"));
+    }
+
+    // P7
+    #[test]
+    fn no_message_is_blamed_in_a_brownout() {
+        for (successes, timeouts, blamed) in
+            [(1, 0, "message"), (9, 1, "destination"), (10, 1, "message"), (19, 2, "destination")]
+        {
+            let mut time = Timeline::new(Policy::BROKER);
+            time.hang(&[1]);
+            (0..timeouts).for_each(|nth| assert_eq!(time.hang(&[10 + nth]), "destination"));
+            (0..successes).for_each(|_| time.succeed(99));
+            assert_eq!(time.hang(&[1]), blamed, "{successes} {timeouts}");
+        }
+    }
+
+    // P7
+    #[test]
+    fn old_successes_of_a_broker_do_not_count() {
+        let mut time = Timeline::new(Policy::BROKER);
+        time.hang(&[1]);
+        time.succeed(99);
+        time.1 += Policy::BROKER.attribution.max_evidence_age;
+        assert_eq!(time.hang(&[1]), "destination");
+    }
+
+    #[test]
+    fn a_request_reports_its_worst_signal() {
+        let [down, throttled] = [Trouble::Kms, Trouble::Throttled].map(Signal::Failure);
+        assert_eq!(combine(vec![Signal::Success, throttled, down], false), down);
+        assert_eq!(combine(vec![Signal::Success, down, throttled], true), throttled);
+        assert_eq!(combine(vec![down, Signal::Success], true), Signal::Success);
     }
 }

@@ -1,22 +1,19 @@
-//! The breaker of one destination. Pure: it is given the time.
+//! The circuit breaker of one destination. No I/O: it is given the time.
 //!
 //! ```text
-//!            nothing gets through                  pause is over
+//!             no request succeeds                   the pause ends
 //! closed ---------------------------> open ---------------------------> half open
 //!    ^                                  ^                                  |   |
-//!    |                                  +------- the probe failed ---------+   |
-//!    +------------------------ the probe was answered -------------------------+
+//!    |                                  +--------- the probe fails --------+   |
+//!    +-------------------------- the probe succeeds ---------------------------+
 //! ```
 //!
-//! Open, nothing is claimed for the destination and nothing is sent: what was claimed is handed back, attempts
-//! refunded (P7). Half open, some of it is claimed and one message is sent. The pause is drawn with full jitter from a
-//! ceiling that doubles with each failed probe.
+//! While it is open, nothing is claimed or sent, and claimed messages are released (P7). While it is
+//! half open, a few are claimed and one is sent. The pause has full jitter, and its ceiling doubles
+//! with each failed probe.
 //!
-//! It opens only when nothing got through since the failed request was sent: one failure among successes is not an
-//! outage. For a timeout, which is reported late, nothing in the second half of its wait.
-//!
-//! Its state is the process's own: a restarted dispatcher begins closed, and is back where it was after the first request
-//! failed.
+//! It opens only if nothing has succeeded since the failed request started; for a timeout, which is
+//! reported late, in the second half of its wait. Its state is per process, and starts closed.
 
 use tokio::time::Instant;
 
@@ -24,39 +21,34 @@ use super::pace::Pace;
 use crate::model::backoff::Backoff;
 use crate::model::outcome::Trouble;
 
-/// What came of a request, as far as it speaks of the destination.
+/// What a response says about the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RequestEnd {
-    /// It took a message, or refused one for what is in it.
-    Answered,
-    /// It took none.
-    Failed(Trouble),
-    /// Nothing can be said.
-    Mute,
+pub(crate) enum Signal {
+    /// It accepted a message, or rejected one for its contents.
+    Success,
+    Failure(Trouble),
+    Inconclusive,
 }
 
-/// What the end of a request changed.
+/// A change of the breaker's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Turn {
-    /// The destination is down from here on: hand back what waits for it.
+pub(crate) enum Transition {
+    /// Its waiting lanes must be released.
     Opened,
-    /// The probe failed: the same, and it has been down before.
+    /// The probe failed. Its waiting lanes must be released.
     StaysOpen,
-    /// It is up again.
     Closed,
 }
 
 /// What may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
-    /// Up to so many requests in flight.
-    Up(usize),
-    /// Nothing before this.
-    Later(Instant),
-    /// One message, to see whether it gets through.
+    /// Up to this many requests in flight.
+    Concurrency(usize),
+    NotBefore(Instant),
+    /// One message.
     Probe,
-    /// Nothing.
-    Shut,
+    Denied,
 }
 
 #[derive(Debug)]
@@ -66,8 +58,7 @@ enum State {
         until: Instant,
         probes: u32,
     },
-    /// `candidates_until`: something was claimed to probe with. Nothing more is, until it must have been sent or
-    /// handed back.
+    /// `candidates_until`: candidates for the probe were claimed, and no more are before this.
     HalfOpen {
         probes: u32,
         candidates_until: Option<Instant>,
@@ -79,16 +70,16 @@ enum State {
 pub(crate) struct Breaker {
     state: State,
     pause: Backoff,
-    most: u32,
+    max_concurrency: u32,
     pace: Pace,
-    last_answer: Option<Instant>,
+    last_success: Option<Instant>,
     down_since: Option<Instant>,
 }
 
 impl Breaker {
-    pub(crate) fn new(pause: Backoff, most: u32, now: Instant) -> Self {
-        let pace = Pace::new(most, now);
-        Self { state: State::Closed, pause, most, pace, last_answer: None, down_since: None }
+    pub(crate) fn new(pause: Backoff, max_concurrency: u32, now: Instant) -> Self {
+        let pace = Pace::new(max_concurrency, now);
+        Self { state: State::Closed, pause, max_concurrency, pace, last_success: None, down_since: None }
     }
 
     /// Whether messages for the destination may be claimed. Turns half open when the pause is over.
@@ -105,7 +96,7 @@ impl Breaker {
         }
     }
 
-    /// When that may change by itself.
+    /// When [`admits`](Self::admits) can change without a response.
     pub(crate) const fn admits_again_at(&self) -> Option<Instant> {
         match self.state {
             State::Closed => None,
@@ -114,12 +105,12 @@ impl Breaker {
         }
     }
 
-    /// Whether a probe is wanted and nothing to send is at hand.
+    /// Whether it is half open and has no candidate for the probe.
     pub(crate) const fn wants_candidates(&self) -> bool {
         matches!(self.state, State::HalfOpen { candidates_until: None, .. })
     }
 
-    /// Messages for the destination were claimed, to be sent or handed back by `until`.
+    /// Messages for the destination were claimed, to be sent or released by `until`.
     pub(crate) const fn claimed(&mut self, until: Instant) {
         if let State::HalfOpen { candidates_until, .. } = &mut self.state {
             *candidates_until = Some(until);
@@ -135,14 +126,13 @@ impl Breaker {
 
     pub(crate) fn access(&self, now: Instant) -> Access {
         match self.state {
-            State::Closed if now < self.pace.not_before() => Access::Later(self.pace.not_before()),
-            State::Closed => Access::Up(self.pace.width()),
+            State::Closed if now < self.pace.not_before() => Access::NotBefore(self.pace.not_before()),
+            State::Closed => Access::Concurrency(self.pace.concurrency_limit()),
             State::HalfOpen { is_probing: false, .. } => Access::Probe,
-            State::HalfOpen { .. } | State::Open { .. } => Access::Shut,
+            State::HalfOpen { .. } | State::Open { .. } => Access::Denied,
         }
     }
 
-    /// Whether what was claimed for the destination is to be handed back.
     pub(crate) const fn is_open(&self) -> bool {
         matches!(self.state, State::Open { .. })
     }
@@ -151,16 +141,15 @@ impl Breaker {
         matches!(self.state, State::Closed)
     }
 
-    /// Most requests in flight just now.
-    pub(crate) fn width(&self) -> usize {
+    pub(crate) fn concurrency_limit(&self) -> usize {
         match self.state {
-            State::Closed => self.pace.width(),
+            State::Closed => self.pace.concurrency_limit(),
             State::HalfOpen { .. } => 1,
             State::Open { .. } => 0,
         }
     }
 
-    /// A request leaves; whether it is the probe.
+    /// Returns whether the request is the probe.
     pub(crate) const fn request_starts(&mut self) -> bool {
         if let State::HalfOpen { is_probing, .. } = &mut self.state {
             *is_probing = true;
@@ -169,29 +158,27 @@ impl Breaker {
         false
     }
 
-    /// Since when nothing gets through.
     pub(crate) const fn down_since(&self) -> Option<Instant> {
         self.down_since
     }
 
-    /// A request came back that left at `started`.
     pub(crate) fn request_ends(
         &mut self,
-        request_end: RequestEnd,
+        signal: Signal,
         is_probe: bool,
         started: Instant,
         now: Instant,
-    ) -> Option<Turn> {
-        match request_end {
-            RequestEnd::Answered => self.answered(now),
-            RequestEnd::Failed(Trouble::Throttled) => {
-                // it is there, and wants fewer requests
-                let turn = self.closes(now);
+    ) -> Option<Transition> {
+        match signal {
+            Signal::Success => self.succeeded(now),
+            Signal::Failure(Trouble::Throttled) => {
+                // It is up, but wants fewer requests.
+                let transition = self.close(now);
                 self.pace.throttled(started, now);
-                turn
+                transition
             }
-            RequestEnd::Failed(trouble) => self.failed(trouble, is_probe, started, now),
-            RequestEnd::Mute => {
+            Signal::Failure(trouble) => self.failed(trouble, is_probe, started, now),
+            Signal::Inconclusive => {
                 if is_probe && let State::HalfOpen { candidates_until, is_probing, .. } = &mut self.state {
                     (*candidates_until, *is_probing) = (None, false);
                 }
@@ -200,40 +187,40 @@ impl Breaker {
         }
     }
 
-    fn answered(&mut self, now: Instant) -> Option<Turn> {
-        self.last_answer = Some(now);
-        let turn = self.closes(now);
-        self.pace.answered(now);
-        turn
+    fn succeeded(&mut self, now: Instant) -> Option<Transition> {
+        self.last_success = Some(now);
+        let transition = self.close(now);
+        self.pace.succeeded(now);
+        transition
     }
 
-    fn closes(&mut self, now: Instant) -> Option<Turn> {
+    fn close(&mut self, now: Instant) -> Option<Transition> {
         if self.is_closed() {
             return None;
         }
         self.state = State::Closed;
         self.down_since = None;
-        self.pace = Pace::after_an_outage(self.most, now);
-        Some(Turn::Closed)
+        self.pace = Pace::slow_start(self.max_concurrency, now);
+        Some(Transition::Closed)
     }
 
-    fn failed(&mut self, trouble: Trouble, is_probe: bool, started: Instant, now: Instant) -> Option<Turn> {
-        let (probes, turn) = match self.state {
-            State::Closed if self.got_through(trouble, started, now) => return None,
-            State::Closed => (0, Turn::Opened),
-            State::HalfOpen { probes, .. } if is_probe => (probes.saturating_add(1), Turn::StaysOpen),
-            // sent before it opened
+    fn failed(&mut self, trouble: Trouble, is_probe: bool, started: Instant, now: Instant) -> Option<Transition> {
+        let (probes, transition) = match self.state {
+            State::Closed if self.had_success(trouble, started, now) => return None,
+            State::Closed => (0, Transition::Opened),
+            State::HalfOpen { probes, .. } if is_probe => (probes.saturating_add(1), Transition::StaysOpen),
+            // The request started before the breaker opened.
             State::HalfOpen { .. } | State::Open { .. } => return None,
         };
         self.down_since.get_or_insert(started);
         self.state = State::Open { until: now + self.pause.full_jitter(probes), probes };
-        Some(turn)
+        Some(transition)
     }
 
-    /// Whether something got through while the failed request was under way.
-    fn got_through(&self, trouble: Trouble, started: Instant, now: Instant) -> bool {
+    /// Whether another request succeeded while the failed one was in flight.
+    fn had_success(&self, trouble: Trouble, started: Instant, now: Instant) -> bool {
         let since = if trouble == Trouble::Timeout { started + (now - started) / 2 } else { started };
-        self.last_answer.is_some_and(|answer| answer >= since)
+        self.last_success.is_some_and(|success| success >= since)
     }
 }
 
@@ -245,56 +232,58 @@ mod tests {
 
     const PAUSE: Backoff = Backoff { base: Duration::from_secs(1), cap: Duration::from_secs(30) };
     const SECOND: Duration = Duration::from_secs(1);
-    const DOWN: RequestEnd = RequestEnd::Failed(Trouble::Network);
+    const DOWN: Signal = Signal::Failure(Trouble::Network);
 
     fn breaker(now: Instant) -> Breaker {
         Breaker::new(PAUSE, 16, now)
     }
 
-    /// Open, and the time at which it is not any more at the latest.
     fn opened(now: Instant) -> Breaker {
         let mut breaker = breaker(now);
-        assert_eq!(breaker.request_ends(DOWN, false, now, now), Some(Turn::Opened));
+        assert_eq!(breaker.request_ends(DOWN, false, now, now), Some(Transition::Opened));
         breaker
     }
 
-    /// Fails its next probe; the pause drawn for it.
+    /// Fails the next probe, and returns the new pause.
     fn fail_probe(breaker: &mut Breaker, now: Instant) -> Duration {
         assert!(breaker.admits(now));
         breaker.claimed(now + 60 * SECOND);
         assert_eq!(breaker.access(now), Access::Probe);
         assert!(breaker.request_starts());
-        assert_eq!(breaker.access(now), Access::Shut, "one probe at a time");
+        assert_eq!(breaker.access(now), Access::Denied, "one probe at a time");
         assert!(!breaker.admits(now), "nothing more is claimed meanwhile");
-        assert_eq!(breaker.request_ends(DOWN, true, now, now), Some(Turn::StaysOpen));
+        assert_eq!(breaker.request_ends(DOWN, true, now, now), Some(Transition::StaysOpen));
         breaker.admits_again_at().unwrap() - now
     }
 
     // P7
     #[tokio::test]
-    async fn it_opens_when_nothing_got_through_since_the_failed_request_was_sent() {
+    async fn a_failure_without_successes_opens_it() {
         let start = Instant::now();
         for trouble in Trouble::ALL.into_iter().filter(|trouble| *trouble != Trouble::Throttled) {
             let mut breaker = breaker(start);
-            breaker.request_ends(RequestEnd::Answered, false, start, start + SECOND);
+            breaker.request_ends(Signal::Success, false, start, start + SECOND);
             let sent = start + 2 * SECOND;
             assert_eq!(
-                breaker.request_ends(RequestEnd::Failed(trouble), false, sent, sent + SECOND),
-                Some(Turn::Opened)
+                breaker.request_ends(Signal::Failure(trouble), false, sent, sent + SECOND),
+                Some(Transition::Opened)
             );
-            assert!(breaker.is_open() && breaker.access(sent + SECOND) == Access::Shut);
+            assert!(breaker.is_open() && breaker.access(sent + SECOND) == Access::Denied);
         }
     }
 
     #[tokio::test]
-    async fn a_failure_among_successes_does_not_open_it() {
+    async fn a_failure_among_successes_keeps_it_closed() {
         let start = Instant::now();
         let mut breaker = breaker(start);
-        breaker.request_ends(RequestEnd::Answered, false, start, start + 6 * SECOND);
+        breaker.request_ends(Signal::Success, false, start, start + 6 * SECOND);
         assert_eq!(breaker.request_ends(DOWN, false, start + SECOND, start + 9 * SECOND), None);
-        let late = RequestEnd::Failed(Trouble::Timeout);
+        let late = Signal::Failure(Trouble::Timeout);
         assert_eq!(breaker.request_ends(late, false, start + SECOND, start + 11 * SECOND), None);
-        assert_eq!(breaker.request_ends(late, false, start + 3 * SECOND, start + 13 * SECOND), Some(Turn::Opened));
+        assert_eq!(
+            breaker.request_ends(late, false, start + 3 * SECOND, start + 13 * SECOND),
+            Some(Transition::Opened)
+        );
     }
 
     #[tokio::test]
@@ -303,33 +292,33 @@ mod tests {
         let mut breaker = breaker(now);
         for nth in 0..100 {
             let now = now + nth * SECOND;
-            assert_eq!(breaker.request_ends(RequestEnd::Failed(Trouble::Throttled), false, now, now), None);
+            assert_eq!(breaker.request_ends(Signal::Failure(Trouble::Throttled), false, now, now), None);
         }
         assert!(breaker.is_closed());
     }
 
     #[tokio::test]
-    async fn where_one_request_at_a_time_is_throttled_the_next_one_leaves_later() {
+    async fn throttling_at_one_request_delays_the_next() {
         let now = Instant::now();
         let mut breaker = Breaker::new(PAUSE, 1, now);
-        breaker.request_ends(RequestEnd::Failed(Trouble::Throttled), false, now, now);
-        let Access::Later(at) = breaker.access(now) else { panic!("{:?}", breaker.access(now)) };
+        breaker.request_ends(Signal::Failure(Trouble::Throttled), false, now, now);
+        let Access::NotBefore(at) = breaker.access(now) else { panic!("{:?}", breaker.access(now)) };
         assert!(at > now);
-        assert_eq!(breaker.access(at), Access::Up(1));
+        assert_eq!(breaker.access(at), Access::Concurrency(1));
     }
 
     #[tokio::test]
-    async fn it_says_how_many_requests_it_lets_pass() {
+    async fn the_concurrency_limit_follows_the_state() {
         let now = Instant::now();
-        assert_eq!(breaker(now).width(), 16);
+        assert_eq!(breaker(now).concurrency_limit(), 16);
         let mut breaker = opened(now);
-        assert_eq!(breaker.width(), 0);
+        assert_eq!(breaker.concurrency_limit(), 0);
         assert!(breaker.admits(now + PAUSE.cap));
-        assert_eq!(breaker.width(), 1);
+        assert_eq!(breaker.concurrency_limit(), 1);
     }
 
     #[tokio::test]
-    async fn pauses_double_with_each_failed_probe_up_to_the_cap_with_full_jitter() {
+    async fn pauses_double_with_full_jitter() {
         let (mut longest, mut shortest) = ([Duration::ZERO; 8], [PAUSE.cap; 8]);
         for _ in 0..300 {
             let mut now = Instant::now();
@@ -348,7 +337,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_claims_nothing_until_the_pause_is_over_and_then_something_to_probe_with_once() {
+    async fn candidates_are_claimed_once_after_the_pause() {
         let now = Instant::now();
         let mut breaker = opened(now);
         let until = breaker.admits_again_at().unwrap();
@@ -357,29 +346,29 @@ mod tests {
         assert!(breaker.admits(until), "nothing was found");
         breaker.claimed(until + SECOND);
         assert!(!breaker.admits(until) && !breaker.wants_candidates());
-        assert!(breaker.admits(until + SECOND), "what was found was handed back unsent");
+        assert!(breaker.admits(until + SECOND), "the candidates were released");
     }
 
     #[tokio::test]
-    async fn an_answered_probe_closes_it_with_one_request_at_a_time() {
+    async fn a_successful_probe_starts_slowly() {
         let now = Instant::now();
         let mut breaker = opened(now);
         let now = now + PAUSE.cap;
         assert!(breaker.admits(now) && breaker.request_starts());
-        assert_eq!(breaker.request_ends(RequestEnd::Answered, true, now, now), Some(Turn::Closed));
-        assert_eq!((breaker.access(now), breaker.down_since()), (Access::Up(2), None));
+        assert_eq!(breaker.request_ends(Signal::Success, true, now, now), Some(Transition::Closed));
+        assert_eq!((breaker.access(now), breaker.down_since()), (Access::Concurrency(2), None));
     }
 
     #[tokio::test]
-    async fn an_answer_to_a_request_from_before_closes_it_and_a_failure_of_one_changes_nothing() {
+    async fn an_earlier_request_can_only_close_it() {
         let now = Instant::now();
         let mut breaker = opened(now);
         assert_eq!(breaker.request_ends(DOWN, false, now, now + SECOND), None);
-        assert_eq!(breaker.request_ends(RequestEnd::Answered, false, now, now + SECOND), Some(Turn::Closed));
+        assert_eq!(breaker.request_ends(Signal::Success, false, now, now + SECOND), Some(Transition::Closed));
     }
 
     #[tokio::test]
-    async fn while_it_waits_for_a_probe_a_request_from_before_that_fails_changes_nothing() {
+    async fn an_earlier_failure_does_not_fail_the_probe() {
         let now = Instant::now();
         let mut breaker = opened(now);
         let later = now + PAUSE.cap;
@@ -389,20 +378,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_probe_that_says_nothing_of_the_destination_is_followed_by_another() {
+    async fn an_inconclusive_probe_is_repeated() {
         let now = Instant::now();
         let mut breaker = opened(now);
         let now = now + PAUSE.cap;
         assert!(breaker.admits(now));
         breaker.claimed(now + SECOND);
         assert!(breaker.request_starts());
-        assert_eq!(breaker.request_ends(RequestEnd::Mute, true, now, now), None);
+        assert_eq!(breaker.request_ends(Signal::Inconclusive, true, now, now), None);
         assert_eq!(breaker.access(now), Access::Probe);
         assert!(breaker.admits(now) && breaker.wants_candidates());
     }
 
     #[tokio::test]
-    async fn it_says_since_when_nothing_gets_through_over_all_probes() {
+    async fn an_outage_keeps_its_start_across_probes() {
         let now = Instant::now();
         let mut breaker = opened(now);
         fail_probe(&mut breaker, now + PAUSE.cap);

@@ -1,9 +1,8 @@
-//! The pace of one destination: how many requests it gets at a time, and how far apart.
+//! Adapts a destination's concurrency to throttling: additive increase, multiplicative decrease.
 //!
-//! Additive increase, multiplicative decrease, as in congestion control: a throttled request shrinks the width, each
-//! answered one lets it grow. After an outage it begins with one request and doubles with every round of answers: whoever
-//! comes back does not get a wave of requests. Where even one request at a time is throttled, there is a pause
-//! before the next, which doubles and shrinks by a tenth: many dispatchers that share a limit come near it from below.
+//! After an outage it starts with one request, and doubles in each round trip. If even one request at
+//! a time is throttled, requests are spaced by a pause that doubles, and shrinks by a tenth with each
+//! success. So dispatchers that share a rate limit approach it from below.
 
 use std::time::Duration;
 
@@ -11,26 +10,25 @@ use tokio::time::Instant;
 
 use crate::model::backoff::jitter;
 
-/// What a throttled request leaves of the width.
+/// The factor by which throttling lowers the limit.
 const SHRINK: f64 = 0.7;
-/// Rounds of answers that add one request to the width. Sawteeth of a narrow width are short: with every round, a queue
-/// that takes two requests at a time would refuse every third.
+/// Round trips per increase of the limit by one. With one, a queue that allows two concurrent
+/// requests would throttle every third.
 const ROUNDS: f64 = 8.0;
-/// The first pause.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
-/// A shorter one is none.
-const LEAST_PAUSE: Duration = Duration::from_millis(1);
-/// What an answered request leaves of the pause.
+/// A shorter pause is dropped.
+const MIN_PAUSE: Duration = Duration::from_millis(1);
+/// The factor by which a success shortens the pause.
 const SHRINK_PAUSE: f64 = 0.9;
-/// The longest pause: a limit that was lifted is noticed within this time.
+/// A rate limit that was lifted is noticed within this time.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct Pace {
-    /// Most requests in flight, 1 to `most`; the fraction is what has been earned of the next one.
-    width: f64,
-    most: f64,
-    /// Up to here each answer adds a whole request; beyond, [`ROUNDS`] of answers add one.
+    /// From 1 to `max`. The fraction is progress towards the next increase.
+    concurrency_limit: f64,
+    max: f64,
+    /// The slow start threshold: below it, each success adds one.
     threshold: f64,
     pause: Duration,
     not_before: Instant,
@@ -38,21 +36,19 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    /// At its widest: who only just started has no reason to doubt.
-    pub(super) fn new(most: u32, now: Instant) -> Self {
-        let most = f64::from(most.max(1));
-        Self { width: most, ..Self::after_an_outage(most as u32, now) }
+    /// Starts at maximum concurrency.
+    pub(super) fn new(max: u32, now: Instant) -> Self {
+        let max = f64::from(max.max(1));
+        Self { concurrency_limit: max, ..Self::slow_start(max as u32, now) }
     }
 
-    /// One request, and soon more.
-    pub(super) fn after_an_outage(most: u32, now: Instant) -> Self {
-        let most = f64::from(most.max(1));
-        Self { width: 1.0, most, threshold: most, pause: Duration::ZERO, not_before: now, shrunk_at: None }
+    pub(super) fn slow_start(max: u32, now: Instant) -> Self {
+        let max = f64::from(max.max(1));
+        Self { concurrency_limit: 1.0, max, threshold: max, pause: Duration::ZERO, not_before: now, shrunk_at: None }
     }
 
-    /// Most requests in flight just now.
-    pub(super) fn width(&self) -> usize {
-        self.width as usize
+    pub(super) fn concurrency_limit(&self) -> usize {
+        self.concurrency_limit as usize
     }
 
     /// No request starts before this.
@@ -60,31 +56,31 @@ impl Pace {
         self.not_before
     }
 
-    /// A request was answered.
-    pub(super) fn answered(&mut self, now: Instant) {
+    pub(super) fn succeeded(&mut self, now: Instant) {
         if self.pause.is_zero() {
-            let more = if self.width < self.threshold { 1.0 } else { 1.0 / (self.width * ROUNDS) };
-            self.width = (self.width + more).min(self.most);
+            let more =
+                if self.concurrency_limit < self.threshold { 1.0 } else { 1.0 / (self.concurrency_limit * ROUNDS) };
+            self.concurrency_limit = (self.concurrency_limit + more).min(self.max);
         } else {
             self.pause = self.pause.mul_f64(SHRINK_PAUSE);
-            if self.pause < LEAST_PAUSE {
+            if self.pause < MIN_PAUSE {
                 self.pause = Duration::ZERO;
             }
             self.not_before = now + self.pause / 2 + jitter(self.pause / 2);
         }
     }
 
-    /// A request that started at `started` was throttled. Those that were under way together count once.
+    /// Requests that were in flight together count once.
     pub(super) fn throttled(&mut self, started: Instant, now: Instant) {
         if self.shrunk_at.is_some_and(|shrunk_at| started < shrunk_at) {
             return;
         }
         self.shrunk_at = Some(now);
-        if self.width >= 2.0 {
-            self.width = (self.width * SHRINK).max(1.0);
-            self.threshold = self.width;
+        if self.concurrency_limit >= 2.0 {
+            self.concurrency_limit = (self.concurrency_limit * SHRINK).max(1.0);
+            self.threshold = self.concurrency_limit;
         } else {
-            self.width = 1.0;
+            self.concurrency_limit = 1.0;
             self.threshold = 1.0;
             self.pause = (self.pause * 2).clamp(FIRST_PAUSE, MAX_PAUSE);
             self.not_before = now + self.pause / 2 + jitter(self.pause / 2);
@@ -97,30 +93,30 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn after_an_outage_it_begins_with_one_request_and_each_answer_adds_one_up_to_the_most() {
+    async fn slow_start_adds_one_per_success() {
         let now = Instant::now();
-        assert_eq!(Pace::new(4, now).width(), 4);
-        let mut pace = Pace::after_an_outage(4, now);
+        assert_eq!(Pace::new(4, now).concurrency_limit(), 4);
+        let mut pace = Pace::slow_start(4, now);
         let widths: Vec<_> = (0..6)
             .map(|_| {
-                let width = pace.width();
-                pace.answered(now);
-                width
+                let concurrency_limit = pace.concurrency_limit();
+                pace.succeeded(now);
+                concurrency_limit
             })
             .collect();
         assert_eq!(widths, [1, 2, 3, 4, 4, 4]);
     }
 
     #[tokio::test]
-    async fn a_throttled_request_shrinks_the_width_and_it_grows_back_by_one_in_eight_rounds() {
+    async fn the_limit_recovers_by_one_in_eight_rounds() {
         let now = Instant::now();
         let mut pace = Pace::new(16, now);
         pace.throttled(now, now);
-        assert_eq!(pace.width(), 11);
+        assert_eq!(pace.concurrency_limit(), 11);
         let answers = (0..1_000)
             .take_while(|_| {
-                pace.answered(now);
-                pace.width() < 12
+                pace.succeeded(now);
+                pace.concurrency_limit() < 12
             })
             .count()
             + 1;
@@ -128,39 +124,40 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn requests_that_were_under_way_together_shrink_it_once() {
+    async fn concurrent_throttled_requests_count_once() {
         let now = Instant::now();
         let mut pace = Pace::new(16, now);
         let later = now + Duration::from_millis(10);
         (0..11).for_each(|_| pace.throttled(now, later));
-        assert_eq!(pace.width(), 11);
+        assert_eq!(pace.concurrency_limit(), 11);
         pace.throttled(later, later);
-        assert_eq!(pace.width(), 7);
+        assert_eq!(pace.concurrency_limit(), 7);
     }
 
     #[tokio::test]
-    async fn where_one_request_at_a_time_is_throttled_gaps_double_to_five_seconds_and_shrink_by_a_tenth_with_each_answer()
-     {
+    async fn pauses_double_and_shrink_by_a_tenth() {
         let mut now = Instant::now();
-        let mut pace = Pace::after_an_outage(16, now);
+        let mut pace = Pace::slow_start(16, now);
         let mut pauses = Vec::new();
         for _ in 0..12 {
             pace.throttled(now, now);
-            assert!((now + pace.pause / 2..=now + pace.pause).contains(&pace.not_before()) && pace.width() == 1);
+            assert!(
+                (now + pace.pause / 2..=now + pace.pause).contains(&pace.not_before()) && pace.concurrency_limit() == 1
+            );
             pauses.push(pace.pause.as_millis());
             now += Duration::from_secs(6);
         }
         assert_eq!(pauses, [5, 10, 20, 40, 80, 160, 320, 640, 1_280, 2_560, 5_000, 5_000]);
         let answers = (0..1_000)
             .take_while(|_| {
-                pace.answered(now);
+                pace.succeeded(now);
                 assert!((now + pace.pause / 2..=now + pace.pause).contains(&pace.not_before()));
                 !pace.pause.is_zero()
             })
             .count()
             + 1;
-        assert_eq!((answers, pace.width()), (81, 1));
-        (0..12).for_each(|_| pace.answered(now));
-        assert_eq!(pace.width(), 2);
+        assert_eq!((answers, pace.concurrency_limit()), (81, 1));
+        (0..12).for_each(|_| pace.succeeded(now));
+        assert_eq!(pace.concurrency_limit(), 2);
     }
 }

@@ -1,6 +1,7 @@
 //! Lanes that wait for a request to their destination.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use rand::RngExt as _;
 use tokio::time::Instant;
@@ -8,14 +9,14 @@ use tokio::time::Instant;
 use super::linger::{LONG_LANE, Linger};
 use super::request::{Share, fill};
 use crate::dispatcher::capacity::Load;
+use crate::dispatcher::destination::Target;
 use crate::dispatcher::destination::breaker::Access;
-use crate::dispatcher::destination::suspects::Suspects;
 use crate::dispatcher::lane::Lane;
-use crate::publisher::{Destination, Publisher};
+use crate::publisher::Publisher;
 
-/// One queue of lanes a destination.
+/// One queue of lanes per destination.
 #[derive(Debug, Default)]
-pub(crate) struct Ready {
+pub(super) struct Ready {
     queues: Vec<Queue>,
     /// Which destination is served first next time, so that a busy one cannot starve the others.
     turn: usize,
@@ -23,7 +24,7 @@ pub(crate) struct Ready {
 
 #[derive(Debug)]
 struct Queue {
-    destination: Destination,
+    target: Arc<Target>,
     lanes: VecDeque<Lane>,
     in_flight: usize,
     linger: Linger,
@@ -34,7 +35,7 @@ struct Queue {
 impl Queue {
     /// Whether all its lanes fit into one request with room for another.
     fn is_partial(&self, publisher: &impl Publisher, group_batching: usize) -> bool {
-        let limits = publisher.limits(&self.destination);
+        let limits = publisher.limits(&self.target.destination);
         let sizes = self.lanes.iter().filter_map(Lane::head).map(|head| publisher.size(head));
         (self.lanes.len() + 1) * group_batching <= limits.entries
             && limits.fit(sizes.cycle().take(self.lanes.len() + 1)) > self.lanes.len()
@@ -53,121 +54,114 @@ impl Queue {
     }
 }
 
-/// What shares one request: of each lane its head, and what group batching adds.
+/// The contents of one request.
 #[derive(Debug)]
-pub(crate) struct Batch {
-    pub(crate) destination: Destination,
-    pub(crate) shares: Vec<Share>,
-    pub(crate) taken_at: Instant,
+pub(super) struct Batch {
+    pub(super) target: Arc<Target>,
+    pub(super) shares: Vec<Share>,
+    pub(super) taken_at: Instant,
 }
 
 impl Ready {
-    /// Puts a lane that waited before in front of the others of its destination.
-    pub(crate) fn push_front(&mut self, destination: &Destination, lane: Lane) {
-        self.queue(destination).lanes.push_front(lane);
+    /// For a lane that has waited before.
+    pub(super) fn push_front(&mut self, target: &Arc<Target>, lane: Lane) {
+        self.queue(target).lanes.push_front(lane);
     }
 
-    /// Puts a lane behind the others of its destination.
-    pub(crate) fn push(&mut self, destination: &Destination, lane: Lane) {
-        self.queue(destination).lanes.push_back(lane);
+    pub(super) fn push(&mut self, target: &Arc<Target>, lane: Lane) {
+        self.queue(target).lanes.push_back(lane);
     }
 
-    /// Takes the next request, if a destination has lanes ready and takes one.
+    /// Assembles the next request, if a destination has both lanes and a free slot.
     ///
-    /// Heads go first. Only what they leave free holds more of the same lanes, up to `group_batching` of each. A suspect
-    /// goes by itself. A probe is one message of any lane: drawn, so that a message that fails by itself cannot keep its
-    /// destination down. A handler's probe prefers an untried message.
-    pub(crate) fn take(
+    /// Heads go first, then their successors. A suspect goes alone. A probe is one message, untried or
+    /// random, so that one failing message cannot keep the breaker open.
+    pub(super) fn take(
         &mut self,
         publisher: &impl Publisher,
-        access: impl Fn(&Destination) -> Access,
+        access: impl Fn(&Target) -> Access,
         group_batching: usize,
-        suspects: &Suspects,
     ) -> Option<Batch> {
         let (count, taken_at) = (self.queues.len(), Instant::now());
         let (at, access) = (0..count).map(|step| (self.turn + step) % count).find_map(|at| {
             let queue = &mut self.queues[at];
             queue.lingers_until = None;
-            let access = if queue.lanes.is_empty() { Access::Shut } else { access(&queue.destination) };
+            let access = if queue.lanes.is_empty() { Access::Denied } else { access(&queue.target) };
             match access {
-                Access::Up(width) if queue.in_flight < width => {
+                Access::Concurrency(concurrency_limit) if queue.in_flight < concurrency_limit => {
                     (!queue.lingers(publisher, group_batching, taken_at)).then_some((at, access))
                 }
                 Access::Probe => Some((at, access)),
-                Access::Up(_) | Access::Later(_) | Access::Shut => None,
+                Access::Concurrency(_) | Access::NotBefore(_) | Access::Denied => None,
             }
         })?;
         self.turn = at + 1;
         let queue = &mut self.queues[at];
         queue.in_flight += 1;
-        let destination = queue.destination.clone();
-        let is_handler = publisher.is_handler(&destination);
+        let target = Arc::clone(&queue.target);
         if access == Access::Probe {
-            let drawn = queue.newest_untried().filter(|_| is_handler);
+            let drawn = queue.newest_untried().filter(|_| target.policy.attribution.corroborates_outages);
             let drawn = drawn.unwrap_or_else(|| rand::rng().random_range(0..queue.lanes.len()));
             let shares = queue.lanes.remove(drawn).map(Share::of_head).into_iter().collect();
-            return Some(Batch { destination, shares, taken_at });
+            return Some(Batch { target, shares, taken_at });
         }
-        let limits = publisher.limits(&destination);
-        let is_suspect =
-            |lane: &Lane| !suspects.is_empty() && lane.head().is_some_and(|head| suspects.contains(head.id));
-        if is_handler || is_suspect(&queue.lanes[0]) {
+        let limits = publisher.limits(&target.destination);
+        let is_suspect = |lane: &Lane| lane.head().is_some_and(|head| target.is_suspect(head.id));
+        if target.policy.max_entries == 1 || is_suspect(&queue.lanes[0]) {
             let shares = queue.lanes.pop_front().map(Share::of_head).into_iter().collect();
-            return Some(Batch { destination, shares, taken_at });
+            return Some(Batch { target, shares, taken_at });
         }
         if queue.is_partial(publisher, group_batching) && queue.lanes.iter().any(|lane| lane.len() > LONG_LANE) {
             queue.linger.joinable_started(taken_at);
         }
-        let company = queue.lanes.iter().take_while(|lane| !is_suspect(lane));
-        let fitting = limits.fit(company.map(|lane| lane.head().map_or(0, |head| publisher.size(head))));
+        let batchable = queue.lanes.iter().take_while(|lane| !is_suspect(lane));
+        let fitting = limits.fit(batchable.map(|lane| lane.head().map_or(0, |head| publisher.size(head))));
         let mut shares: Vec<_> = queue.lanes.drain(..fitting).map(Share::of_head).collect();
-        fill(&mut shares, group_batching, limits, &destination, publisher);
-        Some(Batch { destination, shares, taken_at })
+        fill(&mut shares, group_batching, limits, &target.destination, publisher);
+        Some(Batch { target, shares, taken_at })
     }
 
-    /// When a destination that is closed for now, and that a lane waits for, opens by itself; or lingering ends.
-    pub(crate) fn later(&self, access: impl Fn(&Destination) -> Access) -> Option<Instant> {
+    /// When the next pause or linger ends that delays a lane.
+    pub(super) fn later(&self, access: impl Fn(&Target) -> Access) -> Option<Instant> {
         let waiting = self.queues.iter().filter(|queue| !queue.lanes.is_empty());
         waiting
-            .filter_map(|queue| match access(&queue.destination) {
-                Access::Later(at) => Some(at),
-                Access::Up(_) | Access::Probe | Access::Shut => queue.lingers_until,
+            .filter_map(|queue| match access(&queue.target) {
+                Access::NotBefore(at) => Some(at),
+                Access::Concurrency(_) | Access::Probe | Access::Denied => queue.lingers_until,
             })
             .min()
     }
 
     /// Every destination that has had a lane.
-    pub(crate) fn destinations(&self) -> impl Iterator<Item = &Destination> {
-        self.queues.iter().map(|queue| &queue.destination)
+    pub(super) fn targets(&self) -> impl Iterator<Item = &Arc<Target>> {
+        self.queues.iter().map(|queue| &queue.target)
     }
 
-    /// Takes out every lane of a destination.
-    pub(crate) fn take_of(&mut self, destination: &Destination) -> Vec<Lane> {
-        self.queue(destination).lanes.drain(..).collect()
+    pub(super) fn take_of(&mut self, target: &Arc<Target>) -> Vec<Lane> {
+        self.queue(target).lanes.drain(..).collect()
     }
 
     /// How many lanes of a destination wait, plus one if a request is in flight.
-    pub(crate) fn count(&mut self, destination: &Destination) -> usize {
-        let queue = self.queue(destination);
+    pub(super) fn count(&mut self, target: &Arc<Target>) -> usize {
+        let queue = self.queue(target);
         queue.lanes.len() + queue.in_flight.min(1)
     }
 
-    /// A request to this destination has ended.
-    pub(crate) fn ended_request(&mut self, destination: &Destination, taken_at: Instant) {
-        let queue = self.queue(destination);
+    pub(super) fn ended_request(&mut self, target: &Arc<Target>, taken_at: Instant) {
+        let queue = self.queue(target);
         queue.in_flight -= 1;
         queue.linger.ended(taken_at, Instant::now());
     }
 
-    pub(crate) fn load(&self) -> Load {
+    pub(super) fn load(&self) -> Load {
         Load {
             waiting: self.queues.iter().map(|queue| queue.lanes.len()).sum(),
             round_trip: self.queues.iter().filter_map(|queue| queue.linger.round_trip()).min(),
         }
     }
 
-    /// Takes out every lane that could no longer finish a publish inside its lease.
-    pub(crate) fn take_too_late(&mut self, now: Instant) -> Vec<Lane> {
+    /// Removes the lanes whose request could outlive their lease.
+    pub(super) fn take_too_late(&mut self, now: Instant) -> Vec<Lane> {
         let mut late = Vec::new();
         for queue in self.queues.iter_mut().filter(|queue| queue.lanes.iter().any(|lane| lane.is_too_late(now))) {
             let (too_late, in_time): (Vec<_>, Vec<_>) = queue.lanes.drain(..).partition(|lane| lane.is_too_late(now));
@@ -177,19 +171,18 @@ impl Ready {
         late
     }
 
-    /// Takes out every lane.
-    pub(crate) fn take_all(&mut self) -> Vec<Lane> {
+    pub(super) fn take_all(&mut self) -> Vec<Lane> {
         self.queues.iter_mut().flat_map(|queue| queue.lanes.drain(..)).collect()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.queues.iter().all(|queue| queue.lanes.is_empty())
     }
 
-    fn queue(&mut self, destination: &Destination) -> &mut Queue {
-        let at = self.queues.iter().position(|queue| queue.destination == *destination).unwrap_or_else(|| {
+    fn queue(&mut self, target: &Arc<Target>) -> &mut Queue {
+        let at = self.queues.iter().position(|queue| Arc::ptr_eq(&queue.target, target)).unwrap_or_else(|| {
             self.queues.push(Queue {
-                destination: destination.clone(),
+                target: Arc::clone(target),
                 lanes: VecDeque::new(),
                 in_flight: 0,
                 linger: Linger::default(),
@@ -212,9 +205,15 @@ mod tests {
     use super::*;
     use crate::dispatcher::capacity::Held;
     use crate::dispatcher::capacity::tests::held;
+    use crate::dispatcher::destination::tests::{destinations, respond};
     use crate::message::Message;
     use crate::model::outcome::Outcome;
-    use crate::publisher::{Limits, RecordingPublisher};
+    use crate::publisher::{Destination, Limits, RecordingPublisher};
+
+    fn target(name: &str) -> Arc<Target> {
+        let publisher = RecordingPublisher::new();
+        destinations(&publisher).target(&Destination::new(name), &publisher)
+    }
 
     fn lane(id: i64) -> Lane {
         lane_until(id, Instant::now() + Duration::from_mins(1))
@@ -239,15 +238,15 @@ mod tests {
     }
 
     fn take_up_to(ready: &mut Ready, concurrency: usize, group_batching: usize) -> Option<(String, Vec<i64>)> {
-        let up = |_: &Destination| Access::Up(concurrency);
-        let batch = ready.take(&RecordingPublisher::new(), up, group_batching, &Suspects::default())?;
+        let up = |_: &Target| Access::Concurrency(concurrency);
+        let batch = ready.take(&RecordingPublisher::new(), up, group_batching)?;
         let messages = batch.shares.iter().flat_map(|share| &share.messages);
-        Some((batch.destination.to_string(), messages.map(|held| held.message.id).collect()))
+        Some((batch.target.destination.to_string(), messages.map(|held| held.message.id).collect()))
     }
 
     #[tokio::test]
-    async fn a_request_takes_the_lanes_that_wait_longest_up_to_its_limit() {
-        let (queue, mut ready) = (Destination::new("q"), Ready::default());
+    async fn a_request_takes_the_longest_waiting_lanes() {
+        let (queue, mut ready) = (target("q"), Ready::default());
         (1..=12).for_each(|id| ready.push(&queue, lane(id)));
         assert_eq!(take(&mut ready, 9), Some(("q".into(), (1..=10).collect())));
         assert_eq!(take(&mut ready, 9), Some(("q".into(), vec![11, 12])));
@@ -256,8 +255,8 @@ mod tests {
 
     // P2
     #[tokio::test]
-    async fn strict_a_request_holds_heads_only_although_it_has_room() {
-        let (queue, mut ready) = (Destination::new("q"), Ready::default());
+    async fn without_group_batching_only_heads_are_sent() {
+        let (queue, mut ready) = (target("q"), Ready::default());
         for base in [0, 10] {
             ready.push(&queue, lane_of_three(base));
         }
@@ -266,8 +265,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn with_group_batching_every_head_that_fits_goes_before_the_second_message_of_any_lane() {
-        let (queue, mut ready) = (Destination::new("recording"), Ready::default());
+    async fn every_head_precedes_any_second_message() {
+        let (queue, mut ready) = (target("recording"), Ready::default());
         (0..9).for_each(|lane| ready.push(&queue, lane_of_three(lane * 10)));
         assert_eq!(
             take_up_to(&mut ready, 9, 3),
@@ -277,8 +276,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn with_group_batching_the_messages_of_a_lane_are_side_by_side_in_its_order() {
-        let (queue, mut ready) = (Destination::new("recording"), Ready::default());
+    async fn a_lanes_messages_are_adjacent_and_ordered() {
+        let (queue, mut ready) = (target("recording"), Ready::default());
         for base in [0, 10] {
             ready.push(&queue, lane_of_three(base));
         }
@@ -286,8 +285,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_destination_waits_and_the_other_one_flows() {
-        let (slow, fast, mut ready) = (Destination::new("slow"), Destination::new("fast"), Ready::default());
+    async fn a_full_destination_does_not_block_another() {
+        let (slow, fast, mut ready) = (target("slow"), target("fast"), Ready::default());
         (1..=30).for_each(|id| ready.push(&slow, lane(id)));
         (31..=50).for_each(|id| ready.push(&fast, lane(id)));
         let served: Vec<_> = std::iter::from_fn(|| take(&mut ready, 2).map(|(name, _)| name)).collect();
@@ -297,18 +296,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_destination_that_lets_nothing_pass_keeps_no_turn_from_the_next() {
-        let (shut, open, mut ready) = (Destination::new("shut"), Destination::new("open"), Ready::default());
+    async fn a_denied_destination_yields_its_turn() {
+        let (shut, open, mut ready) = (target("shut"), target("open"), Ready::default());
         ready.push(&shut, lane(1));
         ready.push(&open, lane(2));
-        let access = |destination: &Destination| if *destination == shut { Access::Shut } else { Access::Up(9) };
-        let batch = ready.take(&RecordingPublisher::new(), access, 1, &Suspects::default()).unwrap();
-        assert_eq!(batch.destination, open);
+        let access = |target: &Target| {
+            if target.destination == shut.destination { Access::Denied } else { Access::Concurrency(9) }
+        };
+        let batch = ready.take(&RecordingPublisher::new(), access, 1).unwrap();
+        assert_eq!(batch.target.destination, open.destination);
     }
 
     #[tokio::test]
-    async fn a_lane_that_waited_before_goes_first_and_lanes_can_be_taken_out_by_destination_or_all_of_them() {
-        let (one, two, mut ready) = (Destination::new("one"), Destination::new("two"), Ready::default());
+    async fn lanes_are_removed_by_destination_or_altogether() {
+        let (one, two, mut ready) = (target("one"), target("two"), Ready::default());
         assert!(ready.is_empty());
         (1..=2).for_each(|id| ready.push(&one, lane(id)));
         ready.push_front(&one, lane(3));
@@ -319,21 +320,21 @@ mod tests {
         assert!(ready.is_empty());
     }
 
-    fn taken(ready: &mut Ready, access: Access, suspects: &Suspects) -> Option<Vec<i64>> {
-        let batch = ready.take(&RecordingPublisher::new(), |_| access, 3, suspects)?;
+    fn taken(ready: &mut Ready, access: Access) -> Option<Vec<i64>> {
+        let batch = ready.take(&RecordingPublisher::new(), |_| access, 3)?;
         Some(batch.shares.iter().flat_map(|share| &share.messages).map(|held| held.message.id).collect())
     }
 
     #[tokio::test]
-    async fn a_probe_is_one_message_drawn_from_all_lanes() {
-        let queue = Destination::new("recording");
+    async fn a_probe_is_one_random_message() {
+        let queue = target("recording");
         let mut drawn: Vec<_> = (0..200)
             .map(|_| {
                 let mut ready = Ready::default();
                 for base in [0, 10, 20] {
                     ready.push(&queue, lane_of_three(base));
                 }
-                taken(&mut ready, Access::Probe, &Suspects::default()).unwrap()
+                taken(&mut ready, Access::Probe).unwrap()
             })
             .collect();
         drawn.sort_unstable();
@@ -342,32 +343,31 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_suspect_goes_by_itself_and_the_others_keep_each_other_company() {
-        let (queue, mut ready, mut suspects) = (Destination::new("recording"), Ready::default(), Suspects::default());
+    async fn a_suspect_is_sent_alone() {
+        let (queue, mut ready) = (target("recording"), Ready::default());
         for base in [0, 10, 20, 30] {
             ready.push(&queue, lane_of_three(base));
         }
-        let (now, counts) = (Instant::now(), crate::dispatcher::destination::suspects::Counts::default());
-        suspects.hung(21, false, (now, counts), counts);
-        let requests: Vec<_> = std::iter::from_fn(|| taken(&mut ready, Access::Up(9), &suspects)).collect();
+        respond(&queue, 21, Outcome::TimedOut { error: String::new() });
+        let requests: Vec<_> = std::iter::from_fn(|| taken(&mut ready, Access::Concurrency(9))).collect();
         assert_eq!(requests, [vec![1, 2, 3, 11, 12, 13], vec![21], vec![31, 32, 33]]);
     }
 
     #[tokio::test]
-    async fn nothing_passes_a_gate_that_is_shut_or_opens_later() {
-        let (queue, mut ready, now) = (Destination::new("recording"), Ready::default(), Instant::now());
-        assert_eq!(ready.later(|_| Access::Later(now)), None, "nothing waits");
+    async fn nothing_is_sent_without_access() {
+        let (queue, mut ready, now) = (target("recording"), Ready::default(), Instant::now());
+        assert_eq!(ready.later(|_| Access::NotBefore(now)), None, "nothing waits");
         ready.push(&queue, lane(1));
-        for access in [Access::Shut, Access::Later(now), Access::Up(0)] {
-            assert_eq!(taken(&mut ready, access, &Suspects::default()), None);
+        for access in [Access::Denied, Access::NotBefore(now), Access::Concurrency(0)] {
+            assert_eq!(taken(&mut ready, access), None);
         }
-        assert_eq!(ready.later(|_| Access::Later(now)), Some(now));
-        assert_eq!(ready.later(|_| Access::Shut), None);
+        assert_eq!(ready.later(|_| Access::NotBefore(now)), Some(now));
+        assert_eq!(ready.later(|_| Access::Denied), None);
     }
 
     #[tokio::test]
-    async fn a_lane_whose_lease_is_nearly_over_is_taken_out_and_the_order_of_the_rest_stays() {
-        let (queue, mut ready, now) = (Destination::new("q"), Ready::default(), Instant::now());
+    async fn a_late_lane_is_removed_in_place() {
+        let (queue, mut ready, now) = (target("q"), Ready::default(), Instant::now());
         for (id, seconds) in [(1, 9), (2, 1), (3, 9)] {
             ready.push(&queue, lane_until(id, now + Duration::from_secs(seconds)));
         }
@@ -377,13 +377,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_long_lane_lingers_until_a_short_one_arrives() {
-        let (queue, mut ready, now) = (Destination::new("q"), Ready::default(), Instant::now());
+        let (queue, mut ready, now) = (target("q"), Ready::default(), Instant::now());
         let linger = &mut ready.queue(&queue).linger;
         linger.ended(now - Duration::from_secs(20), now);
         linger.joinable_started(now - Duration::from_secs(10));
         ready.push(&queue, Lane::split((1..=9).map(|id| held("long", id)).collect(), now).pop().unwrap());
         assert_eq!(take(&mut ready, 9), None);
-        assert_eq!(ready.later(|_| Access::Up(9)), Some(now + Duration::from_secs(15)));
+        assert_eq!(ready.later(|_| Access::Concurrency(9)), Some(now + Duration::from_secs(15)));
         ready.push(&queue, lane(20));
         assert_eq!(take(&mut ready, 9), Some(("q".into(), vec![1, 20])));
     }
@@ -425,26 +425,27 @@ mod tests {
     proptest! {
         // P2
         #[test]
-        fn however_much_is_accepted_no_request_exceeds_its_limits_and_every_aggregate_goes_out_in_order(
+        fn requests_keep_their_limits_and_the_order(
             messages in vec(vec((1usize..20, prop_oneof![4 => Just("order"), 1 => Just("invoice")]), 1..7), 1..15),
             (entries, bytes, group_batching) in (1usize..=10, 1usize..60, 1usize..=10),
             accepted in vec(0usize..=10, 0..9),
         ) {
             let (publisher, mut ready) = (Narrow(Limits { entries, bytes }), Ready::default());
-            let to = |lane: &Lane| lane.head().and_then(|head| publisher.destination(head));
+            let all = destinations(&publisher);
+            let to = |lane: &Lane| Some(all.target(&publisher.destination(lane.head()?)?, &publisher));
             for lane in lanes_of(&messages) {
                 ready.push(&to(&lane).unwrap(), lane);
             }
-            // of each share the destination takes so many from the front; one at least every now and then
+            // How many messages of each share are accepted. At least one, now and then.
             let mut accepted = accepted.into_iter().chain([1]).collect::<Vec<_>>().into_iter().cycle();
             let mut delivered = BTreeMap::<_, Vec<_>>::new();
-            while let Some(Batch { destination, shares, taken_at }) =
-                ready.take(&publisher, |_| Access::Up(1), group_batching, &Suspects::default())
+            while let Some(Batch { target, shares, taken_at }) =
+                ready.take(&publisher, |_| Access::Concurrency(1), group_batching)
             {
                 let request: Vec<_> = shares.iter().flat_map(|share| &share.messages).map(|held| &held.message).collect();
                 prop_assert!((1..=entries).contains(&request.len()));
                 prop_assert!(request.len() == 1 || request.iter().map(|message| message.payload.len()).sum::<usize>() <= bytes);
-                prop_assert!(request.iter().all(|message| publisher.destination(message).as_ref() == Some(&destination)));
+                prop_assert!(request.iter().all(|message| publisher.destination(message).as_ref() == Some(&target.destination)));
                 for Share { mut messages, mut lane } in shares {
                     prop_assert!((1..=group_batching).contains(&messages.len()));
                     let refused = messages.split_off(accepted.next().unwrap().min(messages.len()));
@@ -452,11 +453,11 @@ mod tests {
                         delivered.entry(message.aggregate_id).or_default().push(message.id);
                     }
                     lane.put_back(refused);
-                    if let Some(destination) = to(&lane) {
-                        ready.push(&destination, lane);
+                    if let Some(next) = to(&lane) {
+                        ready.push(&next, lane);
                     }
                 }
-                ready.ended_request(&destination, taken_at);
+                ready.ended_request(&target, taken_at);
             }
             let in_order = lanes_of(&messages).into_iter().map(|lane| {
                 let messages: Vec<_> = lane.into_untried().map(|held| held.message).collect();

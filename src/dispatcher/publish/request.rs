@@ -1,40 +1,41 @@
-//! Requests: how one is put together, sent, and what its answers mean.
+//! One request: how it is assembled from lanes and sent, and how its outcomes return to them.
 
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use tokio::time::Instant;
 
 use crate::dispatcher::capacity::{Held, Permit};
-use crate::dispatcher::destination::RequestStart;
+use crate::dispatcher::destination::{RequestStart, Target};
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::telemetry::span::Span;
 
-/// A request that came back.
+/// A request that has ended.
 pub(super) struct EndedRequest {
-    pub(super) destination: Destination,
-    pub(super) request_start: RequestStart,
+    pub(super) target: Arc<Target>,
+    pub(super) start: RequestStart,
     pub(super) taken_at: Instant,
     pub(super) took: Duration,
     pub(super) sent: Vec<Message>,
     pub(super) rests: Vec<Rest>,
     pub(super) spans: Vec<Span>,
-    /// One for each that was sent, in its order.
+    /// One for each of `sent`.
     pub(super) outcomes: Vec<Outcome>,
 }
 
-/// Sends one request. Whatever the publisher does, each message has an outcome, in the order given.
+/// Returns one outcome per message, in order, whatever the publisher does.
 pub(super) async fn send(
     publisher: &impl Publisher,
     destination: &Destination,
     messages: &[Message],
     timeout: Duration,
 ) -> Vec<Outcome> {
-    // the whole of it, for a future may also panic where the timeout drops it
+    // Includes the timeout, since a future can also panic when it is dropped.
     let publish =
         AssertUnwindSafe(async { tokio::time::timeout(timeout, publisher.publish(destination, messages)).await });
     let outcome = match publish.catch_unwind().await {
@@ -52,7 +53,7 @@ pub(super) async fn send(
     vec![outcome; messages.len()]
 }
 
-/// What came of a request, as metrics name it.
+/// The request's result as a metric label.
 pub(super) fn result(outcomes: &[Outcome]) -> &'static str {
     let published = outcomes.iter().filter(|outcome| outcome.is_published()).count();
     let timed_out = || outcomes.iter().any(|outcome| matches!(outcome, Outcome::TimedOut { .. }));
@@ -64,21 +65,21 @@ pub(super) fn result(outcomes: &[Outcome]) -> &'static str {
     }
 }
 
-/// Consecutive messages of one lane, in order, and what is left of the lane. Strict, it is the head alone.
+/// One lane's part of a request, and the rest of the lane. Without group batching, it is the head.
 #[derive(Debug)]
-pub(crate) struct Share {
-    pub(crate) messages: Vec<Held>,
-    pub(crate) lane: Lane,
+pub(super) struct Share {
+    pub(super) messages: Vec<Held>,
+    pub(super) lane: Lane,
 }
 
 impl Share {
     /// Takes the head out of its lane.
-    pub(crate) fn of_head(mut lane: Lane) -> Self {
+    pub(super) fn of_head(mut lane: Lane) -> Self {
         Self { messages: lane.take_head().into_iter().collect(), lane }
     }
 
-    /// Puts the messages into a request, behind those that are in it.
-    pub(crate) fn take_into(self, request: &mut Vec<Message>) -> Rest {
+    /// Appends its messages to a request.
+    pub(super) fn take_into(self, request: &mut Vec<Message>) -> Rest {
         let Self { messages, lane } = self;
         let (messages, permits): (Vec<_>, Vec<_>) =
             messages.into_iter().map(|Held { message, permit }| (message, permit)).unzip();
@@ -87,54 +88,51 @@ impl Share {
     }
 }
 
-/// What a share in flight leaves behind here: a permit for each of its messages, and the rest of the lane.
+/// The permits and the lane of a share that is in flight.
 #[derive(Debug)]
-pub(crate) struct Rest {
+pub(super) struct Rest {
     permits: Vec<Permit>,
     lane: Lane,
 }
 
 impl Rest {
-    /// Takes the answers to its own messages from the front of those to a request, and gives the lane back.
-    pub(crate) fn with_outcomes(self, answers: &mut impl Iterator<Item = (Message, Outcome)>) -> (Vec<Tried>, Lane) {
-        let own = answers.by_ref().take(self.permits.len());
+    /// Takes its own outcomes from the front of a request's, and returns the lane.
+    pub(super) fn with_outcomes(self, responses: &mut impl Iterator<Item = (Message, Outcome)>) -> (Vec<Tried>, Lane) {
+        let own = responses.by_ref().take(self.permits.len());
         let tried =
             own.zip(self.permits).map(|((message, outcome), permit)| Tried { message, permit, outcome }).collect();
         (tried, self.lane)
     }
 }
 
-/// A message that came back.
+/// A message and its outcome.
 #[derive(Debug)]
-pub(crate) struct Tried {
-    pub(crate) message: Message,
-    pub(crate) permit: Permit,
-    pub(crate) outcome: Outcome,
+pub(super) struct Tried {
+    pub(super) message: Message,
+    pub(super) permit: Permit,
+    pub(super) outcome: Outcome,
 }
 
 impl Tried {
-    /// Without what became of it.
-    pub(crate) fn into_held(self) -> Held {
+    pub(super) fn into_held(self) -> Held {
         Held { message: self.message, permit: self.permit }
     }
 
-    pub(crate) const fn is_published(&self) -> bool {
+    pub(super) const fn is_published(&self) -> bool {
         self.outcome.is_published()
     }
 }
 
-/// Fills the room that the heads of a request left: in turn one message per lane, oldest lane first, until each lane has
-/// `group_batching` messages or nothing fits any more.
-///
-/// In turn, so that a hot aggregate takes no entry that another lane could have used as well.
-pub(crate) fn fill(
+/// Fills the space that a request's heads leave, with up to `group_batching` messages per lane.
+/// Round robin, so that a hot aggregate takes no entry that another lane could use.
+pub(super) fn fill(
     shares: &mut [Share],
     group_batching: usize,
     limits: Limits,
     destination: &Destination,
     publisher: &impl Publisher,
 ) {
-    // strict costs nothing more: no message is measured twice
+    // Saves measuring the heads again.
     if group_batching <= 1 {
         return;
     }
@@ -145,7 +143,7 @@ pub(crate) fn fill(
         for Share { messages, lane } in &mut *shares {
             let Some(next) = lane.head() else { continue };
             let size = publisher.size(next);
-            // an aggregate's next message may be of another type, and so go to another queue
+            // The next message may have another type, and so another destination.
             if entries == 0 || size > bytes || publisher.destination(next).as_ref() != Some(destination) {
                 continue;
             }
@@ -211,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn of_what_came_back_only_the_accepted_is_published() {
+    async fn only_an_accepted_message_is_published() {
         for (outcome, is_published) in [(Outcome::published(), true), (Outcome::Untried, false)] {
             let Held { message, permit } = held("order-1", 1);
             assert_eq!(Tried { message, permit, outcome }.is_published(), is_published);
@@ -219,13 +217,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn strict_a_lane_has_its_head_and_no_more() {
+    async fn without_group_batching_a_share_is_its_head() {
         let lanes = vec![lane_of(0, 5, 1), lane_of(10, 5, 1)];
         assert_eq!(filled(lanes, 1, limits(10, 100)), [[1], [11]]);
     }
 
     #[tokio::test]
-    async fn second_messages_of_all_lanes_go_before_the_third_of_any() {
+    async fn lanes_fill_a_request_round_robin() {
         let lanes = || vec![lane_of(0, 5, 1), lane_of(10, 1, 1), lane_of(20, 5, 1)];
         assert_eq!(filled(lanes(), 10, limits(4, 100)), [vec![1, 2], vec![11], vec![21]]);
         assert_eq!(filled(lanes(), 10, limits(5, 100)), [vec![1, 2], vec![11], vec![21, 22]]);
@@ -233,14 +231,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lane_has_at_most_as_many_as_asked_for_and_as_it_has() {
+    async fn a_share_is_limited_by_setting_and_lane() {
         let lanes = || vec![lane_of(0, 9, 1), lane_of(10, 2, 1)];
         assert_eq!(filled(lanes(), 3, limits(10, 100)), [vec![1, 2, 3], vec![11, 12]]);
         assert_eq!(filled(lanes(), 10, limits(100, 100)), [(1..=9).collect(), vec![11, 12]]);
     }
 
     #[tokio::test]
-    async fn the_bytes_of_the_heads_and_of_everything_after_them_count() {
+    async fn heads_and_successors_share_the_byte_limit() {
         let lanes = || vec![lane_of(0, 5, 10), lane_of(10, 5, 3)];
         assert_eq!(filled(lanes(), 10, limits(10, 12)), [[1], [11]], "the heads alone are over the limit");
         assert_eq!(filled(lanes(), 2, limits(10, 16)), [vec![1], vec![11, 12]], "what does not fit lets others fit");
@@ -249,18 +247,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn shares_go_side_by_side_and_each_meets_its_own_answers() {
+    async fn each_share_gets_its_own_outcomes() {
         let mut shares: Vec<_> = [lane_of(0, 3, 1), lane_of(10, 1, 1), lane_of(20, 2, 1)].map(Share::of_head).into();
         fill(&mut shares, 2, limits(10, 100), &Destination::new("order"), &ByType);
         let mut request = Vec::new();
         let rests: Vec<_> = shares.into_iter().map(|share| share.take_into(&mut request)).collect();
         assert_eq!(request.iter().map(|message| message.id).collect::<Vec<_>>(), [1, 2, 11, 21, 22]);
-        let mut answers = request.into_iter().map(|message| {
+        let mut responses = request.into_iter().map(|message| {
             let error = message.id.to_string();
             (message, Outcome::Backoff { error })
         });
         let met = rests.into_iter().map(|rest| {
-            let (tried, lane) = rest.with_outcomes(&mut answers);
+            let (tried, lane) = rest.with_outcomes(&mut responses);
             let ids: Vec<_> = tried.iter().map(|tried| tried.message.id).collect();
             for Tried { message, outcome, .. } in tried {
                 assert_eq!(outcome, Outcome::Backoff { error: message.id.to_string() });
@@ -271,7 +269,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_message_for_another_destination_ends_the_share_of_its_lane() {
+    async fn another_destination_ends_a_share() {
         let mut mixed = vec![held("order-1", 1), held("order-1", 2), held("order-1", 3), held("order-1", 4)];
         mixed[2].message.aggregate_type = "other".into();
         assert_eq!(filled(vec![lane(mixed)], 10, limits(10, 100)), [[1, 2]]);

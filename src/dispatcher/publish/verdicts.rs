@@ -1,4 +1,4 @@
-//! What becomes of a message that was claimed: a verdict for the finalizer, or it is handed back untried.
+//! Turns outcomes into settlements for the finalizer, and logs and counts them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,12 +7,12 @@ use tokio::sync::mpsc;
 
 use super::request::Tried;
 use crate::dispatcher::Summary;
-use crate::dispatcher::capacity::Held;
-use crate::dispatcher::finalizer::Finish;
-use crate::dispatcher::finalizer::statements::{Finalize, Recorded};
+use crate::dispatcher::capacity::{Held, Permit};
+use crate::dispatcher::destination::policy::Retry;
+use crate::dispatcher::finalizer::statements::Settlement;
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
-use crate::model::outcome::{HANDLER_FAILED, Outcome, Patience, Trouble, Verdict, without_response};
+use crate::model::outcome::{ErrorCode, Outcome, Patience, Trouble, Verdict, without_response};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
 
@@ -21,25 +21,17 @@ const LOG: &str = "ordered_outbox::dispatcher::publish::journal";
 /// The released log target.
 const LOG_GAP: &str = "ordered_outbox::dispatcher::publish::requests::gap";
 
-/// What becomes of a lane after a request.
-pub(super) enum Ended {
-    /// Its next message can go.
-    Advances(Lane),
-    /// The destination was asked too much: the same message is sent again, when its pace allows.
-    Waits(Lane),
-    /// The rest of it was handed back.
-    Over,
+/// What a lane does after a request.
+pub(super) enum Next {
+    /// It sends its next message.
+    Advance(Lane),
+    /// It was throttled, and sends the same message again.
+    Repeat(Lane),
+    /// Its remaining messages were released.
+    End,
 }
 
-/// How a message is retried that the destination did not take.
-#[derive(Clone, Copy)]
-pub(super) struct Retry {
-    /// The maximum delay.
-    pub(super) wait: Duration,
-    pub(super) is_handler: bool,
-}
-
-/// Where the throttled end of a lane's share begins: nothing behind it was accepted.
+/// The index from which all messages were throttled or withheld.
 fn throttled_end(tried: &[Tried]) -> usize {
     let first = tried.iter().position(|tried| !tried.is_published()).unwrap_or(tried.len());
     let is_throttled = |tried: &Tried| {
@@ -49,35 +41,33 @@ fn throttled_end(tried: &[Tried]) -> usize {
     if begins && tried[first..].iter().all(is_throttled) { first } else { tried.len() }
 }
 
-/// Sends verdicts to the finalizer, and counts them.
 pub(super) struct Verdicts {
     patience: Patience,
-    finishes: mpsc::Sender<Finish>,
+    finalizer: mpsc::Sender<(Settlement, Permit)>,
     pub(super) summary: Summary,
-    journal: Journal,
+    log: Log,
     counted: metrics::Outcomes,
 }
 
 impl Verdicts {
-    pub(super) fn new(patience: Patience, finishes: mpsc::Sender<Finish>) -> Self {
-        let (summary, journal, counted) = (Summary::default(), Journal::default(), metrics::Outcomes::new());
-        Self { patience, finishes, summary, journal, counted }
+    pub(super) fn new(patience: Patience, finalizer: mpsc::Sender<(Settlement, Permit)>) -> Self {
+        let (summary, log, counted) = (Summary::default(), Log::default(), metrics::Outcomes::new());
+        Self { patience, finalizer, summary, log, counted }
     }
 
-    /// Sends the verdicts on what a lane had in one request to this queue, in order.
+    /// Settles a lane's part of a request, in order. `wait` is the maximum delay after an outage.
     pub(super) async fn conclude(
         &mut self,
         mut tried: Vec<Tried>,
         mut lane: Lane,
         queue: Option<&Arc<str>>,
         retry: Retry,
-    ) -> Ended {
-        let answers: Vec<_> = tried.iter().map(|tried| (&tried.message, &tried.outcome)).collect();
-        self.summary.order_gaps += report_gaps(&answers);
-        // a handler may throttle one aggregate only, which must not stay first in line
-        let throttled = if retry.is_handler { 0 } else { tried.len() - throttled_end(&tried) };
+        wait: Duration,
+    ) -> Next {
+        let outcomes: Vec<_> = tried.iter().map(|tried| (&tried.message, &tried.outcome)).collect();
+        self.summary.order_gaps += report_gaps(&outcomes);
+        let throttled = if retry.keeps_throttled { tried.len() - throttled_end(&tried) } else { 0 };
         if throttled > 0 {
-            // asked to wait, it waits here: handing it back and claiming it again would cost two writes
             lane.put_back(tried.split_off(tried.len() - throttled).into_iter().map(Tried::into_held).collect());
         }
         let continues = tried.iter().all(Tried::is_published) && lane.advance();
@@ -88,105 +78,100 @@ impl Verdicts {
                 Tried { message, permit, outcome: Outcome::Untried } if !unbroken => {
                     self.release(Held { message, permit }).await;
                 }
-                tried => self.judge(tried, queue, retry, !continues).await,
+                tried => self.settle(tried, queue, retry, wait, !continues).await,
             }
             unbroken &= published;
         }
         match continues {
-            true if throttled > 0 => Ended::Waits(lane),
-            true => Ended::Advances(lane),
+            true if throttled > 0 => Next::Repeat(lane),
+            true => Next::Advance(lane),
             false => {
-                self.release_all(lane).await;
-                Ended::Over
+                self.release_lanes([lane]).await;
+                Next::End
             }
         }
     }
 
-    /// Sends one message's verdict on.
-    async fn judge(&mut self, tried: Tried, queue: Option<&Arc<str>>, retry: Retry, ends_lane: bool) {
+    /// Applies the retry policy to one outcome, and passes the result on.
+    async fn settle(&mut self, tried: Tried, queue: Option<&Arc<str>>, retry: Retry, wait: Duration, ends_lane: bool) {
         let Tried { message, permit, outcome } = tried;
         let outcome = match outcome {
-            // handed back it would be claimed and come back like this again at once, for ever
+            // If it were released, it would return like this at once, for ever.
             Outcome::Untried => Outcome::Unclassified {
                 error: "the publisher returned Untried, but no earlier message of the aggregate failed".into(),
             },
             outcome => outcome,
         };
-        let unavailable = matches!(outcome, Outcome::Unavailable { .. });
-        let class = outcome.class();
+        let (class, code) = (outcome.class(), ErrorCode::of(&outcome));
         if let Outcome::Unclassified { error } = &outcome {
-            self.journal.report_unclassified(&message, error);
+            self.log.unclassified(&message, error);
         }
-        let verdict = if retry.is_handler {
-            self.patience.handler_verdict(&message, outcome, retry.wait)
-        } else {
-            self.patience.verdict(&message, outcome, retry.wait)
-        };
+        let verdict = (retry.verdict)(&self.patience, &message, outcome, wait);
         let is_spent = !matches!(verdict, Some(Verdict::Defer { .. }));
         self.counted.message(class, is_spent.then_some(message.attempts));
-        match verdict {
-            None => {
-                self.summary.unclassified += 1;
-                drop(permit);
-            }
-            Some(verdict) => {
-                self.journal.report(&message, class, &verdict);
-                match &verdict {
-                    Verdict::Done { .. } => self.summary.published += 1,
-                    Verdict::Backoff { .. } => self.summary.backoff += 1,
-                    Verdict::Defer { .. } if unavailable => self.summary.unavailable += 1,
-                    Verdict::Defer { .. } => self.summary.deferred += 1,
-                    Verdict::Dead { .. } => self.summary.dead += 1,
-                }
-                let finalize = Finalize { ends_lane, ..Finalize::new(&message, verdict) };
-                self.finish(Finish::verdict(Recorded { finalize, queue: queue.cloned() }, permit)).await;
-            }
-        }
+        let Some(verdict) = verdict else {
+            self.summary.unclassified += 1;
+            return;
+        };
+        let retried = Some(retry.error_code.unwrap_or(code));
+        let (count, error_code) = match &verdict {
+            Verdict::Done { .. } => (&mut self.summary.published, None),
+            Verdict::Backoff { .. } => (&mut self.summary.backoff, retried),
+            Verdict::Defer { .. } if code == ErrorCode::Unavailable => (&mut self.summary.unavailable, retried),
+            Verdict::Defer { .. } => (&mut self.summary.deferred, retried),
+            Verdict::Dead { .. } => (&mut self.summary.dead, Some(ErrorCode::Failed)),
+        };
+        *count += 1;
+        self.log.verdict(&message, class, &verdict, error_code);
+        let queue = queue.filter(|_| error_code.is_none()).cloned();
+        self.send(Settlement { error_code, queue, ends_lane, ..Settlement::new(&message, Some(verdict)) }, permit)
+            .await;
     }
 
-    /// Hands back what was not tried.
-    pub(super) async fn release(&mut self, held: Held) {
-        let Held { message, permit } = held;
+    /// For a message that was not tried.
+    pub(super) async fn release(&mut self, Held { message, permit }: Held) {
         self.summary.released += 1;
-        self.finish(Finish::release(&message, permit)).await;
+        self.send(Settlement::new(&message, None), permit).await;
     }
 
-    pub(super) async fn release_all(&mut self, lane: Lane) {
-        for held in lane.into_untried() {
-            self.release(held).await;
+    pub(super) async fn release_lanes(&mut self, lanes: impl IntoIterator<Item = Lane>) {
+        for lane in lanes {
+            for held in lane.into_untried() {
+                self.release(held).await;
+            }
         }
     }
 
-    async fn finish(&self, finish: Finish) {
+    async fn send(&self, settlement: Settlement, permit: Permit) {
         // The finalizer ends only after this stage, or when both are aborted.
-        if self.finishes.send(finish).await.is_err() {
+        if self.finalizer.send((settlement, permit)).await.is_err() {
             tracing::error!("the finalizer has stopped; a message waits for its lease to expire");
         }
     }
 }
 
+/// One line per message that was tried: a success at `debug`, a retry rate-limited, a gate always.
 #[derive(Debug, Default)]
-pub(super) struct Journal {
+struct Log {
     backoff: Repeated,
     unclassified: Repeated,
     unattributed: Repeated,
 }
 
-impl Journal {
-    /// What became of a message. `outcome` is the class.
-    pub(super) fn report(&self, message: &Message, outcome: &'static str, verdict: &Verdict) {
+impl Log {
+    fn verdict(&self, message: &Message, outcome: &'static str, verdict: &Verdict, code: Option<ErrorCode>) {
         let Message { id, lease_version, attempts, aggregate_id, .. } = message;
         match verdict {
             Verdict::Done { broker_message_id, broker_sequence } => tracing::debug!(
-                            target: LOG,
-            { message.id = id,
-                            aggregate.id = aggregate_id,
-                            lease.version = lease_version,
-                            attempts,
-                            broker.message.id = broker_message_id,
-                            broker.sequence = broker_sequence },
-            "published"
-                        ),
+                target: LOG,
+                { message.id = id,
+                  aggregate.id = aggregate_id,
+                  lease.version = lease_version,
+                  attempts,
+                  broker.message.id = broker_message_id,
+                  broker.sequence = broker_sequence },
+                "published"
+            ),
             Verdict::Backoff { delay, error } => repeated!(
                 target: LOG, self.backoff,
                 warn,
@@ -198,7 +183,7 @@ impl Journal {
                 error = without_response(error),
                 "attempt failed; the message is retried after a backoff"
             ),
-            Verdict::Defer { delay, error } if error.starts_with(HANDLER_FAILED) => repeated!(
+            Verdict::Defer { delay, error } if code == Some(ErrorCode::HandlerFailed) => repeated!(
                 target: LOG, self.unattributed,
                 warn,
                 message.id = id,
@@ -207,31 +192,30 @@ impl Journal {
                 error = without_response(error),
                 "the handler failed; the message is retried without spending an attempt"
             ),
-            // the breaker reports an outage, once for all of its messages
+            // The breaker logs an outage once for all messages.
             Verdict::Defer { delay, error } => tracing::debug!(
-                            target: LOG,
-            { message.id = id,
-                            aggregate.id = aggregate_id,
-                            lease.version = lease_version,
-                            outcome,
-                            delay_seconds = delay.as_secs_f64(),
-                            error = without_response(error) },
-            "not published; this does not count as an attempt"
-                        ),
+                target: LOG,
+                { message.id = id,
+                  aggregate.id = aggregate_id,
+                  lease.version = lease_version,
+                  outcome,
+                  delay_seconds = delay.as_secs_f64(),
+                  error = without_response(error) },
+                "not published; this does not count as an attempt"
+            ),
             Verdict::Dead { error } => tracing::error!(
-                            target: LOG,
-            { message.id = id,
-                            aggregate.id = aggregate_id,
-                            lease.version = lease_version,
-                            attempts,
-                            error = without_response(error) },
-            "message is dead; its aggregate is gated until an operator resolves it"
-                        ),
+                target: LOG,
+                { message.id = id,
+                  aggregate.id = aggregate_id,
+                  lease.version = lease_version,
+                  attempts,
+                  error = without_response(error) },
+                "message is dead; its aggregate is gated until an operator resolves it"
+            ),
         }
     }
 
-    /// There is no verdict on it.
-    pub(super) fn report_unclassified(&self, message: &Message, error: &str) {
+    fn unclassified(&self, message: &Message, error: &str) {
         repeated!(
             target: LOG, self.unclassified,
             error,
@@ -245,8 +229,9 @@ impl Journal {
     }
 }
 
-/// Logs and counts every message that was overtaken; returns how many. `tried` is in the lane's order.
-pub(crate) fn report_gaps(tried: &[(&Message, &Outcome)]) -> u64 {
+/// Logs and counts order gaps: messages that failed while a later one of the same request was accepted.
+/// Only group batching can cause one. `tried` is in the lane's order.
+fn report_gaps(tried: &[(&Message, &Outcome)]) -> u64 {
     let mut gaps = 0;
     for (place, (message, outcome)) in tried.iter().enumerate().filter(|(_, (_, outcome))| !outcome.is_published()) {
         let later = tried[place..].iter().filter(|(_, outcome)| outcome.is_published());
@@ -257,13 +242,13 @@ pub(crate) fn report_gaps(tried: &[(&Message, &Outcome)]) -> u64 {
         gaps += 1;
         metrics::order_gap();
         tracing::error!(
-                    target: LOG_GAP,
-        { message.id = message.id,
-                    aggregate.id = message.aggregate_id,
-                    outcome = outcome.class(),
-                    accepted_before_it = ?later },
-        "order gap: the broker accepted later messages of this aggregate in the same request"
-                );
+            target: LOG_GAP,
+            { message.id = message.id,
+              aggregate.id = message.aggregate_id,
+              outcome = outcome.class(),
+              accepted_before_it = ?later },
+            "order gap: the broker accepted later messages of this aggregate in the same request"
+        );
     }
     gaps
 }
@@ -336,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nothing_was_overtaken_there_is_no_gap() {
+    fn without_overtaking_there_is_no_gap() {
         let published = Outcome::published;
         for outcomes in [
             vec![],
@@ -353,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn each_message_that_was_overtaken_is_counted_and_logged_once_without_its_payload() {
+    fn each_gap_is_reported_once_without_payload() {
         let published = Outcome::published;
         let dead = Outcome::Permanent { error: "illegal character".into() };
         let (returned, counted, log) =

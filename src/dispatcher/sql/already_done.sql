@@ -1,4 +1,4 @@
--- Called by Session::record_again. Those of the messages $1 that were finalized as done under the lease versions $2.
+-- Called by dispatcher::record_again. Those of the messages $1 that were finalized as done under the lease versions $2.
 -- Locks nothing.
 -- Zero rows: none was; a skipped message is done too, but by an operator.
 SELECT o.id AS "id!"

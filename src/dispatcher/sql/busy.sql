@@ -1,4 +1,4 @@
--- Called by Store::finalize and Store::release, for the rows that were not written: which are still under their lease?
+-- Called by dispatcher::finalize and dispatcher::release, for the rows that were not written: which are still under their lease?
 -- Locks nothing.
 -- A row that is missing from the answer has lost its lease: it was taken over or reaped, and the new holder decides. A row that is there is locked by somebody else, or the next row of its aggregate is: ask again.
 SELECT o.id AS "id!"

@@ -1,30 +1,34 @@
--- Called by Store::finalize. Writes one verdict per row, each only if its lease_version is still the current one (P4), and makes the next row of each aggregate whose lane ended ready.
--- Locks each row, then the row behind it if that becomes ready, FOR UPDATE SKIP LOCKED: waits for nobody, so a row somebody else has locked holds up no other.
--- A row that is missing from the answer was not written: see busy.sql.
+-- Called by finalizer::statements. Writes fenced verdicts (P4), and makes due what follows a lane.
+-- Locks each row, then its successor, FOR UPDATE SKIP LOCKED: a locked row delays no other.
+-- A row that is missing from the result was not written: see busy.sql.
+-- Parameters: ids, lease_versions, verdicts, delays, errors, broker_message_ids, broker_sequences
+-- Parameters: queues, ends_lane, forced, error_codes
 --
--- lease_until is not compared: a lease that ran out and that nobody took over still finalizes.
+-- lease_until is not compared: an expired lease that nobody took over still finalizes.
 --
--- Where everything was published, the commit does not wait for the disk: if the server crashes just then, the rows are `processing` again,
--- and are sent again under the same ids. The next claim of one of their aggregates does wait, and with it for all that was committed before: no
--- message is ever claimed in front of which one could become unfinished again.
+-- If every verdict is `done`, the commit is asynchronous. After a server crash, those rows are
+-- `processing` again, and are resent under the same ids. A claim commits synchronously, and so
+-- flushes all earlier commits: no message is claimed behind one that could become unfinished again.
 --
--- The next row is unparked and made due as of now, which puts it behind everything that was ready before (fair) and in
--- front of every claimer's position (found at once). Could it be parked just then, by a park.sql that still sees this row
--- unfinished? park.sql parks only behind a row that is `pending` (or dead, under its lock). This row was pending before
--- the claim that led here, so that a park.sql which saw it pending began before that claim committed, and this statement
--- began after: it sees the waiting row, and either has its lock (park.sql then finds its version changed, and leaves it),
--- or does not get it, and then this row is not written now but asked for again. Only with `insists` it is written all the
--- same: a person's forgotten transaction must not keep a sent message unfinished; sweep.sql takes care of the next row.
+-- The successor is unparked and due as of now: behind everything that was due before, and ahead of
+-- every cursor. It cannot be parked concurrently. park.sql parks only behind a pending row (or a dead
+-- one, under its lock), so a park.sql that saw this row pending began before its claim committed.
+-- This statement began later, and sees the successor. If it gets the lock, park.sql finds a new
+-- version and leaves the row alone. If not, this verdict is retried. `forced` writes it anyway, so
+-- that a forgotten transaction cannot keep a sent message unfinished; sweep.sql then unparks.
 WITH verdict AS MATERIALIZED (
-    SELECT v.id, v.lease_version, v.verdict, v.delay, v.error, v.broker_message_id, v.broker_sequence, v.queue, v.ends_lane, v.insists
-    FROM unnest($1::bigint[], $2::bigint[], $3::text[], $4::double precision[], $5::text[], $6::text[], $7::text[],
-                $8::text[], $9::boolean[], $10::boolean[])
-        AS v (id, lease_version, verdict, delay, error, broker_message_id, broker_sequence, queue, ends_lane, insists)
-), hurried AS MATERIALIZED (
+    SELECT *
+    FROM unnest(@ids::bigint[], @lease_versions::bigint[], @verdicts::text[], @delays::double precision[],
+                @errors::text[], @broker_message_ids::text[], @broker_sequences::text[], @queues::text[],
+                @ends_lane::boolean[], @forced::boolean[], @error_codes::text[])
+        AS v (id, lease_version, verdict, delay, error, broker_message_id, broker_sequence, queue,
+              ends_lane, forced, error_code)
+), asynchronous AS MATERIALIZED (
     SELECT set_config('synchronous_commit', 'off', true)
     WHERE NOT EXISTS (SELECT FROM verdict AS v WHERE v.verdict <> 'done')
 ), held AS MATERIALIZED (
-    SELECT v.id, v.lease_version, v.verdict, v.delay, v.error, v.broker_message_id, v.broker_sequence, v.queue, ready.id AS ready_id
+    SELECT v.id, v.lease_version, v.verdict, v.delay, v.error, v.broker_message_id, v.broker_sequence, v.queue,
+           v.error_code, ready.id AS ready_id
     FROM verdict AS v
     -- LIMIT keeps conditions on the status out: with them, a plan made for an empty table would read a partial index
     -- from end to end to find one id.
@@ -56,7 +60,7 @@ WITH verdict AS MATERIALIZED (
     ) AS ready ON true
     WHERE own.status = 'processing'
       AND own.lease_version = v.lease_version
-      AND (v.insists OR next.status IS DISTINCT FROM 'pending' OR ready.status = 'pending')
+      AND (v.forced OR next.status IS DISTINCT FROM 'pending' OR ready.status = 'pending')
 ), written AS (
     UPDATE outbox AS o
     SET status = CASE h.verdict WHEN 'done' THEN 'done' WHEN 'dead' THEN 'dead' ELSE 'pending' END,
@@ -65,6 +69,7 @@ WITH verdict AS MATERIALIZED (
                             ELSE o.available_at END,
         attempts = CASE WHEN h.verdict = 'defer' THEN greatest(o.attempts - 1, 0) ELSE o.attempts END,
         last_error = h.error,
+        error_code = h.error_code,
         done_at = CASE WHEN h.verdict = 'done' THEN now() END,
         died_at = CASE WHEN h.verdict = 'dead' THEN now() END,
         -- found only if one of them is dead
@@ -86,4 +91,4 @@ WITH verdict AS MATERIALIZED (
 )
 SELECT w.id AS "id!"
 FROM written AS w
-LEFT JOIN hurried AS h ON true
+LEFT JOIN asynchronous AS h ON true

@@ -1,4 +1,4 @@
--- Called by Survey::step and Store::writers. The open transactions that write to the outbox, prepared ones included.
+-- Called by Survey::step and operator::writers. The open transactions that write to the outbox, prepared ones included.
 -- Locks nothing.
 -- Never zero rows: always one.
 --

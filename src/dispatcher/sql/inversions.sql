@@ -1,4 +1,4 @@
--- Called by Store::inversions. Which of the messages $1 were tried for the first time after a later message of their aggregate had been, scanning $3 ids behind $2, or, if that is NULL, behind the first of them that could be one.
+-- Called by dispatcher::inversions. Which of the messages $1 were tried for the first time after a later message of their aggregate had been, scanning $3 ids behind $2, or, if that is NULL, behind the first of them that could be one.
 -- Locks nothing.
 -- Never zero rows: always one, how far it scanned and what it found.
 --

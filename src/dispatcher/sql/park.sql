@@ -1,4 +1,4 @@
--- Called by Store::park. Scans up to $3 rows that have been due for $4 seconds, from the position ($1, $2) on, and parks those that wait behind a row which still has to be claimed, or answered by a person, and the heads of held aggregates.
+-- Called by dispatcher::park. Scans up to $3 rows that have been due for $4 seconds, from the position ($1, $2) on, and parks those that wait behind a row which still has to be claimed, or answered by a person, and the heads of held aggregates.
 -- Locks gates and holds FOR SHARE and the rows to park FOR UPDATE, both SKIP LOCKED: waits for nobody.
 -- Never zero rows: always one, the window scanned and how many of its rows were parked.
 --

@@ -1,4 +1,4 @@
--- Called by Store::purge. Scans up to $2 done rows older than $1 seconds, oldest first, from the position ($3, $4) on, and deletes them, with the payloads that people replaced and the guard rows of their aggregates.
+-- Called by dispatcher::purge. Scans up to $2 done rows older than $1 seconds, oldest first, from the position ($3, $4) on, and deletes them, with the payloads that people replaced and the guard rows of their aggregates.
 -- Locks done rows by done_at, then replaced payloads, then guard rows, FOR UPDATE SKIP LOCKED: waits for nobody, and several purges share the work.
 -- Never zero rows: always one, how far it scanned and what was deleted.
 --

@@ -1,4 +1,4 @@
--- Called by Store::purge_turn. Takes the turn to purge for $1 seconds, if it is nobody's.
+-- Called by dispatcher::purge_turn. Takes the turn to purge for $1 seconds, if it is nobody's.
 -- Locks the one row of outbox_sample, FOR UPDATE SKIP LOCKED: waits for nobody.
 -- Zero rows: it is somebody else's turn, the usual case; or somebody else has the row locked, as for a sample.
 --

@@ -1,4 +1,4 @@
--- Called by Store::reap. Declares dead what never reached a finalize: the lease expired since $3 and no attempts are left.
+-- Called by dispatcher::reap. Marks messages dead whose last lease expired since $3, except of the types $4 ('' is all).
 -- Locks leased rows by lease_until, FOR UPDATE SKIP LOCKED: waits for nobody, and a finalize in progress wins.
 -- Zero rows: no such row; the usual case.
 WITH spent AS MATERIALIZED (
@@ -8,6 +8,7 @@ WITH spent AS MATERIALIZED (
       AND o.lease_until >= $3::timestamptz
       AND o.lease_until < now()
       AND o.attempts >= $1::integer
+      AND NOT ARRAY[o.aggregate_type, ''] && $4::text[]
     ORDER BY o.lease_until, o.id
     LIMIT $2::bigint
     FOR UPDATE OF o SKIP LOCKED
@@ -17,6 +18,7 @@ SET status = 'dead',
     died_at = now(),
     newest_at_death = (SELECT n.id FROM outbox AS n ORDER BY n.id DESC LIMIT 1),
     last_error = 'lease expired after max attempts (worker crash?)',
+    error_code = 'failed',
     lease_owner = NULL,
     lease_until = NULL,
     lease_expired_at = now()

@@ -1,4 +1,4 @@
--- Called by Store::release. Hands back rows that were claimed and never tried: pending again and due as of now, attempt refunded.
+-- Called by dispatcher::release. Hands back rows that were claimed and never tried: pending again and due as of now, attempt refunded.
 -- Locks each row FOR UPDATE SKIP LOCKED, as finalize.sql does.
 -- A row that is missing from the answer was not written: see busy.sql.
 --

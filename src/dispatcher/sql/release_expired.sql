@@ -1,4 +1,4 @@
--- Called by Store::claim. Releases messages of the types $1 ('' is all) whose lease expired since $2.
+-- Called by dispatcher::claim. Releases messages of the types $1 ('' is all) whose lease expired since $2.
 -- Locks them by lease_until FOR UPDATE SKIP LOCKED: waits for nobody.
 -- Zero rows: there is none.
 --
@@ -20,6 +20,7 @@ SET status = 'pending',
     available_at = greatest(o.available_at, now()),
     attempts = greatest(o.attempts - 1, 0),
     last_error = $3::text,
+    error_code = 'handler_failed',
     lease_owner = NULL,
     lease_until = NULL,
     lease_expired_at = now()

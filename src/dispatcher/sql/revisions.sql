@@ -1,4 +1,4 @@
--- Called by Session::add_revisions. How often operators retried or replaced each message of $1.
+-- Called by dispatcher::add_revisions. How often operators retried or replaced each message of $1.
 -- Locks nothing.
 -- Zero rows: none of them was; the usual case.
 SELECT m.id AS "id!", r.revision AS "revision!"

@@ -1,4 +1,4 @@
--- Called by Session::sleep. Says that a dispatcher sleeps, so that the next insert wakes it; see the trigger outbox_wake.
+-- Called by dispatcher::sleep. Says that a dispatcher sleeps, so that the next insert wakes it; see the trigger outbox_wake.
 -- Locks nothing.
 -- Zero rows: it is said already, and nothing was inserted since.
 --

@@ -1,4 +1,4 @@
--- Called by Store::claim. The position of the $3th due row behind the position ($1, $2).
+-- Called by dispatcher::claim. The position of the $3th due row behind the position ($1, $2).
 -- Locks nothing.
 -- Zero rows: there are fewer.
 SELECT o.available_at AS "at!", o.id AS "id!"

@@ -1,4 +1,4 @@
--- Called by Store::sweep. Scans the oldest parked row of up to $2 aggregates after the aggregate $1, and unparks those that are not held and have no unfinished row in front: heads that nobody would ever scan.
+-- Called by dispatcher::sweep. Scans the oldest parked row of up to $2 aggregates after the aggregate $1, and unparks those that are not held and have no unfinished row in front: heads that nobody would ever scan.
 -- Locks those rows FOR UPDATE SKIP LOCKED: waits for nobody. One sweep at a time in an outbox, by a transaction's advisory lock.
 -- Never zero rows: always one; no aggregate at all if there are no more, or if another dispatcher sweeps just now.
 --

@@ -1,13 +1,12 @@
-//! The surveyor advances the bounds of a dispatcher's scans.
+//! Advances the bounds from which a dispatcher scans.
 
 use std::time::Duration;
 
 use chrono::TimeDelta;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
-use super::stopped;
+use super::Task;
 use crate::message::MessageId;
 use crate::store::bounds::{Bounds, Fronts, Horizon};
 use crate::store::{Store, StoreError, failed};
@@ -24,18 +23,6 @@ const SLOW_SCAN: Duration = Duration::from_millis(10);
 /// A drain must see every due message before it ends, so it always scans from the start.
 pub(crate) fn survey(store: Store, drain: bool) -> Survey {
     Survey::new(store, if drain { Duration::MAX } else { SLOW_SCAN })
-}
-
-pub(crate) async fn run(mut survey: Survey, stop: CancellationToken) {
-    let failed = Repeated::default();
-    loop {
-        if let Err(error) = survey.step().await {
-            repeated!(target: LOG, failed, warn, %error, "scan bounds are stale; claims may be slower");
-        }
-        if stopped(&stop, INTERVAL).await {
-            return;
-        }
-    }
 }
 
 /// Full scans of the indexes take 1% of the time.
@@ -145,5 +132,19 @@ impl Survey {
         self.unseen = horizon.id;
         self.bounds.send_modify(|bounds| bounds.fronts = fronts);
         Ok(())
+    }
+}
+
+impl Task for Survey {
+    const NAME: &'static str = "surveyor";
+    const IS_PROMPT: bool = false;
+
+    async fn step(&mut self) -> Result<Duration, StoreError> {
+        Self::step(self).await.map(|()| INTERVAL)
+    }
+
+    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+        repeated!(target: LOG, log, warn, %error, "scan bounds are stale; claims may be slower");
+        INTERVAL
     }
 }

@@ -1,17 +1,14 @@
-//! Inversions: messages that were committed after a later one of their aggregate had been sent. They are sent all the same; this
-//! finds them, a moment after they were claimed, so that a person can take care of the consumer.
+//! Reports inversions: messages that were committed after a later one of their aggregate was sent.
 //!
-//! What is committed late is found by a claim that begins at the front again, or by the one after a claim that has seen everything. So what
-//! those find is scanned, and not the rest of a backlog.
+//! They are sent anyway. A late commit is found by a claim from the front, or by the one after a
+//! claim that reached the end. So only the messages of those claims are checked, not a whole backlog.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
-use super::stopped;
+use super::Task;
 use crate::message::MessageId;
 use crate::store::{Store, StoreError, failed};
 use crate::telemetry::metrics;
@@ -20,84 +17,96 @@ use crate::telemetry::repeated::{Repeated, repeated};
 /// The released log target.
 const LOG: &str = "ordered_outbox::dispatcher::upkeep::inversions";
 
-/// How long messages are gathered, to be scanned together.
-const GATHER: Duration = Duration::from_millis(200);
+/// Claims that may wait to be checked. Further ones are not checked, so that nothing blocks.
+const MAX_CLAIMS: usize = 1_000;
 
-/// Most messages that are scanned together.
-const MOST: usize = 10_000;
+/// How long messages are collected for one search, and how many at most.
+const COLLECT_FOR: Duration = Duration::from_millis(200);
+const MAX_MESSAGES: usize = 10_000;
 
-/// Ids of one step.
+/// Ids per step.
 const STEP: u32 = 10_000;
 
-/// Steps of one scan. A transaction during which more than these ids were drawn is not followed to its end.
-const STEPS: u32 = 100;
+/// Steps per search. A transaction that spans more ids is not followed to its end.
+const MAX_STEPS: u32 = 100;
 
-/// The pause after a step is this many times as long as the step.
-const PAUSE_SHARE: u32 = 9;
+pub(in crate::dispatcher) struct InversionCheck {
+    store: Store,
+    claims: mpsc::Receiver<Vec<MessageId>>,
+    search: Option<Search>,
+}
 
-/// Scans what the claimer hands over, until asked to stop.
-pub(crate) async fn run(store: Store, mut claimed: mpsc::Receiver<Vec<MessageId>>, stop: CancellationToken) {
-    let failed = Repeated::default();
-    loop {
-        let mut tried = Vec::new();
-        tokio::select! {
-            () = stop.cancelled() => return,
-            first = claimed.recv() => match first {
-                Some(first) => tried.extend(first),
-                None => return,
-            },
-        }
-        if stopped(&stop, GATHER).await {
+#[derive(Default)]
+struct Search {
+    tried: Vec<MessageId>,
+    reported: BTreeSet<MessageId>,
+    from: Option<MessageId>,
+    steps: u32,
+}
+
+impl InversionCheck {
+    /// The claimer sends it the ids of messages that are tried for the first time.
+    pub(in crate::dispatcher) fn new(store: Store) -> (Self, mpsc::Sender<Vec<MessageId>>) {
+        let (sender, claims) = mpsc::channel(MAX_CLAIMS);
+        (Self { store, claims, search: None }, sender)
+    }
+}
+
+impl Task for InversionCheck {
+    const NAME: &'static str = "inversion check";
+    const REST: u32 = 9;
+
+    async fn ready(&mut self) {
+        if self.search.is_some() {
             return;
         }
-        while tried.len() < MOST
-            && let Ok(more) = claimed.try_recv()
+        let Some(mut tried) = self.claims.recv().await else { return std::future::pending().await };
+        tokio::time::sleep(COLLECT_FOR).await;
+        while tried.len() < MAX_MESSAGES
+            && let Ok(more) = self.claims.try_recv()
         {
             tried.extend(more);
         }
-        if let Err(error) = search(&store, &tried, &stop).await {
-            repeated!(target: LOG, failed, warn, %error, "order inversion check failed; messages are still sent");
-        }
+        self.search = Some(Search { tried, ..Search::default() });
     }
-}
 
-async fn search(store: &Store, tried: &[MessageId], stop: &CancellationToken) -> Result<(), StoreError> {
-    let mut known = BTreeSet::new();
-    let mut from = None;
-    for _ in 0..STEPS {
-        let started = Instant::now();
-        let found = store.inversions(tried, from, STEP).await?;
-        for id in found.inverted {
-            if known.insert(id) {
-                metrics::order_inversion();
-                tracing::error!(
-                                    target: LOG,
+    async fn step(&mut self) -> Result<Duration, StoreError> {
+        let Some(mut search) = self.search.take() else { return Ok(Duration::ZERO) };
+        let found = inversions(&self.store, &search.tried, search.from, STEP).await?;
+        for id in found.inverted.into_iter().filter(|id| search.reported.insert(*id)) {
+            metrics::order_inversion();
+            tracing::error!(
+                target: LOG,
                 { message.id = id },
                 "order inversion: committed after a later message of its aggregate had been sent"
-                                );
-            }
+            );
         }
-        if found.ended || stopped(stop, started.elapsed() * PAUSE_SHARE).await {
-            break;
+        if !found.ended && search.steps + 1 < MAX_STEPS {
+            self.search = Some(Search { from: Some(found.reached), steps: search.steps + 1, ..search });
         }
-        from = Some(found.reached);
+        Ok(Duration::ZERO)
     }
-    Ok(())
+
+    /// The search is given up.
+    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+        repeated!(target: LOG, log, warn, %error, "order inversion check failed; messages are still sent");
+        Duration::ZERO
+    }
 }
 
-/// What one step of the search for inversions came to.
+/// The result of one step of a search for inversions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inversions {
     /// Messages that were tried after a later one of their aggregate.
     pub inverted: Vec<MessageId>,
     /// The last id that was scanned.
     pub reached: MessageId,
-    /// There is none after it, or none that was scanned has been tried: a backlog begins.
+    /// No message follows, or none of those scanned has been tried: a backlog begins.
     pub ended: bool,
 }
 
-/// Which of these messages, tried just now for the first time, come after a later one of their aggregate, as far as that is
-/// among the `limit` messages behind the id `from`. `None`: behind the first of them that could be one.
+/// Compares messages that were just tried for the first time with the `limit` messages after `from`.
+/// `None` starts at the first of them that could be inverted.
 pub(crate) async fn inversions(
     store: &Store,
     tried: &[MessageId],

@@ -1,92 +1,85 @@
-//! The purger: deletes what has been done for longer than the retention. One dispatcher of a fleet at a time, in small steps.
+//! Deletes messages that have been done for longer than the retention. Dispatchers take turns.
 
 use std::time::Duration;
 
-use rand::RngExt as _;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
-use super::stopped;
-use crate::inbox;
-use crate::resend;
+use super::Task;
 use crate::store::{Position, Store, StoreError, failed};
-use crate::telemetry::health::Pulse;
 use crate::telemetry::repeated::{Repeated, repeated};
+use crate::{inbox, resend};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::dispatcher::upkeep::purger";
 /// The released log target.
 const LOG_PURGE: &str = "ordered_outbox::store::maintenance::purge";
 
-/// Rows of one step.
+/// Rows per step.
 const STEP: u32 = 1_000;
 
-/// The pause after a step is this many times as long as the step; jittered up to a half more.
-const PAUSE_SHARE: f64 = 4.0;
-
-/// How long a dispatcher has the turn to purge. What has grown old meanwhile is for the next turn.
+/// How long one dispatcher may purge. What expires meanwhile is left to the next turn.
 const TURN: Duration = Duration::from_mins(1);
 
-/// How often it is asked whose turn it is; jittered down to half.
-const ASK_EVERY: Duration = Duration::from_secs(10);
+/// How often a dispatcher asks for the turn.
+const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Purges whenever it has the turn, until asked to stop.
-pub(crate) async fn run(store: Store, retention: Duration, pulse: Pulse, stop: CancellationToken) {
-    let failed = Repeated::default();
-    loop {
-        if let Err(error) = take_turn(&store, retention, &pulse, &stop).await {
-            repeated!(target: LOG, failed, warn, %error, "done messages could not be purged; retrying");
-        }
-        let pause = ASK_EVERY.mul_f64(rand::rng().random_range(0.5..=1.0));
-        if stopped(&stop, pause).await {
-            return;
-        }
-    }
-}
-
-/// Purges until nothing so old is left, if it is nobody else's turn, and as long as this one lasts.
-async fn take_turn(
-    store: &Store,
-    retention: Duration,
-    pulse: &Pulse,
-    stop: &CancellationToken,
-) -> Result<(), StoreError> {
-    // read before the turn is taken: it ends here before it ends there
-    let begun = Instant::now();
-    if !pulse.during(store.purge_turn(TURN)).await? {
-        return Ok(());
-    }
-    let mut from = None;
-    while begun.elapsed() < TURN {
-        let started = Instant::now();
-        let purged = pulse.during(store.purge(from, STEP, retention)).await?;
-        let pause = started.elapsed().mul_f64(PAUSE_SHARE * rand::rng().random_range(1.0..=1.5));
-        if purged.ended || stopped(stop, pause).await {
-            break;
-        }
-        from = Some(purged.reached);
-    }
-    Ok(())
-}
-
-/// A purge is many calls.
 static UNCOUNTED: Repeated = Repeated::new();
 
-/// What one step of a purge did.
+pub(in crate::dispatcher) struct Purger {
+    store: Store,
+    retention: Duration,
+    /// When its turn ends, and where the next step continues.
+    turn: Option<(Instant, Option<Position>)>,
+}
+
+impl Purger {
+    pub(in crate::dispatcher) const fn new(store: Store, retention: Duration) -> Self {
+        Self { store, retention, turn: None }
+    }
+}
+
+impl Task for Purger {
+    const NAME: &'static str = "purger";
+    const JITTER: f64 = 0.5;
+    const REST: u32 = 4;
+
+    async fn step(&mut self) -> Result<Duration, StoreError> {
+        match self.turn.take() {
+            None => {
+                // Counted from before the request, so that it ends here first.
+                let until = Instant::now() + TURN;
+                self.turn = purge_turn(&self.store, TURN).await?.then_some((until, None));
+            }
+            Some((until, from)) if Instant::now() < until => {
+                let purged = purge(&self.store, from, STEP, self.retention).await?;
+                self.turn = (!purged.ended).then_some((until, Some(purged.reached)));
+            }
+            Some(_) => {}
+        }
+        Ok(if self.turn.is_some() { Duration::ZERO } else { INTERVAL })
+    }
+
+    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+        repeated!(target: LOG, log, warn, %error, "done messages could not be purged; retrying");
+        INTERVAL
+    }
+}
+
+/// The result of one step of a purge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Purged {
     /// Rows deleted.
     pub rows: u64,
-    /// No row that has been done for so long is left behind `reached`.
+    /// No expired row follows `reached`.
     pub ended: bool,
     /// Where the next step continues.
     pub reached: Position,
 }
 
-/// Scans up to `limit` rows that have been done for `done_for`, from a position on (`None`: from the front), and deletes
-/// them. Never a row in another state, nor one that was sent before an earlier row of its aggregate, as long as that is
-/// unfinished, nor one that an inbox's handler has not applied. Waits for no lock.
-/// Then deletes the expired records of an inbox and of resends.
+/// Deletes up to `limit` rows that have been done for `done_for`, and then the expired records of an
+/// inbox and of resends. Waits for no lock.
+///
+/// It keeps a row that overtook an unfinished one, and one that an inbox's handler has not applied.
 pub(crate) async fn purge(
     store: &Store,
     from: Option<Position>,
@@ -110,17 +103,14 @@ pub(crate) async fn purge(
     Ok(Purged { rows: rows as u64, ended, reached })
 }
 
-/// Takes the turn to purge, for so long: `false` while it is another dispatcher's. So a fleet purges as much as one of it.
-///
-/// # Errors
-/// The statement failed; it may be nobody's turn until this one would have ended.
+/// Takes the turn to purge for this long. `false` while another dispatcher has it.
 pub(crate) async fn purge_turn(store: &Store, lasts: Duration) -> Result<bool, StoreError> {
     let taken = sqlx::query_file!("src/dispatcher/sql/purge_turn.sql", lasts.as_secs_f64());
     let taken = taken.fetch_optional(store.executor()).await.map_err(failed("schedule a purge"))?;
     Ok(taken.is_some())
 }
 
-/// The rows are gone, counted or not.
+/// A failure is only logged: the rows are deleted already.
 async fn count_purged(store: &Store, rows: usize) {
     let counted = sqlx::query_file!("src/dispatcher/sql/purge_count.sql", rows as i64).execute(store.executor()).await;
     if let Err(error) = counted {

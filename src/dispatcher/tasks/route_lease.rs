@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::DATABASE_BACKOFF;
+use super::{DATABASE_BACKOFF, Task};
 use crate::dispatcher::wakeup::{Reason, Wakeup};
 use crate::model::config::DispatcherConfig;
 use crate::publisher::Destination;
@@ -23,7 +23,7 @@ use crate::routes::agreement::{self, Agreement};
 use crate::routes::lease::{RouteLease, RouteTable};
 use crate::routes::shared_inbox::{self, consumer};
 use crate::store::{Store, StoreError};
-use crate::telemetry::health::{Obstacle, Pulse};
+use crate::telemetry::health::Obstacle;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
 
@@ -122,26 +122,6 @@ impl RouteKeeper {
         !self.has_expired() && self.permit.borrow().except == permit.except || Instant::now() < permit.until
     }
 
-    /// Renews the lease until it is released, also while the claimer waits.
-    pub(crate) async fn run(self: Arc<Self>, pulse: Pulse) {
-        let failed = Repeated::default();
-        loop {
-            let mut renewal = self.renewal.lock().await;
-            if renewal.is_released {
-                return;
-            }
-            if let Err(error) = pulse.during(self.renew(&mut renewal)).await {
-                repeated!(target: LOG, failed, warn, %error, "the route lease could not be renewed; retrying");
-            }
-            let conflict = renewal.own.conflict.clone();
-            drop(renewal);
-            let interval = self.duration / 3;
-            let interval = if conflict.is_some() { interval.min(RETRY_INTERVAL) } else { interval };
-            pulse.report(conflict.map(Obstacle::RouteConflict));
-            sleep(interval).await;
-        }
-    }
-
     /// Lets a waiting dispatcher take over. Call it when nothing is in flight any more.
     pub(crate) async fn release(&self) {
         let release = async {
@@ -208,5 +188,42 @@ fn log(conflicts: &[String]) {
     }
     if conflicts.is_empty() {
         tracing::info!(target: LOG, "the route conflict has ended");
+    }
+}
+
+/// Renews the lease until it is released, also while the claimer waits.
+pub(in crate::dispatcher) struct Renewer {
+    keeper: Arc<RouteKeeper>,
+    conflict: Option<String>,
+}
+
+impl Renewer {
+    pub(in crate::dispatcher) const fn new(keeper: Arc<RouteKeeper>) -> Self {
+        Self { keeper, conflict: None }
+    }
+
+    fn interval(&self) -> Duration {
+        let interval = self.keeper.duration / 3;
+        if self.conflict.is_some() { interval.min(RETRY_INTERVAL) } else { interval }
+    }
+}
+
+impl Task for Renewer {
+    const NAME: &'static str = "route keeper";
+
+    async fn step(&mut self) -> Result<Duration, StoreError> {
+        let mut renewal = self.keeper.renewal.lock().await;
+        let renewed = if renewal.is_released { Ok(()) } else { self.keeper.renew(&mut renewal).await };
+        self.conflict.clone_from(&renewal.own.conflict);
+        renewed.map(|()| self.interval())
+    }
+
+    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+        repeated!(target: LOG, log, warn, %error, "the route lease could not be renewed; retrying");
+        self.interval()
+    }
+
+    fn obstacle(&self) -> Option<Obstacle> {
+        self.conflict.clone().map(Obstacle::RouteConflict)
     }
 }

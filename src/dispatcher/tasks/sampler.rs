@@ -1,88 +1,126 @@
-//! The sampler: puts into metrics what the table holds. One dispatcher of a fleet samples, all of them export.
+//! Exports the state of the table as metrics. One dispatcher samples it, and all export the sample.
 
 use std::time::Duration;
 
-use rand::RngExt as _;
-use tokio::time::{Instant, MissedTickBehavior};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::watch;
+use tokio::time::Instant;
 
-use crate::inbox;
-use crate::inspect;
+use super::Task;
 use crate::inspect::sample::Sample;
 use crate::store::{Store, StoreError};
-use crate::telemetry::health::Pulse;
 use crate::telemetry::metrics::{self, ATTEMPTS_SPENT};
 use crate::telemetry::repeated::{Repeated, repeated};
+use crate::{inbox, inspect, schema};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::dispatcher::upkeep::sampler";
 
-/// How often the ages of the last sample are reported anew: they grow also while the database does not answer.
-const REPORT_EVERY: Duration = Duration::from_secs(1);
+/// How often the gauges are refreshed: ages grow, also while the database is down.
+const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 static CONTRADICTED: Repeated = Repeated::new();
 
-/// Samples once an interval, with jitter, until asked to stop. `source` is the publisher's, if it
-/// has one.
-pub(crate) async fn run(
+/// The last sample, and when it was read.
+type Latest = Option<(Sample, Instant)>;
+
+pub(in crate::dispatcher) struct Sampler {
     store: Store,
+    interval: Duration,
+    latest: watch::Sender<Latest>,
+}
+
+/// Keeps the gauges current between samples.
+pub(in crate::dispatcher) struct Gauges {
+    store: Store,
+    latest: watch::Receiver<Latest>,
+}
+
+/// Exports the outbox's identity once: it cannot change while a dispatcher runs.
+pub(in crate::dispatcher) struct SourceInfo {
+    store: Store,
+    /// The publisher's, if it has one.
     source: Option<String>,
     interval: Duration,
-    pulse: Pulse,
-    stop: CancellationToken,
-) {
-    let mut is_identified = false;
-    let unidentified = Repeated::default();
-    let mut last: Option<(Sample, Instant)> = None;
-    let mut tick = tokio::time::interval(REPORT_EVERY);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    let mut failures = 0_u32;
-    let failed = Repeated::default();
-    let mut pause = Duration::ZERO;
-    loop {
-        let rest = tokio::time::sleep(pause);
-        let next = async {
-            rest.await;
-            pulse.during(sample(&store, interval)).await
-        };
-        tokio::pin!(next);
-        let sampled = loop {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                sampled = &mut next => break sampled,
-                _ = tick.tick() => publish(&store, last.as_ref()),
-            }
-        };
-        match sampled {
-            Ok(sample) => {
-                failures = 0;
-                last = Some((sample, Instant::now()));
-                publish(&store, last.as_ref());
-            }
-            Err(error) => {
-                failures += 1;
-                repeated!(target: LOG, failed, warn, %error, failures, "the table could not be sampled; its metrics are stale");
-            }
+    latest: watch::Receiver<Latest>,
+    is_exported: bool,
+}
+
+pub(in crate::dispatcher) fn tasks(
+    store: &Store,
+    source: Option<&str>,
+    interval: Duration,
+) -> (Sampler, Gauges, SourceInfo) {
+    let (sender, latest) = watch::channel(None);
+    (
+        Sampler { store: store.clone(), interval, latest: sender },
+        Gauges { store: store.clone(), latest: latest.clone() },
+        SourceInfo { store: store.clone(), source: source.map(str::to_owned), interval, latest, is_exported: false },
+    )
+}
+
+impl Task for Sampler {
+    const NAME: &'static str = "sampler";
+    const JITTER: f64 = 0.2;
+
+    async fn step(&mut self) -> Result<Duration, StoreError> {
+        let sample = sample(&self.store, self.interval).await?;
+        self.latest.send_replace(Some((sample, Instant::now())));
+        export(&self.store, self.latest.borrow().as_ref());
+        Ok(self.interval)
+    }
+
+    fn failed(&mut self, log: &Repeated, error: &StoreError, failures: u32) -> Duration {
+        repeated!(target: LOG, log, warn, %error, failures, "the table could not be sampled; its metrics are stale");
+        self.interval
+    }
+}
+
+impl Task for Gauges {
+    const NAME: &'static str = "export of gauges";
+
+    async fn step(&mut self) -> Result<Duration, StoreError> {
+        export(&self.store, self.latest.borrow().as_ref());
+        Ok(EXPORT_INTERVAL)
+    }
+
+    fn failed(&mut self, _: &Repeated, _: &StoreError, _: u32) -> Duration {
+        EXPORT_INTERVAL
+    }
+}
+
+impl Task for SourceInfo {
+    const NAME: &'static str = "export of the source";
+
+    /// The first sample shows that the database is up.
+    async fn ready(&mut self) {
+        if self.is_exported || self.latest.wait_for(Option::is_some).await.is_err() {
+            std::future::pending::<()>().await;
         }
-        if !is_identified && failures == 0 {
-            match stop.run_until_cancelled(pulse.during(identify(&store, source.as_deref()))).await {
-                None => return,
-                Some(Ok(())) => is_identified = true,
-                Some(Err(error)) => {
-                    repeated!(target: LOG, unidentified, warn, %error, "the source could not be read; its metric is missing");
-                }
-            }
-        }
-        pause = interval.mul_f64(rand::rng().random_range(0.8..=1.0));
+    }
+
+    async fn step(&mut self) -> Result<Duration, StoreError> {
+        let source = match &self.source {
+            Some(source) => source.clone(),
+            None => schema::source(&self.store).await?,
+        };
+        let (place, is_inbox) = (inspect::surroundings(&self.store).await?, inbox::is_inbox(&self.store).await?);
+        metrics::identified(source, place.database, place.schema.unwrap_or_default(), is_inbox);
+        self.is_exported = true;
+        Ok(Duration::ZERO)
+    }
+
+    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+        repeated!(target: LOG, log, warn, %error, "the source could not be read; its metric is missing");
+        self.interval
     }
 }
 
 /// Every dispatcher checks adoptions and moves itself, since there are usually none.
 async fn sample(store: &Store, interval: Duration) -> Result<Sample, StoreError> {
-    metrics::set(&metrics::BROKEN_ADOPTIONS, store.broken_adoptions().await?.len() as f64);
+    metrics::set(&metrics::BROKEN_ADOPTIONS, inspect::broken_adoptions(store).await?.len() as f64);
     metrics::set(&metrics::WAITING_MOVES, inspect::move_holds(store).await?.waiting as f64);
-    let sample = store.sample(interval).await?;
-    if store.is_inbox().await? {
+    let sample = inspect::sample(store, interval).await?;
+    if inbox::is_inbox(store).await? {
         count_contradictions(store, interval).await?;
     }
     Ok(sample)
@@ -107,18 +145,7 @@ async fn count_contradictions(store: &Store, interval: Duration) -> Result<(), S
     Ok(())
 }
 
-/// Once is enough: the source cannot change while a dispatcher runs.
-async fn identify(store: &Store, source: Option<&str>) -> Result<(), StoreError> {
-    let source = match source {
-        Some(source) => source.to_owned(),
-        None => store.source().await?,
-    };
-    let place = store.surroundings().await?;
-    metrics::identified(source, place.database, place.schema.unwrap_or_default(), store.is_inbox().await?);
-    Ok(())
-}
-
-fn publish(store: &Store, last: Option<&(Sample, Instant)>) {
+fn export(store: &Store, last: Option<&(Sample, Instant)>) {
     let pool = store.pool();
     metrics::connections(pool.size() as usize, pool.num_idle(), pool.options().get_max_connections());
     let Some((sample, read)) = last else { return };

@@ -21,6 +21,7 @@ use super::pause::Pause;
 use super::queue::{Batch, Inbound, InboundError};
 use super::wait::{self, Wait};
 use crate::inbox::Received;
+use crate::inbox::is_inbox;
 use crate::inbox::receive;
 use crate::store::Store;
 use crate::telemetry::metrics;
@@ -90,7 +91,7 @@ impl Pipeline {
     }
 
     async fn receive(&mut self, stop: &CancellationToken) -> Result<(), ReceiverError> {
-        if matches!(self.store.is_inbox().await, Ok(false)) {
+        if matches!(is_inbox(&self.store).await, Ok(false)) {
             return Err(ReceiverError::NotAnInbox);
         }
         // An empty call shows that storing works, before any message is received.

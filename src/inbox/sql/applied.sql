@@ -1,4 +1,4 @@
--- Called by Store::all_contradictions. Of the $2 messages below the id $1, the done ones that are not applied.
+-- Called by inbox::all_contradictions. Of the $2 messages below the id $1, the done ones that are not applied.
 -- Locks nothing. Each step is a statement, so that no snapshot is held over the whole table.
 -- Never zero rows: always one. `reached` is NULL once all were read.
 WITH step AS MATERIALIZED (

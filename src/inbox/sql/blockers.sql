@@ -1,4 +1,4 @@
--- Called by Store::blockers. Failing messages whose aggregate an earlier request still has locked.
+-- Called by inbox::blockers. Failing messages whose aggregate an earlier request still has locked.
 -- Locks nothing.
 -- Zero rows: there is none; the usual case.
 WITH handlers AS MATERIALIZED (

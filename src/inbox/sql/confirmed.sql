@@ -1,4 +1,4 @@
--- Called by Session::confirmed. Those of the messages $1 that have a record and no noted response.
+-- Called by inbox::confirmed. Those of the messages $1 that have a record and no noted response.
 -- Locks nothing. It is the usual case of compare.sql, at half the cost.
 -- A message that is missing from the result needs that statement.
 SELECT a.message_id AS "id!"

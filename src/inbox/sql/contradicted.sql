@@ -1,4 +1,4 @@
--- Called by Store::contradicted. Those of the messages $1 whose response and record disagree.
+-- Called by inbox::contradicted. Those of the messages $1 whose response and record disagree.
 -- Locks nothing. A message is recent if it has been done without a record for under $2 seconds.
 -- Zero rows: there is none; the usual case.
 SELECT e.message_id AS "id!", o.aggregate_id AS "aggregate_id!", o.status AS "status!",

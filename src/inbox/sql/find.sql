@@ -1,4 +1,4 @@
--- Called by Store::find_received. The messages with the producer's id $1, from the source $2 if given.
+-- Called by inbox::find_received. The messages with the producer's id $1, from the source $2 if given.
 -- Locks nothing.
 -- Zero rows: none was received, or its record was purged.
 SELECT r.message_id AS "id!"

@@ -1,4 +1,4 @@
--- Called by Store::receipts. Where the messages $1 came from, and whether they were applied.
+-- Called by inbox::receipts. Where the messages $1 came from, and whether they were applied.
 -- Locks nothing.
 -- A message that is missing from the result was not received, or its record was purged.
 SELECT e.message_id AS "message_id!", r.source AS "source!", r.producer_id AS "producer_id!",

@@ -7,6 +7,7 @@ use sqlx::postgres::PgArguments;
 use sqlx::{Execute, Postgres, query_file};
 
 use crate::inbox::effects::Effect;
+use crate::store::statement;
 
 const NO_IDS: &[i64] = &[];
 const NO_TEXTS: &[String] = &[];
@@ -70,39 +71,71 @@ pub(super) fn of(work: &str, is_inbox: bool) -> Vec<(&'static str, Vec<Probe>)> 
 }
 
 fn dispatcher() -> Vec<Probe> {
-    let finalize = query_file!(
-        "src/dispatcher/sql/finalize.sql",
-        NO_IDS,
-        NO_IDS,
-        NO_TEXTS,
-        NO_DELAYS,
-        NO_TEXTS,
-        NO_TEXTS,
-        NO_TEXTS,
-        NO_TEXTS,
-        NO_FLAGS,
-        NO_FLAGS
+    let claim = statement!(
+        claim,
+        owner = "",
+        lease = 0.0,
+        routes = json!({}),
+        from_at = EPOCH,
+        from_id = 0,
+        window = 0,
+        max_rows = 0,
+        max_bytes = 0,
+        run_length = 0,
+        fill_up_to = 0,
+        horizon = 0,
+        horizon_server = EPOCH
+    );
+    let extend = statement!(
+        extend,
+        owner_suffix = "",
+        lease = 0.0,
+        routes = json!({}),
+        last_ids = NO_IDS,
+        owners = NO_TEXTS,
+        max_rows = NO_IDS,
+        max_bytes = 0,
+        horizon = 0,
+        horizon_server = EPOCH
+    );
+    let take_over = statement!(
+        take_over,
+        owner = "",
+        lease = 0.0,
+        routes = json!({}),
+        max_attempts = 0,
+        max_rows = 0,
+        max_bytes = 0,
+        front = EPOCH
+    );
+    let finalize = statement!(
+        finalize,
+        ids = NO_IDS,
+        lease_versions = NO_IDS,
+        verdicts = NO_TEXTS,
+        delays = NO_DELAYS,
+        errors = NO_TEXTS,
+        broker_message_ids = NO_TEXTS,
+        broker_sequences = NO_TEXTS,
+        queues = NO_TEXTS,
+        ends_lane = NO_FLAGS,
+        forced = NO_FLAGS,
+        error_codes = NO_TEXTS
     );
     let renew =
         query_file!("src/routes/sql/route_lease_renew.sql", "", "", json!({}), "", 0.0, None::<&str>, "", json!({}));
     vec![
-        essential(
-            "claim",
-            query_file!("src/dispatcher/sql/claim.sql", "", 0.0, json!({}), EPOCH, 0, 0, 0, 0, 0, 0, 0, EPOCH),
-        ),
-        essential(
-            "extend lanes",
-            query_file!("src/dispatcher/sql/extend.sql", "", 0.0, json!({}), NO_IDS, NO_TEXTS, NO_IDS, 0, 0, EPOCH),
-        ),
-        essential("take over", query_file!("src/dispatcher/sql/take_over.sql", "", 0.0, json!({}), 0, 0, 0, EPOCH)),
+        essential("claim", claim),
+        essential("extend lanes", extend),
+        essential("take over", take_over),
         essential("finalize", finalize),
         essential("release", query_file!("src/dispatcher/sql/release.sql", NO_IDS, NO_IDS, NO_FLAGS)),
         Probe { is_essential: true, ..explain("renew the route lease", renew) },
         run("release the route lease", query_file!("src/routes/sql/route_lease_release.sql", "")),
-        run("release lost claims", query_file!("src/dispatcher/sql/give_back.sql", NO_TEXTS, 0.0)),
+        run("release lost claims", query_file!("src/dispatcher/sql/release_lost.sql", NO_TEXTS, 0.0)),
         run("park", query_file!("src/dispatcher/sql/park.sql", EPOCH, 0, 0, 0.0)),
         explain("sweep", query_file!("src/dispatcher/sql/sweep.sql", "", 0)),
-        run("reap", query_file!("src/dispatcher/sql/reap.sql", 0, 0, EPOCH)),
+        run("reap", query_file!("src/dispatcher/sql/reap.sql", 0, 0, EPOCH, NO_TEXTS)),
         explain("raise the horizon", query_file!("src/dispatcher/sql/horizon_raise.sql")),
         run("sample", query_file!("src/inspect/sql/sample_take.sql", None::<f64>, EPOCH, EPOCH)),
         explain("record the sample", query_file!("src/inspect/sql/sample_record.sql")),
@@ -134,10 +167,18 @@ fn handlers() -> Vec<Probe> {
     vec![
         run(
             "claim untried messages",
-            query_file!("src/dispatcher/sql/claim_untried.sql", "", 0.0, json!({}), NO_TEXTS, 0, 0, EPOCH),
+            statement!(
+                claim_untried,
+                owner = "",
+                lease = 0.0,
+                routes = json!({}),
+                types = NO_TEXTS,
+                max_rows = 0,
+                max_bytes = 0,
+                front = EPOCH
+            ),
         ),
         run("release expired leases", query_file!("src/dispatcher/sql/release_expired.sql", NO_TEXTS, EPOCH, "")),
-        run("reap beside handlers", query_file!("src/dispatcher/sql/reap_except.sql", 0, 0, EPOCH, NO_TEXTS)),
         run("read revisions", query_file!("src/dispatcher/sql/revisions.sql", NO_IDS)),
     ]
 }

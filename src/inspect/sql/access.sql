@@ -1,4 +1,4 @@
--- Called by Store::access. The time, what this role may do, and the sources in use, newest first.
+-- Called by inspect::access. The time, what this role may do, and the sources in use, newest first.
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT now() AS "now!",

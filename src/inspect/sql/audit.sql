@@ -1,4 +1,4 @@
--- Called by Store::audit. Answers by people, newest first, with ids below $1, at most $2; of the message $3 or of the aggregate $4 alone where these are given.
+-- Called by inspect::audit. Answers by people, newest first, with ids below $1, at most $2; of the message $3 or of the aggregate $4 alone where these are given.
 -- Locks nothing.
 -- Zero rows: nothing of that was answered, or the last page was read.
 SELECT a.id AS "id!",

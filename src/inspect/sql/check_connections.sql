@@ -1,4 +1,4 @@
--- Called by Store::checks. How many more connections this role may open: what server, database or role have left, the least of it.
+-- Called by inspect::checks. How many more connections this role may open: what server, database or role have left, the least of it.
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT LEAST(

@@ -1,4 +1,4 @@
--- Called by Store::check_ids. By how many seconds the last id, or $1, is ahead of the clock.
+-- Called by inspect::check_ids. By how many seconds the last id, or $1, is ahead of the clock.
 -- Locks nothing. The sequence counts only if this role may read it.
 -- Never zero rows: always one, zero or negative if ids are behind the clock.
 SELECT (greatest($1::bigint,

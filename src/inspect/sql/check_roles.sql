@@ -1,4 +1,4 @@
--- Called by Store::check_other_roles. Who else can write messages or call a SECURITY DEFINER function; $1 are the relations.
+-- Called by inspect::check_other_roles. Who else can write messages or call a SECURITY DEFINER function; $1 are the relations.
 -- Locks nothing.
 -- Zero rows: only the owner, superusers, this role, the roles of `migrate --roles`, and their members.
 --

@@ -1,4 +1,4 @@
--- Called by Store::check_routes. Aggregate types other than $1 of messages that wait: of the 10,000 that are due first, and of the 10,000 that are due last.
+-- Called by inspect::check_routes. Aggregate types other than $1 of messages that wait: of the 10,000 that are due first, and of the 10,000 that are due last.
 -- Locks nothing.
 -- Zero rows: all of these messages are of the types $1.
 SELECT w.aggregate_type AS "aggregate_type!"

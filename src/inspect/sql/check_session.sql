@@ -1,4 +1,4 @@
--- Called by Store::checks. What kind of server this is, and what a connection to it is set to.
+-- Called by inspect::checks. What kind of server this is, and what a connection to it is set to.
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT current_setting('server_version_num')::integer / 10000 AS "major!",

@@ -1,4 +1,4 @@
--- Called by Store::checks. Whether a prepared transaction can outlive its order guard.
+-- Called by inspect::checks. Whether a prepared transaction can outlive its order guard.
 -- Locks nothing.
 -- Zero rows: the table is missing, which is reported as drift.
 SELECT c.relpersistence = 'u'

@@ -1,4 +1,4 @@
--- Called by Store::check_work. Who is logged in; for which kinds of work this role has a right that only they need; and whether it has all the others, as src/migrate/roles.sql grants them.
+-- Called by inspect::check_work. Who is logged in; for which kinds of work this role has a right that only they need; and whether it has all the others, as src/schema/roles.sql grants them.
 -- Locks nothing.
 -- Never zero rows: always one for each kind.
 SELECT current_user::text AS "role!",

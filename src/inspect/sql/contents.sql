@@ -1,4 +1,4 @@
--- Called by Store::contents. What one row says.
+-- Called by inspect::contents. What one row says.
 -- Locks nothing.
 -- Zero rows: no such id; it was never there, or it was purged.
 SELECT o.headers::text AS "headers!",

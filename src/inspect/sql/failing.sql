@@ -1,14 +1,24 @@
--- Called by Store::failing. The oldest undelivered messages whose last error starts with $1.
+-- Called by inspect::failing. The oldest messages that are failing at a handler: all, or only $2.
 -- Locks nothing.
--- Zero rows: no message is failing at a handler.
-WITH failing AS MATERIALIZED (
-    SELECT o.id, o.aggregate_id, o.first_tried_at, o.last_error
+-- Zero rows: there is none.
+WITH undelivered AS (
+    SELECT o.id, o.aggregate_id, o.first_tried_at, o.last_error, o.error_code, o.status
     FROM outbox AS o
-    WHERE o.status IN ('pending', 'processing') AND starts_with(o.last_error, $1::text)
+    WHERE $2::bigint IS NULL AND o.status IN ('pending', 'processing')
+    UNION ALL
+    (SELECT o.id, o.aggregate_id, o.first_tried_at, o.last_error, o.error_code, o.status
+     FROM outbox AS o
+     WHERE o.id = $2::bigint
+     LIMIT 1)
+), failing AS MATERIALIZED (
+    SELECT * FROM undelivered AS u
+    WHERE u.status IN ('pending', 'processing')
+      -- An older dispatcher stores no code, only the prefix $1.
+      AND coalesce(u.error_code = 'handler_failed', starts_with(u.last_error, $1::text))
 )
 SELECT f.id AS "id!", f.aggregate_id AS "aggregate_id!",
        greatest(extract(epoch FROM now() - f.first_tried_at), 0)::double precision AS "age_seconds!",
-       substr(f.last_error, length($1::text) + 1) AS "error!"
+       coalesce(f.last_error, '') AS "error!"
 FROM failing AS f
 ORDER BY f.id
 LIMIT 10

@@ -1,4 +1,4 @@
--- Called by Store::head. The oldest unfinished row of the aggregate $1.
+-- Called by inspect::head. The oldest unfinished row of the aggregate $1.
 -- Locks nothing.
 -- Zero rows: nothing of it is unfinished.
 SELECT o.id AS "id!",

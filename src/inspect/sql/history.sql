@@ -1,4 +1,4 @@
--- Called by Store::history_since. The newest $3 messages of the aggregate $1 before the id $2, newest first; if $4 is given, only those created since then.
+-- Called by inspect::history_since. The newest $3 messages of the aggregate $1 before the id $2, newest first; if $4 is given, only those created since then.
 -- Locks nothing.
 -- Zero rows: there are none, or they were purged.
 SELECT m.id AS "id!"

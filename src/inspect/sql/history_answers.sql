@@ -1,4 +1,4 @@
--- Called by Store::history. What people answered to the messages with the ids $1, oldest first; the latest 100 answers to each.
+-- Called by inspect::history. What people answered to the messages with the ids $1, oldest first; the latest 100 answers to each.
 -- Locks nothing.
 -- Zero rows: nobody had to answer any of them.
 SELECT answered.id AS "id!",

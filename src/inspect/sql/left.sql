@@ -1,4 +1,4 @@
--- Called by Store::left. How many messages are dead, and how many were tried and are neither sent nor skipped; together at most $1 of them counted.
+-- Called by inspect::left. How many messages are dead, and how many were tried and are neither sent nor skipped; together at most $1 of them counted.
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT count(*) FILTER (WHERE few.status = 'dead') AS "dead!",

@@ -1,4 +1,4 @@
--- Called by Store::move_holds. Counts the holds of moves, and those under which a message waits.
+-- Called by inspect::move_holds. Counts the holds of moves, and those under which a message waits.
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT count(*) AS "total!", count(head.id) AS "waiting!"

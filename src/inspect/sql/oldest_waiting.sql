@@ -1,4 +1,4 @@
--- Called by Store::oldest_waiting. The $1 oldest of the messages that are due, retried or leased.
+-- Called by inspect::oldest_waiting. The $1 oldest of the messages that are due, retried or leased.
 -- Locks nothing.
 -- Zero rows: every unfinished message is parked, dead or scheduled.
 --

@@ -1,4 +1,4 @@
--- Called by Store::original. What outbox_enqueue_or_gate was given for the message $1.
+-- Called by inspect::original. What outbox_enqueue_or_gate was given for the message $1.
 -- Locks nothing.
 -- Zero rows: the message was valid, or it is erased or purged.
 SELECT r.original_fields ->> 'aggregate_type' AS aggregate_type,

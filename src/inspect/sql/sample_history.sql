@@ -1,4 +1,4 @@
--- Called by Store::sample_history. The samples of the last six hours, oldest first; at most 360.
+-- Called by inspect::sample_history. The samples of the last six hours, oldest first; at most 360.
 -- Locks nothing.
 -- Zero rows: no dispatcher has run in that time.
 SELECT h.taken_at, h.waiting, h.gated_aggregates, h.oldest_pending_seconds, h.sent_per_second

@@ -1,4 +1,4 @@
--- Called by Store::sample. The last sample, with its times as ages now; 0 where there is no such message. And how many aggregate types have no route.
+-- Called by inspect::sample. The last sample, with its times as ages now; 0 where there is no such message. And how many aggregate types have no route.
 -- Locks nothing.
 -- Never zero rows: the migration made the one there is.
 SELECT extract(epoch FROM s.taken_at)::double precision AS "taken_at_seconds!",

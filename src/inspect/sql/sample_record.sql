@@ -1,4 +1,4 @@
--- Called by Store::sample. Copies the last sample into this minute's slot of the ring.
+-- Called by inspect::sample. Copies the last sample into this minute's slot of the ring.
 -- Locks that slot.
 -- Zero rows: a test cleaner has emptied outbox_sample.
 --

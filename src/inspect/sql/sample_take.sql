@@ -1,4 +1,4 @@
--- Called by Store::sample. Samples the table if the last sample is older than $1 seconds: reads a bounded number of rows by the partial indexes, however many there are, and estimates what is more than 10,000 from the catalog.
+-- Called by inspect::sample. Samples the table if the last sample is older than $1 seconds: reads a bounded number of rows by the partial indexes, however many there are, and estimates what is more than 10,000 from the catalog.
 -- Locks the one row of outbox_sample, FOR UPDATE SKIP LOCKED: of a whole fleet one takes the sample, and nobody waits for it.
 -- Zero rows: the last sample is young enough, or somebody else is taking one.
 --

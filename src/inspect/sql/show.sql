@@ -1,4 +1,4 @@
--- Called by Store::show and Store::history. The rows with the ids $1 by rising id, without their contents; the head that each waits behind, if any, and the hold of its aggregate or its type, if any.
+-- Called by inspect::show and inspect::history. The rows with the ids $1 by rising id, without their contents; the head that each waits behind, if any, and the hold of its aggregate or its type, if any.
 -- Locks nothing.
 -- A row that is missing from the answer was never there, or it was purged.
 SELECT o.id AS "id!",

@@ -1,4 +1,4 @@
--- Called by Store::stats. How many attempts the undelivered messages have spent.
+-- Called by inspect::stats. How many attempts the undelivered messages have spent.
 -- Locks nothing.
 -- Zero rows: nothing is undelivered.
 SELECT o.attempts AS "attempts!", count(*) AS "count!"

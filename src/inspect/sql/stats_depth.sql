@@ -1,4 +1,4 @@
--- Called by Store::stats. Rows by status, in the order of the state machine; a status without rows is there with 0.
+-- Called by inspect::stats. Rows by status, in the order of the state machine; a status without rows is there with 0.
 -- Locks nothing. Reads the whole table: for people, not for a scrape.
 -- Never zero rows: always four.
 SELECT s.status AS "status!", count(o.id) AS "count!"

@@ -1,4 +1,4 @@
--- Called by Store::stats. How long the oldest undelivered message waits, and what keeps messages from moving.
+-- Called by inspect::stats. How long the oldest undelivered message waits, and what keeps messages from moving.
 -- Locks nothing.
 -- Never zero rows: always one. A NULL age: nothing is undelivered.
 SELECT (SELECT extract(epoch FROM now() - min(o.created_at))::double precision

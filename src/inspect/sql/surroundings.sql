@@ -1,4 +1,4 @@
--- Called by Store::surroundings. Which outbox this connection leads to, and what else there is that could be meant.
+-- Called by inspect::surroundings. Which outbox this connection leads to, and what else there is that could be meant.
 -- Locks nothing.
 -- Never zero rows: always one.
 --

@@ -1,4 +1,4 @@
--- Called by Store::done_unapplied. The $2 messages above the id $1, and whether each is done without a record.
+-- Called by inspect::done_unapplied. The $2 messages above the id $1, and whether each is done without a record.
 -- Locks nothing. $3 to $6 are the filters of gates.sql.
 -- Zero rows: all were read.
 WITH step AS MATERIALIZED (

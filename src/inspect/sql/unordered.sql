@@ -1,4 +1,4 @@
--- Called by Store::unordered. The newest $2 unordered messages that were written for the key $1.
+-- Called by inspect::unordered. The newest $2 unordered messages that were written for the key $1.
 -- Locks nothing.
 -- Zero rows: there are none, or they were purged.
 --

@@ -1,4 +1,4 @@
--- Called by Store::verify. Up to $1 messages whose lease ended more than a minute ago, or ends later than any dispatcher's would, and that somebody should have taken over.
+-- Called by inspect::verify. Up to $1 messages whose lease ended more than a minute ago, or ends later than any dispatcher's would, and that somebody should have taken over.
 -- Locks nothing.
 -- Zero rows: none; the usual case.
 --

@@ -1,4 +1,4 @@
--- Called by Store::verify. Of the pairs of messages ($1 before $2) that seemed out of order, those that are, both seen at one moment. $3: the sequence number of the later one is lower.
+-- Called by inspect::verify. Of the pairs of messages ($1 before $2) that seemed out of order, those that are, both seen at one moment. $3: the sequence number of the later one is lower.
 -- Locks nothing.
 -- A pair that is missing from the answer is in order: what had waited when it was read is sent by now, on its way or deleted.
 --

@@ -1,4 +1,4 @@
--- Called by Store::verify. The oldest parked message of up to $2 aggregates after the aggregate $1, and whether it is stranded: nothing unfinished is in front of it, and nobody holds it.
+-- Called by inspect::verify. The oldest parked message of up to $2 aggregates after the aggregate $1, and whether it is stranded: nothing unfinished is in front of it, and nobody holds it.
 -- Locks nothing.
 -- Zero rows: no aggregate is left.
 --

@@ -1,4 +1,4 @@
--- Called by Store::verify. The aggregate and both queues of each pair of messages ($1 before $2).
+-- Called by inspect::verify. The aggregate and both queues of each pair of messages ($1 before $2).
 -- Locks nothing.
 -- A pair that is missing from the result was purged meanwhile.
 SELECT earlier.aggregate_id AS "aggregate_id!", pair.id AS "id!", earlier.queue AS "queue!",

@@ -1,4 +1,4 @@
--- Called by Store::verify. The newest message up to id $1 and those in the $2 ids below, newest first.
+-- Called by inspect::verify. The newest message up to id $1 and those in the $2 ids below, newest first.
 -- Locks nothing. Each step is a statement, so that no snapshot is held over the whole table.
 -- Zero rows: all were read.
 --

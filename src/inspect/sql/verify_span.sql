@@ -1,4 +1,4 @@
--- Called by Store::verify. The first and the last message there is.
+-- Called by inspect::verify. The first and the last message there is.
 -- Locks nothing.
 -- Never zero rows: always one, without ids if the table is empty.
 --

@@ -3,11 +3,15 @@
 use chrono::{DateTime, Utc};
 
 use super::HoldError;
+use super::has_messages;
+use super::hold;
 use super::release_hold;
 use crate::model::target::HoldKind;
 use crate::operator::error::OperatorError;
 use crate::operator::moves::shard;
-use crate::publisher::{Destination, WEBHOOK_PREFIX};
+use crate::publisher::Destination;
+use crate::publisher::names::WEBHOOK_PREFIX;
+use crate::routes;
 use crate::store::Store;
 
 /// Minimum Jaro-Winkler similarity of a suggested name.
@@ -54,7 +58,7 @@ impl HoldTarget {
     #[doc(hidden)]
     pub async fn resolve(self, store: &Store) -> Result<Self, OperatorError> {
         match &self.verbatim {
-            Some(name) if store.has_messages(self.kind, name).await? => Self::new(self.kind, name),
+            Some(name) if has_messages(store, self.kind, name).await? => Self::new(self.kind, name),
             _ => Ok(self),
         }
     }
@@ -89,7 +93,7 @@ impl HoldTarget {
     /// # Errors
     /// The target is unknown or already held, or the database failed.
     pub async fn hold(&self, store: &Store, by: &str, reason: &str) -> Result<(), OperatorError> {
-        let known = store.known(self.kind, &self.name).await?;
+        let known = routes::known(store, self.kind, &self.name).await?;
         let can_verify = self.kind != HoldKind::Queue || !known.is_empty();
         if can_verify && !known.contains(&self.name) {
             let suggestions = similar(&self.name, known);
@@ -103,7 +107,7 @@ impl HoldTarget {
     /// # Errors
     /// The target is already held, or the database failed.
     pub async fn hold_in_advance(&self, store: &Store, by: &str, reason: &str) -> Result<(), OperatorError> {
-        Ok(store.hold(self.kind, &self.name, by, reason).await?)
+        Ok(hold(store, self.kind, &self.name, by, reason).await?)
     }
 
     /// Releases the hold, and returns the name under which it was stored.
@@ -121,7 +125,7 @@ impl HoldTarget {
             match release_hold(store, self.kind, name, self.held_at, by, reason).await {
                 Ok(_) => return Ok(name),
                 // A repeated command must not release the hold on a different, similar name.
-                Err(HoldError::NotHeld { .. }) if !store.has_messages(self.kind, name).await? => {}
+                Err(HoldError::NotHeld { .. }) if !has_messages(store, self.kind, name).await? => {}
                 Err(error) => return Err(error.into()),
             }
         }

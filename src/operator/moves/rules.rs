@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::shard::Standing;
 use crate::message::MessageId;
-use crate::publisher::ANY_WEBHOOK;
+use crate::publisher::names::ANY_WEBHOOK;
 use crate::routes::lease::{RouteLease, destination};
 
 /// A phase of a move.

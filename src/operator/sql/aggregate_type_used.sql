@@ -1,4 +1,4 @@
--- Called by Store::has_messages. Whether the newest or the first due messages have aggregate type $1.
+-- Called by operator::has_messages. Whether the newest or the first due messages have aggregate type $1.
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT EXISTS (

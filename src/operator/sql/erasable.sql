@@ -1,4 +1,4 @@
--- Called by Store::erasable. The status of the messages $1 (NULL if purged), and whether data is left.
+-- Called by operator::erasable. The status of the messages $1 (NULL if purged), and whether data is left.
 -- Locks nothing.
 -- A row that is missing from the result has no message, audit entry or record of receipt.
 SELECT wanted.id AS "id!",

@@ -1,4 +1,4 @@
--- Called by Store::ids_of_aggregate. The ids of the aggregate $1 and of its unordered messages.
+-- Called by operator::ids_of_aggregate. The ids of the aggregate $1 and of its unordered messages.
 -- Locks nothing.
 -- Zero rows: it has no message, and no audit entry of one.
 --

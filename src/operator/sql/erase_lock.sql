@@ -1,4 +1,4 @@
--- Called by Store::erase. The state of the messages $1, which no claim can take from now on.
+-- Called by operator::erase. The state of the messages $1, which no claim can take from now on.
 -- Locks the rows in id order, and waits.
 -- A row that is missing from the result was purged.
 SELECT own.id AS "id!", own.status AS "status!", own.lease_version AS "lease_version!"

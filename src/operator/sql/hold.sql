@@ -1,4 +1,4 @@
--- Called by Store::hold. Holds an aggregate, an aggregate type or a queue, and keeps a record of it.
+-- Called by operator::hold. Holds an aggregate, an aggregate type or a queue, and keeps a record of it.
 -- Locks the new row of outbox_hold; waits for somebody who holds or releases the same just now.
 -- Zero rows: it is held already.
 WITH held AS (

@@ -1,4 +1,4 @@
--- Called by Store::holds_from. What is held, in (kind, name) order from ($1, $2), at most $3, each with how many of its messages wait, up to $4, if it is an aggregate.
+-- Called by operator::holds_from. What is held, in (kind, name) order from ($1, $2), at most $3, each with how many of its messages wait, up to $4, if it is an aggregate.
 -- Locks nothing.
 -- Zero rows: nothing is held, or the last page was read.
 SELECT h.kind AS "kind!",

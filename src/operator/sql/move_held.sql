@@ -1,4 +1,4 @@
--- Called by Store::is_held_by_move. Whether a move holds one of the aggregates $1.
+-- Called by operator::is_held_by_move. Whether a move holds one of the aggregates $1.
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT EXISTS (SELECT FROM outbox_hold AS h

@@ -1,4 +1,4 @@
--- Called by Store::place_move_holds. Holds the aggregates $1 as moving from $4 or moved to $5, and audits it.
+-- Called by operator::place_move_holds. Holds the aggregates $1 as moving from $4 or moved to $5, and audits it.
 -- Locks the new holds.
 -- Zero rows: each is held already, or has an unfinished message.
 WITH held AS (

@@ -1,4 +1,4 @@
--- Called by Store::raise_ids. Makes new ids exceed $1, and audits a jump with the operator $2 and the reason $3.
+-- Called by operator::raise_ids. Makes new ids exceed $1, and audits a jump with the operator $2 and the reason $3.
 -- Locks nothing for longer than a jump takes; see the function outbox_advance_ids.
 -- Never zero rows: always one, the last id that was issued.
 WITH ids AS MATERIALIZED (

@@ -1,4 +1,4 @@
--- Called by Store::standings. For each aggregate of $1, in that order: its hold, head, last message and last move.
+-- Called by operator::standings. For each aggregate of $1, in that order: its hold, head, last message and last move.
 -- Locks nothing.
 -- Zero rows: $1 is empty.
 SELECT hold.name IS NOT NULL AS "is_held!", hold.moving_from AS "moving_from?", hold.moved_to AS "moved_to?",

@@ -1,4 +1,4 @@
--- Called by Store::release_move_holds and place_move_holds. Releases those of $1 that are moving from $4, or else moved away, and audits it.
+-- Called by operator::release_move_holds and place_move_holds. Releases those of $1 that are moving from $4, or else moved away, and audits it.
 -- Locks these holds, and waits for a park.sql that parks under one.
 -- Zero rows: there is no such hold, or messages wait under it and $5 does not allow that.
 WITH released AS (

@@ -1,4 +1,4 @@
--- Called by Store::overtaken. Per aggregate, the last message behind the dead rows $1 that was sent or is in flight.
+-- Called by operator::overtaken. Per aggregate, the last message behind the dead rows $1 that was sent or is in flight.
 -- Locks nothing.
 -- Zero rows: none was overtaken; the usual case, since nothing behind a dead head can be claimed.
 --

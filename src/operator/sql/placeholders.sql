@@ -1,4 +1,4 @@
--- Called by Store::placeholders. The gates among $1 that hold a placeholder.
+-- Called by operator::placeholders. The gates among $1 that hold a placeholder.
 -- Locks nothing.
 -- Zero rows: none does.
 --

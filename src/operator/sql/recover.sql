@@ -1,4 +1,4 @@
--- Called by Store::recover. Makes message ids jump ahead of all that were ever used, and keeps a record of who asked for it ($1) and why ($2).
+-- Called by operator::recover. Makes message ids jump ahead of all that were ever used, and keeps a record of who asked for it ($1) and why ($2).
 -- Locks nothing for longer than the jump takes; see the function outbox_recover.
 -- Never zero rows: always one, the next id.
 WITH recovered AS MATERIALIZED (

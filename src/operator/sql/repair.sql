@@ -1,4 +1,4 @@
--- Called by Store::repair_gate. Applies the changes $3 to the dead message $1 at lease version $2.
+-- Called by operator::repair_gate. Applies the changes $3 to the dead message $1 at lease version $2.
 -- Locks the guard of a new aggregate, then the messages in id order, and waits; nothing if $6 (dry run).
 -- Never zero rows: always one. Without ids and without a problem, the message changed concurrently.
 SELECT r.repaired AS "repaired!", r.problem

@@ -1,4 +1,4 @@
--- Called by Store::answer for a replacement: the dead rows $1 are sent again with the payload $5 and the headers $6, where these are given, and without the headers $7, each with its attempts afresh; keeps what they said before, and a record of it.
+-- Called by operator::answer for a replacement: the dead rows $1 are sent again with the payload $5 and the headers $6, where these are given, and without the headers $7, each with its attempts afresh; keeps what they said before, and a record of it.
 -- Locks the rows in id order, and waits.
 -- A row that is missing from the answer is no longer dead, or no longer the death the person saw (lease_version $2 moved on).
 WITH dead AS MATERIALIZED (

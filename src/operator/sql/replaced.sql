@@ -1,4 +1,4 @@
--- Called by Store::replaced. What the message $1 said before people replaced its payload or headers, oldest first; NULL for what stayed.
+-- Called by operator::replaced. What the message $1 said before people replaced its payload or headers, oldest first; NULL for what stayed.
 -- Locks nothing.
 -- Zero rows: nobody replaced it, or what it was is erased.
 SELECT r.audit_id AS "audit_id!",

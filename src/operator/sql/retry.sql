@@ -1,4 +1,4 @@
--- Called by Store::answer for a retry: the dead rows $1 are sent again, each with its attempts afresh; keeps a record of it.
+-- Called by operator::answer for a retry: the dead rows $1 are sent again, each with its attempts afresh; keeps a record of it.
 -- Locks the rows in id order, and waits.
 -- A row that is missing from the answer is no longer dead, or no longer the death the person saw (lease_version $2 moved on).
 WITH dead AS MATERIALIZED (

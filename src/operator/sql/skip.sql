@@ -1,4 +1,4 @@
--- Called by Store::answer and Store::skip: the rows $1, which are dead, pending or done as $5 says, are done without ever being sent, and say why; keeps a record of it.
+-- Called by operator::answer and operator::skip: the rows $1, which are dead, pending or done as $5 says, are done without ever being sent, and say why; keeps a record of it.
 -- Locks the rows in id order, and waits.
 -- A row that is missing from the answer has another status by now, or was claimed since the person saw it (lease_version $2 moved on).
 --

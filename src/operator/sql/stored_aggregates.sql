@@ -1,4 +1,4 @@
--- Called by Store::stored_aggregates. Those of the ids $1 that messages have, or unordered messages as their key.
+-- Called by operator::stored_aggregates. Those of the ids $1 that messages have, or unordered messages as their key.
 -- Locks nothing.
 -- Zero rows: there are no such messages, or they were purged.
 --

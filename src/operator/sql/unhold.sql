@@ -1,4 +1,4 @@
--- Called by Store::unhold. Releases what is held, and keeps a record of it.
+-- Called by operator::unhold. Releases what is held, and keeps a record of it.
 -- Locks the row of outbox_hold, and waits for a park.sql that parks under it.
 -- Zero rows: it is not held, or not since $5.
 WITH released AS (

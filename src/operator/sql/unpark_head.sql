@@ -1,4 +1,4 @@
--- Called by Store::unhold, in the same transaction and after unhold.sql: the head of the aggregate $1 becomes ready.
+-- Called by operator::unhold, in the same transaction and after unhold.sql: the head of the aggregate $1 becomes ready.
 -- Locks that row, and waits.
 -- Zero rows: nothing of the aggregate is unfinished, or its head is not pending.
 --

@@ -1,4 +1,4 @@
--- Called by Store::answer, in the same transaction and after skip.sql: the row behind each of the skipped ones $1 becomes ready.
+-- Called by operator::answer, in the same transaction and after skip.sql: the row behind each of the skipped ones $1 becomes ready.
 -- Locks these rows, and waits. Each is locked by nobody else who waits for a row: it is behind a row that is locked here.
 -- Zero rows: nothing waits behind them, or what does is not pending.
 --

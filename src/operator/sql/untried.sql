@@ -1,4 +1,4 @@
--- Called by Store::recover. How many messages with ids below $1 wait and were never tried, the first and the last of them.
+-- Called by operator::recover. How many messages with ids below $1 wait and were never tried, the first and the last of them.
 -- Locks nothing.
 -- Never zero rows: always one, without ids if there are none.
 SELECT count(*) AS "messages!",

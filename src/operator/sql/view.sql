@@ -1,4 +1,4 @@
--- Called by Store::audit_view. Records that the operator $2 is shown the contents of the message $1.
+-- Called by operator::audit_view. Records that the operator $2 is shown the contents of the message $1.
 -- Locks nothing.
 -- Zero rows: no such message.
 INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, before, after)

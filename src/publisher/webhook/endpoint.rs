@@ -8,7 +8,8 @@ use url::{Host, Url};
 
 use super::WebhookError;
 use crate::proxy::Proxy;
-use crate::publisher::{Destination, WEBHOOK_PREFIX};
+use crate::publisher::Destination;
+use crate::publisher::names::WEBHOOK_PREFIX;
 
 #[derive(Clone)]
 pub(super) struct Endpoint {

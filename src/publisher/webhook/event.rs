@@ -78,9 +78,7 @@ fn is_tracestate(value: &str) -> bool {
 
 /// What to tell the user of this source, if a strict handler may reject its events. Such names stay
 /// allowed, and are sent unchanged, because handlers deduplicate by them.
-#[doc(hidden)]
-#[must_use]
-pub fn source_warning(source: &str) -> Option<String> {
+pub(crate) fn source_warning(source: &str) -> Option<String> {
     (!is_uri_reference(source)).then(|| {
         format!(
             "{source} is not a URI reference, so a handler that validates CloudEvents may reject its messages: \

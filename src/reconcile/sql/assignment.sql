@@ -1,4 +1,4 @@
--- Called by Store::subject. Whether the legacy marks cover consumer $1 and source $2, and only them.
+-- Called by reconcile::subject. Whether the legacy marks cover consumer $1 and source $2, and only them.
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT coalesce(bool_or(a.has_marks) FILTER (WHERE a.consumer = $1::text AND a.source = $2::text),

@@ -1,4 +1,4 @@
--- Called by Store::consumers. The consumers of the newest marks; '' is the legacy form.
+-- Called by reconcile::consumers. The consumers of the newest marks; '' is the legacy form.
 -- Locks nothing. No index starts with the name, so this is a sample.
 -- Zero rows: no consumer has applied a message.
 (SELECT m.consumer AS "name!"

@@ -1,4 +1,4 @@
--- Called by Store::erased. Those of the messages $1 that were erased. A reader cannot see headers.
+-- Called by reconcile::erased. Those of the messages $1 that were erased. A reader cannot see headers.
 -- Locks nothing.
 -- Zero rows: none was.
 SELECT wanted.id AS "id!"

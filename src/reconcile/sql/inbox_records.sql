@@ -1,4 +1,4 @@
--- Called by Store::records_after. The next $4 records after aggregate $1, source $2 and id $3.
+-- Called by reconcile::records_after. The next $4 records after aggregate $1, source $2 and id $3.
 -- Locks nothing. It has no filter, so that its cost does not depend on other sources.
 -- Zero rows: all were read.
 SELECT r.aggregate_id, '' AS "consumer!", '' AS "aggregate_type!", r.source,

@@ -1,4 +1,4 @@
--- Called by Store::states. What an inbox knows of the messages (aggregate $1, id $2) of source $3.
+-- Called by reconcile::states. What an inbox knows of the messages (aggregate $1, id $2) of source $3.
 -- Locks nothing. One snapshot sees either a record or the trace that its purge leaves.
 -- Never zero rows: one per message, in order.
 WITH found AS MATERIALIZED (

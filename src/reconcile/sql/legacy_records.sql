@@ -1,4 +1,4 @@
--- Called by Store::records_after. The next $3 legacy marks after aggregate $1 and id $2.
+-- Called by reconcile::records_after. The next $3 legacy marks after aggregate $1 and id $2.
 -- Locks nothing.
 -- Zero rows: all were read.
 SELECT c.aggregate_id, '' AS "consumer!", '' AS "aggregate_type!", '' AS "source!",

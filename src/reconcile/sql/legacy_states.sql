@@ -1,4 +1,4 @@
--- Called by Store::states. What legacy marks alone prove of the messages (aggregate $1, id $2).
+-- Called by reconcile::states. What legacy marks alone prove of the messages (aggregate $1, id $2).
 -- Locks nothing.
 -- Never zero rows: one per message, in order.
 SELECT coalesce((SELECT CASE WHEN c.last_id = w.id THEN 'applied'

@@ -1,4 +1,4 @@
--- Called by Store::records_after. The next $6 applied ids after id $5 of the mark ($1, $2, $3, $4).
+-- Called by reconcile::records_after. The next $6 applied ids after id $5 of the mark ($1, $2, $3, $4).
 -- Locks nothing. Every mark yields a row, which bounds the cost; consumers but $7 yield only one.
 -- Zero rows: all were read.
 SELECT m.aggregate_id AS "aggregate_id!", m.consumer AS "consumer!",

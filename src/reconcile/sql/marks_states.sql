@@ -1,4 +1,4 @@
--- Called by Store::states. What consumer $5 knows of (aggregate $1, id $2, type $3) of source $4.
+-- Called by reconcile::states. What consumer $5 knows of (aggregate $1, id $2, type $3) of source $4.
 -- Locks nothing.
 -- Never zero rows: one per message, in order.
 --

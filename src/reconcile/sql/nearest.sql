@@ -1,4 +1,4 @@
--- Called by Store::nearest. For each of the ids $1, in order: that message, or else the next one.
+-- Called by reconcile::nearest. For each of the ids $1, in order: that message, or else the next one.
 -- Locks nothing.
 -- Never zero rows: one per id, with NULLs if no message has an id that high.
 SELECT m.id AS "id?", m.aggregate_id AS "aggregate_id?", m.created_at AS "created_at?"

@@ -1,4 +1,4 @@
--- Called by Store::purged_below. Upper bounds of the id and done_at of purged messages.
+-- Called by reconcile::purged_below. Upper bounds of the id and done_at of purged messages.
 -- Locks nothing.
 -- Zero rows: no message was ever purged.
 --

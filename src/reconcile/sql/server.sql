@@ -1,4 +1,4 @@
--- Called by Store::server. This server's clock and role, and where consumers have records.
+-- Called by reconcile::server. This server's clock and role, and where consumers have records.
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT now() AS "now!",

@@ -1,4 +1,4 @@
--- Called by Store::written_after. The next $3 messages after aggregate $1 and id $2, in any state.
+-- Called by reconcile::written_after. The next $3 messages after aggregate $1 and id $2, in any state.
 -- Locks nothing. It has no filter, so that its cost does not depend on how many rows match.
 -- Zero rows: all were read.
 SELECT m.aggregate_id AS "aggregate_id!", m.id AS "id!", m.aggregate_type AS "aggregate_type!",

@@ -1,4 +1,4 @@
--- Called by Store::lease_resend. Leases the resend $1 for $2 seconds, and sets its rate to $3 if given.
+-- Called by resend::lease_resend. Leases the resend $1 for $2 seconds, and sets its rate to $3 if given.
 -- Locks the resend, and waits.
 -- Zero rows: it is leased, or not running.
 UPDATE outbox_resend AS r

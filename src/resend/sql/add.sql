@@ -1,4 +1,4 @@
--- Called by Store::add_to_draft. Adds the messages $3 of the aggregates $2 to the draft $1.
+-- Called by resend::add_to_draft. Adds the messages $3 of the aggregates $2 to the draft $1.
 -- Locks the new items and the draft.
 -- Zero rows: the draft was deleted manually.
 WITH added AS (

@@ -1,4 +1,4 @@
--- Called by Store::cancel_resend, after revoke.sql. Cancels the resend $1, and audits that.
+-- Called by resend::cancel_resend, after revoke.sql. Cancels the resend $1, and audits that.
 -- Locks nothing further.
 -- Never zero rows: revoke.sql has locked it while running.
 WITH cancelled AS (

@@ -1,4 +1,4 @@
--- Called by Store::resend_candidates. The messages $1, for a resend to the queue $2 or as copies.
+-- Called by resend::resend_candidates. The messages $1, for a resend to the queue $2 or as copies.
 -- Locks nothing.
 -- Never zero rows: one for each id, in order, even if its message was purged.
 SELECT own.aggregate_id AS "aggregate_id?", own.queue AS "queue?",

@@ -1,4 +1,4 @@
--- Called by Store::draft_resend, after lock.sql. Creates a draft.
+-- Called by resend::draft_resend, after lock.sql. Creates a draft.
 -- Locks the new row.
 -- Never zero rows: always one.
 INSERT INTO outbox_resend (id, queue_url, queue, source, holds, rate, started_by, reason)

@@ -1,4 +1,4 @@
--- Called by Store::cancel_resend, after lock.sql. Up to 500 aggregates that the resend $1 holds.
+-- Called by resend::cancel_resend, after lock.sql. Up to 500 aggregates that the resend $1 holds.
 -- Locks nothing.
 -- Zero rows: it holds none.
 SELECT h.name AS "name!" FROM outbox_hold AS h

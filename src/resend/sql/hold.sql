@@ -1,4 +1,4 @@
--- Called by Store::hold_for_resends, after lock.sql. Holds those of $1 that a resend other than $2 needs.
+-- Called by resend::hold_for_resends, after lock.sql. Holds those of $1 that a resend other than $2 needs.
 -- Locks the new holds.
 -- Zero rows: they are held already, or not needed.
 INSERT INTO outbox_hold (kind, name, reason, held_by, resend_id)

@@ -1,4 +1,4 @@
--- Called by Store::resend_items. Up to $5 items of the resend $1 with the result $2, after ($3, $4).
+-- Called by resend::resend_items. Up to $5 items of the resend $1 with the result $2, after ($3, $4).
 -- Locks nothing.
 -- Zero rows: the end was reached.
 SELECT i.aggregate_id AS "aggregate_id!", i.message_id AS "id!"

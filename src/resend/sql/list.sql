@@ -1,4 +1,4 @@
--- Called by Store::read_resends. The resend $1, or up to 100: unfinished ones, then the newest.
+-- Called by resend::read_resends. The resend $1, or up to 100: unfinished ones, then the newest.
 -- Locks nothing.
 -- Zero rows: there is none.
 SELECT r.id AS "id!", r.state AS "state!", r.queue_url, r.queue, r.source, r.holds AS "holds!",

@@ -1,4 +1,4 @@
--- Called by Store::sent_messages. The contents of the messages $1.
+-- Called by resend::sent_messages. The contents of the messages $1.
 -- Locks nothing.
 -- A message that is missing from the result was purged.
 SELECT o.id AS "id!", o.aggregate_type AS "aggregate_type!", o.aggregate_id AS "aggregate_id!",

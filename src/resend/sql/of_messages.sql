@@ -1,4 +1,4 @@
--- Called by Store::resent. The latest 100 resends of each of the messages $1, oldest first.
+-- Called by resend::resent. The latest 100 resends of each of the messages $1, oldest first.
 -- Locks nothing.
 -- Zero rows: none was resent.
 SELECT m.id AS "message_id!", r.id AS "resend_id!", own.finished_at AS "resent_at!", own.copy_id,

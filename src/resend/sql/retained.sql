@@ -1,4 +1,4 @@
--- Called by Store::retained. The time, and a time since which no sent message was purged.
+-- Called by resend::retained. The time, and a time since which no sent message was purged.
 -- Locks nothing.
 -- Never zero rows: always one. `since` is NULL if nothing was ever purged.
 WITH oldest AS MATERIALIZED (

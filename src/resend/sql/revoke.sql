@@ -1,4 +1,4 @@
--- Called by Store::cancel_resend. Fences the process that runs the resend $1.
+-- Called by resend::cancel_resend. Fences the process that runs the resend $1.
 -- Locks the resend, and waits.
 -- Zero rows: it is not running.
 UPDATE outbox_resend AS r SET lease_version = r.lease_version + 1

@@ -1,4 +1,4 @@
--- Called by Store::scan_done. Up to 1,000 done messages after ($1, $2).
+-- Called by resend::scan_done. Up to 1,000 done messages after ($1, $2).
 -- Locks nothing.
 -- Zero rows: the end was reached.
 SELECT o.id AS "id!", o.aggregate_id AS "aggregate_id!", o.aggregate_type AS "aggregate_type!",

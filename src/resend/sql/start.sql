@@ -1,4 +1,4 @@
--- Called by Store::start_resend, after lock.sql. Starts the draft $1, and audits its selection $2.
+-- Called by resend::start_resend, after lock.sql. Starts the draft $1, and audits its selection $2.
 -- Locks the draft.
 -- Zero rows: another resend to its queue has run meanwhile, or a purge could soon delete its items.
 WITH started AS (

@@ -1,4 +1,4 @@
--- Called by Store::drop_resend_holds, after lock.sql. Deletes the holds on $1 of the resend $2, or of any.
+-- Called by resend::drop_resend_holds, after lock.sql. Deletes the holds on $1 of the resend $2, or of any.
 -- Locks them, and waits for a park.sql that parks under one.
 -- Zero rows: they are not held, or by others.
 DELETE FROM outbox_hold

@@ -1,4 +1,4 @@
--- Called by Store::release_resend_holds and release_move_holds, after a hold ends. The heads of the aggregates $1 become ready.
+-- Called by resend::release_resend_holds and release_move_holds, after a hold ends. The heads of the aggregates $1 become ready.
 -- Locks them FOR UPDATE SKIP LOCKED; the sweep finds one that was skipped.
 -- Zero rows: no live message waits.
 UPDATE outbox AS o SET parked = false, available_at = greatest(o.available_at, now())

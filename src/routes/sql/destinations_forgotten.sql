@@ -1,4 +1,4 @@
--- Called by Store::know. Deletes queues and aggregate types of which no dispatcher has reported anything for 30 days, and the route leases of killed dispatchers.
+-- Called by routes::record_names. Deletes queues and aggregate types of which no dispatcher has reported anything for 30 days, and the route leases of killed dispatchers.
 -- Locks these rows FOR UPDATE SKIP LOCKED: waits for nobody.
 -- Zero rows: there are none; the usual case.
 DELETE FROM outbox_destination AS d

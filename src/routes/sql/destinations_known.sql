@@ -1,4 +1,4 @@
--- Called by Store::know. A dispatcher ($3) reports where it sends messages: queues, and aggregate types with a route, by their kinds $1 and names $2.
+-- Called by routes::record_names. A dispatcher ($3) reports where it sends messages: queues, and aggregate types with a route, by their kinds $1 and names $2.
 -- Locks these rows by kind and name, and waits for dispatchers that report the same just now.
 -- Never zero rows, unless it knows of none beforehand.
 INSERT INTO outbox_destination (kind, name, reported_by)

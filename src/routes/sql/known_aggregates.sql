@@ -1,4 +1,4 @@
--- Called by Store::known. The aggregates right before and after each of $1, and these themselves if they are there: of those with messages, and of those that were enqueued to and not purged since.
+-- Called by routes::known. The aggregates right before and after each of $1, and these themselves if they are there: of those with messages, and of those that were enqueued to and not purged since.
 -- Locks nothing.
 -- Zero rows: there is none.
 SELECT DISTINCT near.aggregate_id AS "name!"

@@ -1,4 +1,4 @@
--- Called by Store::known. Names of queues, or of aggregate types ($1): those that dispatchers reported, and aggregate types of the 10,000 newest messages and of the 10,000 that are due first.
+-- Called by routes::known. Names of queues, or of aggregate types ($1): those that dispatchers reported, and aggregate types of the 10,000 newest messages and of the 10,000 that are due first.
 -- Locks nothing.
 -- Zero rows: no dispatcher has run yet, and there are no messages.
 SELECT d.name AS "name!"

@@ -1,4 +1,4 @@
--- Called by Store::renew_route_lease. Dispatcher $2 leases the routes $3 under the key $1 for $5 s.
+-- Called by routes::renew_route_lease. Dispatcher $2 leases the routes $3 under the key $1 for $5 s.
 -- Locks that row, which no other dispatcher writes, and the period of its source $6, SKIP LOCKED.
 -- Never zero rows: it is written. $4 explains a route conflict, for operators.
 -- Beside a receiver, $7 is its queue and $8 has the webhooks.

@@ -1,4 +1,4 @@
--- Called by Store::route_leases. The routes of every running dispatcher, and its conflict.
+-- Called by routes::route_leases. The routes of every running dispatcher, and its conflict.
 -- Locks nothing.
 -- Zero rows: no dispatcher is running.
 SELECT d.name AS "key!", d.reported_by AS "dispatcher!", d.routes AS "routes!: Json<RouteTable>",

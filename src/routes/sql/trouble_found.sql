@@ -1,4 +1,4 @@
--- Called by Store::found. A dispatcher ($3) reports that nothing goes to the queue or of the aggregate type ($1, $2), why ($4, $5), and since how many seconds ($6); it counts for $7 seconds, unless it is reported again.
+-- Called by routes::record_outage. A dispatcher ($3) reports that nothing goes to the queue or of the aggregate type ($1, $2), why ($4, $5), and since how many seconds ($6); it counts for $7 seconds, unless it is reported again.
 -- Locks that row, and waits for a dispatcher that reports the same just now.
 -- Never zero rows: it is written.
 INSERT INTO outbox_destination AS d (kind, name, reported_by, trouble, error, since, ends_at)

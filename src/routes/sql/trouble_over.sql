@@ -1,4 +1,4 @@
--- Called by Store::over. A dispatcher ($3) reports that messages go to the queue, or of the aggregate type, $2 again ($1 is its kind).
+-- Called by routes::end_outage. A dispatcher ($3) reports that messages go to the queue, or of the aggregate type, $2 again ($1 is its kind).
 -- Locks that row, and waits for a dispatcher that reports something of the same just now.
 -- Zero rows: nothing was reported of it.
 UPDATE outbox_destination

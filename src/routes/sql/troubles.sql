@@ -1,4 +1,4 @@
--- Called by Store::troubles. Queues to which nothing goes and aggregate types without a route, as dispatchers reported last, those that last longest first.
+-- Called by routes::troubles. Queues to which nothing goes and aggregate types without a route, as dispatchers reported last, those that last longest first.
 -- Locks nothing.
 -- Zero rows: no dispatcher knows of any.
 SELECT d.kind AS "kind!",

@@ -1,4 +1,4 @@
--- Called by Store::waiting_for_route. How many aggregates wait with a message of each of the aggregate types $1, and the first three of them; of the 10,000 messages that are due first.
+-- Called by routes::waiting_for_route. How many aggregates wait with a message of each of the aggregate types $1, and the first three of them; of the 10,000 messages that are due first.
 -- Locks nothing.
 -- Zero rows: nothing of these types waits.
 SELECT w.aggregate_type AS "aggregate_type!",

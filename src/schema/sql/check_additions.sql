@@ -1,4 +1,4 @@
--- Called by Store::drift. What affects the relations $1 and is not among the titles $2 of schema.sql.
+-- Called by schema::drift. What affects the relations $1 and is not among the titles $2 of schema.sql.
 -- Locks a table that has a policy in ACCESS SHARE mode.
 -- Zero rows: nothing was added that matters.
 WITH relation AS MATERIALIZED (

@@ -1,4 +1,4 @@
--- Called by Store::drift. The relations $1 and the functions as DDL; with NULL, all of schema.sql.
+-- Called by schema::drift. The relations $1 and the functions as DDL; with NULL, all of schema.sql.
 -- Locks the relations in ACCESS SHARE mode.
 -- Zero rows: there is no outbox.
 --

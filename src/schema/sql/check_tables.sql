@@ -1,4 +1,4 @@
--- Called by Store::drift. Facts about the tables $1 that differ from one installation to the next.
+-- Called by schema::drift. Facts about the tables $1 that differ from one installation to the next.
 -- Locks the tables in ACCESS SHARE mode.
 -- Zero rows: none of them exists.
 SELECT c.relname::text AS "name!",

@@ -1,4 +1,4 @@
--- Called by Store::identity. The stored source, and whether the outbox has moved since it was set.
+-- Called by schema::identity. The stored source, and whether the outbox has moved since it was set.
 -- Locks nothing.
 -- Never zero rows: always one. Without a stored row, the source that `migrate` would store.
 SELECT coalesce(i.source, here.location) AS "source!",

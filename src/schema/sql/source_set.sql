@@ -1,4 +1,4 @@
--- Called by Store::set_source. Stores the source $1, and audits who did it ($2) and why ($3).
+-- Called by schema::set_source. Stores the source $1, and audits who did it ($2) and why ($3).
 -- Locks the row of outbox_identity.
 -- Zero rows: the source would change while a dispatcher is running; nothing is written.
 WITH previous AS MATERIALIZED (

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use ordered_outbox::Message;
-use ordered_outbox::publisher::webhook::{Format, WebhookPublisher, destination, source_warning};
+use ordered_outbox::internals::source_warning;
+use ordered_outbox::publisher::webhook::{Format, WebhookPublisher, destination};
 use serde_json::{Value, json};
 use test_support::handler::{Handler, Reply, Request};
 

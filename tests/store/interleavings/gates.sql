@@ -9,6 +9,7 @@ BEGIN
 END $$;
 
 -- P2 and P3 at the very moment of a claim's commit: in front of what it takes there is nothing unfinished but what it takes, too.
+-- An extension may also follow its lane, whose last id ends its owner. The lane sends them in order, or not at all.
 CREATE FUNCTION claimed_in_order() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
     IF EXISTS (
@@ -16,6 +17,7 @@ BEGIN
         WHERE o.aggregate_id = NEW.aggregate_id
           AND o.id < NEW.id
           AND o.status <> 'done'
+          AND o.id > coalesce(substring(NEW.lease_owner FROM '\+(\d+)$')::bigint, 0)
           AND o.xmin <> pg_current_xact_id()::xid
     ) THEN
         RAISE EXCEPTION 'message % was claimed behind an unfinished one', NEW.id;

@@ -2,15 +2,26 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::claim_for_handler;
+use ordered_outbox::operator::{Action, OperatorError};
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{AnswerError, ClaimRequest, Finalize, Finalized, HoldError, HoldKind, Release};
+use ordered_outbox::store::{
+    AnswerError, ClaimRequest, Extension, Finalize, Finalized, HoldError, HoldKind, Look, NewContents, Release, Repair,
+};
 use ordered_outbox::{Message, MessageId, Store};
 
-use test_support::{request, seed};
+use test_support::{LEASE, request, seed};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Operation {
     Claim,
+    ClaimUntried,
+    /// Extends the lane, whether or not it still has its leases.
+    Extend,
+    TakeOver,
+    ReleaseExpired,
+    /// As if the claim's response had been lost.
+    ReleaseLost,
     /// Claims the head and has sent it while others stand still.
     Deliver,
     Park,
@@ -22,6 +33,8 @@ pub(crate) enum Operation {
     Reap,
     Retry,
     Replace,
+    /// A replacement through `outbox_repair`.
+    Repair,
     Skip,
     Hold,
     Unhold,
@@ -31,8 +44,13 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 21] = [
         Self::Claim,
+        Self::ClaimUntried,
+        Self::Extend,
+        Self::TakeOver,
+        Self::ReleaseExpired,
+        Self::ReleaseLost,
         Self::Deliver,
         Self::Park,
         Self::Finalize,
@@ -41,6 +59,7 @@ impl Operation {
         Self::Reap,
         Self::Retry,
         Self::Replace,
+        Self::Repair,
         Self::Skip,
         Self::Hold,
         Self::Unhold,
@@ -51,8 +70,10 @@ impl Operation {
 
     /// Who has a lease comes to one result, and writes it again at most.
     pub(crate) fn can_meet(operations: &[Self]) -> bool {
-        let mut results: Vec<_> =
-            operations.iter().filter(|one| matches!(one, Self::Finalize | Self::Kill | Self::Release)).collect();
+        let mut results: Vec<_> = operations
+            .iter()
+            .filter(|one| matches!(one, Self::Finalize | Self::Kill | Self::Release | Self::ReleaseLost))
+            .collect();
         results.dedup();
         results.len() < 2
     }
@@ -64,6 +85,8 @@ pub(crate) struct Subject {
     pub(crate) aggregate: String,
     pub(crate) head: MessageId,
     pub(crate) lane: Vec<Message>,
+    /// Whether the lane still has its leases.
+    pub(crate) is_leased: bool,
 }
 
 /// What came of an operation, as far as a promise depends on it.
@@ -83,8 +106,24 @@ impl Operation {
     pub(crate) async fn run(self, store: &Store, subject: &Subject) -> Outcome {
         let (aggregate, head) = (subject.aggregate.as_str(), subject.head);
         match self {
-            Self::Claim => {
-                store.claim(&ClaimRequest { run_length: 10, ..request("actor", 100) }).await.unwrap();
+            Self::Claim | Self::TakeOver => {
+                store.claim(&claim(self == Self::TakeOver)).await.unwrap();
+            }
+            Self::ClaimUntried | Self::ReleaseExpired => {
+                claim_for_handler(store, &claim(self == Self::ReleaseExpired)).await.unwrap();
+            }
+            Self::Extend => {
+                let after = subject.lane.last().unwrap().id;
+                // `gates.sql` reads from the owner which messages the extension may follow.
+                let request = request(&format!("+{}", if subject.is_leased { after } else { 0 }), 100);
+                store
+                    .session()
+                    .extend(&request, &[Extension { after, owner: "setup".into(), rows: 10 }])
+                    .await
+                    .unwrap();
+            }
+            Self::ReleaseLost => {
+                store.give_back(&["setup".into()], LEASE).await.unwrap();
             }
             Self::Deliver => {
                 let heads = store.claim(&request("actor", 100)).await.unwrap().messages;
@@ -110,6 +149,15 @@ impl Operation {
             }
             Self::Replace => {
                 answered(store.replace(head, "{}", "ann", "it was wrong").await);
+            }
+            Self::Repair => {
+                let mut repair = Repair::default();
+                repair.event_type = Some("fixed");
+                let action = Action::repair(NewContents::default(), repair, "ann", "it was wrong").unwrap();
+                let result = action.apply(store, head).await;
+                let has_failed =
+                    matches!(result, Err(OperatorError::Store(_) | OperatorError::Resolve(AnswerError::Store(_))));
+                assert!(!has_failed, "{result:?}");
             }
             Self::Skip => {
                 if answered(store.skip(head, "ann", "not needed").await) {
@@ -137,6 +185,12 @@ impl Operation {
         }
         Outcome::default()
     }
+}
+
+/// The actor stops at its first statement, so only that is raced in every step.
+fn claim(starts_with_expired: bool) -> ClaimRequest {
+    let request = request("actor", 100);
+    ClaimRequest { run_length: 10, look: Look { takes_over: starts_with_expired, ..request.look }, ..request }
 }
 
 /// The whole lane was sent, one row after the other.

@@ -82,7 +82,8 @@ impl Situation {
             }
             Self::HeldLeased => hold(store, aggregate).await,
         }
-        Subject { aggregate: aggregate.to_owned(), head: first + 1, lane }
+        let is_leased = matches!(self, Self::Leased | Self::LeasedAlone | Self::HeldLeased);
+        Subject { aggregate: aggregate.to_owned(), head: first + 1, lane, is_leased }
     }
 }
 

@@ -40,10 +40,8 @@ async fn a_success_does_not_wait_for_the_disk_and_everything_else_does() {
         let mut finalizer = connect(&database).await;
         for (verdict, waits) in [("done", "off"), ("backoff", "on")] {
             let mut finalizing = finalizer.begin().await.unwrap();
-            let finalize = Statement::done(&claimed[0]).changed(
-                "SELECT v.id, v.lease_version, v.verdict, v.delay",
-                &format!("SELECT v.id, v.lease_version, '{verdict}' AS verdict, v.delay"),
-            );
+            let finalize = Statement::done(&claimed[0])
+                .changed("$3::text[]", &format!("array_replace($3::text[], 'done', '{verdict}')"));
             assert_eq!(only_ids(&finalize.run(&mut finalizing).await), [1]);
             let setting: String =
                 sqlx::query_scalar("SHOW synchronous_commit").fetch_one(&mut *finalizing).await.unwrap();

@@ -1,5 +1,6 @@
 //! The very statements of the store, in transactions that tests hold open, or held up behind their snapshot.
 
+use ordered_outbox::internals::sql;
 use ordered_outbox::{Message, Store};
 use sqlx::postgres::{PgArguments, PgRow};
 use sqlx::{Arguments as _, AssertSqlSafe, Connection as _, Encode, PgConnection, Row as _, Type};
@@ -8,8 +9,8 @@ use tokio::task::JoinHandle;
 use super::connect;
 use test_support::{Database, LEASE, eventually};
 
-pub(crate) const CLAIM: &str = include_str!("../../../src/dispatcher/sql/claim.sql");
-pub(crate) const FINALIZE: &str = include_str!("../../../src/dispatcher/sql/finalize.sql");
+pub(crate) const CLAIM: &str = sql::CLAIM;
+pub(crate) const FINALIZE: &str = sql::FINALIZE;
 pub(crate) const PARK: &str = include_str!("../../../src/dispatcher/sql/park.sql");
 const PURGE: &str = include_str!("../../../src/dispatcher/sql/purge.sql");
 pub(crate) const REAP: &str = include_str!("../../../src/dispatcher/sql/reap.sql");
@@ -75,6 +76,7 @@ impl Statement {
             .with(vec![None::<String>])
             .with(vec![true])
             .with(vec![false])
+            .with(vec![None::<String>])
     }
 
     pub(crate) fn release(message: &Message) -> Self {
@@ -86,7 +88,7 @@ impl Statement {
 
     /// Declares dead what has spent its only attempt.
     pub(crate) fn reap() -> Self {
-        Self::new(REAP).with(1).with(100_i64).with(chrono::DateTime::UNIX_EPOCH)
+        Self::new(REAP).with(1).with(100_i64).with(chrono::DateTime::UNIX_EPOCH).with(Vec::<String>::new())
     }
 
     /// Deletes what is done, from the front.

@@ -7,6 +7,7 @@ use serde_json::json;
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
 use crate::cli::resolve::confirm;
+use crate::consumer;
 use crate::consumer::Resolution;
 use crate::frontend::name::Name;
 use crate::frontend::text::messages;
@@ -51,7 +52,9 @@ pub(super) async fn execute(args: EraseArgs, store: &Store, output: Output) -> a
         if !yes {
             confirm(&format!("this erases {count} that the consumer will then never apply"), entries.len(), "erased")?;
         }
-        store.resolve_late(&entries, Resolution::Dismiss, &by.name(), &reason).await?.context("nothing was erased")?;
+        consumer::resolve_late(store, &entries, Resolution::Dismiss, &by.name(), &reason)
+            .await?
+            .context("nothing was erased")?;
     }
     output.write(&json!({ "dismissed": entries, "dry_run": dry_run }), || {
         let would_be = if dry_run { "would be " } else { "" };
@@ -64,7 +67,7 @@ pub(super) async fn execute(args: EraseArgs, store: &Store, output: Output) -> a
 async fn entries_of(aggregate: &str, store: &Store) -> anyhow::Result<Vec<i64>> {
     let (mut entries, mut after) = (Vec::new(), None);
     loop {
-        let page = store.late_messages(after, PAGE).await?;
+        let page = consumer::late_messages(store, after, PAGE).await?;
         let Some(last) = page.last() else { return Ok(entries) };
         after = Some(last.entry);
         let own = page

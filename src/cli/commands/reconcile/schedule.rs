@@ -35,7 +35,10 @@ pub(super) async fn repeat(job: &Job, every: Span, address: Listen) -> anyhow::R
             match job.run().await {
                 Ok(_) => retry = FIRST_RETRY,
                 Err(error) => {
-                    error!(target: LOG, error = %safe(&sentence(&error)), "the reconciliation has no verdict; retrying");
+                    error!(
+                        target: LOG, error = %safe(&sentence(&error)),
+                        "the reconciliation has no verdict; retrying"
+                    );
                     next = Instant::now() + retry.min(every.0);
                     retry = retry.saturating_mul(2);
                 }

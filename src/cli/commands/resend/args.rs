@@ -112,12 +112,14 @@ pub(super) struct Filters {
 
 impl Filters {
     pub(super) async fn selection(self, store: &Store) -> Result<Selection, StoreError> {
-        let mut selection = Selection::default();
-        selection.aggregates = Name::resolve_all(&self.aggregate, store).await?;
-        selection.aggregate_types.extend(self.aggregate_type);
-        selection.event_types.extend(self.event_type);
-        (selection.since, selection.until) = (self.since, self.until);
-        Ok(selection)
+        Ok(Selection {
+            aggregates: Name::resolve_all(&self.aggregate, store).await?,
+            aggregate_types: self.aggregate_type.into_iter().collect(),
+            event_types: self.event_type.into_iter().collect(),
+            since: self.since,
+            until: self.until,
+            ..Selection::default()
+        })
     }
 }
 

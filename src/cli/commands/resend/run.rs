@@ -78,7 +78,8 @@ fn observer(bar: &ProgressBar) -> impl FnMut(&Resend, Option<&Wait>) {
         bar.set_position((resend.selected - pending) as u64);
         match wait {
             Some(wait) if is_due || logged_wait != Some(discriminant(wait)) => {
-                bar.suspend(|| warn!(target: LOG, resend = id, pending, cause = one_line(&wait.to_string()), "resend is waiting"));
+                let cause = one_line(&wait.to_string());
+                bar.suspend(|| warn!(target: LOG, resend = id, pending, cause, "resend is waiting"));
                 logged_wait = Some(discriminant(wait));
             }
             None if is_due && bar.is_hidden() => info!(target: LOG, resend = id, pending, "resend in progress"),

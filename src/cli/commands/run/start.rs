@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::LOG;
-use super::target::Target;
+use crate::cli::destinations::Publishers;
 use crate::cli::failure::StartupFailed;
 use crate::cli::options::dispatch::{Ready, Setup};
 use crate::frontend::sentence::safe;
@@ -27,7 +27,7 @@ const REPORT_EVERY: Duration = Duration::from_mins(1);
 pub(super) struct Started {
     pub(super) store: Store,
     pub(super) source: String,
-    pub(super) publisher: Target,
+    pub(super) publisher: Publishers,
     pub(super) config: DispatcherConfig,
 }
 
@@ -42,7 +42,7 @@ pub(super) async fn without_retries(setup: Setup) -> anyhow::Result<Started> {
     };
     warn_of(&checked.checks);
     // the check has asked every queue
-    let publisher = Target::open(way, &source, &setup).await?;
+    let publisher = Publishers::open(way, &source, &setup).await?;
     Ok(Started { store, source, publisher, config })
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn with_retries(setup: &Setup, waiting: &mut Waiting<'_>) -> an
     let mut config = setup.config.clone();
     // what no waiting heals is refused first; the name in front of deduplication ids may have to come from the database
     let name = setup.source.as_deref().unwrap_or("outbox");
-    Target::open(way()?, name, setup).await?;
+    Publishers::open(way()?, name, setup).await?;
     let mut tries = 0;
     let (store, source) = loop {
         let outbox = setup.check_outbox().await;
@@ -79,12 +79,12 @@ pub(super) async fn with_retries(setup: &Setup, waiting: &mut Waiting<'_>) -> an
     waiting.on(None);
     // until each was there once
     waiting.set_monitor(Some("the destinations have not responded yet".into()));
-    let publisher = Target::open(way()?, &source, setup).await?;
+    let publisher = Publishers::open(way()?, &source, setup).await?;
     Ok(Started { store, source, publisher, config })
 }
 
 /// Asks for every queue until each was there once. Messages go to those that are, meanwhile.
-pub(super) async fn reach(setup: &Setup, publisher: &Target, mut waiting: Waiting<'_>) {
+pub(super) async fn reach(setup: &Setup, publisher: &Publishers, mut waiting: Waiting<'_>) {
     let mut tries = 0;
     while let Some(error) = publisher.reach().await {
         waiting.on(Some(&error));

@@ -1,0 +1,176 @@
+//! Released methods and types that the crate has replaced. Each says by what.
+#![allow(clippy::missing_errors_doc, reason = "documented where they lead")]
+
+use std::time::Duration;
+
+use crate::dispatcher::claim::request::{Claim, ClaimRequest, Extension};
+use crate::dispatcher::claim::statements::{self as claims, Special};
+use crate::dispatcher::destination::policy::TypeSet;
+use crate::dispatcher::finalizer::statements::{self as results, Finalized, Settlement};
+use crate::dispatcher::tasks::recovery;
+use crate::message::{Message, MessageId, Status};
+use crate::model::outcome::Verdict;
+use crate::model::target::Death;
+use crate::operator::resolution::{self, Answer, AnswerError, NewContents};
+use crate::store::{Session, Store, StoreError};
+
+/// Superseded by [`Action`](crate::operator::Action), which also validates and repairs messages.
+#[doc(hidden)]
+impl Store {
+    pub async fn retry(&self, id: MessageId, by: &str, reason: Option<&str>) -> Result<(), AnswerError> {
+        resolve_one(self, id, Answer::Retry, by, reason).await
+    }
+
+    pub async fn replace(&self, id: MessageId, payload: &str, by: &str, reason: &str) -> Result<(), AnswerError> {
+        self.replace_contents(id, NewContents { payload: Some(payload), ..NewContents::default() }, by, reason).await
+    }
+
+    pub async fn replace_contents(
+        &self,
+        id: MessageId,
+        contents: NewContents<'_>,
+        by: &str,
+        reason: &str,
+    ) -> Result<(), AnswerError> {
+        contents.check()?;
+        resolve_one(self, id, Answer::ReplaceContents(contents), by, Some(reason)).await
+    }
+
+    pub async fn skip(&self, id: MessageId, by: &str, reason: &str) -> Result<(), AnswerError> {
+        resolve_one(self, id, Answer::Skip, by, Some(reason)).await
+    }
+
+    /// Superseded by [`Plan`](crate::operator::Plan).
+    pub async fn answer(
+        &self,
+        deaths: &[Death],
+        answer: Answer<'_>,
+        by: &str,
+        reason: Option<&str>,
+    ) -> Result<Vec<MessageId>, StoreError> {
+        resolution::resolve(self, deaths, Status::Dead, answer, by, reason, false).await
+    }
+
+    /// Superseded by [`Action::dry_run`](crate::operator::Action::dry_run).
+    pub async fn death(&self, id: MessageId, answer: Answer<'_>) -> Result<Death, AnswerError> {
+        Ok(resolution::resolvable(self, id, answer).await?.0)
+    }
+
+    /// Superseded by `replaced_contents`, which includes headers.
+    pub async fn replaced(&self, id: MessageId) -> Result<Vec<(i64, String)>, StoreError> {
+        let replaced = resolution::replaced_contents(self, id).await?;
+        Ok(replaced.into_iter().filter_map(|replaced| Some((replaced.audit_id, replaced.payload?))).collect())
+    }
+}
+
+async fn resolve_one(
+    store: &Store,
+    id: MessageId,
+    answer: Answer<'_>,
+    by: &str,
+    reason: Option<&str>,
+) -> Result<(), AnswerError> {
+    let (death, status) = resolution::resolvable(store, id, answer).await?;
+    let resolved = resolution::resolve(store, &[death], status, answer, by, reason, false).await?;
+    if resolved.is_empty() { Err(AnswerError::Changed(id)) } else { Ok(()) }
+}
+
+/// Superseded by a [`Dispatcher`](crate::Dispatcher). These treat every destination as a broker.
+#[doc(hidden)]
+impl Store {
+    pub async fn claim(&self, request: &ClaimRequest) -> Result<Claim, StoreError> {
+        self.session().claim(request).await
+    }
+
+    pub async fn finalize(&self, verdicts: &[Finalize]) -> Result<Vec<Finalized>, StoreError> {
+        self.session().finalize(verdicts).await
+    }
+
+    pub async fn release(&self, untried: &[Release]) -> Result<Vec<Finalized>, StoreError> {
+        self.session().release(untried).await
+    }
+
+    pub async fn reap(&self, max_attempts: u32, limit: u32) -> Result<Vec<MessageId>, StoreError> {
+        recovery::reap(self, &TypeSet::default(), max_attempts, limit).await
+    }
+
+    pub async fn give_back(&self, owners: &[String], lease: Duration) -> Result<Vec<MessageId>, StoreError> {
+        recovery::release_lost(self, owners, lease).await
+    }
+}
+
+/// Superseded by a [`Dispatcher`](crate::Dispatcher). These treat every destination as a broker.
+#[doc(hidden)]
+impl Session {
+    pub async fn claim(&mut self, request: &ClaimRequest) -> Result<Claim, StoreError> {
+        Ok(claims::claim(self, request, &Special::default()).await?.0)
+    }
+
+    pub async fn extend(&mut self, request: &ClaimRequest, lanes: &[Extension]) -> Result<Vec<Message>, StoreError> {
+        claims::extend(self, request, lanes, &Special::default()).await
+    }
+
+    pub async fn finalize(&mut self, verdicts: &[Finalize]) -> Result<Vec<Finalized>, StoreError> {
+        let settlement = |Finalize { id, lease_version, verdict, ends_lane, insists }| Settlement {
+            id,
+            lease_version,
+            verdict: Some(verdict),
+            ends_lane,
+            is_forced: insists,
+            ..Settlement::default()
+        };
+        results::finalize(self, &verdicts.iter().cloned().map(settlement).collect::<Vec<_>>()).await
+    }
+
+    pub async fn release(&mut self, untried: &[Release]) -> Result<Vec<Finalized>, StoreError> {
+        let settlement = |&Release { id, lease_version, is_first_try }| Settlement {
+            id,
+            lease_version,
+            is_first_try,
+            ..Settlement::default()
+        };
+        results::release(self, &untried.iter().map(settlement).collect::<Vec<_>>()).await
+    }
+}
+
+/// A verdict on one claimed message. Superseded by `Settlement`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Finalize {
+    /// The message.
+    pub id: MessageId,
+    /// The lease version of its claim.
+    pub lease_version: i64,
+    /// What to write.
+    pub verdict: Verdict,
+    /// Its successor was not claimed with it, and becomes due once this one is done.
+    pub ends_lane: bool,
+    /// Write it even if that successor is locked. Otherwise the result is [`Finalized::Busy`].
+    pub insists: bool,
+}
+
+impl Finalize {
+    /// For the last message of a lane.
+    #[must_use]
+    pub const fn new(message: &Message, verdict: Verdict) -> Self {
+        Self { id: message.id, lease_version: message.lease_version, verdict, ends_lane: true, insists: false }
+    }
+}
+
+/// A claimed message that was not tried. Superseded by `Settlement`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Release {
+    /// The message.
+    pub id: MessageId,
+    /// The lease version of its claim.
+    pub lease_version: i64,
+    /// This was its first claim.
+    pub is_first_try: bool,
+}
+
+impl Release {
+    /// Releases this message.
+    #[must_use]
+    pub const fn new(message: &Message) -> Self {
+        Self { id: message.id, lease_version: message.lease_version, is_first_try: message.first_tried.is_none() }
+    }
+}

@@ -1,0 +1,72 @@
+{#- The rules that every way to claim shares. `build.rs` expands them.
+    `row` is the alias of a message, with its aggregate_id, aggregate_type and id. -#}
+
+{#- The order rule (P2, P3): no earlier message of the aggregate is unfinished, except those that
+    satisfy `ignored`. `since` is an id below which nothing is unfinished, or NULL.
+
+    It uses row comparisons, because `aggregate_id = ... AND id < ...` lets the planner walk the
+    primary key. The scan runs forwards and ends at the message itself: before PostgreSQL 18, the
+    second column of a row comparison can start an index scan, but not end it. A stale snapshot can
+    only block too much, so the check may precede the lock. -#}
+{%- macro is_head(row, since, ignored="false") -%}
+NOT EXISTS (
+    SELECT FROM (
+        SELECT prev.id
+        FROM outbox AS prev
+        WHERE (prev.aggregate_id, prev.id) >= ({{ row }}.aggregate_id, coalesce({{ since }}, 0))
+          AND (prev.aggregate_id, prev.id) <= ({{ row }}.aggregate_id, {{ row }}.id)
+          AND prev.status IN ('pending', 'processing', 'dead')
+          AND ({{ ignored }}) IS NOT TRUE
+        ORDER BY prev.aggregate_id, prev.id
+        LIMIT 1) AS unfinished
+    WHERE unfinished.id < {{ row }}.id)
+{%- endmacro -%}
+
+{#- Adds `bound.id`, where the order rule may start: `done_below` of the last done message. -#}
+{%- macro join_bound(row) -%}
+LEFT JOIN LATERAL (
+    SELECT d.done_below AS id
+    FROM outbox AS d
+    WHERE (d.aggregate_id, d.id) >= ({{ row }}.aggregate_id, 0::bigint)
+      AND (d.aggregate_id, d.id) < ({{ row }}.aggregate_id, {{ row }}.id)
+      AND d.status LIKE 'done'
+      AND NOT (EXISTS (SELECT FROM outbox_reopened) AND EXISTS (
+          SELECT FROM outbox_reopened AS r WHERE r.aggregate_id = {{ row }}.aggregate_id OFFSET 0))
+    ORDER BY d.aggregate_id DESC, d.id DESC
+    LIMIT 1) AS bound ON true
+{%- endmacro -%}
+
+{#- An operator holds the aggregate, its type or its destination. @routes maps each aggregate type
+    to its destination, and '' to that of all others. -#}
+{%- macro is_held(row) -%}
+(EXISTS (SELECT FROM outbox_hold) AND EXISTS (
+    SELECT FROM (VALUES ('aggregate', {{ row }}.aggregate_id), ('aggregate_type', {{ row }}.aggregate_type),
+                        ('queue', coalesce(@routes::jsonb ->> {{ row }}.aggregate_type, @routes::jsonb ->> '')))
+        AS its (kind, name)
+    CROSS JOIN LATERAL (
+        SELECT FROM outbox_hold AS h WHERE h.kind = its.kind AND h.name = its.name COLLATE "C" LIMIT 1) AS hold))
+{%- endmacro -%}
+
+{#- Its route is null: the destination takes nothing now. -#}
+{%- macro is_excepted(row) -%}
+(@routes::jsonb -> {{ row }}.aggregate_type IS NOT DISTINCT FROM 'null')
+{%- endmacro -%}
+
+{#- The assignments that lease the row `o`. A count at the column's maximum stays there: one row
+    must not fail every claim. -#}
+{%- macro lease(owner="@owner::text") -%}
+status = 'processing', parked = false, lease_owner = {{ owner }},
+    lease_until = now() + make_interval(secs => @lease::double precision),
+    lease_version = o.lease_version + 1, attempts = least(o.attempts, 2147483646) + 1,
+    first_tried_at = coalesce(o.first_tried_at, now())
+{%- endmacro -%}
+
+{#- The columns of a claimed message, as `message!` decodes them. -#}
+{%- macro message(row) -%}
+{{ row }}.id AS "id?", {{ row }}.lease_version AS "lease_version?", {{ row }}.attempts AS "attempts?",
+    {{ row }}.aggregate_type AS "aggregate_type?", {{ row }}.aggregate_id AS "aggregate_id?",
+    {{ row }}.event_type AS "event_type?", {{ row }}.payload::text AS "payload?",
+    {{ row }}.headers::text AS "headers?", {{ row }}.created_at AS "created_at?",
+    extract(epoch FROM now() - {{ row }}.created_at)::double precision AS "age?",
+    nullif(extract(epoch FROM now() - {{ row }}.first_tried_at), 0)::double precision AS "first_tried?"
+{%- endmacro -%}

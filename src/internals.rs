@@ -1,0 +1,38 @@
+//! What this repository's tests need beyond the public API. It can change in any release.
+#![allow(clippy::missing_errors_doc, reason = "documented where they lead")]
+
+use std::collections::BTreeSet;
+
+use crate::dispatcher::claim::request::{Claim, ClaimRequest};
+use crate::dispatcher::claim::statements::{self, Special};
+use crate::dispatcher::destination::policy::TypeSet;
+use crate::store::{Store, StoreError};
+
+/// The statements that `build.rs` composes, with positional parameters.
+pub mod sql {
+    include!(concat!(env!("OUT_DIR"), "/texts.rs"));
+}
+
+/// Claims as for a handler that is failing: expired leases are released, and untried messages go first.
+pub async fn claim_for_handler(store: &Store, request: &ClaimRequest) -> Result<Claim, StoreError> {
+    let all = TypeSet::new(None);
+    let special = Special { refunded: all.clone(), recorded: all.clone(), untried_first: all };
+    Ok(statements::claim(&mut store.session(), request, &special).await?.0)
+}
+
+/// How many sessions of a handler block a message.
+pub async fn blockers(store: &Store) -> Result<usize, StoreError> {
+    Ok(crate::inbox::blockers(store).await?.len())
+}
+
+/// Those of these aggregate ids that messages have.
+pub async fn stored_aggregates(store: &Store, ids: &[String]) -> Result<BTreeSet<String>, StoreError> {
+    crate::operator::stored_aggregates(store, ids).await
+}
+
+/// The warning for a source that is no URI reference.
+#[cfg(feature = "webhook")]
+#[must_use]
+pub fn source_warning(source: &str) -> Option<String> {
+    crate::publisher::webhook::source_warning(source)
+}
