@@ -1,7 +1,7 @@
 //! `outbox run` with its defaults, against a queue that responds after 20 ms.
 //!
-//! Arguments select workloads by name. With `BEFORE=<an earlier outbox binary>`, the workload
-//! `before` compares the two programs in alternating runs.
+//! Arguments select workloads by name. With `BEFORE=<other outbox binaries, as in PATH>`, the
+//! workload `before` compares this program with each of them in alternating runs.
 
 mod backlogs;
 mod before;
@@ -20,8 +20,13 @@ fn main() {
         let names: Vec<_> = std::env::args().skip(1).filter(|argument| !argument.starts_with('-')).collect();
         let wants = |name: &str| names.is_empty() || names.iter().any(|wanted| wanted == name);
         let mut report = Report::new("workloads");
-        let local =
-            Setup { program: env!("CARGO_BIN_EXE_outbox").into(), queue: QUEUE_LATENCY, database: Duration::ZERO };
+        let local = Setup {
+            program: env!("CARGO_BIN_EXE_outbox").into(),
+            queue: QUEUE_LATENCY,
+            database: Duration::ZERO,
+            dispatchers: 1,
+            webhook: None,
+        };
         let remote = Setup { database: Duration::from_millis(1), ..local.clone() };
         for setup in [Some(&local), wants("remote").then_some(&remote)].into_iter().flatten() {
             if wants("busy") {
@@ -37,8 +42,9 @@ fn main() {
                 live::quiet(setup, &mut report).await;
             }
         }
-        if let Some(program) = std::env::var_os("BEFORE").filter(|_| wants("before")) {
-            before::compare(&local, program.into(), &mut report).await;
+        if let Some(programs) = std::env::var_os("BEFORE").filter(|_| wants("before")) {
+            let programs: Vec<_> = std::env::split_paths(&programs).collect();
+            before::compare(&local, &programs, &mut report).await;
         }
         if wants("snapshot") {
             live::snapshot(&local, &mut report).await;

@@ -22,11 +22,14 @@ pub(crate) struct Setup {
     pub(crate) program: PathBuf,
     pub(crate) queue: Duration,
     pub(crate) database: Duration,
+    pub(crate) dispatchers: usize,
+    /// The URL of a webhook for the aggregate type `handled`.
+    pub(crate) webhook: Option<String>,
 }
 
-/// The program ends with this value.
+/// The programs end with this value.
 pub(crate) struct Run {
-    _program: Child,
+    _programs: Vec<Child>,
     sqs: Sqs,
     accepted: Arc<Mutex<Accepted>>,
 }
@@ -83,14 +86,17 @@ impl Setup {
             accepted.first.get_or_insert(now);
             Receipt { message_id: format!("{id:036}"), sequence: format!("{id:020}"), is_copy: false }
         });
-        let program = self
-            .command(&distance::url(database.url(), self.database))
-            .args(["--log", "error", "run", "--listen", "off", "--queue-url", &url])
+        let mut command = self.command(&distance::url(database.url(), self.database));
+        command
+            .args(["--log", "error", "run", "--listen", "off"])
             .envs([("AWS_ENDPOINT_URL", sqs.endpoint().as_str()), ("AWS_REGION", "us-east-1")])
-            .envs([("AWS_ACCESS_KEY_ID", "bench"), ("AWS_SECRET_ACCESS_KEY", "bench")])
-            .spawn()
-            .unwrap();
-        Run { _program: program, sqs, accepted }
+            .envs([("AWS_ACCESS_KEY_ID", "bench"), ("AWS_SECRET_ACCESS_KEY", "bench")]);
+        match &self.webhook {
+            Some(webhook) => command.args(["--route", &format!("order={url},handled=webhook:{webhook}")]),
+            None => command.args(["--queue-url", &url]),
+        };
+        let programs = (0..self.dispatchers).map(|_| command.spawn().unwrap()).collect();
+        Run { _programs: programs, sqs, accepted }
     }
 
     /// Delivers a whole table.
