@@ -21,7 +21,7 @@ pub(crate) const TEXT_BODY: &str = "text";
 /// replaced the message. It is never stored.
 pub(crate) const REVISION_HEADER: &str = "outbox:revision";
 /// The attribute by which a resend tells an inbox where the message's aggregate has moved since.
-#[cfg(feature = "sqs")]
+#[cfg(feature = "dispatcher")]
 pub(crate) const MOVED_TO_HEADER: &str = "outbox-moved-to";
 
 /// A message to deliver. [`enqueue`](fn@crate::enqueue) validates and writes it.
