@@ -144,7 +144,10 @@ impl Candidates {
 /// Exempts missing messages that were erased: no resend could clear that difference.
 pub(super) async fn exempt_erased(sides: &Sides, messages: &mut [(Candidate, Lookup)]) -> Result<(), StoreError> {
     let missing = messages.iter().filter(|(message, lookup)| {
-        message.origin == Origin::Sent && matches!(lookup.state, State::Absent | State::Overtaken)
+        matches!(
+            (message.origin, lookup.state),
+            (Origin::Sent, State::Absent) | (Origin::Sent | Origin::SentRecently, State::Overtaken)
+        )
     });
     let ids: Vec<_> = missing.map(|(message, _)| message.id).collect();
     if ids.is_empty() {
@@ -152,7 +155,7 @@ pub(super) async fn exempt_erased(sides: &Sides, messages: &mut [(Candidate, Loo
     }
     let erased = producer::erased(&sides.producer, &ids).await?;
     for (message, _) in messages {
-        if message.origin == Origin::Sent && erased.contains(&message.id) {
+        if matches!(message.origin, Origin::Sent | Origin::SentRecently) && erased.contains(&message.id) {
             message.origin = Origin::Exempt(Reason::Erased);
         }
     }

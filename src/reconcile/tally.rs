@@ -29,8 +29,9 @@ const fn verdict(origin: Origin, state: State) -> Result<Option<Kind>, Reason> {
         (Origin::Exempt(reason), _) => Err(reason),
         (_, State::Expired) => Err(Reason::Expired),
         (_, State::LegacyMark) => Err(Reason::LegacyMark),
-        (Origin::SentRecently, State::Absent | State::Overtaken) => Err(Reason::InFlight),
-        (Origin::Sent, State::Absent | State::Overtaken) => Ok(Some(Kind::Missing)),
+        // A FIFO queue delivers no later message while an earlier one is in flight.
+        (Origin::SentRecently, State::Absent) => Err(Reason::InFlight),
+        (Origin::Sent, State::Absent) | (_, State::Overtaken) => Ok(Some(Kind::Missing)),
         (_, State::Applied | State::Waiting | State::Dismissed) => Ok(None),
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ordered_outbox::reconcile::{ReconcileError, Reconciliation, Scope};
 use serde_json::json;
 
-use crate::fixture::{Pair, assert_exit, sql};
+use crate::fixture::{Pair, assert_exit, lines, sql};
 
 #[tokio::test]
 async fn only_a_message_sent_long_enough_ago_is_missing() {
@@ -17,6 +17,17 @@ async fn only_a_message_sent_long_enough_ago_is_missing() {
     sql(&pair.producer, "UPDATE outbox SET status = 'pending', done_at = NULL WHERE id = 4").await;
     assert_eq!(pair.expect("", &[])["not_compared"], json!({"skipped": 1, "in_flight": 1, "unsent": 1}));
     pair.expect("--older-than 0s", &["missing a [3]"]);
+}
+
+#[tokio::test]
+async fn a_recent_message_is_missing_once_a_later_one_has_arrived() {
+    let pair = Pair::inbox().await;
+    pair.send("a", 1..=3).await;
+    pair.receive("shop", "a", [2]).await;
+    sql(&pair.producer, "UPDATE outbox SET done_at = now()").await;
+    let totals = pair.reconcile("--json");
+    let totals = lines(&totals).pop().unwrap();
+    assert_eq!([&totals["missing"], &totals["not_compared"]], [&json!(1), &json!({"in_flight": 1})]);
 }
 
 #[tokio::test]
