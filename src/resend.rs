@@ -14,6 +14,6 @@ pub(crate) use holds::{begin_resending, drop_resend_holds, hold_for_resends};
 pub(crate) use records::{has_resends, purge_resends, resends, resent};
 
 pub use crate::model::moment::Moment;
-pub use draft::{Draft, Preview, Purpose, Selection};
+pub use draft::{Draft, Period, Preview, Purpose, Selection};
 pub use error::ResendError;
 pub use run::{Problem, Report, Run, Wait, cancel, unfinished};

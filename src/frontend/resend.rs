@@ -10,7 +10,7 @@ use super::values::Rate;
 use crate::publisher::aws::routes::Routes;
 use crate::publisher::sqs::SqsPublisher;
 use crate::resend::records::{Resend, Resent};
-use crate::resend::{Preview, Purpose, Report};
+use crate::resend::{Period, Preview, Purpose, Report};
 
 const UNSENDABLE: &str = "unsendable, with no room for the header outbox-original-id";
 const UNMARKED: &str =
@@ -58,6 +58,7 @@ impl Plan {
         let notes = counted([
             (self.preview.skipped, "skipped earlier, and left out"),
             (self.preview.copies, "copies themselves, and left out"),
+            (self.preview.already_copied, "copied by an earlier resend, and left out"),
             (self.preview.repeated, "also covered by an earlier resend"),
             (self.preview.redirected, "first sent to a topic or another queue, so check that this consumer takes them"),
         ]);
@@ -65,9 +66,16 @@ impl Plan {
         let overtaken = overtaken.map(|count| format!("overtaken by a later message: {}; {LATE}", messages(count)));
         let warnings = self.warnings.iter().map(|warning| format!("warning in the report: {}", one_line(warning)));
         let bounds = [("since", self.preview.since), ("before", self.preview.until)].into_iter();
+        let verb =
+            if self.preview.period.is_some_and(|period| !period.by_creation) { "applied (or sent)" } else { "created" };
         let bounds =
-            bounds.filter_map(|(word, at)| Some(format!("only messages created {word} {}", precise_time(at?))));
-        bounds.chain(notes).chain(overtaken).chain(self.moves()).chain(warnings)
+            bounds.filter_map(move |(word, at)| Some(format!("only messages {verb} {word} {}", precise_time(at?))));
+        bounds
+            .chain(self.preview.period.map(other_reading))
+            .chain(notes)
+            .chain(overtaken)
+            .chain(self.moves())
+            .chain(warnings)
     }
 
     fn moves(&self) -> impl Iterator<Item = String> {
@@ -89,6 +97,18 @@ impl Plan {
         });
         arrived.chain(left).chain(counted([(self.preview.unmarked, UNMARKED)]))
     }
+}
+
+fn other_reading(Period { by_creation, applied, created, both }: Period) -> String {
+    let (other, theirs, ours) = if by_creation {
+        ("by the time they were applied (without --by-creation)", applied, created)
+    } else {
+        ("by the time they were created or received (--by-creation)", created, applied)
+    };
+    if (theirs, ours) == (both, both) {
+        return format!("{other}, the period has the same messages");
+    }
+    format!("{other}, the period has {}: it adds {} and leaves out {}", messages(theirs), theirs - both, ours - both)
 }
 
 fn counted<const N: usize>(counts: [(u64, &'static str); N]) -> impl Iterator<Item = String> {

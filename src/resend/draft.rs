@@ -79,6 +79,31 @@ pub struct Preview {
     /// The time that the selection's `until` stands for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<DateTime<Utc>>,
+    /// For copies of a period: which time selected the messages, and what the other would select.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub period: Option<Period>,
+    /// Left out, because an earlier resend has copied them.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub already_copied: u64,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+const fn is_zero(count: &u64) -> bool {
+    *count == 0
+}
+
+/// How the two readings of a period differ. The counts include messages that are left out.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Period {
+    /// Whether it selects by creation instead of application.
+    pub by_creation: bool,
+    /// Messages that were applied in the period.
+    pub applied: u64,
+    /// Messages that were created in it.
+    pub created: u64,
+    /// Messages that were both.
+    pub both: u64,
 }
 
 impl Preview {
@@ -89,10 +114,11 @@ impl Preview {
     }
 
     /// Counts a message, and returns whether it belongs to the resend.
-    fn count(&mut self, message: &Candidate, queue: Option<&str>) -> bool {
+    fn count(&mut self, message: &Candidate, queue: Option<&str>, skips_copied: bool) -> bool {
         let (counter, is_selected) = match message.obstacle.as_deref() {
             _ if message.is_skipped => (&mut self.skipped, false),
             _ if message.is_copy && queue.is_none() => (&mut self.copies, false),
+            _ if message.is_repeated && skips_copied => (&mut self.already_copied, false),
             Some("purged") => (&mut self.purged, true),
             Some("erased") => (&mut self.erased, true),
             Some(_) => (&mut self.unsendable, true),
@@ -121,6 +147,23 @@ impl Preview {
     }
 }
 
+impl Period {
+    /// Counts a message, and returns whether it is selected.
+    fn count(&mut self, is_applied: bool, is_created: bool) -> bool {
+        self.applied += u64::from(is_applied);
+        self.created += u64::from(is_created);
+        self.both += u64::from(is_applied && is_created);
+        if self.by_creation { is_created } else { is_applied }
+    }
+
+    fn hint(self) -> String {
+        match self.created - self.both {
+            0 => String::new(),
+            more => format!(" by the time it was applied; --by-creation would select {more} more"),
+        }
+    }
+}
+
 /// A resend that has not started. Dropping it has no effect; purges delete its selection.
 #[derive(Debug)]
 pub struct Draft {
@@ -130,6 +173,7 @@ pub struct Draft {
     queue: Option<String>,
     source: Option<String>,
     may_repeat: bool,
+    skips_copied: bool,
     /// For the audit log.
     selection: Value,
     preview: Preview,
@@ -155,6 +199,7 @@ impl Draft {
             queue,
             source,
             may_repeat: purpose != Purpose::Again { repeat: false },
+            skips_copied: false,
             selection: json!("by id"),
             preview: Preview::default(),
         };
@@ -187,10 +232,18 @@ impl Draft {
     /// # Errors
     /// The selection has no condition, it or one of its names matches nothing, or the database failed.
     pub async fn select(&mut self, selection: &Selection, mut scanned: impl FnMut(u64)) -> Result<(), ResendError> {
-        if *selection == Selection::default() {
+        if (Selection { by_creation: false, skip_copied: false, ..selection.clone() }) == Selection::default() {
             return Err(ResendError::NoCondition);
         }
         let (now, _) = items::retained(&self.store).await?;
+        let [since, until] = [selection.since, selection.until].map(|moment| Some(moment?.resolve(now)));
+        if since.zip(until).is_some_and(|(since, until)| since >= until) {
+            return Err(ResendError::NoMatch("a period that ends before it starts".to_owned()));
+        }
+        let is_within = |time| since.is_none_or(|since| time >= since) && until.is_none_or(|until| time < until);
+        let is_again = self.queue.is_none();
+        let mut period = Period { by_creation: selection.by_creation || !is_again, ..Period::default() };
+        self.skips_copied = selection.skip_copied && is_again;
         let mut unmatched = selection.clone();
         let mut next = next_position(selection, Item::default());
         while let Some(after) = next {
@@ -198,20 +251,25 @@ impl Draft {
             scanned(page.len() as u64);
             let last = page.last().map(|last| Item { aggregate_id: last.aggregate_id.clone(), id: last.id });
             next = last.and_then(|last| next_position(selection, last));
-            page.retain(|message| selection.matches(message, now));
+            page.retain(|message| {
+                selection.matches(message) && period.count(is_within(message.applied_at), is_within(message.created_at))
+            });
             for message in &page {
                 unmatched.remove_names_of(message);
             }
             self.add(&page.into_iter().map(|message| (message.aggregate_id, message.id)).collect::<Vec<_>>()).await?;
         }
         let unmatched = unmatched.names();
+        let other = if period.by_creation { String::new() } else { period.hint() };
         if !unmatched.is_empty() {
-            return Err(ResendError::NoMatch(unmatched.join(", ")));
+            return Err(ResendError::NoMatch(unmatched.join(", ") + &other));
         }
-        if self.preview.messages + self.preview.unavailable() == 0 {
-            return Err(ResendError::NoMatch("the selection (skipped messages and copies do not count)".to_owned()));
+        if self.preview.messages + self.preview.unavailable() + self.preview.already_copied == 0 {
+            return Err(ResendError::NoMatch(format!(
+                "the selection (skipped messages and copies do not count){other}"
+            )));
         }
-        let [since, until] = [selection.since, selection.until].map(|moment| Some(moment?.resolve(now)));
+        self.preview.period = Some(period).filter(|_| is_again && since.or(until).is_some());
         (self.preview.since, self.preview.until) = (since, until);
         // Read again, since a purge may have run during the scan.
         let (_, retained) = items::retained(&self.store).await?;
@@ -220,6 +278,9 @@ impl Draft {
             "aggregates": selection.aggregates, "aggregate_types": selection.aggregate_types,
             "event_types": selection.event_types, "since": since, "until": until,
         });
+        if let Some(period) = self.preview.period {
+            self.selection["time"] = json!(if period.by_creation { "created" } else { "applied" });
+        }
         Ok(())
     }
 
@@ -237,7 +298,7 @@ impl Draft {
                 if found.is_unfinished || is_elsewhere || aggregate_id.is_empty() {
                     return Err(ResendError::Mismatch(id));
                 }
-                if self.preview.count(&found, self.queue.as_deref()) {
+                if self.preview.count(&found, self.queue.as_deref(), self.skips_copied) {
                     self.check_source(id, &found.sources)?;
                     items.push(Item { aggregate_id, id });
                 }
@@ -321,20 +382,23 @@ pub struct Selection {
     pub aggregate_types: BTreeSet<String>,
     /// Event types.
     pub event_types: BTreeSet<String>,
-    /// Created at or after this. In an inbox, a message is created when it is received.
+    /// The start of a period. [`Purpose::Again`] selects what was applied in it, or else sent.
+    /// [`Purpose::Missing`] selects what was created in it.
     pub since: Option<Moment>,
-    /// Created before this.
+    /// Its end, which is excluded.
     pub until: Option<Moment>,
+    /// Select copies by creation too. In an inbox, a message is created when it is received.
+    pub by_creation: bool,
+    /// Leave out messages that an earlier resend has copied.
+    pub skip_copied: bool,
 }
 
 impl Selection {
-    pub(super) fn matches(&self, message: &Scanned, now: DateTime<Utc>) -> bool {
+    pub(super) fn matches(&self, message: &Scanned) -> bool {
         let allows = |names: &BTreeSet<String>, name: &str| names.is_empty() || names.contains(name);
         (allows(&self.aggregates, &message.aggregate_id) || allows(&self.aggregates, &message.key))
             && allows(&self.aggregate_types, &message.aggregate_type)
             && allows(&self.event_types, &message.event_type)
-            && self.since.is_none_or(|since| message.created_at >= since.resolve(now))
-            && self.until.is_none_or(|until| message.created_at < until.resolve(now))
     }
 
     pub(super) fn remove_names_of(&mut self, message: &Scanned) {

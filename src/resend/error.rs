@@ -36,8 +36,8 @@ pub enum ResendError {
     Unfinished(i64),
     /// A repeated command would have these messages processed once more.
     #[error(
-        "an earlier resend has already copied {0} of these messages: see `outbox resend list`, then narrow the \
-         selection, or pass --repeat to have them processed once more"
+        "an earlier resend has already copied {0} of these messages: see `outbox resend list`, then pass \
+         --skip-copied to leave them out, or pass --repeat to have them processed once more"
     )]
     Repeated(u64),
     /// The draft cannot be started.

@@ -45,6 +45,8 @@ pub(crate) struct Scanned {
     pub(crate) aggregate_type: String,
     pub(crate) event_type: String,
     pub(crate) created_at: DateTime<Utc>,
+    /// Without a record of that, when it was sent.
+    pub(crate) applied_at: DateTime<Utc>,
 }
 
 /// What decides whether and when a message is resent.

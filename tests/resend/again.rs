@@ -133,3 +133,58 @@ async fn a_copy_leaves_the_producers_ids_alone() {
     assert_eq!(inbox.run("show shop/17 --json").json()["id"], 101);
     assert_eq!(inbox.run("show shop/17-again-1 --json").json()["id"], 103);
 }
+
+/// Message 1 was created 5 h ago and sent 2 h ago, message 2 both 2 h ago, and message 3 created 2 h ago and sent now.
+async fn delayed() -> Shop {
+    let shop = Shop::sent("a b c").await;
+    shop.sql(
+        "UPDATE outbox SET created_at = now() - CASE id WHEN 1 THEN 5 ELSE 2 END * interval '1 hour', \
+              done_at = now() - CASE id WHEN 3 THEN 0 ELSE 2 END * interval '1 hour'",
+    )
+    .await;
+    shop
+}
+
+const PERIOD: &str = "resend again --since=3h --until=1h --reason=bug --yes";
+
+#[tokio::test]
+async fn a_period_selects_by_delivery_and_names_the_other_reading() {
+    let shop = delayed().await;
+    assert_has(
+        &shop.exits(0, &format!("{PERIOD} --dry-run")),
+        "(--by-creation), the period has 2 messages: it adds 1 and leaves out 1",
+    );
+    shop.exits(0, PERIOD);
+    assert_eq!(shop.copied().await, "1 2");
+}
+
+#[tokio::test]
+async fn a_period_can_select_by_creation() {
+    let shop = delayed().await;
+    shop.exits(0, &format!("{PERIOD} --by-creation"));
+    assert_eq!(shop.copied().await, "2 3");
+}
+
+#[tokio::test]
+async fn a_wider_period_can_leave_out_what_was_copied() {
+    let shop = delayed().await;
+    shop.exits(0, PERIOD);
+    assert_has(
+        &shop.exits(0, &format!("{AGAIN} --skip-copied")),
+        "copied by an earlier resend, and left out: 2 messages",
+    );
+    assert_eq!(shop.copied().await, "1 2 3");
+}
+
+#[tokio::test]
+async fn an_inbox_selects_by_the_record_of_its_handler() {
+    let inbox = Inbox::new().await;
+    inbox.receive(&[ours("a", 1), ours("b", 2)]).await;
+    for key in ["in-101", "in-102"] {
+        assert_eq!(inbox.apply(key).await, Ok(true));
+    }
+    inbox.sql("UPDATE outbox SET status = 'done', done_at = now()").await;
+    inbox.sql("UPDATE outbox_applied SET applied_at = now() - interval '2 hours' WHERE message_id = 102").await;
+    inbox.ok(PERIOD);
+    assert_eq!(inbox.bodies().await, ["1", "2", "2"]);
+}

@@ -21,7 +21,7 @@ async fn from_report(shop: &Shop, report: &str) -> (Ran, Vec<i64>) {
 #[tokio::test]
 async fn filters_combine() {
     let shop = Shop::sent("a b c c").await;
-    shop.sql("UPDATE outbox SET created_at = '2020-01-01Z'::timestamptz + id * interval '1 hour'").await;
+    shop.sql("UPDATE outbox SET done_at = '2020-01-01Z'::timestamptz + id * interval '1 hour'").await;
     shop.sql("UPDATE outbox SET event_type = 'Refunded' WHERE id IN (1, 4)").await;
     shop.sql("UPDATE outbox SET aggregate_type = 'user' WHERE id = 2").await;
     for (filters, copied) in [
@@ -80,7 +80,9 @@ async fn skipped_messages_stay_skipped() {
 async fn a_selection_that_reaches_a_purge_warns() {
     let shop = Shop::sent("a a").await;
     shop.sql("UPDATE outbox SET done_at = now() - interval '3 hours' WHERE id = 1").await;
-    let warns = |since| shop.exits(0, &format!("resend again --since={since} --dry-run")).stdout.contains("purged");
+    let warns = |since| {
+        shop.exits(0, &format!("resend again --by-creation --since={since} --dry-run")).stdout.contains("purged")
+    };
     assert!(!warns("1d"));
     shop.exits(0, "purge --older-than=2h");
     assert!(warns("1d") && !warns("30m"));
@@ -172,5 +174,8 @@ async fn an_aggregate_as_typed_takes_precedence() {
 #[tokio::test]
 async fn the_times_that_were_read_are_printed() {
     let ran = Shop::sent("a").await.exits(0, "resend again --since=2020-01-01T01:00+01 --until=0s --dry-run");
-    assert_has(&ran, "only messages created since 2020-01-01T00:00:00Z\nonly messages created before 2");
+    assert_has(
+        &ran,
+        "only messages applied (or sent) since 2020-01-01T00:00:00Z\nonly messages applied (or sent) before 2",
+    );
 }

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _};
 use anyhow::ensure;
 use serde_json::json;
 
-use self::args::{Command, Common, Filters};
+use self::args::{Command, Common};
 use self::report::ReportFile;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
@@ -16,7 +16,7 @@ use crate::frontend::resend::{self, Plan};
 use crate::frontend::text::messages;
 use crate::frontend::values::Rate;
 use crate::publisher::SqsPublisher;
-use crate::resend::{Draft, Purpose};
+use crate::resend::{Draft, Purpose, Selection};
 use crate::schema;
 use crate::store::Store;
 
@@ -28,7 +28,7 @@ pub(crate) use args::ResendArgs;
 
 /// Where the messages of a new resend come from.
 enum Input {
-    Filters(Filters),
+    Selection(Selection),
     Report(ReportFile),
 }
 
@@ -40,15 +40,16 @@ pub(crate) async fn execute(args: ResendArgs, database: &DatabaseArgs, output: O
             let source = source.unwrap_or(schema::source(&store).await?);
             let input = match from {
                 Some(path) => Input::Report(ReportFile::open(&path, &source)?),
-                None => Input::Filters(filters),
+                None => Input::Selection(filters.selection(&store).await?),
             };
             // Before anything is held.
             let publisher = resend::connect(&queue_url, &source).await?;
             let purpose = Purpose::Missing { queue_url: &queue_url, source: &source, hold: !no_hold };
             start(&store, purpose, input, common, Some(publisher), output).await
         }
-        Command::Again { repeat, filters, common } => {
-            start(&store, Purpose::Again { repeat }, Input::Filters(filters), common, None, output).await
+        Command::Again { repeat, skip_copied, by_creation, filters, common } => {
+            let selection = Selection { by_creation, skip_copied, ..filters.selection(&store).await? };
+            start(&store, Purpose::Again { repeat }, Input::Selection(selection), common, None, output).await
         }
         Command::List => {
             let resends = crate::resend::resends(&store).await?;
@@ -83,7 +84,7 @@ async fn start(
         Some(reason) => Draft::new(store, purpose, rate.per_second(), &by.name(), &reason).await?,
         None => Draft::dry_run(store, purpose).await?,
     };
-    let plan = fill(store, &mut draft, input).await?;
+    let plan = fill(&mut draft, input).await?;
     draft.check()?;
     let (count, unavailable) = (plan.preview.messages, plan.preview.unavailable());
     let proposal = plan.proposal(purpose, rate);
@@ -98,11 +99,11 @@ async fn start(
     run::execute(store, draft.start().await?, None, publisher, Some(plan), output).await
 }
 
-async fn fill(store: &Store, draft: &mut Draft, input: Input) -> anyhow::Result<Plan> {
+async fn fill(draft: &mut Draft, input: Input) -> anyhow::Result<Plan> {
     let counter = progress::counter("read");
     let (overtaken, warnings) = match input {
-        Input::Filters(filters) => {
-            draft.select(&filters.selection(store).await?, |scanned| counter.inc(scanned)).await?;
+        Input::Selection(selection) => {
+            draft.select(&selection, |scanned| counter.inc(scanned)).await?;
             (None, Vec::new())
         }
         Input::Report(mut report) => {

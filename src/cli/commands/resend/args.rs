@@ -50,6 +50,13 @@ pub(super) enum Command {
         /// Also copy messages that an earlier resend has copied
         #[arg(long)]
         repeat: bool,
+        /// Leave out messages that an earlier resend has copied, for example when you widen a period
+        #[arg(long, conflicts_with = "repeat")]
+        skip_copied: bool,
+        /// Apply --since and --until to the time a message was created (in an inbox: received),
+        /// instead of the time it was applied (in an outbox: sent)
+        #[arg(long)]
+        by_creation: bool,
         #[command(flatten)]
         filters: Filters,
         #[command(flatten)]
@@ -102,10 +109,10 @@ pub(super) struct Filters {
     /// Messages of this event type; repeatable
     #[arg(long, help_heading = SELECTION, value_name = "NAME", value_parser = not_blank)]
     event_type: Vec<String>,
-    /// Messages created (in an inbox: received) since then, for example 2h or 2027-01-31T08:00:00Z
+    /// Messages created (for `again`: applied) since then, for example 2h or 2027-01-31T08:00:00Z
     #[arg(long, help_heading = SELECTION, value_name = "TIME", value_parser = moment)]
     since: Option<Moment>,
-    /// Messages created before then
+    /// Messages created (for `again`: applied) before then
     #[arg(long, help_heading = SELECTION, value_name = "TIME", value_parser = moment)]
     until: Option<Moment>,
 }
