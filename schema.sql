@@ -223,7 +223,7 @@ ALTER SEQUENCE outbox_audit_id_seq SET LOGGED;
 
 --- constraint outbox_audit_action_known on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_action_known
-    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text]));
+    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text, 'reschedule'::text]));
 
 --- constraint outbox_audit_by_not_empty on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_by_not_empty
@@ -239,7 +239,7 @@ ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_pkey
 
 --- constraint outbox_audit_reason_given on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_reason_given
-    CHECK ((action = ANY (ARRAY['retry'::text, 'unhold'::text, 'recover'::text, 'view'::text])) OR reason <> ''::text);
+    CHECK ((action = ANY (ARRAY['retry'::text, 'unhold'::text, 'recover'::text, 'view'::text, 'reschedule'::text])) OR reason <> ''::text);
 
 --- index outbox_audit_aggregate on outbox_audit
 CREATE INDEX outbox_audit_aggregate ON outbox_audit USING btree (aggregate_id, id);
@@ -260,7 +260,8 @@ CREATE TABLE outbox_destination (
     routes jsonb,
     routes_until timestamp with time zone,
     source_queue text,
-    webhooks jsonb
+    webhooks jsonb,
+    labels jsonb
 );
 
 --- constraint outbox_destination_kind_known on outbox_destination
@@ -275,6 +276,27 @@ ALTER TABLE outbox_destination ADD CONSTRAINT outbox_destination_pkey
 ALTER TABLE outbox_destination ADD CONSTRAINT outbox_destination_trouble_has_times
     CHECK ((trouble IS NULL) = (since IS NULL)
         AND (trouble IS NULL) = (ends_at IS NULL));
+
+--- table outbox_failure
+CREATE TABLE outbox_failure (
+    message_id bigint NOT NULL,
+    number bigint NOT NULL,
+    failed_at timestamp with time zone NOT NULL DEFAULT now(),
+    is_open boolean NOT NULL DEFAULT false,
+    error_code text,
+    error text NOT NULL
+);
+
+--- constraint outbox_failure_pkey on outbox_failure
+ALTER TABLE outbox_failure ADD CONSTRAINT outbox_failure_pkey
+    PRIMARY KEY (message_id, number);
+
+--- index outbox_failure_age on outbox_failure
+CREATE INDEX outbox_failure_age ON outbox_failure USING btree (failed_at);
+
+--- index outbox_failure_open on outbox_failure
+CREATE INDEX outbox_failure_open ON outbox_failure USING btree (message_id)
+    WHERE is_open;
 
 --- table outbox_guard
 CREATE UNLOGGED TABLE outbox_guard (
@@ -388,6 +410,19 @@ ALTER TABLE outbox_received_traits ADD CONSTRAINT outbox_received_traits_pkey
 
 --- index outbox_received_traits_body on outbox_received_traits
 CREATE INDEX outbox_received_traits_body ON outbox_received_traits USING btree (is_foreign, body_hash, message_id);
+
+--- table outbox_reconciliation
+CREATE TABLE outbox_reconciliation (
+    consumer text COLLATE "C" NOT NULL,
+    finished_at timestamp with time zone NOT NULL DEFAULT now(),
+    next_at timestamp with time zone NOT NULL,
+    compared bigint NOT NULL,
+    differences bigint NOT NULL
+);
+
+--- constraint outbox_reconciliation_pkey on outbox_reconciliation
+ALTER TABLE outbox_reconciliation ADD CONSTRAINT outbox_reconciliation_pkey
+    PRIMARY KEY (consumer);
 
 --- table outbox_reopened
 CREATE TABLE outbox_reopened (
@@ -537,7 +572,9 @@ CREATE TABLE outbox_sample_history (
     waiting bigint NOT NULL,
     gated_aggregates bigint NOT NULL,
     oldest_pending_seconds double precision NOT NULL,
-    sent_per_second double precision NOT NULL
+    sent_per_second double precision NOT NULL,
+    blocked_without_gate bigint NOT NULL DEFAULT 0,
+    failures_per_second double precision NOT NULL DEFAULT 0
 ) WITH (
     fillfactor=50
 );
@@ -902,7 +939,7 @@ BEGIN
         CONTINUE WHEN m.lease_version IS DISTINCT FROM seen.lease_version;
         effect := (SELECT e.effect FROM outbox_effects(ARRAY[seen.id]) AS e);
         copy_id := NULL;
-        IF m.status = 'dead' AND effect = 'refused' THEN
+        IF m.status IN ('pending', 'dead') AND effect = 'refused' THEN
             UPDATE outbox_applied_last AS l SET message_id = seen.id - 1
             WHERE l.aggregate_id = m.aggregate_id AND l.message_id = seen.id;
             DELETE FROM outbox_applied AS a WHERE a.message_id = seen.id;
@@ -1105,8 +1142,14 @@ AS $function$
 BEGIN
     IF TG_OP = 'TRUNCATE' THEN
         DELETE FROM outbox_replaced WHERE true;
-    ELSIF EXISTS (SELECT FROM outbox_replaced) THEN
+        DELETE FROM outbox_failure WHERE true;
+        RETURN NULL;
+    END IF;
+    IF EXISTS (SELECT FROM outbox_replaced) THEN
         DELETE FROM outbox_replaced AS r WHERE r.message_id IN (SELECT d.id FROM deleted AS d);
+    END IF;
+    IF EXISTS (SELECT FROM outbox_failure) THEN
+        DELETE FROM outbox_failure AS f WHERE f.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     END IF;
     RETURN NULL;
 END
@@ -1141,7 +1184,7 @@ BEGIN
             effect := CASE
                 WHEN m.status = 'dead' AND recorded_under IN (m.lease_version, -1)
                      AND m.last_error LIKE '%; response: %'
-                     AND m.last_error !~ '^retries exhausted[^;]*HTTP (408|504|52)' THEN 'refused'
+                     AND m.last_error !~ '^retries exhausted[^;]*HTTP (408|50[234]|52)' THEN 'refused'
                 WHEN EXISTS (SELECT FROM outbox_response AS s
                              WHERE (s.message_id, s.kind, s.lease_version)
                                  = (outbox_effects.message_id, 'refusal', recorded_under)) THEN 'refused'
@@ -1303,6 +1346,7 @@ BEGIN
         SET payload = 'null', headers = '{"outbox:body": "erased"}', last_error = NULL
         WHERE o.id = next_id;
         DELETE FROM outbox_replaced AS r WHERE r.message_id = next_id;
+        DELETE FROM outbox_failure AS f WHERE f.message_id = next_id;
         WITH redacted AS (
             UPDATE outbox_audit AS a SET before = a.before - 'last_error'
             WHERE a.kind = 'message' AND a.name = next_id::text AND a.before ? 'last_error'
@@ -2267,6 +2311,55 @@ BEGIN
 END
 $function$;
 
+--- function outbox_record_failure()
+CREATE OR REPLACE FUNCTION outbox_record_failure()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    has_failed CONSTANT boolean :=
+        OLD.status = 'processing' AND NEW.status IN ('pending', 'dead') AND NEW.last_error IS NOT NULL;
+    is_retried CONSTANT boolean := has_failed AND NEW.status = 'pending';
+    next_number bigint;
+BEGIN
+    -- The lock on the message serializes these writes.
+    UPDATE outbox_failure AS f SET is_open = is_retried
+    WHERE (f.message_id, f.number) = (NEW.id, 1) AND f.is_open <> is_retried;
+    IF has_failed THEN
+        next_number := 1 + coalesce(
+            (SELECT f.number FROM outbox_failure AS f WHERE f.message_id = NEW.id
+             ORDER BY f.number DESC LIMIT 1), 0);
+        INSERT INTO outbox_failure (message_id, number, is_open, error_code, error)
+        VALUES (NEW.id, next_number, is_retried AND next_number = 1, NEW.error_code,
+                left(NEW.last_error, 500))
+        ON CONFLICT DO NOTHING;
+        IF next_number > 20 THEN
+            DELETE FROM outbox_failure AS f WHERE (f.message_id, f.number) = (NEW.id, next_number - 19);
+        END IF;
+    END IF;
+    RETURN NULL;
+END
+$function$;
+
+--- function outbox_record_reconciliation(text, interval, bigint, bigint)
+CREATE OR REPLACE FUNCTION outbox_record_reconciliation(consumer_name text, every interval, compared_messages bigint, different_messages bigint)
+ RETURNS void
+ LANGUAGE sql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+    DELETE FROM outbox_reconciliation AS r WHERE r.next_at < now() - interval '7 days';
+    INSERT INTO outbox_reconciliation (consumer, next_at, compared, differences)
+    SELECT left(consumer_name, 300), now() + every, compared_messages, different_messages
+    WHERE (SELECT count(*) FROM outbox_reconciliation AS r WHERE r.consumer <> left(consumer_name, 300)) < 100
+    ON CONFLICT (consumer) DO UPDATE
+    SET finished_at = now(), next_at = excluded.next_at, compared = excluded.compared,
+        differences = excluded.differences;
+$function$;
+
 --- function outbox_recover()
 CREATE OR REPLACE FUNCTION outbox_recover()
  RETURNS bigint
@@ -2413,6 +2506,8 @@ DECLARE
     fixed outbox;
     result record;
     target text := changes ->> 'aggregate_id';
+    expected_status CONSTANT text :=
+        CASE changes ->> 'status' WHEN 'pending' THEN 'pending' ELSE 'dead' END;
     next_id bigint;
     entry bigint;
     time_error text;
@@ -2425,7 +2520,7 @@ BEGIN
         PERFORM FROM outbox AS o WHERE o.id = gate_id FOR UPDATE;
     END IF;
     SELECT * INTO gate FROM outbox AS o WHERE o.id = gate_id;
-    IF (gate.status, gate.lease_version) IS DISTINCT FROM ('dead', gate_version) THEN
+    IF (gate.status, gate.lease_version) IS DISTINCT FROM (expected_status, gate_version) THEN
         RETURN;
     END IF;
     result := outbox_repaired(gate, changes);
@@ -2460,7 +2555,10 @@ BEGIN
             SET aggregate_type = fixed.aggregate_type, aggregate_id = fixed.aggregate_id,
                 event_type = fixed.event_type, payload = fixed.payload, headers = fixed.headers,
                 ordered = fixed.ordered, parked = false, attempts = 0,
-                available_at = greatest(o.available_at, now()), last_error = time_error,
+                -- A backoff ends, but not a producer's delay.
+                available_at = CASE WHEN o.status = 'pending' AND o.last_error IS NOT NULL THEN now()
+                                    ELSE greatest(o.available_at, now()) END,
+                last_error = time_error,
                 status = CASE WHEN time_error IS NULL THEN 'pending' ELSE o.status END,
                 died_at = CASE WHEN time_error IS NOT NULL THEN o.died_at END
             WHERE o.id = was.id
@@ -2836,6 +2934,11 @@ CREATE OR REPLACE TRIGGER outbox_other_server BEFORE INSERT ON outbox
     FOR EACH STATEMENT WHEN (pg_sequence_last_value('outbox_server'::regclass) IS DISTINCT FROM ((date_part('epoch'::text, pg_postmaster_start_time()) * 1000000::double precision)::bigint + 'outbox'::regclass::oid::bigint + hashtext(current_database()::text COLLATE "C")))
     EXECUTE FUNCTION outbox_other_server();
 
+--- trigger outbox_record_failure on outbox
+CREATE OR REPLACE TRIGGER outbox_record_failure AFTER UPDATE OF last_error, done_at, died_at ON outbox
+    FOR EACH ROW WHEN (old.last_error IS NOT NULL OR new.last_error IS NOT NULL)
+    EXECUTE FUNCTION outbox_record_failure();
+
 --- trigger outbox_reopen_insert on outbox
 CREATE OR REPLACE TRIGGER outbox_reopen_insert AFTER INSERT ON outbox
     FOR EACH ROW WHEN (new.id < pg_sequence_last_value('outbox_horizon'::regclass))
@@ -3020,6 +3123,12 @@ REVOKE EXECUTE ON FUNCTION outbox_receive_sources(text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_receive_verdict(record)
 REVOKE EXECUTE ON FUNCTION outbox_receive_verdict(record) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_record_failure()
+REVOKE EXECUTE ON FUNCTION outbox_record_failure() FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_record_reconciliation(text, interval, bigint, bigint)
+REVOKE EXECUTE ON FUNCTION outbox_record_reconciliation(text, interval, bigint, bigint) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_recover()
 REVOKE EXECUTE ON FUNCTION outbox_recover() FROM PUBLIC;

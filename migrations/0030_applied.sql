@@ -55,7 +55,7 @@ BEGIN
             effect := CASE
                 WHEN m.status = 'dead' AND recorded_under IN (m.lease_version, -1)
                      AND m.last_error LIKE '%; response: %'
-                     AND m.last_error !~ '^retries exhausted[^;]*HTTP (408|504|52)' THEN 'refused'
+                     AND m.last_error !~ '^retries exhausted[^;]*HTTP (408|50[234]|52)' THEN 'refused'
                 WHEN EXISTS (SELECT FROM outbox_response AS s
                              WHERE (s.message_id, s.kind, s.lease_version)
                                  = (outbox_effects.message_id, 'refusal', recorded_under)) THEN 'refused'
@@ -405,7 +405,7 @@ BEGIN
         CONTINUE WHEN m.lease_version IS DISTINCT FROM seen.lease_version;
         effect := (SELECT e.effect FROM outbox_effects(ARRAY[seen.id]) AS e);
         copy_id := NULL;
-        IF m.status = 'dead' AND effect = 'refused' THEN
+        IF m.status IN ('pending', 'dead') AND effect = 'refused' THEN
             UPDATE outbox_applied_last AS l SET message_id = seen.id - 1
             WHERE l.aggregate_id = m.aggregate_id AND l.message_id = seen.id;
             DELETE FROM outbox_applied AS a WHERE a.message_id = seen.id;

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 
 use self::args::{Cli, Command};
 use self::commands::{
-    adopt, audit, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves, purge, receive,
-    reconcile, recover, replace, resend, retry, run, show, skip, source, status, unhold, verify,
+    adopt, audit, blocked, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves, purge,
+    receive, reconcile, recover, replace, resend, retry, run, show, skip, source, status, unhold, verify,
 };
 use self::output::Output;
 
@@ -65,6 +65,7 @@ async fn execute(cli: Cli, output: Output) -> anyhow::Result<()> {
         Command::Status => status::execute(database, output).await,
         #[cfg(feature = "console")]
         Command::Console(args) => commands::console::execute(args, database, output).await,
+        Command::Blocked(args) => blocked::execute(args, database, output).await,
         Command::Gates(args) => gates::execute(args, database, output).await,
         Command::Show(args) => show::execute(args, database, output).await,
         Command::History(args) => history::execute(args, database, output).await,

@@ -2,6 +2,7 @@
 //!
 //! The module named after each of these re-exports it, so that the released path resolves.
 
+mod census;
 mod methods;
 mod superseded;
 
@@ -64,6 +65,7 @@ pub(crate) mod publisher {
 pub(crate) mod store {
     #[doc(hidden)]
     pub use {
+        super::census::{Cause, CountedGate},
         super::superseded::{Finalize, Release},
         crate::consumer::marks::Marks,
         crate::dispatcher::claim::request::{Claim, ClaimRequest, Extension, Look, QueueOf, Window},
@@ -74,7 +76,6 @@ pub(crate) mod store {
         crate::dispatcher::tasks::parking::{Parked, Swept},
         crate::dispatcher::tasks::purge::Purged,
         crate::inbox::Receipt,
-        crate::inspect::census::{Cause, CountedGate},
         crate::inspect::history::{History, HistoryPart, PassedOver},
         crate::inspect::lookup::Access,
         crate::inspect::sample::{PastSample, Sample},

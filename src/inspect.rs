@@ -1,10 +1,11 @@
 //! Read-only views of an outbox: status, gates, history, verification and checks.
 
 pub(crate) mod audit;
-pub(crate) mod census;
+pub(crate) mod blocked;
 pub(crate) mod check;
 pub(crate) mod gates;
 pub(crate) mod history;
+pub(crate) mod list;
 pub(crate) mod lookup;
 pub(crate) mod sample;
 pub(crate) mod show;
@@ -13,18 +14,16 @@ pub(crate) mod surroundings;
 pub(crate) mod verify;
 
 pub(crate) use audit::audit;
-pub(crate) use census::census;
 pub(crate) use check::risks::check_ids;
 pub(crate) use check::work::check_work;
 pub(crate) use check::{broken_adoptions, check_retention, check_routes, checks};
 pub(crate) use gates::{dead_messages, done_unapplied, gate_groups, gates};
 pub(crate) use history::{history, history_since, resolutions};
-pub(crate) use lookup::{access, oldest_waiting, traceparent, unordered};
-pub(crate) use sample::sample_history;
-pub(crate) use show::{contents, head, original, rows, show};
+pub(crate) use lookup::{
+    access, arrivals, oldest_waiting, received_successors, recent_aggregates, traceparent, unordered,
+};
+pub(crate) use sample::{sample, sample_history};
+pub(crate) use show::{contents, failures, head, original, rows, show};
 pub(crate) use stats::{failing, left, move_holds, stats};
 pub(crate) use surroundings::surroundings;
 pub(crate) use verify::verification;
-
-pub(crate) use lookup::arrivals;
-pub(crate) use sample::sample;

@@ -4,7 +4,7 @@
 //! end only collects input, asks for confirmation and shows the result.
 //!
 //! * One message: [`Action::apply`], then optionally [`wait_until_sent`].
-//! * Many gates: [`Plan::new`], then [`Plan::execute`].
+//! * Many: [`Plan::new`] for gates or [`Plan::by_cause`], then [`Plan::execute`].
 //! * Personal data: [`view`] and [`Erasure`].
 //! * Holds: [`HoldTarget`].
 //! * Sent messages: [`resend`].

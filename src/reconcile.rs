@@ -33,6 +33,7 @@ mod consumer;
 mod producer;
 mod report;
 mod scan;
+pub(crate) mod schedule;
 mod scope;
 mod server;
 mod sides;

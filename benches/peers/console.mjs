@@ -13,7 +13,7 @@ import { Rig } from './inbox/rig.mjs'
 
 const MESSAGES = Number(process.env.MESSAGES || 10_000_000)
 const SMALL = Math.min(100_000, Math.ceil(MESSAGES / 2))
-const GATES = Math.min(50_000, Math.ceil(MESSAGES / 20))
+const BLOCKED = Math.min(50_000, Math.ceil(MESSAGES / 20))
 const BACKLOG = Math.min(30_000, Math.ceil(MESSAGES / 20))
 const LIVE_MS = Math.max(1000, Math.min(10_000, MESSAGES / 100))
 const LIVE_PER_SECOND = 100
@@ -43,7 +43,7 @@ const OTHER_SESSIONS = `
   WHERE datname = current_database() AND backend_type = 'client backend' AND pid <> pg_backend_pid()`
 
 /**
- * Five done messages per aggregate, then gates with two messages behind each. To load quickly, the
+ * Five done messages per aggregate, then blocked heads, dead or failing, with two messages behind each. To load quickly, the
  * table writes no WAL, and the indexes of done messages are built afterwards.
  * @param {Database} database
  * @param {number} count
@@ -67,10 +67,15 @@ async function load(database, count) {
     `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, died_at, last_error)
      SELECT 'order', md5(n::text), 'Paid', ${PAYLOAD}, 'dead', now(),
             CASE WHEN n % 5 = 0 THEN 'no account ' || n ELSE '${ERROR}' END
-     FROM generate_series(1, ${GATES}) AS n`,
+     FROM generate_series(1, ${BLOCKED}) AS n`,
     `INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, parked)
-     SELECT 'order', md5((n % ${GATES} + 1)::text), 'Shipped', ${PAYLOAD}, true
-     FROM generate_series(1, ${2 * GATES}) AS n`,
+     SELECT 'order', md5((n % ${BLOCKED} + 1)::text), 'Shipped', ${PAYLOAD}, true
+     FROM generate_series(1, ${2 * BLOCKED}) AS n`,
+    `UPDATE outbox SET status = 'pending', died_at = NULL, available_at = now() + interval '1 day'
+     WHERE status = 'dead' AND id % 2 = 0`,
+    `INSERT INTO outbox_failure (message_id, number, is_open, error, failed_at)
+     SELECT id, number, number = 1 AND status = 'pending', last_error, now() - interval '1 hour'
+     FROM outbox, generate_series(1, 2) AS number WHERE last_error IS NOT NULL`,
     `INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, before, after)
      SELECT 'bench', 'retry', 'message', id, aggregate_id, '{}', '{}'
      FROM outbox ORDER BY id LIMIT ${Math.ceil(count / 100)}`,
@@ -102,7 +107,7 @@ async function rowsRead(database) {
  */
 async function timed(ui, path) {
   const start = performance.now()
-  while (/Counting gates|Waiting for the database/.test(await ui.get(path))) await sleep(20)
+  while (/Counting blocked|Still counting|Waiting for the database/.test(await ui.get(path))) await sleep(20)
   return performance.now() - start
 }
 
@@ -119,7 +124,7 @@ function recordMemory(scenario, { pid }) {
 
 /**
  * Each page gets a new console, and no dispatcher runs, so all reads are that page's. Returns the
- * milliseconds of one count of all gates.
+ * milliseconds of one count of all blocked.
  * @param {Rig} rig
  * @param {Database} database
  * @param {NodeJS.ProcessEnv} env
@@ -133,6 +138,8 @@ async function measurePages(rig, database, env, scenario) {
     cause: `/causes?outbox=default&fingerprint=${CAUSE}`,
     aggregate: TIMELINE,
     message: `/message?outbox=default&id=${id}`,
+    messages: '/messages',
+    'messages by type': '/messages?event_type=Rare&since=20h&until=10h',
     search: `/search?q=${AGGREGATE}`,
     holds: '/holds',
     actions: '/actions',
@@ -147,7 +154,7 @@ async function measurePages(rig, database, env, scenario) {
     while (times.length < REQUESTS) times.push(await timed(ui, path))
     if (name === 'cause') {
       // Its first request waits for the count.
-      record(scenario, 'count of all gates', (countMs = first), 'ms')
+      record(scenario, 'count of all blocked', (countMs = first), 'ms')
       recordMemory(scenario, ui)
     }
     await ui.stop()
@@ -277,7 +284,7 @@ async function measureDispatch(ui, outbox, traffic, countMs) {
  * @param {number} count
  */
 async function measure(rig, count) {
-  const [scenario, traffic] = [`${count} messages, ${GATES} gates`, new Traffic()]
+  const [scenario, traffic] = [`${count} messages, ${BLOCKED} gates`, new Traffic()]
   let countMs = 0
   const outbox = await rig.outbox(
     (entry) => traffic.accept(entry),

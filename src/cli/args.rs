@@ -8,8 +8,8 @@ use clap::error::ErrorKind;
 use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use super::commands::{
-    adopt, audit, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves, purge, receive,
-    reconcile, recover, replace, resend, retry, run, show, skip, source, unhold, verify,
+    adopt, audit, blocked, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves, purge,
+    receive, reconcile, recover, replace, resend, retry, run, show, skip, source, unhold, verify,
 };
 use super::options::database::DatabaseArgs;
 use super::output::LogFormat;
@@ -89,15 +89,17 @@ pub(crate) enum Command {
     /// Serve a web console to find and resolve what is stuck
     #[cfg(feature = "console")]
     Console(crate::cli::commands::console::ConsoleArgs),
+    /// List aggregates whose head is dead, keeps failing, is deferred, is held or has no route
+    Blocked(blocked::BlockedArgs),
     /// List gates (dead messages that block their aggregate), with their errors and backlog
     Gates(gates::GatesArgs),
     /// Show one message, its history, and what blocks it
     Show(show::ShowArgs),
     /// List an aggregate's messages in order, with the state of each
     History(history::HistoryArgs),
-    /// Resend dead messages with their attempts reset, by id or by filter
+    /// Send dead or failing messages now, with their attempts reset; by id, cause or filter
     Retry(retry::RetryArgs),
-    /// Resend dead messages with a new payload, headers, type or aggregate; the originals are kept
+    /// Resend blocked messages with a new payload, headers, type or aggregate; the originals are kept
     Replace(replace::ReplaceArgs),
     /// Mark dead or blocked messages as done without sending them
     Skip(skip::SkipArgs),

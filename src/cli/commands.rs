@@ -2,6 +2,7 @@
 
 pub(super) mod adopt;
 pub(super) mod audit;
+pub(super) mod blocked;
 pub(super) mod check;
 #[cfg(feature = "console")]
 pub(super) mod console;

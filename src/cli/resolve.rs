@@ -9,12 +9,13 @@ use serde_json::{Value, json};
 use self::words::{new, outcome, past, question, were};
 use super::failure::BadUsage;
 use super::options::database::DatabaseArgs;
+use super::options::filter::FilterArgs;
 use super::options::target::{Bulk, Target};
 use super::output::Output;
 use super::progress;
 use crate::frontend::text::{messages, one_line};
 use crate::frontend::values::Rate;
-use crate::inspect::gates::GateFilter;
+use crate::inspect::blocked;
 use crate::message::MessageId;
 use crate::operator::resolution::Answer;
 use crate::operator::{Action, Applied, OperatorError, Plan, Progress, Risk, Stopped, wait_until_sent};
@@ -35,8 +36,8 @@ pub(crate) async fn execute(
 ) -> anyhow::Result<()> {
     let Target { id, filter, bulk } = target;
     if id.is_none() && filter.is_empty() {
-        let sentence = "no messages selected: pass a message id, or select gates with --aggregate, --aggregate-type, \
-                        --event-type, --fingerprint or --older-than";
+        let sentence = "no messages selected: pass a message id or a --cause, or select gates with --aggregate, \
+                        --aggregate-type, --event-type, --fingerprint or --older-than";
         return Err(BadUsage::new(sentence).into());
     }
     let store = if bulk.dry_run { database.open().await? } else { database.open_to_write().await? };
@@ -52,7 +53,7 @@ pub(crate) async fn execute(
             })
         }
         Some(id) => one(action, &store, id, wait, output).await,
-        None => many(action, &store, &filter.filter(&store).await?, &bulk, output).await,
+        None => many(action, &store, &filter, &bulk, output).await,
     }
 }
 
@@ -114,21 +115,37 @@ fn write(
 async fn many(
     action: Action<'_>,
     store: &Store,
-    filter: &GateFilter,
+    filter: &FilterArgs,
     bulk: &Bulk,
     output: Output,
 ) -> anyhow::Result<()> {
     let verb = past(action.resolution());
-    let plan = if bulk.include_blocked {
+    let (by_cause, filter) = (filter.has_cause(), &filter.filter(store).await?);
+    let plan = if by_cause {
+        Plan::by_cause(store, action, filter, bulk.include_blocked).await
+    } else if bulk.include_blocked {
         Plan::including_blocked(store, action, filter).await
     } else {
         Plan::new(store, action, filter).await
     };
     let plan = match plan {
-        Err(OperatorError::NoMatch) => bail!("no gate matches, nothing was {verb}: see `outbox gates`"),
+        Err(OperatorError::NoMatch) if by_cause => {
+            bail!("no blocked aggregate matches, nothing was {verb}: see `outbox blocked --by-cause`")
+        }
+        Err(OperatorError::NoMatch) => match blocked::select(store, filter, false).await?.first() {
+            Some(head) => bail!(
+                "no gate matches, nothing was {verb}: blocked heads are selected by their cause, such as --cause {}; \
+                 see `outbox blocked`",
+                head.cause.key()
+            ),
+            None => bail!("no gate matches, nothing was {verb}: see `outbox gates`"),
+        },
         plan => plan?,
     };
-    let question = question(action.resolution(), plan.accepted().len());
+    if let Some(warning) = plan.warning() {
+        tracing::warn!(warning, "check the selection before you confirm it");
+    }
+    let question = question(action.resolution(), plan.accepted().len(), if by_cause { "blocked" } else { "dead" });
     carry_out(plan, action.resolution(), &question, store, bulk, output).await
 }
 
@@ -171,18 +188,19 @@ async fn carry_out(
     rejected.extend(unsendable.map(|(id, reason)| Rejection { id: *id, reason: format!("message {id}: {reason}") }));
     let accepted = plan.accepted().len();
     let matched = accepted + rejected.len();
-    let (resolved, changed) = if bulk.dry_run || accepted == 0 {
-        (plan.accepted().collect(), Vec::new())
+    let Progress { resolved, changed, delivered } = if bulk.dry_run || accepted == 0 {
+        Progress { resolved: plan.accepted().collect(), ..Progress::default() }
     } else {
         if !bulk.yes {
             confirm(question, accepted, verb)?;
         }
-        let progress = execute_plan(plan, store, bulk.rate, verb).await?;
-        (progress.resolved, progress.changed)
+        execute_plan(plan, store, bulk.rate, verb).await?
     };
-    let report = Report { matched, resolved, changed, rejected, dry_run: bulk.dry_run };
+    // That is what a retry is for. But the operator who skips or replaces must learn of it.
+    let as_wished = if resolution == Answer::Retry { delivered.len() } else { 0 };
+    let report = Report { matched, resolved, changed, delivered, rejected, dry_run: bulk.dry_run };
     output.write(&report, || report.text(resolution))?;
-    match matched - report.resolved.len() {
+    match matched - report.resolved.len() - as_wished {
         0 => Ok(()),
         left if bulk.dry_run => bail!("{left} of {} would not be {verb}: see above", messages(matched as u64)),
         left => bail!("{left} of {} {} not {verb}: see above", messages(matched as u64), were(left)),
@@ -197,7 +215,9 @@ async fn execute_plan(plan: Plan<'_>, store: &Store, rate: Rate, verb: &'static 
         }
     };
     let bar = progress::bar(plan.accepted().len() as u64, verb);
-    let show = |progress: &Progress| bar.set_position((progress.resolved.len() + progress.changed.len()) as u64);
+    let show = |progress: &Progress| {
+        bar.set_position((progress.resolved.len() + progress.changed.len() + progress.delivered.len()) as u64);
+    };
     let result = plan.execute(store, rate.per_second(), interrupt, show).await;
     bar.finish_and_clear();
     result.map_err(|Stopped { progress, failure, .. }| {
@@ -222,6 +242,9 @@ pub(crate) struct Report {
     pub(crate) resolved: Vec<MessageId>,
     /// Resolved by another operator, or dead again, since planning.
     pub(crate) changed: Vec<MessageId>,
+    /// Failing when they were selected, and sent since.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) delivered: Vec<MessageId>,
     /// Would be invalid, or sent out of order.
     #[serde(rename = "refused")]
     pub(crate) rejected: Vec<Rejection>,
@@ -254,6 +277,10 @@ impl Report {
                 messages(changed.len() as u64),
                 listed(changed)
             ));
+        }
+        if !self.delivered.is_empty() {
+            let delivered = &self.delivered;
+            lines.push(format!("delivered meanwhile: {}{}", messages(delivered.len() as u64), listed(delivered)));
         }
         lines.extend(
             self.rejected.iter().take(LISTED).map(|rejection| format!("rejected: {}", one_line(&rejection.reason))),

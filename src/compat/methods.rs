@@ -77,51 +77,51 @@ impl Store {
         schema::source::source(self).await
     }
 
-    /// Applies pending migrations; see [`migrate::run`]. Creates the configured schema if it is
+    /// Applies pending migrations; see [`migrate::run`](crate::migrate::run). Creates the configured schema if it is
     /// missing.
     ///
     /// # Errors
-    /// As [`migrate::run`], or a migration is pending and the connection goes through a pooler in
+    /// As [`migrate::run`](crate::migrate::run), or a migration is pending and the connection goes through a pooler in
     /// transaction mode.
     pub async fn migrate(&self) -> Result<Migrated, MigrateError> {
         schema::install::migrate(self).await
     }
 
-    /// Installs only a consumer's tables and functions; see [`migrate::create_consumer`]. Creates
+    /// Installs only a consumer's tables and functions; see [`migrate::create_consumer`](crate::migrate::create_consumer). Creates
     /// the configured schema if it is missing.
     ///
     /// # Errors
-    /// As [`migrate::create_consumer`].
+    /// As [`migrate::create_consumer`](crate::migrate::create_consumer).
     pub async fn migrate_consumer(&self) -> Result<(), sqlx::Error> {
         schema::install::migrate_consumer(self).await
     }
 
-    /// Serializes plain `INSERT`s per aggregate; see [`migrate::guard_inserts`].
+    /// Serializes plain `INSERT`s per aggregate; see [`migrate::guard_inserts`](crate::migrate::guard_inserts).
     ///
     /// # Errors
-    /// As [`migrate::guard_inserts`].
+    /// As [`migrate::guard_inserts`](crate::migrate::guard_inserts).
     pub async fn guard_inserts(&self) -> Result<(), sqlx::Error> {
         schema::install::install_guard(self).await
     }
 
-    /// Creates the roles and grants their privileges; see [`migrate::grant_roles`].
+    /// Creates the roles and grants their privileges; see [`migrate::grant_roles`](crate::migrate::grant_roles).
     ///
     /// # Errors
-    /// As [`migrate::grant_roles`].
+    /// As [`migrate::grant_roles`](crate::migrate::grant_roles).
     pub async fn grant_roles(&self, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
         schema::install::install_roles(self, prefix).await
     }
 
-    /// Checks that the schema version is compatible; see [`migrate::check`].
+    /// Checks that the schema version is compatible; see [`migrate::check`](crate::migrate::check).
     ///
     /// # Errors
-    /// As [`migrate::check`].
+    /// As [`migrate::check`](crate::migrate::check).
     pub async fn check_schema(&self) -> Result<(), SchemaError> {
         schema::install::check_schema(self).await
     }
 
     /// Like [`migrate`](Self::migrate), but installs an inbox. Give it a schema of its own with
-    /// [`Login::in_schema`](super::Login::in_schema).
+    /// [`Login::in_schema`](crate::store::Login::in_schema).
     ///
     /// # Errors
     /// As [`migrate`](Self::migrate), or the schema has an outbox that is in use.
@@ -142,7 +142,7 @@ impl Store {
 #[doc(hidden)]
 impl Store {
     pub async fn census(&self, limit: usize) -> Result<Vec<CountedGate>, StoreError> {
-        inspect::census::census(self, limit).await
+        super::census::census(self, limit).await
     }
 
     pub async fn check_work(&self, wants_to_dispatch: bool) -> Option<Vec<Check>> {
@@ -317,7 +317,7 @@ impl Store {
     }
 
     pub async fn sample(&self, interval: Duration) -> Result<Sample, StoreError> {
-        inspect::sample::sample(self, interval).await
+        inspect::sample::sample(self, interval, 0).await
     }
 
     pub async fn audit(&self, filter: AuditFilter<'_>, limit: u32) -> Result<Vec<Answered>, StoreError> {

@@ -20,10 +20,10 @@ pub(crate) struct Reading<T> {
 }
 
 impl<T> Reading<T> {
-    fn new(value: Result<T, String>, started: Instant, rest_factor: u32) -> Self {
+    fn new(value: Result<T, String>, started: Instant, rest_factor: u32, max_rest: fn(&T) -> Duration) -> Self {
         let took = started.elapsed();
         let rest = (took * rest_factor).max(MIN_REST);
-        let rest = if value.is_ok() { rest } else { rest.min(MAX_REST_AFTER_FAILURE) };
+        let rest = rest.min(value.as_ref().map_or(MAX_REST_AFTER_FAILURE, max_rest));
         Self { value, started, took, due_at: started + took + rest }
     }
 
@@ -50,6 +50,7 @@ impl<T> State<T> {
 
 pub(crate) struct Cache<T> {
     rest_factor: u32,
+    max_rest: fn(&T) -> Duration,
     state: Arc<Mutex<State<T>>>,
     turn: Arc<tokio::sync::Mutex<()>>,
 }
@@ -57,7 +58,13 @@ pub(crate) struct Cache<T> {
 impl<T: Send + Sync + 'static> Cache<T> {
     /// A reading is reused for `rest_factor` times as long as it took.
     pub(crate) fn new(rest_factor: u32) -> Self {
-        Self { rest_factor, state: Arc::new(Mutex::new(State { last: None, expired_at: None })), turn: Arc::default() }
+        let state = Arc::new(Mutex::new(State { last: None, expired_at: None }));
+        Self { rest_factor, max_rest: |_| Duration::MAX, state, turn: Arc::default() }
+    }
+
+    /// Limits the rest after a reading, by its value.
+    pub(crate) fn with_max_rest(self, max_rest: fn(&T) -> Duration) -> Self {
+        Self { max_rest, ..self }
     }
 
     /// The newest reading after at most `wait`, unless it is obsolete. A due `read` always completes.
@@ -72,10 +79,10 @@ impl<T: Send + Sync + 'static> Cache<T> {
             if self.with(|state| state.is_fresh()) {
                 return;
             }
-            let (state, rest_factor) = (Arc::clone(&self.state), self.rest_factor);
+            let (state, rest_factor, max_rest) = (Arc::clone(&self.state), self.rest_factor, self.max_rest);
             let task = tokio::spawn(async move {
                 let (started, value) = (Instant::now(), read.await);
-                let reading = Arc::new(Reading::new(value, started, rest_factor));
+                let reading = Arc::new(Reading::new(value, started, rest_factor, max_rest));
                 state.lock().unwrap_or_else(PoisonError::into_inner).last = Some(reading);
                 drop(turn);
             });
@@ -128,6 +135,17 @@ mod tests {
             sleep(pause * SECOND).await;
         }
         assert_eq!(seen, [1, 1, 1, 3]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_value_can_limit_its_rest() {
+        let cache = Cache::new(20).with_max_rest(|_| 2 * SECOND);
+        let mut seen = Vec::new();
+        for value in 1..4 {
+            seen.push(get(&cache, value).await.unwrap());
+            sleep(3 * SECOND).await;
+        }
+        assert_eq!(seen, [1, 1, 2]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -17,7 +17,7 @@ use crate::frontend::sentence::{safe, sentence};
 use crate::inbox;
 use crate::inbox::effects::Contradictions;
 use crate::inspect;
-use crate::inspect::census::CountedGate;
+use crate::inspect::blocked::{self, Census};
 use crate::inspect::lookup::Access;
 use crate::inspect::sample::PastSample;
 use crate::inspect::show::Row;
@@ -25,6 +25,7 @@ use crate::message::MessageId;
 use crate::model::check::Check;
 use crate::operator;
 use crate::operator::hold::Hold;
+use crate::reconcile::schedule::{self, Recorded};
 use crate::resend;
 use crate::resend::records::Resend;
 use crate::routes;
@@ -45,11 +46,11 @@ const MAX_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 const READ_TIMEOUT: Duration = Duration::from_mins(2);
 /// How long a page of several connections waits for one that has not been found unreachable yet.
 pub(super) const SHARED_PAGE_WAIT: Duration = Duration::from_millis(700);
-/// The status takes at most 5% of the time, and is mostly round trips. Counting gates costs CPU: 2%.
+/// The status takes at most 5% of the time, and is mostly round trips. Counting blocked heads costs CPU: 2%.
 const STATUS_REST: u32 = 20;
 const CENSUS_REST: u32 = 50;
-/// The oldest this many gates are kept in memory.
-pub(super) const MAX_GATES: usize = 200_000;
+/// The oldest this many blocked heads are kept in memory.
+pub(super) const MAX_BLOCKED: u32 = 200_000;
 
 /// Messages behind a gate or a hold are counted up to this.
 pub(super) const MAX_WAITING: i64 = 1_000;
@@ -83,7 +84,7 @@ pub(super) struct Live {
     probed_at: Instant,
     /// How long a lookup may delay a page of several connections. It grows with the distance.
     lookup_timeout: Duration,
-    caches: Arc<(Cache<Status>, Cache<Vec<CountedGate>>)>,
+    caches: Arc<(Cache<Status>, Cache<Census>)>,
 }
 
 impl Connection {
@@ -169,7 +170,7 @@ impl Live {
             probing,
             probed_at: Instant::now(),
             lookup_timeout: MAX_LOOKUP_TIMEOUT,
-            caches: Arc::new((Cache::new(STATUS_REST), Cache::new(CENSUS_REST))),
+            caches: Arc::new((Cache::new(STATUS_REST), Cache::new(CENSUS_REST).with_max_rest(max_census_rest))),
             store,
         })
     }
@@ -211,10 +212,9 @@ impl Live {
         self.caches.0.get(wait, bounded(async move { Status::read(&live.store, live.now()).await })).await
     }
 
-    /// By ascending id.
-    pub(super) async fn gates(&self, wait: Duration) -> Option<Arc<Reading<Vec<CountedGate>>>> {
+    pub(super) async fn blocked(&self, wait: Duration) -> Option<Arc<Reading<Census>>> {
         let store = self.store.clone();
-        self.caches.1.get(wait, bounded(async move { inspect::census(&store, MAX_GATES).await })).await
+        self.caches.1.get(wait, bounded(async move { blocked::census(&store, MAX_BLOCKED).await })).await
     }
 
     /// Call this after an action, so that the next page shows its effect.
@@ -222,6 +222,11 @@ impl Live {
         self.caches.0.expire();
         self.caches.1.expire();
     }
+}
+
+/// A small count is slow only because the database is busy or far away, and must not hide a new incident.
+fn max_census_rest(census: &Census) -> Duration {
+    if census.heads.len() < 2_000 { Duration::from_secs(5) } else { Duration::MAX }
 }
 
 async fn bounded<T>(read: impl Future<Output = Result<T, StoreError>>) -> Result<T, String> {
@@ -247,12 +252,14 @@ pub(crate) struct Status {
     pub(crate) late: Vec<Check>,
     pub(crate) contradictions: Contradictions,
     pub(crate) unfinished_resends: Vec<Resend>,
+    pub(crate) reconciliations: Vec<Recorded>,
 }
 
 impl Status {
     pub(super) async fn read(store: &Store, now: DateTime<Utc>) -> Result<Self, StoreError> {
         Ok(Self {
             read_at: now,
+            reconciliations: schedule::recorded(store).await?,
             samples: inspect::sample_history(store).await?,
             dispatchers: routes::running_dispatchers(store).await?,
             oldest: inspect::oldest_waiting(store, OLDEST_LISTED).await?,

@@ -8,6 +8,7 @@ pub(super) mod causes;
 mod filter;
 pub(super) mod holds;
 pub(super) mod message;
+pub(super) mod messages;
 pub(super) mod overview;
 pub(super) mod replace;
 pub(super) mod resend;

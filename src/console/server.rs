@@ -21,7 +21,8 @@ use super::app::App;
 use super::command;
 use super::failure::Failure;
 use super::pages::{
-    actions, aggregate, audit, bulk, causes, holds, message, overview, replace, resend, resolve, search, sign_in,
+    actions, aggregate, audit, bulk, causes, holds, message, messages, overview, replace, resend, resolve, search,
+    sign_in,
 };
 use super::ui::layout::Page;
 use super::ui::link;
@@ -49,6 +50,7 @@ pub(crate) async fn serve(listener: TcpListener, app: Arc<App>, stop: Cancellati
         .route("/search", get(search::show))
         .route("/causes", get(causes::show))
         .route("/aggregate", get(aggregate::show))
+        .route("/messages", get(messages::show))
         .route("/message", get(message::show))
         .route("/message/payload", post(message::show_payload))
         .route("/message/resolve", post(resolve::submit))

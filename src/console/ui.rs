@@ -4,5 +4,6 @@ pub(super) mod form;
 pub(super) mod json;
 pub(super) mod layout;
 pub(super) mod link;
+pub(super) mod plot;
 pub(super) mod state;
 pub(super) mod text;

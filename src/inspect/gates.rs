@@ -17,7 +17,7 @@ use crate::store::{Store, StoreError, failed};
 const PAGE: u32 = 10_000;
 
 /// Rows counted behind one gate where each gate is scanned.
-pub(super) const MOST_COUNTED: i64 = 1_000;
+pub(crate) const MOST_COUNTED: i64 = 1_000;
 
 /// A dead head. It blocks its aggregate until an operator resolves it.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -84,8 +84,7 @@ pub struct GateFilter {
 
 impl GateFilter {
     fn takes(&self, fingerprint: &Fingerprint) -> bool {
-        let wanted = self.fingerprint.as_ref();
-        wanted.is_none_or(|wanted| *wanted == fingerprint.key() || wanted == fingerprint.text())
+        self.fingerprint.as_ref().is_none_or(|wanted| fingerprint.is(wanted))
     }
 }
 
@@ -137,21 +136,21 @@ impl GateOrder {
 }
 
 /// A dead head as it was read, its fingerprint with it.
-pub(super) struct DeadHead {
-    pub(super) death: Death,
-    pub(super) aggregate_type: String,
-    pub(super) event_type: String,
+pub(crate) struct DeadHead {
+    pub(crate) death: Death,
+    pub(crate) aggregate_type: String,
+    pub(crate) event_type: String,
     attempts: i32,
     last_error: Option<String>,
-    pub(super) fingerprint: Fingerprint,
-    pub(super) created_at: DateTime<Utc>,
+    pub(crate) fingerprint: Fingerprint,
+    pub(crate) created_at: DateTime<Utc>,
     age_seconds: f64,
 }
 
 /// What waits behind one.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Waiting {
-    pub(super) rows: i64,
+pub(crate) struct Waiting {
+    pub(crate) rows: i64,
     oldest_seconds: Option<f64>,
 }
 
@@ -169,7 +168,7 @@ pub(crate) async fn gates(
     let mut after = 0;
     while let Some(heads) = dead_heads(store, filter, false, PAGE, &mut after).await? {
         let counted = match order {
-            GateOrder::Widest(..) => waiting(store, &heads, MOST_COUNTED).await?,
+            GateOrder::Widest(..) => waiting(store, ids(&heads), MOST_COUNTED).await?,
             GateOrder::Newest(_) | GateOrder::Oldest(_) => HashMap::new(),
         };
         for head in heads {
@@ -184,7 +183,7 @@ pub(crate) async fn gates(
         }
     }
     let heads: Vec<_> = first.into_values().collect();
-    let waiting = waiting(store, &heads, i64::MAX).await?;
+    let waiting = waiting(store, ids(&heads), i64::MAX).await?;
     Ok(heads.into_iter().map(|head| head.with(&waiting)).collect())
 }
 
@@ -193,7 +192,7 @@ pub(crate) async fn gate_groups(store: &Store, filter: &GateFilter) -> Result<Ve
     let mut groups = BTreeMap::<Fingerprint, GateGroup>::new();
     let mut after = 0;
     while let Some(heads) = dead_heads(store, filter, false, PAGE, &mut after).await? {
-        let waiting = waiting(store, &heads, MOST_COUNTED).await?;
+        let waiting = waiting(store, ids(&heads), MOST_COUNTED).await?;
         for head in heads {
             let group = groups.entry(head.fingerprint).or_insert_with_key(|fingerprint| GateGroup {
                 fingerprint: fingerprint.key(),
@@ -236,7 +235,7 @@ pub(crate) async fn dead_messages(
 }
 
 /// A page of dead heads after the id `after`, which it moves on. `None` if there are no more.
-pub(super) async fn dead_heads(
+pub(crate) async fn dead_heads(
     store: &Store,
     filter: &GateFilter,
     include_blocked: bool,
@@ -272,12 +271,11 @@ pub(super) async fn dead_heads(
 }
 
 /// What waits behind each of these, counted up to `most` rows.
-pub(super) async fn waiting(
+pub(crate) async fn waiting(
     store: &Store,
-    heads: &[DeadHead],
+    ids: Vec<MessageId>,
     most: i64,
 ) -> Result<HashMap<MessageId, Waiting>, StoreError> {
-    let ids: Vec<_> = heads.iter().map(|head| head.death.id).collect();
     let rows = sqlx::query_file!("src/inspect/sql/gates_waiting.sql", &ids, most)
         .fetch_all(store.executor())
         .await
@@ -285,6 +283,10 @@ pub(super) async fn waiting(
     let waiting =
         rows.into_iter().map(|row| (row.id, Waiting { rows: row.waiting, oldest_seconds: row.oldest_waiting_seconds }));
     Ok(waiting.collect())
+}
+
+pub(crate) fn ids(heads: &[DeadHead]) -> Vec<MessageId> {
+    heads.iter().map(|head| head.death.id).collect()
 }
 
 impl DeadHead {

@@ -69,3 +69,21 @@ pub(crate) async fn arrivals(store: &Store, sent: &[Row], sources: &[String]) ->
     let ids = query.fetch_all(store.executor()).await.map_err(failed("search for received messages"))?;
     Ok(inbox::receipts(store, &ids).await?.into_values().collect())
 }
+
+/// For each of these messages of an outbox: the next of its aggregate that this inbox has received.
+pub(crate) async fn received_successors(
+    store: &Store,
+    sent: &[&Row],
+    sources: &[String],
+) -> Result<Vec<(MessageId, MessageId)>, StoreError> {
+    let (ids, groups): (Vec<_>, Vec<_>) = sent.iter().map(|row| (row.id, row.aggregate_id.clone())).unzip();
+    let query = sqlx::query_file!("src/inspect/sql/successors.sql", &ids, &groups, sources);
+    let query = query.map(|row| (row.id, row.successor));
+    query.fetch_all(store.executor()).await.map_err(failed("search for later messages"))
+}
+
+/// The aggregates of the newest messages.
+pub(crate) async fn recent_aggregates(store: &Store) -> Result<Vec<String>, StoreError> {
+    let query = sqlx::query_file_scalar!("src/inspect/sql/recent_aggregates.sql");
+    query.fetch_all(store.executor()).await.map_err(failed("list recent aggregates"))
+}

@@ -72,6 +72,10 @@ pub struct PastSample {
     pub oldest_pending_seconds: f64,
     /// The mean of the preceding minute, or of the last 10,000 messages.
     pub sent_per_second: f64,
+    /// Blocked aggregates whose head is not dead.
+    pub blocked_without_gate: i64,
+    /// Failed attempts, averaged like `sent_per_second`.
+    pub failures_per_second: f64,
 }
 
 /// One sample per minute of the last six hours, oldest first. Read-only.
@@ -85,8 +89,8 @@ pub(crate) async fn sample_history(store: &Store) -> Result<Vec<PastSample>, Sto
 ///
 /// # Errors
 /// A statement failed, or took more than 2 s.
-pub(crate) async fn sample(store: &Store, interval: Duration) -> Result<Sample, StoreError> {
-    take_sample(store, interval).await?;
+pub(crate) async fn sample(store: &Store, interval: Duration, blocked_without_gate: i64) -> Result<Sample, StoreError> {
+    take_sample(store, interval, blocked_without_gate).await?;
     let row = sqlx::query_file!("src/inspect/sql/sample_read.sql")
         .fetch_one(store.executor())
         .await
@@ -118,7 +122,7 @@ pub(crate) async fn sample(store: &Store, interval: Duration) -> Result<Sample, 
     })
 }
 
-async fn take_sample(store: &Store, interval: Duration) -> Result<(), StoreError> {
+async fn take_sample(store: &Store, interval: Duration, blocked_without_gate: i64) -> Result<(), StoreError> {
     let fronts = store.bounds().fronts;
     // no row: not our turn
     let taken =
@@ -127,7 +131,7 @@ async fn take_sample(store: &Store, interval: Duration) -> Result<(), StoreError
             .await
             .map_err(failed("sample the table"))?;
     if taken.is_some() {
-        let record = sqlx::query_file!("src/inspect/sql/sample_record.sql");
+        let record = sqlx::query_file!("src/inspect/sql/sample_record.sql", blocked_without_gate);
         let recorded = record.execute(store.through(To::OwnTransaction(store, Some(SETTINGS)))).await;
         // Alerts depend on the sample, and only plots on the ring.
         if let Err(error) = recorded.map_err(failed("record the sample")) {

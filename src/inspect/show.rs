@@ -172,6 +172,22 @@ pub(crate) async fn rows(store: &Store, ids: &[MessageId]) -> Result<Vec<Row>, S
     rows.collect()
 }
 
+/// One failed attempt.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Failure {
+    /// Counts every failure of the message from 1, whether or not it spent an attempt.
+    pub(crate) number: i64,
+    pub(crate) failed_at: DateTime<Utc>,
+    pub(crate) error_code: Option<String>,
+    pub(crate) error: String,
+}
+
+/// The first and the last 19 failures of a message, oldest first.
+pub(crate) async fn failures(store: &Store, id: MessageId) -> Result<Vec<Failure>, StoreError> {
+    let query = sqlx::query_file_as!(Failure, "src/inspect/sql/failures.sql", id);
+    query.fetch_all(store.executor()).await.map_err(failed("list failed attempts"))
+}
+
 /// What the producer wrote, if the message became a gate when it was enqueued.
 pub(crate) async fn original(store: &Store, id: MessageId) -> Result<Option<Original>, StoreError> {
     sqlx::query_file_as!(Original, "src/inspect/sql/original.sql", id)

@@ -28,6 +28,16 @@ impl Fingerprint {
         Self(of_response(error).unwrap_or_else(|| normalized(error)))
     }
 
+    /// For a text whose names are the cause.
+    pub(crate) const fn verbatim(text: String) -> Self {
+        Self(text)
+    }
+
+    /// Whether this is its key or its text.
+    pub(crate) fn is(&self, key_or_text: &str) -> bool {
+        self.0 == key_or_text || self.key().eq_ignore_ascii_case(key_or_text)
+    }
+
     /// The normalized error message.
     #[must_use]
     pub fn text(&self) -> &str {

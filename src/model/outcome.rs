@@ -16,8 +16,17 @@ pub const MAX_OUTAGE_WAIT: Duration = Duration::from_secs(30);
 /// Starts the `last_error` of [`ErrorCode::HandlerFailed`]. Programs up to 0.3.0 have only this text.
 pub(crate) const HANDLER_FAILED: &str = "handler failed: ";
 
+/// Starts the `last_error` of [`ErrorCode::Deferred`].
+pub(crate) const DEFERRED: &str = "deferred: ";
+
 /// In an error, what follows this came from a handler and may quote the payload.
 pub(crate) const RESPONSE: &str = "; response: ";
+
+/// The minimum delay of a handler's deferral.
+pub(crate) const MIN_DEFER: Duration = Duration::from_secs(1);
+
+/// Starts the reason of a deferral that a handler marked as such.
+pub(crate) const NOT_READY: &str = "the handler is not ready for it";
 
 /// Follows a status that gateways also use, if this response cannot stand for a lost one.
 pub(crate) const DELIBERATE: &str = " with Retry-After";
@@ -111,7 +120,8 @@ pub enum Outcome {
     },
     /// A destination failure. Does not count as an attempt, and is retried indefinitely (P7). The
     /// circuit breaker opens if no other request succeeds. [`Throttled`](Trouble::Throttled) reduces
-    /// the request rate instead.
+    /// the request rate instead. At a [handler](crate::Publisher::is_handler), it does count once a
+    /// message keeps getting it while others succeed.
     Unavailable {
         /// The kind of failure.
         trouble: Trouble,
@@ -273,7 +283,7 @@ impl Patience {
                 )),
             }),
             Outcome::Defer { delay, reason } => {
-                Some(Verdict::Defer { delay, error: clean(&format!("deferred: {reason}")) })
+                Some(Verdict::Defer { delay, error: clean(&format!("{DEFERRED}{reason}")) })
             }
             Outcome::Permanent { error } => Some(Verdict::Dead { error: clean(&error) }),
             // a timeout that nobody was blamed for is taken for an outage
@@ -288,6 +298,7 @@ impl Patience {
     /// The verdict on a message that went to a handler, once its failure has been attributed.
     pub(crate) fn handler_verdict(&self, message: &Message, outcome: Outcome, wait: Duration) -> Option<Verdict> {
         let mut verdict = match outcome {
+            Outcome::Defer { .. } => return self.verdict(message, outcome, wait),
             Outcome::Unavailable { trouble, error } => {
                 // grows with the time that it has been failing, which survives restarts
                 let growing = message.first_tried.unwrap_or_default().max(self.backoff.base).min(self.backoff.cap);
@@ -307,6 +318,14 @@ impl Patience {
 /// The part of an error that may appear in logs, spans and outage records.
 pub(crate) fn without_response(error: &str) -> &str {
     error.split_once(RESPONSE).map_or(error, |(cause, _)| cause)
+}
+
+/// A stored error without the dispatcher's verdict on it, so that it reads the same before and
+/// after the last attempt.
+pub(crate) fn without_verdict(error: &str) -> &str {
+    let exhausted = error.strip_prefix("retries exhausted after ").and_then(|rest| rest.split_once(" attempts: "));
+    let retried = [HANDLER_FAILED, "destination unavailable: "].iter().find_map(|start| error.strip_prefix(start));
+    exhausted.map(|(_, cause)| cause).or(retried).unwrap_or(error)
 }
 
 /// A text that any row can hold: no NUL (PostgreSQL refuses it), at most [`MAX_ERROR_CHARS`] characters. A

@@ -1,6 +1,9 @@
 //! A validated resolution, applied to one message.
 
 use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
 
 use super::error::OperatorError;
 use super::json;
@@ -11,6 +14,7 @@ use super::resolution;
 use super::resolution::{Answer, AnswerError, NewContents};
 use crate::inbox;
 use crate::inbox::effects::{Contradiction, Effect};
+use crate::inspect::blocked;
 use crate::message::{MessageId, Status};
 use crate::model::target::Death;
 use crate::sendable::text_body_size;
@@ -21,6 +25,12 @@ pub(super) const RECORDED: &str = "its handler committed outbox_apply and then f
                                    duplicate: check your data, then add --apply-again if the effect is missing, or \
                                    skip it if the effect is there";
 
+/// How long an action waits for a blocked head that is in flight. This is the default lease.
+pub(super) const FLIGHT_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Short enough to meet a message between two tries.
+const FLIGHT_POLL: Duration = Duration::from_millis(50);
+
 /// A retry, replacement or skip, with the operator's name and reason for the audit log.
 #[derive(Clone, Copy, Debug)]
 pub struct Action<'a> {
@@ -28,8 +38,15 @@ pub struct Action<'a> {
     pub(super) repair: Option<Repair<'a>>,
     pub(super) by: &'a str,
     reason: Option<&'a str>,
-    seen: Option<(Status, i64)>,
+    seen: Option<Seen<'a>>,
     pub(super) applies_again: bool,
+}
+
+/// What the operator based the action on.
+#[derive(Clone, Copy, Debug)]
+enum Seen<'a> {
+    Version(Status, i64),
+    Cause(&'a str),
 }
 
 /// The result of an action on one message.
@@ -52,7 +69,7 @@ pub struct Applied {
 }
 
 impl<'a> Action<'a> {
-    /// Sends a dead message again, with its attempts reset.
+    /// Makes a dead or failing message due, with its attempts reset.
     #[must_use]
     pub const fn retry(by: &'a str, reason: Option<&'a str>) -> Self {
         Self { resolution: Answer::Retry, repair: None, by, reason, seen: None, applies_again: false }
@@ -64,7 +81,7 @@ impl<'a> Action<'a> {
         Self { resolution: Answer::Skip, repair: None, by, reason: Some(reason), seen: None, applies_again: false }
     }
 
-    /// Retries a dead message with new contents, and keeps the old ones.
+    /// Retries a blocked message with new contents, and keeps the old ones.
     ///
     /// # Errors
     /// The contents cannot be sent, or PostgreSQL would not store all of them.
@@ -141,7 +158,14 @@ impl<'a> Action<'a> {
     /// operator saw. They fail if the message's status or lease version differs by then.
     #[must_use]
     pub const fn expecting(self, status: Status, lease_version: i64) -> Self {
-        Self { seen: Some((status, lease_version)), ..self }
+        Self { seen: Some(Seen::Version(status, lease_version)), ..self }
+    }
+
+    /// Like [`expecting`](Self::expecting), for a head that is still being retried, and so gets a new
+    /// lease version with every try. `key` is that of its cause.
+    #[must_use]
+    pub(crate) const fn expecting_cause(self, key: &'a str) -> Self {
+        Self { seen: Some(Seen::Cause(key)), ..self }
     }
 
     /// Lets a retry or replacement take effect although the handler has committed `outbox_apply` and
@@ -172,21 +196,35 @@ impl<'a> Action<'a> {
     /// # Errors
     /// As for [`apply`](Self::apply).
     pub async fn dry_run(&self, store: &Store, id: MessageId) -> Result<Vec<MessageId>, OperatorError> {
-        let (death, status) = self.target(store, id).await?;
+        let (death, status) = self.settled_target(store, id, Instant::now() + FLIGHT_TIMEOUT).await?;
         if status == Status::Done {
             return Ok(Vec::new());
         }
-        Ok(self.repair_if_needed(store, &death, true).await?.unwrap_or_default())
+        Ok(self.repair_if_needed(store, (&death, status), true).await?.unwrap_or_default())
     }
 
-    /// Resolves one dead message. A skip also accepts a pending one that is held, has no route, or
-    /// has failed at a handler; and a done one whose response and record disagree.
+    /// Resolves one message that is dead, or a head that has failed, is held or has no route. If that
+    /// is in flight, it waits for up to a minute. A retry accepts only the first two. A
+    /// skip also accepts a done message whose response and record disagree.
     ///
     /// # Errors
     /// The message is unknown, has another status, would be invalid or out of order, or was
     /// resolved concurrently; or the database failed.
     pub async fn apply(&self, store: &Store, id: MessageId) -> Result<Applied, OperatorError> {
-        let (death, status) = self.target(store, id).await?;
+        let deadline = Instant::now() + FLIGHT_TIMEOUT;
+        loop {
+            let (death, status) = self.settled_target(store, id, deadline).await?;
+            match self.apply_to(store, death, status).await {
+                // A dispatcher has claimed it meanwhile.
+                Err(OperatorError::Resolve(AnswerError::Changed(_)))
+                    if status == Status::Pending && Instant::now() < deadline => {}
+                result => return result,
+            }
+        }
+    }
+
+    async fn apply_to(&self, store: &Store, death: Death, status: Status) -> Result<Applied, OperatorError> {
+        let id = death.id;
         if status == Status::Done && self.applies_again {
             let copy = resolution::copy_contradicted(store, death, self.by, self.reason)
                 .await?
@@ -194,7 +232,7 @@ impl<'a> Action<'a> {
             let obstacle = Obstacle::find(store, copy).await.ok().flatten();
             return Ok(Applied { status: Status::Pending, obstacle, risk: None, moved: Vec::new(), copy: Some(copy) });
         }
-        let moved = self.repair_if_needed(store, &death, false).await?;
+        let moved = self.repair_if_needed(store, (&death, status), false).await?;
         if moved.is_none() && self.resolve(store, &[death], status).await?.is_empty() {
             return Err(AnswerError::Changed(id).into());
         }
@@ -230,8 +268,29 @@ impl<'a> Action<'a> {
     ) -> Result<Vec<Contradiction>, StoreError> {
         let mut found =
             if self.resolution == Answer::Skip { Vec::new() } else { inbox::after_grace(store, ids, true).await? };
-        found.retain(|it| it.status == Status::Done || it.status == Status::Dead && it.effect == Effect::Refused);
+        found.retain(|it| it.status == Status::Done || it.effect == Effect::Refused);
         Ok(found)
+    }
+
+    /// As [`target`](Self::target), once a blocked head is no longer in flight.
+    async fn settled_target(
+        &self,
+        store: &Store,
+        id: MessageId,
+        deadline: Instant,
+    ) -> Result<(Death, Status), OperatorError> {
+        loop {
+            let target = self.target(store, id).await;
+            let is_leased =
+                matches!(target, Err(OperatorError::Resolve(AnswerError::NotDead { status: Status::Processing, .. })));
+            if !is_leased || blocked::of(store, id).await?.is_none() {
+                return target;
+            }
+            if Instant::now() >= deadline {
+                return Err(OperatorError::InFlight(id));
+            }
+            sleep(FLIGHT_POLL).await;
+        }
     }
 
     /// The failure to resolve. The write is fenced by the same status and lease version (P4).
@@ -253,24 +312,26 @@ impl<'a> Action<'a> {
                 resolvable => resolvable?,
             },
         };
-        if self.seen.is_some_and(|seen| seen != (status, death.lease_version)) {
-            return Err(AnswerError::Changed(id).into());
-        }
-        Ok((death, status))
+        let is_as_seen = match self.seen {
+            None => true,
+            Some(Seen::Version(seen, lease_version)) => (seen, lease_version) == (status, death.lease_version),
+            Some(Seen::Cause(key)) => blocked::of(store, id).await?.is_some_and(|head| head.cause.is(key)),
+        };
+        if is_as_seen { Ok((death, status)) } else { Err(AnswerError::Changed(id).into()) }
     }
 
     /// Returns the messages that moved, or `None` if the plain resolution applies instead.
     async fn repair_if_needed(
         &self,
         store: &Store,
-        death: &Death,
+        (death, status): (&Death, Status),
         is_dry_run: bool,
     ) -> Result<Option<Vec<MessageId>>, OperatorError> {
         let id = death.id;
         if !self.needs_repair(store, std::slice::from_ref(death)).await?.contains(&id) {
             return Ok(None);
         }
-        match self.repair_one(store, death, is_dry_run).await? {
+        match self.repair_one(store, (death, status), is_dry_run).await? {
             Repaired::Done { moved } => Ok(Some(moved)),
             Repaired::Rejected(reason) => Err(OperatorError::Unsendable { id, reason }),
             Repaired::Changed => Err(AnswerError::Changed(id).into()),
@@ -290,7 +351,7 @@ impl<'a> Action<'a> {
     pub(super) async fn repair_one(
         &self,
         store: &Store,
-        death: &Death,
+        (death, status): (&Death, Status),
         is_dry_run: bool,
     ) -> Result<Repaired, StoreError> {
         let Some(contents) = self.resolution.new_contents() else {
@@ -300,6 +361,7 @@ impl<'a> Action<'a> {
             )));
         };
         let audit = (!is_dry_run).then_some((self.by, self.reason.unwrap_or_default()));
-        repair::repair_gate(store, death, contents, self.repair.unwrap_or_default(), audit, self.applies_again).await
+        let repair = self.repair.unwrap_or_default();
+        repair::repair_gate(store, (death, status), contents, repair, audit, self.applies_again).await
     }
 }

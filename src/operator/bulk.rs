@@ -1,21 +1,25 @@
-//! Bulk actions: select the gates first, then resolve them at a limited rate.
+//! Bulk actions: select the messages first, then resolve them at a limited rate.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::num::NonZeroU32;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, MissedTickBehavior};
 
-use super::action::{Action, RECORDED};
+use super::action::{Action, FLIGHT_TIMEOUT, RECORDED};
 use super::error::OperatorError;
 use super::repair::Repaired;
 use super::resolution;
 use super::resolution::{Answer, Overtaken};
 use crate::inspect;
+use crate::inspect::blocked;
 use crate::inspect::gates::GateFilter;
 use crate::message::{MessageId, Status};
-use crate::model::target::Death;
+use crate::model::fingerprint::Fingerprint;
+use crate::model::target::{Death, HoldKind};
+use crate::routes;
 use crate::store::{Store, StoreError};
 
 /// Maximum messages per transaction.
@@ -24,19 +28,35 @@ const MAX_BATCH: u32 = 500;
 /// Target transaction rate: high enough to spread the messages evenly.
 const BATCHES_PER_SECOND: u32 = 10;
 
-/// The gates that a bulk action will resolve.
+const NOT_FAILED: &str = "it waits for a hold, a route or the end of an outage, so a retry would change nothing";
+
+/// The messages that a bulk action will resolve.
 ///
-/// The selection is fixed, so an operator confirms exactly what is executed. Gates that appear
-/// later are left alone, and so are messages that have since failed again.
+/// The selection is fixed, so an operator confirms exactly what is executed. Messages that become
+/// blocked later are left alone. So are gates that have since failed again, and retried heads whose
+/// cause has changed.
 #[derive(Debug)]
 pub struct Plan<'a> {
     action: Action<'a>,
-    /// That of the accepted messages.
-    status: Status,
-    accepted: Vec<Death>,
+    accepted: Vec<Target>,
     rejected: Vec<Overtaken>,
     unsendable: Vec<(MessageId, String)>,
     needs_repair: HashSet<MessageId>,
+    warning: Option<String>,
+}
+
+#[derive(Clone, Debug)]
+struct Target {
+    seen: Death,
+    status: Status,
+    /// Set if it was not dead. Every try changes its lease version, so its cause identifies it instead.
+    cause: Option<Arc<Fingerprint>>,
+}
+
+impl Target {
+    const fn fixed(seen: Death, status: Status) -> Self {
+        Self { seen, status, cause: None }
+    }
 }
 
 /// What a bulk action has committed.
@@ -47,6 +67,8 @@ pub struct Progress {
     pub resolved: Vec<MessageId>,
     /// Messages left alone because they were resolved, or failed again, after planning.
     pub changed: Vec<MessageId>,
+    /// Failing messages that a dispatcher delivered before their turn.
+    pub delivered: Vec<MessageId>,
 }
 
 /// A bulk action stopped early. Plan it again to resolve the remaining gates.
@@ -100,15 +122,36 @@ impl<'a> Plan<'a> {
         if accepted.is_empty() {
             return Err(OperatorError::NoMatch);
         }
+        let accepted = accepted.into_iter().map(|seen| Target::fixed(seen, Status::Done)).collect();
         let (rejected, unsendable, needs_repair) = Default::default();
-        Ok(Self {
-            action: Action::skip(by, reason),
-            status: Status::Done,
-            accepted,
-            rejected,
-            unsendable,
-            needs_repair,
-        })
+        Ok(Self { action: Action::skip(by, reason), accepted, rejected, unsendable, needs_repair, warning: None })
+    }
+
+    /// Selects blocked heads in any state. The filter's fingerprint names their cause, as
+    /// `outbox blocked` shows it. With `include_behind`, also dead messages behind a head.
+    ///
+    /// # Errors
+    /// As for [`new`](Self::new).
+    pub async fn by_cause(
+        store: &Store,
+        action: Action<'a>,
+        filter: &GateFilter,
+        include_behind: bool,
+    ) -> Result<Self, OperatorError> {
+        check(&action, filter)?;
+        let heads = blocked::select(store, filter, include_behind).await?;
+        let unsuited = heads.iter().filter(|head| !resolution::suits(action.resolution(), head));
+        let unsuited = unsuited.map(|head| (head.seen.id, NOT_FAILED.to_owned())).collect();
+        let is_harmful = action.resolution() != Answer::Retry && heads.iter().any(|head| head.status != Status::Dead);
+        let outage = routes::troubles(store).await?.into_iter().find(|it| is_harmful && it.kind == HoldKind::Queue);
+        let warning = outage.map(|outage| {
+            format!("{} has an outage, so these may be healthy messages that only wait for its end", outage.name)
+        });
+        let targets = heads.into_iter().map(|head| match head.status {
+            Status::Dead => Target::fixed(head.seen, Status::Dead),
+            _ => Target { seen: head.seen, status: Status::Pending, cause: Some(head.cause) },
+        });
+        Ok(Self { warning, ..Self::validate(store, action, targets.collect(), unsuited).await? })
     }
 
     async fn select(
@@ -117,44 +160,57 @@ impl<'a> Plan<'a> {
         filter: &GateFilter,
         include_blocked: bool,
     ) -> Result<Self, OperatorError> {
-        if *filter == GateFilter::default() {
-            return Err(OperatorError::NoFilter);
-        }
-        if action.repair.is_some_and(|repair| repair.aggregate_id.is_some()) {
-            return Err(OperatorError::BulkMove);
-        }
-        let mut accepted = inspect::dead_messages(store, filter, include_blocked).await?;
+        check(&action, filter)?;
+        let gates = inspect::dead_messages(store, filter, include_blocked).await?;
+        let targets = gates.into_iter().map(|seen| Target::fixed(seen, Status::Dead)).collect();
+        Self::validate(store, action, targets, Vec::new()).await
+    }
+
+    /// Excludes the targets that the action would harm.
+    async fn validate(
+        store: &Store,
+        action: Action<'a>,
+        mut accepted: Vec<Target>,
+        mut unsendable: Vec<(MessageId, String)>,
+    ) -> Result<Self, OperatorError> {
         if accepted.is_empty() {
             return Err(OperatorError::NoMatch);
         }
+        let deaths: Vec<_> = accepted.iter().map(|target| target.seen.clone()).collect();
         let rejected = if action.resolution() == Answer::Skip {
             Vec::new()
         } else {
-            resolution::overtaken(store, &accepted).await?
+            resolution::overtaken(store, &deaths).await?
         };
-        let mut rejected_ids: HashSet<_> = rejected.iter().map(Overtaken::id).collect();
-        let needs_repair = action.needs_repair(store, &accepted).await?;
-        let mut unsendable = Vec::new();
+        let mut rejected_ids: HashSet<_> =
+            rejected.iter().map(Overtaken::id).chain(unsendable.iter().map(|(id, _)| *id)).collect();
+        let needs_repair = action.needs_repair(store, &deaths).await?;
         if !action.applies_again {
-            let ids: Vec<_> = accepted.iter().map(|death| death.id).collect();
+            let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
             let recorded = action.inapplicable(store, &ids).await?.into_iter().filter(|it| rejected_ids.insert(it.id));
             unsendable.extend(recorded.map(|it| (it.id, RECORDED.to_owned())));
         }
-        for death in accepted.iter().filter(|death| needs_repair.contains(&death.id)) {
-            if let Repaired::Rejected(reason) = action.repair_one(store, death, true).await?
-                && rejected_ids.insert(death.id)
+        for Target { seen, status, .. } in accepted.iter().filter(|target| needs_repair.contains(&target.seen.id)) {
+            if let Repaired::Rejected(reason) = action.repair_one(store, (seen, *status), true).await?
+                && rejected_ids.insert(seen.id)
             {
-                unsendable.push((death.id, reason));
+                unsendable.push((seen.id, reason));
             }
         }
-        accepted.retain(|death| !rejected_ids.contains(&death.id));
-        Ok(Self { action, status: Status::Dead, accepted, rejected, unsendable, needs_repair })
+        accepted.retain(|target| !rejected_ids.contains(&target.seen.id));
+        Ok(Self { action, accepted, rejected, unsendable, needs_repair, warning: None })
     }
 
     /// The messages to resolve.
     #[must_use]
     pub fn accepted(&self) -> impl ExactSizeIterator<Item = MessageId> {
-        self.accepted.iter().map(|death| death.id)
+        self.accepted.iter().map(|target| target.seen.id)
+    }
+
+    /// What the operator should know before confirming.
+    #[must_use]
+    pub fn warning(&self) -> Option<&str> {
+        self.warning.as_deref()
     }
 
     /// Matching messages that are excluded because they would be sent out of order.
@@ -170,7 +226,8 @@ impl<'a> Plan<'a> {
         &self.unsendable
     }
 
-    /// Resolves up to `rate` messages per second, calling `on_progress` after each batch.
+    /// Resolves up to `rate` messages per second, calling `on_progress` after each batch. A head that
+    /// is in flight goes to the end, and is tried for up to a minute after the others.
     ///
     /// # Errors
     /// The database failed, or `cancel` completed. Cancellation takes effect between batches.
@@ -181,40 +238,95 @@ impl<'a> Plan<'a> {
         cancel: impl Future<Output = ()>,
         mut on_progress: impl FnMut(&Progress),
     ) -> Result<Progress, Stopped> {
-        let Self { action, status, accepted, needs_repair, .. } = self;
         let (batch_size, period) = pace(rate);
         let mut ticks = tokio::time::interval(period);
         // Do not burst to catch up after a slow transaction.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut cancel = pin!(cancel);
         let mut progress = Progress::default();
-        for batch in accepted.chunks(batch_size) {
+        let mut queue: VecDeque<_> = self.accepted.iter().cloned().collect();
+        let (mut untouched, mut deadline) = (queue.len(), Instant::now());
+        while !queue.is_empty() {
             tokio::select! {
                 biased;
                 () = &mut cancel => return Err(Stopped { progress, failure: None }),
                 _ = ticks.tick() => {}
             }
-            let (repairs, batch): (Vec<_>, Vec<_>) =
-                batch.iter().cloned().partition(|death| needs_repair.contains(&death.id));
-            for death in &repairs {
-                match action.repair_one(store, death, false).await {
-                    Ok(Repaired::Done { .. }) => progress.resolved.push(death.id),
-                    Ok(Repaired::Changed | Repaired::Rejected(_)) => progress.changed.push(death.id),
-                    Err(error) => return Err(Stopped { progress, failure: Some(error) }),
-                }
+            let batch: Vec<_> = queue.drain(..batch_size.min(queue.len())).collect();
+            if untouched > 0 {
+                (untouched, deadline) = (untouched.saturating_sub(batch.len()), Instant::now() + FLIGHT_TIMEOUT);
             }
-            let resolved = match action.resolve(store, &batch, status).await {
-                Ok(resolved) => resolved,
+            match self.resolve(store, batch, &mut progress).await {
+                Ok(in_flight) if Instant::now() < deadline => queue.extend(in_flight),
+                Ok(in_flight) => progress.changed.extend(in_flight.iter().map(|target| target.seen.id)),
                 Err(error) => return Err(Stopped { progress, failure: Some(error) }),
-            };
-            progress
-                .changed
-                .extend(batch.iter().map(|death| death.id).filter(|id| resolved.binary_search(id).is_err()));
-            progress.resolved.extend(resolved);
+            }
             on_progress(&progress);
         }
         Ok(progress)
     }
+
+    /// Returns the targets to try again, because a dispatcher has them.
+    async fn resolve(
+        &self,
+        store: &Store,
+        batch: Vec<Target>,
+        progress: &mut Progress,
+    ) -> Result<Vec<Target>, StoreError> {
+        let batch = refresh(store, batch, progress).await?;
+        let known = progress.resolved.len();
+        for status in [Status::Dead, Status::Pending, Status::Done] {
+            let own = batch.iter().filter(|target| target.status == status).map(|target| target.seen.clone());
+            let (repairs, plain): (Vec<_>, Vec<_>) = own.partition(|seen| self.needs_repair.contains(&seen.id));
+            for seen in &repairs {
+                if let Repaired::Done { .. } = self.action.repair_one(store, (seen, status), false).await? {
+                    progress.resolved.push(seen.id);
+                }
+            }
+            if !plain.is_empty() {
+                progress.resolved.extend(self.action.resolve(store, &plain, status).await?);
+            }
+        }
+        let resolved: HashSet<_> = progress.resolved[known..].iter().copied().collect();
+        let left = batch.into_iter().filter(|target| !resolved.contains(&target.seen.id));
+        let (in_flight, changed): (Vec<_>, Vec<_>) = left.partition(|target| target.cause.is_some());
+        progress.changed.extend(changed.iter().map(|target| target.seen.id));
+        Ok(in_flight)
+    }
+}
+
+fn check(action: &Action<'_>, filter: &GateFilter) -> Result<(), OperatorError> {
+    if *filter == GateFilter::default() {
+        return Err(OperatorError::NoFilter);
+    }
+    if action.repair.is_some_and(|repair| repair.aggregate_id.is_some()) {
+        return Err(OperatorError::BulkMove);
+    }
+    Ok(())
+}
+
+/// Reads the current state of heads that are being retried, and drops those that lost their cause.
+async fn refresh(store: &Store, batch: Vec<Target>, progress: &mut Progress) -> Result<Vec<Target>, StoreError> {
+    let (moving, mut current): (Vec<_>, Vec<_>) = batch.into_iter().partition(|target| target.cause.is_some());
+    if moving.is_empty() {
+        return Ok(current);
+    }
+    let ids: Vec<_> = moving.iter().map(|target| target.seen.id).collect();
+    let heads = blocked::Reader::open(store).await?.read(&ids).await?;
+    let mut heads: HashMap<_, _> = heads.into_iter().map(|head| (head.seen.id, head)).collect();
+    let mut gone = Vec::new();
+    for Target { seen, cause, .. } in moving {
+        match heads.remove(&seen.id).filter(|head| Some(&head.cause) == cause.as_ref()) {
+            Some(head) => current.push(Target { seen: head.seen, status: head.status, cause }),
+            None => gone.push(seen.id),
+        }
+    }
+    let rows = inspect::rows(store, &gone).await?;
+    let is_sent = |id| rows.iter().any(|row| row.id == id && row.status == Status::Done && row.skip_reason.is_none());
+    for id in gone {
+        if is_sent(id) { &mut progress.delivered } else { &mut progress.changed }.push(id);
+    }
+    Ok(current)
 }
 
 /// The batch size, and the interval between batches.

@@ -62,7 +62,7 @@ pub enum OperatorError {
         /// Pending or dead.
         status: Status,
     },
-    /// A message to erase is leased to a dispatcher.
+    /// A message to erase or resolve is leased to a dispatcher.
     #[error("message {0} is leased and may be in flight: repeat this once a dispatcher has finished it")]
     InFlight(MessageId),
     /// A bulk action without a filter would resolve every gate.

@@ -87,13 +87,14 @@ impl Risk {
 /// For each resolved failure, newest first: whether it was a definite rejection of the contents.
 async fn rejections(store: &Store, id: MessageId) -> Result<Vec<bool>, StoreError> {
     let entries = inspect::resolutions(store, &[id]).await?;
-    let errors = entries
-        .iter()
-        .rev()
-        .filter(|entry| entry.action != "reapply")
-        .map(|entry| entry.before["last_error"].as_str().unwrap_or_default());
-    let errors = errors.filter(|error| !HARMLESS.iter().any(|start| error.starts_with(start)));
-    Ok(errors.map(|error| Rejection::parse(error).is_some()).collect())
+    let states = entries.iter().rev().filter(|entry| entry.action != "reapply").map(|entry| &entry.before);
+    let verdicts = states.filter_map(|before| {
+        let (is_pending, error) = (before["status"] == "pending", before["last_error"].as_str().unwrap_or_default());
+        // A pending message without an error was only held.
+        let was_never_sent = is_pending && error.is_empty() || HARMLESS.iter().any(|start| error.starts_with(start));
+        (!was_never_sent).then(|| !is_pending && Rejection::parse(error).is_some())
+    });
+    Ok(verdicts.collect())
 }
 
 impl fmt::Display for Risk {

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::resolution;
 use super::resolution::NewContents;
-use crate::message::MessageId;
+use crate::message::{MessageId, Status};
 use crate::model::target::Death;
 use crate::store::{Store, StoreError, failed};
 
@@ -40,16 +40,17 @@ pub(super) async fn placeholders(store: &Store, ids: &[MessageId]) -> Result<Vec
         .map_err(failed("search for invalid messages"))
 }
 
-/// Repairs one gate. `audit` is the operator and the reason; without it, this is a dry run.
+/// Repairs one blocked head. `audit` is the operator and the reason; without it, this is a dry run.
 pub(super) async fn repair_gate(
     store: &Store,
-    death: &Death,
+    (death, status): (&Death, Status),
     contents: NewContents<'_>,
     repair: Repair<'_>,
     audit: Option<(&str, &str)>,
     applies_again: bool,
 ) -> Result<Repaired, StoreError> {
     let changes = json!({
+        "status": status,
         "aggregate_type": repair.aggregate_type,
         "aggregate_id": repair.aggregate_id,
         "event_type": repair.event_type,

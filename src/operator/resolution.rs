@@ -6,6 +6,7 @@ use sqlx::PgConnection;
 
 use crate::inbox;
 use crate::inspect;
+use crate::inspect::blocked::{self, Blocked};
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::model::target::Death;
@@ -79,8 +80,8 @@ pub enum AnswerError {
     Unknown(MessageId),
     /// The row is in another state.
     #[error(
-        "message {id} is {status}, not dead: only a dead one can be retried, replaced or skipped{}; see `outbox show {id}`",
-        unless_held(*status)
+        "message {id} is {status}, {}; see `outbox show {id}`",
+        unresolvable(*status)
     )]
     NotDead {
         /// The row.
@@ -105,13 +106,13 @@ pub enum AnswerError {
     Store(#[from] StoreError),
 }
 
-/// How a pending row can be skipped all the same.
-const fn unless_held(status: Status) -> &'static str {
+const fn unresolvable(status: Status) -> &'static str {
     match status {
-        Status::Pending => {
-            ", and a pending one skipped if it fails at a handler, has no route or its aggregate is held (`outbox hold`)"
+        Status::Pending | Status::Processing => {
+            "and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held \
+             (`outbox hold`) or has no route"
         }
-        Status::Processing | Status::Done | Status::Dead => "",
+        Status::Done | Status::Dead => "not dead: only a blocked one can be retried, replaced or skipped",
     }
 }
 
@@ -153,7 +154,7 @@ impl Overtaken {
 }
 
 /// Resolves these failures in one transaction, and returns the ids that took it, in order. The others
-/// have changed. Only a skip accepts another status than dead.
+/// have changed.
 ///
 /// It does not search for overtaken messages: nothing behind a dead head can be claimed.
 /// With `applies_again`, the records of refused messages are deleted first.
@@ -178,9 +179,10 @@ pub(crate) async fn resolve(
     if applies_again {
         apply_again(store, &mut tx, deaths, by, reason).await.map_err(&failed)?;
     }
+    let status = status.as_str();
     let answered = match answer {
         Answer::Retry => {
-            let retry = sqlx::query_file_scalar!("src/operator/sql/retry.sql", &ids, &versions, by, reason);
+            let retry = sqlx::query_file_scalar!("src/operator/sql/retry.sql", &ids, &versions, by, reason, status);
             retry.fetch_all(store.within(&mut tx)).await
         }
         Answer::Replace(_) | Answer::ReplaceContents(_) => {
@@ -193,12 +195,12 @@ pub(crate) async fn resolve(
                 reason,
                 payload,
                 headers,
-                without_headers
+                without_headers,
+                status
             );
             replace.fetch_all(store.within(&mut tx)).await
         }
         Answer::Skip => {
-            let status = status.as_str();
             let skip = sqlx::query_file_scalar!("src/operator/sql/skip.sql", &ids, &versions, by, reason, status);
             skip.fetch_all(store.within(&mut tx)).await
         }
@@ -251,11 +253,18 @@ pub(crate) async fn can_skip(store: &Store, row: &Row) -> Result<bool, StoreErro
     })
 }
 
-/// Whether this pending row may stay where it is until an operator does something.
+/// A skip also accepts a held or unrouted message behind the head.
 async fn is_stuck(store: &Store, row: &Row) -> Result<bool, StoreError> {
     Ok(row.held.is_some()
+        || blocked::of(store, row.id).await?.is_some()
+        // It last failed before schema 34.
         || row.waits_behind.is_none() && !inspect::failing(store, Some(row.id)).await?.is_empty()
         || routes::is_unrouted(store, &row.aggregate_type).await?)
+}
+
+/// Whether this resolution makes sense for a blocked head. A retry cannot end a hold, or add a route.
+pub(crate) fn suits(answer: Answer<'_>, head: &Blocked) -> bool {
+    answer != Answer::Retry || head.has_failed()
 }
 
 pub(crate) async fn resolvable(
@@ -265,7 +274,11 @@ pub(crate) async fn resolvable(
 ) -> Result<(Death, Status), AnswerError> {
     let row = inspect::show(store, id).await?.ok_or(AnswerError::Unknown(id))?;
     let status = row.status;
-    let is_taken = if answer == Answer::Skip { can_skip(store, &row).await? } else { status == Status::Dead };
+    let is_taken = match status {
+        _ if answer == Answer::Skip => can_skip(store, &row).await?,
+        Status::Pending => blocked::of(store, id).await?.is_some_and(|head| suits(answer, &head)),
+        status => status == Status::Dead,
+    };
     if !is_taken {
         return Err(AnswerError::NotDead { id, status });
     }

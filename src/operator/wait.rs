@@ -8,7 +8,7 @@ use super::error::OperatorError;
 use super::obstacle::Obstacle;
 use super::resolution::AnswerError;
 use crate::inbox;
-use crate::inspect;
+use crate::inspect::{self, blocked};
 use crate::message::{MessageId, Status};
 use crate::store::Store;
 
@@ -86,7 +86,7 @@ pub async fn wait_until_sent(store: &Store, id: MessageId, timeout: Duration) ->
             let delay = match Obstacle::find(store, id).await? {
                 Some(obstacle) => Delay::Blocked(obstacle),
                 None if row.status == Status::Processing => Delay::Leased,
-                None if row.attempts > 0 => Delay::Retrying(error),
+                None if row.attempts > 0 || blocked::of(store, id).await?.is_some() => Delay::Retrying(error),
                 None => Delay::Unclaimed,
             };
             Err(NotSent::TimedOut(timeout, delay))

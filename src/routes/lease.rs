@@ -22,6 +22,8 @@ pub(crate) struct RouteLease {
     pub(crate) key: String,
     pub(crate) dispatcher: String,
     pub(crate) routes: RouteTable,
+    /// Its configured destinations, as holds name them.
+    pub(crate) labels: RouteTable,
     /// Why it does not use all of its configured routes.
     pub(crate) conflict: Option<String>,
     /// Set if it runs beside a receiver.
@@ -57,6 +59,12 @@ pub(crate) async fn running_dispatchers(store: &Store) -> Result<usize, StoreErr
     Ok(route_leases(store).await?.len())
 }
 
+/// Whether dispatchers are running that know their routes, and none has one for this type.
+pub(crate) async fn lacks_route(store: &Store, aggregate_type: &str) -> Result<bool, StoreError> {
+    let labels: RouteTable = route_leases(store).await?.into_iter().flat_map(|lease| lease.labels).collect();
+    Ok(!labels.is_empty() && destination(&labels, aggregate_type).is_none())
+}
+
 /// The leases that have not expired.
 pub(crate) async fn route_leases(store: &Store) -> Result<Vec<RouteLease>, StoreError> {
     sqlx::query_file!("src/routes/sql/route_leases.sql")
@@ -64,6 +72,7 @@ pub(crate) async fn route_leases(store: &Store) -> Result<Vec<RouteLease>, Store
             key: row.key,
             dispatcher: row.dispatcher,
             routes: row.routes.0,
+            labels: row.labels.unwrap_or_default().0,
             conflict: row.conflict,
             consumer: row.source_queue.zip(row.webhooks).map(|(queue, Json(webhooks))| Consumer { queue, webhooks }),
         })
@@ -88,7 +97,8 @@ pub(crate) async fn renew_route_lease(
         duration.as_secs_f64(),
         source,
         lease.consumer.as_ref().map(|consumer| consumer.queue.as_str()),
-        lease.consumer.as_ref().map(|consumer| Json(&consumer.webhooks)) as _
+        lease.consumer.as_ref().map(|consumer| Json(&consumer.webhooks)) as _,
+        Json(&lease.labels) as _
     );
     query.execute(store.executor()).await.map(drop).map_err(failed("renew the route lease"))
 }

@@ -11,12 +11,13 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 33 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 34 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
                       outbox_received_expired, outbox_resend, outbox_resend_item, outbox_source_period,
-                      outbox_sample_history, outbox_response, outbox_received_traits
+                      outbox_sample_history, outbox_response, outbox_received_traits, outbox_failure,
+                      outbox_reconciliation
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
@@ -38,7 +39,7 @@ REVOKE ALL ON FUNCTION outbox_forget_traits, outbox_receive_body, outbox_receive
     FROM PUBLIC;
 REVOKE ALL ON FUNCTION outbox_receive_is_behind_move FROM PUBLIC;
 REVOKE ALL ON FUNCTION outbox_purge_resends, outbox_resend_copy, outbox_resend_obstacle FROM PUBLIC;
-REVOKE ALL ON FUNCTION outbox_raise_ids FROM PUBLIC;
+REVOKE ALL ON FUNCTION outbox_raise_ids, outbox_record_failure, outbox_record_reconciliation FROM PUBLIC;
 REVOKE ALL ON FUNCTION outbox_apply_again, outbox_apply_lock, outbox_compare, outbox_compare_done,
     outbox_effects, outbox_refused_gates, outbox_require_apply, outbox_requires_apply,
     outbox_statement_sees_record FROM PUBLIC;
@@ -128,6 +129,10 @@ GRANT EXECUTE ON FUNCTION outbox_raise_ids TO outbox_operator;
 -- The plots of `outbox console`
 GRANT SELECT ON outbox_sample_history TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT INSERT, UPDATE ON outbox_sample_history TO outbox_dispatcher;
+
+-- The history of failures, and the last result of `outbox reconcile --every`
+GRANT SELECT ON outbox_failure, outbox_reconciliation TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT EXECUTE ON FUNCTION outbox_record_reconciliation TO outbox_dispatcher, outbox_operator, outbox_reader;
 
 -- Where everybody may use the schema this changes nothing, and whoever migrates may not own it.
 DO $$

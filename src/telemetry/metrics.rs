@@ -331,6 +331,18 @@ pub(crate) const HELD_AGGREGATES: Metric =
     of_table("outbox_held_aggregates", &[], "Aggregates held individually by an operator; capped at 10,000");
 pub(crate) const BEHIND_GATES: Metric =
     of_table("outbox_waiting_behind_gates", &[], "Messages waiting behind dead ones; capped at 10,000");
+const BLOCKED_STATE: Label =
+    Label { name: "state", values: Values::Known(&["dead", "failing", "deferred", "held", "no_route", "outage"]) };
+pub(crate) const BLOCKED: Metric = of_table(
+    "outbox_blocked_aggregates",
+    &[BLOCKED_STATE],
+    "Aggregates whose head does not move, by the reason; capped at about 10,000",
+);
+pub(crate) const BEHIND_BLOCKED: Metric = of_table(
+    "outbox_waiting_behind_blocked",
+    &[BLOCKED_STATE],
+    "Messages waiting behind blocked heads; capped at 10,000",
+);
 pub(crate) const OLDEST_GATE: Metric =
     of_table("outbox_oldest_gate_age_seconds", &[], "Age since created_at of the oldest dead message; 0 if none");
 pub(crate) const OLDEST_DONE: Metric =
@@ -459,6 +471,8 @@ pub const CATALOG: &[Metric] = &[
     GATED,
     HELD_AGGREGATES,
     BEHIND_GATES,
+    BLOCKED,
+    BEHIND_BLOCKED,
     OLDEST_GATE,
     OLDEST_DONE,
     PURGED,

@@ -22,11 +22,11 @@ test("from an alert's link, 300 gates of two causes flow again in order", async 
   await submit(page, 'Continue')
   for (const { cause, header } of [{ cause: /header name/, header: 'user agent' }, { cause: /no tax rate/ }]) {
     await follow(page, cause)
-    await see(page, '150 gates')
+    await see(page, '150 blocked aggregates')
     await plan(page, { header })
     await confirm(page, 150)
     await reach(page, 'Done')
-    await follow(page, 'See remaining gates')
+    await follow(page, 'See what is still blocked')
   }
 
   await assertFlowed(pipeline, 300)
@@ -71,6 +71,6 @@ test('Stop leaves the remaining gates as they were', async (t) => {
   const done = parseInt(await page.getByText(/^\d+ of 200$/).innerText())
   await assertFlowed(pipeline, done)
   assert.equal((await audited(pipeline, 'shop')).length, done)
-  await follow(page, 'See remaining gates')
-  await see(page, `${200 - done} gates`)
+  await follow(page, 'See what is still blocked')
+  await see(page, `${200 - done} blocked aggregates`)
 })

@@ -63,17 +63,17 @@ async fn only_a_dead_message_can_be_answered() {
         told.push(answer(&["skip", id, "--reason", "x"]));
     }
     insta::assert_snapshot!(told.join("\n"), @r"
-    stderr: outbox: message 1 is done, not dead: only a dead one can be retried, replaced or skipped; see `outbox show 1`
+    stderr: outbox: message 1 is done, not dead: only a blocked one can be retried, replaced or skipped; see `outbox show 1`
     exit 1
-    stderr: outbox: message 1 is done, not dead: only a dead one can be retried, replaced or skipped; see `outbox show 1`
+    stderr: outbox: message 1 is done, not dead: only a blocked one can be retried, replaced or skipped; see `outbox show 1`
     exit 1
-    stderr: outbox: message 2 is processing, not dead: only a dead one can be retried, replaced or skipped; see `outbox show 2`
+    stderr: outbox: message 2 is processing, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 2`
     exit 1
-    stderr: outbox: message 2 is processing, not dead: only a dead one can be retried, replaced or skipped; see `outbox show 2`
+    stderr: outbox: message 2 is processing, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 2`
     exit 1
-    stderr: outbox: message 3 is pending, not dead: only a dead one can be retried, replaced or skipped, and a pending one skipped if it fails at a handler, has no route or its aggregate is held (`outbox hold`); see `outbox show 3`
+    stderr: outbox: message 3 is pending, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 3`
     exit 1
-    stderr: outbox: message 3 is pending, not dead: only a dead one can be retried, replaced or skipped, and a pending one skipped if it fails at a handler, has no route or its aggregate is held (`outbox hold`); see `outbox show 3`
+    stderr: outbox: message 3 is pending, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 3`
     exit 1
     stderr: outbox: there is no message 4: it never existed, or it was purged
     exit 1
@@ -119,7 +119,7 @@ async fn a_replaced_message_goes_with_the_payload_of_a_file_and_show_keeps_the_o
         insta::assert_snapshot!(told.join("\n"), @r#"
         message 1 is replaced, but it may have arrived before, in which case the new contents are dropped as a duplicate: check the consumer, and enqueue them as a new message if they are missing
         exit 0
-        stderr: outbox: message 1 is pending, not dead: only a dead one can be retried, replaced or skipped, and a pending one skipped if it fails at a handler, has no route or its aggregate is held (`outbox hold`); see `outbox show 1`
+        stderr: outbox: message 1 is pending, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 1`
         exit 1
         id             1
         aggregate      order-1
@@ -139,6 +139,9 @@ async fn a_replaced_message_goes_with_the_payload_of_a_file_and_show_keeps_the_o
         TIME  first attempt  -    -                  -
         TIME  died           -    -                  -
         TIME  replace        ann  total was missing  dead after 1 attempt: boom
+
+        failure  at                                error
+        1        TIME  boom
         exit 0
         id             1
         aggregate      order-1
@@ -160,6 +163,9 @@ async fn a_replaced_message_goes_with_the_payload_of_a_file_and_show_keeps_the_o
         TIME  first attempt  -    -                  -
         TIME  died           -    -                  -
         TIME  replace        ann  total was missing  dead after 1 attempt: boom, payload {"event": "a"}
+
+        failure  at                                error
+        1        TIME  boom
         exit 0
         "#);
     });
@@ -167,7 +173,7 @@ async fn a_replaced_message_goes_with_the_payload_of_a_file_and_show_keeps_the_o
     let shown = Outbox::on(&database).run(&["show", "1", "--payload", "--json"]);
     filtered(|| {
         insta::assert_snapshot!(shown, @r#"
-        {"id":1,"aggregate_type":"order","aggregate_id":"order-1","event_type":"a","status":"processing","attempts":1,"created_at":"TIME","available_at":"TIME","first_tried_at":"TIME","lease_owner":"w2","lease_until":"TIME","lease_version":2,"last_error":"boom","died_at":null,"done_at":null,"skip_reason":null,"broker_message_id":null,"broker_sequence":null,"queue":null,"waits_behind":null,"held":null,"history":[{"id":1,"answered_at":"TIME","answered_by":"ann","login":"outbox","action":"replace","kind":"message","name":"1","aggregate_id":"order-1","reason":"total was missing","before":{"attempts":1,"died_at":"TIME","last_error":"boom","size_bytes":16,"status":"dead"},"after":{"attempts":0,"size_bytes":18,"status":"pending"}}],"replaced":[{"audit_id":1,"payload":{"event": "a"}}],"headers":{},"payload":{"total": 12.50}}
+        {"id":1,"aggregate_type":"order","aggregate_id":"order-1","event_type":"a","status":"processing","attempts":1,"created_at":"TIME","available_at":"TIME","first_tried_at":"TIME","lease_owner":"w2","lease_until":"TIME","lease_version":2,"last_error":"boom","died_at":null,"done_at":null,"skip_reason":null,"broker_message_id":null,"broker_sequence":null,"queue":null,"waits_behind":null,"held":null,"history":[{"id":1,"answered_at":"TIME","answered_by":"ann","login":"outbox","action":"replace","kind":"message","name":"1","aggregate_id":"order-1","reason":"total was missing","before":{"attempts":1,"died_at":"TIME","last_error":"boom","size_bytes":16,"status":"dead"},"after":{"attempts":0,"size_bytes":18,"status":"pending"}}],"failures":[{"number":1,"failed_at":"TIME","error_code":null,"error":"boom"}],"replaced":[{"audit_id":1,"payload":{"event": "a"}}],"headers":{},"payload":{"total": 12.50}}
         exit 0
         "#);
     });
@@ -223,8 +229,11 @@ async fn headers_of_a_file_replace_those_of_a_message_and_show_keeps_the_old_one
         TIME  first attempt  -    -       -
         TIME  died           -    -       -
         TIME  replace        ann  x       dead after 1 attempt: SQS cannot take this message: header name "a b" holds a blank, headers {"a b": "c"}
+
+        failure  at                                error
+        1        TIME  SQS cannot take this message: header name "a b" holds a blank
         exit 0
-        {"id":1,"aggregate_type":"order","aggregate_id":"order-1","event_type":"a","status":"pending","attempts":0,"created_at":"TIME","available_at":"TIME","first_tried_at":"TIME","lease_owner":null,"lease_until":null,"lease_version":1,"last_error":"SQS cannot take this message: header name \"a b\" holds a blank","died_at":null,"done_at":null,"skip_reason":null,"broker_message_id":null,"broker_sequence":null,"queue":null,"waits_behind":null,"held":null,"history":[{"id":1,"answered_at":"TIME","answered_by":"ann","login":"outbox","action":"replace","kind":"message","name":"1","aggregate_id":"order-1","reason":"x","before":{"attempts":1,"died_at":"TIME","last_error":"SQS cannot take this message: header name \"a b\" holds a blank","size_bytes":26,"status":"dead"},"after":{"attempts":0,"size_bytes":26,"status":"pending"}}],"replaced":[{"audit_id":1,"headers":{"a b": "c"}}],"headers":{"a-b": "c"},"payload":{"event": "a"}}
+        {"id":1,"aggregate_type":"order","aggregate_id":"order-1","event_type":"a","status":"pending","attempts":0,"created_at":"TIME","available_at":"TIME","first_tried_at":"TIME","lease_owner":null,"lease_until":null,"lease_version":1,"last_error":"SQS cannot take this message: header name \"a b\" holds a blank","died_at":null,"done_at":null,"skip_reason":null,"broker_message_id":null,"broker_sequence":null,"queue":null,"waits_behind":null,"held":null,"history":[{"id":1,"answered_at":"TIME","answered_by":"ann","login":"outbox","action":"replace","kind":"message","name":"1","aggregate_id":"order-1","reason":"x","before":{"attempts":1,"died_at":"TIME","last_error":"SQS cannot take this message: header name \"a b\" holds a blank","size_bytes":26,"status":"dead"},"after":{"attempts":0,"size_bytes":26,"status":"pending"}}],"failures":[{"number":1,"failed_at":"TIME","error_code":null,"error":"SQS cannot take this message: header name \"a b\" holds a blank"}],"replaced":[{"audit_id":1,"headers":{"a b": "c"}}],"headers":{"a-b": "c"},"payload":{"event": "a"}}
         exit 0
         "#);
     });
@@ -334,7 +343,7 @@ async fn an_answer_says_what_still_keeps_its_message_from_being_sent() {
     insta::assert_snapshot!([answer(&["retry", "4"]), answer(&["skip", "3", "--reason", "x"])].join("\n"), @r"
     message 4 is retried, but its aggregate is held by ann: see `outbox holds`
     exit 0
-    stderr: outbox: message 3 is pending, not dead: only a dead one can be retried, replaced or skipped, and a pending one skipped if it fails at a handler, has no route or its aggregate is held (`outbox hold`); see `outbox show 3`
+    stderr: outbox: message 3 is pending, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 3`
     exit 1
     ");
 }

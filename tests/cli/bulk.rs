@@ -143,7 +143,7 @@ async fn a_dry_run_says_what_would_be_answered_and_changes_nothing() {
     exit 0
     {"dry_run":true,"id":2}
     exit 0
-    stderr: outbox: message 5 is pending, not dead: only a dead one can be retried, replaced or skipped, and a pending one skipped if it fails at a handler, has no route or its aggregate is held (`outbox hold`); see `outbox show 5`
+    stderr: outbox: message 5 is pending, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 5`
     exit 1
     "#);
     assert_eq!(statuses(&database).await, NONE_ANSWERED);
@@ -258,8 +258,8 @@ fn a_target_that_is_none_or_two_and_a_rate_of_nothing_are_bad_usage() {
             refused(&["retry", "--aggregate", "order-1", "--rate", "10/min"]),
         ]
         .join("\n"),
-        @"
-    stderr: outbox: no messages selected: pass a message id, or select gates with --aggregate, --aggregate-type, --event-type, --fingerprint or --older-than
+        @r"
+    stderr: outbox: no messages selected: pass a message id or a --cause, or select gates with --aggregate, --aggregate-type, --event-type, --fingerprint or --older-than
     exit 2
     stderr: outbox: the argument '[ID]' cannot be used with '--aggregate <ID>'; see `outbox retry --help`
     exit 2

@@ -13,11 +13,12 @@ fn unreachable() -> String {
 #[tokio::test]
 async fn without_a_database_url_every_subcommand_says_how_to_give_one() {
     let queue = Queue::fifo().await;
-    let commands: [&[&str]; 9] = [
+    let commands: [&[&str]; 10] = [
         &["migrate"],
         &["run", "--queue-url", queue.url()],
         &["enqueue", "--aggregate-type=a", "--aggregate-id=b", "--event-type=c", "--payload=1"],
         &["status"],
+        &["blocked"],
         &["gates"],
         &["show", "1"],
         &["retry", "1"],
@@ -171,11 +172,11 @@ async fn an_unmigrated_database_is_refused_until_it_is_migrated() {
     exit 1
     stderr: outbox: database DATABASE has no outbox in schema public: run `outbox migrate` first
     exit 1
-    migrated the schema from version 0 to 33
+    migrated the schema from version 0 to 34
     exit 0
-    the schema is up to date at version 33
+    the schema is up to date at version 34
     exit 0
-    {"from":33,"to":33}
+    {"from":34,"to":34}
     exit 0
     no gates: no aggregate needs an operator
     exit 0
@@ -191,10 +192,10 @@ async fn a_newer_schema_is_refused_even_by_migrate() {
     execute(&database.store().await, newer).await;
     execute(&database.store().await, "DROP FUNCTION outbox_oldest_program").await;
     let outbox = |args: &[&str]| Outbox::on(&database).run(args).to_string();
-    insta::assert_snapshot!([outbox(&["status"]), outbox(&["migrate"])].join("\n"), @"
-    stderr: outbox: the database has schema version 99, this program supports up to 33: use the newer program
+    insta::assert_snapshot!([outbox(&["status"]), outbox(&["migrate"])].join("\n"), @r"
+    stderr: outbox: the database has schema version 99, this program supports up to 34: use the newer program
     exit 1
-    stderr: outbox: the database has schema version 99, this program supports up to 33: use the newer program, migrations only go forward
+    stderr: outbox: the database has schema version 99, this program supports up to 34: use the newer program, migrations only go forward
     exit 1
     ");
 }

@@ -191,7 +191,7 @@ async fn no_function_of_the_outbox_that_does_anything_by_itself_is_open_to_every
 }
 
 #[tokio::test]
-async fn a_reader_is_granted_only_read_only_functions() {
+async fn a_reader_can_write_only_the_result_of_a_reconciliation() {
     let logins = Logins::on(Postgres::Latest).await;
     let query = "SELECT proname::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace \
                  AND has_function_privilege(oid, 'EXECUTE') AND NOT has_function_privilege('public', oid, 'EXECUTE') \
@@ -199,6 +199,13 @@ async fn a_reader_is_granted_only_read_only_functions() {
     let granted: Vec<String> = sqlx::query_scalar(query).fetch_all(logins.store("reader").await.pool()).await.unwrap();
     assert_eq!(
         granted,
-        ["outbox_apply_lock", "outbox_effects", "outbox_refused_gates", "outbox_requires_apply", "outbox_unapplied"]
+        [
+            "outbox_apply_lock",
+            "outbox_effects",
+            "outbox_record_reconciliation",
+            "outbox_refused_gates",
+            "outbox_requires_apply",
+            "outbox_unapplied"
+        ]
     );
 }

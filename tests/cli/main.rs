@@ -3,6 +3,7 @@
 mod adopt;
 mod answers;
 mod aws_credentials;
+mod blocked;
 mod bulk;
 mod check;
 mod connection;

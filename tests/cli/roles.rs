@@ -288,8 +288,8 @@ async fn who_may_not_create_roles_learns_what_an_administrator_has_to_run() {
         let (_, rest) = refused.stderr.split_once('`').unwrap();
         logins.execute(rest.split_once('`').unwrap().0).await;
         insta::allow_duplicates! {
-            insta::assert_snapshot!(migrate().to_string().replace(prefix, "PREFIX"), @"
-            the schema is up to date at version 33
+            insta::assert_snapshot!(migrate().to_string().replace(prefix, "PREFIX"), @r"
+            the schema is up to date at version 34
             privileges are up to date; GRANT these roles to your login roles: PREFIX_producer, PREFIX_dispatcher, PREFIX_operator, PREFIX_reader, PREFIX_housekeeper
             exit 0
             ");

@@ -54,7 +54,7 @@ async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_mes
             run(&["skip", "1", "--reason", "written by mistake"]),
             run(&["skip", "3", "--reason", "written by mistake"]),
         ];
-        insta::assert_snapshot!(told.map(|ran| ran.to_string()).join("\n"), @"
+        insta::assert_snapshot!(told.map(|ran| ran.to_string()).join("\n"), @r"
         no gates
 
         messages of aggregate type `payment`, `refund` wait for a route: see `outbox status`
@@ -67,7 +67,7 @@ async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_mes
         1   TIME  a      waits: no route for its aggregate type `payment`, see `outbox status`
         2   TIME  b      waits behind message 1, which is pending
         exit 0
-        stderr: outbox: message 1 is pending, not dead: only a dead one can be retried, replaced or skipped, and a pending one skipped if it fails at a handler, has no route or its aggregate is held (`outbox hold`); see `outbox show 1`
+        stderr: outbox: message 1 is pending, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 1`
         exit 1
         message 1 would be skipped
         exit 0

@@ -13,7 +13,7 @@ async fn a_waiting_message_is_shown_with_the_head_it_waits_behind() {
     die(&store, "illegal character").await;
     let show = |id| Outbox::on(&database).run(&["show", id]).to_string();
     filtered(|| {
-        insta::assert_snapshot!([show("1"), show("2")].join("\n"), @"
+        insta::assert_snapshot!([show("1"), show("2")].join("\n"), @r"
         id             1
         aggregate      order-1
         type           order
@@ -31,6 +31,9 @@ async fn a_waiting_message_is_shown_with_the_head_it_waits_behind() {
         TIME  created        -   -       -
         TIME  first attempt  -   -       -
         TIME  died           -   -       -
+
+        failure  at                                error
+        1        TIME  illegal character
         exit 0
         id             2
         aggregate      order-1

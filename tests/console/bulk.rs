@@ -30,7 +30,7 @@ async fn it_resolves_the_gates_of_its_cause_and_no_others() {
 async fn it_keeps_the_filters_of_its_page() {
     let it = Fixture::new(3).await;
     sql(&it.store, "UPDATE outbox SET event_type = 'Refunded' WHERE id = 2").await;
-    let page = it.client.until(&format!("{}&event_type=Refunded", cause("default")), "1 gate").await;
+    let page = it.client.until(&format!("{}&event_type=Refunded", cause("default")), "1 blocked aggregate").await;
     it.client.complete(&page.form("/bulk").with("action", "skip").because("x"), 1).await;
     assert_eq!(dead(&it.store).await, [1, 3]);
 }

@@ -111,7 +111,13 @@ async fn a_bulk_command_keeps_the_filters() {
         let it = Fixture::new(3).await;
         sql(&it.store, r#"UPDATE outbox SET event_type = 'Refunded', headers = '{"a": "1"}' WHERE id = 2"#).await;
         let page = format!("{}&event_type=Refunded&aggregate_type=order&older_than=1ms", cause("default"));
-        let form = it.client.until(&page, "1 gate").await.form("/bulk").with("action", action).with("header", "a");
+        let form = it
+            .client
+            .until(&page, "1 blocked aggregate")
+            .await
+            .form("/bulk")
+            .with("action", action)
+            .with("header", "a");
         run(&it, form.with("include_blocked", "true").because(REASON), "--yes").await;
         assert_eq!(audited(&it.store).await, [format!("local {action} 2")]);
     }
@@ -120,7 +126,7 @@ async fn a_bulk_command_keeps_the_filters() {
 #[tokio::test]
 async fn a_bulk_command_for_an_inbox_leaves_the_outbox_alone() {
     let (it, inbox) = both().await;
-    run(&it, it.client.until(&cause("billing"), "1 gate").await.form("/bulk").because("x"), "--yes").await;
+    run(&it, it.client.until(&cause("billing"), "1 blocked aggregate").await.form("/bulk").because("x"), "--yes").await;
     assert_eq!((dead(&inbox).await, dead(&it.store).await), (vec![], vec![1]));
 }
 

@@ -153,7 +153,7 @@ pub(crate) async fn everything(store: &Store) -> Vec<String> {
 
 /// Every page, as it is addressed when message 1 is a gate.
 pub(crate) fn pages() -> Vec<String> {
-    let fixed = ["/", "/causes", AGGREGATE, MESSAGE, "/holds", "/actions", "/audit", "/audit.csv"];
+    let fixed = ["/", "/causes", "/messages", AGGREGATE, MESSAGE, "/holds", "/actions", "/audit", "/audit.csv"];
     fixed.map(str::to_owned).into_iter().chain([cause("default")]).collect()
 }
 

@@ -25,7 +25,8 @@ async fn markup_is_shown_as_text() {
     let key = Fingerprint::of(MARKUP).key();
     let cause = href("/causes", &[("outbox", "default"), ("fingerprint", &key), ("event_type", MARKUP)]);
     client.submit(&client.get(&aggregate).await.form("/hold").because(MARKUP)).await;
-    let (action, _) = client.plan(&client.until(&cause, "1 gate").await.form("/bulk").because(MARKUP)).await;
+    let (action, _) =
+        client.plan(&client.until(&cause, "1 blocked aggregate").await.form("/bulk").because(MARKUP)).await;
     let payload = client.post(&client.get(MESSAGE).await.form("/message/payload")).await;
     let editor = payload.form("/message/replace").because(MARKUP);
     let mut pages = vec![

@@ -9,10 +9,10 @@ use crate::page::href;
 #[tokio::test]
 async fn the_overview_follows_new_gates() {
     let it = Fixture::new(1).await;
-    it.client.until("/", "1 gate with 1 message waiting").await;
+    it.client.until("/", "1 blocked aggregate (1 dead) with 1 message waiting").await;
     seed(&it.store, &[("later", "Paid")]).await;
     die(&it.store, ERROR).await;
-    it.client.until("/", "2 gates with 1 message waiting").await;
+    it.client.until("/", "2 blocked aggregates (2 dead) with 1 message waiting").await;
 }
 
 #[tokio::test]
@@ -23,7 +23,7 @@ async fn errors_that_differ_only_in_ids_share_a_cause() {
     test_support::kill(&store, |message| format!("no account {}", message.id)).await;
     let rows = Fixture::on(database, &[]).await.client.until("/causes", "2 causes").await.rows();
     assert!(rows[0][0].starts_with("no account *") && rows[1][0].starts_with(ERROR), "{rows:?}");
-    assert_eq!([&rows[0][1..3], &rows[1][1..3]], [["2", "1"], ["1", "1"]]);
+    assert_eq!([&rows[0][1..4], &rows[1][1..4]], [["dead", "2", "1"], ["dead", "1", "1"]]);
 }
 
 async fn assert_agrees(it: &Fixture, filters: &[(&str, &str)]) {

@@ -2,6 +2,7 @@
 
 mod access;
 mod audit;
+mod blocked;
 mod bulk;
 mod commands;
 mod fixture;
@@ -10,6 +11,8 @@ mod input;
 #[path = "../cli/logins.rs"]
 mod logins;
 mod lookup;
+mod losses;
+mod messages;
 mod outages;
 #[allow(dead_code, reason = "shared with the tests of the command line")]
 #[path = "../cli/outbox.rs"]

@@ -56,7 +56,7 @@ async fn a_stopped_database_does_not_delay_another() {
     let it = Pair::new(State::Open).await;
     it.link.set(State::Cut);
     it.assert_healthy_one_is_served().await;
-    it.client.until("/", "far is unavailable").await.has("1 gate");
+    it.client.until("/", "far is unavailable").await.has("1 blocked aggregate");
     it.client.get(FAR).await.is(503);
 }
 
@@ -65,7 +65,7 @@ async fn a_silent_database_does_not_delay_another() {
     let it = Pair::new(State::Open).await;
     it.link.set(State::Stuck);
     it.assert_healthy_one_is_served().await;
-    it.client.until("/", "far is unavailable").await.has("1 gate");
+    it.client.until("/", "far is unavailable").await.has("1 blocked aggregate");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,7 +88,7 @@ async fn a_database_is_used_again_after_an_outage() {
     it.link.set(State::Cut);
     it.client.until("/", "far is unavailable").await;
     it.link.set(State::Open);
-    it.client.until(&cause("far"), "1 gate").await;
+    it.client.until(&cause("far"), "1 blocked aggregate").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,11 +124,11 @@ async fn it_reads_and_acts_through_pgbouncer_in_transaction_mode() {
 
     let console = Console::start(url.as_str(), &[]).await;
     let client = console.client().await;
-    client.until("/", "2 gates").await;
+    client.until("/", "2 blocked aggregates").await;
     for page in pages() {
         client.get(&page).await.is(200);
     }
-    client.submit(&client.get(AGGREGATE).await.form("/hold").because("x")).await.has("Held by");
+    client.submit(&client.get(AGGREGATE).await.form("/hold").because("x")).await.has("Held in default by");
     client.complete(&client.get(&cause("default")).await.form("/bulk").because("x"), 2).await;
     assert!(dead(&database.store().await).await.is_empty());
 }

@@ -166,6 +166,6 @@ impl Client {
     pub(crate) async fn complete(&self, form: &Form, count: usize) -> Page {
         let (address, confirmation) = self.plan(form).await;
         self.post(&confirmation.with("count", &count.to_string())).await.is(303);
-        self.until(&address, "See remaining gates").await
+        self.until(&address, "See what is still blocked").await
     }
 }

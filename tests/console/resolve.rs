@@ -110,9 +110,9 @@ async fn a_retry_lets_the_aggregate_continue() {
 #[tokio::test]
 async fn the_counts_show_a_skip() {
     let it = Fixture::new(2).await;
-    it.client.until("/", "2 gates").await;
+    it.client.until("/", "2 blocked aggregates").await;
     it.client.submit(&it.form(MESSAGE, "/message/resolve").await.with("action", "skip")).await.has("It was skipped");
-    it.client.until("/", "1 gate with").await;
+    it.client.until("/", "1 blocked aggregate (1 dead)").await;
     assert_eq!(dead(&it.store).await, [2]);
 }
 

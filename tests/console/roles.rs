@@ -43,7 +43,7 @@ async fn upgraded() -> Logins {
 async fn assert_reader_reads(logins: &Logins) {
     logins.store("dispatcher").await.sample(Duration::ZERO).await.unwrap();
     let (_console, client) = start(logins, "reader").await;
-    client.until("/", "2 gates").await;
+    client.until("/", "2 blocked aggregates").await;
     for page in pages() {
         client.get(&page).await.is(200).lacks("permission denied").lacks("method=\"post\"");
     }
@@ -52,7 +52,7 @@ async fn assert_reader_reads(logins: &Logins) {
 
 async fn assert_operator_acts(logins: &Logins) {
     let (_console, client) = start(logins, "operator").await;
-    client.until("/", "2 gates").await;
+    client.until("/", "2 blocked aggregates").await;
     let held = client.submit(&client.get(AGGREGATE).await.form("/hold").because("x")).await;
     let editor = client.post(&client.get(MESSAGE).await.form("/message/payload")).await.form("/message/replace");
     let review = client.post(&editor.edit("payload", "Paid", "Refunded").because("x")).await;

@@ -20,6 +20,7 @@ async fn book(event: Event, tx: &mut PgConnection) -> Result<(), HandlerError> {
     match event.event_type.as_str() {
         "error" => Err(anyhow::anyhow!("no account").context("booking"))?,
         "permanent" => return Err(HandlerError::permanent("negative amount")),
+        "wait" => return Err(HandlerError::deferred("no customer", Duration::ZERO)),
         "panic" => panic!("a bug"),
         "swallow" => drop(tx.execute("SELECT 1 / 0").await),
         "rollback" => _ = tx.execute("ROLLBACK").await?,
@@ -84,6 +85,7 @@ async fn a_message_takes_effect_once_whatever_failed_before() {
         for (event_type, class, text, booked) in [
             ("error", "backoff", "; response: booking: no account", 0),
             ("permanent", "permanent", "; response: negative amount", 0),
+            ("wait", "defer", "not ready for it; response: no customer", 0),
             ("panic", "backoff", "panicked; response: a bug", 0),
             ("swallow", "backoff", "ignored an SQL error", 0),
             ("rollback", "backoff", "ended the transaction", 0),

@@ -98,12 +98,14 @@ impl Publisher for Script {
             HANG => std::future::pending().await,
             REFUSED => Outcome::Unavailable { trouble: Trouble::Network, error },
             200 => Outcome::published(),
+            401 => Outcome::Unavailable { trouble: Trouble::Credentials, error },
             403 => Outcome::Unavailable { trouble: Trouble::Access, error },
             404 => Outcome::Unavailable { trouble: Trouble::Queue, error },
             409 => Outcome::Defer { delay: 10 * MS, reason: error },
             422 => Outcome::Permanent { error },
             429 => Outcome::Unavailable { trouble: Trouble::Throttled, error },
-            503 => Outcome::Unavailable { trouble: Trouble::Internal, error },
+            502 => Outcome::Unavailable { trouble: Trouble::Internal, error },
+            503 => Outcome::Unavailable { trouble: Trouble::Internal, error: error.replace(';', " with Retry-After;") },
             _ => Outcome::Backoff { error },
         }]
     }

@@ -33,6 +33,11 @@ async fn the_metrics_keep_the_last_verdict_through_a_failure() {
         get("/metrics").await.body.contains(&format!("outbox_reconcile_differences{{kind=\"missing\"}} {count}\n"))
     };
     eventually("the loss is exported", || is_missing(1)).await;
+    let stored = "SELECT EXISTS (SELECT FROM outbox_reconciliation WHERE differences = 1)";
+    eventually("the console can read it", || async {
+        sqlx::query_scalar(stored).fetch_one(pair.producer.pool()).await.unwrap()
+    })
+    .await;
 
     sql(&pair.producer, "ALTER SCHEMA ledger RENAME TO away").await;
     eventually("a run fails", || async { log().contains("no verdict") }).await;

@@ -145,9 +145,7 @@ async fn a_pending_message_can_be_skipped_once_its_aggregate_is_held_and_the_nex
         assert_eq!(store.park(None, 10, Duration::ZERO).await.unwrap().rows, 3);
         store.skip(2, "ann", "wrong total").await.unwrap();
         store.skip(1, "ann", "wrong total").await.unwrap();
-        for answer in [Answer::Retry, Answer::Replace("{}")] {
-            assert!(matches!(store.death(3, answer).await, Err(AnswerError::NotDead { .. })));
-        }
+        assert!(matches!(store.death(3, Answer::Retry).await, Err(AnswerError::NotDead { .. })));
         assert_eq!(claimed(&store).await, [0; 0]);
         store.unhold(HoldKind::Aggregate, "a", "ann", None).await.unwrap();
         assert_eq!(claimed(&store).await, [3]);

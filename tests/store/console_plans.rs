@@ -27,6 +27,8 @@ const LOAD: &str = "
     INSERT INTO outbox_hold (kind, name, reason, held_by)
     SELECT 'aggregate', 'order-' || n, 'why', 'ann' FROM generate_series(1, 10000) AS n
     UNION ALL SELECT 'aggregate', 'hot', 'why', 'ann';
+    INSERT INTO outbox_failure (message_id, number, is_open, error)
+    SELECT n, number, number = 1 AND n > 30000, 'e' FROM generate_series(1, 60000, 2) AS n, generate_series(1, 2) AS number;
     INSERT INTO outbox_received (message_id, outbox_id, source, producer_id, aggregate_id)
     SELECT n, n, 'shop', n, 'hot' FROM generate_series(1, 30000) AS n";
 
@@ -34,6 +36,8 @@ const AUDIT: &str = include_str!("../../src/inspect/sql/audit.sql");
 const HOLDS: &str = include_str!("../../src/operator/sql/holds.sql");
 const UNORDERED: &str = include_str!("../../src/inspect/sql/unordered.sql");
 const OLDEST: &str = include_str!("../../src/inspect/sql/oldest_waiting.sql");
+const CANDIDATES: &str = include_str!("../../src/inspect/sql/blocked_candidates.sql");
+const LIST: &str = include_str!("../../src/inspect/sql/list.sql");
 const RECORD: &str = include_str!("../../src/inspect/sql/sample_record.sql");
 
 /// A session's first insert also loads constraints and triggers.
@@ -56,7 +60,19 @@ const CASES: &[(&str, &str, u64)] = &[
     (UNORDERED, "('rare', 20)", 10),
     (UNORDERED, "('hot', 20)", 5),
     (OLDEST, "(5)", 3_100),
-    (RECORD, "", 10_100),
+    (RECORD, "(0)", 20_100),
+    (CANDIDATES, "(500, true, 0)", 2_100),
+    (CANDIDATES, "(500, true, 500)", 2_600),
+    (include_str!("../../src/inspect/sql/blocked.sql"), "('{30003, 40001, 50001}', '{}')", 30),
+    (include_str!("../../src/inspect/sql/blocked_waiting.sql"), "('{30003}', '{hot}', 100)", 110),
+    (include_str!("../../src/inspect/sql/failures.sql"), "(7)", 5),
+    (include_str!("../../src/inspect/sql/successors.sql"), "('{9, 29999}', '{hot, hot}', '{shop, other}')", 10),
+    (include_str!("../../src/inspect/sql/recent_aggregates.sql"), "", 2_000),
+    (LIST, "('done', '9999-01-01', '', 0, 100, '0001-01-01')", 100),
+    (LIST, "('pending', '9999-01-01', '', 0, 100, '0001-01-01')", 100),
+    (LIST, "('processing', '9999-01-01', '', 0, 100, '0001-01-01')", 100),
+    (LIST, "('dead', '9999-01-01', '', 99999, 100, '0001-01-01')", 100),
+    (LIST, "('parked', '9999-01-01', '', 0, 100, '0001-01-01')", 100),
     (include_str!("../../src/inspect/sql/traceparent.sql"), "(7)", 1),
     (include_str!("../../src/operator/sql/view.sql"), "(7, 'ann')", 1),
     (include_str!("../../src/inspect/sql/arrivals.sql"), "('{9, 29999}', '{hot, hot}', '{shop, other}')", 10),
@@ -90,7 +106,11 @@ async fn excesses(connection: &mut PgConnection, situation: &str) -> Vec<String>
     let mut excesses = Vec::new();
     for (index, &(sql, arguments, limit)) in CASES.iter().enumerate() {
         // The store runs these without bitmap scans.
-        let settings = if [AUDIT, OLDEST, RECORD].contains(&sql) { "SET LOCAL enable_bitmapscan = off" } else { "" };
+        let settings = if [AUDIT, OLDEST, RECORD, CANDIDATES, LIST].contains(&sql) {
+            "SET LOCAL enable_bitmapscan = off"
+        } else {
+            ""
+        };
         run(connection, &format!("BEGIN; {settings}")).await;
         let explain = format!("EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) EXECUTE case_{index} {arguments}");
         let explained: Value = sqlx::query_scalar(AssertSqlSafe(explain)).fetch_one(&mut *connection).await.unwrap();
@@ -113,7 +133,7 @@ async fn what_the_console_reads_is_bounded() {
     for (postgres, version) in Postgres::all() {
         let database = Database::on(postgres).await;
         let mut admin = prepared(&database).await;
-        for table in ["outbox", "outbox_audit", "outbox_hold", "outbox_received"] {
+        for table in ["outbox", "outbox_audit", "outbox_hold", "outbox_received", "outbox_failure"] {
             run(&mut admin, &format!("ALTER TABLE {table} SET (autovacuum_enabled = false); ANALYZE {table}")).await;
         }
         let mut early = prepared(&database).await;

@@ -217,12 +217,11 @@ async fn only_a_dead_row_can_be_answered_and_the_refusal_names_the_state() {
     store.finalize(&[done(&claimed[0])]).await.unwrap();
     store.release(&[test_support::untried(claimed[1].id, claimed[1].lease_version)]).await.unwrap();
     let before = rows(&store).await;
-    let unless_held =
-        ", and a pending one skipped if it fails at a handler, has no route or its aggregate is held (`outbox hold`)";
-    for (id, state, besides) in [(1, "done", ""), (2, "pending", unless_held), (3, "processing", "")] {
-        let expected = format!(
-            "message {id} is {state}, not dead: only a dead one can be retried, replaced or skipped{besides}; see `outbox show {id}`"
-        );
+    let finished = "not dead: only a blocked one can be retried, replaced or skipped";
+    let moving = "and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held \
+                  (`outbox hold`) or has no route";
+    for (id, state, why) in [(1, "done", finished), (2, "pending", moving), (3, "processing", moving)] {
+        let expected = format!("message {id} is {state}, {why}; see `outbox show {id}`");
         assert_eq!(store.retry(id, "ann", None).await.unwrap_err().to_string(), expected);
         assert_eq!(store.skip(id, "ann", "why").await.unwrap_err().to_string(), expected);
     }

@@ -353,7 +353,7 @@ const PEOPLES: &[Guard] = &[
     Guard {
         name: "retry",
         sql: include_str!("../../src/operator/sql/retry.sql"),
-        arguments: "GATES, array_fill(0::bigint, ARRAY[1000]), 'ann', 'why'",
+        arguments: "GATES, array_fill(0::bigint, ARRAY[1000]), 'ann', 'why', 'dead'",
         given: GATED_HEADS,
         leads: "outbox_pkey",
         others: &[],
@@ -363,7 +363,7 @@ const PEOPLES: &[Guard] = &[
     Guard {
         name: "replace",
         sql: include_str!("../../src/operator/sql/replace.sql"),
-        arguments: "GATES, array_fill(0::bigint, ARRAY[1000]), 'ann', 'why', '{}', '{}', '{}'",
+        arguments: "GATES, array_fill(0::bigint, ARRAY[1000]), 'ann', 'why', '{}', '{}', '{}', 'dead'",
         given: GATED_HEADS,
         leads: "outbox_pkey",
         others: &[],

@@ -23,7 +23,7 @@ async fn finish(store: &Store, count: u32, ago: &str, skip_reason: Option<&str>)
 
 /// Records one sample per minute, from and to so many minutes ago. `waiting` is that number.
 async fn record(store: &Store, from: u32, to: u32) {
-    let record = include_str!("../../src/inspect/sql/sample_record.sql");
+    let record = include_str!("../../src/inspect/sql/sample_record.sql").replace("$1::", "0::");
     let script = format!(
         "DO $$ BEGIN FOR n IN REVERSE {from}..{to} LOOP \
          UPDATE outbox_sample SET taken_at = now() - n * interval '1 minute', pending = n;\n{record}; END LOOP; END $$"

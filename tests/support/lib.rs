@@ -143,3 +143,13 @@ pub async fn migrate_to_9999(store: &Store, oldest_program: i64) {
     );
     sqlx::raw_sql(sqlx::AssertSqlSafe(migration)).execute(store.pool()).await.unwrap();
 }
+
+/// Fails every due head `times` times with its own error, and leaves it in a backoff of an hour.
+pub async fn fail(store: &Store, times: usize, error: impl Fn(&Message) -> String) {
+    for round in 1..=times {
+        let delay = if round < times { Duration::ZERO } else { Duration::from_hours(1) };
+        let claimed = store.claim(&request("w1", 1_000)).await.unwrap().messages;
+        let verdict = |message| Finalize::new(message, Verdict::Backoff { delay, error: error(message) });
+        store.finalize(&claimed.iter().map(verdict).collect::<Vec<_>>()).await.unwrap();
+    }
+}

@@ -12,8 +12,8 @@ use crate::cli::output::Output;
 use crate::frontend::inbox::{Receipts, WithReceipt, id_cell, id_heading};
 use crate::frontend::text::{self, age, one_line, shortened};
 use crate::inbox;
-use crate::inspect;
 use crate::inspect::gates::{Gate, GateFilter, GateGroup, GateOrder};
+use crate::inspect::{self, blocked};
 use crate::message::MessageId;
 use crate::model::target::HoldKind;
 use crate::routes;
@@ -24,6 +24,7 @@ const ERROR_CHARS: usize = 80;
 
 /// Which gates to list.
 #[derive(Args, Debug)]
+#[command(mut_arg("cause", |arg| arg.hide(true)))]
 pub(crate) struct GatesArgs {
     /// Group by fingerprint: the error message without ids, numbers and quoted strings
     #[arg(long, conflicts_with_all = ["sort", "after", "limit"])]
@@ -57,11 +58,14 @@ struct Groups {
 
 /// Prints a page of gates, or their groups.
 pub(crate) async fn execute(args: GatesArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    if args.filter.has_cause() {
+        return Err(BadUsage::new("gates have a --fingerprint: use that, or `outbox blocked --cause`").into());
+    }
     let order = order(args.sort, args.after)?;
     let store = database.open().await?;
     let filter = args.filter.filter(&store).await?;
     let is_all = filter == GateFilter::default() && args.after.is_none();
-    let unrouted = if is_all { unrouted(&store).await? } else { String::new() };
+    let unrouted = if is_all { others(&store).await? } else { String::new() };
     if args.by_fingerprint {
         let groups = Groups { groups: inspect::gate_groups(&store, &filter).await? };
         return output.write(&groups, || groups_text(&groups.groups, is_all, &unrouted));
@@ -72,14 +76,17 @@ pub(crate) async fn execute(args: GatesArgs, database: &DatabaseArgs, output: Ou
     output.write(&Page { gates, next_after: page.next_after.clone() }, || text(&page, &receipts, is_all, &unrouted))
 }
 
-/// Aggregate types without a route also need an operator, but are not gates.
-async fn unrouted(store: &Store) -> anyhow::Result<String> {
+/// What else may need an operator, so that an empty list is not taken for good health.
+async fn others(store: &Store) -> anyhow::Result<String> {
     let troubles = routes::troubles(store).await?;
     let types = troubles.iter().filter(|known| known.kind == HoldKind::AggregateType);
     let mut types: Vec<_> = types.map(|known| format!("`{}`", one_line(&known.name))).collect();
     types.sort_unstable();
     Ok(match &types[..] {
-        [] => String::new(),
+        [] => match blocked::count_without_gates(store).await?.iter().map(|count| count.aggregates).sum::<u64>() {
+            0 => String::new(),
+            count => format!("\n\nblocked by a message that is not dead: {count}; see `outbox blocked`"),
+        },
         types => {
             format!("\n\nmessages of aggregate type {} wait for a route: see `outbox status`", types.join(", "))
         }

@@ -148,6 +148,7 @@ fn story<'a>(row: &Row, answers: impl Iterator<Item = &'a Answered>, unrouted: &
             "retry" => "retried",
             "replace" => "replaced",
             "erase" => "erased",
+            "reschedule" => "made due",
             "reapply" => "released to be applied again",
             other => other,
         };

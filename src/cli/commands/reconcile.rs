@@ -92,7 +92,7 @@ pub(crate) async fn execute(args: ReconcileArgs, database: &DatabaseArgs, output
         aggregates: args.aggregate,
         scope,
         output,
-        lists_differences: args.every.is_none(),
+        every: args.every.map(|span| span.0),
     };
     if let Some(interval) = args.every {
         return schedule::repeat(&job, interval, args.listen).await;

@@ -14,6 +14,7 @@ use crate::frontend::values::{name, not_blank};
 use crate::operator::Action;
 use crate::operator::repair::Repair;
 use crate::operator::resolution::NewContents;
+use crate::routes;
 
 /// Which dead messages to send with which changes.
 #[derive(Args, Debug)]
@@ -77,5 +78,10 @@ pub(crate) async fn execute(args: ReplaceArgs, database: &DatabaseArgs, output: 
         Err(_) if database.is_inbox().await => Action::repair_received(contents, repair, &by, &reason)?,
         action => action?,
     };
+    if let Some(name) = repair.aggregate_type
+        && routes::lease::lacks_route(&database.open().await?, name).await?
+    {
+        tracing::warn!(aggregate.type = name, "no running dispatcher has a route for the new aggregate type");
+    }
     resolve::execute(again.of(action), target, wait.timeout(), database, output).await
 }

@@ -10,7 +10,7 @@ use crate::cli::resolve;
 use crate::frontend::values::not_blank;
 use crate::operator::Action;
 
-/// Which dead messages to send again.
+/// Which dead or failing messages to send again.
 #[derive(Args, Debug)]
 pub(crate) struct RetryArgs {
     #[command(flatten)]
@@ -26,7 +26,7 @@ pub(crate) struct RetryArgs {
     wait: Wait,
 }
 
-/// Sends dead messages again.
+/// Makes the messages due.
 pub(crate) async fn execute(args: RetryArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let RetryArgs { target, reason, again, by, wait } = args;
     let by = by.name();

@@ -17,7 +17,7 @@ use crate::inbox;
 use crate::inbox::Receipt;
 use crate::inspect;
 use crate::inspect::audit::{Answered, AuditFilter};
-use crate::inspect::show::{Contents, Head, HeldBy, Original, Row};
+use crate::inspect::show::{Contents, Failure, Head, HeldBy, Original, Row};
 use crate::operator;
 use crate::operator::resolution::{AnswerError, Replaced};
 use crate::resend;
@@ -48,6 +48,9 @@ struct Document<'a> {
     history: &'a [Answered],
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     resends: &'a [Resent],
+    /// The first and the last 19, oldest first.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    failures: &'a [Failure],
     /// What the producer wrote, if that was invalid.
     #[serde(skip_serializing_if = "Option::is_none")]
     original: Option<&'a Original>,
@@ -89,6 +92,7 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
         inspect::audit(&store, AuditFilter { message: Some(id), ..AuditFilter::default() }, ENTRIES).await?;
     history.reverse();
     let resends = resend::resent(&store, &[id]).await?;
+    let failures = inspect::failures(&store, id).await?;
     let (contents, replaced, original) = if args.payload {
         (
             inspect::contents(&store, id).await?,
@@ -113,6 +117,7 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
         received,
         history: &history,
         resends: &resends,
+        failures: &failures,
         original: original.as_ref(),
         replaced: args.payload.then_some(old),
         headers,
@@ -136,9 +141,10 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
             String::new()
         };
         format!(
-            "{}\n\n{}{cut}",
+            "{}\n\n{}{}{cut}",
             text(&row, received, contents.as_ref(), &written),
-            story(&row, &history, &replaced, &resends)
+            story(&row, &history, &replaced, &resends),
+            failures_text(&failures)
         )
     })
 }
@@ -178,6 +184,14 @@ fn story(row: &Row, history: &[Answered], replaced: &[Replaced], resends: &[Rese
     events.sort_by_key(|(at, _)| *at);
     let lines = events.into_iter().map(|(at, [what, by, why, was])| [time(at), what, by, why, was]);
     text::table(["history", "event", "by", "reason", "previous state"], lines)
+}
+
+fn failures_text(failures: &[Failure]) -> String {
+    if failures.is_empty() {
+        return String::new();
+    }
+    let rows = failures.iter().map(|it| [it.number.to_string(), time(it.failed_at), one_line(&it.error)]);
+    format!("\n\n{}", text::wrapped(["failure", "at", "error"], rows))
 }
 
 /// As PostgreSQL keeps it, and always as long, so that columns stay aligned.

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::blocked::{self, Cause};
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::consumer;
@@ -10,6 +11,7 @@ use crate::frontend::text::{self, age, exact_name, one_line};
 use crate::inbox;
 use crate::inbox::effects::{Blocker, Contradictions};
 use crate::inspect;
+use crate::inspect::gates::GateFilter;
 use crate::inspect::stats::{Failing, Stats};
 use crate::model::check::Check;
 use crate::model::target::HoldKind;
@@ -23,6 +25,12 @@ use crate::routes::{InTrouble, WaitsForRoute};
 struct Document {
     #[serde(flatten)]
     stats: Stats,
+    blocked_aggregates: u64,
+    /// Capped at 1,000 per aggregate.
+    waiting_behind_blocked: i64,
+    /// The ten largest.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    blocked_causes: Vec<Cause>,
     /// Where nothing goes, or of what.
     troubles: Vec<InTrouble>,
     /// The ten oldest that fail at a handler.
@@ -62,7 +70,11 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
     let route_conflicts = routes::route_conflicts(&store).await?;
     let late_messages = consumer::late_checks(&store).await;
     let broken_adoptions = inspect::broken_adoptions(&store).await?;
+    let causes = blocked::causes(&store, &GateFilter::default()).await?;
     let document = Document {
+        blocked_aggregates: causes.iter().map(|cause| cause.aggregates).sum(),
+        waiting_behind_blocked: causes.iter().map(|cause| cause.waiting).sum(),
+        blocked_causes: causes.into_iter().take(10).map(Cause::without_response).collect(),
         troubles,
         failing_messages: inspect::failing(&store, None).await?,
         blocking_sessions: inbox::blockers(&store).await?,
@@ -86,6 +98,9 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
 fn text(
     Document {
         stats,
+        blocked_aggregates,
+        waiting_behind_blocked,
+        blocked_causes,
         troubles,
         failing_messages,
         blocking_sessions,
@@ -104,6 +119,8 @@ fn text(
         ("oldest undelivered", stats.oldest_undelivered_seconds.map_or_else(|| "none".to_owned(), age)),
         ("not yet due (backoff, deferral)", stats.not_yet_due.to_string()),
         ("waiting behind a head not yet due", stats.waiting_behind_not_yet_due.to_string()),
+        ("blocked aggregates", blocked_aggregates.to_string()),
+        ("waiting behind blocked heads", waiting_behind_blocked.to_string()),
         ("gated aggregates (see `outbox gates`)", stats.gated_aggregates.to_string()),
         ("waiting behind gates", stats.waiting_behind_gates.to_string()),
         ("expired leases", stats.expired_leases.to_string()),
@@ -113,6 +130,9 @@ fn text(
     if !stats.attempts.is_empty() {
         let attempts = stats.attempts.iter().map(|spent| [spent.attempts.to_string(), spent.count.to_string()]);
         parts.push(text::table(["attempts", "undelivered messages"], attempts));
+    }
+    if !blocked_causes.is_empty() {
+        parts.push(blocked::causes_text(blocked_causes));
     }
     if !troubles.is_empty() {
         parts.push(failures(troubles));
@@ -151,7 +171,7 @@ fn failing(messages: &[Failing]) -> String {
         [message.id.to_string(), exact_name(&message.aggregate_id), age(message.age_seconds), one_line(&message.error)]
     });
     let table = text::wrapped(["oldest failing messages", "aggregate", "for", "error"], rows);
-    format!("{table}\nThese are being retried. See `outbox show ID`, or discard one with `outbox skip ID`.")
+    format!("{table}\nThese are being retried. See `outbox show ID`, then `retry`, `replace` or `skip` one.")
 }
 
 fn without_route(of: &WaitsForRoute) -> String {

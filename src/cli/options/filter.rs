@@ -14,20 +14,23 @@ const FILTERS: &str = "Filters";
 /// Which gates.
 #[derive(Args, Debug, Default)]
 pub(crate) struct FilterArgs {
-    /// The gate of this aggregate
+    /// Of this aggregate
     #[arg(long, help_heading = FILTERS, value_name = "ID", value_parser = Name::parse)]
     aggregate: Option<Name>,
-    /// Gates of this aggregate type
+    /// Of this aggregate type
     #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = Name::parse)]
     aggregate_type: Option<Name>,
-    /// Gates whose dead message is of this event type
+    /// Whose head is of this event type
     #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = Name::parse)]
     event_type: Option<Name>,
     /// Gates with this error fingerprint (the error without ids, numbers and quoted strings): its text,
     /// or the hex key from `outbox gates`
     #[arg(long, help_heading = FILTERS, value_name = "FINGERPRINT", value_parser = name)]
     fingerprint: Option<String>,
-    /// Gates whose dead message is older than this, for example 2h
+    /// Blocked heads with this cause, dead or not: its text, or the hex key from `outbox blocked`
+    #[arg(long, help_heading = FILTERS, value_name = "CAUSE", value_parser = name, conflicts_with = "fingerprint")]
+    cause: Option<String>,
+    /// Whose head is older than this, for example 2h
     #[arg(long, help_heading = FILTERS, value_name = "DURATION", value_parser = Span::any)]
     older_than: Option<Span>,
 }
@@ -36,6 +39,11 @@ impl FilterArgs {
     /// Whether no filter is given.
     pub(crate) fn is_empty(&self) -> bool {
         self.read(bare) == GateFilter::default()
+    }
+
+    /// Whether it selects blocked heads in any state, instead of gates.
+    pub(crate) const fn has_cause(&self) -> bool {
+        self.cause.is_some()
     }
 
     /// Names lose surrounding whitespace and quotes, unless they exist exactly as typed.
@@ -59,7 +67,8 @@ impl FilterArgs {
     fn read(&self, spelling: fn(&str) -> &str) -> GateFilter {
         let [aggregate, aggregate_type, event_type] = [&self.aggregate, &self.aggregate_type, &self.event_type]
             .map(|name| name.as_ref().map(|name| spelling(name.typed()).to_owned()));
-        let (fingerprint, older_than) = (self.fingerprint.clone(), self.older_than.map(|span| span.0));
+        let (fingerprint, older_than) =
+            (self.fingerprint.clone().or_else(|| self.cause.clone()), self.older_than.map(|span| span.0));
         GateFilter { aggregate, aggregate_type, event_type, fingerprint, older_than }
     }
 }

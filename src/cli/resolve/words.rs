@@ -34,8 +34,9 @@ pub(crate) const fn outcome(resolution: Answer<'_>) -> &'static str {
 }
 
 /// Describes a bulk action for confirmation.
-pub(crate) fn question(resolution: Answer<'_>, count: usize) -> String {
-    let what = format!("{}, the {} of {}", dead_messages(count), heads(count), aggregates(count));
+pub(crate) fn question(resolution: Answer<'_>, count: usize, state: &str) -> String {
+    let noun = if count == 1 { "message" } else { "messages" };
+    let what = format!("{count} {state} {noun}, the {} of {}", heads(count), aggregates(count));
     match resolution {
         Answer::Retry => format!("this sends {what}, again"),
         Answer::ReplaceContents(NewContents {
@@ -53,10 +54,6 @@ pub(crate) fn question(resolution: Answer<'_>, count: usize) -> String {
             format!("this skips {what}, without ever sending {}", if count == 1 { "it" } else { "them" })
         }
     }
-}
-
-fn dead_messages(count: usize) -> String {
-    if count == 1 { "1 dead message".to_owned() } else { format!("{count} dead messages") }
 }
 
 const fn heads(count: usize) -> &'static str {

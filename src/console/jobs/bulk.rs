@@ -1,6 +1,6 @@
-//! Resolves the gates that match a filter.
+//! Resolves the blocked heads of one cause.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::job::{Job, Request};
 use crate::inspect;
+use crate::inspect::blocked::{LATE_ARRIVAL, Reader};
 use crate::inspect::gates::GateFilter;
 use crate::message::{MessageId, Status};
 use crate::operator::resolution::NewContents;
@@ -16,7 +17,7 @@ use crate::operator::{Action, OperatorError, Plan, Progress};
 use crate::store::{Store, StoreError};
 
 const CHANGED: &str = "it changed after it was selected: it was resolved, or failed again";
-/// A header to remove must be on one of the first this many gates.
+/// A header to remove must be on one of the first this many messages.
 const HEADER_SAMPLE: usize = 20;
 
 pub(crate) enum Resolution {
@@ -40,22 +41,16 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
             Action::replace(contents, by, reason).map_err(|error| error.to_string())?
         }
     };
-    let select = async {
-        if selection.include_blocked {
-            Plan::including_blocked(&live.store, action, &selection.filter).await
-        } else {
-            Plan::new(&live.store, action, &selection.filter).await
-        }
-    };
+    let select = Plan::by_cause(&live.store, action, &selection.filter, selection.include_blocked);
     let plan = match job.stop.run_until_cancelled(select).await {
         None => return Ok(()),
-        Some(Err(OperatorError::NoMatch)) => return Err("no gate matches any more, so nothing was changed".to_owned()),
+        Some(Err(OperatorError::NoMatch)) => return Err("nothing matches any more, so nothing was changed".to_owned()),
         Some(plan) => plan.map_err(|error| error.to_string())?,
     };
     if let Resolution::RemoveHeader(name) = &resolution
         && !has_header(&live.store, plan.accepted(), name).await.map_err(|error| error.to_string())?
     {
-        return Err(format!("the first gates have no header `{name}`: enter its exact name, without quotes"));
+        return Err(format!("the first messages have no header `{name}`: enter its exact name, without quotes"));
     }
     let example = match plan.accepted().next() {
         Some(id) => {
@@ -63,14 +58,19 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
         }
         None => None,
     };
+    let is_late = example.as_ref().is_some_and(|error| error.starts_with(LATE_ARRIVAL));
     job.update(|state| {
         state.example = example;
+        state.notes.extend(plan.warning().map(|warning| format!("Warning: {warning}.")));
         if selection.include_blocked {
             state.notes.push("This includes dead messages behind a gate.".to_owned());
         }
         plan.rejected().iter().for_each(|cause| state.reject(cause.id(), &cause.to_string()));
         plan.unsendable().iter().for_each(|(id, cause)| state.reject(*id, cause));
         state.notes.push(match &resolution {
+            Resolution::Retry if is_late => {
+                "Each is applied out of order, after a later message of its aggregate.".to_owned()
+            }
             Resolution::Retry => "Each is sent again, and the messages behind it follow in order.".to_owned(),
             Resolution::Skip => "Skipped messages are never delivered. This cannot be undone.".to_owned(),
             Resolution::RemoveHeader(name) => format!("Each is sent again without the header `{name}`."),
@@ -78,7 +78,7 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
     });
     let total = plan.accepted().len() as u64;
     if total == 0 {
-        return Err("every matching gate was rejected, so nothing was changed".to_owned());
+        return Err("every matching message was rejected, so nothing was changed".to_owned());
     }
     if !job.confirmed(total).await {
         return Ok(());
@@ -88,22 +88,30 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
         job.update(|state| state.fate.get_or_insert_default().is_watched = true);
         tokio::spawn(follow(Arc::clone(&job), receiver));
     }
-    let (mut reported, mut followed) = (0, 0);
-    let mut report = |progress: &Progress| {
+    let mut reported = [0; 3];
+    let is_retry = matches!(resolution, Resolution::Retry);
+    let mut report = |Progress { resolved, changed, delivered }: &Progress| {
+        let [new_resolved, new_changed, new_delivered] =
+            [&resolved[reported[0]..], &changed[reported[1]..], &delivered[reported[2]..]];
+        // To a retry, a message that was delivered before its turn is a success.
+        let (as_wished, too_late) = if is_retry { (new_delivered, &[][..]) } else { (&[][..], new_delivered) };
         // Nothing follows a skip.
-        let _closed = progress.resolved[followed..].iter().try_for_each(|id| retried.send(*id));
-        followed = progress.resolved.len();
+        let _closed = new_resolved.iter().chain(as_wished).try_for_each(|id| retried.send(*id));
         job.update(|state| {
-            state.done = progress.resolved.len() as u64;
-            progress.changed[reported..].iter().for_each(|id| state.reject(*id, CHANGED));
+            state.done += (new_resolved.len() + as_wished.len()) as u64;
+            for (ids, cause) in [(new_changed, CHANGED), (too_late, "it was delivered after it was selected")] {
+                for id in ids {
+                    state.reject(*id, cause);
+                }
+            }
         });
-        reported = progress.changed.len();
+        reported = [resolved.len(), changed.len(), delivered.len()];
     };
     let Err(stopped) = plan.execute(&live.store, rate.per_second(), job.stop.cancelled(), &mut report).await else {
         return Ok(());
     };
     report(&stopped.progress);
-    stopped.failure.map_or(Ok(()), |error| Err(format!("{error}; start it again for the remaining gates")))
+    stopped.failure.map_or(Ok(()), |error| Err(format!("{error}; start it again for the rest")))
 }
 
 /// Removing a header that no message has would only retry them. An empty selection passes.
@@ -138,20 +146,27 @@ pub(super) async fn follow(job: Arc<Job>, mut retried: UnboundedReceiver<Message
             deadline = Instant::now() + TIMEOUT;
         }
         let ids: Vec<_> = unsettled.drain(..unsettled.len().min(BATCH)).collect();
-        let Ok(Ok(rows)) = timeout_at(deadline, inspect::rows(&job.request.live.store, &ids)).await else {
+        let Ok(Ok((waiting, failed))) = timeout_at(deadline, unfinished(&job.request.live.store, &ids)).await else {
             unsettled.extend(ids);
             continue;
         };
-        let waiting: Vec<_> = rows.iter().filter(|row| !matches!(row.status, Status::Done | Status::Dead)).collect();
-        let dead = rows.iter().filter(|row| row.status == Status::Dead).count();
-        unsettled.extend(waiting.iter().map(|row| row.id));
+        unsettled.extend(&waiting);
         job.update(|state| {
             let fate = state.fate.get_or_insert_default();
-            fate.failed_again += dead as u64;
+            fate.failed_again += failed as u64;
             // A message that is missing was done, and then purged.
-            fate.finished += (ids.len() - waiting.len() - dead) as u64;
+            fate.finished += (ids.len() - waiting.len() - failed) as u64;
         });
     }
     job.update(|state| state.fate.get_or_insert_default().is_watched = false);
     job.request.live.changed();
+}
+
+/// Those of these messages that still wait for their turn, and how many have failed again.
+async fn unfinished(store: &Store, ids: &[MessageId]) -> Result<(Vec<MessageId>, usize), StoreError> {
+    let heads = Reader::open(store).await?.read(ids).await?;
+    let failed: HashSet<_> = heads.iter().filter(|head| head.has_failed()).map(|head| head.seen.id).collect();
+    let rows = inspect::rows(store, ids).await?.into_iter().filter(|row| row.status != Status::Done);
+    let (failed, waiting): (Vec<_>, Vec<_>) = rows.map(|row| row.id).partition(|id| failed.contains(id));
+    Ok((waiting, failed.len()))
 }

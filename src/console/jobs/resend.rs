@@ -1,4 +1,4 @@
-//! Resends one aggregate's messages.
+//! Resends the messages of an aggregate or a period.
 
 use std::sync::Arc;
 

@@ -183,7 +183,7 @@ fn fate(state: &jobs::State) -> Markup {
             @if waiting > 0 { " · " (number(waiting)) @if fate.is_watched { " not delivered yet" } @else { " not delivered within 10 minutes" } }
         }
         @if fate.failed_again > 0 {
-            (notice(Tone::Bad, &html! { strong { (number(fate.failed_again)) " failed again" } ". They are gates again: see their errors under Causes." }))
+            (notice(Tone::Bad, &html! { strong { (number(fate.failed_again)) " failed again" } ". See their errors under Causes." }))
         }
     }
 }
@@ -193,8 +193,7 @@ fn controls(job: &Job, state: &jobs::State, user: &User) -> Markup {
     let stop = |label: &str| html! { form method="post" action=(own("/action/stop", job)) { button { (label) } } };
     html! {
         @if state.phase.is_over() {
-
-            div.buttons { a.button href=(link::to("/causes")) { "See remaining gates" } a href=(href) { "Back" } }
+            div.buttons { a.button href=(link::to("/causes")) { "See what is still blocked" } a href=(href) { "Back" } }
         } @else if user.is_operator && state.phase == Phase::Running {
             div.buttons { (stop("Stop")) span.muted { "You can close this tab." } }
         } @else if user.is_operator {

@@ -27,7 +27,9 @@ use crate::inspect;
 use crate::inspect::history::HistoryPart;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
+use crate::model::outcome::DEFERRED;
 use crate::model::target::HoldKind;
+use crate::operator::hold::Hold;
 use crate::resend::records::Resent;
 
 const PAGE_SIZE: u32 = 50;
@@ -60,13 +62,27 @@ pub(crate) async fn show(
         if before.is_none() { inspect::unordered(&live.store, &id, MAX_UNORDERED).await? } else { Vec::new() };
     let all = [&history.messages[..], &unordered].concat();
     let ids: Vec<_> = all.iter().map(|row| row.id).collect();
-    let (head, hold) = (timeline::head(&live, &id).await?, holds::find(&live, HoldKind::Aggregate, &id).await?);
+    let head = timeline::head(&live, &id).await?;
     let (inboxes, unavailable) = timeline::arrivals(&app, &live, &id, &all).await;
     let records = Records {
         receipts: inbox::receipts(&live.store, &ids).await?,
         resent: crate::resend::resent(&live.store, &ids).await?,
         inboxes,
     };
+    // If only an inbox is stuck, it comes first: a hold at the producer would not stop its retries.
+    let is_flowing = head.as_ref().is_none_or(|head| head.last_error.is_none());
+    let (stuck, others): (Vec<_>, Vec<_>) = records.inboxes.iter().partition(|it| is_flowing && it.head.is_some());
+    let mut places = Vec::new();
+    for place in stuck.iter().map(|it| &it.inbox).chain([&live]).chain(others.iter().map(|it| &it.inbox)) {
+        places.push(hold_section(
+            place,
+            &user,
+            &id,
+            holds::find(place, HoldKind::Aggregate, &id).await?,
+            places.is_empty(),
+        ));
+    }
+    let lost_at = records.inboxes.iter().find(|it| it.has_loss()).map(|it| it.inbox.name.as_str());
     let earlier = history
         .next_before
         .map(|before| href("/aggregate", &[("outbox", &outbox), ("id", &id), ("before", &before.to_string())]));
@@ -76,6 +92,7 @@ pub(crate) async fn show(
         div #timeline data-live {
             @if let Some(head) = &head { (obstacle(&live, head)) }
             @for it in &records.inboxes { @if let Some(head) = &it.head { (obstacle(&it.inbox, head)) } }
+            @for it in &records.inboxes { (it.loss(&live, &user, &id)) }
             (unavailable)
             section.card {
                 header {
@@ -96,28 +113,42 @@ pub(crate) async fn show(
                     h3 { "Unordered messages" @if unordered.len() == MAX_UNORDERED as usize { ": the newest " (MAX_UNORDERED) } }
                     (messages(&live, &unordered, &records))
                 }
-                @if records.inboxes.iter().any(|it| all.iter().any(|row| it.lacks(row))) {
+                @if records.inboxes.iter().any(|it| all.iter().any(|row| it.awaits(row))) {
                     p.detail { "No record: still in the queue, not meant for that inbox, lost, or older than its records." }
                 }
             }
         }
         div.halves {
-            section.card {
-                h2 { "Hold" }
-                @if let Some(hold) = &hold {
-                    p { "Held by " (name(&hold.held_by)) " since " (time(hold.held_at)) ": " (quote(&hold.reason)) }
-                    @if live.allows(&user) { (holds::unhold_form(&live, hold)) }
-                } @else {
-                    p.muted { "It has no hold of its own. A hold pauses its messages in " (live.name) ", except those already claimed." }
-                    @if live.allows(&user) { (holds::hold_form(&live, &id)) }
-                }
-            }
+            section.card { h2 { "Hold" } @for place in &places { (place) } }
             @if live.allows(&user) {
-                section.card { details { summary { h2 { "Resend" } } (resend::form(&app, &live, &id)) } }
+                section.card #resend {
+                    details open[lost_at.is_some()] {
+                        summary { h2 { "Resend" } }
+                        (resend::form(&app, &live, Some(&id), &resend::Form::for_loss(lost_at)))
+                    }
+                }
             }
         }
     };
     Ok(Page::new("", &id, body).refreshed(5))
+}
+
+/// The aggregate's hold in one outbox or inbox, or the form that places it.
+fn hold_section(live: &Live, user: &User, aggregate: &str, hold: Option<Hold>, is_first: bool) -> Markup {
+    if let Some(hold) = hold {
+        return html! {
+            p { "Held in " (live.name) " by " (name(&hold.held_by)) " since " (time(hold.held_at)) ": " (quote(&hold.reason)) }
+            @if live.allows(user) { (holds::unhold_form(live, &hold)) }
+        };
+    }
+    let body = html! {
+        p.muted {
+            "It has no hold of its own in " (live.name) ". A hold there pauses its messages for "
+            @if live.is_inbox { "this consumer only" } @else { "every consumer" } ", except those already claimed."
+        }
+        @if live.allows(user) { (holds::hold_form(live, aggregate)) }
+    };
+    html! { @if is_first { (body) } @else { details { summary { "In " (live.name) } (body) } } }
 }
 
 /// Why the aggregate's first unfinished message is not moving, if there is a reason.
@@ -131,7 +162,8 @@ fn obstacle(live: &Live, head: &Row) -> Markup {
             "Held",
             html! { (name(&hold.held_by)) " holds its " (hold.kind) ": " (quote(&hold.reason)) },
         ),
-        (None, Some(error)) => (Tone::Warning, "Being retried", quote(error)),
+        (None, Some(error)) if error.starts_with(DEFERRED) => (Tone::Warning, "Deferred", quote(error)),
+        (None, Some(error)) => (Tone::Bad, "Being retried", quote(error)),
         (None, None) => return html! {},
     };
     let body = html! {

@@ -10,6 +10,7 @@ use serde::Deserialize;
 
 use super::actions;
 use super::filter::Filter;
+use super::resolve::LATE;
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::command::Command;
@@ -18,7 +19,9 @@ use crate::console::failure::Failure;
 use crate::console::jobs::Request;
 use crate::console::jobs::bulk::{self, Resolution, Selection};
 use crate::console::ui::form::{buttons, input, reason};
+use crate::console::ui::text::{counted, number};
 use crate::frontend::values::Rate;
+use crate::inspect::blocked::Group;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -31,14 +34,25 @@ pub(crate) struct Form {
     copy: bool,
 }
 
-pub(super) fn form(filter: &Filter) -> Markup {
+/// `behind` dead messages have the same cause, and are not heads yet.
+pub(super) fn heading(group: &Group<'_>, behind: usize) -> Markup {
+    let count = group.aggregates() + if group.first.is_late() { behind as u64 } else { 0 };
+    html! { h2 { "Resolve " @if count == 1 { "it" } @else { "all " (number(count)) } } }
+}
+
+pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize) -> Markup {
+    let is_late = group.first.is_late();
     html! {
+        @if is_late { p.muted { (LATE) } }
         form.stack method="post" action=(filter.href("/bulk", None)) {
             fieldset {
                 legend { "Action" }
-                label.choice {
-                    input type="radio" name="action" value="retry" checked;
-                    span { strong { "Retry" } " if the cause is fixed" }
+                @if group.first.has_failed() {
+                    label.choice {
+                        input type="radio" name="action" value="retry" checked[!is_late] required;
+                        @if is_late { span { strong { "Apply" } " them out of order" } }
+                        @else { span { strong { "Retry" } " now, if the cause is fixed" } }
+                    }
                 }
                 label.choice {
                     input type="radio" name="action" value="replace";
@@ -46,15 +60,17 @@ pub(super) fn form(filter: &Filter) -> Markup {
                 }
                 div.if-replace { (input("Header name", "header", "")) }
                 label.choice {
-                    input type="radio" name="action" value="skip";
+                    input type="radio" name="action" value="skip" required;
                     span { strong { "Skip" } ": never deliver them" }
                 }
             }
             (reason(""))
             (input("Maximum messages per second", "rate", "100"))
-            label.choice {
-                input type="checkbox" name="include_blocked" value="true";
-                span { "Include dead messages behind a gate that have this cause too" }
+            @if behind > 0 {
+                label.choice {
+                    input type="checkbox" name="include_blocked" value="true" checked[is_late];
+                    span { "Include " (counted(behind, "dead message")) " with this cause that are not heads yet" }
+                }
             }
             (buttons("Review", "primary"))
             p.detail { "Nothing changes until you confirm the count." }
@@ -81,7 +97,7 @@ pub(crate) async fn plan(
         ("replace", header) => ("Replace", Resolution::RemoveHeader(header.to_owned()), header),
         _ => return Err(Failure::invalid("No action is chosen. Go back and choose one.")),
     };
-    let command = Command::new(&live, &form.action).option("fingerprint", &filter.fingerprint);
+    let command = Command::new(&live, &form.action).option("cause", &filter.fingerprint);
     let command = filter
         .narrowing()
         .fold(command, |command, (name, value)| command.option(name, value))

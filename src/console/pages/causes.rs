@@ -1,13 +1,10 @@
-//! Gates grouped by fingerprint, and the gates of one fingerprint.
+//! Blocked aggregates grouped by cause, and those of one cause.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::State;
-use chrono::{DateTime, Utc};
 use futures::future::join_all;
 use maud::{Markup, html};
 
@@ -15,16 +12,17 @@ use super::bulk;
 use super::filter::Filter;
 use crate::console::access::User;
 use crate::console::app::App;
-use crate::console::connection::{Connection, Live, MAX_GATES, MAX_WAITING, SHARED_PAGE_WAIT};
+use crate::console::connection::{Connection, Live, MAX_BLOCKED, MAX_WAITING, SHARED_PAGE_WAIT};
 use crate::console::extract::Params;
 use crate::console::failure::Failure;
 use crate::console::ui::form::read_only;
-use crate::console::ui::layout::{Page, Tone, empty, notice, table};
-use crate::console::ui::link::{self, pager};
+use crate::console::ui::layout::{Page, Tone, chip, empty, notice, table};
+use crate::console::ui::link::{self, href, pager};
+use crate::console::ui::state::tone;
 use crate::console::ui::text::{as_of, counted, name, number, prose, quote, since};
 use crate::frontend::text::shortened;
 use crate::inspect;
-use crate::inspect::census::CountedGate;
+use crate::inspect::blocked::{self, Blocked, Census, Group, group};
 use crate::inspect::gates::GateFilter;
 use crate::message::Status;
 
@@ -34,43 +32,17 @@ const PAGE_SIZE: usize = 50;
 const OWN_PAGE_WAIT: Duration = Duration::from_secs(14);
 const RECOUNT_AFTER: Duration = Duration::from_secs(5);
 
-/// The gates of one fingerprint.
-struct Group<'a> {
-    first: &'a CountedGate,
-    gates: usize,
-    waiting: i64,
-    is_capped: bool,
-    oldest: DateTime<Utc>,
-    event_types: BTreeSet<&'a str>,
+fn waiting(group: &Group<'_>) -> String {
+    number(group.waiting) + if group.is_capped { "+" } else { "" }
 }
 
-impl Group<'_> {
-    fn waiting(&self) -> String {
-        number(self.waiting) + if self.is_capped { "+" } else { "" }
+fn states(group: &Group<'_>) -> Markup {
+    html! {
+        @for (state, count) in &group.states {
+            @if group.states.len() == 1 { (chip(tone(*state), state.label())) }
+            @else { (chip(tone(*state), &format!("{} {}", number(*count), state.label()))) " " }
+        }
     }
-}
-
-/// Largest first.
-fn group<'a>(gates: impl Iterator<Item = &'a CountedGate>) -> Vec<Group<'a>> {
-    let mut groups = HashMap::new();
-    for gate in gates {
-        let group = groups.entry(Arc::as_ptr(&gate.cause)).or_insert_with(|| Group {
-            first: gate,
-            gates: 0,
-            waiting: 0,
-            is_capped: false,
-            oldest: gate.created_at,
-            event_types: BTreeSet::new(),
-        });
-        group.gates += 1;
-        group.waiting += gate.waiting;
-        group.is_capped |= gate.waiting >= MAX_WAITING;
-        group.oldest = group.oldest.min(gate.created_at);
-        group.event_types.insert(gate.event_type.as_str());
-    }
-    let mut groups: Vec<_> = groups.into_values().collect();
-    groups.sort_by_key(|group| (Reverse(group.gates), group.first.id));
-    groups
 }
 
 pub(crate) async fn show(
@@ -87,7 +59,7 @@ pub(crate) async fn show(
     let sections = join_all(connections.iter().map(|connection| section(connection, &filter, &wanted))).await;
     let body = html! {
         h1 { "Causes" }
-        p.lead { "A gate is a dead message that blocks its aggregate. Gates with the same error share a cause." }
+        p.lead { "An aggregate is blocked when its next message is dead, keeps failing, is deferred, is held, has no route, or waits out an outage." }
         (filter.form())
         div #causes data-live { @for section in sections { (section) } }
     };
@@ -102,117 +74,153 @@ async fn section(connection: &Connection, filter: &Filter, wanted: &GateFilter) 
         Ok(live) => live,
         Err(failure) => return card(html! {}, notice(Tone::Bad, &prose(&failure.text))),
     };
-    let Some(census) = live.gates(SHARED_PAGE_WAIT).await else { return card(html! {}, empty("Counting gates.")) };
-    let gates = match &census.value {
-        Ok(gates) => gates,
+    let Some(reading) = live.blocked(SHARED_PAGE_WAIT).await else { return card(html! {}, empty("Still counting.")) };
+    let heads = match &reading.value {
+        Ok(census) => &census.heads,
         Err(error) => return card(html! {}, notice(Tone::Bad, &prose(error))),
     };
     let now = live.now();
-    let groups = group(gates.iter().filter(|gate| gate.matches(wanted, now)));
+    let groups = group(heads.iter().filter(|head| head.matches(wanted)));
     let rows = groups.iter().take(MAX_CAUSES).map(|group| {
         let cause = &group.first.cause;
-        let own = Filter { outbox: live.name.clone(), fingerprint: cause.key.clone(), ..filter.clone() };
+        let own = Filter { outbox: live.name.clone(), fingerprint: cause.key(), ..filter.clone() };
         let more = group.event_types.len().saturating_sub(MAX_EVENT_TYPES);
         vec![
             html! {
-                a.cause href=(own.href("/causes", None)) { (title(&cause.text)) }
+                a.cause href=(own.href("/causes", None)) { (title(cause.text())) }
                 p.detail {
-                    span.id { (cause.key) }
+                    span.id { (own.fingerprint) }
                     @for event_type in group.event_types.iter().take(MAX_EVENT_TYPES) { " · " (name(event_type)) }
                     @if more > 0 { " · " (counted(more, "more type")) }
                 }
             },
-            html! { strong.count { (number(group.gates)) } },
-            html! { span.count { (group.waiting()) } },
-            since(group.oldest, now),
+            states(group),
+            html! { strong.count { (number(group.aggregates())) } },
+            html! { span.count { (waiting(group)) } },
+            since(group.oldest.created_at, now),
         ]
     });
-    let total: usize = groups.iter().map(|group| group.gates).sum();
-    let about = html! { (live.kind()) " · " (counted(total, "gate")) " · " (counted(groups.len(), "cause")) (as_of(census.started)) };
+    let total: u64 = groups.iter().map(Group::aggregates).sum();
+    let about = html! {
+        (live.kind()) " · " (counted(total, "blocked aggregate")) " · " (counted(groups.len(), "cause")) (as_of(reading.started))
+    };
     let body = html! {
-        (truncation(gates))
-        @if gates.is_empty() { (empty("No gates.")) }
-        @else if groups.is_empty() { (empty("No gate matches these filters.")) }
-        @else { (table(&["Cause", "Gates", "Waiting", "Oldest"], rows)) }
+        (truncation(heads))
+        @if heads.is_empty() { (empty("Nothing is blocked.")) }
+        @else if groups.is_empty() { (empty("Nothing matches these filters.")) }
+        @else { (table(&["Cause", "State", "Blocked", "Waiting", "Oldest"], rows)) }
         @if groups.len() > MAX_CAUSES { p.detail { "These are the " (MAX_CAUSES) " largest causes. Filter to see others." } }
     };
     card(about, body)
 }
 
-fn title(fingerprint: &str) -> Markup {
-    if fingerprint.is_empty() {
+fn title(cause: &str) -> Markup {
+    if cause.is_empty() {
         html! { "No error was recorded" }
     } else {
-        quote(&shortened(fingerprint, 300))
+        quote(&shortened(cause, 300))
     }
 }
 
-fn truncation(gates: &[CountedGate]) -> Markup {
-    let text =
-        html! { "Only the oldest " (number(MAX_GATES)) " gates are counted. Bulk actions apply to all that match." };
-    html! { @if gates.len() == MAX_GATES { (notice(Tone::Warning, &text)) } }
+fn truncation(heads: &[Blocked]) -> Markup {
+    let text = html! { "Only the oldest " (number(MAX_BLOCKED)) " are counted. Bulk actions apply to all that match." };
+    html! { @if heads.len() == MAX_BLOCKED as usize { (notice(Tone::Warning, &text)) } }
+}
+
+/// What happens if nobody acts, and what to do otherwise.
+fn advice(live: &Live, state: blocked::State) -> Markup {
+    let text = match state {
+        blocked::State::Dead => return html! {},
+        blocked::State::Failing => {
+            html! { "Failing messages are retried with backoff. Once the cause is fixed, retry them now." }
+        }
+        blocked::State::Deferred => {
+            html! { "Deferred messages are retried until the handler is ready for them, and spend no attempts." }
+        }
+        blocked::State::NoRoute => {
+            html! { span { "Add a " code { "--route" } " for this aggregate type, and restart the dispatchers." } }
+        }
+        blocked::State::Outage => {
+            html! { "These have not failed. They are sent as soon as their destination recovers." }
+        }
+        blocked::State::Held => html! {
+            span { "Held messages wait until an operator releases the hold." }
+            a.button href=(href("/holds", &[("outbox", &live.name)])) { "See holds" }
+        },
+    };
+    notice(Tone::Neutral, &text)
 }
 
 async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> Result<Page, Failure> {
-    let mut census = live.gates(OWN_PAGE_WAIT).await;
+    let mut reading = live.blocked(OWN_PAGE_WAIT).await;
     // A link to a new cause must not find it resolved.
-    let has_none = |gates: &Vec<CountedGate>| !gates.iter().any(|gate| gate.matches(wanted, live.now()));
-    if census.as_ref().is_some_and(|it| it.started.elapsed() > RECOUNT_AFTER && it.value.as_ref().is_ok_and(has_none)) {
+    let has_none = |census: &Census| !census.heads.iter().any(|head| head.matches(wanted));
+    if reading.as_ref().is_some_and(|it| it.started.elapsed() > RECOUNT_AFTER && it.value.as_ref().is_ok_and(has_none))
+    {
         live.changed();
-        census = live.gates(OWN_PAGE_WAIT).await;
+        reading = live.blocked(OWN_PAGE_WAIT).await;
     }
-    let census =
-        census.ok_or_else(|| Failure::unavailable("The gates are still being counted. Reload in a moment."))?;
-    let all = census.value.as_ref().map_err(Failure::unavailable)?;
+    let reading = reading.ok_or_else(|| Failure::unavailable("It is still being counted. Reload in a moment."))?;
+    let census = reading.value.as_ref().map_err(Failure::unavailable)?;
     let now = live.now();
-    let gates: Vec<_> = all.iter().filter(|gate| gate.matches(wanted, now)).collect();
-    let remaining = &gates[gates.partition_point(|gate| Some(gate.id) <= filter.after)..];
+    let heads: Vec<_> = census.heads.iter().filter(|head| head.matches(wanted)).collect();
+    let behind = census.dead_behind.iter().filter(|it| it.matches(wanted)).count();
+    let remaining = &heads[heads.partition_point(|head| Some(head.seen.id) <= filter.after)..];
     let listed = &remaining[..remaining.len().min(PAGE_SIZE)];
-    let current = inspect::rows(&live.store, &listed.iter().map(|gate| gate.id).collect::<Vec<_>>()).await?;
-    let error = |id| current.iter().find(|row| row.id == id && row.status == Status::Dead).map(|row| &row.last_error);
-    let rows = listed.iter().map(|gate| {
+    let current = inspect::rows(&live.store, &listed.iter().map(|head| head.seen.id).collect::<Vec<_>>()).await?;
+    let unresolved = |head: &Blocked| {
+        let row = current.iter().find(|row| row.id == head.seen.id)?;
+        (row.status != Status::Done && (row.status == Status::Dead || head.status != Status::Dead)).then_some(row)
+    };
+    let rows = listed.iter().map(|head| {
         vec![
-            link::aggregate(&live.name, &gate.aggregate_id),
-            html! { (link::message(&live.name, gate.id)) @if error(gate.id).is_none() { p.detail { "since resolved" } } },
-            name(&gate.event_type),
-            html! { span.count { (number(gate.waiting)) @if gate.waiting >= MAX_WAITING { "+" } } },
-            since(gate.created_at, now),
+            link::aggregate(&live.name, &head.seen.aggregate_id),
+            html! { (link::message(&live.name, head.seen.id)) @if unresolved(head).is_none() { p.detail { "since resolved" } } },
+            name(&head.event_type),
+            html! { span.count { (number(head.waiting)) @if head.waiting >= MAX_WAITING { "+" } } },
+            since(head.created_at, now),
         ]
     });
-    let next = listed.last().filter(|_| remaining.len() > PAGE_SIZE).map(|last| filter.href("/causes", Some(last.id)));
+    let example = listed
+        .iter()
+        .filter(|head| head.has_failed())
+        .find_map(|head| Some((head.seen.id, unresolved(head)?.last_error.as_ref()?)));
+    let next =
+        listed.last().filter(|_| remaining.len() > PAGE_SIZE).map(|last| filter.href("/causes", Some(last.seen.id)));
     let body = html! {
         p.crumbs { a href=(link::to("/causes")) { "Causes" } " / " (live.name) " / " span.id { (name(&shortened(&filter.fingerprint, 40))) } }
-        @if let Some(group) = group(gates.iter().copied()).first() {
-            h1.long { (title(&group.first.cause.text)) }
+        @if let Some(group) = group(heads.iter().copied()).first() {
+            h1.long { (title(group.first.cause.text())) }
             p.lead {
-                strong { (counted(group.gates, "gate")) } " · " (group.waiting()) " waiting behind · oldest " (live.created()) " "
-                (since(group.oldest, now)) " ago" (as_of(census.started))
+                (states(group)) " " strong { (counted(group.aggregates(), "blocked aggregate")) } " · " (waiting(group))
+                " waiting behind · oldest " (live.created()) " " (since(group.oldest.created_at, now)) " ago" (as_of(reading.started))
             }
-            (truncation(all))
+            (truncation(&census.heads))
+            @for state in group.states.keys() { (advice(live, *state)) }
             div.columns {
                 div {
-                    @if let Some((id, example)) = listed.iter().find_map(|gate| Some((gate.id, error(gate.id)?.as_ref()?))) {
+                    @if let Some((id, example)) = example {
                         section.card {
                             header { h2 { "Example" } span.about { "Test your fix on message " (link::message(&live.name, id)) " first." } }
                             p.error { (quote(example)) }
                         }
                     }
                     section.card {
-                        header { h2 { "Gates" } span.about { "oldest first" } }
+                        header { h2 { "Blocked aggregates" } span.about { "oldest first" } }
                         (filter.form())
                         (table(&["Aggregate", "Message", "Event", "Waiting", "Age"], rows))
                         (pager(filter.after.map(|_| filter.href("/causes", None)), next, "Next page"))
                     }
                 }
                 section.card.first {
-                    h2 { "Resolve " @if group.gates == 1 { "it" } @else { "all " (number(group.gates)) } }
-                    @if live.allows(user) { (bulk::form(filter)) } @else { (read_only(user)) }
+                    (bulk::heading(group, behind))
+                    @if live.allows(user) { (bulk::form(filter, group, behind)) } @else { (read_only(user)) }
                 }
             }
         } @else {
-            h1 { "No gate matches" }
-            p.lead { "Gates with this cause may have been resolved." (as_of(census.started)) }
-            (truncation(all))
+            h1 { "Nothing matches" }
+            p.lead { "Aggregates with this cause may have been resolved." (as_of(reading.started)) }
+            (truncation(&census.heads))
             (filter.form())
         }
     };

@@ -1,4 +1,4 @@
-//! The gate filters in the address of the causes page and of its bulk form.
+//! The filters in the address of the causes page and of its bulk form.
 
 use maud::{Markup, html};
 use serde::Deserialize;

@@ -91,7 +91,7 @@ pub(super) async fn find(live: &Live, kind: HoldKind, name: &str) -> Result<Opti
 
 pub(super) fn hold_form(live: &Live, aggregate: &str) -> Markup {
     let action = address("/hold", live, HoldKind::Aggregate, aggregate, "");
-    html! { form.stack method="post" action=(action) { (reason("")) (buttons("Hold", "")) } }
+    html! { form.stack method="post" action=(action) { (reason("")) (buttons(&format!("Hold in {}", live.name), "")) } }
 }
 
 pub(super) fn unhold_form(live: &Live, hold: &Hold) -> Markup {

@@ -18,19 +18,19 @@ use crate::console::extract::{Fields, Params};
 use crate::console::failure::Failure;
 use crate::console::ui::form::{buttons, read_only};
 use crate::console::ui::json::indented;
-use crate::console::ui::layout::{Page, Tone, empty, notice};
+use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, cause_href, href};
 use crate::console::ui::state::state;
-use crate::console::ui::text::{name, quote, time};
+use crate::console::ui::text::{name, number, quote, time};
 use crate::frontend;
 use crate::inbox;
 use crate::inbox::Receipt;
 use crate::inbox::effects::Effect;
 use crate::inspect;
 use crate::inspect::audit::AuditFilter;
-use crate::inspect::show::Row;
+use crate::inspect::blocked::{self, Blocked};
+use crate::inspect::show::{self, Row};
 use crate::message::{MessageId, Status};
-use crate::model::fingerprint::Fingerprint;
 use crate::operator::resolution::AnswerError;
 use crate::operator::{self, OperatorError, Viewed};
 use crate::routes;
@@ -88,39 +88,43 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
     let entries =
         inspect::audit(&live.store, AuditFilter { message: Some(id), ..AuditFilter::default() }, MAX_ENTRIES).await?;
     let (inboxes, unavailable) = timeline::arrivals(app, live, &row.aggregate_id, std::slice::from_ref(&row)).await;
-    let (seen, can_skip) = (Seen::of(live, &row), operator::can_skip(&live.store, &row).await?);
+    let blocked = blocked::of(&live.store, id).await?;
+    let blocked = blocked.as_ref();
+    let (seen, can_skip) = (Seen::of(live, &row, blocked), operator::can_skip(&live.store, &row).await?);
+    let failures = inspect::failures(&live.store, id).await?;
     let obstacles = obstacles(live, &row).await?;
     let id_text = id.to_string();
     let parameters = [("outbox", live.name.as_str()), ("id", &id_text)];
     let body = html! {
         p.crumbs { (live.name) " / " (link::aggregate(&live.name, &row.aggregate_id)) " / " span.id { (id) } }
         h1.long { (name(&row.event_type)) " " (state(live, &row, receipt.as_ref())) }
-        @if let Some(outcome) = address.done { (outcome.notice(&row, effect)) }
+        @if let Some(outcome) = address.done { (outcome.notice(&row, effect, blocked.is_some_and(Blocked::has_failed))) }
         (obstacles)
         (unavailable)
+        @for it in &inboxes { (it.loss(live, user, &row.aggregate_id)) }
         div.columns {
             div {
                 @if let Some(error) = row.last_error.as_ref().filter(|_| row.status != Status::Done) {
                     section.card {
                         header {
                             h2 { "Error" }
-                            @if row.status == Status::Dead {
-                                span.about { a href=(cause_href(&live.name, &Fingerprint::of(error).key())) { "Gates with this cause" } }
+                            @if let Some(head) = blocked {
+                                span.about { a href=(cause_href(&live.name, &head.cause.key())) { "All with this cause" } }
                             }
                         }
                         p.error { (quote(error)) }
                     }
                 }
-                @if can_skip {
+                @if can_skip || blocked.is_some() {
                     section.card {
                         h2 { "Resolve" }
-                        @if live.allows(user) { (resolve::forms(&seen, row.status, effect)) } @else { (read_only(user)) }
+                        @if live.allows(user) { (resolve::forms(&seen, row.status, effect, blocked)) } @else { (read_only(user)) }
                     }
                 }
                 section.card #payload {
-                    h2 { "Payload" @if row.status == Status::Dead && live.allows(user) { " and replacement" } }
+                    h2 { "Payload" @if blocked.is_some() && live.allows(user) { " and replacement" } }
                     @if let Some(contents) = &contents {
-                        @if row.status == Status::Dead { (replace::editor(&seen, contents)) } @else { (read_out(contents)) }
+                        @if blocked.is_some() { (replace::editor(&seen, contents)) } @else { (read_out(contents)) }
                     } @else if live.allows(user) {
                         p.muted { "It may contain personal data, so the audit log records who views it." }
                         form method="post" action={ (href("/message/payload", &parameters)) "#payload" } { (buttons("Show payload", "")) }
@@ -136,6 +140,7 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
                 }
             }
         }
+        (history(&failures))
         section.card {
             header {
                 h2 { "Operator actions" }
@@ -145,6 +150,23 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
         }
     };
     Ok(Page::new("", &format!("Message {id}"), body))
+}
+
+fn history(failures: &[show::Failure]) -> Markup {
+    let Some(last) = failures.last() else { return html! {} };
+    let rows = failures
+        .iter()
+        .rev()
+        .map(|it| vec![html! { (number(it.number)) }, time(it.failed_at), html! { span.why { (quote(&it.error)) } }]);
+    html! {
+        section.card #failures {
+            header {
+                h2 { "Failed attempts" }
+                span.about { (number(last.number)) " in all, whether or not they counted" @if last.number > failures.len() as i64 { "; the first and the latest are kept" } }
+            }
+            (table(&["Number", "At", "Error and response"], rows))
+        }
+    }
 }
 
 async fn obstacles(live: &Live, row: &Row) -> Result<Markup, Failure> {

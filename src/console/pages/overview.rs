@@ -1,24 +1,24 @@
 //! The overview: is anything stuck?
 
-use std::fmt::Write as _;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::extract::State;
-use chrono::{DateTime, Utc};
 use futures::future::join_all;
 use maud::{Markup, html};
 
 use crate::console::app::App;
 use crate::console::command::{Command, with_schema};
-use crate::console::connection::{Connection, Live, MAX_GATES, MAX_HOLDS, MAX_WAITING, SHARED_PAGE_WAIT, Status};
+use crate::console::connection::{Connection, Live, MAX_BLOCKED, MAX_HOLDS, MAX_WAITING, SHARED_PAGE_WAIT, Status};
 use crate::console::ui::layout::{Page, Tone, chip, notice, table};
 use crate::console::ui::link::{self, href};
-use crate::console::ui::state::{remark, state};
+use crate::console::ui::plot::plot;
+use crate::console::ui::state::{remark, state, tone};
 use crate::console::ui::text::{as_of, counted, name, number, prose, quote, rate, since};
 use crate::frontend;
 use crate::frontend::text::age;
 use crate::inbox::effects::Contradictions;
-use crate::inspect::census::CountedGate;
+use crate::inspect::blocked::Blocked;
 use crate::inspect::sample::PastSample;
 
 /// The default threshold of `OutboxOldestPendingTooOld`.
@@ -71,7 +71,7 @@ async fn card(connection: &Connection) -> Finding {
         Ok(live) => live,
         Err(failure) => return unavailable(&failure.text),
     };
-    let (reading, census) = tokio::join!(live.status(SHARED_PAGE_WAIT), live.gates(SHARED_PAGE_WAIT));
+    let (reading, census) = tokio::join!(live.status(SHARED_PAGE_WAIT), live.blocked(SHARED_PAGE_WAIT));
     let Some(reading) = reading else {
         return frame(Tone::Neutral, "Reading", html! {}, html! { p.empty { "Waiting for the database." } });
     };
@@ -79,12 +79,13 @@ async fn card(connection: &Connection) -> Finding {
         Ok(status) => status,
         Err(error) => return unavailable(error),
     };
-    let gates = census.as_ref().map(|census| census.value.as_deref());
-    let mut findings = Vec::from_iter(match gates {
-        None => Some((Tone::Neutral, html! { "Counting gates." })),
-        Some(Err(error)) => Some((Tone::Bad, html! { "Gates cannot be counted: " (prose(error)) })),
-        Some(Ok(gates)) => gate_finding(&live, gates),
+    let heads = census.as_ref().map(|census| census.value.as_ref().map(|census| &census.heads[..]));
+    let mut findings = Vec::from_iter(match heads {
+        None => Some((Tone::Neutral, html! { "Counting blocked aggregates." })),
+        Some(Err(error)) => Some((Tone::Bad, html! { "Blocked aggregates cannot be counted: " (prose(error)) })),
+        Some(Ok(heads)) => blocked_finding(&live, heads),
     });
+    findings.extend(reconciliation_findings(status));
     findings.extend(contradiction_finding(&live, &status.contradictions));
     findings.extend(other_findings(&live, status));
     let tone = findings.iter().map(|finding| finding.0).max().unwrap_or(Tone::Good);
@@ -100,24 +101,50 @@ async fn card(connection: &Connection) -> Finding {
     };
     let body = html! {
         @for (tone, finding) in &findings { (notice(*tone, finding)) }
-        (tiles(&live, status, gates.and_then(Result::ok)))
+        (tiles(&live, status, heads.and_then(Result::ok)))
         (oldest(&live, status))
+        @for it in &status.reconciliations {
+            p.detail {
+                "Reconciled with " (name(&it.consumer)) " " (since(it.finished_at, status.read_at)) " ago: "
+                (counted(it.compared, "message")) " compared, " (counted(it.differences, "difference")) "."
+            }
+        }
         @if status.contradictions.unverified { p.detail { "Delivery is confirmed, but " (prose(&with_schema(&live, Contradictions::UNVERIFIED))) "." } }
     };
     frame(tone, label, about, body)
 }
 
-fn gate_finding(live: &Live, gates: &[CountedGate]) -> Option<Finding> {
-    let oldest = gates.iter().map(|gate| gate.created_at).min()?;
-    let waiting: i64 = gates.iter().map(|gate| gate.waiting).sum();
+fn blocked_finding(live: &Live, heads: &[Blocked]) -> Option<Finding> {
+    let oldest = heads.iter().map(|head| head.created_at).min()?;
+    let waiting: i64 = heads.iter().map(|head| head.waiting).sum();
+    let mut states = BTreeMap::new();
+    for head in heads {
+        *states.entry(head.state).or_insert(0) += 1;
+    }
+    let by_state: Vec<_> =
+        states.iter().map(|(state, count)| format!("{} {}", number(*count), state.label())).collect();
     let finding = html! {
         span {
-            strong { @if gates.len() == MAX_GATES { "At least " } (counted(gates.len(), "gate")) }
-            " with " @if gates.iter().any(|gate| gate.waiting >= MAX_WAITING) { "at least " } (counted(waiting, "message")) " waiting. The oldest was " (live.created()) " " (since(oldest, live.now())) " ago."
+            strong { @if heads.len() == MAX_BLOCKED as usize { "At least " } (counted(heads.len(), "blocked aggregate")) }
+            " (" (by_state.join(", ")) ") with " @if heads.iter().any(|head| head.waiting >= MAX_WAITING) { "at least " }
+            (counted(waiting, "message")) " waiting. The oldest was " (live.created()) " " (since(oldest, live.now())) " ago."
         }
         a.button href=(href("/causes", &[("outbox", &live.name)])) { "See causes" }
     };
-    Some((Tone::Bad, finding))
+    Some((states.into_keys().map(tone).max()?, finding))
+}
+
+fn reconciliation_findings(status: &Status) -> impl Iterator<Item = Finding> {
+    status.reconciliations.iter().filter_map(|it| {
+        let consumer = name(&it.consumer);
+        if it.differences > 0 {
+            let what = html! { strong { (counted(it.differences, "difference")) " from " (consumer) "." } };
+            return Some((Tone::Bad, html! { span { (what) " List them with " code { "outbox reconcile" } "." } }));
+        }
+        let overdue =
+            html! { span { strong { "The reconciliation with " (consumer) " is overdue." } " Check its job." } };
+        it.is_overdue(status.read_at).then_some((Tone::Warning, overdue))
+    })
 }
 
 fn contradiction_finding(live: &Live, found: &Contradictions) -> Option<Finding> {
@@ -184,22 +211,22 @@ fn other_findings(live: &Live, status: &Status) -> Vec<Finding> {
     findings
 }
 
-fn tiles(live: &Live, status: &Status, gates: Option<&[CountedGate]>) -> Markup {
+fn tiles(live: &Live, status: &Status, heads: Option<&[Blocked]>) -> Markup {
     let now = status.read_at;
     let latest = status.samples.last().filter(|_| status.dispatchers > 0);
     let sampled =
         latest.map(|it| (now - it.taken_at).as_seconds_f64()).filter(|seconds| *seconds > LATE_SAMPLE_SECONDS);
     let sampled = sampled.map(|seconds| format!(", {} ago", age(seconds))).unwrap_or_default();
-    let behind_gates: i64 = gates.unwrap_or_default().iter().map(|gate| gate.waiting).sum();
+    let behind: i64 = heads.unwrap_or_default().iter().map(|head| head.waiting).sum();
     let undelivered = latest.map(|sample| match sample.waiting {
         ..=EXACT_UP_TO => number(sample.waiting),
         // The catalog's estimate lags behind a burst.
-        estimate => format!("~{}", number(estimate.max(behind_gates))),
+        estimate => format!("~{}", number(estimate.max(behind))),
     });
-    let gates = gates.map(<[_]>::len);
+    let blocked = heads.map(<[_]>::len);
     let count = |value: f64| number(value as u64);
     let oldest = status.oldest.first().map_or_else(
-        || if gates > Some(0) { "only gated" } else { "none" }.to_owned(),
+        || if blocked > Some(0) { "only blocked" } else { "none" }.to_owned(),
         |row| age((now - row.created_at).as_seconds_f64()),
     );
     let tile = |label: &str, current: Option<String>, value: fn(&PastSample) -> f64, format: fn(f64) -> String| {
@@ -209,12 +236,22 @@ fn tiles(live: &Live, status: &Status, gates: Option<&[CountedGate]>) -> Markup 
     let sent = if live.is_inbox { "Delivered" } else { "Sent" };
     html! {
         div.tiles {
-            (tile("Gates", gates.map(number), |it| it.gated_aggregates as f64, capped))
+            (tile("Blocked", blocked.map(number), |it| (it.gated_aggregates + it.blocked_without_gate) as f64, capped))
             (tile(&format!("Undelivered{sampled}"), undelivered, |it| it.waiting as f64, count))
             (tile("Oldest waiting", Some(oldest), |it| it.oldest_pending_seconds, age))
             (tile(&format!("{sent}{sampled}"), latest.map(|it| rate(it.sent_per_second)), |it| it.sent_per_second, rate))
+            (tile(&format!("Failed attempts{sampled}"), latest.map(error_rate), |it| it.failures_per_second, rate))
         }
     }
+}
+
+/// With its share of all attempts.
+fn error_rate(sample: &PastSample) -> String {
+    let failures = sample.failures_per_second;
+    if failures == 0.0 {
+        return rate(0.0);
+    }
+    format!("{} · {:.0}%", rate(failures), (100.0 * failures / (failures + sample.sent_per_second)).ceil())
 }
 
 fn capped(count: f64) -> String {
@@ -236,45 +273,4 @@ fn oldest(live: &Live, status: &Status) -> Markup {
         })
         .collect();
     html! { @if !rows.is_empty() { (table(&["Oldest waiting", "Aggregate", "Event", "Age", "State"], rows)) } }
-}
-
-const WIDTH: f64 = 360.0;
-const HEIGHT: f64 = 48.0;
-/// Keeps the line inside the picture.
-const MARGIN: f64 = 3.0;
-/// The period that one sample stands for.
-const SAMPLE_SECONDS: f64 = 60.0;
-const MIN_SPAN_SECONDS: f64 = 600.0;
-/// A longer gap means that no dispatcher ran, and breaks the line.
-const MAX_GAP_SECONDS: f64 = 300.0;
-
-/// `value` picks the series, and `format` writes one of its values.
-pub(crate) fn plot(
-    samples: &[PastSample],
-    now: DateTime<Utc>,
-    value: fn(&PastSample) -> f64,
-    format: fn(f64) -> String,
-) -> Markup {
-    let points: Vec<_> = samples.iter().map(|it| ((now - it.taken_at).as_seconds_f64().max(0.0), value(it))).collect();
-    let Some((oldest, _)) = points.first() else { return html! { p.axis { "No samples yet" } } };
-    let span = (oldest + SAMPLE_SECONDS).max(MIN_SPAN_SECONDS);
-    let peak = points.iter().map(|(_, value)| *value).fold(0.0, f64::max);
-    let (mut line, mut area) = (String::new(), String::new());
-    for run in points.chunk_by(|(earlier, _), (later, _)| earlier - later <= MAX_GAP_SECONDS) {
-        let x = |ago: f64| MARGIN + (WIDTH - 2.0 * MARGIN) * (1.0 - ago / span);
-        let y = |value: f64| HEIGHT - MARGIN - (HEIGHT - 2.0 * MARGIN) * value / peak.max(1.0);
-        let start = (run[0].0 + SAMPLE_SECONDS, run[0].1);
-        let path: Vec<_> =
-            std::iter::once(&start).chain(run).map(|(ago, value)| format!("{:.1} {:.1}", x(*ago), y(*value))).collect();
-        let path = path.join(" ");
-        write!(line, "M{path}").and(write!(area, "M{:.1} {HEIGHT} {path}V{HEIGHT}Z", x(start.0))).ok();
-    }
-    let period = age((span / 60.0).round() * 60.0).replace(" 0s", "").replace(" 0m", "");
-    html! {
-        svg.plot viewBox=(format!("0 0 {WIDTH} {HEIGHT}")) preserveAspectRatio="none" aria-hidden="true" {
-            path.area d=(area) {}
-            path.line d=(line) {}
-        }
-        p.axis { span { "last " (period) } span { "peak " (format(peak)) } }
-    }
 }

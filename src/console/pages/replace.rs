@@ -1,4 +1,4 @@
-//! Replaces a dead message's contents: edit, then validate and review the diff, then apply.
+//! Replaces a blocked message's contents: edit, then validate and review the diff, then apply.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The form that resends an aggregate's messages.
+//! The form that resends the messages of an aggregate, or of a period.
 
 use std::sync::Arc;
 
@@ -22,14 +22,14 @@ use crate::frontend::time::moment;
 use crate::frontend::values::Rate;
 use crate::resend::Selection;
 
-/// One aggregate is delivered one message at a time, so a higher rate would gain nothing.
+/// The default of the command, which can also choose another.
 const RATE: &str = "100/s";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Address {
     outbox: String,
-    id: String,
+    id: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -37,22 +37,36 @@ pub(crate) struct Address {
 pub(crate) struct Form {
     /// `again`, or `missing:` and the name of an inbox.
     purpose: String,
+    aggregate_type: String,
     event_type: String,
     since: String,
+    until: String,
+    skip_copied: bool,
     reason: String,
     copy: bool,
 }
 
-pub(super) fn form(app: &App, live: &Live, aggregate: &str) -> Markup {
+impl Form {
+    pub(super) fn of_period(aggregate_type: &str, event_type: &str, since: &str, until: &str) -> Self {
+        let [aggregate_type, event_type, since, until] = [aggregate_type, event_type, since, until].map(str::to_owned);
+        Self { aggregate_type, event_type, since, until, ..Self::default() }
+    }
+
+    pub(super) fn for_loss(inbox: Option<&str>) -> Self {
+        Self { purpose: inbox.map(|name| format!("missing:{name}")).unwrap_or_default(), ..Self::default() }
+    }
+}
+
+pub(super) fn form(app: &App, live: &Live, aggregate: Option<&str>, prefill: &Form) -> Markup {
     // Queues come from the command line only, so that no user can send payloads elsewhere.
     let inboxes: Vec<_> = app.connections.iter().filter(|it| !live.is_inbox && it.queue_url.is_some()).collect();
     html! {
-        form.stack method="post" action=(href("/resend", &[("outbox", &live.name), ("id", aggregate)])) {
+        form.stack method="post" action=(href("/resend", &[("outbox", &live.name), ("id", aggregate.unwrap_or_default())])) {
             fieldset {
                 legend { "Purpose" }
                 @for inbox in &inboxes {
                     label.choice {
-                        input type="radio" name="purpose" value={ "missing:" (inbox.name) } required;
+                        input type="radio" name="purpose" value={ "missing:" (inbox.name) } required checked[prefill.purpose.strip_prefix("missing:") == Some(&inbox.name)];
                         span { strong { "Deliver what is missing" } " to " (inbox.name) ". It ignores what it has. Routes and filters do not apply." }
                     }
                 }
@@ -65,11 +79,20 @@ pub(super) fn form(app: &App, live: &Live, aggregate: &str) -> Markup {
                     }
                 }
                 @if inboxes.is_empty() && !live.is_inbox {
-                    p.detail { "To deliver what is missing, give the inbox a " code { "queue-url" } " in " code { "--connect" } "." }
+                    p.detail { "To deliver what is missing, give the inbox a " code { "queue-url" } " in " code { "--connect" } ", or run " code { "outbox resend missing" } "." }
                 }
             }
-            (input("Only this event type (optional)", "event_type", ""))
-            (input("Only since, such as 2h (optional)", "since", ""))
+            @if aggregate.is_none() { (input("Only this aggregate type (optional)", "aggregate_type", &prefill.aggregate_type)) }
+            (input("Only this event type (optional)", "event_type", &prefill.event_type))
+            @if aggregate.is_some() { (input("Only since, such as 2h (optional)", "since", "")) } @else {
+                (input("From, such as 2h or 2027-01-31T08:00Z", "since", &prefill.since))
+                (input("To (optional)", "until", &prefill.until))
+                p.detail { "Processing again selects by the time a message was " @if live.is_inbox { "applied" } @else { "sent" } "." }
+            }
+            label.choice {
+                input type="checkbox" name="skip_copied" value="true";
+                span { "Leave out messages that were already processed again" }
+            }
             (reason(""))
             (buttons("Review", "primary"))
         }
@@ -96,15 +119,30 @@ pub(crate) async fn plan(
         None if form.purpose == "again" => ("Process again", Command::new(&live, "resend again"), None),
         None => return Err(no_purpose()),
     };
-    let (event_type, since) = (optional(&form.event_type), optional(&form.since));
-    let mut selection = Selection::default();
-    selection.aggregates.insert(id.clone());
-    selection.event_types.extend(event_type.map(str::to_owned));
-    selection.since = since.map(moment).transpose().map_err(|cause| Failure::invalid(format!("Since: {cause}.")))?;
+    let [aggregate_type, event_type, since, until] =
+        [&form.aggregate_type, &form.event_type, &form.since, &form.until].map(|text| optional(text));
+    if id.is_none() && since.is_none() {
+        return Err(Failure::invalid("A period needs a start. Go back and enter one."));
+    }
+    let time = |label: &str, text: Option<&str>| {
+        text.map(moment).transpose().map_err(|cause| Failure::invalid(format!("{label}: {cause}.")))
+    };
+    let selection = Selection {
+        aggregates: id.iter().cloned().collect(),
+        aggregate_types: aggregate_type.into_iter().map(str::to_owned).collect(),
+        event_types: event_type.into_iter().map(str::to_owned).collect(),
+        since: time("Since", since)?,
+        until: time("Until", until)?,
+        by_creation: false,
+        skip_copied: form.skip_copied && queue_url.is_none(),
+    };
     let command = command
-        .option("aggregate", &id)
+        .option("aggregate", id.as_deref().unwrap_or_default())
+        .option("aggregate-type", aggregate_type.unwrap_or_default())
         .option("event-type", event_type.unwrap_or_default())
         .option("since", since.unwrap_or_default())
+        .option("until", until.unwrap_or_default())
+        .flag("skip-copied", selection.skip_copied)
         .option("rate", RATE)
         .reason(&form.reason);
     if form.copy {
@@ -113,8 +151,8 @@ pub(crate) async fn plan(
     let request = Request {
         live,
         verb,
-        href: aggregate_href(&outbox, &id),
-        subject: id,
+        href: id.as_ref().map_or_else(|| href("/messages", &[("outbox", &outbox)]), |id| aggregate_href(&outbox, id)),
+        subject: id.unwrap_or_else(|| format!("from {} to {}", since.unwrap_or_default(), until.unwrap_or("now"))),
         by: user.name,
         reason: extract::reason(&form.reason)?.to_owned(),
         rate: Rate::parse(RATE).map_err(Failure::invalid)?,

@@ -20,6 +20,7 @@ use crate::console::ui::layout::{Tone, notice};
 use crate::console::ui::link::{href, message_href};
 use crate::console::ui::text::prose;
 use crate::inbox::effects::Effect;
+use crate::inspect::blocked::Blocked;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::operator::resolution::Answer;
@@ -27,6 +28,9 @@ use crate::operator::{Action, Risk, wait_until_sent};
 
 /// How long an action waits for the dispatcher, so that the next page shows the result.
 const RESULT_WAIT: Duration = Duration::from_secs(2);
+
+pub(super) const LATE: &str = "A late message arrived after a later one of its aggregate. Applying it now is out of \
+                               order, and may overwrite newer state. Check your data; if that makes it obsolete, skip it.";
 
 /// The failure that a page showed. It is part of each form's address.
 #[derive(Deserialize)]
@@ -36,20 +40,36 @@ pub(crate) struct Seen {
     pub(super) id: MessageId,
     status: String,
     version: i64,
+    /// Set for a blocked head that is not dead, since every try changes its status and version.
+    cause: Option<String>,
 }
 
 impl Seen {
-    pub(super) fn of(live: &Live, row: &Row) -> Self {
-        Self { outbox: live.name.clone(), id: row.id, status: row.status.to_string(), version: row.lease_version }
+    pub(super) fn of(live: &Live, row: &Row, blocked: Option<&Blocked>) -> Self {
+        let cause = blocked.filter(|_| row.status != Status::Dead).map(|head| head.cause.key());
+        Self {
+            outbox: live.name.clone(),
+            id: row.id,
+            status: row.status.to_string(),
+            version: row.lease_version,
+            cause,
+        }
     }
 
     pub(super) fn href(&self, path: &str) -> String {
         let (id, version) = (self.id.to_string(), self.version.to_string());
-        href(path, &[("outbox", &self.outbox), ("id", &id), ("status", &self.status), ("version", &version)])
+        let cause = self.cause.as_deref().unwrap_or_default();
+        href(
+            path,
+            &[("outbox", &self.outbox), ("id", &id), ("status", &self.status), ("version", &version), ("cause", cause)],
+        )
     }
 
     /// Makes the action fail if the message has changed since.
-    pub(super) fn fence<'a>(&self, action: Action<'a>) -> Result<Action<'a>, Failure> {
+    pub(super) fn fence<'a>(&'a self, action: Action<'a>) -> Result<Action<'a>, Failure> {
+        if let Some(cause) = &self.cause {
+            return Ok(action.expecting_cause(cause));
+        }
         let status = self.status.parse().map_err(|_| Failure::invalid("The form is not valid. Reload the message."))?;
         Ok(action.expecting(status, self.version))
     }
@@ -67,7 +87,7 @@ pub(crate) enum Outcome {
 }
 
 impl Outcome {
-    pub(super) fn notice(self, row: &Row, effect: Option<Effect>) -> Markup {
+    pub(super) fn notice(self, row: &Row, effect: Option<Effect>, has_failed: bool) -> Markup {
         let done = match self {
             Self::Skipped if row.skip_reason.is_none() => return html! {},
             Self::Skipped if effect.is_some() => return notice(Tone::Good, &html! { "It was skipped." }),
@@ -84,7 +104,7 @@ impl Outcome {
             @match row.status {
                 Status::Done if effect.is_some_and(Effect::is_contradiction) => (notice(Tone::Bad, &html! { (done) ", but is not applied." })),
                 Status::Done => (notice(Tone::Good, &html! { (done) ", and is done." })),
-                Status::Dead => (notice(Tone::Bad, &html! { (done) ", but has failed again." })),
+                _ if has_failed => (notice(Tone::Bad, &html! { (done) ", but has failed again." })),
                 _ => (notice(Tone::Neutral, &html! { (done) ", and is not delivered yet. Reload to see the result." })),
             }
             @if matches!(self, Self::Risky) { (notice(Tone::Warning, &html! { span { "Note that " (prose(&Risk::Deduplicated.to_string())) "." } })) }
@@ -101,7 +121,7 @@ pub(crate) struct Form {
 }
 
 /// Two forms, so that the Enter key can never skip a message that was meant to be retried.
-pub(super) fn forms(seen: &Seen, status: Status, effect: Option<Effect>) -> Markup {
+pub(super) fn forms(seen: &Seen, status: Status, effect: Option<Effect>, blocked: Option<&Blocked>) -> Markup {
     let form = |action: &str, label: &str, class: &str| {
         html! {
             form.stack method="post" action=(seen.href("/message/resolve")) aria-label=(label) {
@@ -111,7 +131,7 @@ pub(super) fn forms(seen: &Seen, status: Status, effect: Option<Effect>) -> Mark
             }
         }
     };
-    if effect == Some(Effect::Refused) && status != Status::Pending || status == Status::Done {
+    if effect == Some(Effect::Refused) || status == Status::Done {
         return html! {
             p.muted {
                 "The handler's response contradicts its record. Fix the handler, and check whether your data has this message's effect. "
@@ -122,9 +142,12 @@ pub(super) fn forms(seen: &Seen, status: Status, effect: Option<Effect>) -> Mark
         };
     }
     html! {
-        @if status == Status::Dead {
+        @if blocked.is_some_and(Blocked::is_late) {
+            p.muted { (LATE) }
+            (form("retry", "Apply out of order", "primary"))
+        } @else if blocked.is_some_and(Blocked::has_failed) {
             p.muted { "Retry it if the cause is fixed. To correct its contents, show the payload below." }
-            (form("retry", "Retry", "primary"))
+            (form("retry", if status == Status::Dead { "Retry" } else { "Retry now" }, "primary"))
         }
         details {
             summary { "Skip this message" }

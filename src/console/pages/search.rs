@@ -1,5 +1,6 @@
 //! Finds an aggregate id or a message id in every outbox and inbox.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -25,10 +26,11 @@ use crate::inspect;
 use crate::model::target::HoldKind;
 use crate::operator;
 use crate::routes;
-use crate::store::StoreError;
+use crate::store::{Store, StoreError};
 
 const MAX_QUERY_BYTES: usize = 2_000;
 const MAX_SUGGESTIONS: usize = 10;
+const MAX_PREFIXES: usize = 50;
 
 #[derive(Deserialize)]
 pub(crate) struct Address {
@@ -43,7 +45,7 @@ struct Hit {
     label: Markup,
 }
 
-/// The matches in one connection, or else aggregates that begin with the query.
+/// The matches in one connection, or else aggregates that resemble the query.
 struct Found {
     hits: Vec<Hit>,
     similar: Vec<Markup>,
@@ -113,10 +115,27 @@ async fn find(live: Arc<Live>, typed: &Name) -> Result<Found, StoreError> {
         let label = html! { (name(&row.event_type)) " of " (name(&row.aggregate_id)) " " (state) };
         hits.push(Hit { live: Arc::clone(&live), is_aggregate: false, href: message_href(&live.name, row.id), label });
     }
-    let mut similar =
-        if hits.is_empty() { routes::known(store, HoldKind::Aggregate, query).await? } else { Vec::new() };
-    similar.retain(|id| id.trim().to_lowercase().starts_with(&query.to_lowercase()));
-    similar.sort();
+    let similar = if hits.is_empty() { similar(store, query).await? } else { Vec::new() };
     let similar = similar.iter().map(|id| html! { (link::aggregate(&live.name, id)) " " span.muted { (live.name) } });
     Ok(Found { hits, similar: similar.collect() })
+}
+
+/// Aggregates whose id is the query behind a usual prefix, such as `order-42` for `42`; then those that
+/// start with it, and recent ones that contain it.
+async fn similar(store: &Store, query: &str) -> Result<Vec<String>, StoreError> {
+    let recent = inspect::recent_aggregates(store).await?;
+    let prefixes = recent.iter().filter_map(|id| Some(&id[..=id.find(['-', '_', ':', '/', '.'])?]));
+    let prefixes: BTreeSet<_> = prefixes.filter(|prefix| !prefix.contains(char::is_numeric)).collect();
+    let guesses: Vec<_> = prefixes.iter().take(MAX_PREFIXES).map(|prefix| format!("{prefix}{query}")).collect();
+    let mut similar = Vec::from_iter(operator::stored_aggregates(store, &guesses).await?);
+    let lowercase = query.to_lowercase();
+    let neighbours = routes::known(store, HoldKind::Aggregate, query).await?.into_iter();
+    let starting: BTreeSet<_> = neighbours.filter(|id| id.trim().to_lowercase().starts_with(&lowercase)).collect();
+    let containing: BTreeSet<_> = recent.into_iter().filter(|id| id.to_lowercase().contains(&lowercase)).collect();
+    for id in starting.into_iter().chain(containing) {
+        if similar.len() < MAX_SUGGESTIONS && !similar.contains(&id) {
+            similar.push(id);
+        }
+    }
+    Ok(similar)
 }

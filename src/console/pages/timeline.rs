@@ -1,30 +1,37 @@
 //! Follows an outbox's messages into the inboxes that this console also has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::join_all;
 use maud::{Markup, html};
 
+use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::connection::Live;
 use crate::console::failure::Failure;
 use crate::console::ui::layout::{Tone, chip, notice};
-use crate::console::ui::link::message_href;
+use crate::console::ui::link::{self, aggregate_href, message_href};
 use crate::console::ui::state::{remark, state};
-use crate::console::ui::text::{prose, time};
-use crate::inbox::Receipt;
+use crate::console::ui::text::{counted, prose, time};
 use crate::inbox::effects::Effect;
+use crate::inbox::{self, Receipt};
 use crate::inspect;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
+use crate::resend;
 use crate::store::StoreError;
 
 /// What one inbox has of some messages.
 pub(super) struct Arrivals {
     pub(super) inbox: Arc<Live>,
     receipts: Vec<Receipt>,
+    /// Those of the receipts, and of their copies.
     rows: BTreeMap<MessageId, Row>,
+    /// The copies that were made in the inbox, by their originals.
+    copies: Vec<(MessageId, Receipt)>,
+    /// Sent messages that it lacks, although a later one has arrived from the same destination.
+    lost: BTreeSet<MessageId>,
     /// The first unfinished message of the aggregate, from any source.
     pub(super) head: Option<Row>,
 }
@@ -36,10 +43,7 @@ pub(super) async fn arrivals(app: &App, outbox: &Live, aggregate: &str, sent: &[
         if !inbox.is_inbox {
             return Ok(None);
         }
-        let receipts = inspect::arrivals(&inbox.store, sent, &outbox.access.sources).await?;
-        let ids: Vec<_> = receipts.iter().map(|receipt| receipt.message_id).collect();
-        let rows = inspect::rows(&inbox.store, &ids).await?.into_iter().map(|row| (row.id, row)).collect();
-        Ok(Some(Arrivals { head: head(&inbox, aggregate).await?, inbox, receipts, rows }))
+        Arrivals::read(inbox, outbox, aggregate, sent).await.map(Some)
     };
     let results = join_all(others.map(|other| other.briefly(false, read))).await;
     let failures: Vec<&Failure> = results.iter().filter_map(|result| result.as_ref().err()).collect();
@@ -55,8 +59,58 @@ pub(super) async fn head(live: &Live, aggregate: &str) -> Result<Option<Row>, St
 }
 
 impl Arrivals {
+    async fn read(inbox: Arc<Live>, outbox: &Live, aggregate: &str, sent: &[Row]) -> Result<Self, StoreError> {
+        let (store, sources) = (&inbox.store, &outbox.access.sources);
+        // First: a successor that arrives after the receipts were read proves nothing.
+        let successors = inspect::received_successors(store, &sent.iter().collect::<Vec<_>>(), sources).await?;
+        let receipts = inspect::arrivals(store, sent, sources).await?;
+        let mut ids: Vec<_> = receipts.iter().map(|receipt| receipt.message_id).collect();
+        let resent = resend::resent(store, &ids).await?;
+        let copy_ids: Vec<_> = resent.iter().filter_map(|it| it.copy_id).collect();
+        let mut copy_receipts = inbox::receipts(store, &copy_ids).await?;
+        let copies =
+            resent.iter().filter_map(|it| Some((it.message_id, copy_receipts.remove(&it.copy_id?)?))).collect();
+        ids.extend(copy_ids);
+        let rows = inspect::rows(store, &ids).await?.into_iter().map(|row| (row.id, row)).collect();
+        let head = head(&inbox, aggregate).await?;
+        let mut arrivals = Self { inbox, receipts, rows, copies, lost: BTreeSet::new(), head };
+
+        let lacked = |(id, successor): &(MessageId, MessageId)| {
+            sent.iter().find(|row| row.id == *id && arrivals.lacks(row)).map(|row| (row, *successor))
+        };
+        let overtaken: Vec<_> = successors.iter().filter_map(lacked).collect();
+        let later = inspect::rows(&outbox.store, &overtaken.iter().map(|(_, id)| *id).collect::<Vec<_>>()).await?;
+        let took_same_way =
+            |row: &Row, id| later.iter().any(|it| it.id == id && it.aggregate_type == row.aggregate_type);
+        arrivals.lost =
+            overtaken.into_iter().filter(|(row, id)| took_same_way(row, *id)).map(|(row, _)| row.id).collect();
+        Ok(arrivals)
+    }
+
+    pub(super) fn has_loss(&self) -> bool {
+        !self.lost.is_empty()
+    }
+
+    /// Whether the message was sent, has no record here, and may still arrive.
+    pub(super) fn awaits(&self, sent: &Row) -> bool {
+        self.lacks(sent) && !self.lost.contains(&sent.id)
+    }
+
+    /// Names the messages that this inbox has lost, and leads to the repair.
+    pub(super) fn loss(&self, outbox: &Live, user: &User, aggregate: &str) -> Markup {
+        let body = html! {
+            span {
+                strong { (counted(self.lost.len(), "message")) " lost on the way to " (self.inbox.name) "." }
+                " A later one has arrived, so nothing is still in flight. Resend what is missing, unless the "
+                "consumer's subscription filters it out. It then arrives late, and waits for your decision."
+            }
+            @if outbox.allows(user) { a.button href={ (aggregate_href(&outbox.name, aggregate)) "#resend" } { "Repair" } }
+        };
+        html! { @if self.has_loss() { (notice(Tone::Bad, &body)) } }
+    }
+
     /// Whether the message was sent, and this inbox has no record of it.
-    pub(super) fn lacks(&self, sent: &Row) -> bool {
+    fn lacks(&self, sent: &Row) -> bool {
         let id = sent.id.to_string();
         sent.status == Status::Done && sent.skip_reason.is_none() && self.receipts.iter().all(|it| it.producer_id != id)
     }
@@ -76,8 +130,17 @@ impl Arrivals {
                     (None, _) => (chip(Tone::Neutral, "Received, then purged")),
                 }
                 (receipt_times(receipt))
+                @for (_, copy) in self.copies.iter().filter(|(original, _)| *original == receipt.message_id) {
+                    @if let Some(row) = self.rows.get(&copy.message_id) {
+                        p.detail {
+                            "copied as " (link::message(&self.inbox.name, row.id)) " " (state(&self.inbox, row, Some(copy)))
+                        }
+                        (remark(row))
+                    }
+                }
             }
-            @if self.lacks(sent) { (chip(Tone::Neutral, "No record")) } @else if receipts.is_empty() { span.muted { "–" } }
+            @if self.lost.contains(&sent.id) { (chip(Tone::Bad, "Lost")) }
+            @else if self.lacks(sent) { (chip(Tone::Neutral, "No record")) } @else if receipts.is_empty() { span.muted { "–" } }
         }
     }
 }

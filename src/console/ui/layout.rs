@@ -11,8 +11,14 @@ use crate::console::access::User;
 use crate::console::failure::Failure;
 use crate::frontend::text::{one_line, shortened};
 
-const SECTIONS: [(&str, &str); 5] =
-    [("/", "Overview"), ("/causes", "Causes"), ("/holds", "Holds"), ("/actions", "Actions"), ("/audit", "Audit")];
+const SECTIONS: [(&str, &str); 6] = [
+    ("/", "Overview"),
+    ("/causes", "Causes"),
+    ("/messages", "Messages"),
+    ("/holds", "Holds"),
+    ("/actions", "Actions"),
+    ("/audit", "Audit"),
+];
 
 /// A handler's result. `server` renders it.
 #[derive(Clone)]

@@ -8,8 +8,10 @@ use crate::console::connection::Live;
 use crate::frontend::text::shortened;
 use crate::inbox::Receipt;
 use crate::inbox::effects::Effect;
+use crate::inspect::blocked::State;
 use crate::inspect::show::Row;
 use crate::message::Status;
+use crate::model::outcome::DEFERRED;
 
 const BRIEF_CHARS: usize = 160;
 
@@ -28,11 +30,22 @@ pub(crate) fn state(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup
         Status::Processing => (Tone::Neutral, "Sending"),
         Status::Pending if row.waits_behind.is_some() => (Tone::Neutral, "Waiting"),
         Status::Pending if row.held.is_some() => (Tone::Warning, "Held"),
+        Status::Pending if row.last_error.as_ref().is_some_and(|it| it.starts_with(DEFERRED)) => {
+            (Tone::Warning, "Deferred")
+        }
         Status::Pending if row.available_at <= live.now() => (Tone::Neutral, "Due"),
         Status::Pending if row.last_error.is_some() => (Tone::Warning, "Retrying"),
         Status::Pending => (Tone::Neutral, "Scheduled"),
     };
     chip(tone, label)
+}
+
+/// A deferral and a hold are deliberate.
+pub(crate) const fn tone(state: State) -> Tone {
+    match state {
+        State::Dead | State::Failing | State::NoRoute | State::Outage => Tone::Bad,
+        State::Deferred | State::Held => Tone::Warning,
+    }
 }
 
 /// The start of the error, or of the reason for a skip.

@@ -5,6 +5,8 @@
 //! success in flight at either edge of an outage proves nothing, and one success costs each message
 //! at most one attempt. Until then the message is a *suspect*, and is sent alone.
 //!
+//! A status that usually means an outage, such as 502, must first lose this comparison twice.
+//!
 //! Every other failure is the destination's. Where one message can cause it, an outage is declared
 //! only after several aggregates have failed for a while, and none has succeeded.
 //!
@@ -18,10 +20,14 @@ use tokio::time::Instant;
 use super::breaker::Signal;
 use crate::message::{Message, MessageId};
 use crate::model::backoff::Backoff;
-use crate::model::outcome::{Outcome, Trouble};
+use crate::model::outcome::{DELIBERATE, Outcome, Trouble, without_response};
 
 /// This many failures in a row suggest an outage.
 const SEVERAL: usize = 3;
+
+/// The comparisons that a message loses with a status of an outage before that counts. One failing
+/// instance behind a load balancer rarely gets the same message that often.
+const FREE_STRIKES: u32 = 2;
 
 /// After this long without a success, every failing message suggests an outage.
 const QUIET: Duration = Duration::from_mins(5);
@@ -95,6 +101,8 @@ struct Suspect {
     since: Instant,
     /// Its next attempt number. If that differs, another dispatcher has used the same evidence.
     attempts: i32,
+    /// Comparisons that it has lost.
+    strikes: u32,
     last_try: Call,
 }
 
@@ -122,8 +130,17 @@ pub(super) struct Call {
 struct Failure {
     trouble: Trouble,
     error: String,
-    /// Whether it can count against the message at all.
-    may_count: bool,
+    suggests: Culprit,
+}
+
+/// Whom a failure's status alone points to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Culprit {
+    Either,
+    /// Usually. But a gateway also responds with 502 if a function throws.
+    Destination,
+    /// The destination asked for a pause, which is throttling.
+    NeverMessage,
 }
 
 impl Attribution {
@@ -195,20 +212,25 @@ impl Attribution {
 
     /// `Err` if the outcome does not show who caused it.
     fn classify(&self, message: &Message, outcome: Outcome) -> Result<Outcome, Failure> {
-        let (trouble, error, may_count) = match outcome {
-            Outcome::TimedOut { error } => (Trouble::Timeout, error, true),
+        let (trouble, error, suggests) = match outcome {
+            Outcome::TimedOut { error } => (Trouble::Timeout, error, Culprit::Either),
             outcome if self.rules.ambiguous == Ambiguous::Timeouts => return Ok(outcome),
-            Outcome::Backoff { error } | Outcome::Unclassified { error } => (Trouble::Internal, error, true),
+            Outcome::Backoff { error } | Outcome::Unclassified { error } => (Trouble::Internal, error, Culprit::Either),
             // It may have aged in an outage, so age alone must not make it dead.
             Outcome::Defer { reason, .. } if message.age >= self.max_defer_age => {
-                (Trouble::Internal, format!("deferred past the maximum age: {reason}"), true)
+                (Trouble::Internal, format!("deferred past the maximum age: {reason}"), Culprit::Either)
             }
             Outcome::Unavailable { trouble, error } if ![Trouble::Throttled, Trouble::Network].contains(&trouble) => {
-                (trouble, error, matches!(trouble, Trouble::Access | Trouble::Queue | Trouble::Timeout))
+                let suggests = match trouble {
+                    _ if without_response(&error).ends_with(DELIBERATE) => Culprit::NeverMessage,
+                    Trouble::Access | Trouble::Queue | Trouble::Timeout => Culprit::Either,
+                    _ => Culprit::Destination,
+                };
+                (trouble, error, suggests)
             }
             outcome => return Ok(outcome),
         };
-        Err(Failure { trouble, error, may_count })
+        Err(Failure { trouble, error, suggests })
     }
 
     /// What an unambiguous outcome says about the destination.
@@ -231,25 +253,28 @@ impl Attribution {
     }
 
     fn compare(&mut self, message: &Message, failure: Failure, is_alone: bool, call: Call) -> (Outcome, Signal) {
-        let Failure { trouble, error, may_count } = failure;
+        let Failure { trouble, error, suggests } = failure;
         let suspect = self.suspects.get(&message.id).filter(|suspect| {
             suspect.attempts == message.attempts
                 && call.started - suspect.last_try.started < self.rules.max_evidence_age
         });
-        let since = suspect.map_or(call.ended, |suspect| suspect.since);
+        let (since, strikes) = suspect.map_or((call.ended, 0), |suspect| (suspect.since, suspect.strikes));
         let is_healthy = !call.is_down
             && self.streak.witnesses.len() < SEVERAL
             && suspect.is_some_and(|suspect| !self.is_brownout(suspect.last_try.before));
-        if may_count && is_alone && is_healthy && call.before.last_success > Some(since) {
-            self.suspect(message.id, call.ended, message.attempts.saturating_add(1), call);
-            return (Outcome::Backoff { error }, Signal::Inconclusive);
+        if suggests != Culprit::NeverMessage && is_alone && is_healthy && call.before.last_success > Some(since) {
+            let counts = suggests == Culprit::Either || strikes >= FREE_STRIKES;
+            let attempts = message.attempts.saturating_add(counts.into());
+            self.suspect(message.id, Suspect { since: call.ended, attempts, strikes: strikes + 1, last_try: call });
+            let outcome = if counts { Outcome::Backoff { error } } else { Outcome::Unavailable { trouble, error } };
+            return (outcome, Signal::Inconclusive);
         }
-        self.suspect(message.id, since, message.attempts, call);
-        let failed_beside_successes =
-            (message.attempts > 1 || self.history.last_success > Some(since)) && call.ended < self.quiet_at;
+        self.suspect(message.id, Suspect { since, attempts: message.attempts, strikes, last_try: call });
+        let failed_beside_successes = (message.attempts > 1 || strikes > 0 || self.history.last_success > Some(since))
+            && call.ended < self.quiet_at;
         let is_outage = !self.rules.corroborates_outages
             || call.is_down
-            || !failed_beside_successes && self.witness(message.id, may_count, call.ended);
+            || !failed_beside_successes && self.witness(message.id, suggests == Culprit::Either, call.ended);
         let signal = if is_outage { Signal::Failure(trouble) } else { Signal::Inconclusive };
         (Outcome::Unavailable { trouble, error }, signal)
     }
@@ -285,14 +310,14 @@ impl Attribution {
         }
     }
 
-    fn suspect(&mut self, id: MessageId, since: Instant, attempts: i32, last_try: Call) {
-        let now = last_try.ended;
+    fn suspect(&mut self, id: MessageId, suspect: Suspect) {
+        let now = suspect.last_try.ended;
         if self.suspects.len() >= MAX_SUSPECTS && now >= self.evict_at {
             self.suspects.retain(|_, suspect| now - suspect.last_try.ended < STALE);
             self.evict_at = now + STALE;
         }
         if self.suspects.len() < MAX_SUSPECTS || self.suspects.contains_key(&id) {
-            self.suspects.insert(id, Suspect { since, attempts, last_try });
+            self.suspects.insert(id, suspect);
         }
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct Policy {
 pub(crate) struct Retry {
     /// Its last argument is the maximum delay after a failure of the destination.
     pub(crate) verdict: fn(&Patience, &Message, Outcome, Duration) -> Option<Verdict>,
-    /// Stored with every failure that is retried. `None`: the outcome decides.
+    /// Stored with every failure that is retried, except a deferral. `None`: the outcome decides.
     pub(crate) error_code: Option<ErrorCode>,
     /// A throttled message waits first in line, which saves a release and a claim. That is wrong
     /// where one aggregate alone can be throttled.

@@ -113,7 +113,7 @@ impl Verdicts {
             self.summary.unclassified += 1;
             return;
         };
-        let retried = Some(retry.error_code.unwrap_or(code));
+        let retried = retry.error_code.filter(|_| code != ErrorCode::Deferred).or(Some(code));
         let (count, error_code) = match &verdict {
             Verdict::Done { .. } => (&mut self.summary.published, None),
             Verdict::Backoff { .. } => (&mut self.summary.backoff, retried),

@@ -94,7 +94,9 @@ impl RouteKeeper {
     ) -> Self {
         let key = format!("{:016x}", rand::random::<u64>());
         let consumer = source_queue.map(|queue| consumer(queue, &routes));
-        let own = RouteLease { key, dispatcher: config.owner.clone(), consumer, ..RouteLease::default() };
+        let labels = routes.iter().map(|(name, to)| (name.clone().unwrap_or_default(), Some(to.label().to_owned())));
+        let labels = labels.collect();
+        let own = RouteLease { key, dispatcher: config.owner.clone(), labels, consumer, ..RouteLease::default() };
         Self {
             store,
             configured: agreement::table(routes),

@@ -6,6 +6,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Task;
+use crate::inspect::blocked::{self, Count, State};
 use crate::inspect::sample::Sample;
 use crate::store::{Store, StoreError};
 use crate::telemetry::metrics::{self, ATTEMPTS_SPENT};
@@ -115,11 +116,18 @@ impl Task for SourceInfo {
     }
 }
 
-/// Every dispatcher checks adoptions and moves itself, since there are usually none.
+/// Every dispatcher counts adoptions, moves and blocked aggregates itself, since there are usually none.
 async fn sample(store: &Store, interval: Duration) -> Result<Sample, StoreError> {
     metrics::set(&metrics::BROKEN_ADOPTIONS, inspect::broken_adoptions(store).await?.len() as f64);
     metrics::set(&metrics::WAITING_MOVES, inspect::move_holds(store).await?.waiting as f64);
-    let sample = inspect::sample(store, interval).await?;
+    let mut counts = blocked::count_without_gates(store).await?;
+    let sample = inspect::sample(store, interval, counts.iter().map(|count| count.aggregates as i64).sum()).await?;
+    let (aggregates, waiting) = (sample.gated_aggregates, sample.waiting_behind_gates);
+    counts.push(Count { state: State::Dead, aggregates, waiting });
+    for Count { state, aggregates, waiting } in counts {
+        metrics::set_of(&metrics::BLOCKED, state.as_str(), aggregates as f64);
+        metrics::set_of(&metrics::BEHIND_BLOCKED, state.as_str(), waiting as f64);
+    }
     if inbox::is_inbox(store).await? {
         count_contradictions(store, interval).await?;
     }

@@ -3,9 +3,10 @@
 use std::any::Any;
 use std::error::Error;
 use std::fmt;
+use std::time::Duration;
 
 use crate::database_error::describe;
-use crate::model::outcome::{Outcome, RESPONSE, Trouble};
+use crate::model::outcome::{MIN_DEFER, NOT_READY, Outcome, RESPONSE, Trouble};
 
 type Cause = Box<dyn Error + Send + Sync>;
 
@@ -19,17 +20,30 @@ const OUTAGES: [&str; 4] = ["08", "25006", "53", "57P"];
 pub struct HandlerError {
     summary: &'static str,
     cause: Cause,
-    is_permanent: bool,
+    retry: Retry,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Retry {
+    WithBackoff,
+    After(Duration),
+    Never,
 }
 
 impl HandlerError {
     /// An error that no retry can fix. The message becomes a gate immediately.
     pub fn permanent(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        Self { summary: "the function rejected the message", cause: error.into(), is_permanent: true }
+        Self { summary: "the function rejected the message", cause: error.into(), retry: Retry::Never }
+    }
+
+    /// The message must wait, for example for an event of another aggregate. It is retried after
+    /// `delay` without spending an attempt, until [`max_defer_age`](crate::config::Patience::max_defer_age).
+    pub fn deferred(reason: impl Into<Box<dyn Error + Send + Sync>>, delay: Duration) -> Self {
+        Self { summary: NOT_READY, cause: reason.into(), retry: Retry::After(delay.max(MIN_DEFER)) }
     }
 
     pub(super) fn of<E: Into<Cause>>(summary: &'static str) -> impl Fn(E) -> Self {
-        move |error| Self { summary, cause: error.into(), is_permanent: false }
+        move |error| Self { summary, cause: error.into(), retry: Retry::WithBackoff }
     }
 
     pub(super) fn panicked(panic: &(dyn Any + Send)) -> Self {
@@ -44,7 +58,11 @@ impl HandlerError {
             return Outcome::Unavailable { trouble: Trouble::Internal, error };
         }
         let error = format!("{}{RESPONSE}{self}", self.summary);
-        if self.is_permanent { Outcome::Permanent { error } } else { Outcome::Backoff { error } }
+        match self.retry {
+            Retry::WithBackoff => Outcome::Backoff { error },
+            Retry::After(delay) => Outcome::Defer { delay, reason: error },
+            Retry::Never => Outcome::Permanent { error },
+        }
     }
 
     fn chain(&self) -> impl Iterator<Item = &(dyn Error + 'static)> {

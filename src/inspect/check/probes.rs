@@ -122,8 +122,18 @@ fn dispatcher() -> Vec<Probe> {
         forced = NO_FLAGS,
         error_codes = NO_TEXTS
     );
-    let renew =
-        query_file!("src/routes/sql/route_lease_renew.sql", "", "", json!({}), "", 0.0, None::<&str>, "", json!({}));
+    let renew = query_file!(
+        "src/routes/sql/route_lease_renew.sql",
+        "",
+        "",
+        json!({}),
+        "",
+        0.0,
+        None::<&str>,
+        "",
+        json!({}),
+        json!({})
+    );
     vec![
         essential("claim", claim),
         essential("extend lanes", extend),
@@ -138,7 +148,7 @@ fn dispatcher() -> Vec<Probe> {
         run("reap", query_file!("src/dispatcher/sql/reap.sql", 0, 0, EPOCH, NO_TEXTS)),
         explain("raise the horizon", query_file!("src/dispatcher/sql/horizon_raise.sql")),
         run("sample", query_file!("src/inspect/sql/sample_take.sql", None::<f64>, EPOCH, EPOCH)),
-        explain("record the sample", query_file!("src/inspect/sql/sample_record.sql")),
+        explain("record the sample", query_file!("src/inspect/sql/sample_record.sql", 0)),
         explain("schedule a purge", query_file!("src/dispatcher/sql/purge_turn.sql", 0.0)),
         run("record destinations", query_file!("src/routes/sql/destinations_known.sql", NO_TEXTS, NO_TEXTS, "")),
         explain("expire destinations", query_file!("src/routes/sql/destinations_forgotten.sql")),
@@ -149,8 +159,8 @@ fn dispatcher() -> Vec<Probe> {
 
 fn operator() -> Vec<Probe> {
     vec![
-        run("retry", query_file!("src/operator/sql/retry.sql", NO_IDS, NO_IDS, "", "")),
-        run("replace", query_file!("src/operator/sql/replace.sql", NO_IDS, NO_IDS, "", "", "{}", "{}", NO_TEXTS)),
+        run("retry", query_file!("src/operator/sql/retry.sql", NO_IDS, NO_IDS, "", "", "")),
+        run("replace", query_file!("src/operator/sql/replace.sql", NO_IDS, NO_IDS, "", "", "{}", "{}", NO_TEXTS, "")),
         run("skip", query_file!("src/operator/sql/skip.sql", NO_IDS, NO_IDS, "", "", "")),
         run("unpark after skip", query_file!("src/operator/sql/unpark_next.sql", NO_IDS)),
         explain("hold", query_file!("src/operator/sql/hold.sql", "", "", "", "")),

@@ -1,7 +1,7 @@
--- Called by operator::answer for a replacement: the dead rows $1 are sent again with the payload $5 and the headers $6, where these are given, and without the headers $7, each with its attempts afresh; keeps what they said before, and a record of it.
+-- Called by operator::resolve. As retry.sql, with the payload $5 and the headers $6 if given, and without the headers $7.
 -- Locks the rows in id order, and waits.
--- A row that is missing from the answer is no longer dead, or no longer the death the person saw (lease_version $2 moved on).
-WITH dead AS MATERIALIZED (
+-- A row that is missing from the result no longer has the status $8 and the lease version $2.
+WITH seen AS MATERIALIZED (
     SELECT own.id, own.status, own.attempts, own.last_error, own.died_at, own.payload, own.headers, own.size_bytes
     FROM (SELECT d.id, d.lease_version
           FROM unnest($1::bigint[], $2::bigint[]) AS d (id, lease_version)
@@ -13,7 +13,7 @@ WITH dead AS MATERIALIZED (
         LIMIT 1
         FOR UPDATE OF o
     ) AS own
-    WHERE own.status = 'dead'
+    WHERE own.status = $8::text
       AND own.lease_version = death.lease_version
 ), answered AS (
     UPDATE outbox AS o
@@ -26,9 +26,11 @@ WITH dead AS MATERIALIZED (
         -- it was parked only if a person declared it dead by hand
         parked = false,
         attempts = 0,
-        available_at = now(),
+        -- A held message keeps its producer's delay.
+        available_at = CASE WHEN o.status = 'pending' AND o.last_error IS NULL
+                            THEN greatest(o.available_at, now()) ELSE now() END,
         died_at = NULL
-    WHERE o.id = ANY (ARRAY(SELECT d.id FROM dead AS d))
+    WHERE o.id = ANY (ARRAY(SELECT d.id FROM seen AS d))
     RETURNING o.id, o.aggregate_id, o.status, o.attempts, o.size_bytes
 ), recorded AS (
     INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
@@ -37,7 +39,7 @@ WITH dead AS MATERIALIZED (
                               'size_bytes', d.size_bytes),
            jsonb_build_object('status', a.status, 'attempts', a.attempts, 'size_bytes', a.size_bytes)
     FROM answered AS a
-    JOIN dead AS d ON d.id = a.id
+    JOIN seen AS d ON d.id = a.id
     ORDER BY a.id
     RETURNING id, name
 ), kept AS (
@@ -46,7 +48,7 @@ WITH dead AS MATERIALIZED (
            CASE WHEN $5::text IS NOT NULL OR d.headers ? 'outbox:body' THEN d.payload END,
            CASE WHEN $6::text IS NOT NULL OR $7::text[] <> '{}' THEN d.headers END
     FROM recorded AS r
-    JOIN dead AS d ON d.id = r.name::bigint
+    JOIN seen AS d ON d.id = r.name::bigint
 )
 SELECT a.id AS "id!"
 FROM answered AS a

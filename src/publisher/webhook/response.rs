@@ -8,14 +8,14 @@ use reqwest::Response;
 use tokio::time::{Instant, timeout_at};
 
 use super::endpoint::Endpoint;
-use crate::model::outcome::{DELIBERATE, Outcome, RESPONSE, Trouble};
+use crate::model::outcome::{DELIBERATE, MIN_DEFER, NOT_READY, Outcome, RESPONSE, Trouble};
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 
-/// The minimum delay after status 409.
-const MIN_DEFER: Duration = Duration::from_secs(1);
+/// The delay of a marked deferral without `Retry-After`. What it waits for may take hours.
+const DEFAULT_DEFER: Duration = Duration::from_secs(5);
 
 /// The start of the body. The status decides the outcome, so a slow or broken body is no error.
 pub(super) async fn read(response: &mut Response, deadline: Instant) -> Vec<u8> {
@@ -38,7 +38,11 @@ pub(super) fn failure(endpoint: &Endpoint, response: &Response, excerpt: &str, n
         503 if header(response, "retry-after").is_some() => DELIBERATE,
         _ => "",
     };
-    let is_permanent = header(response, "outbox-failure").is_some_and(|value| value.eq_ignore_ascii_case("permanent"));
+    if is_marked(response, "deferred") {
+        let delay = retry_after(response, now).unwrap_or(DEFAULT_DEFER).max(MIN_DEFER);
+        return Outcome::Defer { delay, reason: format!("{NOT_READY}: HTTP {code}{RESPONSE}{excerpt}") };
+    }
+    let is_permanent = is_marked(response, "permanent");
     // A proxy can respond in the handler's place, unless it only tunnels TLS.
     let via = if is_permanent || endpoint.is_https() { String::new() } else { endpoint.via() };
     let error = format!("HTTP {code}{reason}{via}{remark}{RESPONSE}{excerpt}");
@@ -63,7 +67,12 @@ pub(super) fn failure(endpoint: &Endpoint, response: &Response, excerpt: &str, n
 
 /// How long all requests to this webhook should wait.
 pub(super) fn pause(response: &Response, now: SystemTime) -> Option<Duration> {
-    retry_after(response, now).filter(|_| matches!(response.status().as_u16(), 429 | 503))
+    let is_throttling = matches!(response.status().as_u16(), 429 | 503) && !is_marked(response, "deferred");
+    retry_after(response, now).filter(|_| is_throttling)
+}
+
+fn is_marked(response: &Response, kind: &str) -> bool {
+    header(response, "outbox-failure").is_some_and(|value| value.eq_ignore_ascii_case(kind))
 }
 
 fn retry_after(response: &Response, now: SystemTime) -> Option<Duration> {

@@ -2,7 +2,8 @@
 -- Locks nothing.
 -- Zero rows: no dispatcher is running.
 SELECT d.name AS "key!", d.reported_by AS "dispatcher!", d.routes AS "routes!: Json<RouteTable>",
-       d.error AS conflict, d.source_queue, d.webhooks AS "webhooks: Json<RouteTable>"
+       d.error AS conflict, d.source_queue, d.webhooks AS "webhooks: Json<RouteTable>",
+       d.labels AS "labels: Json<RouteTable>"
 FROM outbox_destination AS d
 WHERE d.kind = 'dispatcher'
   AND d.routes_until > now()

@@ -20,7 +20,7 @@ export async function* tour(page, { link, origin }, headerGates) {
   await see(page, headerGates ? 'shop and billing need attention' : 'Nothing is stuck')
   yield 'overview'
   await open('/causes')
-  await see(page, headerGates ? 'header name' : 'No gates.')
+  await see(page, headerGates ? 'header name' : 'Nothing is blocked.')
   yield 'causes'
   await search(page, 'order-4')
   await see(page, 'Similar aggregates')
@@ -39,12 +39,12 @@ export async function* tour(page, { link, origin }, headerGates) {
     yield* replacement(page)
     yield* bulk(page, origin, headerGates)
     await search(page, 'order-42')
-    await page.locator('form[action^="/hold"]').getByLabel('Reason').fill('The customer disputes the amount')
-    await submit(page, 'Hold')
+    await page.locator('form[action^="/hold"]').first().getByLabel('Reason').fill('The customer disputes the amount')
+    await submit(page, 'Hold in billing')
     await page.locator('summary', { hasText: 'Resend' }).click()
     yield 'aggregate-held'
   }
-  for (const section of ['Holds', 'Actions', 'Audit']) {
+  for (const section of ['Messages', 'Holds', 'Actions', 'Audit']) {
     await navigate(page, () => page.getByRole('navigation').getByRole('link', { name: section }).click())
     yield section.toLowerCase()
   }

@@ -29,6 +29,18 @@ async fn each_success_costs_a_poison_message_one_attempt() {
 }
 
 #[tokio::test]
+async fn a_status_of_an_outage_counts_once_one_message_keeps_getting_it() {
+    for status in [502, 401] {
+        let scene = Scene::new(2).await;
+        scene.add(1, status).await;
+        let running = scene.start();
+        light_traffic_until_dead(&scene, 1).await;
+        // Two comparisons are free, and two count.
+        assert!(running.stop().await.published >= 4, "{status}");
+    }
+}
+
+#[tokio::test]
 async fn several_dispatchers_gate_a_poison_message() {
     let scene = Scene::new(4).await;
     scene.add(1, 500).await;
@@ -115,17 +127,18 @@ async fn preferring_untried_messages_respects_order_and_holds() {
 }
 
 #[tokio::test]
-async fn a_message_that_always_looks_like_an_outage_stops_no_other() {
-    for status in [503, 429] {
+async fn a_message_that_is_always_throttled_stops_no_other() {
+    for (status, error) in [(503, "HTTP 503 with Retry-After"), (429, "HTTP 429")] {
         let scene = Scene::new(1).await;
         scene.add(1, status).await;
         let running = scene.start();
-        for _ in 0..3 {
+        for _ in 0..6 {
             scene.more_requests(2).await;
             scene.one_succeeds().await;
         }
         assert!(running.stop().await.outages <= 1);
-        assert_eq!(scene.store.failing().await.unwrap()[0].error, format!("HTTP {status}"));
+        assert_eq!(scene.store.failing().await.unwrap()[0].error, error);
+        assert_eq!(scene.count("status = 'pending' AND attempts = 0").await, 1);
     }
 }
 
@@ -164,4 +177,14 @@ async fn a_lone_failing_message_can_be_found_and_skipped() {
     scene.healthy_are_done().await;
     assert_eq!(running.stop().await.dead, 0);
     assert_eq!(scene.count("id::text IN (SELECT name FROM outbox_audit WHERE action = 'skip')").await, 1);
+}
+
+#[tokio::test]
+async fn a_deferral_is_not_stored_as_a_failure_of_the_handler() {
+    let mut scene = Scene::new(2).await;
+    scene.config.patience.max_defer_age = 3_600_000 * MS;
+    scene.add(1, 409).await;
+    let running = scene.start();
+    scene.until(1, "error_code = 'deferred' AND last_error LIKE 'deferred: HTTP 409%'").await;
+    running.stop().await;
 }

@@ -1,5 +1,6 @@
-//! The idempotency key changes only when an operator retries or replaces a message.
+//! The idempotency key changes only when an operator retries a gate or replaces a message.
 
+use ordered_outbox::operator::Action;
 use test_support::execute;
 
 use super::Scene;
@@ -31,6 +32,18 @@ async fn only_a_handler_sees_revisions() {
     running.stop().await;
     assert_eq!(keys(&scene, 1), ["shop-1", "shop-1-r1", "shop-1-r2"]);
     assert_eq!(keys(&scene, 2), ["shop-2"]);
+}
+
+#[tokio::test]
+async fn ending_a_backoff_keeps_the_key() {
+    let scene = Scene::new(1).await;
+    scene.add(1, 500).await;
+    let running = scene.start();
+    scene.until(1, "last_error IS NOT NULL").await;
+    Action::retry("ann", None).apply(&scene.store, 1).await.unwrap();
+    scene.more_requests(2).await;
+    running.stop().await;
+    assert_eq!(keys(&scene, 1), ["shop-1"]);
 }
 
 #[tokio::test]

@@ -55,6 +55,16 @@ async fn the_marker_makes_a_failure_permanent() {
 }
 
 #[tokio::test]
+async fn the_marker_defers_one_message_and_pauses_no_other() {
+    for (status, retry_after, seconds) in [(409, "", 5), (503, "60", 60), (404, "0", 1)] {
+        let reply = Reply::status(status).header("outbox-failure", "deferred").header("retry-after", retry_after);
+        let reason = format!("the handler is not ready for it: HTTP {status}; response: no customer");
+        let deferred = Outcome::Defer { delay: Duration::from_secs(seconds), reason };
+        assert_eq!(respond(reply.body("no customer")).await, (deferred, None));
+    }
+}
+
+#[tokio::test]
 async fn retry_after_pauses_the_destination() {
     for (status, value, minutes) in [
         (429, "120", Some(2)),

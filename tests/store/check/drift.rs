@@ -120,7 +120,7 @@ async fn unsafe_repairs_are_left_with_a_remedy_that_works() {
     let cases = [
         ("ALTER TABLE outbox SET UNLOGGED", "outbox is unlogged"),
         ("ALTER TABLE outbox_guard ALTER aggregate_id TYPE text COLLATE \"default\"", "aggregate_id has type text"),
-        ("ALTER TABLE outbox ALTER last_error TYPE varchar(9)", "character varying(9)"),
+        ("ALTER TABLE outbox ALTER broker_sequence TYPE varchar(9)", "character varying(9)"),
         ("ALTER TABLE outbox ALTER status DROP NOT NULL", "status allows NULL"),
         ("ALTER TABLE outbox_audit DROP login", "login is missing"),
         ("ALTER TABLE outbox_hold ADD \"a b\" int NOT NULL", "without a default"),

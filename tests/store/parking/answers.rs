@@ -186,6 +186,7 @@ async fn a_retry_and_a_parker_at_the_same_gate_keep_order_and_strand_nothing() {
                     .with(vec![1_i64])
                     .with("ann")
                     .with(None::<String>)
+                    .with("dead")
                     .run(&mut retrying)
                     .await
             ),
@@ -277,7 +278,8 @@ async fn an_answer_to_a_death_that_is_over_answers_no_later_one() {
         assert_eq!(claimed(&store).await, [1]);
         execute(&store, "UPDATE outbox SET status = 'dead', lease_owner = NULL, lease_until = NULL WHERE id = 1").await;
         let mut person = connect(&database).await;
-        let retry = Statement::new(RETRY).with(vec![1_i64]).with(vec![looked_at]).with("ann").with(None::<String>);
+        let retry =
+            Statement::new(RETRY).with(vec![1_i64]).with(vec![looked_at]).with("ann").with(None::<String>).with("dead");
         assert!(retry.run(&mut person).await.is_empty());
         let skip =
             Statement::new(SKIP).with(vec![1_i64]).with(vec![looked_at]).with("ann").with("not needed").with("dead");

@@ -12,7 +12,7 @@ use crate::cli::options::database::about_consumer;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::frontend::name::Name;
-use crate::reconcile::{Reconciliation, Scope, Totals};
+use crate::reconcile::{Reconciliation, Scope, Totals, schedule};
 use crate::store::{Login, Store};
 
 /// The released log target.
@@ -28,8 +28,8 @@ pub(super) struct Job {
     pub(super) aggregates: Vec<Name>,
     pub(super) scope: Scope,
     pub(super) output: Output,
-    /// Otherwise only the summary is written.
-    pub(super) lists_differences: bool,
+    /// On a schedule, only the summary is written, and it is also stored for the console.
+    pub(super) every: Option<Duration>,
 }
 
 impl Job {
@@ -47,14 +47,15 @@ impl Job {
         let mut scope = self.scope.clone();
         scope.aggregates = Name::resolve_all(&self.aggregates, producer).await.context("the producer's database")?;
         let mut reconciliation = Reconciliation::start(producer, consumer, scope).await?;
-        let mut report = Report::new(self.output, reconciliation.parties().clone());
-        if self.lists_differences {
+        let parties = reconciliation.parties().clone();
+        let mut report = Report::new(self.output, parties.clone());
+        if self.every.is_none() {
             report.start()?;
         }
         let bar = progress::counter("read").with_finish(ProgressFinish::AndClear);
         let mut logged = Instant::now();
         while let Some(differences) = reconciliation.step().await? {
-            if self.lists_differences && !differences.is_empty() {
+            if self.every.is_none() && !differences.is_empty() {
                 bar.suspend(|| report.list(&differences))?;
             }
             bar.set_position(reconciliation.scanned());
@@ -71,6 +72,11 @@ impl Job {
             warn!(target: LOG, %warning, "the reconciliation may be misleading");
         }
         ensure!(totals.is_conclusive(), "nothing was compared: check DATABASE_URL, the filters and --older-than");
+        if let Some(every) = self.every
+            && let Err(error) = schedule::record(producer, &parties, &totals, every).await
+        {
+            warn!(target: LOG, %error, "the result could not be stored; the console does not show it");
+        }
         Ok(totals)
     }
 }

@@ -1,12 +1,12 @@
-//! Every gate in a compact form, so that a front end can group, filter and page without a query.
+//! Every gate in a compact form. Superseded by `inspect::blocked`, which also has heads that are not dead.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
 
-use super::gates;
-use super::gates::{GateFilter, MOST_COUNTED};
+use crate::inspect::gates;
+use crate::inspect::gates::{GateFilter, MOST_COUNTED};
 use crate::message::MessageId;
 use crate::model::fingerprint::Fingerprint;
 use crate::store::{Store, StoreError};
@@ -65,7 +65,7 @@ pub(crate) async fn census(store: &Store, limit: usize) -> Result<Vec<CountedGat
     while gates.len() < limit
         && let Some(heads) = gates::dead_heads(store, &GateFilter::default(), false, PAGE, &mut after).await?
     {
-        let waiting = gates::waiting(store, &heads, MOST_COUNTED).await?;
+        let waiting = gates::waiting(store, gates::ids(&heads), MOST_COUNTED).await?;
         gates.extend(heads.into_iter().map(|head| {
             let shared = causes.entry(head.fingerprint.text().to_owned());
             CountedGate {

@@ -1,0 +1,188 @@
+//! `outbox blocked`
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chrono::{DateTime, Utc};
+use clap::Args;
+use serde::Serialize;
+
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::options::filter::FilterArgs;
+use crate::cli::output::Output;
+use crate::frontend::inbox::{Receipts, WithReceipt, id_cell, id_heading};
+use crate::frontend::text::{self, age, one_line, shortened};
+use crate::inbox;
+use crate::inspect;
+use crate::inspect::blocked::{self, Blocked, Group, State};
+use crate::inspect::gates::GateFilter;
+use crate::message::MessageId;
+use crate::model::outcome::without_response;
+use crate::store::{Store, StoreError};
+
+/// The longest cause in a table, in characters.
+const CAUSE_CHARS: usize = 100;
+
+/// Which blocked aggregates to list.
+#[derive(Args, Debug)]
+#[command(mut_arg("fingerprint", |arg| arg.hide(true)))]
+pub(crate) struct BlockedArgs {
+    /// Group by cause: the error message without ids, numbers and quoted strings
+    #[arg(long, conflicts_with_all = ["after", "limit"])]
+    by_cause: bool,
+    /// Continue after this message id, as printed by the previous page
+    #[arg(long, value_name = "ID", default_value_t = 0, hide_default_value = true)]
+    after: MessageId,
+    /// Maximum aggregates to list, 1 to 10000
+    #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    limit: u16,
+    #[command(flatten)]
+    filter: FilterArgs,
+}
+
+#[derive(Serialize)]
+struct Head<'a> {
+    id: MessageId,
+    aggregate_type: &'a str,
+    aggregate_id: &'a str,
+    event_type: &'a str,
+    state: State,
+    cause: String,
+    cause_text: &'a str,
+    created_at: DateTime<Utc>,
+    age_seconds: f64,
+    /// Capped at 1,000.
+    waiting: i64,
+}
+
+#[derive(Serialize)]
+struct Page<'a> {
+    blocked: Vec<WithReceipt<'a, Head<'a>>>,
+    next_after: Option<MessageId>,
+}
+
+/// The blocked aggregates of one cause.
+#[derive(Serialize)]
+pub(super) struct Cause {
+    #[serde(rename = "cause")]
+    key: String,
+    text: String,
+    pub(super) aggregates: u64,
+    states: BTreeMap<State, u64>,
+    /// Capped at 1,000 per aggregate.
+    pub(super) waiting: i64,
+    oldest_seconds: f64,
+    event_types: BTreeSet<String>,
+    sample_id: MessageId,
+}
+
+impl Cause {
+    /// A response may quote a payload, and the output of `outbox status` gets pasted into tickets.
+    pub(super) fn without_response(self) -> Self {
+        Self { text: without_response(&self.text).to_owned(), ..self }
+    }
+}
+
+/// Prints a page of blocked aggregates, or their causes.
+pub(crate) async fn execute(args: BlockedArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let store = database.open().await?;
+    let filter = args.filter.filter(&store).await?;
+    let none = if filter == GateFilter::default() && args.after == 0 {
+        // Without `--schema`, an inbox's operator reads the outbox beside it.
+        format!("no aggregate is blocked in {}", one_line(&inspect::surroundings(&store).await?.place()))
+    } else {
+        "no blocked aggregate matches: `outbox blocked` lists all".to_owned()
+    };
+    if args.by_cause {
+        let causes = causes(&store, &filter).await?;
+        let text = || if causes.is_empty() { none } else { causes_text(&causes) };
+        return output.write(&serde_json::json!({ "causes": causes }), text);
+    }
+    let mut found = blocked::select(&store, &filter, false).await?;
+    found.retain(|head| head.seen.id > args.after);
+    let has_more = found.len() > args.limit.into();
+    found.truncate(args.limit.into());
+    blocked::count_waiting(&store, &mut found).await?;
+    let heads: Vec<_> = found.iter().map(head).collect();
+    let receipts = inbox::receipts(&store, &heads.iter().map(|head| head.id).collect::<Vec<_>>()).await?;
+    let next_after = heads.last().filter(|_| has_more).map(|last| last.id);
+    let blocked = heads.iter().map(|head| WithReceipt { message: head, received: receipts.get(&head.id) }).collect();
+    output.write(&Page { blocked, next_after }, || {
+        if heads.is_empty() { none } else { heads_text(&heads, &receipts, next_after) }
+    })
+}
+
+fn head(head: &Blocked) -> Head<'_> {
+    Head {
+        id: head.seen.id,
+        aggregate_type: &head.aggregate_type,
+        aggregate_id: &head.seen.aggregate_id,
+        event_type: &head.event_type,
+        state: head.state,
+        cause: head.cause.key(),
+        cause_text: head.cause.text(),
+        created_at: head.created_at,
+        age_seconds: head.age_seconds,
+        waiting: head.waiting,
+    }
+}
+
+/// Largest first.
+pub(super) async fn causes(store: &Store, filter: &GateFilter) -> Result<Vec<Cause>, StoreError> {
+    let mut heads = blocked::select(store, filter, false).await?;
+    blocked::count_waiting(store, &mut heads).await?;
+    let cause = |group: Group<'_>| Cause {
+        key: group.first.cause.key(),
+        text: group.first.cause.text().to_owned(),
+        aggregates: group.aggregates(),
+        waiting: group.waiting,
+        oldest_seconds: group.oldest.age_seconds,
+        event_types: group.event_types.into_iter().map(str::to_owned).collect(),
+        sample_id: group.first.seen.id,
+        states: group.states,
+    };
+    Ok(blocked::group(&heads).into_iter().map(cause).collect())
+}
+
+fn heads_text(heads: &[Head<'_>], receipts: &Receipts, next_after: Option<MessageId>) -> String {
+    let rows = heads.iter().map(|head| {
+        [
+            id_cell(head.id, receipts),
+            one_line(head.aggregate_id),
+            one_line(head.event_type),
+            head.state.label().to_owned(),
+            age(head.age_seconds),
+            head.waiting.to_string(),
+            head.cause.clone(),
+            shortened(&one_line(head.cause_text), CAUSE_CHARS),
+        ]
+    });
+    let header = [id_heading(receipts), "aggregate", "event", "state", "age", "waiting", "cause", "why"];
+    let next = match next_after {
+        Some(after) => format!("more: repeat with --after {after}; grouped: `outbox blocked --by-cause`"),
+        None => {
+            "details: `outbox show ID`; resolve with `outbox retry`, `replace` or `skip`, by ID or --cause".to_owned()
+        }
+    };
+    format!("{}\n\n{next}", text::fitted(header, rows.collect(), &["age", "event", "waiting"]))
+}
+
+/// `causes` is not empty.
+pub(super) fn causes_text(causes: &[Cause]) -> String {
+    let rows = causes.iter().map(|cause| {
+        let states: Vec<_> = cause.states.iter().map(|(state, count)| format!("{count} {}", state.label())).collect();
+        [
+            cause.key.clone(),
+            states.join(", "),
+            cause.waiting.to_string(),
+            age(cause.oldest_seconds),
+            cause.sample_id.to_string(),
+            shortened(&one_line(&cause.text), CAUSE_CHARS),
+        ]
+    });
+    let table =
+        text::fitted(["cause", "blocked", "waiting", "oldest", "sample", "why"], rows.collect(), &["sample", "oldest"]);
+    let key = &causes[0].key;
+    let next =
+        format!("list one with `outbox blocked --cause {key}`; once it is fixed, run `outbox retry --cause {key}`");
+    format!("{table}\n\n{next}")
+}

@@ -1,0 +1,321 @@
+//! `outbox blocked`, and resolutions of heads that are not dead.
+
+use std::time::Duration;
+
+use ordered_outbox::operator::{Action, Plan};
+use ordered_outbox::outcome::Verdict;
+use ordered_outbox::store::{Finalize, GateFilter};
+use ordered_outbox::{Message, Store};
+use serde_json::{Value, json};
+use test_support::{Database, Postgres, execute, fail, kill, make_due, request, rows, seed};
+
+use crate::outbox::{Outbox, Ran, publish_heads};
+
+struct Shop {
+    store: Store,
+    database: Database,
+}
+
+impl Shop {
+    /// Messages 1, 2 and 3 head the aggregates `a`, `b` and `c`. Message 4 waits behind 1.
+    async fn on(postgres: Postgres) -> Self {
+        let database = Database::on(postgres).await;
+        let store = database.store().await;
+        seed(&store, &[("a", "Paid"), ("b", "Paid"), ("c", "Paid"), ("a", "Shipped")]).await;
+        Self { store, database }
+    }
+
+    async fn new() -> Self {
+        Self::on(Postgres::Latest).await
+    }
+
+    /// `a` and `b` keep failing for one cause, and `c` for another.
+    async fn failing() -> Self {
+        let shop = Self::new().await;
+        fail(&shop.store, 2, error).await;
+        shop
+    }
+
+    fn run(&self, command: &str, input: &str) -> Ran {
+        Outbox::on(&self.database).stdin(input).run(&command.split(' ').collect::<Vec<_>>())
+    }
+
+    #[track_caller]
+    fn ok(&self, command: &str) -> Value {
+        let ran = self.run(&format!("{command} --json"), r#"{"total": 1}"#);
+        assert_eq!(ran.code, 0, "{ran}");
+        ran.json()
+    }
+
+    /// `ID STATE WAITING` of each blocked head.
+    fn blocked(&self) -> Vec<String> {
+        let line = |it: &Value| format!("{} {} {}", it["id"], it["state"].as_str().unwrap(), it["waiting"]);
+        self.ok("blocked")["blocked"].as_array().unwrap().iter().map(line).collect()
+    }
+
+    fn largest_cause(&self) -> String {
+        self.ok("blocked --by-cause")["causes"][0]["cause"].as_str().unwrap().to_owned()
+    }
+
+    async fn claim(&self) -> Vec<Message> {
+        self.store.claim(&request("w2", 100)).await.unwrap().messages
+    }
+
+    async fn due(&self) -> Vec<i64> {
+        let mut ids = test_support::ids(&self.claim().await);
+        ids.sort_unstable();
+        ids
+    }
+
+    /// Only its route lease, which sends `order` to `orders.fifo`.
+    async fn run_dispatcher(&self) {
+        let lease = r#"INSERT INTO outbox_destination (kind, name, reported_by, routes, labels, routes_until)
+                       VALUES ('dispatcher', 'd', 'd', '{}', '{"order": "orders.fifo"}', now() + interval '1 h')"#;
+        execute(&self.store, lease).await;
+    }
+
+    async fn report_trouble(&self, kind: &str, name: &str) {
+        let report = "INSERT INTO outbox_destination (kind, name, reported_by, trouble, since, ends_at)
+                      VALUES ($1, $2, 'd', 'network', now(), now() + interval '1 h')";
+        sqlx::query(report).bind(kind).bind(name).execute(self.store.pool()).await.unwrap();
+    }
+
+    async fn history(&self) -> i64 {
+        sqlx::query_scalar("SELECT count(*) FROM outbox_failure").fetch_one(self.store.pool()).await.unwrap()
+    }
+}
+
+fn error(message: &Message) -> String {
+    if message.id == 3 { "no tax rate".to_owned() } else { format!("ledger {} is closed", message.id) }
+}
+
+#[tokio::test]
+async fn a_head_is_blocked_from_its_second_failure() {
+    for (postgres, _) in Postgres::all() {
+        let shop = Shop::on(postgres).await;
+        fail(&shop.store, 1, error).await;
+        assert_eq!(shop.blocked(), [""; 0]);
+        make_due(&shop.store).await;
+        fail(&shop.store, 1, error).await;
+        assert_eq!(shop.blocked(), ["1 failing 1", "2 failing 0", "3 failing 0"]);
+    }
+}
+
+#[tokio::test]
+async fn one_failure_counts_after_ten_seconds() {
+    let shop = Shop::new().await;
+    fail(&shop.store, 1, error).await;
+    execute(&shop.store, "UPDATE outbox_failure SET failed_at = now() - interval '11 s' WHERE message_id = 2").await;
+    assert_eq!(shop.blocked(), ["2 failing 0"]);
+}
+
+#[tokio::test]
+async fn a_delivered_head_is_no_longer_blocked() {
+    let shop = Shop::failing().await;
+    make_due(&shop.store).await;
+    publish_heads(&shop.store).await;
+    assert_eq!(shop.blocked(), [""; 0]);
+}
+
+#[tokio::test]
+async fn holds_of_each_kind_block_their_heads() {
+    let shop = Shop::new().await;
+    shop.run_dispatcher().await;
+    let all = ["1 held 1", "2 held 0", "3 held 0"];
+    for (target, held) in [("a", &all[..1]), ("--aggregate-type order", &all), ("--queue orders.fifo", &all)] {
+        shop.ok(&format!("hold {target} --in-advance --reason=audit"));
+        assert_eq!(shop.blocked(), held, "{target}");
+        shop.ok(&format!("unhold {target}"));
+    }
+}
+
+#[tokio::test]
+async fn a_missing_route_or_an_outage_blocks_untried_heads() {
+    for (kind, name, state) in [("aggregate_type", "order", "no_route"), ("queue", "orders.fifo", "outage")] {
+        let shop = Shop::new().await;
+        shop.run_dispatcher().await;
+        shop.report_trouble(kind, name).await;
+        assert_eq!(shop.blocked(), [format!("1 {state} 1"), format!("2 {state} 0"), format!("3 {state} 0")]);
+    }
+}
+
+#[tokio::test]
+async fn dead_and_failing_heads_share_their_cause() {
+    let shop = Shop::failing().await;
+    execute(&shop.store, "UPDATE outbox SET available_at = now() WHERE id = 2").await;
+    kill(&shop.store, |message| format!("retries exhausted after 12 attempts: {}", error(message))).await;
+    let causes = shop.ok("status")["blocked_causes"].take();
+    let summary = |it: &Value| json!([it["text"], it["states"], it["waiting"]]);
+    assert_eq!(
+        causes.as_array().unwrap().iter().map(summary).collect::<Vec<_>>(),
+        [json!(["ledger * is closed", {"dead": 1, "failing": 1}, 1]), json!(["no tax rate", {"failing": 1}, 0])]
+    );
+}
+
+#[tokio::test]
+async fn gates_does_not_claim_that_all_is_well() {
+    let shop = Shop::failing().await;
+    assert_eq!(
+        shop.run("gates", "").stdout,
+        "no gates\n\nblocked by a message that is not dead: 3; see `outbox blocked`\n"
+    );
+}
+
+#[tokio::test]
+async fn retry_ends_a_backoff() {
+    let shop = Shop::failing().await;
+    shop.ok("retry 2");
+    assert_eq!(shop.due().await, [2]);
+}
+
+#[tokio::test]
+async fn retry_by_cause_ends_only_its_backoffs() {
+    let shop = Shop::failing().await;
+    assert_eq!(shop.ok(&format!("retry --cause {} --yes", shop.largest_cause()))["answered"], json!([1, 2]));
+    assert_eq!(shop.due().await, [1, 2]);
+}
+
+#[tokio::test]
+async fn a_retry_does_not_pretend_to_help_without_a_route() {
+    let shop = Shop::failing().await;
+    shop.report_trouble("aggregate_type", "order").await;
+    let ran = shop.run(&format!("retry --cause {} --yes", shop.largest_cause()), "");
+    assert!(ran.code == 1 && ran.stdout.contains("a retry would change nothing"), "{ran}");
+}
+
+#[tokio::test]
+async fn a_new_type_without_a_route_gets_a_warning() {
+    let shop = Shop::failing().await;
+    shop.run_dispatcher().await;
+    for (name, warns) in [("order", false), ("oder", true)] {
+        let ran = shop
+            .run(&format!("replace --cause {} --set-aggregate-type {name} --reason=x --yes", shop.largest_cause()), "");
+        assert_eq!((ran.code, ran.stderr.contains("has a route")), (0, warns), "{ran}");
+    }
+}
+
+#[tokio::test]
+async fn a_bulk_skip_during_an_outage_gets_a_warning() {
+    let shop = Shop::failing().await;
+    shop.report_trouble("queue", "orders.fifo").await;
+    let ran = shop.run(&format!("skip --cause {} --reason=x --dry-run", shop.largest_cause().to_uppercase()), "");
+    assert!(ran.code == 0 && ran.stderr.contains("may be healthy messages"), "{ran}");
+}
+
+#[tokio::test]
+async fn filters_without_a_cause_select_only_gates() {
+    let shop = Shop::failing().await;
+    let ran = shop.run("skip --aggregate-type order --reason=x --yes", "");
+    assert!(ran.code == 1 && ran.stderr.contains(&format!("--cause {}", shop.largest_cause())), "{ran}");
+    assert_eq!(shop.blocked().len(), 3);
+}
+
+#[tokio::test]
+async fn a_message_that_is_only_scheduled_or_waiting_is_not_resolved() {
+    let shop = Shop::new().await;
+    execute(&shop.store, "UPDATE outbox SET available_at = now() + interval '1 day' WHERE id = 2").await;
+    fail(&shop.store, 2, error).await;
+    for action in ["retry", "skip", "replace --payload-file -"] {
+        for id in [2, 4] {
+            let ran = shop.run(&format!("{action} {id} --reason=x"), "{}");
+            assert!(
+                ran.code == 1 && ran.stderr.contains("not a dead, failing or deferred head"),
+                "{action} {id}: {ran}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn replace_corrects_a_failing_head() {
+    for options in ["--payload-file -", "--payload-file - --set-event-type Settled"] {
+        let shop = Shop::failing().await;
+        shop.ok(&format!("replace 3 {options} --reason=x"));
+        let claimed = shop.claim().await;
+        assert_eq!(claimed.iter().map(|it| (it.id, it.payload.as_str())).collect::<Vec<_>>(), [(3, r#"{"total": 1}"#)]);
+        assert_eq!(shop.ok("show 3")["history"][0]["before"]["status"], "pending");
+    }
+}
+
+#[tokio::test]
+async fn replacing_a_held_head_keeps_its_schedule() {
+    for options in ["--payload-file -", "--set-event-type Settled"] {
+        let shop = Shop::new().await;
+        execute(&shop.store, "UPDATE outbox SET available_at = now() + interval '1 day' WHERE id = 2").await;
+        for command in ["hold b", &format!("replace 2 {options}"), "unhold b"] {
+            shop.ok(&format!("{command} --reason=x"));
+        }
+        assert_eq!(shop.due().await, [1, 3]);
+    }
+}
+
+#[tokio::test]
+async fn skipping_a_failing_head_lets_its_aggregate_continue() {
+    let shop = Shop::failing().await;
+    shop.ok("skip 1 --reason=x");
+    assert_eq!(shop.due().await, [4]);
+}
+
+/// P4
+#[tokio::test]
+async fn a_skip_waits_for_a_head_in_flight() {
+    let shop = Shop::failing().await;
+    make_due(&shop.store).await;
+    let claimed = shop.claim().await;
+    let action = Action::skip("ann", "x");
+    let mut skip = std::pin::pin!(action.apply(&shop.store, 1));
+    assert!(tokio::time::timeout(Duration::from_millis(300), &mut skip).await.is_err());
+    let again =
+        |message| Finalize::new(message, Verdict::Backoff { delay: Duration::from_hours(1), error: error(message) });
+    shop.store.finalize(&claimed.iter().map(again).collect::<Vec<_>>()).await.unwrap();
+    skip.await.unwrap();
+    assert_eq!(rows(&shop.store).await[0].1, "done");
+}
+
+#[tokio::test]
+async fn a_plan_follows_its_heads_as_long_as_they_keep_their_cause() {
+    let shop = Shop::new().await;
+    fail(&shop.store, 2, |_| "closed".to_owned()).await;
+    let filter = GateFilter { fingerprint: Some("closed".to_owned()), ..GateFilter::default() };
+    let plan = Plan::by_cause(&shop.store, Action::skip("ann", "x"), &filter, false).await.unwrap();
+    make_due(&shop.store).await;
+    let verdict = |message: &Message| match message.id {
+        1 => Verdict::Backoff { delay: Duration::from_hours(1), error: "closed".to_owned() },
+        2 => Verdict::Backoff { delay: Duration::from_hours(1), error: "another cause".to_owned() },
+        _ => Verdict::Done { broker_message_id: None, broker_sequence: None },
+    };
+    let results: Vec<_> = shop.claim().await.iter().map(|message| Finalize::new(message, verdict(message))).collect();
+    shop.store.finalize(&results).await.unwrap();
+    let progress = plan.execute(&shop.store, 100.try_into().unwrap(), std::future::pending(), |_| {}).await.unwrap();
+    assert_eq!([progress.resolved, progress.changed, progress.delivered], [[1], [2], [3]]);
+}
+
+#[tokio::test]
+async fn the_first_and_the_latest_failures_survive_a_success() {
+    let shop = Shop::new().await;
+    fail(&shop.store, 25, |message| format!("try {}", message.attempts)).await;
+    make_due(&shop.store).await;
+    publish_heads(&shop.store).await;
+    let failures = shop.ok("show 2")["failures"].take();
+    let errors: Vec<_> = failures.as_array().unwrap().iter().map(|it| it["error"].as_str().unwrap()).collect();
+    assert_eq!(errors, [1].into_iter().chain(7..=25).map(|n| format!("try {n}")).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn an_immediate_success_writes_no_history() {
+    let shop = Shop::new().await;
+    publish_heads(&shop.store).await;
+    assert_eq!(shop.history().await, 0);
+}
+
+#[tokio::test]
+async fn erasure_and_purges_delete_the_history() {
+    let shop = Shop::failing().await;
+    make_due(&shop.store).await;
+    publish_heads(&shop.store).await;
+    shop.ok("erase 2 --reason=x --yes");
+    assert_eq!(shop.history().await, 4);
+    execute(&shop.store, "UPDATE outbox SET done_at = done_at - interval '9 days' WHERE id = 3").await;
+    shop.ok("purge --older-than 8d");
+    assert_eq!(shop.history().await, 2);
+}
