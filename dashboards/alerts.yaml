@@ -14,8 +14,9 @@
 # * Counters start at zero, and are summed after `increase` to survive restarts.
 # * Ages count from `created_at`, so messages scheduled with `available_at` look old. If you use it,
 #   raise the threshold of OutboxOldestPendingTooOld.
-# * Gate alerts link to `outbox console`. Set the external label `console_url` to its URL, in which
-#   `{outbox}` and `{namespace}` stand for the alert's labels.
+# * Every alert links to the page of `outbox console` that explains it. Set the external label
+#   `console_url` to the console's URL, in which `{outbox}` and `{namespace}` stand for the alert's
+#   labels. The first rule that links to a page defines its YAML anchor: keep it if you delete the rule.
 # * An outage fires OutboxBreakerOpen, OutboxNotPublishing and OutboxOldestPendingTooOld for every
 #   outbox that it affects. Group by `namespace` in Alertmanager to get one page.
 groups:
@@ -43,6 +44,11 @@ groups:
             The delivery target is 5 minutes. Check destinations, the database, failing messages and
             capacity.
           runbook_url: docs/operations/runbook.md#outboxoldestpendingtooold
+          console_url: &overview >-
+            {{ or $externalLabels.console_url "http://127.0.0.1:9470"
+            | reReplaceAll "/+$" ""
+            | reReplaceAll "[{]outbox[}]" $labels.outbox
+            | reReplaceAll "[{]namespace[}]" $labels.namespace }}/
 
       # No `for`: a gate never resolves itself. OutboxGateTooOld escalates to a page. The 5-minute
       # window bridges a restart of all dispatchers.
@@ -65,7 +71,7 @@ groups:
             Other aggregates continue. Run `outbox gates`, then retry, replace or skip each dead
             message.
           runbook_url: docs/operations/runbook.md#outboxgateopened
-          console_url: >-
+          console_url: &causes >-
             {{ or $externalLabels.console_url "http://127.0.0.1:9470"
             | reReplaceAll "/+$" ""
             | reReplaceAll "[{]outbox[}]" $labels.outbox
@@ -96,11 +102,7 @@ groups:
             {{ $value }}.
           description: Find and fix the common cause before resolving the gates.
           runbook_url: docs/operations/runbook.md#outboxgateopened
-          console_url: >-
-            {{ or $externalLabels.console_url "http://127.0.0.1:9470"
-            | reReplaceAll "/+$" ""
-            | reReplaceAll "[{]outbox[}]" $labels.outbox
-            | reReplaceAll "[{]namespace[}]" $labels.namespace }}/causes
+          console_url: *causes
 
       # The age counts from `created_at`, so a new gate can be old already. `for` leaves time to
       # handle the ticket. The 5-minute window bridges restarts.
@@ -123,11 +125,54 @@ groups:
           description: >-
             Its aggregate is blocked until an operator retries, replaces or skips the dead message.
           runbook_url: docs/operations/runbook.md#outboxgatetooold
-          console_url: >-
-            {{ or $externalLabels.console_url "http://127.0.0.1:9470"
-            | reReplaceAll "/+$" ""
-            | reReplaceAll "[{]outbox[}]" $labels.outbox
-            | reReplaceAll "[{]namespace[}]" $labels.namespace }}/causes
+          console_url: *causes
+
+      # Reports a failing head minutes before it is dead. OutboxGateOpened and OutboxNoRoute cover the
+      # states `dead` and `no_route`. A restart would reset `for`: the window bridges it, and `> 0`
+      # ignores a dispatcher that has no sample yet. The fixed `state` label tells promtool that the
+      # next rule is no duplicate.
+      - alert: OutboxAggregatesBlocked
+        expr: |
+          last_over_time(
+            max by (namespace, outbox, state) (
+              outbox_blocked_aggregates{job="outbox", state="failing"}
+              and on (namespace, outbox, instance)
+              topk by (namespace, outbox) (1, outbox_sample_timestamp_seconds{job="outbox"} > 0)
+            )[1m:15s]
+          ) > 0
+        for: 1m
+        labels:
+          severity: ticket
+          state: failing
+        annotations:
+          summary: >-
+            {{ with $labels.outbox }}{{ . }}: {{ end }}Aggregates blocked by a failing message:
+            {{ $value }}.
+          description: >-
+            Run `outbox blocked --by-cause`, fix the cause, then run `outbox retry --cause KEY`.
+          runbook_url: docs/operations/runbook.md#outboxaggregatesblocked
+          console_url: *causes
+
+      # Deferrals and holds are deliberate, so they get an hour. The 5-minute window bridges restarts.
+      - alert: OutboxAggregatesBlocked
+        expr: |
+          last_over_time(
+            max by (namespace, outbox, state) (
+              outbox_blocked_aggregates{job="outbox", state=~"deferred|held"}
+              and on (namespace, outbox, instance)
+              topk by (namespace, outbox) (1, outbox_sample_timestamp_seconds{job="outbox"} > 0)
+            )[5m:15s]
+          ) > 0
+        for: 1h
+        labels:
+          severity: ticket
+        annotations:
+          summary: >-
+            {{ with $labels.outbox }}{{ . }}: {{ end }}Aggregates have been {{ $labels.state }} for
+            an hour. Now: {{ $value }}.
+          description: Run `outbox blocked --by-cause` to see what they wait for.
+          runbook_url: docs/operations/runbook.md#outboxaggregatesblocked
+          console_url: *causes
 
       # One crash stays in the window for 5 minutes, less than `for`. So this means repeated
       # crashes, which use up attempts, or no takeover. Delayed messages page separately.
@@ -149,6 +194,11 @@ groups:
             Peak: {{ $value }}.
           description: Dispatchers are crashing repeatedly, or cannot claim.
           runbook_url: docs/operations/runbook.md#outboxexpiredleases
+          console_url: &processing >-
+            {{ or $externalLabels.console_url "http://127.0.0.1:9470"
+            | reReplaceAll "/+$" ""
+            | reReplaceAll "[{]outbox[}]" $labels.outbox
+            | reReplaceAll "[{]namespace[}]" $labels.namespace }}/messages?state=processing
 
       # One burst is harmless: a lost commit response counts every message of that write. It stays
       # in the window for 5 minutes, less than `for`.
@@ -163,6 +213,7 @@ groups:
             minutes. In the last 5: {{ $value | printf "%.0f" }}.
           description: Check for a short lease, paused processes or hanging requests.
           runbook_url: docs/operations/runbook.md#outboxleaselost
+          console_url: *overview
 
       # Nothing is accepted, although a message is due or requests fail. The latter is needed
       # because a failed request resets the due time. An idle outbox and a backoff match neither.
@@ -193,6 +244,7 @@ groups:
             for over 2 minutes, although messages are due.
           description: Delivery has stopped. Check destinations, the database and dispatcher health.
           runbook_url: docs/operations/runbook.md#outboxnotpublishing
+          console_url: *overview
 
       # These messages wait for an operator. `for` tolerates a rollout in which a new type reaches
       # an old dispatcher.
@@ -212,6 +264,7 @@ groups:
             {{ $value }}. Their messages wait until one is added.
           description: A --route is missing, or a producer writes the wrong type. Run `outbox status`.
           runbook_url: docs/operations/runbook.md#outboxnoroute
+          console_url: *causes
 
       # A page: rows that never reach the outbox fire no other alert. No `for`, because a trigger that
       # is disabled only briefly misses rows too.
@@ -230,8 +283,9 @@ groups:
             forwarded: {{ $value }}.
           description: A trigger, column or table has changed. Run `outbox status`.
           runbook_url: docs/operations/runbook.md#outboxadoptionbroken
+          console_url: *overview
 
-      # Held messages count in no age, so nothing else reports an unfinished move, or a producer that
+      # Held messages count in no age, so nothing else pages for an unfinished move, or a producer that
       # still writes to the old shard. `for` leaves time to finish a move.
       - alert: OutboxMoveWaiting
         expr: |
@@ -249,6 +303,11 @@ groups:
             between shards: {{ $value }}.
           description: A move is unfinished, or a producer writes to the old shard. Run `outbox holds`.
           runbook_url: docs/operations/runbook.md#outboxmovewaiting
+          console_url: &holds >-
+            {{ or $externalLabels.console_url "http://127.0.0.1:9470"
+            | reReplaceAll "/+$" ""
+            | reReplaceAll "[{]outbox[}]" $labels.outbox
+            | reReplaceAll "[{]namespace[}]" $labels.namespace }}/holds
 
       # Expected while a new route is rolled out; 10 minutes let that finish. A ticket, because the other
       # dispatcher keeps sending. The maximum drops `instance`, so a replaced pod does not reset `for`.
@@ -265,6 +324,7 @@ groups:
             Running dispatchers route one aggregate type to different destinations. Give all the
             same routes.
           runbook_url: docs/operations/runbook.md#outboxrouteconflict
+          console_url: *overview
 
       # The 1-minute window bridges restarts. An empty inbox raises no other alert.
       - alert: OutboxReceiverPaused
@@ -279,6 +339,7 @@ groups:
             queue into the inbox.
           description: Receiving, storing or deleting keeps failing. Its log names the cause.
           runbook_url: docs/operations/runbook.md#outboxreceiverpaused
+          console_url: *overview
 
       # A page: an effect may be missing, and a done message fires no other alert. `for` lets a retry
       # repair a single failed commit.
@@ -298,6 +359,7 @@ groups:
             contradicts its record: {{ $value }} {{ $labels.kind }}.
           description: Their effects may be missing. Run `outbox status`, and fix the handler.
           runbook_url: docs/operations/runbook.md#outboxhandlercontradiction
+          console_url: *overview
 
       # Half open (1) is not recovery, hence `> 0`. An idle breaker also stays at 1, so require
       # recent failures (a probe fails at least every 40 s) and no accepted message. The 1-minute
@@ -323,6 +385,7 @@ groups:
           description: >-
             Messages are safe and use no attempts. Delivery resumes once the cause is fixed.
           runbook_url: docs/operations/runbook.md#outboxbreakeropen
+          console_url: *overview
 
       # Other dispatchers do the work, hence a ticket. One outage leaves the window before `for`
       # elapses, and an idle half-open breaker does not match.
@@ -346,6 +409,7 @@ groups:
             Check this dispatcher's credentials, network and clock, or look for intermittent
             outages.
           runbook_url: docs/operations/runbook.md#outboxbreakeropen
+          console_url: *overview
 
       # Already repaired, but it indicates a manual change or a bug. The window keeps it visible for
       # an hour.
@@ -360,6 +424,7 @@ groups:
             {{ $value | printf "%.0f" }}.
           description: They have been unparked. Look for manual changes to outbox rows.
           runbook_url: docs/operations/runbook.md#outboxstrandedheads
+          console_url: *overview
 
       # Claims normally take milliseconds. 0.25 is a bucket boundary, so the threshold needs no
       # interpolation. p99 reveals one slow dispatcher in ten.
@@ -378,6 +443,7 @@ groups:
             {{ $value | humanizeDuration }} or more.
           description: Check database load, planner settings and long transactions.
           runbook_url: docs/operations/runbook.md#outboxclaimslow
+          console_url: *overview
 
       # 9 of 12 attempts by default, which leaves minutes to react. A ratio also suits low limits.
       # The floor is 2, because every message in flight has 1. The fleet's lowest limit decides when
@@ -396,8 +462,9 @@ groups:
           summary: >-
             {{ with $labels.outbox }}{{ . }}: {{ end }}A message has used {{ $value }} attempts and
             may soon be dead.
-          description: Fix the cause in its `last_error` before it blocks its aggregate.
+          description: Fix the cause in its `last_error` before it becomes a gate.
           runbook_url: docs/operations/runbook.md#outboxattemptsnearlimit
+          console_url: *causes
 
       # A daily purge with a 7-day retention leaves rows up to 8 days old; `for` lets it finish. The
       # risk is disk space, not claim latency.
@@ -418,6 +485,7 @@ groups:
           description: >-
             The purge is failing, or neither --retention nor a scheduled `outbox purge` is active.
           runbook_url: docs/operations/runbook.md#outboxpurgestopped
+          console_url: *overview
 
       # Excludes messages behind gates, which are not a capacity problem. 1,000 is ten claims. A
       # batch job's backlog shrinks before `for` elapses. Counts above 10,000 are estimates that
@@ -461,6 +529,7 @@ groups:
             about {{ $value | humanize }} messages.
           description: Producers write faster than dispatchers deliver, so latency will rise.
           runbook_url: docs/operations/runbook.md#outboxbackloggrowing
+          console_url: *overview
 
       # Without scrapes, no other alert can fire. 3 minutes is longer than a restart and shorter
       # than the delivery target. `up` would miss a dispatcher that serves metrics but never
@@ -495,6 +564,7 @@ groups:
             {{ with $labels.outbox }}{{ . }}: {{ end }}No dispatcher has been active for 3 minutes.
           description: None is running, none completes startup, or Prometheus cannot reach them.
           runbook_url: docs/operations/runbook.md#outboxdispatcherabsent
+          console_url: *overview
 
       # The rules see one table per name, so the other outbox's gates and stalls are hidden. `for`
       # lets a rollout to another source or database finish. The 1-minute window bridges restarts.
@@ -516,6 +586,7 @@ groups:
             Give each its own target label `outbox`, and all dispatchers of one outbox the same
             source.
           runbook_url: docs/operations/runbook.md#outboxnameshared
+          console_url: *overview
 
       # The destination drops one of two messages with equal ids. Queues are not confined to a
       # namespace, so neither is the comparison. `for` lets an outbox be renamed.
@@ -547,6 +618,7 @@ groups:
             {{ $labels.queue }} as source {{ $labels.source }}.
           description: Messages with equal ids are silently dropped. Stop the dispatchers of the copy.
           runbook_url: docs/operations/runbook.md#outboxsourceshared
+          console_url: *overview
 
       # Whatever their destinations: a consumer that reads both takes them for one outbox.
       - alert: OutboxSourceShared
@@ -565,6 +637,7 @@ groups:
             {{ $labels.source }}.
           description: Their deduplication ids can collide. Run `outbox source --renew` on the copy.
           runbook_url: docs/operations/runbook.md#outboxsourceshared
+          console_url: *overview
 
       # Stale table metrics can silence the alerts above. Allows 8 missed samples, plus 3 minutes
       # for a failover. A timestamp of 0 means no sample yet, which OutboxDispatcherAbsent covers.
@@ -582,6 +655,7 @@ groups:
             {{ $value | humanizeDuration }} ago.
           description: Dispatchers cannot query the database. Table metrics are stale.
           runbook_url: docs/operations/runbook.md#outboxsamplestale
+          console_url: *overview
 
       # Other dispatchers do the work, hence a ticket. Compares with the newest sample instead of
       # the clock, so that a database outage does not open a ticket per dispatcher.
@@ -601,6 +675,7 @@ groups:
             {{ $value | humanizeDuration }} behind the newest sample{{ end }} of the table.
           description: This dispatcher cannot query the database, but others can.
           runbook_url: docs/operations/runbook.md#outboxsamplestale
+          console_url: *overview
 
       # Expected after a long outage. An operator must follow up on consumers that do not
       # deduplicate.
@@ -617,6 +692,7 @@ groups:
             window, within an hour: {{ $value | printf "%.0f" }}.
           description: Consumers that do not deduplicate may have applied these messages twice.
           runbook_url: docs/operations/runbook.md#outboxduplicatespossible
+          console_url: *overview
 
       # Worth reporting once, but not urgent: the message is retried automatically.
       - alert: OutboxUnclassified
@@ -634,6 +710,7 @@ groups:
             Each counts as an attempt. The message is retried when its lease expires, up to the
             attempt limit.
           runbook_url: docs/operations/runbook.md#outboxunclassified
+          console_url: *overview
 
       # Only with --group-batching. The consumer does not apply the message on its own, so the first
       # one pages.
@@ -649,6 +726,7 @@ groups:
             Caused by group batching. Consumers store late messages until an operator admits them;
             legacy consumers drop them.
           runbook_url: docs/operations/runbook.md#outboxordergap
+          console_url: *overview
 
       # The effect on consumers is that of an order gap.
       - alert: OutboxOrderInversion
@@ -664,6 +742,7 @@ groups:
             A producer writes without the order guard. Consumers store late messages until an
             operator admits them; legacy consumers drop them.
           runbook_url: docs/operations/runbook.md#outboxorderinversion
+          console_url: *overview
 
       # The message is done, and a subscriber probably never got it: a page at the first one. A series
       # that is less than an hour old counts in full, since `increase` misses what a dispatcher sends
@@ -685,6 +764,7 @@ groups:
             missed messages within the last hour.
           description: SNS accepted unsafe attribute values, and a subscription filters on attributes.
           runbook_url: docs/operations/runbook.md#outboxunsafeattributes
+          console_url: *overview
 
       # A loss cannot be ruled out here, but nothing indicates one.
       - alert: OutboxUnsafeAttributes
@@ -705,6 +785,7 @@ groups:
           description: >-
             SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
           runbook_url: docs/operations/runbook.md#outboxunsafeattributes
+          console_url: *overview
 
       # Covers every job. `outbox` names the producer. The window bridges a restart, after which the
       # series is absent until the first verdict.
@@ -721,6 +802,7 @@ groups:
             messages{{ with $labels.consumer }} at {{ . }}{{ end }}: {{ $value }}.
           description: Run `outbox reconcile` for their ids and the next steps.
           runbook_url: docs/operations/runbook.md#outboxreconciledifference
+          console_url: *overview
 
       # These are stored at the consumer, so nothing is lost.
       - alert: OutboxReconcileDifference
@@ -736,6 +818,7 @@ groups:
             messages{{ with $labels.consumer }} at {{ . }}{{ end }}: {{ $value }}.
           description: Run `outbox reconcile` for their ids and the next steps.
           runbook_url: docs/operations/runbook.md#outboxreconciledifference
+          console_url: *overview
 
       # The windows remember a process that has disappeared. `for` allows for the very first run.
       - alert: OutboxReconcileStale
@@ -755,3 +838,4 @@ groups:
             verdict{{ with $labels.consumer }} on {{ . }}{{ end }}.
           description: A lost message would go unnoticed. Check the process and its log.
           runbook_url: docs/operations/runbook.md#outboxreconcilestale
+          console_url: *overview

@@ -23,6 +23,7 @@ tests:
       - {series: 'outbox_max_attempts{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '4x92'}
       - {series: 'outbox_messages{job="outbox", namespace="prod", outbox="shard-1", instance="a", status="pending"}', values: '2000+10x92'}
       - {series: 'outbox_waiting_behind_gates{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '0x92'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", namespace="prod", outbox="shard-1", instance="a", state="failing"}', values: '1x92'}
       # Its neighbour, whose samples are newer.
       - {series: 'outbox_sample_timestamp_seconds{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '9+30x92'}
       - {series: 'outbox_oldest_pending_age_seconds{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
@@ -37,6 +38,7 @@ tests:
       - {series: 'outbox_max_attempts{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '12x92'}
       - {series: 'outbox_messages{job="outbox", namespace="prod", outbox="shard-2", instance="a", status="pending"}', values: '90000x92'}
       - {series: 'outbox_waiting_behind_gates{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", namespace="prod", outbox="shard-2", instance="a", state="failing"}', values: '0x92'}
       # Its namesake in another namespace, with the same instance name.
       - {series: 'outbox_sample_timestamp_seconds{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '9+30x92'}
       - {series: 'outbox_oldest_pending_age_seconds{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
@@ -51,6 +53,7 @@ tests:
       - {series: 'outbox_max_attempts{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '12x92'}
       - {series: 'outbox_messages{job="outbox", namespace="staging", outbox="shard-1", instance="a", status="pending"}', values: '90000x92'}
       - {series: 'outbox_waiting_behind_gates{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", namespace="staging", outbox="shard-1", instance="a", state="failing"}', values: '0x92'}
     promql_expr_test:
       - expr: &firing count without (alertstate) (ALERTS{alertstate="firing"})
         eval_time: 46m
@@ -59,6 +62,7 @@ tests:
           - {labels: '{alertname="OutboxGateOpened", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxGateOpened", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxGateTooOld", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
+          - {labels: '{alertname="OutboxAggregatesBlocked", severity="ticket", namespace="prod", outbox="shard-1", state="failing"}', value: 1}
           - {labels: '{alertname="OutboxExpiredLeases", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxNoRoute", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxAdoptionBroken", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
@@ -77,24 +81,29 @@ tests:
               summary: "shard-1: Aggregates whose messages wait for a move between shards: 1."
               description: A move is unfinished, or a producer writes to the old shard. Run `outbox holds`.
               runbook_url: docs/operations/runbook.md#outboxmovewaiting
+              console_url: http://127.0.0.1:9470/holds
 
-  - name: the purge of one outbox hides no other's
+  - name: the purge and holds of one outbox hide no other's
     interval: 30s
     input_series:
       # The failing outbox.
       - {series: 'outbox_sample_timestamp_seconds{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1+30x240'}
       - {series: 'outbox_oldest_done_age_seconds{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '700000x240'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", namespace="prod", outbox="shard-1", instance="a", state="held"}', values: '1x240'}
       # Its neighbour, whose samples are newer.
       - {series: 'outbox_sample_timestamp_seconds{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '9+30x240'}
       - {series: 'outbox_oldest_done_age_seconds{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x240'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", namespace="prod", outbox="shard-2", instance="a", state="held"}', values: '0x240'}
       # Its namesake in another namespace, with the same instance name.
       - {series: 'outbox_sample_timestamp_seconds{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '9+30x240'}
       - {series: 'outbox_oldest_done_age_seconds{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x240'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", namespace="staging", outbox="shard-1", instance="a", state="held"}', values: '0x240'}
     promql_expr_test:
       - expr: *firing
         eval_time: 2h
         exp_samples:
           - {labels: '{alertname="OutboxPurgeStopped", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
+          - {labels: '{alertname="OutboxAggregatesBlocked", severity="ticket", namespace="prod", outbox="shard-1", state="held"}', value: 1}
 
   - name: progress of other outboxes on the same queue hides no stall
     interval: 30s
@@ -383,11 +392,13 @@ tests:
               summary: "shard-1: outbox-reconcile found missing messages at billing: 2."
               description: Run `outbox reconcile` for their ids and the next steps.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
+              console_url: http://127.0.0.1:9470/
           - exp_labels: {severity: ticket, job: outbox-reconcile, namespace: prod, outbox: shard-1, consumer: billing, kind: late}
             exp_annotations:
               summary: "shard-1: outbox-reconcile found late messages at billing: 2."
               description: Run `outbox reconcile` for their ids and the next steps.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
+              console_url: http://127.0.0.1:9470/
 
   - name: a gate alert links to its own outbox's console
     interval: 30s

@@ -79,6 +79,7 @@ tests:
                 The delivery target is 5 minutes. Check destinations, the database, failing messages
                 and capacity.
               runbook_url: docs/operations/runbook.md#outboxoldestpendingtooold
+              console_url: http://127.0.0.1:9470/
 
   - name: a message that waits for exactly the promise, or was born old and is gone at once, does not
     interval: 15s
@@ -125,6 +126,7 @@ tests:
               summary: b is 23m 0s behind the newest sample of the table.
               description: This dispatcher cannot query the database, but others can.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
+              console_url: http://127.0.0.1:9470/
 
   - name: a database that is down for everybody lets the last age grow, whatever it was
     interval: 15s
@@ -157,6 +159,7 @@ tests:
                 The delivery target is 5 minutes. Check destinations, the database, failing messages
                 and capacity.
               runbook_url: docs/operations/runbook.md#outboxoldestpendingtooold
+              console_url: http://127.0.0.1:9470/
 
   # ---------------------------------------------------------------------------------------------------------------------
   - name: the first dead message is a ticket at once, and until it is answered
@@ -216,7 +219,7 @@ tests:
               runbook_url: docs/operations/runbook.md#outboxgatetooold
               console_url: http://127.0.0.1:9470/causes
 
-  - name: an external label points gate alerts to a shared console
+  - name: an external label points alerts to a shared console
     interval: 15s
     external_labels: {console_url: 'https://tools.example.com/outbox/'}
     input_series:
@@ -329,6 +332,7 @@ tests:
               summary: 'Leases have kept expiring for 10 minutes. Peak: 40.'
               description: Dispatchers are crashing repeatedly, or cannot claim.
               runbook_url: docs/operations/runbook.md#outboxexpiredleases
+              console_url: http://127.0.0.1:9470/messages?state=processing
 
   - name: a death every four minutes is a ticket, and one or two deaths are none
     interval: 15s
@@ -346,6 +350,7 @@ tests:
               summary: 'Leases have kept expiring for 10 minutes. Peak: 1.'
               description: Dispatchers are crashing repeatedly, or cannot claim.
               runbook_url: docs/operations/runbook.md#outboxexpiredleases
+              console_url: http://127.0.0.1:9470/messages?state=processing
 
   # ---------------------------------------------------------------------------------------------------------------------
   - name: leases that are lost again and again are a ticket, wherever, and across a restart
@@ -363,6 +368,7 @@ tests:
               summary: 'Leases have been lost repeatedly for 10 minutes. In the last 5: 2.'
               description: Check for a short lease, paused processes or hanging requests.
               runbook_url: docs/operations/runbook.md#outboxleaselost
+              console_url: http://127.0.0.1:9470/
 
   - name: five hundred leases lost at once, as after a lost reply to a commit, are none
     interval: 15s
@@ -393,6 +399,7 @@ tests:
               description: >-
                 Delivery has stopped. Check destinations, the database and dispatcher health.
               runbook_url: docs/operations/runbook.md#outboxnotpublishing
+              console_url: http://127.0.0.1:9470/
 
   - name: nothing is published in an outage of a busy queue, in which each refused message is due anew
     interval: 15s
@@ -455,6 +462,7 @@ tests:
               description: >-
                 Messages are safe and use no attempts. Delivery resumes once the cause is fixed.
               runbook_url: docs/operations/runbook.md#outboxbreakeropen
+              console_url: http://127.0.0.1:9470/
 
   - name: an outage of a minute and a half does not, nor does what it leaves half open
     interval: 15s
@@ -513,6 +521,7 @@ tests:
                 Check this dispatcher's credentials, network and clock, or look for intermittent
                 outages.
               runbook_url: docs/operations/runbook.md#outboxbreakeropen
+              console_url: http://127.0.0.1:9470/
 
   - name: a breaker that opened once and stays half open for want of a message is no ticket
     interval: 15s
@@ -554,6 +563,7 @@ tests:
               summary: 'Stranded heads found within an hour: 1.'
               description: They have been unparked. Look for manual changes to outbox rows.
               runbook_url: docs/operations/runbook.md#outboxstrandedheads
+              console_url: http://127.0.0.1:9470/
       - eval_time: 5m15s
         alertname: OutboxDuplicatesPossible
         exp_alerts:
@@ -562,6 +572,7 @@ tests:
               summary: 'Messages resent after the deduplication window, within an hour: 1.'
               description: Consumers that do not deduplicate may have applied these messages twice.
               runbook_url: docs/operations/runbook.md#outboxduplicatespossible
+              console_url: http://127.0.0.1:9470/
       - eval_time: 5m15s
         alertname: OutboxUnclassified
         exp_alerts:
@@ -572,6 +583,7 @@ tests:
                 Each counts as an attempt. The message is retried when its lease expires, up to the
                 attempt limit.
               runbook_url: docs/operations/runbook.md#outboxunclassified
+              console_url: http://127.0.0.1:9470/
       - eval_time: 5m15s
         alertname: OutboxOrderGap
         exp_alerts:
@@ -582,6 +594,7 @@ tests:
                 Caused by group batching. Consumers store late messages until an operator admits
                 them; legacy consumers drop them.
               runbook_url: docs/operations/runbook.md#outboxordergap
+              console_url: http://127.0.0.1:9470/
       - eval_time: 5m15s
         alertname: OutboxOrderInversion
         exp_alerts:
@@ -592,6 +605,7 @@ tests:
                 A producer writes without the order guard. Consumers store late messages until an
                 operator admits them; legacy consumers drop them.
               runbook_url: docs/operations/runbook.md#outboxorderinversion
+              console_url: http://127.0.0.1:9470/
       - eval_time: 64m
         alertname: OutboxStrandedHeads
         exp_alerts:
@@ -600,6 +614,7 @@ tests:
               summary: 'Stranded heads found within an hour: 2.'
               description: They have been unparked. Look for manual changes to outbox rows.
               runbook_url: docs/operations/runbook.md#outboxstrandedheads
+              console_url: http://127.0.0.1:9470/
       - eval_time: 64m
         alertname: OutboxDuplicatesPossible
         exp_alerts:
@@ -608,6 +623,7 @@ tests:
               summary: 'Messages resent after the deduplication window, within an hour: 2.'
               description: Consumers that do not deduplicate may have applied these messages twice.
               runbook_url: docs/operations/runbook.md#outboxduplicatespossible
+              console_url: http://127.0.0.1:9470/
       - eval_time: 64m
         alertname: OutboxUnclassified
         exp_alerts:
@@ -618,6 +634,7 @@ tests:
                 Each counts as an attempt. The message is retried when its lease expires, up to the
                 attempt limit.
               runbook_url: docs/operations/runbook.md#outboxunclassified
+              console_url: http://127.0.0.1:9470/
       - eval_time: 64m
         alertname: OutboxOrderGap
         exp_alerts:
@@ -628,6 +645,7 @@ tests:
                 Caused by group batching. Consumers store late messages until an operator admits
                 them; legacy consumers drop them.
               runbook_url: docs/operations/runbook.md#outboxordergap
+              console_url: http://127.0.0.1:9470/
       - eval_time: 64m
         alertname: OutboxOrderInversion
         exp_alerts:
@@ -638,6 +656,7 @@ tests:
                 A producer writes without the order guard. Consumers store late messages until an
                 operator admits them; legacy consumers drop them.
               runbook_url: docs/operations/runbook.md#outboxorderinversion
+              console_url: http://127.0.0.1:9470/
       - {eval_time: 73m, alertname: OutboxStrandedHeads}
       - {eval_time: 73m, alertname: OutboxDuplicatesPossible}
       - {eval_time: 73m, alertname: OutboxUnclassified}
@@ -664,6 +683,7 @@ tests:
               summary: The slowest 1% of claims take 259.6ms or more.
               description: Check database load, planner settings and long transactions.
               runbook_url: docs/operations/runbook.md#outboxclaimslow
+              console_url: http://127.0.0.1:9470/
 
   - name: a few slow claims every eight minutes are a ticket
     interval: 15s
@@ -681,6 +701,7 @@ tests:
               summary: The slowest 1% of claims take 397.5ms or more.
               description: Check database load, planner settings and long transactions.
               runbook_url: docs/operations/runbook.md#outboxclaimslow
+              console_url: http://127.0.0.1:9470/
 
   - name: two minutes of slow claims are none
     interval: 15s
@@ -721,8 +742,9 @@ tests:
           - exp_labels: {severity: ticket}
             exp_annotations:
               summary: A message has used 9 attempts and may soon be dead.
-              description: Fix the cause in its `last_error` before it blocks its aggregate.
+              description: Fix the cause in its `last_error` before it becomes a gate.
               runbook_url: docs/operations/runbook.md#outboxattemptsnearlimit
+              console_url: http://127.0.0.1:9470/causes
 
   - name: where two are all there is, the second is a ticket
     interval: 15s
@@ -738,8 +760,9 @@ tests:
           - exp_labels: {severity: ticket}
             exp_annotations:
               summary: A message has used 2 attempts and may soon be dead.
-              description: Fix the cause in its `last_error` before it blocks its aggregate.
+              description: Fix the cause in its `last_error` before it becomes a gate.
               runbook_url: docs/operations/runbook.md#outboxattemptsnearlimit
+              console_url: http://127.0.0.1:9470/causes
 
   - name: where one attempt is all there is, a message on its way is none
     interval: 15s
@@ -771,6 +794,7 @@ tests:
                 The purge is failing, or neither --retention nor a scheduled `outbox purge` is
                 active.
               runbook_url: docs/operations/runbook.md#outboxpurgestopped
+              console_url: http://127.0.0.1:9470/
 
   # ---------------------------------------------------------------------------------------------------------------------
   - name: a backlog that grows for three quarters of an hour is a ticket, estimated in steps or not
@@ -796,6 +820,7 @@ tests:
               summary: The backlog has grown for 45 minutes, to about 4k messages.
               description: Producers write faster than dispatchers deliver, so latency will rise.
               runbook_url: docs/operations/runbook.md#outboxbackloggrowing
+              console_url: http://127.0.0.1:9470/
 
   - name: a thousand, a nightly batch, one that stays as it is, and what waits behind gates are none
     interval: 15s
@@ -829,6 +854,7 @@ tests:
               summary: No dispatcher has been active for 3 minutes.
               description: None is running, none completes startup, or Prometheus cannot reach them.
               runbook_url: docs/operations/runbook.md#outboxdispatcherabsent
+              console_url: http://127.0.0.1:9470/
 
   - name: a dispatcher that is started again and again and never gets to work is absent
     interval: 15s
@@ -870,6 +896,7 @@ tests:
               summary: The table was last sampled 5m 1s ago.
               description: Dispatchers cannot query the database. Table metrics are stale.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
+              console_url: http://127.0.0.1:9470/
       - eval_time: 20m
         alertname: OutboxSampleStale
         exp_alerts:
@@ -878,6 +905,7 @@ tests:
               summary: The table was last sampled 15m 1s ago.
               description: Dispatchers cannot query the database. Table metrics are stale.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
+              console_url: http://127.0.0.1:9470/
 
   - name: a sample that is two minutes old exactly is not stale yet
     interval: 15s
@@ -893,6 +921,7 @@ tests:
               summary: The table was last sampled 5m 15s ago.
               description: Dispatchers cannot query the database. Table metrics are stale.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
+              console_url: http://127.0.0.1:9470/
 
   - name: a sample is not stale within two sample intervals
     interval: 1m
@@ -912,6 +941,7 @@ tests:
               summary: The table was last sampled 1h 4m 0s ago.
               description: Dispatchers cannot query the database. Table metrics are stale.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
+              console_url: http://127.0.0.1:9470/
 
   - name: a failover of the database of four minutes does not, and nor do samples two minutes apart
     interval: 15s
@@ -938,11 +968,13 @@ tests:
               summary: behind is 2m 1s behind the newest sample of the table.
               description: This dispatcher cannot query the database, but others can.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
+              console_url: http://127.0.0.1:9470/
           - exp_labels: {severity: ticket, job: outbox, instance: never}
             exp_annotations:
               summary: never has never seen a sample of the table.
               description: This dispatcher cannot query the database, but others can.
               runbook_url: docs/operations/runbook.md#outboxsamplestale
+              console_url: http://127.0.0.1:9470/
 
   # ---------------------------------------------------------------------------------------------------------------------
   - name: an aggregate type without a route pages after 2 minutes, and a dispatcher that has lost the database does not count
@@ -964,6 +996,95 @@ tests:
               description: >-
                 A --route is missing, or a producer writes the wrong type. Run `outbox status`.
               runbook_url: docs/operations/runbook.md#outboxnoroute
+              console_url: http://127.0.0.1:9470/causes
+
+  # ---------------------------------------------------------------------------------------------------------------------
+  - name: a minute of failing heads is a ticket
+    interval: 15s
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1+15x20'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="a", state="failing"}', values: '0x3 3x8 0x7'}
+    alert_rule_test:
+      - {eval_time: 1m45s, alertname: OutboxAggregatesBlocked}
+      - eval_time: 2m
+        alertname: OutboxAggregatesBlocked
+        exp_alerts: &failing
+          - exp_labels: {severity: ticket, state: failing}
+            exp_annotations:
+              summary: 'Aggregates blocked by a failing message: 3.'
+              description: Run `outbox blocked --by-cause`, fix the cause, then run `outbox retry --cause KEY`.
+              runbook_url: docs/operations/runbook.md#outboxaggregatesblocked
+              console_url: http://127.0.0.1:9470/causes
+      - {eval_time: 3m15s, alertname: OutboxAggregatesBlocked}
+
+  - name: short failures are no ticket
+    interval: 15s
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1+15x20'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="a", state="failing"}', values: '3x3 0 3x3 0x10'}
+    alert_rule_test:
+      - {eval_time: 0s, alertname: OutboxAggregatesBlocked}
+      - {eval_time: 45s, alertname: OutboxAggregatesBlocked}
+      - {eval_time: 1m, alertname: OutboxAggregatesBlocked}
+      - {eval_time: 1m15s, alertname: OutboxAggregatesBlocked}
+      - {eval_time: 2m, alertname: OutboxAggregatesBlocked}
+      - {eval_time: 2m15s, alertname: OutboxAggregatesBlocked}
+
+  - name: an hour of deferrals or holds is a ticket
+    interval: 15s
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1+15x250'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="a", state="deferred"}', values: '2x244 0x5'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="a", state="held"}', values: '5x244 0x5'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="a", state="dead"}', values: '1x250'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="a", state="no_route"}', values: '1x250'}
+    alert_rule_test:
+      - {eval_time: 59m45s, alertname: OutboxAggregatesBlocked}
+      - eval_time: 1h
+        alertname: OutboxAggregatesBlocked
+        exp_alerts: &waiting
+          - exp_labels: {severity: ticket, state: deferred}
+            exp_annotations:
+              summary: 'Aggregates have been deferred for an hour. Now: 2.'
+              description: Run `outbox blocked --by-cause` to see what they wait for.
+              runbook_url: docs/operations/runbook.md#outboxaggregatesblocked
+              console_url: http://127.0.0.1:9470/causes
+          - exp_labels: {severity: ticket, state: held}
+            exp_annotations:
+              summary: 'Aggregates have been held for an hour. Now: 5.'
+              description: Run `outbox blocked --by-cause` to see what they wait for.
+              runbook_url: docs/operations/runbook.md#outboxaggregatesblocked
+              console_url: http://127.0.0.1:9470/causes
+      - {eval_time: 61m15s, alertname: OutboxAggregatesBlocked}
+
+  - name: a released hold starts the hour again
+    interval: 15s
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1+15x250'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="a", state="held"}', values: '5x200 0 5x48'}
+    alert_rule_test:
+      - {eval_time: 61m, alertname: OutboxAggregatesBlocked}
+
+  - name: a restart does not reset the hour
+    interval: 15s
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1+15x40 stale _x7 0x2 780+15x200'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="a", state="deferred"}', values: '2x40 stale _x7 0x2 2x200'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="a", state="held"}', values: '5x40 stale _x7 0x2 5x200'}
+    alert_rule_test:
+      - {eval_time: 1h, alertname: OutboxAggregatesBlocked, exp_alerts: *waiting}
+
+  - name: a stale sample of blocked aggregates is ignored
+    interval: 15s
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '30+15x250'}
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="b"}', values: '15x250'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="a", state="failing"}', values: '0x250'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="a", state="held"}', values: '0x250'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="b", state="failing"}', values: '4x250'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="b", state="held"}', values: '4x250'}
+    alert_rule_test:
+      - {eval_time: 61m, alertname: OutboxAggregatesBlocked}
 
   # ---------------------------------------------------------------------------------------------------------------------
   - name: whatever befalls another outbox is none of ours
@@ -1046,6 +1167,7 @@ tests:
                 Running dispatchers route one aggregate type to different destinations. Give all the
                 same routes.
               runbook_url: docs/operations/runbook.md#outboxrouteconflict
+              console_url: http://127.0.0.1:9470/
       - {eval_time: 13m, alertname: OutboxRouteConflict}
 
   - name: one unsafe message behind an attribute filter pages for an hour
@@ -1064,6 +1186,7 @@ tests:
               description: >-
                 SNS accepted unsafe attribute values, and a subscription filters on attributes.
               runbook_url: docs/operations/runbook.md#outboxunsafeattributes
+              console_url: http://127.0.0.1:9470/
       - {eval_time: 126m, alertname: OutboxUnsafeAttributes}
 
   - name: an unsafe message before the first scrape pages
@@ -1081,6 +1204,7 @@ tests:
               description: >-
                 SNS accepted unsafe attribute values, and a subscription filters on attributes.
               runbook_url: docs/operations/runbook.md#outboxunsafeattributes
+              console_url: http://127.0.0.1:9470/
       - {eval_time: 61m, alertname: OutboxUnsafeAttributes}
 
   - name: an unsafe message behind an unknown or a body filter is a ticket
@@ -1100,12 +1224,14 @@ tests:
               description: >-
                 SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
               runbook_url: docs/operations/runbook.md#outboxunsafeattributes
+              console_url: http://127.0.0.1:9470/
           - exp_labels: {severity: ticket, queue: "sns:b"}
             exp_annotations:
               summary: "Subscribers of sns:b may have missed messages within the last hour."
               description: >-
                 SNS accepted unsafe attribute values, and a filter is unreadable or on the body.
               runbook_url: docs/operations/runbook.md#outboxunsafeattributes
+              console_url: http://127.0.0.1:9470/
 
   - name: unsafe messages without a filter, or of another job, are no alert
     interval: 1m
@@ -1134,6 +1260,7 @@ tests:
               summary: "Adopted tables whose new rows are not all forwarded: 1."
               description: A trigger, column or table has changed. Run `outbox status`.
               runbook_url: docs/operations/runbook.md#outboxadoptionbroken
+              console_url: http://127.0.0.1:9470/
       - {eval_time: 5m, alertname: OutboxAdoptionBroken}
 
   - name: a paused receiver pages, unless the pause is brief
@@ -1150,6 +1277,7 @@ tests:
               summary: A receiver cannot move messages from its queue into the inbox.
               description: Receiving, storing or deleting keeps failing. Its log names the cause.
               runbook_url: docs/operations/runbook.md#outboxreceiverpaused
+              console_url: http://127.0.0.1:9470/
       - {eval_time: 12m, alertname: OutboxReceiverPaused}
 
   - name: each kind of contradiction pages until it is resolved, unless a retry repairs it
@@ -1169,11 +1297,13 @@ tests:
               summary: "Messages for which the handler's response contradicts its record: 3 unapplied."
               description: Their effects may be missing. Run `outbox status`, and fix the handler.
               runbook_url: docs/operations/runbook.md#outboxhandlercontradiction
+              console_url: http://127.0.0.1:9470/
           - exp_labels: {severity: page, kind: refused}
             exp_annotations:
               summary: "Messages for which the handler's response contradicts its record: 1 refused."
               description: Their effects may be missing. Run `outbox status`, and fix the handler.
               runbook_url: docs/operations/runbook.md#outboxhandlercontradiction
+              console_url: http://127.0.0.1:9470/
       - eval_time: 5m
         alertname: OutboxHandlerContradiction
         exp_alerts:
@@ -1182,6 +1312,7 @@ tests:
               summary: "Messages for which the handler's response contradicts its record: 1 refused."
               description: Their effects may be missing. Run `outbox status`, and fix the handler.
               runbook_url: docs/operations/runbook.md#outboxhandlercontradiction
+              console_url: http://127.0.0.1:9470/
       - {eval_time: 7m, alertname: OutboxHandlerContradiction}
 
   - name: a contradiction in a stale sample does not page
@@ -1209,11 +1340,13 @@ tests:
               summary: "outbox-reconcile found missing messages: 2."
               description: Run `outbox reconcile` for their ids and the next steps.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
+              console_url: http://127.0.0.1:9470/
           - exp_labels: {severity: ticket, job: outbox-reconcile, kind: late}
             exp_annotations:
               summary: "outbox-reconcile found late messages: 1."
               description: Run `outbox reconcile` for their ids and the next steps.
               runbook_url: docs/operations/runbook.md#outboxreconciledifference
+              console_url: http://127.0.0.1:9470/
       - {eval_time: 13m, alertname: OutboxReconcileDifference}
 
   - name: a reconciliation is stale if it fails, disappears or never starts
@@ -1238,13 +1371,16 @@ tests:
               summary: "failing has no recent verdict."
               description: A lost message would go unnoticed. Check the process and its log.
               runbook_url: docs/operations/runbook.md#outboxreconcilestale
+              console_url: http://127.0.0.1:9470/
           - exp_labels: {severity: ticket, job: gone}
             exp_annotations:
               summary: "gone has no recent verdict."
               description: A lost message would go unnoticed. Check the process and its log.
               runbook_url: docs/operations/runbook.md#outboxreconcilestale
+              console_url: http://127.0.0.1:9470/
           - exp_labels: {severity: ticket, job: outbox-reconcile}
             exp_annotations:
               summary: "outbox-reconcile has no recent verdict."
               description: A lost message would go unnoticed. Check the process and its log.
               runbook_url: docs/operations/runbook.md#outboxreconcilestale
+              console_url: http://127.0.0.1:9470/

@@ -83,8 +83,8 @@ class Monitoring(unittest.TestCase):
         objects = render(PRODUCTION, {"monitoring": {"rules": {"alerts": False}}})
         self.assertEqual([group["name"] for group in groups(objects)], ["outbox-expected"])
 
-    def test_gate_alerts_link_to_the_console(self) -> None:
-        links = [link for alert in alerts(render(PRODUCTION)) if (link := alert["annotations"].get("console_url"))]
+    def test_every_alert_links_to_the_console(self) -> None:
+        links = [alert["annotations"]["console_url"] for alert in alerts(render(PRODUCTION))]
         self.assertTrue(links)
         for link in links:
             self.assertIn('"https://outbox.example.com', link)
