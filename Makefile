@@ -194,7 +194,7 @@ bench-resend: up ## Measure live latency during a resend [MESSAGES= RATE= PARTS=
 		node benches/peers/resend.mjs "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
 
 .PHONY: bench-console
-bench-console: up ## Measure the console on 10,000,000 messages and 50,000 gates [MESSAGES= PROGRAM=]
+bench-console: up ## Measure the console on 10,000,000 messages and 50,000 blocked [MESSAGES= PROGRAM=]
 	@benches/peers/install
 	@$(if $(PROGRAM),,cargo build --release --bin outbox)
 	@$(WITH_SERVICES) MESSAGES=$(MESSAGES) node benches/peers/console.mjs "$(or $(PROGRAM),target/release/outbox)"

@@ -284,7 +284,7 @@ async function measureDispatch(ui, outbox, traffic, countMs) {
  * @param {number} count
  */
 async function measure(rig, count) {
-  const [scenario, traffic] = [`${count} messages, ${BLOCKED} gates`, new Traffic()]
+  const [scenario, traffic] = [`${count} messages, ${BLOCKED} blocked`, new Traffic()]
   let countMs = 0
   const outbox = await rig.outbox(
     (entry) => traffic.accept(entry),
