@@ -161,8 +161,17 @@ bench: up ## Run the benchmarks [QUICK=1], or compare with other projects [PEERS
 	@rm -rf target/bench
 	@$(WITH_SERVICES) export QUICK=$(QUICK) && { \
 		cargo bench --no-fail-fast $(addprefix --bench ,$(BENCHES)); measured=$$?; \
-		cargo bench --bench report && exit $$measured; }
+		cargo bench --bench report || measured=1; \
+		[ "$$(uname)" != Linux ] || $(MAKE) --no-print-directory bench-live PROGRAM=target/release/outbox || measured=1; \
+		exit $$measured; }
 endif
+
+.PHONY: bench-live
+bench-live: up ## Measure the database's cost per event in live traffic [QUICK=1 RATES=500 PROGRAM=]
+	@benches/peers/install
+	@$(if $(PROGRAM),,cargo build --release --bin outbox)
+	@$(WITH_SERVICES) QUICK=$(QUICK) PATH="$(CURDIR)/benches/peers/node_modules/.bin:$$PATH" \
+		node benches/peers/live.mjs "$(or $(PROGRAM),target/release/outbox)" $(RATES)
 
 .PHONY: bench-consumer
 bench-consumer: up ## Measure a consumer's deduplication cost per message

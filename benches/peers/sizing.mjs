@@ -1,12 +1,11 @@
 // `make bench-sizing`: measures the cost of a message, and calculates what three rates need.
 import { existsSync } from 'node:fs'
-import { join, resolve } from 'node:path'
-import pg from 'pg'
+import { resolve } from 'node:path'
 import { percentile } from './inbox/report.mjs'
 import { idle, life } from './sizing/measure.mjs'
 import { plan } from './sizing/plan.mjs'
 import { failure } from './sizing/program.mjs'
-import { Server } from './sizing/server.mjs'
+import { Server, postgresBin } from './sizing/server.mjs'
 
 /** @import { Figures } from './sizing/measure.mjs' */
 
@@ -19,6 +18,7 @@ const SCENARIOS = {
   steady: { count: 4000 * SCALE, rate: RATE },
   backlog: { count: 8000 * SCALE },
   'random ids': DAY,
+  'random ids, compressed WAL': { ...DAY, isCompressed: true },
   'ordered ids': { ...DAY, isOrdered: true },
 }
 
@@ -43,31 +43,16 @@ function summarize(title, rounds) {
   return medians
 }
 
-/** The programs of the server at DATABASE_URL, unless POSTGRES_BIN names others. */
-async function postgresBin() {
-  const { POSTGRES_BIN, DATABASE_URL } = process.env
-  if (POSTGRES_BIN || !DATABASE_URL) return POSTGRES_BIN ?? ''
-  const client = new pg.Client(DATABASE_URL)
-  await client.connect()
-  const query = client.query(`SELECT setting FROM pg_config WHERE name = 'BINDIR'`)
-  return String((await query.finally(() => client.end())).rows[0].setting)
-}
-
 const [program = ''] = process.argv.slice(2)
 if (!existsSync(program) || process.platform !== 'linux') {
   console.error('Usage, on Linux: DATABASE_URL=URL [QUICK=1] node sizing.mjs PATH/TO/outbox')
-  process.exit(2)
-}
-const bin = await postgresBin()
-if (!existsSync(join(bin, 'initdb'))) {
-  console.error('initdb was not found; set POSTGRES_BIN to the bin directory of PostgreSQL 18.')
   process.exit(2)
 }
 
 for (const signal of ['SIGINT', 'SIGTERM']) {
   process.once(signal, () => failure.abort(new Error('interrupted')))
 }
-const server = new Server(resolve(bin))
+const server = new Server(await postgresBin())
 try {
   await server.start()
   /** @type {import('./sizing/plan.mjs').Costs} */

@@ -15,6 +15,7 @@ import { SCHEMA, inbox, messages, outbox } from './workload.mjs'
  * @property {number} [rate] Messages per second. Without it, they are a backlog.
  * @property {number} [history] Done messages that the tables start with.
  * @property {boolean} [isOrdered] Whether aggregate ids ascend.
+ * @property {boolean} [isCompressed] Whether `wal_compression` has the server's best method.
  */
 
 const ROUNDS = 3
@@ -45,6 +46,18 @@ const size = (client, ...tables) =>
   number(client, `SELECT ${tables.map((name) => `pg_total_relation_size('${name}')`).join(' + ')}`)
 
 /**
+ * @param {Client} client
+ * @param {boolean} isOn
+ */
+async function compress(client, isOn = false) {
+  const { rows } = await client.query(`SELECT enumvals FROM pg_settings WHERE name = 'wal_compression'`)
+  const method = isOn ? ['zstd', 'lz4', 'pglz'].find((name) => rows[0].enumvals.includes(name)) : 'off'
+  if (isOn) console.log(`\nwal_compression = ${method}`)
+  await client.query(`ALTER SYSTEM SET wal_compression = ${method}`)
+  await client.query('SELECT pg_reload_conf()')
+}
+
+/**
  * Done messages without payloads: only their indexes matter.
  * @param {'outbox' | 'inbox'} side
  * @param {Scenario} scenario
@@ -56,6 +69,8 @@ function history(side, { history = 0, isOrdered }) {
     inbox: `
       INSERT INTO outbox_received (message_id, outbox_id, source, producer_id, aggregate_id)
       SELECT id, id, 'bench', id, aggregate_id FROM outbox;
+      INSERT INTO outbox_received_traits (message_id, body_hash, is_foreign)
+      SELECT id, hashtextextended(aggregate_id, 0), false FROM outbox;
       INSERT INTO outbox_applied (message_id, revision, aggregate_id)
       SELECT id, 0, aggregate_id FROM outbox;
       INSERT INTO outbox_applied_last SELECT aggregate_id, id FROM outbox`,
@@ -130,6 +145,7 @@ export async function life(server, path, side, scenario) {
     await program.run('migrate', ...(side === 'inbox' ? ['--inbox'] : []))
     const admin = await server.connect(url)
     await admin.query(`SET search_path = ${SCHEMA}`)
+    await compress(admin, scenario.isCompressed)
     await admin.query(history(side, scenario))
     const lastOfHistory = await number(admin, 'SELECT coalesce(max(id), 0) FROM outbox')
     const connecting = Array.from({ length: APPLICATION_CONNECTIONS }, () => server.connect(url))

@@ -21,7 +21,8 @@ const round = (value) => value.toLocaleString('en-US', { maximumSignificantDigit
  * What one message per second needs, and the rates at which a server is full.
  * @param {Side} side
  */
-function demand({ steady, backlog, 'random ids': random, 'ordered ids': ordered }) {
+function demand(side) {
+  const { steady, backlog, 'random ids': random, 'random ids, compressed WAL': compressed } = side
   const higher = (/** @type {string} */ key) => Math.max(steady[key], random[key])
   const cores = higher('PostgreSQL µs') / 1e6
   const wal = random['WAL B']
@@ -36,7 +37,8 @@ function demand({ steady, backlog, 'random ids': random, 'ordered ids': ordered 
   return {
     cores,
     wal,
-    orderedWal: ordered['WAL B'],
+    orderedWal: side['ordered ids']['WAL B'],
+    compressedWal: compressed['WAL B'],
     perDay,
     idRecords,
     limits,
@@ -93,6 +95,7 @@ export function plan(costs) {
     ['a queue without high throughput mode', round(QUEUE.default / requests)],
     ['a queue with it, at the lowest regional quota', round(QUEUE.highThroughput / requests)],
     ["a server's WAL", both((side) => side.limits.WAL)],
+    ['the same with `wal_compression`', both((side) => SERVER.walPerSecond / side.compressedWal)],
     ['the same with time-ordered ids', both((side) => SERVER.walPerSecond / side.orderedWal)],
     ["a server's CPU", both((side) => side.limits.CPU)],
     ["a server's storage", both((side) => side.limits.storage)],

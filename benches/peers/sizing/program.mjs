@@ -26,6 +26,19 @@ export async function settle(what, left) {
   }
 }
 
+/**
+ * Nothing is inherited, so the user's AWS and outbox settings have no effect.
+ * @param {string} url
+ */
+export const environment = (url) => ({
+  DATABASE_URL: url,
+  AWS_ENDPOINT_URL: endpoint,
+  AWS_REGION: 'us-east-1',
+  AWS_ACCESS_KEY_ID: 'test',
+  AWS_SECRET_ACCESS_KEY: 'test',
+  AWS_EC2_METADATA_DISABLED: 'true',
+})
+
 export class Program {
   #path
   #env
@@ -40,17 +53,7 @@ export class Program {
    */
   constructor(path, url, schema) {
     this.#path = path
-    // Nothing is inherited, so the user's AWS and outbox settings have no effect.
-    this.#env = {
-      DATABASE_URL: url,
-      OUTBOX_SCHEMA: schema,
-      OUTBOX_LISTEN: '127.0.0.1:0',
-      AWS_ENDPOINT_URL: endpoint,
-      AWS_REGION: 'us-east-1',
-      AWS_ACCESS_KEY_ID: 'test',
-      AWS_SECRET_ACCESS_KEY: 'test',
-      AWS_EC2_METADATA_DISABLED: 'true',
-    }
+    this.#env = { ...environment(url), OUTBOX_SCHEMA: schema, OUTBOX_LISTEN: '127.0.0.1:0' }
   }
 
   /** @param {string[]} args */

@@ -2,10 +2,10 @@
 import { execFile, spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { chownSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { chownSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import { promisify } from 'node:util'
 import pg from 'pg'
@@ -57,6 +57,20 @@ async function freePort() {
   const { port } = /** @type {import('node:net').AddressInfo} */ (listener.address())
   await once(listener.close(), 'close')
   return port
+}
+
+/** The programs of the server at DATABASE_URL, unless POSTGRES_BIN names others. */
+export async function postgresBin() {
+  let bin = process.env.POSTGRES_BIN
+  if (!bin && process.env.DATABASE_URL) {
+    const client = new pg.Client(process.env.DATABASE_URL)
+    await client.connect()
+    const query = client.query(`SELECT setting FROM pg_config WHERE name = 'BINDIR'`)
+    bin = String((await query.finally(() => client.end())).rows[0].setting)
+  }
+  if (bin && existsSync(join(bin, 'initdb'))) return resolve(bin)
+  console.error('initdb was not found; set POSTGRES_BIN to the bin directory of PostgreSQL 18.')
+  process.exit(2)
 }
 
 export class Server {
