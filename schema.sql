@@ -47,78 +47,13 @@ ALTER SEQUENCE outbox_id_seq AS bigint INCREMENT 1
     MINVALUE 1 MAXVALUE 9223372036854775807 CACHE 1 NO CYCLE;
 ALTER SEQUENCE outbox_id_seq SET LOGGED;
 
---- constraint outbox_aggregate_id_not_empty on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_aggregate_id_not_empty
-    CHECK (aggregate_id <> ''::text);
-
---- constraint outbox_aggregate_type_not_empty on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_aggregate_type_not_empty
-    CHECK (aggregate_type <> ''::text);
-
---- constraint outbox_attempts_not_negative on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_attempts_not_negative
-    CHECK (attempts >= 0);
-
---- constraint outbox_died_at_null_unless_dead on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_died_at_null_unless_dead
-    CHECK (died_at IS NULL OR status = 'dead'::text);
-
---- constraint outbox_done_at_when_done on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_done_at_when_done
-    CHECK ((status = 'done'::text) = (done_at IS NOT NULL));
-
---- constraint outbox_event_type_not_empty on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_event_type_not_empty
-    CHECK (event_type <> ''::text);
-
---- constraint outbox_first_tried_at_in_calendar on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_first_tried_at_in_calendar
-    CHECK (first_tried_at >= '0001-01-01 00:00:00+00'::timestamp with time zone
-        AND first_tried_at < '10000-01-01 00:00:00+00'::timestamp with time zone);
-
---- constraint outbox_headers_object on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_headers_object
-    CHECK (jsonb_typeof(headers) = 'object'::text);
-
---- constraint outbox_id_positive on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_id_positive
-    CHECK (id > 0);
-
---- constraint outbox_lease_while_processing on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_lease_while_processing
-    CHECK ((status = 'processing'::text) = (lease_until IS NOT NULL)
-        AND (status = 'processing'::text) = (lease_owner IS NOT NULL));
-
 --- constraint outbox_pkey on outbox
 ALTER TABLE outbox ADD CONSTRAINT outbox_pkey
     PRIMARY KEY (id);
 
---- constraint outbox_placeholder_not_sent on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_placeholder_not_sent
-    CHECK ((headers ->> 'outbox:body'::text) = 'text'::text OR (status = ANY (ARRAY['dead'::text, 'done'::text])));
-
---- constraint outbox_size_bounded on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_size_bounded
-    CHECK (size_bytes <= 4194304);
-
---- constraint outbox_skipped_is_done on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_skipped_is_done
-    CHECK (skip_reason IS NULL OR status = 'done'::text);
-
---- constraint outbox_status_known on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_status_known
-    CHECK (status = ANY (ARRAY['pending'::text, 'processing'::text, 'done'::text, 'dead'::text]));
-
---- constraint outbox_times_in_calendar on outbox
-ALTER TABLE outbox ADD CONSTRAINT outbox_times_in_calendar
-    CHECK (created_at >= '0001-01-01 00:00:00+00'::timestamp with time zone
-        AND created_at < '10000-01-01 00:00:00+00'::timestamp with time zone
-        AND available_at >= '0001-01-01 00:00:00+00'::timestamp with time zone
-        AND available_at < '10000-01-01 00:00:00+00'::timestamp with time zone
-        AND lease_until >= '0001-01-01 00:00:00+00'::timestamp with time zone
-        AND lease_until < '10000-01-01 00:00:00+00'::timestamp with time zone
-        AND done_at >= '0001-01-01 00:00:00+00'::timestamp with time zone
-        AND done_at < '10000-01-01 00:00:00+00'::timestamp with time zone);
+--- constraint outbox_row_valid on outbox
+ALTER TABLE outbox ADD CONSTRAINT outbox_row_valid
+    CHECK (outbox_check_row(id, aggregate_type, aggregate_id, event_type, headers, size_bytes, status, attempts, lease_owner, skip_reason, created_at, available_at, first_tried_at, lease_until, done_at, died_at));
 
 --- index outbox_dead on outbox
 CREATE INDEX outbox_dead ON outbox USING btree (id)
@@ -1030,6 +965,45 @@ BEGIN
 END
 $function$;
 
+--- function outbox_check_row(bigint, text, text, text, jsonb, integer, text, integer, text, text, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone)
+CREATE OR REPLACE FUNCTION outbox_check_row(id bigint, aggregate_type text, aggregate_id text, event_type text, headers jsonb, size_bytes integer, status text, attempts integer, lease_owner text, skip_reason text, created_at timestamp with time zone, available_at timestamp with time zone, first_tried_at timestamp with time zone, lease_until timestamp with time zone, done_at timestamp with time zone, died_at timestamp with time zone)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ IMMUTABLE
+AS $function$
+DECLARE
+    violated text;
+BEGIN
+    violated := CASE
+        WHEN aggregate_id = '' THEN 'outbox_aggregate_id_not_empty'
+        WHEN aggregate_type = '' THEN 'outbox_aggregate_type_not_empty'
+        WHEN attempts < 0 THEN 'outbox_attempts_not_negative'
+        WHEN died_at IS NOT NULL AND status <> 'dead' THEN 'outbox_died_at_null_unless_dead'
+        WHEN (status = 'done') = (done_at IS NULL) THEN 'outbox_done_at_when_done'
+        WHEN event_type = '' THEN 'outbox_event_type_not_empty'
+        WHEN first_tried_at < '0001-01-01 00:00+00' OR first_tried_at >= '10000-01-01 00:00+00'
+        THEN 'outbox_first_tried_at_in_calendar'
+        WHEN jsonb_typeof(headers) <> 'object' THEN 'outbox_headers_object'
+        WHEN id <= 0 THEN 'outbox_id_positive'
+        WHEN num_nulls(lease_until, lease_owner) <> CASE WHEN status = 'processing' THEN 0 ELSE 2 END
+        THEN 'outbox_lease_while_processing'
+        WHEN headers ->> 'outbox:body' <> 'text' AND status NOT IN ('dead', 'done')
+        THEN 'outbox_placeholder_not_sent'
+        WHEN size_bytes > 4194304 THEN 'outbox_size_bounded'
+        WHEN skip_reason IS NOT NULL AND status <> 'done' THEN 'outbox_skipped_is_done'
+        WHEN status NOT IN ('pending', 'processing', 'done', 'dead') THEN 'outbox_status_known'
+        WHEN least(created_at, available_at, lease_until, done_at) < '0001-01-01 00:00+00'
+          OR greatest(created_at, available_at, lease_until, done_at) >= '10000-01-01 00:00+00'
+        THEN 'outbox_times_in_calendar' END;
+    IF violated IS NULL THEN
+        RETURN true;
+    END IF;
+    RAISE EXCEPTION 'new row for relation "outbox" violates check constraint "%"', violated
+        USING ERRCODE = 'check_violation', TABLE = 'outbox', CONSTRAINT = violated,
+              DETAIL = format('The failing row has id %s.', id);
+END
+$function$;
+
 --- function outbox_compare(bigint[], bigint[], text[])
 CREATE OR REPLACE FUNCTION outbox_compare(ids bigint[], lease_versions bigint[], responses text[])
  RETURNS text[]
@@ -1224,24 +1198,32 @@ CREATE OR REPLACE FUNCTION outbox_enqueue(aggregate_type text, aggregate_id text
 AS $function$
 #variable_conflict use_column
 DECLARE
-    refusal CONSTANT text := outbox_refusal(outbox_enqueue.aggregate_type, outbox_enqueue.aggregate_id, outbox_enqueue.event_type,
-                                            outbox_enqueue.payload, outbox_enqueue.headers, outbox_enqueue.ordered);
+    body CONSTANT text COLLATE "C" := payload;
+    refusal text;
     new_id bigint;
 BEGIN
-    IF refusal IS NOT NULL THEN
-        RAISE EXCEPTION '%', refusal USING ERRCODE = 'check_violation';
-    END IF;
-    IF outbox_enqueue.ordered THEN
-        IF current_setting('lock_timeout') = '0' THEN
-            INSERT INTO outbox_guard (aggregate_id) VALUES (outbox_enqueue.aggregate_id)
-            ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
-        ELSE
-            PERFORM outbox_guard_in_time(outbox_enqueue.aggregate_id);
+    IF (headers = '{}' AND octet_length(aggregate_id) <= 108
+        AND (aggregate_id || ' ' || aggregate_type || ' ' || event_type) COLLATE "C"
+            ~ '^[!-~]+ [!-~]+ [!-~]+$'
+        AND octet_length(body || aggregate_type || event_type) < 1000000
+        AND body !~ '[\uFFFE\uFFFF]') IS NOT TRUE
+    THEN
+        refusal := outbox_refusal(aggregate_type, aggregate_id, event_type, payload, headers, ordered);
+        IF refusal IS NOT NULL THEN
+            RAISE EXCEPTION '%', refusal USING ERRCODE = 'check_violation';
         END IF;
     END IF;
-    INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, available_at, ordered)
-    VALUES (outbox_enqueue.aggregate_type, outbox_enqueue.aggregate_id, outbox_enqueue.event_type, outbox_enqueue.payload,
-            outbox_enqueue.headers, outbox_enqueue.available_at, outbox_enqueue.ordered)
+    IF ordered AND current_setting('lock_timeout') = '0' THEN
+        INSERT INTO outbox_guard (aggregate_id) VALUES (outbox_enqueue.aggregate_id)
+        ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+    ELSIF ordered THEN
+        PERFORM outbox_guard_in_time(aggregate_id);
+    END IF;
+    INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, available_at,
+                        ordered)
+    VALUES (outbox_enqueue.aggregate_type, outbox_enqueue.aggregate_id, outbox_enqueue.event_type,
+            outbox_enqueue.payload, outbox_enqueue.headers, outbox_enqueue.available_at,
+            outbox_enqueue.ordered)
     RETURNING id INTO new_id;
     RETURN new_id;
 END
@@ -3030,6 +3012,9 @@ REVOKE EXECUTE ON FUNCTION outbox_apply_lock(text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_audit_advance_ids()
 REVOKE EXECUTE ON FUNCTION outbox_audit_advance_ids() FROM PUBLIC;
+
+--- grant EXECUTE on outbox_check_row(bigint, text, text, text, jsonb, integer, text, integer, text, text, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone)
+GRANT EXECUTE ON FUNCTION outbox_check_row(bigint, text, text, text, jsonb, integer, text, integer, text, text, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_compare(bigint[], bigint[], text[])
 REVOKE EXECUTE ON FUNCTION outbox_compare(bigint[], bigint[], text[]) FROM PUBLIC;

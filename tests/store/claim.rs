@@ -462,6 +462,22 @@ async fn the_table_refuses_a_state_that_the_machine_does_not_have() {
         ("outbox_times_in_calendar", "UPDATE outbox SET created_at = '-infinity'"),
         ("outbox_times_in_calendar", "UPDATE outbox SET available_at = 'infinity'"),
         ("outbox_times_in_calendar", "UPDATE outbox SET available_at = '200000-01-01'"),
+        ("outbox_times_in_calendar", "UPDATE outbox SET status = 'done', done_at = 'infinity'"),
+        (
+            "outbox_times_in_calendar",
+            "UPDATE outbox SET status = 'processing', lease_owner = 'x', lease_until = 'infinity'",
+        ),
+        ("outbox_lease_while_processing", "UPDATE outbox SET status = 'processing', lease_owner = 'x'"),
+        ("outbox_lease_while_processing", "UPDATE outbox SET lease_until = now()"),
+        ("outbox_first_tried_at_in_calendar", "UPDATE outbox SET first_tried_at = '-infinity'"),
+        ("outbox_first_tried_at_in_calendar", "UPDATE outbox SET first_tried_at = 'infinity'"),
+        ("outbox_died_at_null_unless_dead", "UPDATE outbox SET died_at = now()"),
+        ("outbox_placeholder_not_sent", "UPDATE outbox SET headers = jsonb_build_object('outbox:body', 'erased')"),
+        (
+            "outbox_id_positive",
+            "INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload) \
+             OVERRIDING SYSTEM VALUE VALUES (0, 't', 'a', 'e', '{}')",
+        ),
         ("outbox_headers_object", "UPDATE outbox SET headers = '[]'"),
         ("outbox_aggregate_id_not_empty", "UPDATE outbox SET aggregate_id = ''"),
         ("outbox_aggregate_type_not_empty", "UPDATE outbox SET aggregate_type = ''"),

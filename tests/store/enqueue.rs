@@ -32,6 +32,7 @@ async fn the_function_refuses_what_the_library_refuses() {
         of(""),
         NewMessage::from_json("order", "a", "", "{}"),
         of("order 42"),
+        NewMessage::from_json("", "order 42", "e", "{}"),
         of("order-🎁"),
         of(&"a".repeat(129)),
         of(&"a".repeat(109)).unordered(),
@@ -40,6 +41,7 @@ async fn the_function_refuses_what_the_library_refuses() {
         large(1 << 20),
     ];
     let refused = [
+        of("order-42\n"),
         NewMessage::from_json("order", "a", "e\u{1}", "{}"),
         NewMessage::from_json("order\u{fffe}", "a", "e", "{}"),
         NewMessage::from_json("order", "a", "e", "\"\u{ffff}\""),
@@ -57,8 +59,10 @@ async fn the_function_refuses_what_the_library_refuses() {
         of("a").header("outbox-id", "v"),
         of("a").header("event-type", "v"),
         large(1 << 19).header("x", "y".repeat(1 << 19)),
+        NewMessage { event_type: "e".repeat(1 << 19), ..large(1 << 19) },
     ];
     let taken = [
+        NewMessage::from_json("sales order", "a", "bestätigt", "{}"),
         of("order-42!~\"#"),
         of(&"a".repeat(128)),
         of(&"a".repeat(108)).unordered(),
