@@ -25,6 +25,7 @@ use self::claim::request::QueueOf;
 use self::destination::Destinations;
 use self::destination::policy::{Expiry, Identity, Policy};
 use self::finalizer::Finalizer;
+use self::finalizer::gathering::Gathering;
 use self::publish::PublishStage;
 use self::tasks::inversions::InversionCheck;
 use self::tasks::listener::Notifications;
@@ -201,6 +202,7 @@ impl<P: Publisher> Dispatcher<P> {
         let ((to_publish, lanes), (to_finalizer, settlements)) = (mpsc::channel(room), mpsc::channel(room));
         let (shared, waking) = (Arc::clone(&destinations), Arc::clone(&wakeup));
         let publish = PublishStage::new(publisher, config.clone(), to_finalizer, shared, waking, records.clone());
+        let (is_unhurried, gathering) = Gathering::new(&config);
         let claimer = |pulse| Claimer {
             session: store.session(),
             pulse,
@@ -210,6 +212,7 @@ impl<P: Publisher> Dispatcher<P> {
             load: publish.load(),
             wakeup: Arc::clone(&wakeup),
             saw_waiting,
+            is_unhurried,
             lost,
             destinations,
             lanes: to_publish,
@@ -222,7 +225,7 @@ impl<P: Publisher> Dispatcher<P> {
         let mut stages = Loops::new(&health);
         stages.start("claimer", |pulse| claimer(pulse).run(stop.clone()).map(Ended::Claimer));
         stages.start("publish stage", |_| publish.run(lanes, stop.clone()).map(Ended::Publish));
-        let finalizer = |pulse| Finalizer::new(store.session(), pulse, wakeup, records, config.batch_size);
+        let finalizer = |pulse| Finalizer::new(store.session(), pulse, wakeup, records, gathering);
         stages.start("finalizer", |pulse| finalizer(pulse).run(settlements).map(Ended::Finalizer));
 
         let summary = tokio::select! {

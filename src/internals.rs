@@ -16,8 +16,15 @@ pub mod sql {
 /// Claims as for a handler that is failing: expired leases are released, and untried messages go first.
 pub async fn claim_for_handler(store: &Store, request: &ClaimRequest) -> Result<Claim, StoreError> {
     let all = TypeSet::new(None);
-    let special = Special { refunded: all.clone(), recorded: all.clone(), untried_first: all };
+    let special = Special { refunded: all.clone(), recorded: all.clone(), untried_first: all, expects_lone: false };
     Ok(statements::claim(&mut store.session(), request, &special).await?.0)
+}
+
+/// Claims as in live traffic. Also returns whether the cheaper statement sufficed.
+pub async fn claim_live(store: &Store, request: &ClaimRequest) -> Result<(Claim, bool), StoreError> {
+    let special = Special { expects_lone: true, ..Special::default() };
+    let (claim, successors) = statements::claim(&mut store.session(), request, &special).await?;
+    Ok((claim, successors.are_absent))
 }
 
 /// How many sessions of a handler block a message.

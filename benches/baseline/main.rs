@@ -1,4 +1,4 @@
-//! One claim of 100 rows, by criterion: to see whether a change made claims slower.
+//! Claims and an enqueue, by criterion: to see whether a change made them slower.
 //!
 //! `make bench` has the percentiles, the loops and the ratios. This one has statistics: save a baseline before a change and
 //! compare after it.
@@ -9,6 +9,7 @@
 //! cargo bench --bench baseline -- --baseline before
 //! ```
 
+mod live;
 mod snapshot;
 mod supply;
 
@@ -22,6 +23,7 @@ use bench_support::quick_or;
 use bench_support::report::Report;
 use bench_support::samples::{Samples, ms};
 use bench_support::table::Table;
+use live::Live;
 use snapshot::Snapshot;
 use supply::{Claimer, Supply};
 
@@ -67,6 +69,12 @@ fn main() {
         let scenario = "100 aggregates x 2,400 finished under a snapshot";
         measure(claimer, scenario, &mut |claims| runtime.block_on(snapshot.take(claims)));
     }
+    group.finish();
+    let mut group = criterion.benchmark_group("live traffic");
+    let live = runtime.block_on(Live::new());
+    group.bench_function("one enqueue", |bencher| bencher.iter_custom(|times| runtime.block_on(live.enqueue(times))));
+    let mut live = runtime.block_on(Live::new());
+    group.bench_function("claim of 8", |bencher| bencher.iter_custom(|times| runtime.block_on(live.claim(times))));
     group.finish();
     criterion.final_summary();
     report.write();

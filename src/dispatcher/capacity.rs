@@ -16,7 +16,7 @@ const UNIT: u32 = 1024;
 /// One batch for each stage. With two, claims and finalizes of 20 busy aggregates take turns.
 const BATCHES: u32 = 3;
 
-/// The limit of `outbox_size_bounded`. Every claim has room for one such row.
+/// The limit of the rule `outbox_size_bounded`. Every claim has room for one such row.
 const LARGEST_ROW: u32 = 4 << 20;
 
 /// How long a claim waits for half a batch of capacity: a tiny claim costs as much as a full one.
@@ -76,6 +76,8 @@ pub(super) struct Permit {
     units: Option<OwnedSemaphorePermit>,
     held: HeldRows,
     gauge: Gauge,
+    /// When it was claimed, nothing waited for this row: no successor, and no backlog.
+    pub(super) can_wait: bool,
 }
 
 /// A claimed message and its share of what this dispatcher may hold.
@@ -166,8 +168,8 @@ impl Room {
                 // Sizes are rounded up, so the last rows of a full claim may get a unit too few.
                 let units = message.size_bytes().div_ceil(UNIT as usize).min(self.units.num_permits());
                 let (held, gauge) = (self.held.clone(), gauge.clone());
-                let permit = Permit { row: self.rows.split(1), units: self.units.split(units), held, gauge };
-                Held { message, permit }
+                let (row, units) = (self.rows.split(1), self.units.split(units));
+                Held { message, permit: Permit { row, units, held, gauge, can_wait: false } }
             })
             .collect()
     }
@@ -183,7 +185,13 @@ impl Drop for Permit {
 #[cfg(test)]
 impl Permit {
     pub(super) fn none() -> Self {
-        Self { row: None, units: None, held: HeldRows(Arc::new(AtomicUsize::new(1))), gauge: Gauge::noop() }
+        Self {
+            row: None,
+            units: None,
+            held: HeldRows(Arc::new(AtomicUsize::new(1))),
+            gauge: Gauge::noop(),
+            can_wait: false,
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use self::extender::{Extender, Plan};
 use self::polling::{Next, Observed, Polling};
 use self::prefetch::{Budget, Limiter};
 use self::request::{Claim, ClaimRequest, Look, QueueOf};
-use self::statements::Special;
+use self::statements::{Special, Successors};
 use super::capacity::{Capacity, Load, Room};
 use super::destination::policy::{Expiry, Identity, TypeSet};
 use super::destination::{Admission, Destinations, PROBE_ROWS};
@@ -55,6 +55,8 @@ pub(super) struct Claimer {
     pub(super) wakeup: Arc<Wakeup>,
     /// Wakes the parker.
     pub(super) saw_waiting: Arc<Notify>,
+    /// Tells the finalizer that no claim waits for its results.
+    pub(super) is_unhurried: watch::Sender<bool>,
     pub(super) lost: LostClaims,
     pub(super) destinations: Arc<Destinations>,
     pub(super) lanes: mpsc::Sender<Vec<Lane>>,
@@ -127,6 +129,7 @@ impl Claimer {
                 refunded: self.destinations.types_where(|policy| policy.expiry == Expiry::Refunds),
                 recorded: self.destinations.types_where(|policy| policy.identity == Identity::Recorded),
                 untried_first: TypeSet::default(),
+                expects_lone: false,
             },
             may_extend: false,
             claimed: 0,
@@ -145,6 +148,9 @@ impl Claimer {
                 Ok(_) if state.extender.plan(self.load().round_trip, 1).is_some() => {}
                 Ok(Next::Pause) => {
                     self.wait(&stop, self.wakeup.pause(started.elapsed().min(MAX_PAUSE))).await;
+                }
+                Ok(Next::Gather) => {
+                    self.wait(&stop, self.wakeup.gather(self.load().round_trip)).await;
                 }
                 Ok(Next::Wait { subscribes: true, .. }) if self.sleep(&state.sleep_failed).await => {}
                 Ok(Next::Wait { idle, frees_connection, .. }) => {
@@ -228,15 +234,15 @@ impl Claimer {
         state.special.untried_first.clone_from(&budget.untried_first);
         let claim = statements::claim(&mut self.session, &request, &state.special);
         let claim = self.pulse.during(claim).await;
-        let (Claim { messages, window }, mut continued) =
+        let (Claim { messages, window }, Successors { mut continued, are_absent }) =
             claim.inspect_err(|_| self.lost.add(request.owner.clone()))?;
         state.claimed += messages.len() as u64;
         record_metrics(&messages, window.ended, sent);
         let is_filled = messages.len() == request.batch_size as usize;
         self.capacity.adapt(is_filled && request.batch_size < budget.rows, self.load());
         let at_end = state.cursor.saw(&window, is_filled, sent.elapsed(), Instant::now());
-        let seen =
-            Observed { found: !messages.is_empty(), at_end, from_front: request.look.from.is_none(), nothing_held };
+        let (found, is_steady) = (!messages.is_empty(), are_absent && messages.len() > 1);
+        let seen = Observed { found, is_steady, at_end, from_front: request.look.from.is_none(), nothing_held };
         if window.waiting > window.excepted {
             self.saw_waiting.notify_one();
         }
@@ -246,10 +252,18 @@ impl Claimer {
         }
         self.destinations.claimed(&messages, sent + self.config.lease);
         state.limiter.claimed(&messages, &request.except);
+        let is_plain = at_end && window.waiting == 0 && continued.is_empty() && budget.full.is_empty();
+        state.special.expects_lone = is_plain;
+        let is_unhurried = is_plain && !self.drain;
+        self.is_unhurried.send_if_modified(|was| std::mem::replace(was, is_unhurried) != is_unhurried);
         for message in messages.iter().filter(|message| state.limiter.is_slow(message)) {
             continued.remove(&message.id);
         }
-        let mut lanes = Lane::split(room.hold(messages), self.start_by(sent, permit));
+        let mut held = room.hold(messages);
+        for held in &mut held {
+            held.permit.can_wait = are_absent;
+        }
+        let mut lanes = Lane::split(held, self.start_by(sent, permit));
         state.extender.claimed(&mut lanes, &continued, &request.owner);
         Ok((lanes, state.polling.next(seen)))
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use self::gathering::Gathering;
 use self::statements::{Finalized, Settlement};
 use super::capacity::Permit;
 use super::records::Records;
@@ -22,13 +23,11 @@ use crate::telemetry::health::{Obstacle, Pulse};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
 
+pub(super) mod gathering;
 pub(crate) mod statements;
 
 /// Maximum rows per write.
 const MAX_ROWS: usize = 500;
-
-/// How long a result waits for a fuller batch. One that ends its lane does not: its successor would.
-const LINGER: Duration = Duration::from_millis(5);
 
 /// The delay before a locked row is retried. The parker holds its locks for about as long.
 const BUSY_WAIT: Duration = Duration::from_millis(10);
@@ -68,7 +67,7 @@ pub(super) struct Finalizer {
     pulse: Pulse,
     wakeup: Arc<Wakeup>,
     records: Records,
-    batch_size: u32,
+    gathering: Gathering,
     unflushed: Unflushed,
     /// The database has failed since `unflushed` was written.
     had_outage: bool,
@@ -79,13 +78,19 @@ pub(super) struct Finalizer {
 }
 
 impl Finalizer {
-    pub(super) fn new(session: Session, pulse: Pulse, wakeup: Arc<Wakeup>, records: Records, batch_size: u32) -> Self {
+    pub(super) fn new(
+        session: Session,
+        pulse: Pulse,
+        wakeup: Arc<Wakeup>,
+        records: Records,
+        gathering: Gathering,
+    ) -> Self {
         Self {
             session,
             pulse,
             wakeup,
             records,
-            batch_size,
+            gathering,
             unflushed: Unflushed::default(),
             had_outage: false,
             failed: Repeated::default(),
@@ -99,7 +104,6 @@ impl Finalizer {
     pub(super) async fn run(mut self, mut settlements: mpsc::Receiver<(Settlement, Permit)>) -> u64 {
         let (mut lease_lost, mut more) = (0, true);
         let mut batch = Vec::with_capacity(MAX_ROWS);
-        let mut write_by = Instant::now();
         // Locked rows are retried with the next batch, so that they delay no other.
         let mut busy = Vec::new();
         while more || !busy.is_empty() || !batch.is_empty() {
@@ -107,20 +111,19 @@ impl Finalizer {
             tokio::select! {
                 received = settlements.recv_many(&mut batch, room), if more => {
                     more = received > 0;
-                    if received == batch.len() {
-                        write_by = Instant::now() + LINGER;
+                    for (settlement, permit) in &batch[batch.len() - received..] {
+                        self.gathering.add(settlement, permit.can_wait, Instant::now());
                     }
                 }
-                () = tokio::time::sleep_until(write_by), if !batch.is_empty() => {}
+                () = self.gathering.wait(), if !batch.is_empty() => {}
                 () = tokio::time::sleep(busy_wait(&busy)), if !busy.is_empty() => {}
                 () = tokio::time::sleep(IDLE_AFTER), if batch.is_empty() && busy.is_empty() && !self.is_idle() => {
                     self.free_connection().await;
                     continue;
                 }
             }
-            let is_urgent =
-                !more || batch.len() >= self.batch_size as usize || batch.iter().any(|(it, _)| it.ends_lane);
-            if is_urgent || !busy.is_empty() || Instant::now() >= write_by {
+            if !more || !busy.is_empty() || self.gathering.is_due(Instant::now()) {
+                self.gathering.written(Instant::now());
                 let all = batch.drain(..).map(Unwritten::new).chain(busy.drain(..)).collect();
                 lease_lost += self.settle(all, &mut busy).await;
             }

@@ -753,3 +753,25 @@ async fn a_dispatcher_that_has_nothing_to_do_gives_its_connections_back() {
     .await;
     assert_eq!(finish(running).await.published, 1);
 }
+
+/// Lone messages take the cheaper claim, and their results gather. Their successors must still follow.
+#[tokio::test]
+async fn live_traffic_is_sent_in_order_and_all_of_it_is_done() {
+    let database = Database::new().await;
+    let (store, publisher) = (database.store().await, RecordingPublisher::new());
+    let running = start(&store, publisher.clone(), config());
+    let mut seeded = BTreeMap::<_, Vec<_>>::new();
+    for n in 0..400 {
+        // Every tenth message follows the one before it in its aggregate.
+        let aggregate = format!("order-{}", n - usize::from(n % 10 == 9));
+        let id = seed(&store, &[(&aggregate, "e")]).await[0];
+        seeded.entry(aggregate).or_default().push(id);
+    }
+    eventually("all are done", || all_done(&store)).await;
+    let summary = finish(running).await;
+    let mut sent = BTreeMap::<_, Vec<_>>::new();
+    for message in publisher.accepted() {
+        sent.entry(message.aggregate_id).or_default().push(message.id);
+    }
+    assert_eq!((sent, summary.lease_lost), (seeded, 0));
+}

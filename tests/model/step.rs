@@ -56,7 +56,7 @@ impl Step {
     /// The statements that it stands for, of those that change a status.
     pub(crate) const fn transitions(self) -> &'static [&'static str] {
         match self {
-            Self::Claim { .. } => &["claim"],
+            Self::Claim { .. } => &["claim", "claim_lone"],
             Self::ClaimUntried { .. } => &["claim_untried"],
             Self::Extend { .. } => &["extend"],
             Self::TakeOver { .. } => &["take_over"],

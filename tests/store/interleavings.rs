@@ -48,6 +48,7 @@ macro_rules! pairs {
 
 pairs! {
     pairs_race_while_all_wait: Waiting,
+    pairs_race_for_a_lone_message: Lone,
     pairs_race_while_successors_are_parked: Parked,
     pairs_race_while_two_are_leased: Leased,
     pairs_race_while_the_head_alone_is_leased: LeasedAlone,
@@ -65,7 +66,9 @@ async fn every_transition_is_an_operation() {
     let store = database.store().await;
     sqlx::raw_sql(include_str!("interleavings/seen.sql")).execute(store.pool()).await.unwrap();
     let mut seen: Vec<String> = Vec::new();
-    for situation in [Situation::Waiting, Situation::Leased, Situation::Expired, Situation::Spent, Situation::Gated] {
+    for situation in
+        [Situation::Waiting, Situation::Lone, Situation::Leased, Situation::Expired, Situation::Spent, Situation::Gated]
+    {
         for operation in Operation::ALL {
             let subject = situation.bring_about(&store, &format!("{situation:?}-{operation:?}")).await;
             execute(&store, "DELETE FROM seen").await;

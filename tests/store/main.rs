@@ -5,6 +5,7 @@ mod blockers;
 mod bounds;
 mod check;
 mod claim;
+mod claim_lone;
 mod console_plans;
 mod consumer;
 mod content;

@@ -142,6 +142,22 @@ const GUARDS: &[Guard] = &[
         buffers: 7_600 + BOUND_LOOKUPS,
     },
     Guard {
+        name: "claim_lone",
+        sql: sql::CLAIM_LONE,
+        arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', '0001-01-01', 0, 100, 16777216, 9, now()",
+        given: "",
+        leads: "outbox_ready",
+        others: &[
+            "outbox_done_by_aggregate",
+            "outbox_reopened_pkey",
+            "outbox_unfinished",
+            "outbox_pkey",
+            "outbox_hold_pkey",
+        ],
+        rows: 1_000,
+        buffers: 6_600,
+    },
+    Guard {
         name: "extend",
         sql: sql::EXTEND,
         arguments: "'#2', 60, '{}', '{499, 500}', '{w, w}', '{50, 50}', 16777216, 9, now()",

@@ -31,6 +31,8 @@ pub(super) struct Polling {
 pub(super) struct Observed {
     /// It took rows.
     pub(super) found: bool,
+    /// It took several, and they were all that was due: traffic is steady.
+    pub(super) is_steady: bool,
     /// It has seen the last due row.
     pub(super) at_end: bool,
     /// It scanned from the front on.
@@ -48,6 +50,8 @@ pub(super) enum Next {
     Rewind,
     /// All scanned rows were blocked: leave time for their predecessors to finish.
     Pause,
+    /// Let new messages gather, so that they share the cost of a claim.
+    Gather,
     /// Wait for a wake-up, or for the poll.
     Wait {
         /// How many scans in a row have found nothing.
@@ -79,7 +83,7 @@ impl Polling {
     }
 
     pub(super) fn next(&mut self, seen: Observed) -> Next {
-        let Observed { found, at_end, from_front, nothing_held } = seen;
+        let Observed { found, is_steady, at_end, from_front, nothing_held } = seen;
         let is_idle = !found && nothing_held && self.excepted.is_empty();
         self.was_at_end = at_end;
         self.is_drained = is_idle && (self.is_drained || from_front);
@@ -87,6 +91,9 @@ impl Polling {
         self.idle = if found { 0 } else { self.idle + u32::from(at_end) };
         if !at_end {
             return if found { Next::Scan } else { Next::Pause };
+        }
+        if is_steady && !self.drains {
+            return Next::Gather;
         }
         if self.drains && is_idle {
             // Only a scan from the front can prove it.
@@ -110,8 +117,10 @@ impl Polling {
 mod tests {
     use super::*;
 
-    const ROWS: Observed = Observed { found: true, at_end: false, from_front: false, nothing_held: false };
-    const NOTHING: Observed = Observed { found: false, at_end: true, from_front: false, nothing_held: true };
+    const ROWS: Observed =
+        Observed { found: true, is_steady: false, at_end: false, from_front: false, nothing_held: false };
+    const NOTHING: Observed =
+        Observed { found: false, is_steady: false, at_end: true, from_front: false, nothing_held: true };
     const NOTHING_AT_ALL: Observed = Observed { from_front: true, ..NOTHING };
 
     const fn wait(idle: u32) -> Next {
@@ -124,6 +133,13 @@ mod tests {
         assert_eq!(polling.next(ROWS), Next::Scan);
         assert_eq!(polling.next(Observed { found: false, ..ROWS }), Next::Pause);
         assert_eq!(polling.next(Observed { at_end: true, ..ROWS }), wait(0));
+    }
+
+    #[test]
+    fn only_steady_traffic_gathers() {
+        let steady = Observed { is_steady: true, at_end: true, ..ROWS };
+        assert_eq!(Polling::new(false).next(steady), Next::Gather);
+        assert_eq!(Polling::new(true).next(steady), wait(0));
     }
 
     #[test]

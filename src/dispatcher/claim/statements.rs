@@ -1,5 +1,5 @@
 //! The statements of a claim. Most claims need one: expired leases are searched once a second, and the
-//! tail is scanned separately only beside a backlog.
+//! tail is scanned separately only beside a backlog. In live traffic, a cheaper one usually suffices.
 
 use std::collections::{HashMap, HashSet};
 
@@ -39,19 +39,29 @@ macro_rules! message {
     };
 }
 
-/// The aggregate types whose policy needs more than the usual statements.
+/// What changes the choice of statements.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Special {
-    /// Their expired leases are released, not taken over.
+    /// The aggregate types whose expired leases are released, not taken over.
     pub(crate) refunded: TypeSet,
-    /// Their messages carry a revision.
+    /// Those whose messages carry a revision.
     pub(crate) recorded: TypeSet,
-    /// Their untried messages go first.
+    /// Those whose untried messages go first.
     pub(crate) untried_first: TypeSet,
+    /// The due messages are probably alone in their aggregates.
+    pub(crate) expects_lone: bool,
 }
 
-/// Leases heads and the messages right behind them (P2). Waits for no lock. Also returns the heads
-/// whose lanes may be extended.
+/// What is known of the messages behind those of a claim.
+#[derive(Debug, Default)]
+pub(crate) struct Successors {
+    /// The heads that have a due message behind them, so that their lanes may be extended.
+    pub(crate) continued: HashSet<MessageId>,
+    /// Every due message was claimed, and none has a successor.
+    pub(crate) are_absent: bool,
+}
+
+/// Leases heads and the messages right behind them (P2). Waits for no lock.
 ///
 /// Read the monotonic clock before calling: the lease starts before the response arrives (P6).
 /// After an error, messages may be leased anyway.
@@ -59,13 +69,13 @@ pub(crate) async fn claim(
     session: &mut Session,
     request: &ClaimRequest,
     special: &Special,
-) -> Result<(Claim, HashSet<MessageId>), StoreError> {
+) -> Result<(Claim, Successors), StoreError> {
     let mut connection = session.connection("claim").await?;
     let mut scan = Scan::new(session, &mut connection, request);
     let window = scan.all(special).await?;
-    let (messages, continued) = (scan.messages, scan.continued);
+    let (messages, successors) = (scan.messages, scan.successors);
     session.keep(connection);
-    Ok((Claim { messages: complete(session, messages, special).await?, window }, continued))
+    Ok((Claim { messages: complete(session, messages, special).await?, window }, successors))
 }
 
 /// Leases the messages that follow these lanes. The caller must send them only after all earlier
@@ -133,8 +143,7 @@ struct Scan<'c> {
     routes: Value,
     bounds: Bounds,
     messages: Vec<Message>,
-    /// The heads that have a due message behind them.
-    continued: HashSet<MessageId>,
+    successors: Successors,
 }
 
 /// A range of due rows.
@@ -169,7 +178,7 @@ fn count(count: i64) -> u32 {
 impl<'c> Scan<'c> {
     fn new(session: &'c Session, connection: &'c mut PoolConnection<Postgres>, request: &'c ClaimRequest) -> Self {
         let (routes, bounds) = (request.routes(), session.store.bounds());
-        Self { session, connection, request, routes, bounds, messages: Vec::new(), continued: HashSet::new() }
+        Self { session, connection, request, routes, bounds, messages: Vec::new(), successors: Successors::default() }
     }
 
     /// Expired leases, then the backlog, then the tail, as far as there is room.
@@ -187,6 +196,16 @@ impl<'c> Scan<'c> {
             self.claim_untried(&special.untried_first).await?;
         }
         let tail = look.tail.or(look.from);
+        let is_at_tail = look.from.is_some() && look.from == tail && look.tail_skip == 0;
+        if special.expects_lone
+            && is_at_tail
+            && self.messages.is_empty()
+            && let Some(end) = self.claim_lone(window.tail).await?
+        {
+            self.successors.are_absent = true;
+            let aggregates = self.messages.len() as u32;
+            return Ok(Window { reached: end, tail: end, ended: true, aggregates, ..window });
+        }
         if (look.from.is_none() || look.from < tail) && self.room() > 0 {
             let scanned = self.scan(Part { from: window.reached, window: look.window, skip: look.skip }).await?;
             window.add(&scanned);
@@ -268,6 +287,29 @@ impl<'c> Scan<'c> {
         Ok(())
     }
 
+    /// Returns the end of the due rows, if it has claimed them all.
+    async fn claim_lone(&mut self, from: Position) -> Result<Option<Position>, StoreError> {
+        let room = self.room();
+        let rows = statement!(
+            claim_lone,
+            owner = self.request.owner,
+            lease = self.request.lease.as_secs_f64(),
+            routes = self.routes,
+            from_at = from.at,
+            from_id = from.id,
+            max_rows = room,
+            max_bytes = self.bytes(),
+            horizon = self.bounds.horizon.id,
+            horizon_server = self.bounds.horizon.server,
+        )
+        .fetch_all(self.session.executor(self.connection))
+        .await
+        .map_err(failed("claim"))?;
+        let seen = rows.first().map(|seen| (seen.rows, Position::new(seen.end, 0)));
+        self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
+        Ok(seen.filter(|(rows, _)| *rows < room && *rows == self.messages.len() as i64).map(|(_, end)| end))
+    }
+
     async fn scan(&mut self, part: Part) -> Result<Scanned, StoreError> {
         let Some(start) = self.start(&part).await? else { return Ok(Scanned::nothing(part.from)) };
         let is_first = self.messages.is_empty();
@@ -335,7 +377,7 @@ impl<'c> Scan<'c> {
             excepted: count(seen.excepted),
             lost: count(seen.lost),
         };
-        self.continued.extend(rows.iter().filter(|row| row.has_more == Some(true)).filter_map(|row| row.id));
+        self.successors.continued.extend(rows.iter().filter(|row| row.has_more == Some(true)).filter_map(|row| row.id));
         self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
         Ok(scanned)
     }

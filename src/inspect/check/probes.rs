@@ -86,6 +86,18 @@ fn dispatcher() -> Vec<Probe> {
         horizon = 0,
         horizon_server = EPOCH
     );
+    let claim_lone = statement!(
+        claim_lone,
+        owner = "",
+        lease = 0.0,
+        routes = json!({}),
+        from_at = EPOCH,
+        from_id = 0,
+        max_rows = 0,
+        max_bytes = 0,
+        horizon = 0,
+        horizon_server = EPOCH
+    );
     let extend = statement!(
         extend,
         owner_suffix = "",
@@ -136,6 +148,7 @@ fn dispatcher() -> Vec<Probe> {
     );
     vec![
         essential("claim", claim),
+        essential("claim lone messages", claim_lone),
         essential("extend lanes", extend),
         essential("take over", take_over),
         essential("finalize", finalize),

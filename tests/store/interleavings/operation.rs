@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::claim_for_handler;
+use ordered_outbox::internals::{claim_for_handler, claim_live};
 use ordered_outbox::operator::{Action, OperatorError};
 use ordered_outbox::outcome::Verdict;
 use ordered_outbox::store::{
@@ -10,11 +10,13 @@ use ordered_outbox::store::{
 };
 use ordered_outbox::{Message, MessageId, Store};
 
+use crate::claim_lone::at_the_tail;
 use test_support::{LEASE, request, seed};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Operation {
     Claim,
+    ClaimLone,
     ClaimUntried,
     /// Extends the lane, whether or not it still has its leases.
     Extend,
@@ -44,8 +46,9 @@ pub(crate) enum Operation {
 }
 
 impl Operation {
-    pub(crate) const ALL: [Self; 21] = [
+    pub(crate) const ALL: [Self; 22] = [
         Self::Claim,
+        Self::ClaimLone,
         Self::ClaimUntried,
         Self::Extend,
         Self::TakeOver,
@@ -108,6 +111,9 @@ impl Operation {
         match self {
             Self::Claim | Self::TakeOver => {
                 store.claim(&claim(self == Self::TakeOver)).await.unwrap();
+            }
+            Self::ClaimLone => {
+                claim_live(store, &at_the_tail(claim(false))).await.unwrap();
             }
             Self::ClaimUntried | Self::ReleaseExpired => {
                 claim_for_handler(store, &claim(self == Self::ReleaseExpired)).await.unwrap();

@@ -14,7 +14,9 @@ use test_support::{execute, expire_leases, request, seed};
 pub(crate) enum Situation {
     /// All wait; what was claimed once was handed back.
     Waiting,
-    /// The same, and those behind the head are parked.
+    /// The same, with only one message after the first.
+    Lone,
+    /// The same as `Waiting`, and those behind the head are parked.
     Parked,
     /// Two are on their way.
     Leased,
@@ -35,8 +37,9 @@ pub(crate) enum Situation {
 }
 
 impl Situation {
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::Waiting,
+        Self::Lone,
         Self::Parked,
         Self::Leased,
         Self::LeasedAlone,
@@ -50,7 +53,8 @@ impl Situation {
 
     /// Brings about the situation in an aggregate of its own.
     pub(crate) async fn bring_about(self, store: &Store, aggregate: &str) -> Subject {
-        let first = seed(store, &[(aggregate, "e"); 4]).await[0];
+        let messages = if matches!(self, Self::Lone) { 2 } else { 4 };
+        let first = seed(store, &vec![(aggregate, "e"); messages]).await[0];
         if matches!(self, Self::Parked | Self::LeasedAlone | Self::Spent) {
             park(store).await;
         }
@@ -61,7 +65,7 @@ impl Situation {
         let sent = Finalize { ends_lane: false, ..Finalize::new(&lane.remove(0), sent) };
         assert_eq!(store.finalize(&[sent]).await.unwrap(), [Finalized::Finalized]);
         match self {
-            Self::Waiting | Self::Parked => release(store, &lane).await,
+            Self::Waiting | Self::Lone | Self::Parked => release(store, &lane).await,
             Self::Leased | Self::LeasedAlone => {}
             Self::Expired => expire_leases(store).await,
             Self::Spent => {
