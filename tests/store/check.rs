@@ -52,6 +52,23 @@ async fn a_fresh_outbox_passes_every_check() {
 }
 
 #[tokio::test]
+async fn a_large_outbox_without_wal_compression_is_a_warning() {
+    for (postgres, _) in Postgres::all() {
+        let database = Database::on(postgres).await;
+        let store = Store::connect(database.url(), 1).await.unwrap();
+        let warnings =
+            async || troubles(&store).await.into_iter().filter(|it| it.1 == "write-ahead log").collect::<Vec<_>>();
+        run(&store, "SET wal_compression = off").await;
+        assert_eq!(warnings().await, []);
+        run(&store, "UPDATE pg_class SET reltuples = 1e6 WHERE oid = 'outbox'::regclass").await;
+        let found = warnings().await;
+        assert!(matches!(&found[..], [(State::Warning, _, it)] if it.contains("set wal_compression = ")), "{found:?}");
+        run(&store, "SET wal_compression = pglz").await;
+        assert_eq!(warnings().await, []);
+    }
+}
+
+#[tokio::test]
 async fn a_missing_index_is_a_problem_and_its_remedy_mends_it() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;

@@ -1,4 +1,4 @@
-//! Conditions that do no harm until a crash or a restore. They are reported only if they hold.
+//! Conditions that do no harm until a crash, a restore or a peak. They are reported only if they hold.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use crate::store::Store;
 use crate::store::error::{Unchecked, query_by};
 
 const IDS: &str = "message ids";
+const WAL: &str = "write-ahead log";
 const TWO_PHASE: &str = "two-phase commit";
 
 /// Warns if ids are ahead of the clock, since a recovery relies on it to pass lost ids (P9).
@@ -47,6 +48,20 @@ pub(crate) async fn check_two_phase(store: &Store, deadline: Instant) -> Option<
          failover: if producers use two-phase commit, run `ALTER TABLE {table} SET LOGGED`"
     );
     Some(Check::new(TWO_PHASE, State::Warning, finding))
+}
+
+/// With random aggregate ids, most of a large outbox's WAL is images of index pages.
+pub(crate) async fn check_wal(store: &Store, deadline: Instant) -> Option<Check> {
+    let query = sqlx::query_file_scalar!("src/inspect/sql/check_wal.sql");
+    let method = match query_by(deadline, query.fetch_optional(store.executor())).await {
+        Ok(method) => method?,
+        Err(failed) => return unknown(failed, WAL),
+    };
+    let finding = format!(
+        "the table has over a million messages and wal_compression is off, so most of their WAL can be \
+         uncompressed page images: set wal_compression = {method} on the server, or shorten the retention"
+    );
+    Some(Check::new(WAL, State::Warning, finding))
 }
 
 /// A rejected query means drift or a missing privilege, which other checks report where it matters.
