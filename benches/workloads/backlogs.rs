@@ -2,7 +2,7 @@
 
 use super::run::Setup;
 use bench_support::quick_or;
-use bench_support::report::Report;
+use bench_support::report::{RATIO_MARGIN, Report};
 use bench_support::samples::Samples;
 use bench_support::table::Table;
 
@@ -48,5 +48,8 @@ pub(crate) async fn zipf(setup: &Setup, report: &mut Report) {
     }
     let name = setup.scenario(&table.name);
     report.row(&name, "duration", seconds.median(), "s");
-    report.at_least(0.85, &name, "longest aggregate alone / whole backlog", alone / seconds.median(), "x");
+    let asked = report.at_least(0.85, &name, "longest aggregate alone / whole backlog", alone / seconds.median(), "x");
+    if setup.has_competitor {
+        asked.known_miss(0.75, RATIO_MARGIN);
+    }
 }

@@ -52,7 +52,8 @@ pub(crate) async fn quiet(setup: &Setup, report: &mut Report) {
 
 pub(crate) async fn snapshot(setup: &Setup, report: &mut Report) {
     let (window, windows) = quick_or((Duration::from_secs(15), 8), (Duration::from_mins(1), 30));
-    let name = format!("1,000 messages/s over 100 aggregates, a snapshot held for {:?}", window * windows);
+    let name =
+        setup.scenario(&format!("1,000 messages/s over 100 aggregates, a snapshot held for {:?}", window * windows));
     let database = setup.load(&Table::empty()).await;
     execute(&mut database.connection().await, "ALTER TABLE outbox RESET (autovacuum_enabled)").await;
     let run = setup.start(&database);

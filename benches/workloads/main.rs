@@ -5,6 +5,7 @@
 
 mod backlogs;
 mod before;
+mod competing;
 mod distance;
 mod live;
 mod run;
@@ -13,6 +14,7 @@ use std::time::Duration;
 
 use bench_support::QUEUE_LATENCY;
 use bench_support::report::Report;
+use competing::Competitor;
 use run::Setup;
 
 fn main() {
@@ -26,6 +28,7 @@ fn main() {
             database: Duration::ZERO,
             dispatchers: 1,
             webhook: None,
+            has_competitor: false,
         };
         let remote = Setup { database: Duration::from_millis(1), ..local.clone() };
         for setup in [Some(&local), wants("remote").then_some(&remote)].into_iter().flatten() {
@@ -48,6 +51,12 @@ fn main() {
         }
         if wants("snapshot") {
             live::snapshot(&local, &mut report).await;
+        }
+        if wants("competing") {
+            let (_competitor, setup) = (Competitor::start(), Setup { has_competitor: true, ..local });
+            backlogs::zipf(&setup, &mut report).await;
+            live::quiet(&setup, &mut report).await;
+            live::snapshot(&setup, &mut report).await;
         }
         report.write();
     });

@@ -25,6 +25,8 @@ pub(crate) struct Setup {
     pub(crate) dispatchers: usize,
     /// The URL of a webhook for the aggregate type `handled`.
     pub(crate) webhook: Option<String>,
+    /// Half of the cores are busy with other work.
+    pub(crate) has_competitor: bool,
 }
 
 /// The programs end with this value.
@@ -53,7 +55,13 @@ pub(crate) struct Drained {
 
 impl Setup {
     pub(crate) fn scenario(&self, name: &str) -> String {
-        if self.database.is_zero() { name.to_owned() } else { format!("{name}, database {:?} away", self.database) }
+        if self.has_competitor {
+            format!("{name}, half of the cores taken")
+        } else if self.database.is_zero() {
+            name.to_owned()
+        } else {
+            format!("{name}, database {:?} away", self.database)
+        }
     }
 
     pub(crate) fn instant(&self) -> Self {
