@@ -47,14 +47,27 @@ COMMENT ON FUNCTION outbox_check_row IS 'The rules of the constraint outbox_row_
 GRANT EXECUTE ON FUNCTION outbox_check_row TO PUBLIC;
 
 -- NOT VALID avoids a scan under the lock: the old constraints have checked the rows. If one was
--- dropped, a row that violates it would fail every claim, so it must fail this migration instead.
-SELECT count(outbox_check_row(
-    id, aggregate_type, aggregate_id, event_type, headers, size_bytes, status, attempts, lease_owner,
-    skip_reason, created_at, available_at, first_tried_at, lease_until, done_at, died_at))
-FROM outbox
-WHERE status IN ('pending', 'processing')
-  AND (SELECT count(*) < 15 FROM pg_constraint
-       WHERE conrelid = 'outbox'::regclass AND contype = 'c' AND starts_with(conname, 'outbox_'));
+-- dropped, a row that violates it would fail every claim or resolution, so it fails here instead.
+DO $$
+DECLARE
+    violated text;
+    which text;
+BEGIN
+    PERFORM outbox_check_row(
+        id, aggregate_type, aggregate_id, event_type, headers, size_bytes, status, attempts,
+        lease_owner, skip_reason, created_at, available_at, first_tried_at, lease_until, done_at,
+        died_at)
+    FROM outbox
+    WHERE status IN ('pending', 'processing', 'dead')
+      AND (SELECT count(*) < 15 FROM pg_constraint
+           WHERE conrelid = 'outbox'::regclass AND contype = 'c' AND starts_with(conname, 'outbox_'));
+EXCEPTION WHEN check_violation THEN
+    GET STACKED DIAGNOSTICS violated = CONSTRAINT_NAME, which = PG_EXCEPTION_DETAIL;
+    RAISE EXCEPTION 'message % violates the constraint %, which was dropped: correct the row with '
+        'UPDATE, then migrate again', substring(which FROM '-?[0-9]+'), violated
+        USING ERRCODE = 'check_violation';
+END
+$$;
 ALTER TABLE outbox
     DROP CONSTRAINT IF EXISTS outbox_aggregate_id_not_empty,
     DROP CONSTRAINT IF EXISTS outbox_aggregate_type_not_empty,

@@ -223,17 +223,17 @@ async fn the_committed_query_data_matches_the_migrated_schema() {
     assert_eq!(count, 0, "describing runs nothing");
 }
 
-/// Such a row would fail every claim that includes it.
+/// Such a row could not even be skipped.
 #[tokio::test]
 async fn a_row_that_violates_a_dropped_constraint_fails_the_migration() {
     let database = Database::unmigrated(Postgres::Latest).await;
     let store = database.store().await;
     test_support::migrate_to(&store, 29).await;
-    seed(&store, &[("a", "e")]).await;
+    let id = seed(&store, &[("a", "e")]).await[0];
     execute(&store, "ALTER TABLE outbox DROP CONSTRAINT outbox_headers_object").await;
-    execute(&store, "UPDATE outbox SET headers = '[]'").await;
+    execute(&store, "UPDATE outbox SET headers = '[]', status = 'dead'").await;
     let error = store.migrate().await.unwrap_err().to_string();
-    assert!(error.contains("outbox_headers_object"), "{error}");
+    assert!(error.contains(&format!("message {id} violates the constraint outbox_headers_object")), "{error}");
     execute(&store, "UPDATE outbox SET headers = '{}'").await;
     assert_eq!(store.migrate().await.unwrap().to, migrate::known_version());
 }

@@ -58,8 +58,8 @@ pub(crate) async fn check_wal(store: &Store, deadline: Instant) -> Option<Check>
         Err(failed) => return unknown(failed, WAL),
     };
     let finding = format!(
-        "the table has over a million messages and wal_compression is off, so most of their WAL can be \
-         uncompressed page images: set wal_compression = {method} on the server, or shorten the retention"
+        "the table has a million messages or more and wal_compression is off, so most of their WAL can be \
+         uncompressed page images: set wal_compression = {method} on the server"
     );
     Some(Check::new(WAL, State::Warning, finding))
 }
