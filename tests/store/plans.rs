@@ -123,6 +123,23 @@ const GUARDS: &[Guard] = &[
         rows: 2_500,
         buffers: 6_600 + BOUND_LOOKUPS,
     },
+    // Before the next one, whose rolled-back holds it would step over.
+    Guard {
+        name: "claim_lone",
+        sql: sql::CLAIM_LONE,
+        arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', '0001-01-01', 0, 100, 16777216, 9, now()",
+        given: "",
+        leads: "outbox_ready",
+        others: &[
+            "outbox_done_by_aggregate",
+            "outbox_reopened_pkey",
+            "outbox_unfinished",
+            "outbox_pkey",
+            "outbox_hold_pkey",
+        ],
+        rows: 1_000,
+        buffers: 6_600,
+    },
     Guard {
         name: "claim_beside_holds",
         sql: sql::CLAIM,
@@ -140,22 +157,6 @@ const GUARDS: &[Guard] = &[
         ],
         rows: 2_500,
         buffers: 7_600 + BOUND_LOOKUPS,
-    },
-    Guard {
-        name: "claim_lone",
-        sql: sql::CLAIM_LONE,
-        arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', '0001-01-01', 0, 100, 16777216, 9, now()",
-        given: "",
-        leads: "outbox_ready",
-        others: &[
-            "outbox_done_by_aggregate",
-            "outbox_reopened_pkey",
-            "outbox_unfinished",
-            "outbox_pkey",
-            "outbox_hold_pkey",
-        ],
-        rows: 1_000,
-        buffers: 6_600,
     },
     Guard {
         name: "extend",

@@ -87,6 +87,7 @@ impl Operation {
 pub(crate) struct Subject {
     pub(crate) aggregate: String,
     pub(crate) head: MessageId,
+    pub(crate) last: MessageId,
     pub(crate) lane: Vec<Message>,
     /// Whether the lane still has its leases.
     pub(crate) is_leased: bool,

@@ -54,7 +54,7 @@ impl Situation {
     /// Brings about the situation in an aggregate of its own.
     pub(crate) async fn bring_about(self, store: &Store, aggregate: &str) -> Subject {
         let messages = if matches!(self, Self::Lone) { 2 } else { 4 };
-        let first = seed(store, &vec![(aggregate, "e"); messages]).await[0];
+        let seeded = seed(store, &vec![(aggregate, "e"); messages]).await;
         if matches!(self, Self::Parked | Self::LeasedAlone | Self::Spent) {
             park(store).await;
         }
@@ -87,7 +87,7 @@ impl Situation {
             Self::HeldLeased => hold(store, aggregate).await,
         }
         let is_leased = matches!(self, Self::Leased | Self::LeasedAlone | Self::HeldLeased);
-        Subject { aggregate: aggregate.to_owned(), head: first + 1, lane, is_leased }
+        Subject { aggregate: aggregate.to_owned(), head: seeded[1], last: seeded[messages - 1], lane, is_leased }
     }
 }
 

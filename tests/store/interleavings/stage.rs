@@ -126,7 +126,7 @@ impl Stage {
     async fn check(&self, subject: &Subject, outcomes: &[Outcome]) {
         let seen = self.store.verify(10, Duration::ZERO, |_, _| {}).await.unwrap();
         assert!(seen.findings.is_empty(), "{seen:?}");
-        let mut unfinished: Vec<_> = (subject.head..subject.head + 3).collect();
+        let mut unfinished: Vec<_> = (subject.head..=subject.last).collect();
         unfinished.extend(outcomes.iter().filter_map(|outcome| outcome.enqueued));
         unfinished
             .retain(|id| outcomes.iter().all(|outcome| outcome.skipped != Some(*id) && !outcome.sent.contains(id)));
