@@ -200,8 +200,9 @@ async fn a_fixed_handler_corrects_what_its_bug_booked() {
     assert!(absent(&inbox.service, &sent).await.len() >= 2 * BUSY.len(), "the bug had no effect");
     producer.backdate(&sent).await;
     reconcile(&producer, &inbox.service, "").await.assert_clean(sent.len());
-    let window = "SELECT aggregate_id, (headers ->> 'outbox:id')::bigint FROM billing.outbox
-                  WHERE created_at BETWEEN $1::timestamptz AND $2::timestamptz AND status LIKE $3 ORDER BY 1, 2";
+    let window = "SELECT o.aggregate_id, (headers ->> 'outbox:id')::bigint
+                  FROM billing.outbox AS o JOIN billing.outbox_applied AS a ON a.message_id = o.id
+                  WHERE applied_at BETWEEN $1::timestamptz AND $2::timestamptz AND status LIKE $3 ORDER BY 1, 2";
     let selected = async |status: &str| -> Listing {
         sqlx::query_as(window).bind(&since).bind(&until).bind(status).fetch_all(&inbox.service.pool).await.unwrap()
     };

@@ -76,10 +76,12 @@ impl Drop for Stopped {
 }
 
 impl Prometheus {
-    /// One that others started, as it was at the last scrape in which a dispatcher was up.
+    /// One that others started, as it was before the first of its outboxes went down for good.
     pub async fn at_the_end(address: &str) -> Self {
         let mut prometheus = Self { address: address.to_owned(), at: None, _child: None };
-        let last = prometheus.query("max(max_over_time(timestamp(up{job=\"outbox\"} == 1)[5m:1s]))").await;
+        // Only of a bare selector does `timestamp` return the time of the scrape, and not of the evaluation.
+        let scraped = "(timestamp(up{job=\"outbox\"}) and up == 1)[5m:1s]";
+        let last = prometheus.query(&format!("min(max by (outbox) (max_over_time({scraped})))")).await;
         prometheus.at = Some(last[0]["value"][1].as_str().unwrap().to_owned());
         prometheus
     }
