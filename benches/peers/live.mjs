@@ -13,8 +13,10 @@ import { Server, postgresBin } from './sizing/server.mjs'
 /** @typedef {(round: Round) => number} Measure */
 
 const QUICK = !['', '0'].includes(process.env.QUICK ?? '')
-const ROUNDS = QUICK ? 5 : 9
-const ROUND_SECONDS = QUICK ? 1.5 : 3
+/** A quick run has fewer rates. With fewer rounds, the floor would be too noisy for the limits. */
+const RATES = QUICK ? ['500'] : ['50', '500', 'saturated']
+const ROUNDS = 9
+const ROUND_SECONDS = 3
 /** An older `outbox` to compare with. */
 const BASELINE = process.env.BASELINE_PROGRAM
 const PG_BOSS = ['workers=1&batch=1000', 'workers=2&batch=1000']
@@ -111,7 +113,7 @@ function report(rounds, rate) {
 }
 
 const [program = '', ...chosen] = process.argv.slice(2)
-const rates = (chosen.length ? chosen : ['50', '500', 'saturated']).map((rate) =>
+const rates = (chosen.length ? chosen : RATES).map((rate) =>
   rate === 'saturated' ? Infinity : Number(rate),
 )
 if (!existsSync(program) || process.platform !== 'linux' || !rates.every((rate) => rate > 0)) {
