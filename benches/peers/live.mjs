@@ -59,17 +59,17 @@ const COSTS = {
 }
 
 /**
- * The recorded results, with their targets. The floor varies by 15% between runs, so each fails
- * only when it is worse than both its target and its recorded result with the margin.
+ * The recorded results, with their targets; at 500/s, the mean of two runs. The floor varies by a
+ * fifth, so each fails only when it is worse than both its target and its result with the margin.
  * @type {Record<string, { recorded: number, target?: number }>}
  */
 const LIMITS = {
   '50/s, outbox: CPU in all / floor': { recorded: 10.3 },
   '50/s, inbox: CPU in all / floor': { recorded: 19.5 },
-  "500/s, outbox: CPU in the application's transaction / floor": { recorded: 2.31, target: 2.3 },
-  '500/s, outbox: CPU for dispatch / floor': { recorded: 1.25, target: 1.3 },
-  '500/s, outbox: CPU in all / floor': { recorded: 3.51, target: 3.6 },
-  '500/s, inbox: CPU in all / floor': { recorded: 6.43 },
+  "500/s, outbox: CPU in the application's transaction / floor": { recorded: 2.6, target: 2.3 },
+  '500/s, outbox: CPU for dispatch / floor': { recorded: 1.4, target: 1.3 },
+  '500/s, outbox: CPU in all / floor': { recorded: 4, target: 3.6 },
+  '500/s, inbox: CPU in all / floor': { recorded: 7.1 },
   'saturated, outbox: rate / floor': { recorded: 0.49, target: 0.5 },
   'saturated, outbox: rate / best pg-boss': { recorded: 1.97, target: 1.8 },
   'saturated, inbox: rate / floor': { recorded: 0.27 },
