@@ -127,7 +127,8 @@ fuzz: up ## Feed the readers of input random and damaged samples (Linux) [SECOND
 	@$(WITH_SERVICES) FUZZ_SECONDS=$(SECONDS) FUZZ_SEED=$(SEED) .ci/fuzz
 
 .PHONY: lint
-lint: code features ## Run all static checks: format, code and features
+lint: code ## Run code, then clippy on the default features
+	@cargo clippy -- -D warnings
 
 .PHONY: format
 format: ## Run rustfmt --check, shellcheck, tsc, ruff and mypy, and check the code that the manual quotes
@@ -148,7 +149,6 @@ code: format ## Run format, then clippy on all targets
 
 .PHONY: features
 features: ## Run rustdoc, and clippy on each feature separately
-	@cargo clippy -- -D warnings
 	@cargo clippy --no-default-features --features cli -- -D warnings
 	@RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --no-default-features --features cli
 	@for features in "" dispatcher sqs sns webhook monitoring; do \
@@ -272,7 +272,7 @@ endif
 .PHONY: release-check
 release-check: export CI := true
 release-check: ## Run all recipes and the targets below (as root on Debian 12)
-release-check: release-tools check-workflows check-manual check-semver check-upgrade check-resend
+release-check: release-tools features check-workflows check-manual check-semver check-upgrade check-resend
 release-check: check-package check-registries check-install check-clients recipes
 release-check: check-direct check-kafka check-containers check-image check-chart check-shards check-terraform check-emulators fuzz
 
