@@ -319,3 +319,13 @@ async fn erasure_and_purges_delete_the_history() {
     shop.ok("purge --older-than 8d");
     assert_eq!(shop.history().await, 2);
 }
+
+#[tokio::test]
+async fn a_held_head_gets_no_advice_to_retry() {
+    let shop = Shop::new().await;
+    shop.ok("hold a --reason audit");
+    for command in ["blocked", "blocked --by-cause"] {
+        let ran = shop.run(command, "");
+        assert!(ran.stdout.contains("`outbox holds`") && !ran.stdout.contains("outbox retry"), "{ran}");
+    }
+}

@@ -21,6 +21,7 @@ use crate::store::{Store, StoreError};
 
 /// The longest cause in a table, in characters.
 const CAUSE_CHARS: usize = 100;
+const WAITING: &str = "no retry is needed: end the hold in `outbox holds`, or the failure in `outbox status`";
 
 /// Which blocked aggregates to list.
 #[derive(Args, Debug)]
@@ -143,6 +144,11 @@ pub(super) async fn causes(store: &Store, filter: &GateFilter) -> Result<Vec<Cau
     Ok(blocked::group(&heads).into_iter().map(cause).collect())
 }
 
+/// `retry` rejects a head in any other state.
+const fn is_retryable(state: State) -> bool {
+    matches!(state, State::Dead | State::Deferred | State::Failing)
+}
+
 fn heads_text(heads: &[Head<'_>], receipts: &Receipts, next_after: Option<MessageId>) -> String {
     let rows = heads.iter().map(|head| {
         [
@@ -159,6 +165,7 @@ fn heads_text(heads: &[Head<'_>], receipts: &Receipts, next_after: Option<Messag
     let header = [id_heading(receipts), "aggregate", "event", "state", "age", "waiting", "cause", "why"];
     let next = match next_after {
         Some(after) => format!("more: repeat with --after {after}; grouped: `outbox blocked --by-cause`"),
+        None if !heads.iter().any(|head| is_retryable(head.state)) => WAITING.to_owned(),
         None => {
             "details: `outbox show ID`; resolve with `outbox retry`, `replace` or `skip`, by ID or --cause".to_owned()
         }
@@ -182,7 +189,10 @@ pub(super) fn causes_text(causes: &[Cause]) -> String {
     let table =
         text::fitted(["cause", "blocked", "waiting", "oldest", "sample", "why"], rows.collect(), &["sample", "oldest"]);
     let key = &causes[0].key;
-    let next =
-        format!("list one with `outbox blocked --cause {key}`; once it is fixed, run `outbox retry --cause {key}`");
-    format!("{table}\n\n{next}")
+    let next = if causes[0].states.keys().copied().any(is_retryable) {
+        format!("once it is fixed, run `outbox retry --cause {key}`")
+    } else {
+        WAITING.to_owned()
+    };
+    format!("{table}\n\nlist one with `outbox blocked --cause {key}`; {next}")
 }
