@@ -126,6 +126,26 @@ fn every_alert_has_its_section_in_the_runbook_and_a_severity_and_the_runbook_has
 }
 
 #[test]
+fn the_documented_configurations_are_valid() {
+    if !has("promtool") {
+        return;
+    }
+    let pages = read("docs/operations/monitoring.md") + &read("docs/operations/console.md");
+    let blocks: Vec<_> = pages.split("```").filter_map(|block| block.strip_prefix("yaml\n")).collect();
+    assert_eq!(blocks.len(), 4);
+    let folder = Folder::new();
+    let file = folder.0.join("block.yaml").display().to_string();
+    for block in blocks {
+        std::fs::write(&file, block).unwrap();
+        if block.starts_with("groups:") {
+            promtool(&["check", "rules", &file]);
+        } else {
+            promtool(&["check", "config", "--syntax-only", &file]);
+        }
+    }
+}
+
+#[test]
 fn promtool_finds_nothing_wrong_with_the_alerts_and_each_fires_and_does_not_fire_as_its_test_says() {
     if !has("promtool") {
         return;

@@ -19,6 +19,7 @@ mod hold;
 mod ids;
 mod interleavings;
 mod inversions;
+mod manual;
 mod migrations;
 mod neighbours;
 mod order_guard;

@@ -3,8 +3,9 @@ from urllib.parse import urlsplit
 
 import django
 import pytest
+from django.apps import apps
 from django.conf import settings
-from django.db import connection, transaction
+from django.db import connection, models, transaction
 from django.test import Client, TestCase
 from django.urls import clear_url_caches, path
 from support import BOOK, PAID, SECRET, Paid, count, is_untouched, signed_request
@@ -107,3 +108,21 @@ def test_deliver_stays_inside_a_test_case(inbox, database):
         deliver(inbox, connection, MESSAGE)
         assert count(connection.connection, "ledger") == 1
     assert is_untouched(database)
+
+
+def test_a_model_enqueues_through_the_view(database, monkeypatch):
+    monkeypatch.setattr(apps, "get_containing_app_config", lambda _: apps.get_app_config("auth"))
+
+    class OutboxMessage(models.Model):
+        id = models.BigAutoField(primary_key=True)
+        aggregate_type = models.TextField()
+        aggregate_id = models.TextField()
+        event_type = models.TextField()
+        payload = models.JSONField()
+
+        class Meta:
+            managed = False  # `outbox migrate` creates the view
+            db_table = '"public"."outbox_new_message"'
+
+    row = OutboxMessage.objects.create(aggregate_type="order", aggregate_id="o-1", event_type="Paid", payload=[1])
+    assert database.execute("SELECT id, aggregate_id, payload FROM outbox").fetchall() == [(row.id, "o-1", [1])]
