@@ -5,7 +5,7 @@
 # * The scrape job is named `outbox`. Scrape every 15 to 30 s, so that a 2-minute window has several
 #   samples.
 # * The target labels `namespace` and `outbox` identify an outbox, so every aggregation and match
-#   keeps both. A single outbox needs neither. See "Several outboxes" in dashboards/README.md.
+#   keeps both. A single outbox needs neither. See "Several outboxes" in docs/operations/monitoring.md.
 # * `page` means act now, `ticket` within working hours. Thresholds assume a delivery target of
 #   5 minutes; for another target, change the 300 first.
 # * A dispatcher that loses the database exports stale table metrics with rising ages. So rules use

@@ -106,13 +106,20 @@ fn commands_are_current() {
         writeln!(commands.page, "| {task} | {} |", links.join(", ")).unwrap();
     }
     commands.add_options("outbox", &program);
+    let mut page = std::mem::take(&mut commands.page);
+    // `check` borrows the options of `run` and `receive`, so it comes last and refers to theirs.
+    let mut names: Vec<_> = tasks.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+    names.sort_by_key(|name| *name == "check");
+    let section = |name| {
+        commands.add("outbox", program.find_subcommand(name).unwrap());
+        (name, std::mem::take(&mut commands.page))
+    };
+    let sections: BTreeMap<_, _> = names.into_iter().map(section).collect();
     for (task, names) in tasks {
-        writeln!(commands.page, "\n## {task}").unwrap();
-        for name in *names {
-            commands.add("outbox", program.find_subcommand(name).unwrap());
-        }
+        writeln!(page, "\n## {task}").unwrap();
+        page.extend(names.iter().map(|name| sections[name].as_str()));
     }
-    assert_current("commands", &introduction("commands"), &commands.page);
+    assert_current("commands", &introduction("commands"), &page);
 }
 
 #[test]
