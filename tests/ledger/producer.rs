@@ -9,11 +9,16 @@ use sqlx::PgPool;
 use crate::database;
 use crate::entries::WRITE;
 
+/// The faults leave the handler less time than the producers' full rate needs. Above this backlog the
+/// producers slow down, so that a run of any length can drain.
+const MAX_BACKLOG: i64 = 2_000;
+
 #[tokio::test]
 #[ignore = "a child process of the chaos run"]
 async fn process() {
     let Ok(url) = std::env::var("LEDGER_DATABASE_URL") else { return };
     let pool = database::pool(&url);
+    let inbox = database::pool(&std::env::var("LEDGER_INBOX_URL").unwrap());
     let mut random = StdRng::seed_from_u64(std::env::var("LEDGER_SEED").unwrap().parse().unwrap());
     loop {
         let is_hot = random.random_bool(0.3);
@@ -22,8 +27,16 @@ async fn process() {
         if let Err(error) = write(&pool, account, &amounts, random.random_bool(0.9)).await {
             eprintln!("{error}");
         }
-        tokio::time::sleep(Duration::from_millis(random.random_range(0..200))).await;
+        let max_pause = if is_behind(&inbox).await { 2_000 } else { 200 };
+        tokio::time::sleep(Duration::from_millis(random.random_range(0..max_pause))).await;
     }
+}
+
+/// False while the inbox's database is down: the producers go on during its outages.
+async fn is_behind(inbox: &PgPool) -> bool {
+    let backlog = sqlx::query_scalar::<_, i64>("SELECT count(*) FROM billing.outbox WHERE status = 'pending'");
+    let backlog = tokio::time::timeout(Duration::from_millis(200), backlog.fetch_one(inbox)).await;
+    matches!(backlog, Ok(Ok(backlog)) if backlog > MAX_BACKLOG)
 }
 
 async fn write(pool: &PgPool, account: i32, amounts: &[i32], commits: bool) -> sqlx::Result<()> {

@@ -116,7 +116,7 @@ impl System {
 
         let producers = [0, 1].map(|n| {
             let mut command = entry_point("producer::process", &outbox.url);
-            command.env("LEDGER_SEED", seed.wrapping_add(n).to_string());
+            command.env("LEDGER_SEED", seed.wrapping_add(n).to_string()).env("LEDGER_INBOX_URL", &inbox.url);
             Process::start(&format!("producer-{n}"), command)
         });
         Self {
