@@ -50,7 +50,7 @@ impl Scenario {
 /// Those that `SCENARIOS` names by their letters, or else all.
 pub(crate) fn all() -> Vec<Scenario> {
     let asked = std::env::var("SCENARIOS").unwrap_or_default();
-    let (many, each, hot) = (quick_or(5_000, 60_000), quick_or(100, 250), quick_or(100, 500));
+    let (many, each, hot) = (quick_or(5_000, 150_000), quick_or(100, 600), quick_or(100, 500));
     let (behind, later, due) = (quick_or(10, 30), quick_or(99_000, 990_000), quick_or(1_000, 10_000));
     let samples = quick_or(20, 300);
     let mut all = vec![
