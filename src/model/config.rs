@@ -61,7 +61,7 @@ pub struct DispatcherConfig {
     /// one message and accepts a later one, the order gap is logged and counted, and the rejected
     /// message is sent before any new ones.
     pub group_batching: u32,
-    /// Maximum publish requests in flight, at least 1. Default 64.
+    /// Maximum publish requests in flight per destination, at least 1. Default 64.
     pub concurrency: u32,
     /// How long this dispatcher owns claimed rows, 2 s to 150 s, or up to 1 h if every destination
     /// is a [handler](crate::Publisher::is_handler). Default 60 s.

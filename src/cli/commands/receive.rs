@@ -19,7 +19,10 @@ pub(crate) const QUEUE_VARIABLE: &str = "OUTBOX_RECEIVE_QUEUE_URL";
     .visible_alias(None::<&'static str>)
     .help_heading("Receiving")
     .help("Receive from this SQS queue URL")))]
+#[command(mut_arg("route", |route| route
+    .help("Route an aggregate type to webhook:URL; repeatable or comma-separated")))]
 #[command(mut_arg("debezium", |debezium| debezium.hide(true)))]
+#[command(mut_arg("sns_safe_attributes", |safe| safe.hide(true)))]
 #[command(mut_arg("drain", |drain| drain.help("Empty the queue, then dispatch until no messages are due, and exit")))]
 #[command(mut_arg("fail_if_left", |fail| fail
     .help("With --drain, fail if any message is dead, waiting for a retry, or delayed in the queue")))]

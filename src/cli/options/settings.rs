@@ -45,7 +45,7 @@ pub(crate) struct SettingsArgs {
     #[arg(long, env = "OUTBOX_GROUP_BATCHING", hide_env_values = true, value_name = "MESSAGES")]
     #[arg(value_parser = number, default_value_t = default(|c| c.group_batching))]
     group_batching: u32,
-    /// Maximum publish requests in flight
+    /// Maximum publish requests in flight per destination
     #[arg(long, env = "OUTBOX_CONCURRENCY", hide_env_values = true, value_name = "REQUESTS")]
     #[arg(value_parser = number, default_value_t = default(|c| c.concurrency))]
     concurrency: u32,
@@ -70,7 +70,7 @@ pub(crate) struct SettingsArgs {
     #[arg(long, env = "OUTBOX_BACKOFF_CAP", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.patience.backoff.cap)), allow_hyphen_values = true)]
     backoff_cap: Span,
-    /// Message age after which a webhook's status 409 no longer defers it, but is an ordinary failure
+    /// Message age after which a handler's deferral is an ordinary failure
     #[arg(long, env = "OUTBOX_MAX_DEFER_AGE", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.patience.max_defer_age)), allow_hyphen_values = true)]
     max_defer_age: Span,
