@@ -1,6 +1,6 @@
 //! Forwards SQS requests to LocalStack, and reports their messages to the tap.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
 use axum::Router;
@@ -55,6 +55,7 @@ impl Proxy {
         let status = response.status();
         let mut response: Value = serde_json::from_str(&response.text().await?)?;
 
+        self.deliveries.lock().unwrap().accept(&items, &response);
         let sent: Vec<_> = items.iter().filter_map(|item| entry(&item["MessageBody"])).collect();
         self.tap.pass(Point::Sent, receiver, &sent).await;
         if let Some(Value::Array(messages)) = response.get_mut("Messages") {
@@ -72,31 +73,49 @@ fn entry(body: &Value) -> Option<Entry> {
 }
 
 /// The queue's own order, so that a sender's mistake is not corrected here.
-fn position(message: &Value) -> u128 {
-    message["Attributes"]["SequenceNumber"].as_str().unwrap().parse().unwrap()
+fn position(attributes: &Value) -> u128 {
+    attributes["SequenceNumber"].as_str().unwrap().parse().unwrap()
 }
 
 #[derive(Default)]
 struct Deliveries {
     by_handle: HashMap<String, (u128, Entry)>,
-    /// By account and position: whether a receiver has tried to delete the delivered message.
-    is_deleted: BTreeMap<(i32, u128), bool>,
+    /// By account and position: the messages that no receiver has tried to delete.
+    undeleted: BTreeSet<(i32, u128)>,
+    message_ids: HashSet<String>,
 }
 
 impl Deliveries {
+    /// A send that the queue drops as a duplicate has a known id, and a position that nothing takes.
+    fn add(&mut self, message_id: &Value, position: u128, entry: Entry) {
+        if self.message_ids.insert(message_id.to_string()) {
+            self.undeleted.insert((entry.account, position));
+        }
+    }
+
+    /// Records the sent messages, so that one counts even if its delivery has not been seen yet.
+    fn accept(&mut self, items: &[Value], response: &Value) {
+        for result in response["Successful"].as_array().into_iter().flatten() {
+            let item = items.iter().find(|item| item["Id"] == result["Id"]);
+            if let Some(entry) = item.and_then(|item| entry(&item["MessageBody"])) {
+                self.add(&result["MessageId"], position(result), entry);
+            }
+        }
+    }
+
     /// Removes and returns the messages that overtake an undeleted one of their group.
     ///
-    /// SQS does not deliver these. LocalStack can, because it unlocks a group as soon as the first
-    /// message of a batch has expired. They return after their visibility timeout.
+    /// SQS does not deliver these. When a batch expires, LocalStack can unlock its group too early,
+    /// or give it to two polls at once. They return after their visibility timeout.
     fn deliver(&mut self, messages: &mut Vec<Value>) -> Vec<Entry> {
-        let batch: Vec<_> = messages.iter().map(position).collect();
-        let mut withheld = Vec::new();
+        let (mut passed, mut withheld) = (Vec::new(), Vec::new());
         messages.retain(|message| {
-            let (position, entry) = (position(message), entry(&message["Body"]).unwrap());
+            let (position, entry) = (position(&message["Attributes"]), entry(&message["Body"]).unwrap());
             self.by_handle.insert(message["ReceiptHandle"].to_string(), (position, entry));
-            self.is_deleted.entry((entry.account, position)).or_default();
-            let mut earlier = self.is_deleted.range((entry.account, 0)..(entry.account, position));
-            let is_next = earlier.all(|((_, position), is_deleted)| *is_deleted || batch.contains(position));
+            self.add(&message["MessageId"], position, entry);
+            let mut earlier = self.undeleted.range((entry.account, 0)..(entry.account, position));
+            let is_next = earlier.all(|(_, position)| passed.contains(position));
+            passed.extend(is_next.then_some(position));
             withheld.extend((!is_next).then_some(entry));
             is_next
         });
@@ -108,7 +127,7 @@ impl Deliveries {
         let mut deleted = Vec::new();
         for (position, entry) in items.iter().filter_map(|item| self.by_handle.get(&item["ReceiptHandle"].to_string()))
         {
-            self.is_deleted.insert((entry.account, *position), true);
+            self.undeleted.remove(&(entry.account, *position));
             deleted.push(*entry);
         }
         deleted
@@ -120,6 +139,7 @@ mod tests {
 
     fn message(position: u8, sequence: i32) -> Value {
         json!({
+            "MessageId": sequence.to_string(),
             "ReceiptHandle": position.to_string(),
             "Attributes": { "SequenceNumber": position.to_string() },
             "Body": json!(Entry { account: 1, sequence, cents: 0 }).to_string(),
@@ -133,6 +153,29 @@ mod tests {
         assert_eq!(deliveries.deliver(&mut vec![message(2, 2)]).len(), 1);
         deliveries.delete(&[message(1, 1)]);
         assert_eq!(deliveries.deliver(&mut vec![message(2, 2)]), []);
+    }
+
+    /// The request and the response of a send.
+    fn send(deliveries: &mut Deliveries, message: &Value) {
+        let (id, position) = (&message["MessageId"], &message["Attributes"]["SequenceNumber"]);
+        let response = json!({ "Successful": [{ "Id": "0", "MessageId": id, "SequenceNumber": position }] });
+        deliveries.accept(&[json!({ "Id": "0", "MessageBody": message["Body"] })], &response);
+    }
+
+    #[test]
+    fn an_undelivered_message_is_not_overtaken() {
+        let mut deliveries = Deliveries::default();
+        send(&mut deliveries, &message(1, 1));
+        assert_eq!(deliveries.deliver(&mut vec![message(2, 2)]).len(), 1);
+        assert_eq!(deliveries.deliver(&mut vec![message(2, 2), message(1, 1)]).len(), 1);
+    }
+
+    #[test]
+    fn a_dropped_duplicate_locks_nothing() {
+        let mut deliveries = Deliveries::default();
+        send(&mut deliveries, &message(1, 1));
+        send(&mut deliveries, &message(2, 1));
+        assert_eq!(deliveries.deliver(&mut vec![message(1, 1), message(3, 2)]), []);
     }
 
     #[test]
