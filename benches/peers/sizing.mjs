@@ -13,10 +13,10 @@ import { Server, postgresBin } from './sizing/server.mjs'
 const SCALE = process.env.QUICK === '1' ? 0.1 : 1
 const RATE = 500
 /** With a checkpoint every five minutes, a day's messages are those of 288 checkpoints. */
-const DAY = { count: 1000 * SCALE, history: 288_000 * SCALE, rate: RATE }
+const DAY = { count: 3000 * SCALE, history: 864_000 * SCALE, rate: RATE }
 const SCENARIOS = {
-  steady: { count: 4000 * SCALE, rate: RATE },
-  backlog: { count: 8000 * SCALE },
+  steady: { count: 10_000 * SCALE, rate: RATE },
+  backlog: { count: 30_000 * SCALE },
   'random ids': DAY,
   'random ids, compressed WAL': { ...DAY, isCompressed: true },
   'ordered ids': { ...DAY, isOrdered: true },

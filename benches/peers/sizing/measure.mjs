@@ -22,6 +22,7 @@ const ROUNDS = 3
 const APPLICATION_CONNECTIONS = 8
 const VACUUM = `VACUUM (INDEX_CLEANUP ON, TRUNCATE OFF, PARALLEL 0) outbox, outbox_guard,
   outbox_received, outbox_received_traits, outbox_applied, outbox_applied_last`
+const INDEX_SIZE = `SELECT sum(pg_indexes_size(relid)) FROM pg_stat_user_tables`
 const CONNECTIONS = `SELECT count(*) FROM pg_stat_activity
   WHERE datname = current_database() AND application_name <> 'sizing'`
 
@@ -161,6 +162,7 @@ export async function life(server, path, side, scenario) {
     const sizes = async () => [
       await size(admin, 'outbox', 'outbox_guard'),
       await size(admin, 'outbox_received', 'outbox_received_traits', 'outbox_applied', 'outbox_applied_last'),
+      await number(admin, INDEX_SIZE),
     ]
 
     // A first round warms up, and leaves the free space that vacuum keeps in a table.
@@ -201,6 +203,7 @@ export async function life(server, path, side, scenario) {
         'WAL B': total('records') + total('images'),
         'stored B': growth[0],
         'id records B': growth[1],
+        'indexes of both B': growth[2],
         'permanent B': (await size(admin, 'outbox_received_expired')) - marksBefore,
         sends: delivery.SendMessageBatch,
         receives: delivery.ReceiveMessage,
