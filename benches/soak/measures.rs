@@ -26,17 +26,20 @@ pub(crate) struct Measure {
     pub(crate) level_from: Duration,
     /// So much more is no growth, however little there was.
     pub(crate) slack: f64,
+    /// It is judged by the minimum of this many consecutive samples.
+    pub(crate) window: usize,
 }
 
 pub(crate) const MEASURES: [Measure; 8] = [
-    Measure { name: "memory of the larger dispatcher", unit: "MiB", level_from: STARTED, slack: 1.0 },
-    Measure { name: "connections", unit: "", level_from: STARTED, slack: 2.0 },
-    Measure { name: "tables", unit: "MiB", level_from: PURGED, slack: 0.5 },
-    Measure { name: "indexes", unit: "MiB", level_from: PURGED, slack: 0.5 },
-    Measure { name: "dead rows", unit: "", level_from: PURGED, slack: 5_000.0 },
-    Measure { name: "write-ahead log", unit: "KiB/s", level_from: STARTED, slack: 100.0 },
-    Measure { name: "commit to accepted, p50", unit: "ms", level_from: STARTED, slack: 10.0 },
-    Measure { name: "commit to accepted, p99", unit: "ms", level_from: STARTED, slack: 100.0 },
+    Measure { name: "memory of the larger dispatcher", unit: "MiB", level_from: STARTED, slack: 1.0, window: 1 },
+    Measure { name: "connections", unit: "", level_from: STARTED, slack: 2.0, window: 1 },
+    Measure { name: "tables", unit: "MiB", level_from: PURGED, slack: 0.5, window: 1 },
+    Measure { name: "indexes", unit: "MiB", level_from: PURGED, slack: 0.5, window: 1 },
+    // What each minute's vacuum leaves. In between, the count depends on how soon a purge follows it.
+    Measure { name: "dead rows", unit: "", level_from: PURGED, slack: 5_000.0, window: 12 },
+    Measure { name: "write-ahead log", unit: "KiB/s", level_from: STARTED, slack: 100.0, window: 1 },
+    Measure { name: "commit to accepted, p50", unit: "ms", level_from: STARTED, slack: 10.0, window: 1 },
+    Measure { name: "commit to accepted, p99", unit: "ms", level_from: STARTED, slack: 100.0, window: 1 },
 ];
 
 /// One value a measure, in their order.

@@ -28,10 +28,11 @@ struct Halves {
 }
 
 impl Halves {
-    fn of(values: &[f64]) -> Self {
+    fn of(values: &[f64], window: usize) -> Self {
         let median = |values: &[f64]| {
             let mut samples = Samples::default();
-            samples.extend(values.iter().copied());
+            let windows = values.windows(window.min(values.len()));
+            samples.extend(windows.map(|window| window.iter().copied().fold(f64::INFINITY, f64::min)));
             samples.median()
         };
         let (first, second) = values.split_at(values.len() / 2);
@@ -70,7 +71,7 @@ impl Record {
         let level: Vec<_> = self.samples.iter().filter(|(at, _)| *at >= MEASURES[place].level_from).collect();
         let lasts = level.last()?.0.saturating_sub(level.first()?.0);
         let values: Vec<_> = level.iter().map(|(_, sample)| sample[place]).collect();
-        (lasts >= LEAST).then(|| Halves::of(&values))
+        (lasts >= LEAST).then(|| Halves::of(&values, MEASURES[place].window))
     }
 
     /// Whether nothing grows. Also where the run was too short to report, which the table says.
