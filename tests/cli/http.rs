@@ -140,12 +140,15 @@ async fn aggregates_and_error_texts_without_number_leave_the_number_of_series_as
     execute(
         &store,
         "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, last_error) \
-         SELECT 'order', 'order-' || n, 'e' || n, '{}', CASE WHEN n <= 10000 THEN 'dead' ELSE 'pending' END, 'error ' || n \
-         FROM generate_series(1, 200000) AS n",
+         SELECT 'order', 'order-' || n, 'e' || n, '{}', CASE WHEN n <= 50 THEN 'dead' ELSE 'pending' END, 'error ' || n \
+         FROM generate_series(1, 100) AS n",
     )
     .await;
-    eventually("many are published", || async {
-        value(&running.metrics().await, "outbox_outcomes_total{class=\"published\"}").unwrap() > 1_000.0
+    eventually("all are published and sampled", || async {
+        let scrape = running.metrics().await;
+        ["outbox_outcomes_total{class=\"published\"}", "outbox_messages{status=\"done\"}", "outbox_gated_aggregates"]
+            .iter()
+            .all(|series| value(&scrape, series) == Some(50.0))
     })
     .await;
     let after = series(&running.metrics().await);
