@@ -182,6 +182,25 @@ CREATE INDEX outbox_audit_aggregate ON outbox_audit USING btree (aggregate_id, i
 --- index outbox_audit_name on outbox_audit
 CREATE INDEX outbox_audit_name ON outbox_audit USING btree (kind, name, id);
 
+--- table outbox_cause
+CREATE TABLE outbox_cause (
+    message_id bigint NOT NULL,
+    has_header boolean NOT NULL,
+    source text COLLATE "C" NOT NULL,
+    producer_id text COLLATE "C" NOT NULL
+);
+
+--- constraint outbox_cause_pkey on outbox_cause
+ALTER TABLE outbox_cause ADD CONSTRAINT outbox_cause_pkey
+    PRIMARY KEY (message_id);
+
+--- index outbox_cause_effects on outbox_cause
+CREATE INDEX outbox_cause_effects ON outbox_cause USING btree (producer_id, source);
+
+--- index outbox_cause_without_header on outbox_cause
+CREATE INDEX outbox_cause_without_header ON outbox_cause USING btree (message_id)
+    WHERE (NOT has_header);
+
 --- table outbox_destination
 CREATE TABLE outbox_destination (
     kind text COLLATE "C" NOT NULL,
@@ -318,6 +337,36 @@ CREATE INDEX outbox_received_identity ON outbox_received USING btree (producer_i
 
 --- index outbox_received_order on outbox_received
 CREATE INDEX outbox_received_order ON outbox_received USING btree (aggregate_id, source, outbox_id);
+
+--- table outbox_received_cause
+CREATE TABLE outbox_received_cause (
+    message_id bigint NOT NULL,
+    original_id bigint,
+    handling bigint NOT NULL,
+    key uuid NOT NULL,
+    place integer NOT NULL,
+    is_dropped boolean NOT NULL,
+    sender text COLLATE "C" NOT NULL,
+    source text COLLATE "C" NOT NULL,
+    producer_id text COLLATE "C" NOT NULL,
+    digest bytea
+);
+
+--- constraint outbox_received_cause_pkey on outbox_received_cause
+ALTER TABLE outbox_received_cause ADD CONSTRAINT outbox_received_cause_pkey
+    PRIMARY KEY (message_id);
+
+--- index outbox_received_cause_contents on outbox_received_cause
+CREATE INDEX outbox_received_cause_contents ON outbox_received_cause USING btree (digest)
+    WHERE (digest IS NOT NULL);
+
+--- index outbox_received_cause_place on outbox_received_cause
+CREATE UNIQUE INDEX outbox_received_cause_place ON outbox_received_cause USING btree (key, place, sender)
+    WHERE (original_id IS NULL);
+
+--- index outbox_received_cause_replays on outbox_received_cause
+CREATE INDEX outbox_received_cause_replays ON outbox_received_cause USING btree (original_id)
+    WHERE (original_id IS NOT NULL);
 
 --- table outbox_received_expired
 CREATE TABLE outbox_received_expired (
@@ -771,6 +820,7 @@ DECLARE
     last_applied bigint;
     is_next boolean;
     message record;
+    revisions text[];
     applied record;
     is_earlier_statement boolean;
     problem text;
@@ -810,10 +860,13 @@ BEGIN
     is_next := FOUND;
 
     SELECT o.aggregate_id, o.skip_reason,
+           o.headers ->> 'outbox:source' AS source, o.headers ->> 'outbox:id' AS producer_id,
+           (SELECT jsonb_build_array(c.sender, c.key, c.place) FROM outbox_received_cause AS c
+            WHERE c.message_id = wanted AND c.original_id IS NULL) AS first_identity,
            CASE o.status WHEN 'processing' THEN o.lease_version ELSE 0 END AS lease_version,
            ARRAY(SELECT a.action FROM outbox_audit AS a
                  WHERE a.kind = 'message' AND a.name = wanted::text
-                   AND a.action IN ('retry', 'replace')
+                   AND a.action IN ('retry', 'replace', 'reapply')
                  -- Plain `a.id` could select a scan of the primary key.
                  ORDER BY a.id + 0) AS actions,
            (SELECT p.id FROM outbox AS p
@@ -822,12 +875,13 @@ BEGIN
               AND p.status IN ('pending', 'processing', 'dead')
             ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) AS predecessor
     INTO message FROM outbox AS o WHERE o.id = wanted;
+    revisions := array_remove(message.actions, 'reapply');
     IF NOT FOUND THEN
         problem := 'is unknown or was purged: roll back, and check that the handler uses the '
                    'database of the inbox';
     ELSIF message.skip_reason IS NOT NULL THEN
         problem := 'was skipped by an operator: roll back';
-    ELSIF cardinality(message.actions) <> key_revision THEN
+    ELSIF cardinality(revisions) <> key_revision THEN
         problem := 'was retried or replaced by an operator, so this request is stale: roll back';
     ELSIF is_next THEN
         IF message.predecessor IS NOT NULL THEN
@@ -846,6 +900,17 @@ BEGIN
             IF current_setting('synchronous_commit') = 'off' THEN
                 PERFORM set_config('synchronous_commit', 'on', true);
             END IF;
+            -- P11. `identity` is what a restore does not change. A message that has a cause may be
+            -- a replay with a new id, so it is known by that cause. Two inboxes are two consumers,
+            -- and `--apply-again` is a deliberate repeat.
+            PERFORM set_config('outbox.cause', jsonb_build_object(
+                'source', message.source, 'id', message.producer_id,
+                'identity', jsonb_build_array(
+                    current_schema(),
+                    coalesce(message.first_identity,
+                             jsonb_build_array(message.source, message.producer_id)),
+                    cardinality(message.actions) - key_revision),
+                'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text, true);
             RETURN true;
         END IF;
     ELSE
@@ -858,7 +923,7 @@ BEGIN
             -- A statement calls this once for each row, and again after it has waited for a row.
             is_earlier_statement := outbox_statement_sees_record(wanted);
             RETURN NOT is_earlier_statement;
-        ELSIF 'replace' = ANY (message.actions[applied.revision + 1:]) THEN
+        ELSIF 'replace' = ANY (revisions[applied.revision + 1:]) THEN
             problem := 'was applied before an operator replaced it, so the new contents cannot be '
                        'applied: roll back, and skip it';
         ELSIF (key_revision > applied.revision OR outbox_requires_apply())
@@ -1133,12 +1198,15 @@ CREATE OR REPLACE FUNCTION outbox_delete_replaced()
  RETURNS trigger
  LANGUAGE plpgsql
  SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
  SET search_path TO :"schema", 'pg_temp'
 AS $function$
 BEGIN
     IF TG_OP = 'TRUNCATE' THEN
         DELETE FROM outbox_replaced WHERE true;
         DELETE FROM outbox_failure WHERE true;
+        DELETE FROM outbox_cause WHERE true;
         RETURN NULL;
     END IF;
     IF EXISTS (SELECT FROM outbox_replaced) THEN
@@ -1147,6 +1215,7 @@ BEGIN
     IF EXISTS (SELECT FROM outbox_failure) THEN
         DELETE FROM outbox_failure AS f WHERE f.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     END IF;
+    DELETE FROM outbox_cause AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     RETURN NULL;
 END
 $function$;
@@ -1385,8 +1454,10 @@ AS $function$
 BEGIN
     IF TG_OP = 'DELETE' THEN
         DELETE FROM outbox_received_traits WHERE message_id = OLD.message_id;
+        DELETE FROM outbox_received_cause WHERE message_id = OLD.message_id;
     ELSIF NEW.digest IS NULL THEN
         UPDATE outbox_received_traits SET body_hash = NULL WHERE message_id = OLD.message_id;
+        UPDATE outbox_received_cause SET digest = NULL WHERE message_id = OLD.message_id;
     END IF;
     RETURN NULL;
 END
@@ -1619,6 +1690,27 @@ BEGIN
 END
 $function$;
 
+--- function outbox_percent_decode(text)
+CREATE OR REPLACE FUNCTION outbox_percent_decode(encoded text)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    IF strpos(encoded, '%') = 0 THEN
+        RETURN encoded;
+    END IF;
+    BEGIN
+        RETURN (SELECT convert_from(string_agg(
+                    CASE WHEN length(p.part[1]) = 3 THEN decode(substr(p.part[1], 2), 'hex')
+                         ELSE convert_to(p.part[1], 'UTF8') END, '' ORDER BY p.place), 'UTF8')
+                FROM regexp_matches(encoded, '%[0-9A-Fa-f]{2}|.', 'g') WITH ORDINALITY AS p (part, place));
+    EXCEPTION WHEN data_exception THEN
+        RETURN encoded;
+    END;
+END
+$function$;
+
 --- function outbox_percent_encode(text, text)
 CREATE OR REPLACE FUNCTION outbox_percent_encode(plain text, also text)
  RETURNS text
@@ -1780,6 +1872,7 @@ DECLARE
     next_row outbox;
     new_rows outbox[];
     verdict text;
+    replay text;
 BEGIN
     IF NOT EXISTS (SELECT FROM pg_trigger AS t
                    WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox') THEN
@@ -1845,6 +1938,18 @@ BEGIN
                 next_row.headers := m.headers || jsonb_build_object(
                     'outbox:id', m.producer_id || '-conflict-' || next_row.id);
             END IF;
+        END IF;
+        -- A message with a conflicting id is not the one that its header describes.
+        IF m.headers ? 'outbox-cause' AND next_row.headers -> 'outbox:id' = m.headers -> 'outbox:id' THEN
+            replay := outbox_receive_replay(m, next_row.id);
+            IF replay = 'duplicate' THEN
+                -- The record shows `outbox reconcile` that it arrived, and drops its next delivery.
+                INSERT INTO outbox_received (message_id, outbox_id, source, producer_id, aggregate_id)
+                VALUES (next_row.id, m.outbox_id, m.source, m.producer_id, m.aggregate_id);
+                duplicates := duplicates + 1;
+                CONTINUE;
+            END IF;
+            verdict := coalesce(replay, verdict);
         END IF;
         IF m.is_escaped THEN
             verdict := concat_ws('. ', verdict, 'EscapedContent: it has characters that this '
@@ -2245,6 +2350,77 @@ BEGIN
 END
 $function$;
 
+--- function outbox_receive_replay(record, bigint)
+CREATE OR REPLACE FUNCTION outbox_receive_replay(m record, new_id bigint)
+ RETURNS text
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    no_source CONSTANT text := 'outbox:unknown';
+    header CONSTANT text COLLATE "C" := m.headers ->> 'outbox-cause';
+    suffix CONSTANT text := '#' || m.producer_id;
+    own outbox_received_cause;
+    original_sender text;
+BEGIN
+    IF m.outbox_id IS NULL OR length(header) > 8000 OR split_part(header, ';', 5) <> m.producer_id
+        OR header !~ '^[^/;]+/[^/;]+;[0-9a-f]{32};[0-9]{1,9};[0-9]{1,18};'
+    THEN
+        RETURN NULL;
+    END IF;
+    own.key := split_part(header, ';', 2);
+    own.place := split_part(header, ';', 3);
+    own.handling := split_part(header, ';', 4);
+    -- Without what differs in every replay: the id, also in an unordered message's aggregate id,
+    -- the time, and the trace context.
+    own.digest := sha256(convert_to(jsonb_build_array(
+        own.key, m.aggregate_type, m.event_type, m.payload,
+        CASE WHEN right(m.aggregate_id, length(suffix)) = suffix
+             THEN left(m.aggregate_id, 1 - length(suffix)) ELSE m.aggregate_id END,
+        (SELECT jsonb_object_agg(h.key, h.value) FROM jsonb_each(m.headers) AS h
+         WHERE lower(h.key COLLATE "C") NOT IN ('outbox-cause', 'traceparent', 'tracestate')
+           AND NOT starts_with(h.key, 'outbox:')))::text, getdatabaseencoding()));
+
+    -- The two can be of different aggregates, and so be stored concurrently. The unique index makes
+    -- the second wait, and it then decides again.
+    FOR round IN 1..2 LOOP
+        -- By contents first, since a handler can enqueue in another order. Each original accounts
+        -- for one message of a handling, so equal messages are counted.
+        SELECT c.message_id INTO own.original_id FROM outbox_received_cause AS c
+        WHERE c.digest = own.digest AND c.handling <> own.handling
+          AND c.sender = m.source AND m.source <> no_source
+          AND NOT EXISTS (SELECT FROM outbox_received_cause AS r
+                          WHERE r.original_id = c.message_id AND r.handling = own.handling
+                            AND r.is_dropped OFFSET 0)
+        ORDER BY c.place <> own.place, c.place LIMIT 1;
+        own.is_dropped := FOUND;
+        IF NOT own.is_dropped THEN
+            SELECT c.message_id, c.sender INTO own.original_id, original_sender
+            FROM outbox_received_cause AS c
+            WHERE c.key = own.key AND c.place = own.place AND c.original_id IS NULL
+              AND c.handling <> own.handling
+              AND (c.sender = m.source OR no_source IN (c.sender, m.source))
+            ORDER BY c.sender <> m.source LIMIT 1;
+        END IF;
+        INSERT INTO outbox_received_cause (message_id, original_id, handling, key, place, is_dropped,
+                                           sender, source, producer_id, digest)
+        VALUES (new_id, own.original_id, own.handling, own.key, own.place, own.is_dropped, m.source,
+                outbox_percent_decode(split_part(header, '/', 1)),
+                outbox_percent_decode(split_part(split_part(header, ';', 1), '/', 2)),
+                CASE WHEN NOT own.is_dropped THEN own.digest END)
+        ON CONFLICT DO NOTHING;
+        EXIT WHEN FOUND;
+    END LOOP;
+    RETURN CASE
+        WHEN own.is_dropped THEN 'duplicate'
+        WHEN own.original_id IS NULL THEN NULL
+        WHEN no_source IN (original_sender, m.source)
+        THEN format('PossibleDuplicate: message %s has the same cause, and one of the two has lost its '
+                    'source; compare the two', own.original_id)
+        ELSE format('ChangedReplay: its cause was handled twice, and message %s of the other time has '
+                    'other contents, or was erased; `outbox show` has both', own.original_id) END;
+END
+$function$;
+
 --- function outbox_receive_sources(text)
 CREATE OR REPLACE FUNCTION outbox_receive_sources(aggregate text)
  RETURNS text[]
@@ -2326,6 +2502,9 @@ BEGIN
         SELECT FROM unnest(sources) AS s (source) CROSS JOIN LATERAL (
             SELECT FROM outbox_received AS r
             WHERE r.aggregate_id = m.aggregate_id AND r.source = s.source AND r.outbox_id > m.outbox_id
+              -- The id of a replay is not its place in the order.
+              AND (SELECT c.original_id FROM outbox_received_cause AS c
+                   WHERE c.message_id = r.message_id) IS NULL
             LIMIT 1) AS later
     ) OR EXISTS (
         SELECT FROM (SELECT * FROM outbox_received AS r
@@ -2340,6 +2519,54 @@ BEGIN
         is_late := outbox_receive_is_behind_move(m);
     END IF;
     RETURN CASE WHEN is_late THEN 'LateArrival: it arrived after a later message of its aggregate' END;
+END
+$function$;
+
+--- function outbox_record_cause()
+CREATE OR REPLACE FUNCTION outbox_record_cause()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    cause CONSTANT jsonb := current_setting('outbox.cause');
+    key CONSTANT text := left(encode(sha256(convert_to(
+        jsonb_build_array(cause -> 'identity', NEW.aggregate_type, NEW.event_type)::text,
+        getdatabaseencoding())), 'hex'), 32);
+    place CONSTANT integer := coalesce((cause ->> key)::integer, 0) + 1;
+    name text := (cause ->> 'source') || '/' || (cause ->> 'id');
+    marked jsonb;
+    has_room boolean;
+BEGIN
+    -- A test can store an inbox's next message in the transaction that applied the last one.
+    IF name IS NULL OR NEW.headers ? 'outbox:source' THEN
+        RETURN NEW;
+    END IF;
+    -- The rollback of a savepoint also takes this count back.
+    PERFORM set_config('outbox.cause', (cause || jsonb_build_object(key, place))::text, true);
+    IF name COLLATE "C" !~ '^[A-Za-z0-9_.:-]+/[A-Za-z0-9_.:-]+$' THEN
+        name := outbox_percent_encode(cause ->> 'source', '/;\') || '/'
+                || outbox_percent_encode(cause ->> 'id', '/;\');
+    END IF;
+    marked := outbox_with_cause(NEW.headers, concat_ws(';', name, key, place, cause ->> 'handling', NEW.id));
+    -- An upper bound of the size that SQS counts, against its maximum of 1 MiB.
+    has_room := marked <> NEW.headers AND 128 + octet_length(marked::text)
+        + octet_length(NEW.aggregate_type) + octet_length(NEW.event_type)
+        + octet_length(CASE WHEN NEW.headers ->> 'outbox:body' = 'text' THEN NEW.payload #>> '{}'
+                            ELSE NEW.payload::text END) <= 1048576;
+    IF has_room THEN
+        NEW.headers := marked;
+    ELSIF NOT has_room THEN
+        RAISE WARNING 'message % has no room for the header outbox-cause, so consumers would apply '
+            'it again after a restore: use at most 6 headers, and less than 1 MiB', NEW.id;
+    END IF;
+    -- A test cleaner may have restarted the ids without emptying this table.
+    INSERT INTO outbox_cause (message_id, has_header, source, producer_id)
+    VALUES (NEW.id, has_room IS TRUE, cause ->> 'source', cause ->> 'id')
+    ON CONFLICT (message_id) DO UPDATE
+    SET has_header = excluded.has_header, source = excluded.source, producer_id = excluded.producer_id;
+    RETURN NEW;
 END
 $function$;
 
@@ -2636,6 +2863,9 @@ DECLARE
     is_text boolean := message.headers ->> 'outbox:body' = 'text';
     body text := CASE WHEN is_text THEN message.payload #>> '{}' ELSE message.payload::text END;
     raw_headers text := message.headers - 'outbox:body';
+    -- New headers do not change what caused the message, unless the operator removes that one.
+    cause CONSTANT text := CASE WHEN (changes -> 'without_headers' ? 'outbox-cause') IS NOT TRUE
+                                THEN message.headers ->> 'outbox-cause' END;
     fields jsonb;
     parsed record;
 BEGIN
@@ -2647,6 +2877,7 @@ BEGIN
         message.headers := (coalesce((changes ->> 'headers')::jsonb, message.headers)
                             - ARRAY(SELECT jsonb_array_elements_text(changes -> 'without_headers')))
                            || '{"outbox:body": "text"}';
+        message.headers := outbox_with_cause(message.headers, cause);
         stored := message;
         problem := CASE
             WHEN changes ->> 'aggregate_id' <> message.aggregate_id
@@ -2685,7 +2916,7 @@ BEGIN
         ARRAY(SELECT jsonb_array_elements_text(changes -> 'without_headers')), true,
         is_text OR (changes ->> 'is_text')::boolean);
     message.payload := parsed.payload;
-    message.headers := parsed.headers;
+    message.headers := outbox_with_cause(parsed.headers, cause);
     stored := message;
     problem := parsed.problem;
 END
@@ -2765,7 +2996,7 @@ BEGIN
                     m.aggregate_id := regexp_replace(m.aggregate_id, '#[0-9]+$', '');
                 END IF;
                 -- In an inbox, the copy gets an id that its producer cannot use.
-                m.headers := m.headers || jsonb_strip_nulls(jsonb_build_object(
+                m.headers := m.headers - 'outbox-cause' || jsonb_strip_nulls(jsonb_build_object(
                     'outbox-original-id', coalesce(m.headers ->> 'outbox:id', m.id::text),
                     'outbox:id', (m.headers ->> 'outbox:id') || '-again-' || resend));
                 INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, ordered)
@@ -2806,7 +3037,8 @@ BEGIN
         WHEN m.size_bytes > 4194000 THEN 'unsendable'
         WHEN m.headers ? 'outbox:id' OR starts_with(m.queue, 'webhook:') THEN NULL
         WHEN outbox_refusal(m.aggregate_type, 'any', m.event_type, m.payload,
-                            m.headers || jsonb_build_object('outbox-original-id', m.id::text),
+                            m.headers - 'outbox-cause'
+                                || jsonb_build_object('outbox-original-id', m.id::text),
                             true) IS NOT NULL THEN 'unsendable' END;
 END
 $function$;
@@ -3071,6 +3303,26 @@ BEGIN
 END
 $function$;
 
+--- function outbox_with_cause(jsonb, text)
+CREATE OR REPLACE FUNCTION outbox_with_cause(headers jsonb, cause text)
+ RETURNS jsonb
+ LANGUAGE plpgsql
+ IMMUTABLE
+AS $function$
+BEGIN
+    IF cause IS NULL OR jsonb_typeof(headers) IS DISTINCT FROM 'object' THEN
+        RETURN headers;
+    ELSIF headers <> '{}' THEN
+        IF (SELECT count(*) >= 7 FROM jsonb_object_keys(headers - 'outbox-cause') AS h (name)
+            WHERE NOT starts_with(h.name, 'outbox:'))
+        THEN
+            RETURN headers;
+        END IF;
+    END IF;
+    RETURN headers || jsonb_build_object('outbox-cause', cause);
+END
+$function$;
+
 --- function outbox_enqueue_bytes(text, text, text, bytea, text, text, timestamp with time zone, boolean)
 CREATE OR REPLACE FUNCTION outbox_enqueue_bytes(aggregate_type text, aggregate_id text, event_type text, body bytea, content_type text DEFAULT 'application/octet-stream'::text, headers text DEFAULT '{}'::text, available_at timestamp with time zone DEFAULT now(), ordered boolean DEFAULT true)
  RETURNS bigint
@@ -3104,6 +3356,11 @@ CREATE OR REPLACE TRIGGER outbox_inbox BEFORE INSERT OR UPDATE OF headers ON out
 CREATE OR REPLACE TRIGGER outbox_other_server BEFORE INSERT ON outbox
     FOR EACH STATEMENT WHEN (pg_sequence_last_value('outbox_server'::regclass) IS DISTINCT FROM ((date_part('epoch'::text, pg_postmaster_start_time()) * 1000000::double precision)::bigint + 'outbox'::regclass::oid::bigint + hashtext(current_database()::text COLLATE "C")))
     EXECUTE FUNCTION outbox_other_server();
+
+--- trigger outbox_record_cause on outbox
+CREATE OR REPLACE TRIGGER outbox_record_cause BEFORE INSERT ON outbox
+    FOR EACH ROW WHEN (current_setting('outbox.cause'::text, true) <> ''::text)
+    EXECUTE FUNCTION outbox_record_cause();
 
 --- trigger outbox_record_failure on outbox
 CREATE OR REPLACE TRIGGER outbox_record_failure AFTER UPDATE OF last_error, done_at, died_at ON outbox
@@ -3256,6 +3513,9 @@ REVOKE EXECUTE ON FUNCTION outbox_move_refusal(record, text) FROM PUBLIC;
 --- revoke EXECUTE on outbox_parse(text, text, text, text, text, text[], boolean, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_parse(text, text, text, text, text, text[], boolean, boolean) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_percent_decode(text)
+REVOKE EXECUTE ON FUNCTION outbox_percent_decode(text) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_percent_encode(text, text)
 REVOKE EXECUTE ON FUNCTION outbox_percent_encode(text, text) FROM PUBLIC;
 
@@ -3298,11 +3558,17 @@ REVOKE EXECUTE ON FUNCTION outbox_receive_may_precede(record, bigint, bigint, ti
 --- revoke EXECUTE on outbox_receive_parse(text)
 REVOKE EXECUTE ON FUNCTION outbox_receive_parse(text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_receive_replay(record, bigint)
+REVOKE EXECUTE ON FUNCTION outbox_receive_replay(record, bigint) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_receive_sources(text)
 REVOKE EXECUTE ON FUNCTION outbox_receive_sources(text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_receive_verdict(record)
 REVOKE EXECUTE ON FUNCTION outbox_receive_verdict(record) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_record_cause()
+REVOKE EXECUTE ON FUNCTION outbox_record_cause() FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_record_failure()
 REVOKE EXECUTE ON FUNCTION outbox_record_failure() FROM PUBLIC;
@@ -3357,6 +3623,9 @@ REVOKE EXECUTE ON FUNCTION outbox_unapplied(bigint[]) FROM PUBLIC;
 
 --- grant EXECUTE on outbox_unpurgeable(bigint[])
 GRANT EXECUTE ON FUNCTION outbox_unpurgeable(bigint[]) TO PUBLIC;
+
+--- revoke EXECUTE on outbox_with_cause(jsonb, text)
+REVOKE EXECUTE ON FUNCTION outbox_with_cause(jsonb, text) FROM PUBLIC;
 
 --- row required on outbox_identity
 INSERT INTO outbox_identity DEFAULT VALUES;

@@ -110,6 +110,9 @@
 //!   in order, or waits where an operator can see it. The handler must call `outbox_apply` in the
 //!   transaction of its change, and roll back when it fails. With [`Store::require_apply`], a message
 //!   is done only once that transaction has committed.
+//! * **P11 Once along a chain.** If a service loses commits and handles a message again, an inbox
+//!   downstream drops the messages that it already has from the first time. One whose contents differ
+//!   is a gate. Each needs room for the header `outbox-cause`, which takes one of its seven.
 //!
 //! # What is not promised
 //!

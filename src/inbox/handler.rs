@@ -42,6 +42,7 @@ use crate::store::{Store, StoreError};
 
 mod error;
 
+pub use crate::model::cause::Cause;
 pub use error::HandlerError;
 
 /// An `async fn(Event, &mut PgConnection) -> Result<(), HandlerError>`, or such an async closure.
@@ -213,9 +214,16 @@ pub struct Event {
     pub bytes: Option<Vec<u8>>,
     /// The producer's headers.
     pub headers: BTreeMap<String, String>,
+    cause: Option<Cause>,
 }
 
 impl Event {
+    /// The message whose handler enqueued this one. `None` if it was enqueued outside a handler.
+    #[must_use]
+    pub const fn cause(&self) -> Option<&Cause> {
+        self.cause.as_ref()
+    }
+
     /// A message that was not received from a queue has the identity of its own row.
     pub(super) fn new(message: &Message, own_source: &str) -> Result<Self, HandlerError> {
         let headers = message.headers().map_err(HandlerError::of("the headers are invalid"))?;
@@ -225,6 +233,7 @@ impl Event {
         let (source, id) = received.unwrap_or_else(|| (own_source.to_owned(), message.id.to_string()));
         headers.retain(|name, _| !name.starts_with("outbox:"));
         Ok(Self {
+            cause: Cause::take(&mut headers, &id),
             source,
             id,
             aggregate_type: message.aggregate_type.clone(),

@@ -103,6 +103,7 @@ async fn check_objects(store: &Store, deadline: Instant, version: i64, checks: &
     checks.extend(check_adoptions(store, deadline).await);
     checks.extend(risks::check_ids_until(store, deadline, 0).await);
     checks.extend(risks::check_two_phase(store, deadline).await);
+    checks.extend(risks::check_causes(store, deadline).await);
     checks.extend(risks::check_wal(store, deadline).await);
     // Producers and handlers may not read the leases.
     let shared = timeout_at(deadline, routes::shared_inbox(store)).await.ok().and_then(Result::ok);

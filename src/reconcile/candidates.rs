@@ -24,6 +24,8 @@ pub(super) enum Origin {
     Sent,
     SentRecently,
     Unknown,
+    /// Unknown, but a replay has taken its place.
+    Replayed,
     /// Only a problem at the consumer can be reported.
     Exempt(Reason),
 }

@@ -93,6 +93,8 @@ pub enum Reason {
     Expired,
     /// A legacy mark covers it, which does not prove that this consumer applied it.
     LegacyMark,
+    /// The producer lost it in a restore, and the consumer has received its replay.
+    Replayed,
 }
 
 impl std::fmt::Display for Reason {
@@ -106,6 +108,7 @@ impl std::fmt::Display for Reason {
             Self::Purged => "older than the producer's retention",
             Self::Expired => "older than the consumer's records",
             Self::LegacyMark => "covered only by a legacy mark, which cannot show a gap",
+            Self::Replayed => "lost by the producer, and enqueued again by its handler",
         })
     }
 }

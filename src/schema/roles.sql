@@ -11,13 +11,14 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 37 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 38 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
                       outbox_received_expired, outbox_resend, outbox_resend_item, outbox_source_period,
                       outbox_sample_history, outbox_response, outbox_received_traits, outbox_failure,
-                      outbox_reconciliation, outbox_topic, outbox_received_horizon
+                      outbox_reconciliation, outbox_topic, outbox_received_horizon, outbox_cause,
+                      outbox_received_cause
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
@@ -43,6 +44,8 @@ REVOKE ALL ON FUNCTION outbox_raise_ids, outbox_record_failure, outbox_record_re
 REVOKE ALL ON FUNCTION outbox_apply_again, outbox_apply_lock, outbox_compare, outbox_compare_done,
     outbox_effects, outbox_refused_gates, outbox_require_apply, outbox_requires_apply,
     outbox_statement_sees_record FROM PUBLIC;
+REVOKE ALL ON FUNCTION outbox_percent_decode, outbox_receive_replay, outbox_record_cause, outbox_with_cause
+    FROM PUBLIC;
 
 -- Every insert reads these, whoever writes it. A dump that was restored without rights has lost that.
 GRANT SELECT ON SEQUENCE outbox_horizon, outbox_server, outbox_sleep TO PUBLIC;
@@ -138,6 +141,12 @@ GRANT EXECUTE ON FUNCTION outbox_record_reconciliation TO outbox_dispatcher, out
 GRANT SELECT ON outbox_topic TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT INSERT ON outbox_topic TO outbox_dispatcher, outbox_operator;
 GRANT DELETE ON outbox_topic TO outbox_operator;
+
+-- Causes and replays
+GRANT SELECT ON outbox_cause TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT SELECT (message_id, original_id, handling, key, place, is_dropped, sender, source, producer_id)
+    ON outbox_received_cause TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT EXECUTE ON FUNCTION outbox_with_cause TO outbox_operator;
 
 -- Where everybody may use the schema this changes nothing, and whoever migrates may not own it.
 DO $$

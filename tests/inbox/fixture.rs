@@ -7,6 +7,9 @@ use test_support::{Database, Postgres};
 
 use crate::outbox::{Outbox, Ran};
 
+#[path = "fixture/service.rs"]
+pub(crate) mod service;
+
 /// Stored, duplicates and gated.
 pub(crate) type Counts = (i32, i32, i32);
 pub(crate) const STORED: Counts = (1, 0, 0);
@@ -27,7 +30,7 @@ impl Inbox {
     }
 
     pub(crate) async fn on(postgres: Postgres) -> Self {
-        Self::of(Database::on(postgres).await).await
+        Self::of(Database::with_inbox(postgres).await).await
     }
 
     /// Its source is `in`, and its row ids start at 101.
@@ -36,7 +39,7 @@ impl Inbox {
         let login = ordered_outbox::store::Login::new(move || Ok(url.clone())).in_schema("ledger");
         let inbox = Self { store: Store::log_in_by(login, 8).await.unwrap(), database };
         inbox.store.migrate_inbox().await.unwrap();
-        inbox.sql("UPDATE outbox_identity SET source = 'in'").await;
+        inbox.sql("UPDATE outbox_identity SET source = 'in', location = DEFAULT").await;
         inbox.sql("SELECT setval('outbox_server', outbox_server_key()), setval('outbox_id_seq', 100)").await;
         inbox
     }

@@ -2,6 +2,7 @@
 
 mod applying;
 mod binary;
+mod causes;
 mod commands;
 mod conflicts;
 mod content;
@@ -24,6 +25,7 @@ mod polling;
 mod process;
 mod properties;
 mod receiver;
+mod replays;
 mod required;
 mod sharing;
 mod sourceless;

@@ -12,6 +12,7 @@ use test_support::{eventually, eventually_within, execute, seed};
 
 use crate::fixture::{Pipeline, client, unique};
 use crate::inbox::assert_has;
+use crate::inbox::service::{INVOICE, Service};
 use crate::outbox::Outbox;
 
 const DRAIN: &str = "receive --drain RECEIVE";
@@ -25,6 +26,18 @@ async fn messages_reach_the_handler_in_order_with_their_ids() {
     assert_eq!(it.handled("type"), ["Placed", "Paid", "Shipped"]);
     assert_eq!(it.handled("id"), ["1", "2", "3"]);
     assert_eq!(it.handled("source"), ["shop"; 3]);
+}
+
+// P11
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replay_is_dropped() {
+    let (it, (billing, restored)) = (Pipeline::new(1).await, Service::billing().await);
+    for (service, orders) in [(billing, &[1][..]), (restored, &[1, 2])] {
+        service.handle_orders(orders, INVOICE).await;
+        assert_has(&it.run_as(Outbox::on(&service.inbox.database), "run --drain SEND"), "exit 0");
+    }
+    assert_has(&it.ok(DRAIN), "2 stored, 1 duplicate, 0 gated");
+    assert_eq!(it.handled("causationid"), ["1", "2"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -54,9 +54,19 @@ impl Database {
 
     /// A migrated, empty database.
     pub async fn on(postgres: Postgres) -> Self {
-        static TEMPLATES: [OnceCell<String>; 2] = [const { OnceCell::const_new() }; 2];
+        Self::of_template(postgres, false).await
+    }
+
+    /// Like [`on`](Self::on), and with an inbox in the schema `ledger`, whose source all such databases share.
+    pub async fn with_inbox(postgres: Postgres) -> Self {
+        Self::of_template(postgres, true).await
+    }
+
+    async fn of_template(postgres: Postgres, has_inbox: bool) -> Self {
+        static TEMPLATES: [[OnceCell<String>; 2]; 2] = [const { [const { OnceCell::const_new() }; 2] }; 2];
         let admin_url = postgres.url();
-        let template = TEMPLATES[postgres as usize].get_or_init(|| template(&admin_url)).await;
+        let template = &TEMPLATES[postgres as usize][usize::from(has_inbox)];
+        let template = template.get_or_init(|| self::template(&admin_url, has_inbox)).await;
         // the usual strategy writes the whole template to the log, which takes longer
         let database = Self::create(admin_url, &format!("TEMPLATE {template} STRATEGY file_copy")).await;
         let mut connection = PgConnection::connect(database.url()).await.unwrap();
@@ -122,12 +132,12 @@ impl Drop for Database {
 }
 
 /// The name of the migrated template; makes it if it is not there.
-async fn template(admin_url: &str) -> String {
+async fn template(admin_url: &str, has_inbox: bool) -> String {
     let mut admin = PgConnection::connect(admin_url).await.unwrap();
     let checksums =
         sqlx::migrate!("../../migrations").iter().flat_map(|migration| migration.checksum.to_vec()).collect::<Vec<_>>();
     let key = u128::from_be_bytes(Md5::digest(checksums).into());
-    let name = format!("outbox_template_{key:032x}");
+    let name = format!("outbox_template_{key:032x}{}", if has_inbox { "_inbox" } else { "" });
     // tests run in parallel, in several processes: one of them makes the template, the others wait here
     execute(&mut admin, "SELECT pg_advisory_lock(hashtext('outbox_template'))".to_owned()).await;
     let ready: bool =
@@ -142,6 +152,11 @@ async fn template(admin_url: &str) -> String {
         let store = Store::connect(&with_database(admin_url, &name), 1).await.unwrap();
         store.migrate().await.unwrap();
         store.pool().close().await;
+        if has_inbox {
+            let inbox = Store::connect(&format!("{}?schema=ledger", with_database(admin_url, &name)), 1).await.unwrap();
+            inbox.migrate_inbox().await.unwrap();
+            inbox.pool().close().await;
+        }
         execute(&mut admin, format!("ALTER DATABASE {name} IS_TEMPLATE true")).await;
     }
     admin.close().await.unwrap();

@@ -12,6 +12,7 @@ use crate::store::error::{Unchecked, query_by};
 
 const IDS: &str = "message ids";
 const WAL: &str = "write-ahead log";
+const CAUSES: &str = "causes";
 const TWO_PHASE: &str = "two-phase commit";
 
 /// Warns if ids are ahead of the clock, since a recovery relies on it to pass lost ids (P9).
@@ -48,6 +49,21 @@ pub(crate) async fn check_two_phase(store: &Store, deadline: Instant) -> Option<
          failover: if producers use two-phase commit, run `ALTER TABLE {table} SET LOGGED`"
     );
     Some(Check::new(TWO_PHASE, State::Warning, finding))
+}
+
+/// An inbox recognizes a replay by a header (P11). Refusing a message without room for it would fail
+/// handlers that worked before.
+pub(crate) async fn check_causes(store: &Store, deadline: Instant) -> Option<Check> {
+    let query = sqlx::query_file_scalar!("src/inspect/sql/check_causes.sql");
+    let id = match query_by(deadline, query.fetch_optional(store.executor())).await {
+        Ok(id) => id?,
+        Err(failed) => return unknown(failed, CAUSES),
+    };
+    let finding = format!(
+        "a handler enqueued messages without room for the header outbox-cause, most recently {id}, so consumers \
+         would apply them again after a restore of this database: use at most 6 headers, and less than 1 MiB"
+    );
+    Some(Check::new(CAUSES, State::Warning, finding))
 }
 
 /// With random aggregate ids, most of a large outbox's WAL is images of index pages.

@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 
 use crate::binary::{self, BINARY_HEADER};
 use crate::message::{BODY_HEADER, Message};
+use crate::model::cause::Cause;
 
 /// Nothing in it depends on the attempt: servers reject a known idempotency key with a new body.
 #[derive(Serialize)]
@@ -62,6 +63,9 @@ impl<'m> Event<'m> {
             ("idempotencykey", message.idempotency_key(source)),
         ]);
         headers.retain(|name, _| !name.starts_with("outbox:"));
+        if let Some(Cause { source, id }) = Cause::take(&mut headers, &attributes["id"]) {
+            attributes.extend([("causationsource", source), ("causationid", id)]);
+        }
         if let Some(parent) = take(&mut headers, "traceparent", is_traceparent) {
             attributes.insert("traceparent", parent);
             attributes.extend(take(&mut headers, "tracestate", is_tracestate).map(|state| ("tracestate", state)));

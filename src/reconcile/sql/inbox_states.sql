@@ -8,8 +8,12 @@ WITH found AS MATERIALIZED (
         -- A conflicting or redriven copy has a record of its own.
         SELECT array_agg(c.state) FILTER (WHERE c.is_ours) AS states,
                array_agg(c.message_id) FILTER (WHERE c.is_ours AND c.state = 'done') AS done,
-               min(c.source) FILTER (WHERE NOT c.is_ours) AS other_source
-        FROM (SELECT r.message_id, r.aggregate_id, r.source, r.outbox_id,
+               min(c.source) FILTER (WHERE NOT c.is_ours) AS other_source,
+               bool_or(c.has_counterpart) FILTER (WHERE c.is_ours) AS has_counterpart
+        FROM (SELECT stored.message_id, r.aggregate_id, r.source, r.outbox_id,
+                     replay.original_id IS NOT NULL
+                         OR (SELECT true FROM outbox_received_cause AS c
+                             WHERE c.original_id = r.message_id LIMIT 1) AS has_counterpart,
                      r.source IN ($3::text, 'outbox:unknown') AS is_ours,
                      -- Only a done message is purged.
                      coalesce((
@@ -19,8 +23,15 @@ WITH found AS MATERIALIZED (
                              WHEN o.status <> 'done' THEN 'waiting'
                              WHEN o.skip_reason IS NOT NULL THEN 'dismissed'
                              ELSE 'done' END
-                         FROM outbox AS o WHERE o.id = r.message_id), 'applied') AS state
+                         FROM outbox AS o WHERE o.id = stored.message_id), 'applied') AS state
               FROM outbox_received AS r
+              LEFT JOIN LATERAL (
+                  SELECT c.original_id, c.is_dropped FROM outbox_received_cause AS c
+                  WHERE c.message_id = r.message_id LIMIT 1) AS replay ON true
+              -- A dropped replay has the state of its original.
+              CROSS JOIN LATERAL (
+                  SELECT CASE WHEN replay.is_dropped THEN replay.original_id ELSE r.message_id END
+              ) AS stored (message_id)
               WHERE r.producer_id = w.id::text
               -- Keeps the planner from reading the whole aggregate instead.
               OFFSET 0) AS c
@@ -43,8 +54,11 @@ SELECT CASE
                             SELECT FROM outbox_received AS r
                             WHERE r.aggregate_id = f.aggregate_id AND r.source = s.source
                               AND r.outbox_id > f.id
+                              AND (SELECT c.original_id FROM outbox_received_cause AS c
+                                   WHERE c.message_id = r.message_id) IS NULL
                             LIMIT 1) AS later) THEN 'overtaken'
            ELSE 'absent' END AS "state!: State",
-       f.other_source AS "other_source?"
+       f.other_source AS "other_source?",
+       f.has_counterpart IS TRUE AS "has_counterpart!"
 FROM found AS f
 ORDER BY f.place

@@ -1,0 +1,235 @@
+//! Chaos along a chain (P11): `make chaos-chain`.
+//!
+//! Orders sends entries to billing, whose handler passes them on to the books. Billing loses commits
+//! again and again, by the restore of a dump and by a lossy failover, and `outbox restore` repairs it.
+//! All three ledgers must end up equal, and no message may need an operator.
+//! `DESTINATION` selects the route between billing and the books.
+
+use std::process::Command;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing::post;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use serde::Deserialize;
+use sqlx::{AssertSqlSafe, PgPool};
+use test_support::eventually_within;
+use test_support::queue::Queue;
+use test_support::server::Server;
+use tokio::net::TcpListener;
+use tokio::time::{Instant, sleep};
+
+use crate::database::Database;
+use crate::entries::{ACCOUNTS, Entry};
+use crate::kafka::{Cluster, TOPIC};
+use crate::process::{self, Process, entry_point};
+use crate::system::SETTINGS;
+use crate::{Run, checks};
+
+const TIMEOUT: Duration = Duration::from_mins(3);
+
+/// What billing enqueues for an entry: an invoice, one that it takes back, and two equal fees.
+const BILL: &str = "
+    SELECT outbox_enqueue('account', 'invoices-ACCOUNT', 'Invoiced', 'ENTRY');
+    SAVEPOINT draft;
+    SELECT outbox_enqueue('account', 'invoices-ACCOUNT', 'Invoiced', 'ENTRY');
+    ROLLBACK TO draft;
+    SELECT outbox_enqueue('account', 'fees-ACCOUNT', 'Charged', 'ENTRY') FROM generate_series(1, 2)";
+
+#[derive(Clone, Copy, Debug)]
+enum Loss {
+    Restore,
+    Failover,
+}
+
+#[derive(Deserialize)]
+struct Event {
+    idempotencykey: String,
+    #[serde(rename = "type")]
+    kind: String,
+    data: Entry,
+}
+
+async fn handle(State((pool, inbox)): State<(PgPool, &'static str)>, body: String) -> StatusCode {
+    let event: Event = serde_json::from_str(&body).unwrap();
+    let applied = async {
+        let mut tx = pool.begin().await?;
+        let apply = sqlx::query_scalar(AssertSqlSafe(format!("SELECT {inbox}.outbox_apply($1)")));
+        if apply.bind(&event.idempotencykey).fetch_one(&mut *tx).await? {
+            if event.kind == "Charged" {
+                sqlx::query("INSERT INTO fees VALUES ($1)").bind(event.data.cents).execute(&mut *tx).await?;
+            } else {
+                event.data.insert(&mut tx).await?;
+            }
+            if event.kind == "Booked" {
+                let bill = BILL.replace("ACCOUNT", &event.data.account.to_string());
+                let bill = bill.replace("ENTRY", &serde_json::to_string(&event.data).unwrap());
+                sqlx::raw_sql(AssertSqlSafe(bill)).execute(&mut *tx).await?;
+            }
+        }
+        tx.commit().await
+    };
+    applied.await.map_or(StatusCode::SERVICE_UNAVAILABLE, |()| StatusCode::NO_CONTENT)
+}
+
+/// Serves the handler of this inbox, and returns the option that names it.
+async fn serve(inbox: &Database) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let option = format!("--webhook=http://{}/", listener.local_addr().unwrap());
+    let handler = Router::new().route("/", post(handle)).with_state((inbox.pool.clone(), inbox.schema));
+    tokio::spawn(axum::serve(listener, handler).into_future());
+    option
+}
+
+async fn count(database: &Database, from: &str) -> i64 {
+    let query = sqlx::query_scalar(AssertSqlSafe(format!("SELECT count(*) FROM {from}")));
+    query.fetch_one(&database.pool).await.unwrap()
+}
+
+/// Fields drop in order: the processes before their servers.
+struct Chain {
+    producer: Process,
+    /// Those that write to billing's database. They are stopped while it is repaired.
+    at_billing: [Process; 3],
+    at_books: Process,
+    orders: Database,
+    billing: Database,
+    books: Database,
+    _brokers: (Queue, Option<Cluster>),
+}
+
+impl Chain {
+    async fn start(run: &Run) -> Self {
+        std::fs::create_dir_all(process::logs()).unwrap();
+        let inbox = ["migrate", "--inbox", "--require-apply"];
+        let orders = Database::start("public", &["migrate"]).await;
+        let (billing, books) = (Database::start("billing", &inbox).await, Database::start("books", &inbox).await);
+        billing.run(&["migrate", "--schema=public"]).await.unwrap();
+        sqlx::query(ACCOUNTS).execute(&orders.pool).await.unwrap();
+        sqlx::query("CREATE TABLE fees (cents int)").execute(&books.pool).await.unwrap();
+
+        let queue = Queue::fifo().await;
+        let cluster = if run.destination == "kafka" { Some(Cluster::start().await) } else { None };
+        let (send, receive) = match &cluster {
+            Some(Cluster { brokers, .. }) => (
+                format!("--queue-url=kafka:{TOPIC} --kafka-brokers={brokers}"),
+                format!("receive --kafka-topic={TOPIC} --kafka-brokers={brokers}"),
+            ),
+            None if run.destination == "inbox" => ("--queue-url=inbox:books@books".to_owned(), "run".to_owned()),
+            None => (format!("--queue-url={}", queue.url()), format!("receive --queue-url={}", queue.url())),
+        };
+        let start = |name: &str, database: &Database, words: String| {
+            let mut command = database.command(&words.split(' ').chain(SETTINGS).collect::<Vec<_>>());
+            command.env("BILLING_DATABASE_URL", &billing.url).env("BOOKS_DATABASE_URL", &books.url);
+            Process::start(&format!("chain-{name}"), command)
+        };
+        let at_billing = [
+            start("orders", &orders, "run --queue-url=inbox:billing@billing".to_owned()),
+            start("billing-inbox", &billing, format!("run {}", serve(&billing).await)),
+            start("billing-outbox", &billing, format!("run --schema=public {send}")),
+        ];
+        let at_books = start("books", &books, format!("{receive} {}", serve(&books).await));
+        let mut producer = entry_point("producer::process", &orders.url);
+        producer.env("LEDGER_SEED", run.seed.to_string()).env("LEDGER_INBOX_URL", &billing.url);
+        let producer = Process::start("chain-producer", producer);
+        Self { producer, at_billing, at_books, orders, billing, books, _brokers: (queue, cluster) }
+    }
+
+    fn restore_command(&self) -> Command {
+        let mut command = self.billing.command(&["restore", "--producer=@orders", "--reason=chaos", "--yes"]);
+        command.env("ORDERS_DATABASE_URL", &self.orders.url).env_remove("OUTBOX_SCHEMA");
+        command
+    }
+
+    /// Billing goes back to a state before messages that the books already have.
+    async fn lose(&mut self, loss: Loss, random: &mut StdRng) -> Result<(), String> {
+        let backup = self.billing.copy(match loss {
+            Loss::Restore => Server::restored_from_dump,
+            Loss::Failover => Server::standby,
+        });
+        let backup = backup.await;
+        let newest: Option<i64> = sqlx::query_scalar("SELECT max(id) FROM outbox").fetch_one(&self.orders.pool).await.unwrap();
+        let later = format!("books.outbox_received_cause WHERE producer_id::bigint > {}", newest.unwrap_or(0));
+        eventually_within(TIMEOUT, "the books are ahead of the backup", || async { count(&self.books, &later).await > 0 })
+            .await;
+        sleep(Duration::from_millis(random.random_range(0..2_000))).await;
+
+        self.at_billing.iter().for_each(Process::kill);
+        self.billing.replace(backup, matches!(loss, Loss::Failover)).await;
+        let mut interrupted = tokio::process::Command::from(self.restore_command());
+        let limit = Duration::from_millis(random.random_range(0..1_500));
+        let _killed_or_done = tokio::time::timeout(limit, interrupted.kill_on_drop(true).output()).await;
+        let output = tokio::process::Command::from(self.restore_command()).output().await.unwrap();
+        self.at_billing.iter().for_each(Process::restart);
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if output.status.success() { Ok(()) } else { Err(format!("`outbox restore` after {loss:?}: {text}")) }
+    }
+
+    /// Stops the producer, and waits until nothing moves any more. Returns what is left otherwise.
+    async fn drain(&self) -> Option<String> {
+        self.producer.kill();
+        // Waits for a commit that the producer sent before it died.
+        sqlx::query("DROP TABLE accounts").execute(&self.orders.pool).await.unwrap();
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            // In the direction of delivery, so that a moving message is not missed.
+            let newest = "SELECT max(id) FROM public.outbox GROUP BY aggregate_id";
+            let mut left = vec![
+                count(&self.orders, "outbox WHERE status <> 'done'").await,
+                count(&self.billing, "billing.outbox WHERE status <> 'done'").await,
+                count(&self.billing, "public.outbox WHERE status <> 'done'").await,
+            ];
+            let newest: Vec<i64> = sqlx::query_scalar(newest).fetch_all(&self.billing.pool).await.unwrap();
+            let arrived = format!("books.outbox_received WHERE outbox_id = ANY (ARRAY{newest:?})");
+            left.push(newest.len() as i64 - count(&self.books, &arrived).await);
+            left.push(count(&self.books, "books.outbox WHERE status <> 'done'").await);
+            if left == [0; 5] || Instant::now() > deadline {
+                return (left != [0; 5]).then(|| format!("not drained after {TIMEOUT:?}, by stage: {left:?}"));
+            }
+            sleep(Duration::from_millis(250)).await;
+        }
+    }
+
+    async fn violations(&self) -> Vec<String> {
+        let produced = self.orders.ledger().await;
+        let mut violations = Vec::new();
+        for service in [&self.billing, &self.books] {
+            let findings = checks::compare(&produced, &service.ledger().await);
+            println!("{}: of {} entries, {findings}", service.schema, produced.len());
+            violations.extend(findings.violations());
+            violations.extend(service.gates().await.unwrap().into_iter().map(|(id, _, cause)| format!("{id}: {cause}")));
+            violations.extend(service.run(&["verify"]).await.err());
+        }
+        let fees = count(&self.books, "fees").await as usize;
+        violations.extend((fees != 2 * produced.len()).then(|| format!("{fees} fees instead of two for each entry")));
+
+        let mut reconcile = self.billing.command(&["reconcile", "--schema=public", "--consumer-schema=books"]);
+        let output = reconcile.env("CONSUMER_DATABASE_URL", &self.books.url).output().unwrap();
+        violations.extend((!output.status.success()).then(|| String::from_utf8_lossy(&output.stdout).into_owned()));
+        violations.extend(self.at_billing.iter().chain([&self.at_books]).filter_map(Process::finish));
+        violations
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes minutes: `make chaos-chain`"]
+async fn the_chain_survives_lost_commits() {
+    let run = Run::of("chaos-chain");
+    let (mut chain, mut random) = (Box::pin(Chain::start(&run)).await, StdRng::seed_from_u64(run.seed));
+    let (end, mut rounds, mut violations) = (Instant::now() + run.duration, 0, Vec::new());
+    while rounds == 0 || Instant::now() < end {
+        for loss in [Loss::Restore, Loss::Failover] {
+            violations.extend(chain.lose(loss, &mut random).await.err());
+        }
+        rounds += 1;
+    }
+    violations.extend(chain.drain().await);
+    violations.extend(chain.violations().await);
+    let dropped = count(&chain.books, "books.outbox_received_cause WHERE is_dropped").await;
+    println!("{rounds} restores and {rounds} failovers; the books dropped {dropped} replays");
+    violations.extend((dropped < 2 * rounds).then(|| "some losses caused no replay".to_owned()));
+    run.assert_none(&violations);
+}
