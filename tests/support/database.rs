@@ -2,6 +2,7 @@
 
 use md5::{Digest as _, Md5};
 use ordered_outbox::Store;
+use ordered_outbox::store::Login;
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 use tokio::sync::OnceCell;
 
@@ -137,7 +138,7 @@ async fn template(admin_url: &str, has_inbox: bool) -> String {
     let checksums =
         sqlx::migrate!("../../migrations").iter().flat_map(|migration| migration.checksum.to_vec()).collect::<Vec<_>>();
     let key = u128::from_be_bytes(Md5::digest(checksums).into());
-    let name = format!("outbox_template_{key:032x}{}", if has_inbox { "_inbox" } else { "" });
+    let name = format!("outbox_template_{key:032x}{}", if has_inbox { "_ledger" } else { "" });
     // tests run in parallel, in several processes: one of them makes the template, the others wait here
     execute(&mut admin, "SELECT pg_advisory_lock(hashtext('outbox_template'))".to_owned()).await;
     let ready: bool =
@@ -153,7 +154,8 @@ async fn template(admin_url: &str, has_inbox: bool) -> String {
         store.migrate().await.unwrap();
         store.pool().close().await;
         if has_inbox {
-            let inbox = Store::connect(&format!("{}?schema=ledger", with_database(admin_url, &name)), 1).await.unwrap();
+            let url = with_database(admin_url, &name);
+            let inbox = Store::log_in_by(Login::new(move || Ok(url.clone())).in_schema("ledger"), 1).await.unwrap();
             inbox.migrate_inbox().await.unwrap();
             inbox.pool().close().await;
         }
