@@ -122,6 +122,11 @@ chaos-inbox: up ## Inject faults from the producers to a consumer's ledger [SECO
 	@$(WITH_SERVICES) CHAOS_SECONDS=$(SECONDS) CHAOS_SEED=$(SEED) \
 		cargo test --all-features --test ledger -- --ignored --nocapture the_ledger_survives_chaos
 
+.PHONY: chaos-chain
+chaos-chain: up ## Let the second of three services lose commits [SECONDS=180 SEED=7 DESTINATION=inbox|kafka]
+	@$(WITH_SERVICES) CHAOS_SECONDS=$(SECONDS) CHAOS_SEED=$(SEED) \
+		cargo test --all-features --test ledger -- --ignored --nocapture the_chain_survives_lost_commits
+
 .PHONY: fuzz
 fuzz: up ## Feed the readers of input random and damaged samples (Linux) [SECONDS=60 SEED=7]
 	@$(WITH_SERVICES) FUZZ_SECONDS=$(SECONDS) FUZZ_SEED=$(SEED) .ci/fuzz
@@ -274,7 +279,7 @@ release-check: export CI := true
 release-check: ## Run all recipes and the targets below (as root on Debian 12)
 release-check: release-tools features check-workflows check-manual check-semver check-upgrade check-resend
 release-check: check-package check-registries check-install check-clients recipes
-release-check: check-direct check-kafka check-containers check-image check-chart check-shards check-terraform check-emulators fuzz
+release-check: check-direct check-kafka check-chain check-containers check-image check-chart check-shards check-terraform check-emulators fuzz
 
 .PHONY: release-tools
 release-tools: ## Install missing tools for release-check
@@ -311,6 +316,10 @@ check-direct: ## Inject faults between an outbox and an inbox without a queue
 .PHONY: check-kafka
 check-kafka: ## Inject faults from the producers to a ledger through three Kafka brokers
 	@$(MAKE) --no-print-directory chaos-inbox DESTINATION=kafka SECONDS=300
+
+.PHONY: check-chain
+check-chain: ## Let a service in a chain lose commits, with each route behind it
+	@for route in inbox queue kafka; do $(MAKE) --no-print-directory chaos-chain DESTINATION=$$route SECONDS=120 || exit; done
 
 .PHONY: check-package
 check-package: up dist ## Install the package on a booted Debian 12 and deliver a message

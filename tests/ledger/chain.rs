@@ -139,7 +139,8 @@ impl Chain {
     }
 
     fn restore_command(&self) -> Command {
-        let mut command = self.billing.command(&["restore", "--producer=@orders", "--reason=chaos", "--yes"]);
+        let producer = "--producer=orders,destination=inbox:billing@billing,since=1d";
+        let mut command = self.billing.command(&["restore", producer, "--reason=chaos", "--yes"]);
         command.env("ORDERS_DATABASE_URL", &self.orders.url).env_remove("OUTBOX_SCHEMA");
         command
     }
@@ -151,10 +152,13 @@ impl Chain {
             Loss::Failover => Server::standby,
         });
         let backup = backup.await;
-        let newest: Option<i64> = sqlx::query_scalar("SELECT max(id) FROM outbox").fetch_one(&self.orders.pool).await.unwrap();
+        let newest: Option<i64> =
+            sqlx::query_scalar("SELECT max(id) FROM outbox").fetch_one(&self.orders.pool).await.unwrap();
         let later = format!("books.outbox_received_cause WHERE producer_id::bigint > {}", newest.unwrap_or(0));
-        eventually_within(TIMEOUT, "the books are ahead of the backup", || async { count(&self.books, &later).await > 0 })
-            .await;
+        eventually_within(TIMEOUT, "the books are ahead of the backup", || async {
+            count(&self.books, &later).await > 0
+        })
+        .await;
         sleep(Duration::from_millis(random.random_range(0..2_000))).await;
 
         self.at_billing.iter().for_each(Process::kill);
@@ -200,7 +204,8 @@ impl Chain {
             let findings = checks::compare(&produced, &service.ledger().await);
             println!("{}: of {} entries, {findings}", service.schema, produced.len());
             violations.extend(findings.violations());
-            violations.extend(service.gates().await.unwrap().into_iter().map(|(id, _, cause)| format!("{id}: {cause}")));
+            violations
+                .extend(service.gates().await.unwrap().into_iter().map(|(id, _, cause)| format!("{id}: {cause}")));
             violations.extend(service.run(&["verify"]).await.err());
         }
         let fees = count(&self.books, "fees").await as usize;

@@ -61,7 +61,8 @@ pub(crate) fn compare(produced: &[Entry], applied: &[Entry]) -> Findings {
 
 /// No fault of the run justifies storing a message as a gate.
 pub(crate) fn gates_on_arrival<'a>(causes: impl IntoIterator<Item = &'a String>) -> Option<String> {
-    let codes = ["LateArrival", "ConflictingId", "PossibleDuplicate", "EscapedContent", "InvalidContent"];
+    let codes =
+        ["LateArrival", "ChangedReplay", "ConflictingId", "PossibleDuplicate", "EscapedContent", "InvalidContent"];
     let found: Vec<_> = causes.into_iter().filter(|cause| codes.iter().any(|code| cause.starts_with(code))).collect();
     violation("gated on arrival", &found)
 }

@@ -52,6 +52,22 @@ impl Database {
         tokio::task::spawn_blocking(move || action(&server)).await.unwrap();
     }
 
+    /// A server with this one's data as they are now. It does not run.
+    pub(crate) async fn copy(&self, make: fn(&Server) -> Server) -> Server {
+        let server = Arc::clone(&self.server);
+        tokio::task::spawn_blocking(move || make(&server)).await.unwrap()
+    }
+
+    /// Crashes the server, and starts the copy at its address.
+    pub(crate) async fn replace(&mut self, copy: Server, is_standby: bool) {
+        self.control(Server::stop).await;
+        self.server = Arc::new(copy.at_port(self.port()));
+        self.control(Server::start).await;
+        if is_standby {
+            self.control(Server::promote).await;
+        }
+    }
+
     /// The program `outbox`, on this database.
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));

@@ -5,6 +5,7 @@
 //! With `DESTINATION=inbox`, there is no queue: two `outbox run` store in the inbox directly.
 //! With `DESTINATION=kafka`, two `outbox run` send to a topic on three brokers.
 
+mod chain;
 mod checks;
 mod database;
 mod direct;
@@ -31,27 +32,48 @@ fn setting(name: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{name} is {text:?}: use a whole number")))
 }
 
+/// What the make target was given.
+struct Run {
+    duration: Duration,
+    seed: u64,
+    destination: String,
+    command: String,
+}
+
+impl Run {
+    fn of(target: &str) -> Self {
+        let seconds = setting("CHAOS_SECONDS").unwrap_or(180);
+        let seed = setting("CHAOS_SEED").unwrap_or_else(|| rand::random::<u32>().into());
+        let destination = std::env::var("DESTINATION").ok().filter(|name| !name.is_empty());
+        let destination = destination.unwrap_or("queue".to_owned());
+        assert!(
+            ["queue", "inbox", "kafka"].contains(&&*destination),
+            "DESTINATION is {destination:?}: use queue, inbox or kafka"
+        );
+        let command = format!("make {target} SECONDS={seconds} SEED={seed} DESTINATION={destination}");
+        println!("{command}");
+        Self { duration: Duration::from_secs(seconds), seed, destination, command }
+    }
+
+    fn assert_none(&self, violations: &[String]) {
+        let (command, logs) = (&self.command, process::logs());
+        let violations = violations.join("\n");
+        assert!(violations.is_empty(), "{violations}\nRepeat with `{command}`. Logs are in {}.", logs.display());
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes: `make chaos-inbox`"]
 async fn the_ledger_survives_chaos() {
-    let seconds = setting("CHAOS_SECONDS").unwrap_or(180);
-    let seed = setting("CHAOS_SEED").unwrap_or_else(|| rand::random::<u32>().into());
-    let destination = std::env::var("DESTINATION").ok().filter(|name| !name.is_empty()).unwrap_or("queue".to_owned());
-    assert!(
-        ["queue", "inbox", "kafka"].contains(&&*destination),
-        "DESTINATION is {destination:?}: use queue, inbox or kafka"
-    );
-    let command = format!("make chaos-inbox SECONDS={seconds} SEED={seed} DESTINATION={destination}");
-    println!("{command}");
-
-    let system = Box::pin(System::start(seed, &destination)).await;
+    let run = Run::of("chaos-inbox");
+    let system = Box::pin(System::start(run.seed, &run.destination)).await;
     let mut gates = operator::Gates::new();
-    let run = Box::pin(async {
-        let tallies = faults::inject(&system, seed, Duration::from_secs(seconds)).await;
+    let faults = Box::pin(async {
+        let tallies = faults::inject(&system, run.seed, run.duration).await;
         (tallies, system.drain().await)
     });
     let (tallies, undrained) = tokio::select! {
-        result = run => result,
+        result = faults => result,
         never = operator::resolve_gates(&system, &mut gates) => match never {},
     };
 
@@ -98,10 +120,5 @@ async fn the_ledger_survives_chaos() {
     );
     println!("{} messages withheld because LocalStack broke a group's lock", withheld.len());
     println!("{} committed, {} applied: {findings}, {dead_letters} dead letters", produced.len(), applied.len());
-    assert!(
-        violations.is_empty(),
-        "{}\nRepeat with `{command}`. Logs are in {}.",
-        violations.join("\n"),
-        process::logs().display()
-    );
+    run.assert_none(&violations);
 }

@@ -26,7 +26,7 @@ const MAX_RECEIVE_COUNT: u32 = 10;
 const DRAIN_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// Short waits, so that many faults fit into a run.
-const SETTINGS: [&str; 8] = [
+pub(crate) const SETTINGS: [&str; 8] = [
     "--lease=5s",
     "--publish-timeout=2s",
     "--backoff-base=100ms",

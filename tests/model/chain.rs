@@ -72,10 +72,21 @@ struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     /// A send or a backfill of the oldest message whose id the inbox lacks.
-    Receive { at: usize },
-    Apply { at: usize, changes: bool },
-    Skip { at: usize },
-    Restore { at: usize, received: usize, finished: usize },
+    Receive {
+        at: usize,
+    },
+    Apply {
+        at: usize,
+        changes: bool,
+    },
+    Skip {
+        at: usize,
+    },
+    Restore {
+        at: usize,
+        received: usize,
+        finished: usize,
+    },
 }
 
 impl Service {

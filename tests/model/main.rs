@@ -3,6 +3,7 @@
 //! One aggregate of three messages, two dispatchers, two attempts. `step.rs` says what each step stands for.
 
 mod bound;
+mod chain;
 mod choice;
 mod dispatcher;
 mod effect;

@@ -49,6 +49,29 @@ impl Server {
         standby
     }
 
+    /// A new server with a dump of this one's database `postgres`, which has to run. The new one is stopped.
+    pub fn restored_from_dump(&self) -> Self {
+        let restored = Self::create(self.programs.clone());
+        restored.write("postgresql.conf", &fs::read_to_string(self.data().join("postgresql.conf")).unwrap());
+        restored.start();
+        let dump = restored.folder.join("dump");
+        for (program, port, file) in
+            [("pg_dump", self.port, "--file"), ("pg_restore", restored.port, "--exit-on-error")]
+        {
+            let url = format!("--dbname=postgres://outbox@127.0.0.1:{port}/postgres");
+            let mut command = Command::new(self.programs.join(program));
+            assert!(command.args([&url, "--format=custom", file]).arg(&dump).status().unwrap().success(), "{program}");
+        }
+        restored.shut_down();
+        restored
+    }
+
+    /// Listens there from its next start.
+    pub fn at_port(mut self, port: u16) -> Self {
+        self.port = port;
+        self
+    }
+
     fn without_data(programs: PathBuf) -> Self {
         let folder = std::env::temp_dir().join(format!("outbox-postgres-{:016x}", rand::random::<u64>()));
         fs::create_dir(&folder).unwrap();
