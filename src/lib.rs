@@ -187,6 +187,8 @@ pub mod publisher;
 pub mod reconcile;
 #[cfg(feature = "dispatcher")]
 mod resend;
+#[cfg(feature = "cli")]
+mod restore;
 #[cfg(feature = "dispatcher")]
 mod routes;
 #[cfg(feature = "dispatcher")]

@@ -30,6 +30,7 @@ use crate::telemetry::metrics;
 
 mod candidates;
 mod consumer;
+mod observation;
 mod producer;
 mod report;
 mod scan;
@@ -38,6 +39,9 @@ mod scope;
 mod server;
 mod sides;
 mod tally;
+
+pub(crate) use observation::{Observation, Standing};
+pub(crate) use producer::Written;
 
 pub use crate::model::moment::Moment;
 pub use report::{Difference, Kind, Parties, Reason, Totals};
@@ -89,6 +93,14 @@ impl Reconciliation {
     /// # Errors
     /// A query failed, the consumer is ambiguous, or an earlier step failed or was cancelled.
     pub async fn step(&mut self) -> Result<Option<Vec<Difference>>, ReconcileError> {
+        self.observed_step(|_| {}).await
+    }
+
+    /// Like [`step`](Self::step), and shows each of the outbox's messages to `observe`.
+    pub(crate) async fn observed_step(
+        &mut self,
+        observe: impl FnMut(Observation<'_>),
+    ) -> Result<Option<Vec<Difference>>, ReconcileError> {
         if self.is_interrupted {
             return Err(ReconcileError::Interrupted);
         }
@@ -105,6 +117,7 @@ impl Reconciliation {
         let states = Box::pin(consumer::states(&self.sides.consumer, &self.sides.subject, messages)).await;
         let mut messages: Vec<_> = candidates.into_iter().zip(states.map_err(ReconcileError::Consumer)?).collect();
         candidates::exempt_erased(&self.sides, &mut messages).await.map_err(ReconcileError::Producer)?;
+        messages.iter().filter_map(|(message, lookup)| Observation::of(message, lookup)).for_each(observe);
         let differences = self.tally.add(messages.into_iter());
         self.is_interrupted = false;
         Ok(Some(differences))

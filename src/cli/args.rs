@@ -10,7 +10,7 @@ use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcomma
 
 use super::commands::{
     adopt, audit, blocked, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves, purge,
-    receive, reconcile, recover, repartition, replace, resend, retry, run, show, skip, source, unhold, verify,
+    receive, reconcile, recover, repartition, replace, resend, restore, retry, run, show, skip, source, unhold, verify,
 };
 use super::options::database::DatabaseArgs;
 use super::output::LogFormat;
@@ -29,7 +29,7 @@ pub(crate) const TASKS: [(&str, &[&str]); 7] = [
     ("Deliver", &["run", "receive", "enqueue"]),
     ("Inspect", &["status", "console", "blocked", "gates", "show", "history", "holds", "audit", "verify"]),
     ("Unblock and pause", &["retry", "replace", "skip", "hold", "unhold"]),
-    ("Repair a consumer", &["reconcile", "resend", "consumer"]),
+    ("Repair", &["restore", "reconcile", "resend", "consumer"]),
     ("Maintain", &["purge", "erase", "recover", "source"]),
     ("Scale", &["move", "repartition"]),
 ];
@@ -133,6 +133,8 @@ pub(crate) enum Command {
     /// Deliver sent messages that a consumer is missing, or have them processed again; audited
     #[command(arg_required_else_help = false)]
     Resend(resend::ResendArgs),
+    /// Repair a database that lost commits in a restore or a failover; audited, and safe to repeat
+    Restore(restore::RestoreArgs),
     /// Move aggregates to another shard, in order; audited
     #[command(arg_required_else_help = false)]
     Move(moves::MoveArgs),

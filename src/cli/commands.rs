@@ -24,6 +24,7 @@ pub(super) mod recover;
 pub(super) mod repartition;
 pub(super) mod replace;
 pub(super) mod resend;
+pub(super) mod restore;
 pub(super) mod retry;
 pub(super) mod run;
 pub(super) mod show;

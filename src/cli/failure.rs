@@ -17,7 +17,7 @@ use crate::store::StoreError;
 const FAILED: u8 = 1;
 /// The command line or the environment has to change.
 const BAD_USAGE: u8 = 2;
-/// `reconcile` failed. Its exit code 1 means a difference.
+/// `reconcile` or `restore` failed. Their exit code 1 means a difference.
 const NO_VERDICT: u8 = 3;
 
 /// The context of an error that a script must not take for a difference.

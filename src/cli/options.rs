@@ -7,6 +7,7 @@ pub(super) mod dispatch;
 pub(super) mod filter;
 pub(super) mod held;
 pub(super) mod kafka;
+pub(super) mod peer;
 mod rds_iam;
 pub(super) mod routing;
 mod settings;

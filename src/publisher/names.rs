@@ -31,13 +31,15 @@ impl<'a> InboxName<'a> {
         let (schema, database) = rest.split_once('@').map_or((rest, None), |(schema, name)| (schema, Some(name)));
         let is_schema = (1..=63).contains(&schema.len())
             && schema.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-$".contains(&byte));
-        let is_name = |name: &str| {
-            name.len() <= 40
-                && name.starts_with(|first: char| first.is_ascii_lowercase())
-                && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-'))
-        };
-        if is_schema && database.is_none_or(is_name) { Ok(Self { schema, database }) } else { Err(SYNTAX) }
+        if is_schema && database.is_none_or(is_database_name) { Ok(Self { schema, database }) } else { Err(SYNTAX) }
     }
+}
+
+/// Whether this can be the NAME of `NAME_DATABASE_URL`, in lower case.
+pub(crate) fn is_database_name(name: &str) -> bool {
+    name.len() <= 40
+        && name.starts_with(|first: char| first.is_ascii_lowercase())
+        && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-'))
 }
 
 /// The identity of every webhook.

@@ -36,6 +36,8 @@ pub(super) struct Candidate {
     pub(super) id: MessageId,
     pub(super) aggregate_type: String,
     pub(super) origin: Origin,
+    /// `None` if only the consumer has it.
+    pub(super) written: Option<Written>,
 }
 
 #[derive(Debug)]
@@ -73,8 +75,8 @@ impl Candidates {
                 Some(sent) if sent > sides.at_producer.settled => Origin::SentRecently,
                 Some(_) => Origin::Sent,
             };
-            let Written { aggregate_id, id, aggregate_type, .. } = message;
-            selected.push(Candidate { aggregate_id, id, aggregate_type, origin });
+            let (aggregate_id, aggregate_type) = (message.aggregate_id.clone(), message.aggregate_type.clone());
+            selected.push(Candidate { aggregate_id, id: message.id, aggregate_type, origin, written: Some(message) });
         }
         selected.sort_by(|a, b| (&a.aggregate_id, a.id).cmp(&(&b.aggregate_id, b.id)));
         selected.dedup_by(|a, b| a.id == b.id && a.aggregate_id == b.aggregate_id);
@@ -118,7 +120,7 @@ impl Candidates {
             } else {
                 Origin::Unknown
             };
-            Candidate { aggregate_id, id, aggregate_type, origin }
+            Candidate { aggregate_id, id, aggregate_type, origin, written: None }
         });
         Ok(candidates.collect())
     }

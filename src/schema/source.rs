@@ -49,6 +49,11 @@ pub(crate) async fn source(store: &Store) -> Result<String, StoreError> {
     Ok(identity(store).await?.source)
 }
 
+/// Whether the source was set in another database, as after a logical restore.
+pub(crate) async fn has_moved(store: &Store) -> Result<bool, StoreError> {
+    Ok(identity(store).await?.has_moved)
+}
+
 /// Stores a source, audits the change, and returns the source. Requires the table's owner.
 ///
 /// # Errors

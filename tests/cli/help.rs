@@ -32,6 +32,7 @@ fn the_help_of_every_subcommand_is_as_recorded() {
         "purge",
         "erase",
         "recover",
+        "restore",
         "source",
         "reconcile",
         "console",

@@ -1,10 +1,12 @@
-//! Follows docs/operations/repairing.md with the binary and LocalStack, while producers write.
+//! Follows docs/operations/repairing.md and restoring.md with the binary and LocalStack, while producers write.
 
+mod chain;
 mod checks;
 mod consumer;
 #[path = "../ledger/entries.rs"]
 mod entries;
 mod operator;
 mod producer;
+mod restoring;
 mod scenarios;
 mod service;

@@ -6,7 +6,7 @@ use super::circles::paths;
 use super::sources;
 
 /// Each may use only those before it.
-const FEATURES: [&str; 29] = [
+const FEATURES: [&str; 30] = [
     "binary",
     "message",
     "database_error",
@@ -29,6 +29,7 @@ const FEATURES: [&str; 29] = [
     "resend",
     "reconcile",
     "operator",
+    "restore",
     "dispatcher",
     "frontend",
     "console",
@@ -97,6 +98,7 @@ fn front_ends_and_publishers_have_no_sql() {
         "kafka",
         "reconcile",
         "operator",
+        "restore",
         "dispatcher",
     ];
     let with_sql = with_sql.map(|feature| format!("src/{feature}"));

@@ -28,6 +28,7 @@ mod report;
 mod run;
 
 pub(crate) use args::ResendArgs;
+pub(super) use run::observer;
 
 /// Where the messages of a new resend come from.
 enum Input {

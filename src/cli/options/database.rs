@@ -134,7 +134,6 @@ impl DatabaseArgs {
 
     /// The credentials of one of several databases. What is not given comes from the global options,
     /// except that a database with its own URL does not inherit the schema.
-    #[cfg(feature = "console")]
     pub(crate) fn login_with(
         &self,
         url_file: Option<&str>,
@@ -164,7 +163,12 @@ impl DatabaseArgs {
 
     fn inbox_login(&self, place: &str) -> anyhow::Result<Login> {
         let InboxName { schema, database: name } = InboxName::parse(place).map_err(BadUsage::new)?;
-        let mut database = Self { schema: Some(schema.to_owned()), ..self.clone() };
+        self.login_by_name(name, Some(schema))
+    }
+
+    /// The credentials in `NAME_DATABASE_URL` and its companions, or without a name, the global ones.
+    pub(crate) fn login_by_name(&self, name: Option<&str>, schema: Option<&str>) -> anyhow::Result<Login> {
+        let mut database = Self { schema: schema.map(str::to_owned), ..self.clone() };
         if let Some(name) = name {
             let prefix = name.to_ascii_uppercase().replace('-', "_");
             let [url, file, auth] = ["URL", "URL_FILE", "AUTH"].map(|end| format!("{prefix}_DATABASE_{end}"));

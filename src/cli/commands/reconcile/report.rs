@@ -117,7 +117,8 @@ fn remedies(totals: &Totals, is_inbox: bool) -> Vec<String> {
         (
             totals.unknown,
             "unknown: the producer lost these in a failover or restore, or a copy of it sent them.\n  \
-             Correct the business data, then exclude them with `--since TIME`.",
+             Correct the business data as docs/operations/restoring.md describes.\n  \
+             Then exclude them with `--since TIME`.",
         ),
         (
             totals.unapplied,

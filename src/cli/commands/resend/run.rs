@@ -66,7 +66,7 @@ pub(super) async fn execute(
 }
 
 /// Moves the bar, or logs progress if there is no terminal. Always logs a new kind of wait.
-fn observer(bar: &ProgressBar) -> impl FnMut(&Resend, Option<&Wait>) {
+pub(in crate::cli::commands) fn observer(bar: &ProgressBar) -> impl FnMut(&Resend, Option<&Wait>) {
     let (mut logged_at, mut logged_wait) = (Instant::now(), None);
     move |resend, wait| {
         let (id, pending, is_due) = (resend.id, resend.pending(), logged_at.elapsed() >= LOG_EVERY);

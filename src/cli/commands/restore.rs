@@ -1,0 +1,137 @@
+//! `outbox restore`
+
+use std::io::{self, Write as _};
+
+use anyhow::ensure;
+use chrono::{DateTime, Utc};
+use clap::Args;
+use serde::Serialize;
+
+use super::resend::observer;
+use crate::cli::failure::{BadUsage, NoVerdict};
+use crate::cli::options::by::By;
+use crate::cli::options::database::DatabaseArgs;
+use crate::cli::options::peer::PeerArg;
+use crate::cli::output::Output;
+use crate::cli::progress;
+use crate::cli::resolve::confirm;
+use crate::cli::signals::stop_token;
+use crate::frontend::text::messages;
+use crate::frontend::time::time;
+use crate::frontend::values::{Rate, name, not_blank};
+use crate::restore::{Mandate, Report, Request, Restore, RestoreError};
+
+mod text;
+
+const AFTER_HELP: &str = "\
+Databases: set DATABASE_URL to the restored one. Each of its outboxes and inboxes is repaired, whatever \
+--schema says. The URL of the service `orders` is in ORDERS_DATABASE_URL, or in the file that \
+ORDERS_DATABASE_URL_FILE names.
+
+Keys of a service: `url-env` or `url-file` for another place of its URL; `schema` for its own schema; \
+`source` if dispatchers run with --source; `destination`, `aggregate-type` and `event-type`, each \
+repeatable, for the messages that the consumer takes; `since` for when it began to take them.
+
+Exit codes: 0 nothing is left to do; 1 the closing list is not empty; 2 invalid command line or \
+environment; 3 failed or interrupted.";
+
+/// The services around the restored database.
+#[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct RestoreArgs {
+    /// A service that sends to an inbox of this database; repeatable. The key `inbox` says to which
+    #[arg(long, value_name = "NAME[,KEY=VALUE]...", value_parser = PeerArg::producer)]
+    producer: Vec<PeerArg>,
+    /// A service that receives from an outbox of this database; repeatable. The key `outbox` says from
+    /// which, and `name` is what it passes to `outbox_deduplicate`, if it has no inbox
+    #[arg(long, value_name = "NAME[,KEY=VALUE]...", value_parser = PeerArg::consumer)]
+    consumer: Vec<PeerArg>,
+    /// The time of the last commit that survived, or earlier; shows whether a producer has purged too much
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    backup_time: Option<DateTime<Utc>>,
+    /// A source of an inbox that needs no backfill, such as a retired producer; repeatable
+    #[arg(long, value_name = "NAME", value_parser = name)]
+    ignore_source: Vec<String>,
+    /// A schema of this database to leave as it is; repeatable
+    #[arg(long, value_name = "SCHEMA", value_parser = name)]
+    ignore_schema: Vec<String>,
+    /// Reason for the audit log
+    #[arg(long, value_name = "TEXT", value_parser = not_blank, required_unless_present = "dry_run")]
+    reason: Option<String>,
+    #[command(flatten)]
+    by: By,
+    /// Show the plan, without changing anything
+    #[arg(long)]
+    dry_run: bool,
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    yes: bool,
+    /// Maximum messages per second of a backfill
+    #[arg(long, value_name = "MESSAGES/s", value_parser = Rate::parse, default_value = "500/s")]
+    rate: Rate,
+}
+
+#[derive(Serialize)]
+struct Document<'a> {
+    ok: bool,
+    dry_run: bool,
+    #[serde(flatten)]
+    report: &'a Report,
+}
+
+/// Fails unless nothing is left to do.
+pub(crate) async fn execute(args: RestoreArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let resolve = |option, peers: Vec<PeerArg>| {
+        peers.into_iter().map(|peer| peer.resolve(option, database)).collect::<anyhow::Result<_>>()
+    };
+    let request = Request {
+        database: database.login_with(None, None, None)?,
+        producers: resolve("--producer", args.producer)?,
+        consumers: resolve("--consumer", args.consumer)?,
+        backup_time: args.backup_time,
+        ignored_sources: args.ignore_source.into_iter().collect(),
+        ignored_schemas: args.ignore_schema.into_iter().collect(),
+    };
+    let (mut restore, plan) = Box::pin(Restore::plan(request)).await.map_err(failure)?;
+    let report = match args.reason.filter(|_| !args.dry_run) {
+        Some(reason) => {
+            let mandate = Mandate { by: &args.by.name(), reason: &reason, rate: args.rate.per_second() };
+            Box::pin(run(&mut restore, &plan, mandate, args.yes, output)).await
+        }
+        None => Ok(plan),
+    };
+    restore.close().await;
+    let (report, dry_run) = (report?, args.dry_run);
+    let document = Document { ok: report.decisions.is_empty(), dry_run, report: &report };
+    output.write(&document, || if dry_run { text::plan(&report) } else { text::result(&report) })?;
+    ensure!(document.ok, "the restore is not complete: settle what is listed, and repeat the command");
+    Ok(())
+}
+
+async fn run(
+    restore: &mut Restore,
+    plan: &Report,
+    mandate: Mandate<'_>,
+    is_confirmed: bool,
+    output: Output,
+) -> anyhow::Result<Report> {
+    if !output.is_json() {
+        writeln!(io::stderr(), "{}\n", text::plan(plan)).ok();
+    }
+    if !is_confirmed {
+        let count = plan.backfills.iter().filter(|it| !it.is_blocked).map(|it| it.missing).sum();
+        let question = format!("this advances the ids, and backfills {}", messages(count));
+        confirm(&question, count as usize, "changed").map_err(|error| error.context(NoVerdict))?;
+    }
+    let (stop, bar) = (stop_token()?, progress::bar(0, "backfilled"));
+    let result = restore.execute(mandate, &stop, observer(&bar)).await;
+    bar.finish_and_clear();
+    result.map_err(failure)
+}
+
+fn failure(error: RestoreError) -> anyhow::Error {
+    match error {
+        RestoreError::Request(problem) => BadUsage::new(problem).into(),
+        other => anyhow::Error::new(other).context(NoVerdict),
+    }
+}

@@ -1,0 +1,82 @@
+//! The plan and the result of a restore, for people.
+
+use crate::frontend::text::{messages, one_line};
+use crate::restore::{BackfillReport, Decision, Kind, Report, SchemaReport, listed};
+
+pub(super) fn plan(report: &Report) -> String {
+    let schemas = report.schemas.iter().map(|schema| {
+        let source = if schema.confirms_source { "confirm" } else { "keep" };
+        format!("{}: advance the ids, and {source} source {}", place(schema), schema.source)
+    });
+    let backfills = report.backfills.iter().map(|backfill| {
+        let resume = backfill.resumes.map(|id| format!("complete resend {id}, and ")).unwrap_or_default();
+        let action = match backfill.missing {
+            _ if backfill.is_blocked => "no backfill, see below".to_owned(),
+            0 => "nothing to backfill".to_owned(),
+            count => format!("backfill {}", messages(count)),
+        };
+        format!("{}: {resume}{action}{}", route(backfill), selection(backfill))
+    });
+    let consumers = report.consumers.iter().map(|name| format!("consumer {name}: compare it with the outbox"));
+    let steps = section("plan", schemas.chain(backfills).chain(consumers));
+    [steps, notes(report), decisions("this will leave open", report)]
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join("\n\n")
+}
+
+pub(super) fn result(report: &Report) -> String {
+    let schemas = report.schemas.iter().map(|schema| {
+        let source = if schema.confirms_source { "confirmed" } else { "unchanged" };
+        let next_id = schema.next_id.unwrap_or_default();
+        format!("{}: ids continue from {next_id}, and source {} is {source}", place(schema), schema.source)
+    });
+    let backfills = report.backfills.iter().map(|it| format!("{}: {} backfilled", route(it), messages(it.resent)));
+    let consumers = report.consumers.iter().map(|name| format!("consumer {name}: compared"));
+    let inboxes = report.schemas.iter().filter_map(|schema| {
+        let advice = if schema.is_backfilled? {
+            "its receivers and direct routes may resume"
+        } else {
+            "keep its receivers stopped and its direct routes held, since it may still lack messages"
+        };
+        Some(format!("{}: {advice}", place(schema)))
+    });
+    let closing = decisions("left to do", report).unwrap_or_else(|| "nothing needs a decision".to_owned());
+    let parts = [
+        section("done", schemas.chain(backfills).chain(consumers)),
+        section("next", inboxes),
+        notes(report),
+        Some(closing),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join("\n\n")
+}
+
+fn place(schema: &SchemaReport) -> String {
+    format!("{} {}", if schema.kind == Kind::Inbox { "inbox" } else { "outbox" }, schema.schema)
+}
+
+fn route(BackfillReport { inbox, producer, source, .. }: &BackfillReport) -> String {
+    format!("inbox {inbox}, from {producer} (source {source})")
+}
+
+fn selection(backfill: &BackfillReport) -> String {
+    let parts = [("it reads", &backfill.destinations), ("left out are messages for", &backfill.left_out)];
+    let parts = parts.into_iter().filter(|(_, names)| !names.is_empty());
+    parts.map(|(words, names)| format!("; {words} {}", listed(names))).collect::<Vec<_>>().concat()
+}
+
+fn notes(report: &Report) -> Option<String> {
+    section("notes", report.notes.iter().cloned())
+}
+
+fn decisions(heading: &str, report: &Report) -> Option<String> {
+    let line = |Decision { kind, subject, text }: &Decision| format!("[{}] {subject}: {text}", <&str>::from(*kind));
+    section(heading, report.decisions.iter().map(line))
+}
+
+/// `None` without lines.
+fn section(heading: &str, lines: impl Iterator<Item = String>) -> Option<String> {
+    let lines: Vec<_> = lines.map(|line| format!("  {}", one_line(&line))).collect();
+    (!lines.is_empty()).then(|| format!("{heading}:\n{}", lines.join("\n")))
+}

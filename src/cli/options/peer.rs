@@ -1,0 +1,128 @@
+//! Another service on the command line: `NAME[,KEY=VALUE]...`.
+
+use anyhow::Context as _;
+
+use super::database::DatabaseArgs;
+use crate::frontend::time::moment;
+use crate::frontend::values::bare;
+use crate::model::target::HoldKind;
+use crate::operator::HoldTarget;
+use crate::publisher::names::is_database_name;
+use crate::restore::{Filter, Peer};
+
+const KEYS: &str = "url-env, url-file, schema, source, since, destination, aggregate-type, event-type";
+
+/// One `--producer` or `--consumer`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PeerArg {
+    name: String,
+    url_variable: Option<String>,
+    url_file: Option<String>,
+    schema: Option<String>,
+    local_schema: Option<String>,
+    source: Option<String>,
+    marks_name: Option<String>,
+    filter: Filter,
+}
+
+impl PeerArg {
+    pub(crate) fn producer(text: &str) -> Result<Self, String> {
+        Self::parse(text, &["inbox"])
+    }
+
+    pub(crate) fn consumer(text: &str) -> Result<Self, String> {
+        Self::parse(text, &["outbox", "name"])
+    }
+
+    fn parse(text: &str, own_keys: &[&str]) -> Result<Self, String> {
+        let mut parts = bare(text).split(',').map(str::trim);
+        let mut peer = Self { name: parts.next().unwrap_or_default().to_owned(), ..Self::default() };
+        if !is_database_name(&peer.name) {
+            return Err(
+                "start with a name in lower case, such as `orders` for the URL in ORDERS_DATABASE_URL".to_owned()
+            );
+        }
+        for part in parts {
+            let (key, value) = part.split_once('=').map_or((part, ""), |(key, value)| (key.trim(), bare(value)));
+            if !KEYS.split(", ").any(|known| known == key) && !own_keys.contains(&key) {
+                return Err(format!(
+                    "expected KEY=VALUE after each comma, with a key of {KEYS}, {}",
+                    own_keys.join(", ")
+                ));
+            }
+            if value.is_empty() {
+                return Err(format!("`{key}` has no value: give it one, or leave it out"));
+            }
+            if key.starts_with("url-") && value.contains("://") {
+                return Err(format!("`{key}` names where the URL is: other users of the machine can read arguments"));
+            }
+            if peer.set(key, value)? {
+                return Err(format!("`{key}` is given twice: remove one"));
+            }
+        }
+        if peer.url_file.is_some() && peer.url_variable.is_some() {
+            return Err("give `url-file` or `url-env`, not both".to_owned());
+        }
+        Ok(peer)
+    }
+
+    /// Returns whether it has replaced an earlier value.
+    fn set(&mut self, key: &str, value: &str) -> Result<bool, String> {
+        let single = match key {
+            "url-env" => &mut self.url_variable,
+            "url-file" => &mut self.url_file,
+            "schema" => &mut self.schema,
+            "source" => &mut self.source,
+            "name" => &mut self.marks_name,
+            "inbox" | "outbox" => &mut self.local_schema,
+            "since" => return Ok(self.filter.since.replace(moment(value)?).is_some()),
+            "aggregate-type" => return Ok(!self.filter.aggregate_types.insert(value.to_owned())),
+            "event-type" => return Ok(!self.filter.event_types.insert(value.to_owned())),
+            _ => {
+                let destination = HoldTarget::new(HoldKind::Queue, value).map_err(|error| error.to_string())?;
+                return Ok(!self.filter.destinations.insert(destination.name().to_owned()));
+            }
+        };
+        Ok(single.replace(value.to_owned()).is_some())
+    }
+
+    /// Reads its URL. `option` names it in an error.
+    pub(crate) fn resolve(self, option: &str, database: &DatabaseArgs) -> anyhow::Result<Peer> {
+        let Self { name, url_variable, url_file, schema, local_schema, source, marks_name, filter } = self;
+        let login = match (url_file.as_deref(), url_variable.as_deref()) {
+            (None, None) => database.login_by_name(Some(&name), schema.as_deref()),
+            (file, variable) => database.login_with(file, variable, schema.as_deref()),
+        };
+        let login = login.with_context(|| format!("{option} {name}"))?;
+        Ok(Peer { name, login, has_schema: schema.is_some(), local_schema, source, marks_name, filter })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_destination_is_named_as_in_holds() {
+        let peer = PeerArg::producer("shop, destination=https://sqs/1/a.fifo,destination=inbox:b@c,inbox=b").unwrap();
+        assert_eq!(Vec::from_iter(peer.filter.destinations), ["a.fifo", "inbox:b@c"]);
+        assert_eq!(peer.local_schema.as_deref(), Some("b"));
+    }
+
+    #[test]
+    fn mistakes_are_rejected() {
+        for (text, remedy) in [
+            ("", "start with a name"),
+            ("postgres://ann:secret@db/shop", "start with a name"),
+            ("shop,billing", "expected KEY=VALUE"),
+            ("shop,outbox=public", "expected KEY=VALUE"),
+            ("shop,schema=", "has no value"),
+            ("shop,schema=a,schema=b", "given twice"),
+            ("shop,url-env=postgres://db", "names where the URL is"),
+            ("shop,url-env=A,url-file=b", "not both"),
+        ] {
+            let error = PeerArg::producer(text).unwrap_err();
+            assert!(error.contains(remedy) && !error.contains("secret"), "{text}: {error}");
+        }
+    }
+}

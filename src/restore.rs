@@ -1,0 +1,220 @@
+//! The procedure for a database that lost commits: the code behind `outbox restore`.
+//!
+//! [`Restore::plan`] only reads. [`Restore::execute`] then advances the ids, confirms the sources,
+//! backfills each inbox from its producers, and compares everything once more. Each step derives its
+//! work from the databases, so a run that was interrupted anywhere is simply repeated.
+
+use std::collections::BTreeSet;
+
+use chrono::{DateTime, Utc};
+use tokio_util::sync::CancellationToken;
+
+use self::backfill::Backfill;
+use self::error::at;
+use self::link::Link;
+use self::local::Local;
+use self::shards::Shard;
+use crate::resend::records::Resend;
+use crate::resend::{Draft, Wait};
+
+mod backfill;
+mod decisions;
+mod error;
+mod link;
+mod local;
+mod peers;
+mod report;
+mod request;
+mod shards;
+mod survey;
+
+pub(crate) use error::RestoreError;
+pub(crate) use report::{BackfillReport, Decision, Kind, Report, SchemaReport, listed};
+pub(crate) use request::{Filter, Mandate, Peer, Request};
+
+/// A restore that is planned.
+#[derive(Debug)]
+pub(crate) struct Restore {
+    request: Request,
+    locals: Vec<Local>,
+    /// Consumers without an inbox in the restored database.
+    unreachable: Vec<Decision>,
+    backfills: Vec<Backfill>,
+    /// Each with the time at which the restore began, by the restored database's clock.
+    consumers: Vec<(Link, DateTime<Utc>)>,
+}
+
+impl Restore {
+    /// Connects to every database, checks versions and privileges, and finds what each inbox lacks.
+    pub(crate) async fn plan(request: Request) -> Result<(Self, Report), RestoreError> {
+        let stop = &CancellationToken::new();
+        let (locals, unreachable) = local::find(&request).await?;
+        let producers = peers::producers(&request, &locals).await?;
+        let mut consumers = Vec::new();
+        for link in peers::consumers(&request, &locals).await? {
+            let began_at = link.start().await?.parties().started_at;
+            consumers.push((link, began_at));
+        }
+        let mut backfills = Vec::new();
+        for link in producers {
+            let inbox = &locals[link.local];
+            backfills.push(Backfill::plan(link, inbox, stop).await?);
+        }
+        let mut restore = Self { request, locals, unreachable, backfills, consumers };
+        // Only an inbox with several sources can have shards to put in order.
+        for inbox in 0..restore.locals.len() {
+            if restore.locals[inbox].senders.len() > 1 || restore.of(inbox).count() > 1 {
+                restore.drafts(inbox, None, stop).await?;
+            }
+        }
+        let report = restore.report(decisions::of_plan).await;
+        Ok((restore, report))
+    }
+
+    /// Takes the steps. `observe` follows each resend, and `stop` interrupts.
+    pub(crate) async fn execute(
+        &mut self,
+        mandate: Mandate<'_>,
+        stop: &CancellationToken,
+        mut observe: impl FnMut(&Resend, Option<&Wait>),
+    ) -> Result<Report, RestoreError> {
+        // First, since a backfill makes handlers enqueue.
+        let mut notes = Vec::new();
+        for local in &mut self.locals {
+            notes.extend(local.recover(mandate).await?);
+        }
+        for backfill in &mut self.backfills {
+            if let Some(id) = backfill.interrupted.take() {
+                backfill.complete(id, mandate, stop, &mut observe).await?;
+                backfill.compare(stop).await?;
+            }
+        }
+        for inbox in 0..self.locals.len() {
+            for (index, draft) in self.drafts(inbox, Some(mandate), stop).await? {
+                let backfill = &mut self.backfills[index];
+                let id = draft.start().await.map_err(at(&backfill.link.subject))?;
+                backfill.complete(id, mandate, stop, &mut observe).await?;
+            }
+        }
+        let mut report = self.conclude(stop).await?;
+        report.notes.extend(notes);
+        Ok(report)
+    }
+
+    /// Closes every connection.
+    pub(crate) async fn close(self) {
+        let producers = self.backfills.iter().map(|backfill| &backfill.link.producer);
+        let consumers = self.consumers.iter().map(|(link, _)| &link.consumer);
+        for store in self.locals.iter().map(|local| &local.store).chain(producers).chain(consumers) {
+            store.close().await;
+        }
+    }
+
+    fn of(&self, inbox: usize) -> impl Iterator<Item = &Backfill> {
+        self.backfills.iter().filter(move |backfill| backfill.link.local == inbox)
+    }
+
+    /// The resends that an inbox needs, in order, each with the index of its backfill.
+    async fn drafts(
+        &mut self,
+        inbox: usize,
+        mandate: Option<Mandate<'_>>,
+        stop: &CancellationToken,
+    ) -> Result<Vec<(usize, Draft)>, RestoreError> {
+        let senders = self.locals[inbox].senders.iter().map(|sender| sender.source.as_str());
+        let mut unavailable: BTreeSet<_> = senders.filter(|it| !self.request.ignored_sources.contains(*it)).collect();
+        let mut drafts = Vec::new();
+        for (index, backfill) in self.backfills.iter().enumerate().filter(|(_, it)| it.link.local == inbox) {
+            let source = backfill.link.source.as_str();
+            if backfill.questions().is_empty() {
+                unavailable.remove(source);
+            } else {
+                unavailable.insert(source);
+            }
+            let lacks_any = backfill.comparison.survey.counts().missing + backfill.comparison.survey.unsent() > 0;
+            if lacks_any && backfill.interrupted.is_none() && !backfill.has_blocking_question() {
+                drafts.push((index, backfill.draft(mandate, stop).await?));
+            }
+        }
+        drafts.retain(|(_, draft)| draft.preview().messages > 0);
+        let shards = drafts.iter().map(|(index, draft)| Shard {
+            source: &self.backfills[*index].link.source,
+            moved_from: draft.preview().moved_from.keys().map(String::as_str).collect(),
+            moved_to: draft.preview().moved_to.keys().map(String::as_str).collect(),
+        });
+        let order = shards::order(&shards.collect::<Vec<_>>(), &unavailable);
+        let mut ordered = Vec::new();
+        for (place, (index, draft)) in drafts.into_iter().enumerate() {
+            let turn = order.iter().position(|next| *next == place);
+            self.backfills[index].awaited_shards = turn.is_none().then(|| listed(draft.preview().moved_from.keys()));
+            ordered.extend(turn.map(|turn| (turn, (index, draft))));
+        }
+        ordered.sort_by_key(|(turn, _)| *turn);
+        Ok(ordered.into_iter().map(|(_, draft)| draft).collect())
+    }
+
+    /// Compares every link again, and reports what is left.
+    async fn conclude(&mut self, stop: &CancellationToken) -> Result<Report, RestoreError> {
+        for backfill in &mut self.backfills {
+            backfill.compare(stop).await?;
+        }
+        let mut report = self.report(decisions::of_inbox).await;
+        for (inbox, _) in report.schemas.iter().enumerate().filter(|(_, it)| it.is_backfilled == Some(true)) {
+            for backfill in self.of(inbox) {
+                let held = backfill.held_destinations().await?;
+                report.decisions.extend(held.iter().map(|destination| decisions::held(backfill, destination)));
+            }
+        }
+        let mut is_catching_up = self.backfills.iter().any(|backfill| backfill.report.resent > 0)
+            || report.schemas.iter().any(|schema| schema.is_backfilled == Some(false));
+        // Inboxes, outboxes and then consumers, as a replay travels, so that none slips between two reads.
+        for is_inbox in [true, false] {
+            for local in self.locals.iter().filter(|local| local.is_inbox() == is_inbox) {
+                is_catching_up |= local.has_backlog().await?;
+            }
+        }
+        // Only a handler replays.
+        is_catching_up &= self.locals.iter().any(Local::is_inbox);
+        for (link, began_at) in &self.consumers {
+            let comparison = link.compare(*began_at, stop).await?;
+            report.decisions.extend(decisions::of_consumer(link, &comparison, is_catching_up));
+            report.notes.extend(decisions::queued(link, &comparison));
+        }
+        Ok(report)
+    }
+
+    /// The state of the restored database. `judge` adds what is left of a backfill.
+    async fn report(&mut self, judge: fn(&Backfill) -> Vec<Decision>) -> Report {
+        for backfill in &mut self.backfills {
+            backfill.report.is_blocked = backfill.awaited_shards.is_some() || backfill.has_blocking_question();
+        }
+        let mut report = Report {
+            backfills: self.backfills.iter().map(|backfill| backfill.report.clone()).collect(),
+            consumers: self.consumers.iter().map(|(link, _)| link.peer.clone()).collect(),
+            decisions: self.unreachable.clone(),
+            notes: self.backfills.iter().filter_map(decisions::erased).collect(),
+            ..Report::default()
+        };
+        for (index, local) in self.locals.iter().enumerate() {
+            let mut open = local.decisions().await;
+            if local.is_inbox() {
+                open.extend(peers::uncovered(&self.request, local, self.of(index).map(|backfill| &backfill.link)));
+            } else if self.consumers.iter().all(|(link, _)| link.local != index) {
+                report.notes.push(format!(
+                    "{}: no consumer is compared. Name each with --consumer, to find messages that it has and this \
+                     database has lost",
+                    local.subject
+                ));
+            }
+            for backfill in self.of(index) {
+                open.extend(decisions::of_selection(backfill, self.request.backup_time));
+                open.extend(judge(backfill));
+            }
+            let is_backfilled = !open.iter().any(|decision| decision.kind.delays_receivers());
+            let is_backfilled = (local.is_inbox() && local.report.next_id.is_some()).then_some(is_backfilled);
+            report.schemas.push(SchemaReport { is_backfilled, ..local.report.clone() });
+            report.decisions.extend(open);
+        }
+        report
+    }
+}

@@ -1,0 +1,160 @@
+//! Brings one producer's lost messages into one inbox, by a resend that stores them directly.
+//!
+//! The resend's record in the producer's database is all the state that a restore has.
+
+use chrono::{DateTime, Utc};
+use tokio_util::sync::CancellationToken;
+
+use super::error::{RestoreError, at};
+use super::link::{Comparison, Link};
+use super::local::Local;
+use super::report::BackfillReport;
+use super::request::Mandate;
+use super::survey::Question;
+use crate::inbox::publisher::{InboxPublisher, InboxRoutes};
+use crate::model::target::HoldKind;
+use crate::publisher::Destination;
+use crate::publisher::aws::routes::Routes;
+use crate::publisher::names::INBOX_PREFIX;
+use crate::reconcile::{Observation, Standing};
+use crate::resend::records::Resend;
+use crate::resend::{Draft, Purpose, Run, Wait};
+use crate::store::Login;
+use crate::{operator, resend, routes};
+
+const MAX_HOLDS: u32 = 1_000;
+
+#[derive(Debug)]
+pub(super) struct Backfill {
+    pub(super) link: Link,
+    /// When the restore began, by the producer's clock.
+    began_at: DateTime<Utc>,
+    /// The latest one.
+    pub(super) comparison: Comparison,
+    /// Set if another shard would have to go first, and cannot.
+    pub(super) awaited_shards: Option<String>,
+    /// A resend of an earlier run, until this run has completed it.
+    pub(super) interrupted: Option<i64>,
+    pub(super) report: BackfillReport,
+    /// The inbox, as the destination of resends.
+    destination: String,
+    login: Login,
+}
+
+impl Backfill {
+    /// Changes nothing.
+    pub(super) async fn plan(link: Link, inbox: &Local, stop: &CancellationToken) -> Result<Self, RestoreError> {
+        // The inbox's source tells it from other inboxes whose schema has the same name.
+        let name: String = inbox.report.source.chars().filter(char::is_ascii_alphanumeric).take(30).collect();
+        let destination = format!("{INBOX_PREFIX}{}@restored-{}", inbox.report.schema, name.to_ascii_lowercase());
+        let resends = resend::resends(&link.producer).await.map_err(at(&link.subject))?;
+        let is_ours =
+            |it: &Resend| it.queue_url.as_ref() == Some(&destination) && it.source.as_ref() == Some(&link.source);
+        let resumes = resends.iter().find(|it| it.finished_at.is_none() && is_ours(it)).map(|it| it.id);
+        let began_at = link.start().await?.parties().started_at;
+        let comparison = link.compare(began_at, stop).await?;
+        let report = BackfillReport {
+            producer: link.peer.clone(),
+            source: link.source.clone(),
+            inbox: inbox.report.schema.clone(),
+            destinations: comparison.survey.destinations(),
+            left_out: comparison.survey.left_out(),
+            missing: comparison.survey.counts().missing,
+            is_blocked: false,
+            resumes,
+            resent: 0,
+        };
+        Ok(Self {
+            link,
+            began_at,
+            comparison,
+            awaited_shards: None,
+            interrupted: resumes,
+            report,
+            destination,
+            login: inbox.login.clone(),
+        })
+    }
+
+    /// A resend goes aggregate by aggregate, so the gaps of an interrupted one mean nothing.
+    pub(super) fn questions(&self) -> Vec<Question> {
+        if self.interrupted.is_some() { Vec::new() } else { self.comparison.survey.questions(&self.link.option) }
+    }
+
+    pub(super) fn has_blocking_question(&self) -> bool {
+        self.questions().iter().any(|question| question.blocks)
+    }
+
+    pub(super) async fn compare(&mut self, stop: &CancellationToken) -> Result<(), RestoreError> {
+        self.comparison = self.link.compare(self.began_at, stop).await?;
+        Ok(())
+    }
+
+    /// Selects every sent message that the inbox lacks now. Those that are still in its queue are
+    /// dropped there as duplicates. Without a mandate, it writes nothing.
+    pub(super) async fn draft(
+        &self,
+        mandate: Option<Mandate<'_>>,
+        stop: &CancellationToken,
+    ) -> Result<Draft, RestoreError> {
+        let (Link { producer, consumer, source, subject, .. }, survey) = (&self.link, &self.comparison.survey);
+        // Holds delay the producer's other consumers too, so they are placed only against live messages.
+        let leases = routes::route_leases(consumer).await.map_err(at(subject))?;
+        let hold = survey.has_direct_route() || leases.iter().any(|lease| lease.consumer.is_some());
+        let purpose = Purpose::Missing { queue_url: &self.destination, source, hold };
+        let draft = match mandate {
+            Some(Mandate { by, reason, rate }) => Draft::new(producer, purpose, rate, by, reason).await,
+            None => Draft::dry_run(producer, purpose).await,
+        };
+        let (mut draft, mut reconciliation) = (draft.map_err(at(subject))?, self.link.start().await?);
+        loop {
+            let mut batch = Vec::new();
+            let select = |Observation { message, standing }: Observation<'_>| {
+                if matches!(standing, Standing::Absent { .. }) && survey.is_meant(message) {
+                    batch.push((message.aggregate_id.clone(), message.id));
+                }
+            };
+            if !self.link.step(&mut reconciliation, stop, select).await? {
+                return Ok(draft);
+            }
+            draft.add(&batch).await.map_err(at(subject))?;
+        }
+    }
+
+    /// Runs a started resend to its end.
+    pub(super) async fn complete(
+        &mut self,
+        id: i64,
+        mandate: Mandate<'_>,
+        stop: &CancellationToken,
+        observe: impl FnMut(&Resend, Option<&Wait>),
+    ) -> Result<(), RestoreError> {
+        let Link { producer, source, subject, .. } = &self.link;
+        let logins = [(Destination::new(&self.destination), self.login.clone())].into();
+        let routes = InboxRoutes { routes: Routes::All(self.destination.clone()), logins, connections: 1 };
+        let inbox = InboxPublisher::new(routes, source);
+        let run = Run::acquire(producer, id, Some(mandate.rate), stop.clone(), observe).await.map_err(at(subject))?;
+        let result = Box::pin(run.publish(&inbox)).await;
+        inbox.close().await;
+        let resend::Report { resend, problems } = result.map_err(at(subject))?;
+        if stop.is_cancelled() {
+            return Err(RestoreError::Interrupted);
+        }
+        if let (None, Some(problem)) = (resend.finished_at, problems.first()) {
+            return Err(at(subject)(format!(
+                "message {} could not be stored ({}), and its aggregate may stay held: fix the cause and repeat the \
+                 command, or run `outbox resend cancel {id} --reason TEXT` at the producer",
+                problem.id, problem.cause
+            )));
+        }
+        self.report.resent += resend.resent as u64;
+        Ok(())
+    }
+
+    /// The inbox's destinations that an operator holds at the producer.
+    pub(super) async fn held_destinations(&self) -> Result<Vec<String>, RestoreError> {
+        let holds = operator::holds_from(&self.link.producer, Some((HoldKind::Queue, "")), MAX_HOLDS, 0).await;
+        let names = holds.map_err(at(&self.link.subject))?.into_iter().map(|hold| hold.name);
+        Ok(names.filter(|name| self.report.destinations.contains(name)).collect())
+    }
+}

@@ -1,0 +1,176 @@
+//! The outboxes and inboxes of the restored database, and the steps that concern only them.
+
+use super::error::{RestoreError, at};
+use super::report::{Decision, Kind, SchemaReport, Topic};
+use super::request::{Mandate, Request};
+use crate::schema::SchemaError;
+use crate::schema::source::NewSource;
+use crate::store::{Login, Store, StoreError, failed};
+use crate::{inspect, operator, schema};
+
+/// More than the shards that one command can name.
+const MAX_SENDERS: i64 = 10_000;
+
+/// An outbox or inbox of the restored database.
+#[derive(Debug)]
+pub(super) struct Local {
+    /// Such as `inbox billing`.
+    pub(super) subject: String,
+    pub(super) login: Login,
+    pub(super) store: Store,
+    pub(super) report: SchemaReport,
+    /// Empty for an outbox.
+    pub(super) senders: Vec<Sender>,
+    /// The source was set in another database, and only the owner may confirm it.
+    lacks_owner: bool,
+}
+
+/// A source from which an inbox has received.
+#[derive(Debug)]
+pub(super) struct Sender {
+    pub(super) source: String,
+    /// If not, it is the queue or topic of another kind of producer.
+    pub(super) is_outbox: bool,
+}
+
+pub(super) struct Schema {
+    pub(super) name: String,
+    pub(super) kind: Kind,
+    is_usable: bool,
+}
+
+pub(super) struct Privileges {
+    pub(super) is_operator: bool,
+    is_receiver: bool,
+    may_keep_source: bool,
+}
+
+pub(super) async fn schemas(store: &Store) -> Result<Vec<Schema>, StoreError> {
+    let query = sqlx::query_file_as!(Schema, "src/restore/sql/schemas.sql");
+    query.fetch_all(store.executor()).await.map_err(failed("search for outboxes and inboxes"))
+}
+
+pub(super) async fn privileges(store: &Store) -> Result<Privileges, StoreError> {
+    let query = sqlx::query_file_as!(Privileges, "src/restore/sql/privileges.sql");
+    query.fetch_one(store.executor()).await.map_err(failed("read this login's privileges"))
+}
+
+async fn senders(store: &Store) -> Result<Vec<Sender>, StoreError> {
+    let query = sqlx::query_file_as!(Sender, "src/restore/sql/senders.sql", MAX_SENDERS);
+    query.fetch_all(store.executor()).await.map_err(failed("list the sources of received messages"))
+}
+
+/// Opens every outbox and inbox. Also returns what it cannot repair: consumers without an inbox.
+pub(super) async fn find(request: &Request) -> Result<(Vec<Local>, Vec<Decision>), RestoreError> {
+    const SUBJECT: &str = "the restored database";
+    let store = Store::log_in_by(request.database.clone().without_schema_fallback(), 1).await.map_err(at(SUBJECT))?;
+    store.check_writable().await.map_err(at(SUBJECT))?;
+    let found = schemas(&store).await.map_err(at(SUBJECT))?;
+    store.close().await;
+    let (mut locals, mut decisions) = (Vec::new(), Vec::new());
+    for schema in found.into_iter().filter(|schema| !request.ignored_schemas.contains(&schema.name)) {
+        if schema.kind == Kind::Marks {
+            let text = "a consumer without an inbox keeps its record here, and only a queue can reach it: keep it \
+                        stopped, and backfill it as docs/operations/restoring.md describes";
+            decisions.push(Decision::new(Topic::NoInbox, &format!("schema {}", schema.name), text.to_owned()));
+        } else {
+            locals.push(Local::open(&request.database, schema).await?);
+        }
+    }
+    if locals.is_empty() && decisions.is_empty() {
+        let problem = "this database has no outbox or inbox to repair: set DATABASE_URL to the restored database";
+        return Err(RestoreError::Request(problem.to_owned()));
+    }
+    Ok((locals, decisions))
+}
+
+impl Local {
+    async fn open(database: &Login, Schema { name, kind, is_usable }: Schema) -> Result<Self, RestoreError> {
+        let is_inbox = kind == Kind::Inbox;
+        let subject = format!("{} {name}", if is_inbox { "inbox" } else { "outbox" });
+        let roles = if is_inbox { "operator and receiver roles" } else { "operator role" };
+        let denied = || {
+            at(&subject)(format!(
+                "this login lacks its {roles}: connect as the owner of its tables, or see \
+                 docs/operations/security.md; if it belongs to another team, pass --ignore-schema {name}"
+            ))
+        };
+        if !is_usable {
+            return Err(denied());
+        }
+        let login = database.clone().in_schema(&name);
+        let store = Store::log_in_by(login.clone(), 1).await.map_err(at(&subject))?;
+        match schema::check_schema(&store).await {
+            Err(SchemaError::Older { found, known }) => {
+                return Err(at(&subject)(format!(
+                    "the backup has schema version {found}, and this program needs {known}: run `outbox migrate \
+                     --schema {name}` before any handler runs, or consumers cannot recognize its replays"
+                )));
+            }
+            checked => checked.map_err(at(&subject))?,
+        }
+        let privileges = privileges(&store).await.map_err(at(&subject))?;
+        if !privileges.is_operator || is_inbox && !privileges.is_receiver {
+            return Err(denied());
+        }
+        let has_moved = schema::source::has_moved(&store).await.map_err(at(&subject))?;
+        let report = SchemaReport {
+            source: schema::source(&store).await.map_err(at(&subject))?,
+            schema: name,
+            kind,
+            confirms_source: has_moved && privileges.may_keep_source,
+            next_id: None,
+            is_backfilled: None,
+        };
+        let senders = if is_inbox { senders(&store).await.map_err(at(&subject))? } else { Vec::new() };
+        Ok(Self { subject, login, store, report, senders, lacks_owner: has_moved && !privileges.may_keep_source })
+    }
+
+    pub(super) fn is_inbox(&self) -> bool {
+        self.report.kind == Kind::Inbox
+    }
+
+    pub(super) fn has_received_from(&self, source: &str) -> bool {
+        self.senders.iter().any(|sender| sender.source == source)
+    }
+
+    /// Advances the ids, and confirms the source. Returns a note on messages that it was too late for.
+    pub(super) async fn recover(&mut self, mandate: Mandate<'_>) -> Result<Option<String>, RestoreError> {
+        let Mandate { by, reason, .. } = mandate;
+        let recovered = operator::recover(&self.store, by, Some(reason)).await.map_err(at(&self.subject))?;
+        self.report.next_id = Some(recovered.next_id);
+        if self.report.confirms_source {
+            schema::set_source(&self.store, NewSource::Keep, by, reason).await.map_err(at(&self.subject))?;
+        }
+        let untried = recovered.untried.first_id.zip(recovered.untried.last_id).filter(|_| !self.is_inbox());
+        Ok(untried.map(|(first, last)| {
+            format!(
+                "{}: the messages from {first} to {last} that were never attempted keep their ids. If you restored \
+                 data on a running server, those enqueued between that and the first run of this command may be \
+                 dropped as duplicates: enqueue them again",
+                self.subject
+            )
+        }))
+    }
+
+    /// What [`recover`](Self::recover) cannot settle.
+    pub(super) async fn decisions(&self) -> Vec<Decision> {
+        let ids = inspect::check_ids(&self.store, self.report.next_id.unwrap_or(0)).await;
+        let ids = ids.map(|check| Decision::new(Topic::Ids, &self.subject, check.finding));
+        let source = self.lacks_owner.then(|| {
+            let text = format!(
+                "only the owner of its tables may confirm its source: as that role, run `outbox source --keep \
+                 --schema {} --reason TEXT`",
+                self.report.schema
+            );
+            Decision::new(Topic::Source, &self.subject, text)
+        });
+        ids.into_iter().chain(source).collect()
+    }
+
+    /// Whether a message is still to be handled or sent.
+    pub(super) async fn has_backlog(&self) -> Result<bool, RestoreError> {
+        let found = sqlx::query_file_scalar!("src/restore/sql/backlog.sql").fetch_one(self.store.executor()).await;
+        found.map_err(failed("search for unfinished messages")).map_err(at(&self.subject))
+    }
+}

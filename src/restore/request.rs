@@ -1,0 +1,59 @@
+//! What an operator says about a restored database, however it was entered.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroU32;
+
+use chrono::{DateTime, Utc};
+
+use crate::model::moment::Moment;
+use crate::store::Login;
+
+/// A database that lost commits, and the services around it.
+#[derive(Clone, Debug)]
+pub(crate) struct Request {
+    /// Its schema is ignored: a restore affects all.
+    pub(crate) database: Login,
+    pub(crate) producers: Vec<Peer>,
+    pub(crate) consumers: Vec<Peer>,
+    /// Only tells whether a purge can have deleted a lost message. It selects nothing.
+    pub(crate) backup_time: Option<DateTime<Utc>>,
+    /// Sources of an inbox that need no backfill.
+    pub(crate) ignored_sources: BTreeSet<String>,
+    pub(crate) ignored_schemas: BTreeSet<String>,
+}
+
+/// A service that sends to the restored database, or receives from it.
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    pub(crate) name: String,
+    pub(crate) login: Login,
+    /// Whether the login names a schema. If not, a consumer's is searched for.
+    pub(crate) has_schema: bool,
+    /// The restored inbox that it feeds, or the restored outbox that feeds it.
+    pub(crate) local_schema: Option<String>,
+    /// The source that the messages are sent under, if it is not the stored one.
+    pub(crate) source: Option<String>,
+    /// The name under which a consumer without an inbox deduplicates.
+    pub(crate) marks_name: Option<String>,
+    pub(crate) filter: Filter,
+}
+
+/// Which of an outbox's messages are meant for one consumer. An empty set says nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Filter {
+    /// As holds name them.
+    pub(crate) destinations: BTreeSet<String>,
+    pub(crate) aggregate_types: BTreeSet<String>,
+    pub(crate) event_types: BTreeSet<String>,
+    /// When the consumer began to take them.
+    pub(crate) since: Option<Moment>,
+}
+
+/// Who makes the changes, why, and how fast.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Mandate<'a> {
+    pub(crate) by: &'a str,
+    pub(crate) reason: &'a str,
+    /// Messages per second.
+    pub(crate) rate: NonZeroU32,
+}

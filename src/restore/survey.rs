@@ -1,0 +1,315 @@
+//! Decides which of an outbox's messages are meant for one consumer. No I/O.
+//!
+//! An outbox does not know who reads a destination, and a message that is backfilled into the wrong
+//! inbox cannot be taken back. So a message counts only if the operator has said so, or if the consumer
+//! has received others that went the same way. Anything else is a question for the operator.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chrono::{DateTime, SecondsFormat, Utc};
+
+use super::report::listed;
+use super::request::Filter;
+use crate::publisher::names::{INBOX_PREFIX, InboxName, WEBHOOK_PREFIX};
+use crate::reconcile::{Observation, Standing, Written};
+
+/// Stands for the destination of a message that an older version sent.
+const UNRECORDED: &str = "unrecorded";
+const MAX_STREAMS: usize = 100_000;
+
+/// Messages that all reach the same consumers.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Stream {
+    destination: String,
+    aggregate_type: String,
+    /// Set where a subscription's filter may choose among the messages.
+    event_type: Option<String>,
+    /// Whether the operator's types include it.
+    has_wanted_type: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Counts {
+    pub(super) received: u64,
+    /// Only those that were first tried before the restore began. Later ones cannot be lost.
+    pub(super) missing: u64,
+    pub(super) overtaken: u64,
+    pub(super) erased: u64,
+    /// When the first received message was sent, and when it was created.
+    first_received: Option<(DateTime<Utc>, DateTime<Utc>)>,
+    /// When the first missing message was sent.
+    first_missing: Option<DateTime<Utc>>,
+    other_source: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Meant,
+    NotMeant,
+    /// Nothing shows that the consumer reads this destination.
+    UnknownDestination,
+    /// It reads this topic, but perhaps through a filter.
+    UnknownFilter,
+}
+
+/// What only the operator can say, with the way to say it.
+#[derive(Debug)]
+pub(super) struct Question {
+    pub(super) text: String,
+    /// A backfill before the answer could make messages late, or apply them twice.
+    pub(super) blocks: bool,
+}
+
+/// The result of one comparison, by stream.
+#[derive(Clone, Debug)]
+pub(super) struct Survey {
+    filter: Filter,
+    /// The schemas that a direct route to this consumer can name, and those that nobody else checks.
+    own_schemas: BTreeSet<String>,
+    /// When the restore began, by the producer's clock.
+    began_at: DateTime<Utc>,
+    streams: BTreeMap<Stream, Counts>,
+    /// The destinations from which the consumer has a message.
+    heard: BTreeSet<String>,
+    /// By aggregate type: tried before the restore began, and still unfinished.
+    unsent: BTreeMap<String, u64>,
+    /// The filter's values that no message has had.
+    unused: Filter,
+    has_overflowed: bool,
+}
+
+impl Survey {
+    pub(super) fn new(filter: &Filter, own_schemas: &BTreeSet<String>, began_at: DateTime<Utc>) -> Self {
+        Self {
+            filter: filter.clone(),
+            own_schemas: own_schemas.clone(),
+            began_at,
+            streams: BTreeMap::new(),
+            heard: BTreeSet::new(),
+            unsent: BTreeMap::new(),
+            unused: filter.clone(),
+            has_overflowed: false,
+        }
+    }
+
+    pub(super) fn add(&mut self, Observation { message, standing }: Observation<'_>) {
+        if self.streams.len() + self.unsent.len() >= MAX_STREAMS {
+            self.has_overflowed = true;
+            return;
+        }
+        let stream = self.stream(message);
+        self.unused.destinations.remove(&stream.destination);
+        self.unused.aggregate_types.remove(&message.aggregate_type);
+        self.unused.event_types.remove(&message.event_type);
+        let may_be_lost = message.first_tried_at.or(message.done_at).is_some_and(|tried| tried < self.began_at);
+        match standing {
+            Standing::Unsent if may_be_lost && stream.has_wanted_type => {
+                *self.unsent.entry(stream.aggregate_type).or_default() += 1;
+            }
+            Standing::Received => {
+                self.heard.insert(stream.destination.clone());
+                let counts = self.streams.entry(stream).or_default();
+                counts.received += 1;
+                counts.first_received =
+                    earlier(counts.first_received, message.done_at.map(|sent| (sent, message.created_at)));
+            }
+            Standing::Absent { is_overtaken, other_source } if may_be_lost => {
+                let counts = self.streams.entry(stream).or_default();
+                counts.missing += 1;
+                counts.overtaken += u64::from(is_overtaken);
+                counts.first_missing = earlier(counts.first_missing, message.done_at);
+                counts.other_source = counts.other_source.take().or_else(|| other_source.map(str::to_owned));
+            }
+            Standing::Erased => self.streams.entry(stream).or_default().erased += 1,
+            Standing::Unsent | Standing::Absent { .. } => {}
+        }
+    }
+
+    fn stream(&self, message: &Written) -> Stream {
+        let allows = |names: &BTreeSet<String>, name: &str| names.is_empty() || names.contains(name);
+        let destination = message.queue.as_deref().unwrap_or(UNRECORDED);
+        let may_be_filtered = destination.starts_with("sns:") || destination == UNRECORDED;
+        Stream {
+            destination: destination.to_owned(),
+            aggregate_type: message.aggregate_type.clone(),
+            event_type: may_be_filtered.then(|| message.event_type.clone()),
+            has_wanted_type: allows(&self.filter.aggregate_types, &message.aggregate_type)
+                && allows(&self.filter.event_types, &message.event_type),
+        }
+    }
+
+    fn verdict(&self, stream: &Stream) -> Verdict {
+        let Filter { destinations, aggregate_types, event_types, .. } = &self.filter;
+        let is_named = destinations.contains(&stream.destination);
+        if !stream.has_wanted_type || !is_named && !destinations.is_empty() {
+            return Verdict::NotMeant;
+        }
+        if !is_named && !self.heard.contains(&stream.destination) {
+            let is_other_inbox =
+                InboxName::parse(&stream.destination).is_ok_and(|inbox| !self.own_schemas.contains(inbox.schema));
+            if is_other_inbox || stream.destination.starts_with(WEBHOOK_PREFIX) {
+                return Verdict::NotMeant;
+            }
+            // Routes go by aggregate type, so naming the type names its destination.
+            if aggregate_types.is_empty() {
+                return Verdict::UnknownDestination;
+            }
+        }
+        // A filter can also read headers and bodies, so a received event type alone proves nothing.
+        let is_confirmed = !aggregate_types.is_empty()
+            || !event_types.is_empty()
+            || is_named && self.streams.get(stream).is_some_and(|counts| counts.received > 0);
+        if stream.event_type.is_none() || is_confirmed { Verdict::Meant } else { Verdict::UnknownFilter }
+    }
+
+    fn with(&self, verdict: Verdict) -> impl Iterator<Item = (&Stream, &Counts)> {
+        self.streams.iter().filter(move |(stream, _)| self.verdict(stream) == verdict)
+    }
+
+    pub(super) fn is_meant(&self, message: &Written) -> bool {
+        self.verdict(&self.stream(message)) == Verdict::Meant
+    }
+
+    /// Of the messages that are meant for the consumer.
+    pub(super) fn counts(&self) -> Counts {
+        self.with(Verdict::Meant).fold(Counts::default(), |sum, (_, counts)| Counts {
+            received: sum.received + counts.received,
+            missing: sum.missing + counts.missing,
+            overtaken: sum.overtaken + counts.overtaken,
+            erased: sum.erased + counts.erased,
+            first_received: earlier(sum.first_received, counts.first_received),
+            first_missing: earlier(sum.first_missing, counts.first_missing),
+            other_source: sum.other_source.or_else(|| counts.other_source.clone()),
+        })
+    }
+
+    /// The destinations of the messages that are meant for the consumer.
+    pub(super) fn destinations(&self) -> BTreeSet<String> {
+        self.with(Verdict::Meant).map(|(stream, _)| stream.destination.clone()).collect()
+    }
+
+    /// The destinations of the missing messages that are not.
+    pub(super) fn left_out(&self) -> BTreeSet<String> {
+        let others =
+            self.streams.iter().filter(|(it, counts)| counts.missing > 0 && self.verdict(it) != Verdict::Meant);
+        others.map(|(stream, _)| stream.destination.clone()).collect()
+    }
+
+    pub(super) fn has_direct_route(&self) -> bool {
+        self.destinations().iter().any(|name| name.starts_with(INBOX_PREFIX))
+    }
+
+    /// Messages that may have been delivered, although the producer has not recorded that.
+    pub(super) fn unsent(&self) -> u64 {
+        let goes_elsewhere = |aggregate_type: &str| {
+            let mut streams = self.streams.keys().filter(|it| it.aggregate_type == aggregate_type).peekable();
+            streams.peek().is_some() && streams.all(|stream| self.verdict(stream) == Verdict::NotMeant)
+        };
+        self.unsent.iter().filter(|(name, _)| !goes_elsewhere(name)).map(|(_, count)| count).sum()
+    }
+
+    /// `option` is how the operator named the other service, such as `--producer orders`.
+    pub(super) fn questions(&self, option: &str) -> Vec<Question> {
+        let blocking = [self.overflow(), self.typos(), self.filtered(option), self.renamed(option), self.older(option)];
+        let blocking = blocking.into_iter().flatten().map(|text| Question { text, blocks: true });
+        let others = [self.unheard(option), self.excluded()];
+        blocking.chain(others.into_iter().flatten().map(|text| Question { text, blocks: false })).collect()
+    }
+
+    fn overflow(&self) -> Option<String> {
+        self.has_overflowed.then(|| {
+            format!("the outbox has over {MAX_STREAMS} types: use `outbox reconcile` and `outbox resend missing`")
+        })
+    }
+
+    fn typos(&self) -> Option<String> {
+        let Filter { destinations, aggregate_types, event_types, .. } = &self.unused;
+        let keys = [("destination", destinations), ("aggregate-type", aggregate_types), ("event-type", event_types)];
+        let unused = keys.iter().flat_map(|(key, names)| names.iter().map(move |name| format!("{key}={name}")));
+        let unused = listed(unused);
+        (!unused.is_empty() && !self.streams.is_empty()).then(|| {
+            let known = listed(self.streams.keys().map(|stream| &stream.destination));
+            format!("no message has {unused}: correct or remove that. The outbox has sent to {known}")
+        })
+    }
+
+    /// The streams with this verdict that lack a message, and how many they lack.
+    fn lacking(&self, verdict: Verdict) -> Option<(Vec<&Stream>, u64)> {
+        let lacking = self.with(verdict).filter(|(_, counts)| counts.missing > 0);
+        let (streams, counts): (Vec<_>, Vec<_>) = lacking.map(|(stream, counts)| (stream, counts.missing)).unzip();
+        (!streams.is_empty()).then(|| (streams, counts.iter().sum()))
+    }
+
+    fn filtered(&self, option: &str) -> Option<String> {
+        let (streams, count) = self.lacking(Verdict::UnknownFilter)?;
+        let is_new = |stream: &&&Stream| self.streams[**stream].received == 0;
+        let new = listed(streams.iter().filter(is_new).filter_map(|stream| stream.event_type.as_ref()));
+        let advice = if new.is_empty() {
+            format!("If it takes all, add `destination={}` to `{option}`", streams[0].destination)
+        } else {
+            format!(
+                "It has never received {new}. Add `event-type=` or `aggregate-type=` to `{option}` for each type \
+                 that it takes"
+            )
+        };
+        Some(format!(
+            "it lacks {count} of the messages for {}, which its subscription may filter. {advice}. A filter on \
+             anything but types needs `outbox resend missing`",
+            listed(streams.iter().map(|stream| &stream.destination))
+        ))
+    }
+
+    fn renamed(&self, option: &str) -> Option<String> {
+        let other = self.streams.values().find_map(|counts| counts.other_source.as_ref());
+        other.filter(|_| self.heard.is_empty()).map(|other| {
+            format!(
+                "it has these ids under source {other}: if dispatchers send under it, add `source={other}` to `{option}`"
+            )
+        })
+    }
+
+    /// A restore loses the newest messages. Older ones may be from before the consumer had this record.
+    fn older(&self, option: &str) -> Option<String> {
+        let Counts { first_received, first_missing, .. } = self.counts();
+        let ((sent, created), missing) = first_received.zip(first_missing)?;
+        (self.filter.since.is_none() && missing < sent).then(|| {
+            let [missing, created] = [missing, created].map(|at| at.to_rfc3339_opts(SecondsFormat::Micros, true));
+            format!(
+                "it lacks messages from {missing} on, which is before the first one that it has. If it began with \
+                 that one, add `since={created}` to `{option}`. If it needs the older ones too, give an \
+                 earlier time"
+            )
+        })
+    }
+
+    fn unheard(&self, option: &str) -> Option<String> {
+        let (streams, count) = self.lacking(Verdict::UnknownDestination)?;
+        let example = self.heard.first().map_or("NAME", String::as_str);
+        let heard =
+            if self.heard.is_empty() { "no message".to_owned() } else { format!("only {}", listed(&self.heard)) };
+        Some(format!(
+            "it has received {heard} of this outbox, so {count} for {} (types {}) are left out. Add each \
+             destination that it reads to `{option}`, as in `destination={example}`",
+            listed(streams.iter().map(|stream| &stream.destination)),
+            listed(streams.iter().map(|stream| &stream.aggregate_type))
+        ))
+    }
+
+    fn excluded(&self) -> Option<String> {
+        let excluded = self.with(Verdict::NotMeant).filter(|(_, counts)| counts.received > 0 && counts.missing > 0);
+        let excluded = listed(excluded.map(|(it, _)| format!("{} for {}", it.aggregate_type, it.destination)));
+        (!excluded.is_empty()).then(|| {
+            format!(
+                "your selection leaves out messages of a kind that it has received before ({excluded}): widen it, \
+                 or add `since=` with the time when it stopped taking them"
+            )
+        })
+    }
+}
+
+fn earlier<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
+    one.into_iter().chain(other).min()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,102 @@
+use super::*;
+use crate::model::moment::Moment;
+
+const LACKS: Standing<'_> = Standing::Absent { is_overtaken: false, other_source: None };
+const HAS: Standing<'_> = Standing::Received;
+const BEGAN: i64 = 100;
+
+fn at(second: i64) -> DateTime<Utc> {
+    DateTime::from_timestamp(second, 0).unwrap()
+}
+
+/// Each message is a destination, an event type and a standing. They are sent a second apart, from `first`.
+fn survey_from(first: i64, filter: &Filter, messages: &[(&str, &str, Standing<'_>)]) -> Survey {
+    let mut survey = Survey::new(filter, &["billing".to_owned()].into(), at(BEGAN));
+    for (id, (queue, event_type, standing)) in (first..).zip(messages) {
+        let is_sent = *standing != Standing::Unsent;
+        let message = Written {
+            aggregate_id: "a".to_owned(),
+            id,
+            aggregate_type: format!("of-{queue}"),
+            event_type: (*event_type).to_owned(),
+            created_at: at(id),
+            first_tried_at: Some(at(id)),
+            done_at: is_sent.then(|| at(id)),
+            is_skipped: false,
+            queue: is_sent.then(|| (*queue).to_owned()),
+        };
+        survey.add(Observation { message: &message, standing: *standing });
+    }
+    survey
+}
+
+/// How many it would backfill, and whether each question blocks that.
+fn outcome(filter: &Filter, messages: &[(&str, &str, Standing<'_>)]) -> (u64, Vec<bool>) {
+    let survey = survey_from(0, filter, messages);
+    (survey.counts().missing, survey.questions("--producer p").iter().map(|question| question.blocks).collect())
+}
+
+fn reading(destination: &str) -> Filter {
+    Filter { destinations: [destination.to_owned()].into(), ..Filter::default() }
+}
+
+#[test]
+fn a_queue_delivers_every_type() {
+    assert_eq!(outcome(&Filter::default(), &[("a.fifo", "Old", HAS), ("a.fifo", "New", LACKS)]), (1, vec![]));
+}
+
+#[test]
+fn another_queue_is_a_question() {
+    let messages = [("a.fifo", "E", HAS), ("a.fifo", "E", LACKS), ("b.fifo", "E", LACKS)];
+    assert_eq!(outcome(&Filter::default(), &messages), (1, vec![false]));
+    assert_eq!(outcome(&reading("a.fifo"), &messages), (1, vec![]));
+}
+
+#[test]
+fn a_schema_name_only_rules_routes_out() {
+    assert_eq!(outcome(&Filter::default(), &[("inbox:stock@x", "E", LACKS)]), (0, vec![]));
+    assert_eq!(outcome(&Filter::default(), &[("inbox:billing@x", "E", LACKS)]), (0, vec![false]));
+    assert_eq!(outcome(&reading("inbox:billing@x"), &[("inbox:billing@x", "E", LACKS)]), (1, vec![]));
+}
+
+#[test]
+fn a_topic_needs_confirmation() {
+    let messages = [("sns:t", "Paid", HAS), ("sns:t", "Paid", LACKS)];
+    assert_eq!(outcome(&Filter::default(), &messages), (0, vec![true]));
+    assert_eq!(outcome(&reading("sns:t"), &messages), (1, vec![]));
+}
+
+#[test]
+fn a_type_never_received_may_be_filtered() {
+    let messages = [("sns:t", "Paid", HAS), ("sns:t", "Viewed", LACKS), ("sns:t", "Paid", LACKS)];
+    assert_eq!(outcome(&reading("sns:t"), &messages), (1, vec![true]));
+    let paid = Filter { event_types: ["Paid".to_owned()].into(), ..Filter::default() };
+    assert_eq!(outcome(&paid, &messages), (1, vec![]));
+}
+
+#[test]
+fn messages_before_the_first_need_a_start() {
+    let messages = [("a.fifo", "E", LACKS), ("a.fifo", "E", HAS)];
+    assert_eq!(outcome(&Filter::default(), &messages), (1, vec![true]));
+    assert_eq!(outcome(&Filter { since: Some(Moment::At(at(0))), ..Filter::default() }, &messages), (1, vec![]));
+}
+
+#[test]
+fn a_wrong_selection_is_reported() {
+    let messages = [("a.fifo", "E", HAS), ("a.fifo", "E", LACKS), ("b.fifo", "E", HAS)];
+    assert_eq!(outcome(&reading("a"), &messages), (0, vec![true, false]));
+    assert_eq!(outcome(&reading("b.fifo"), &messages), (0, vec![false]));
+}
+
+#[test]
+fn ids_under_another_source_block() {
+    let renamed = Standing::Absent { is_overtaken: false, other_source: Some("shop") };
+    assert_eq!(outcome(&reading("a.fifo"), &[("a.fifo", "E", renamed)]), (1, vec![true]));
+}
+
+#[test]
+fn later_messages_cannot_be_lost() {
+    let messages = [("a.fifo", "E", Standing::Unsent), ("a.fifo", "E", Standing::Unsent), ("a.fifo", "E", LACKS)];
+    let survey = survey_from(BEGAN - 1, &reading("a.fifo"), &messages);
+    assert_eq!((survey.unsent(), survey.counts().missing), (1, 0));
+}
