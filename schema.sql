@@ -1510,6 +1510,18 @@ BEGIN
 END
 $function$;
 
+--- function outbox_is_other_server(regclass, regclass)
+CREATE OR REPLACE FUNCTION outbox_is_other_server(server regclass, messages regclass)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    RETURN pg_sequence_last_value(server) IS DISTINCT FROM
+        (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint
+        + messages::oid::bigint + hashtext(current_database()::text COLLATE "C");
+END
+$function$;
+
 --- function outbox_keep_identity()
 CREATE OR REPLACE FUNCTION outbox_keep_identity()
  RETURNS trigger
@@ -3354,7 +3366,7 @@ CREATE OR REPLACE TRIGGER outbox_inbox BEFORE INSERT OR UPDATE OF headers ON out
 
 --- trigger outbox_other_server on outbox
 CREATE OR REPLACE TRIGGER outbox_other_server BEFORE INSERT ON outbox
-    FOR EACH STATEMENT WHEN (pg_sequence_last_value('outbox_server'::regclass) IS DISTINCT FROM ((date_part('epoch'::text, pg_postmaster_start_time()) * 1000000::double precision)::bigint + 'outbox'::regclass::oid::bigint + hashtext(current_database()::text COLLATE "C")))
+    FOR EACH STATEMENT WHEN (outbox_is_other_server('outbox_server'::regclass, 'outbox'::regclass))
     EXECUTE FUNCTION outbox_other_server();
 
 --- trigger outbox_record_cause on outbox
@@ -3500,6 +3512,9 @@ GRANT SELECT ON outbox_horizon TO PUBLIC;
 
 --- grant SELECT on outbox_identity
 GRANT SELECT ON outbox_identity TO PUBLIC;
+
+--- grant EXECUTE on outbox_is_other_server(regclass, regclass)
+GRANT EXECUTE ON FUNCTION outbox_is_other_server(regclass, regclass) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_keep_identity()
 REVOKE EXECUTE ON FUNCTION outbox_keep_identity() FROM PUBLIC;

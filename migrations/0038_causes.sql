@@ -86,6 +86,24 @@ CREATE TRIGGER outbox_record_cause BEFORE INSERT ON outbox
     FOR EACH ROW WHEN (current_setting('outbox.cause', true) <> '')
     EXECUTE FUNCTION outbox_record_cause();
 
+-- PostgreSQL parses a trigger's condition anew for every statement, but keeps the plans of a function.
+-- Moving the longest condition into one saves producers more than the condition above costs them.
+CREATE FUNCTION outbox_is_other_server(server regclass, messages regclass) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN pg_sequence_last_value(server) IS DISTINCT FROM
+        (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint
+        + messages::oid::bigint + hashtext(current_database()::text COLLATE "C");
+END
+$$;
+COMMENT ON FUNCTION outbox_is_other_server IS
+    'The condition of the trigger outbox_other_server: whether outbox_server_key() has changed';
+GRANT EXECUTE ON FUNCTION outbox_is_other_server TO PUBLIC;
+
+CREATE OR REPLACE TRIGGER outbox_other_server BEFORE INSERT ON outbox
+    FOR EACH STATEMENT WHEN (outbox_is_other_server('outbox_server', 'outbox'))
+    EXECUTE FUNCTION outbox_other_server();
+
 -- 2. Replays.
 CREATE TABLE outbox_received_cause (
     message_id  bigint PRIMARY KEY,
@@ -720,6 +738,7 @@ DECLARE
     name text;
     privilege text;
 BEGIN
+    EXECUTE format('ALTER FUNCTION outbox_is_other_server OWNER TO %s', owner);
     EXECUTE format('ALTER TABLE outbox_cause OWNER TO %s', owner);
     EXECUTE format('ALTER TABLE outbox_received_cause OWNER TO %s', owner);
     FOREACH name IN ARRAY ARRAY['outbox_with_cause', 'outbox_record_cause', 'outbox_percent_decode',

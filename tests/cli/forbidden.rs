@@ -189,13 +189,14 @@ async fn no_function_of_the_outbox_that_does_anything_by_itself_is_open_to_every
     let logins = Logins::on(Postgres::Latest).await;
     let open = "SELECT proname::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace AND has_function_privilege('public', oid, 'EXECUTE') ORDER BY 1";
     let open: Vec<String> = sqlx::query_scalar(open).fetch_all(logins.store("reader").await.pool()).await.unwrap();
-    // Three read no table, and the other two run with the privileges of their caller.
+    // Four read no table, and the other two run with the privileges of their caller.
     assert_eq!(
         open,
         [
             "outbox_check_row",
             "outbox_enqueue_bytes",
             "outbox_enqueue_text",
+            "outbox_is_other_server",
             "outbox_location",
             "outbox_oldest_program",
             "outbox_unpurgeable"

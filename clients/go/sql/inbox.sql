@@ -146,7 +146,7 @@ BEGIN
         (35, 'cheaper checks', 'c6057d74eb1caf10a7f2ab40e9568d8fd4db1a6da1e1cd6bc3299e4d242218807b86ceffab9d00898d33eb666b4bcb44'),
         (36, 'test request', 'e7ba16c2215d8f9be3a706c9dc93bc8eca18f8c253ccdbecb8a5ed7c5d9b40b1c88fa7e583ead522661feef18f77e275'),
         (37, 'kafka', 'ca72cc275a36f8aa63af31b86acb6daf472ecbf7f54146edb906db1fef0d5043af7554e306e5c67aeb690f65af5dbc44'),
-        (38, 'causes', '740bbed084808064e50fc5dd8986b8881f0f32b6c4f4282b0ced79f44732557944d811a1f55327ffa20b8df99af5f5ea')
+        (38, 'causes', '6b4115e4652c3f0c6d37d9b42cd104e5708e310eadbf3d86a6fef2c7fa2641000d1b3784579b292962b6340b315e2a8b')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -5756,7 +5756,7 @@ END
 $$;
 $outbox_sql$),
 
-(38, 'causes', '740bbed084808064e50fc5dd8986b8881f0f32b6c4f4282b0ced79f44732557944d811a1f55327ffa20b8df99af5f5ea',
+(38, 'causes', '6b4115e4652c3f0c6d37d9b42cd104e5708e310eadbf3d86a6fef2c7fa2641000d1b3784579b292962b6340b315e2a8b',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 38;',
 $outbox_sql$-- A message knows its cause, and an inbox recognizes a replay (P11). See docs/guides/chains.md.
 -- Neither scans nor rewrites a table.
@@ -5845,6 +5845,24 @@ COMMENT ON FUNCTION outbox_record_cause IS 'The function of the trigger outbox_r
 CREATE TRIGGER outbox_record_cause BEFORE INSERT ON outbox
     FOR EACH ROW WHEN (current_setting('outbox.cause', true) <> '')
     EXECUTE FUNCTION outbox_record_cause();
+
+-- PostgreSQL parses a trigger's condition anew for every statement, but keeps the plans of a function.
+-- Moving the longest condition into one saves producers more than the condition above costs them.
+CREATE FUNCTION outbox_is_other_server(server regclass, messages regclass) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN pg_sequence_last_value(server) IS DISTINCT FROM
+        (date_part('epoch', pg_postmaster_start_time()) * 1000000)::bigint
+        + messages::oid::bigint + hashtext(current_database()::text COLLATE "C");
+END
+$$;
+COMMENT ON FUNCTION outbox_is_other_server IS
+    'The condition of the trigger outbox_other_server: whether outbox_server_key() has changed';
+GRANT EXECUTE ON FUNCTION outbox_is_other_server TO PUBLIC;
+
+CREATE OR REPLACE TRIGGER outbox_other_server BEFORE INSERT ON outbox
+    FOR EACH STATEMENT WHEN (outbox_is_other_server('outbox_server', 'outbox'))
+    EXECUTE FUNCTION outbox_other_server();
 
 -- 2. Replays.
 CREATE TABLE outbox_received_cause (
@@ -6480,6 +6498,7 @@ DECLARE
     name text;
     privilege text;
 BEGIN
+    EXECUTE format('ALTER FUNCTION outbox_is_other_server OWNER TO %s', owner);
     EXECUTE format('ALTER TABLE outbox_cause OWNER TO %s', owner);
     EXECUTE format('ALTER TABLE outbox_received_cause OWNER TO %s', owner);
     FOREACH name IN ARRAY ARRAY['outbox_with_cause', 'outbox_record_cause', 'outbox_percent_decode',
