@@ -6,10 +6,10 @@ ARG BASE_IMAGE=gcr.io/distroless/cc-debian13
 FROM ${RUST_IMAGE} AS build
 WORKDIR /build
 COPY . .
-# In addition to those of the packages (DIST_FEATURES in the Makefile); for example `opentelemetry`.
+# In addition to those of the packages (DIST_FEATURES in the Makefile).
 ARG FEATURES=
 RUN cargo build --release --locked --bin outbox \
-    --features "kafka,rdkafka/ssl-vendored,rdkafka/libz-static,${FEATURES}"
+    --features "kafka,opentelemetry,rdkafka/ssl-vendored,rdkafka/libz-static,${FEATURES}"
 
 FROM ${BASE_IMAGE}
 LABEL org.opencontainers.image.title="ordered-outbox" \

@@ -15,7 +15,7 @@ TEST_THREADS := export RUST_TEST_THREADS=$${RUST_TEST_THREADS:-8} &&
 DIST_TARGET := target$(if $(RUST_IMAGE),/container)
 DIST_PROGRAM := $(or $(PROGRAM),$(DIST_TARGET)/release/outbox)
 # Packages hold their own OpenSSL and zlib. The Dockerfile and deploy/dist name the same features.
-DIST_FEATURES := kafka,rdkafka/ssl-vendored,rdkafka/libz-static
+DIST_FEATURES := kafka,opentelemetry,rdkafka/ssl-vendored,rdkafka/libz-static
 CLIENTS ?= typescript python java go
 BENCHES := workloads claim dispatch retention hot_aggregate latency producers memory metrics_cost baseline
 

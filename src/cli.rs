@@ -44,8 +44,7 @@ fn start(cli: Cli, output: Output) -> anyhow::Result<()> {
     logging::init(&cli.global.log, cli.global.log_format())?;
     // dropped last, and outside of the runtime: it blocks
     #[cfg(feature = "opentelemetry")]
-    let _exporting =
-        if matches!(cli.command, Command::Run(_) | Command::Receive(_)) { traces::export()? } else { None };
+    let _exporting = if matches!(cli.command, Command::Run(_) | Command::Receive(_)) { traces::export() } else { None };
     let runtime = tokio::runtime::Runtime::new()?;
     let result = runtime.block_on(execute(cli, output));
     // Do not wait for tasks that outlived the dispatcher's grace period.

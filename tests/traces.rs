@@ -120,12 +120,17 @@ impl Collector {
 
 /// Drains an outbox with spans exported to this endpoint, which need not answer; returns the standard error.
 async fn drain(database: &Database, queue_url: &str, otlp: &str, aws: &str) -> String {
+    drain_with(database, queue_url, otlp, aws, &[]).await
+}
+
+async fn drain_with(database: &Database, queue_url: &str, otlp: &str, aws: &str, variables: &[(&str, &str)]) -> String {
     let run = Command::new(env!("CARGO_BIN_EXE_outbox"))
         .args(["run", "--drain", "--listen=off", "--backoff-base=1ms", "--queue-url", queue_url])
         .env("DATABASE_URL", database.url())
         .env("AWS_ENDPOINT_URL", aws)
         .env("OTEL_EXPORTER_OTLP_ENDPOINT", otlp)
         .env("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json")
+        .envs(variables.iter().copied())
         .stdin(Stdio::null())
         .output();
     let output = run.await.unwrap();
@@ -242,4 +247,20 @@ async fn a_collector_that_is_down_or_hangs_holds_up_neither_a_message_nor_the_en
         assert!(rows(&store).await.iter().all(|row| row.1 == "done"));
         assert_eq!(queue.receive_all().await.len(), 3);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disabled_or_unusable_export_still_delivers() {
+    let (database, queue, collector) = (Database::new().await, Queue::fifo().await, Collector::start().await);
+    let store = database.store().await;
+    for (variable, warns) in [
+        (("OTEL_SDK_DISABLED", "TRUE"), false),
+        (("OTEL_TRACES_EXPORTER", "none"), false),
+        (("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip"), true),
+    ] {
+        write(&store, "order-1", &[]).await;
+        let log = drain_with(&database, queue.url(), &collector.endpoint, &localstack(), &[variable]).await;
+        assert_eq!(log.contains("spans cannot be exported"), warns, "{log}");
+    }
+    assert_eq!((queue.receive_all().await.len(), collector.spans().len()), (3, 0));
 }

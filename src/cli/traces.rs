@@ -6,8 +6,6 @@ use opentelemetry_otlp::{OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_EXPORTER_OTLP_TRACES_
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 
-use super::failure::BadUsage;
-
 /// The released log target.
 const LOG: &str = "outbox::traces";
 
@@ -17,24 +15,31 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Sends what is left when it is dropped.
 pub(crate) struct Exporting(SdkTracerProvider);
 
-/// `None`: no endpoint is set, so that nobody is asked for spans.
-pub(crate) fn export() -> anyhow::Result<Option<Exporting>> {
+/// Starts the export if an endpoint is set. A platform may set these variables for every process, so
+/// a value that cannot be used only causes a warning.
+pub(crate) fn export() -> Option<Exporting> {
     let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    if ![OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_EXPORTER_OTLP_TRACES_ENDPOINT].into_iter().any(is_set) {
-        return Ok(None);
+    let is = |name, wanted| std::env::var_os(name).is_some_and(|value| value.eq_ignore_ascii_case(wanted));
+    let is_off = is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none");
+    if is_off || ![OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_EXPORTER_OTLP_TRACES_ENDPOINT].into_iter().any(is_set) {
+        return None;
     }
     // the exporter's client takes the TLS library of the process; nobody else sets one
     let _is_set = rustls::crypto::ring::default_provider().install_default();
-    let exporter = SpanExporter::builder().with_http().build().map_err(|error| {
-        BadUsage::new(format!("spans cannot be exported ({error}): check the OTEL_EXPORTER_OTLP_* variables"))
-    })?;
+    let exporter = SpanExporter::builder()
+        .with_http()
+        .build()
+        .inspect_err(|error| {
+            tracing::warn!(target: LOG, %error, "spans cannot be exported: check the OTEL_EXPORTER_OTLP_* variables");
+        })
+        .ok()?;
     let mut resource = Resource::builder();
     if !is_set("OTEL_SERVICE_NAME") {
         resource = resource.with_service_name("outbox");
     }
     let provider = SdkTracerProvider::builder().with_batch_exporter(exporter).with_resource(resource.build()).build();
     opentelemetry::global::set_tracer_provider(provider.clone());
-    Ok(Some(Exporting(provider)))
+    Some(Exporting(provider))
 }
 
 impl Drop for Exporting {
