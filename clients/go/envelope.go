@@ -26,6 +26,8 @@ type envelope struct {
 	Headers        string          `json:"headers"`
 	TraceParent    string          `json:"traceparent"`
 	TraceState     string          `json:"tracestate"`
+	CauseSource    string          `json:"causationsource"`
+	CauseID        string          `json:"causationid"`
 	ContentType    string          `json:"datacontenttype"`
 	Data           json.RawMessage `json:"data"`
 	Binary         *[]byte         `json:"data_base64"`
@@ -40,6 +42,13 @@ func (e *envelope) isJSON() bool { return e.ContentType == "application/json" }
 func (e *envelope) isTombstone() bool {
 	_, isMarked := e.headers[tombstoneHeader]
 	return isMarked && string(e.Data) == "null"
+}
+
+func (e *envelope) cause() *Cause {
+	if e.CauseSource == "" || e.CauseID == "" {
+		return nil
+	}
+	return &Cause{Source: e.CauseSource, ID: e.CauseID}
 }
 
 // open verifies a request, and parses its body.

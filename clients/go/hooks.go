@@ -100,7 +100,7 @@ func (in *Inbox[Tx]) applyInSavepoint(ctx context.Context, e *envelope, tx Tx) (
 // aggregate is defined.
 const describeSQL = `
 SELECT m.side, concat_ws(' ', m.aggregate_type, m.aggregate_id, m.event_type, m.payload,
-                         nullif(m.headers - 'traceparent' - 'tracestate', '{}'),
+                         nullif(m.headers - 'traceparent' - 'tracestate' - 'outbox-cause', '{}'),
                          CASE WHEN NOT m.ordered THEN 'unordered' END)
 FROM (SELECT 'got', id, aggregate_type, regexp_replace(aggregate_id, '#' || id || '$', ''), event_type,
              payload, headers, aggregate_id !~ ('#' || id || '$')

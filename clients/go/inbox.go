@@ -22,7 +22,8 @@ type InboxConfig struct {
 	// Timeout limits a request's transaction, including the wait for a connection. Keep it at or
 	// below the dispatcher's --publish-timeout. The default of both is 10 s.
 	Timeout time.Duration
-	// Propagator, if set, continues the producer's trace in the function's context.
+	// Propagator, if set, makes the function's own spans part of the producer's trace. What the
+	// function enqueues with its context continues that trace in any case.
 	Propagator Propagator
 	// Logger gets failures, and the stacks of panics. The default is [slog.Default].
 	Logger *slog.Logger
@@ -97,7 +98,7 @@ func Handle[T, Tx any](inbox *Inbox[Tx], definition Definition[T], apply func(ct
 		return apply(ctx, Event[T]{
 			ID: e.ID, Source: e.Source, Type: e.Type, AggregateType: e.AggregateType, AggregateID: e.Subject,
 			Time: e.Time, Headers: e.headers, TraceParent: e.TraceParent, TraceState: e.TraceState, Payload: value,
-			IsTombstone: e.isTombstone(),
+			IsTombstone: e.isTombstone(), Cause: e.cause(),
 		}, tx)
 	})
 }
@@ -143,7 +144,7 @@ func (in *Inbox[Tx]) call(ctx context.Context, e *envelope, tx Tx) error {
 	if in.propagator != nil && e.TraceParent != "" {
 		ctx = in.propagator.Extract(ctx, e.TraceParent, e.TraceState)
 	}
-	return f(ctx, e, in.db.Lend(tx))
+	return f(withIncoming(ctx, trace{e.TraceParent, e.TraceState}), e, in.db.Lend(tx))
 }
 
 func (in *Inbox[Tx]) log() *slog.Logger {

@@ -5,18 +5,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/payload"
 )
 
-const (
-	bodyHeader = "outbox:body"
-	maxHeaders = 7
-)
+const bodyHeader = "outbox:body"
 
 // A Message is an event of one aggregate, ready to be enqueued. See [Definition.Message].
 type Message struct {
@@ -118,9 +113,7 @@ func (m Message) arguments(ctx context.Context, propagator Propagator) (argument
 	if m.contentType != "" {
 		headers[binaryHeader] = m.contentType
 	}
-	if propagator != nil {
-		addTrace(ctx, propagator, headers)
-	}
+	m.addTrace(ctx, propagator, headers)
 	if m.isText {
 		headers[bodyHeader] = "text"
 	}
@@ -132,19 +125,4 @@ func (m Message) arguments(ctx context.Context, propagator Propagator) (argument
 		AggregateType: m.aggregateType, AggregateID: m.aggregateID, EventType: m.eventType,
 		Payload: string(m.payload), Headers: string(encoded), AvailableAt: m.availableAt, Ordered: !m.isUnordered,
 	}, nil
-}
-
-// addTrace never makes a valid message invalid, and never mixes two trace contexts.
-func addTrace(ctx context.Context, propagator Propagator, headers map[string]string) {
-	isTrace := func(name string) bool {
-		return strings.EqualFold(name, "traceparent") || strings.EqualFold(name, "tracestate")
-	}
-	parent, state := propagator.Inject(ctx)
-	if parent == "" || len(headers) >= maxHeaders || slices.ContainsFunc(slices.Collect(maps.Keys(headers)), isTrace) {
-		return
-	}
-	headers["traceparent"] = parent
-	if state != "" && len(headers) < maxHeaders {
-		headers["tracestate"] = state
-	}
 }

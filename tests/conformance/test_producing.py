@@ -116,3 +116,7 @@ def test_the_caller_can_do_without_a_transaction(package, produce, written):
 def test_the_trace_context_is_passed_on(package, produce, written):
     produce(cents(1), traceparent=TRACE)
     assert written("headers") == [({"traceparent": TRACE},)]
+
+
+def test_the_trace_context_makes_no_message_too_large(package, produce):
+    assert "ids" in produce(("", {"text": "x" * (2**20 - 100)}), mode="rollback", traceparent=TRACE)

@@ -35,7 +35,8 @@ func Begin[Tx any](t testing.TB, db outbox.Driver[Tx]) Tx {
 
 // RequireEnqueued fails the test unless tx has enqueued exactly these messages.
 //
-// It compares the order within each aggregate, and everything but times and the trace context.
+// It compares the order within each aggregate, and everything but times, the trace context and
+// the cause.
 func RequireEnqueued[Tx any](t testing.TB, box *outbox.Outbox[Tx], tx Tx, want ...outbox.Message) {
 	t.Helper()
 	require(t, box, hook.Scope{Tx: tx}, want)

@@ -69,6 +69,10 @@ async def scripted(event, tx):
     common.fail_as_scripted(action)
     if action == "enqueue":
         await outbox.aenqueue(tx, BOOKED(event.aggregate_id, Booked(1)))
+    if action == "forward":
+        await outbox.aenqueue(tx, common.forwarded(event))
+    if action == "cause":
+        await book(event, tx, common.describe_cause(event))
     with suppress(Exception):
         match action:
             case "sleep":

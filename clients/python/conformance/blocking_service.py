@@ -100,6 +100,10 @@ def scripted(event, tx):
     common.fail_as_scripted(action)
     if action == "enqueue":
         outbox.enqueue(tx, BOOKED(event.aggregate_id, Booked(1)))
+    if action == "forward":
+        outbox.enqueue(tx, common.forwarded(event))
+    if action == "cause":
+        book(event, tx, common.describe_cause(event))
     with suppress(Exception):
         match action:
             case "sleep":

@@ -68,6 +68,14 @@ def describe_scan(payload: bytes | None) -> str:
     return "tombstone" if payload is None else payload.hex()
 
 
+def describe_cause(event) -> str:
+    return f"{event.cause.source} {event.cause.id}" if event.cause else "none"
+
+
+def forwarded(event) -> Message:
+    return SCRIPTED(event.aggregate_id, Scripted(action="cause"), headers=event.headers)
+
+
 def message_of(event: dict[str, str]) -> Message:
     if "text" in event:
         return NOTED(event["aggregate_id"], event["text"])

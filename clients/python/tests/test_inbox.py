@@ -89,6 +89,7 @@ def test_the_event_has_the_messages_attributes(inbox, database):
         "time": written,
         "headers": {"x": ',"data":', "data": "1"},
         "payload": Paid(1),
+        "cause": None,
         **trace,
     }
 

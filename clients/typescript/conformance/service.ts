@@ -59,6 +59,12 @@ function newInbox<Tx>(driver: Driver<Tx>, outbox: Outbox<Tx>): Inbox<Tx> {
             if (action === "rollback") await tryTo(tx, "ROLLBACK");
             if (action === "commit") await tryTo(tx, "COMMIT");
             if (action === "enqueue") await outbox.enqueue(tx, Booked.message(event.aggregateId, { cents: 1n }));
+            if (action === "forward") {
+                const { aggregateId, headers } = event;
+                await outbox.enqueue(tx, Scripted.message(aggregateId, { action: "cause" }, { headers }));
+            }
+            if (action === "cause")
+                await book(event, tx, event.cause ? `${event.cause.source} ${event.cause.id}` : "none");
         });
 }
 

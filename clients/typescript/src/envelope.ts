@@ -22,6 +22,7 @@ const REQUIRED = ["idempotencykey", "id", "source", "type", "aggregatetype", "su
 
 type Members = Record<(typeof REQUIRED)[number], string> &
     Partial<Record<"headers" | "traceparent" | "tracestate" | "datacontenttype", string>> &
+    Partial<Record<"causationsource" | "causationid", string>> &
     Partial<Record<"data" | "data_base64", unknown>>;
 
 /** Returns nothing if the body is no envelope. */
@@ -30,6 +31,7 @@ export function parseEnvelope(request: Uint8Array): Envelope | undefined {
         const json = new TextDecoder("utf-8", { fatal: true }).decode(request);
         const members: Members = JSON.parse(json);
         if (!REQUIRED.every((name) => typeof members[name] === "string")) return undefined;
+        const { causationsource: source, causationid: id } = members;
         const attributes = {
             id: members.id,
             source: members.source,
@@ -40,6 +42,7 @@ export function parseEnvelope(request: Uint8Array): Envelope | undefined {
             headers: JSON.parse(members.headers ?? "{}"),
             traceparent: members.traceparent,
             tracestate: members.tracestate,
+            ...(source && id ? { cause: { source, id } } : {}),
         };
         const body = bodyOf(members, attributes.headers, json);
         return body && { key: members.idempotencykey, attributes, body };

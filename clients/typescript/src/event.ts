@@ -38,6 +38,12 @@ export interface EventDefinition<Input, Output> {
     orTombstone(): EventDefinition<Input | null, Output | null>;
 }
 
+/** The event whose handler enqueued another, as that handler got it. */
+export interface Cause {
+    readonly source: string;
+    readonly id: string;
+}
+
 /** What a handler gets. */
 export interface ReceivedEvent<Payload> {
     /** The producer's id. It is unique together with `source`, and need not be a number. */
@@ -51,6 +57,8 @@ export interface ReceivedEvent<Payload> {
     readonly headers: Readonly<Record<string, string>>;
     readonly traceparent: string | undefined;
     readonly tracestate: string | undefined;
+    /** Absent unless a handler enqueued this event. */
+    readonly cause?: Cause;
     readonly payload: Payload;
 }
 

@@ -6,6 +6,7 @@ import type { EventDefinition, ReceivedEvent } from "./event.js";
 import { BODY_WAS_READ, failure, MAX_BODY_BYTES, type Reply, readBody } from "./http.js";
 import { Schema } from "./schema.js";
 import { type RequestHeaders, Secrets } from "./signature.js";
+import { inTraceOf } from "./trace.js";
 
 /** The options of an {@link Inbox}. */
 export interface InboxOptions {
@@ -130,7 +131,7 @@ export class Inbox<Tx> {
                     `${type} has no handler for the aggregate type ${aggregateType}: add one with inbox.on, or use inbox.ignore`,
                 );
             }
-            await handler(envelope, tx);
+            await inTraceOf(envelope.attributes, tx as object, () => handler(envelope, tx));
         });
     }
 

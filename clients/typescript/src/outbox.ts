@@ -56,7 +56,7 @@ export class Outbox<Tx> {
 
     async #write(tx: Tx | undefined, oneOrMany: Message | readonly Message[]): Promise<unknown> {
         const messages = [oneOrMany].flat();
-        const rows = messages.map(toRow);
+        const rows = messages.map((message) => toRow(message, tx));
         if (rows.length === 0) return [];
         const session = new Session(this.adapter, tx);
         // Few drivers know whether a transaction is open. So ask PostgreSQL for its id, and write

@@ -19,7 +19,7 @@ export interface Row {
 }
 
 /** Serializes at once, so that a later change to the payload has no effect. PostgreSQL checks the limits. */
-export function toRow(message: Message): Row {
+export function toRow(message: Message, tx: unknown): Row {
     if (!message?.event)
         throw new TypeError("expected a message: make one with YourEvent.message(aggregateId, payload)");
     const { event, aggregateId, headers = {}, availableAt, delayMs = 0, unordered } = message;
@@ -37,13 +37,14 @@ export function toRow(message: Message): Row {
     require(availableAt === undefined || Number.isFinite(availableAt?.getTime?.()), "availableAt must be a valid Date");
     require(availableAt === undefined || delayMs === 0, "set availableAt or delayMs, not both");
     const { payload, isText, markers } = storedBody(message);
+    const json = stringify(payload);
     return {
         aggregate_type: event.aggregateType,
         aggregate_id: aggregateId,
         event_type: event.type,
-        payload: stringify(payload),
+        payload: json,
         headers: JSON.stringify({
-            ...withTraceContext({ ...headers, ...markers }),
+            ...withTraceContext({ ...headers, ...markers }, event.aggregateType + event.type + json, tx),
             ...(isText && { "outbox:body": "text" }),
         }),
         available_at: availableAt?.toISOString() ?? "",

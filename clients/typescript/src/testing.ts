@@ -64,7 +64,7 @@ export async function enqueuedBy<Tx>(outbox: Outbox<Tx>, action: () => unknown, 
  * With `tx`, each delivery is a savepoint in that transaction. Without it, the handler commits.
  */
 export async function deliver<Tx>(inbox: Inbox<Tx>, message: Message, tx?: NoInfer<Tx>): Promise<void> {
-    const row = toRow(message);
+    const row = toRow(message, tx);
     const session = new Session(inbox.adapter, tx);
     if (tx !== undefined && !(await isInTransaction(session))) {
         throw new NoTransactionError("deliver got no open transaction: use withRollback, or omit tx to commit");

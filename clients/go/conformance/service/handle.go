@@ -73,6 +73,15 @@ func (s service[Tx]) act(ctx context.Context, event outbox.Event[script], tx Tx)
 		_ = s.exec(ctx, tx, "COMMIT")
 	case "enqueue":
 		_, err = s.box.Enqueue(ctx, tx, booked.Message(event.AggregateID, booking{Cents: 1}))
+	case "forward":
+		message := scripted.Message(event.AggregateID, script{Action: "cause"}, outbox.WithHeaders(event.Headers))
+		_, err = s.box.Enqueue(ctx, tx, message)
+	case "cause":
+		cause := "none"
+		if event.Cause != nil {
+			cause = event.Cause.Source + " " + event.Cause.ID
+		}
+		err = s.exec(ctx, tx, bookSQL, event.AggregateID, event.ID, cause)
 	}
 	return err
 }

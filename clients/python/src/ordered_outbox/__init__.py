@@ -15,7 +15,7 @@ from ._errors import (
     TransactionError,
     UnknownEventTypeError,
 )
-from ._events import Event, EventType, Message
+from ._events import Cause, Event, EventType, Message
 from ._http import Response
 from ._inbox import AsyncInbox, BaseInbox, Inbox
 from ._outbox import Outbox
@@ -24,6 +24,7 @@ from ._schema import inbox_sql, outbox_sql
 __all__ = [
     "AsyncInbox",
     "BaseInbox",
+    "Cause",
     "Deferral",
     "Event",
     "EventType",

@@ -11,7 +11,7 @@ from typing import Any
 from standardwebhooks import Webhook, WebhookVerificationError
 
 from ._binary import BinaryBody
-from ._events import TOMBSTONE_HEADER, Body, Event
+from ._events import TOMBSTONE_HEADER, Body, Cause, Event
 
 MAX_BODY = 10 * 2**20
 
@@ -77,6 +77,7 @@ def _parse(text: str) -> Envelope:
     if not all(isinstance(attributes.get(name), str) for name in _REQUIRED):
         raise ValueError
     headers = json.loads(attributes.get("headers", "{}"))
+    cause_source, cause_id = attributes.get("causationsource"), attributes.get("causationid")
     event = Event(
         id=attributes["id"],
         source=attributes["source"],
@@ -88,6 +89,7 @@ def _parse(text: str) -> Envelope:
         traceparent=attributes.get("traceparent"),
         tracestate=attributes.get("tracestate"),
         payload=_body(attributes, headers, data[0] if data else None),
+        cause=Cause(source=cause_source, id=cause_id) if cause_source and cause_id else None,
     )
     return Envelope(attributes["idempotencykey"], event)
 

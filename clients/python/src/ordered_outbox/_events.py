@@ -15,6 +15,7 @@ from ._json import PayloadError
 P = TypeVar("P")
 
 BODY_HEADER = "outbox:body"
+CAUSE_HEADER = "outbox-cause"
 TOMBSTONE_HEADER = "kafka-tombstone"
 
 # A message's body, not decoded yet. None stands for a Kafka tombstone.
@@ -166,6 +167,14 @@ class Message:
 
 
 @dataclass(frozen=True, kw_only=True)
+class Cause:
+    """The event whose handler enqueued another, as that handler got it."""
+
+    source: str
+    id: str
+
+
+@dataclass(frozen=True, kw_only=True)
 class Event(Generic[P]):
     """What a handler function gets."""
 
@@ -181,3 +190,5 @@ class Event(Generic[P]):
     traceparent: str | None
     tracestate: str | None
     payload: P = field(repr=False)
+    cause: Cause | None = None
+    """None unless a handler enqueued this event."""

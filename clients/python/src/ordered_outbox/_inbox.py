@@ -17,6 +17,7 @@ from ._errors import TransactionError, UnknownEventTypeError
 from ._events import Event, EventType
 from ._http import AsgiApp, Response, WsgiApp, failure
 from ._schema import Schema
+from ._tracing import in_trace_of
 
 P = TypeVar("P")
 Tx = TypeVar("Tx")
@@ -103,7 +104,9 @@ class BaseInbox(ABC, Generic[Tx, Result]):
         return attempt.response(None)
 
     async def _apply(self, attempt: Attempt, tx: Tx, envelope: Envelope) -> None:
-        await attempt.apply(self._driver(tx), envelope.key, lambda: self._handle(envelope.event, tx))
+        # Around the whole attempt, because an ORM's flush can enqueue after the function has returned.
+        with in_trace_of(envelope.event, tx):
+            await attempt.apply(self._driver(tx), envelope.key, lambda: self._handle(envelope.event, tx))
 
     async def _handle(self, event: Event[Any], tx: Tx) -> None:
         route = self._routes.get((event.type, event.aggregate_type))

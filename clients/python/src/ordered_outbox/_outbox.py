@@ -12,7 +12,7 @@ from ._drivers.errors import sqlstate, summary
 from ._errors import InvalidMessageError, LockTimeoutError, NoTransactionError
 from ._events import Message
 from ._schema import Schema
-from ._tracing import with_trace_context
+from ._tracing import headers_with_trace
 
 # The sort locks aggregates in one order, so that two batches cannot deadlock.
 _ENQUEUE = """
@@ -49,7 +49,7 @@ class Outbox:
     def enqueue_many(self, tx: object, messages: Iterable[Message], *, allow_no_transaction: bool = False) -> list[int]:
         """Writes messages in one statement, and returns their ids in the same order."""
         driver = driver_for(tx, is_async=False, remedy="use `await outbox.aenqueue(...)` or aenqueue_many")
-        return _sync.run(self._write(driver, messages, allow_no_transaction))
+        return _sync.run(self._write(tx, driver, messages, allow_no_transaction))
 
     def aenqueue(self, tx: object, message: Message, *, allow_no_transaction: bool = False) -> Coroutine[Any, Any, int]:
         """`enqueue` for an async connection or session. With SQLAlchemy, a commit fails until this is awaited."""
@@ -76,12 +76,14 @@ class Outbox:
         # Python's "never awaited" warning shows this name.
         async def aenqueue_many() -> list[int]:
             allow_commit()
-            return await self._write(driver, messages, allow_no_transaction)
+            return await self._write(tx, driver, messages, allow_no_transaction)
 
         return aenqueue_many
 
-    async def _write(self, driver: Driver, messages: Iterable[Message], allow_no_transaction: bool) -> list[int]:
-        records = json.dumps([_record(message) for message in messages])
+    async def _write(
+        self, tx: object, driver: Driver, messages: Iterable[Message], allow_no_transaction: bool
+    ) -> list[int]:
+        records = json.dumps([_record(message, tx) for message in messages])
         is_open = await driver.in_transaction()
         if not is_open and not allow_no_transaction:
             raise NoTransactionError(
@@ -105,7 +107,7 @@ class Outbox:
         return [int(message_id) for _, message_id in sorted(map(tuple, rows))]
 
 
-def _record(message: Message) -> dict[str, object]:
+def _record(message: Message, tx: object) -> dict[str, object]:
     if not isinstance(message, Message):
         raise TypeError(f"expected a Message, not {type(message).__name__}: call an EventType to make one")
     if message._is_tombstone:
@@ -115,7 +117,7 @@ def _record(message: Message) -> dict[str, object]:
         "aggregate_id": message.aggregate_id,
         "event_type": message.type.name,
         "payload": message._json,
-        "headers": json.dumps(with_trace_context(message._headers)),
+        "headers": json.dumps(headers_with_trace(message, tx)),
         "available_at": message._available_at and message._available_at.isoformat(),
         "delay": f"{(message._delay or timedelta()).total_seconds():f} seconds",
         "ordered": message._ordered,

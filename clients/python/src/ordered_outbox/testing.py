@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from . import _json, _sync
 from ._attempt import Attempt
 from ._drivers import Driver, driver_for
-from ._events import Message
+from ._events import CAUSE_HEADER, Message
 from ._inbox import AsyncInbox, BaseInbox, Inbox
 from ._outbox import Outbox
 from ._tracing import TRACE_HEADERS
@@ -19,6 +19,8 @@ from ._tracing import TRACE_HEADERS
 __all__ = ["adeliver", "assert_enqueued", "deliver"]
 
 _Tx = TypeVar("_Tx")
+
+_NOT_COMPARED = (*TRACE_HEADERS, CAUSE_HEADER)
 
 _REQUEST = """
 SELECT body, CAST(headers AS text)
@@ -76,7 +78,7 @@ class assert_enqueued:  # noqa: N801
     """Asserts that a `with` or `async with` block enqueues exactly these messages.
 
     It reads the table, so a message that was rolled back does not count, and neither does one from
-    before the block. Order matters within an aggregate. The trace context is not compared.
+    before the block. Order matters within an aggregate. The trace context and the cause are not compared.
     """
 
     def __init__(self, outbox: Outbox, tx: object, *expected: Message) -> None:
@@ -129,7 +131,7 @@ def _describe(
         "aggregate_type": aggregate_type,
         "aggregate_id": aggregate_id,
         "payload": _json.loads(payload),
-        "headers": {key: value for key, value in json.loads(headers).items() if key.lower() not in TRACE_HEADERS},
+        "headers": {key: value for key, value in json.loads(headers).items() if key.lower() not in _NOT_COMPARED},
         "ordered": ordered,
         "delay": delay,
     }

@@ -103,6 +103,20 @@ abstract class Contract {
                 case "rollback" -> swallow(() -> execute(tx, "ROLLBACK"));
                 case "commit" -> swallow(() -> execute(tx, "COMMIT"));
                 case "enqueue" -> enqueue(tx, BOOKED.message(event.aggregateId(), new Booked(1)));
+                case "forward" -> {
+                    var message = SCRIPTED.message(event.aggregateId(), new Scripted("cause"));
+                    for (var header : event.headers().entrySet()) {
+                        message = message.withHeader(header.getKey(), header.getValue());
+                    }
+                    enqueue(tx, message);
+                }
+                case "cause" ->
+                    book(
+                            tx,
+                            event,
+                            event.cause()
+                                    .map(cause -> cause.source() + " " + cause.id())
+                                    .orElse("none"));
                 default -> throw new IllegalArgumentException(action);
             }
         });

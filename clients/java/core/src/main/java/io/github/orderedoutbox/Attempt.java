@@ -31,7 +31,8 @@ final class Attempt implements TransactionRunner.Work {
     }
 
     Response run(TransactionRunner transactions) {
-        try {
+        Tracing.Scope trace = delivery.enterTrace();
+        try (trace) {
             transactions.run(this);
             if (phase != Phase.COMMITTING) {
                 throw new IllegalStateException(

@@ -32,7 +32,7 @@ final class Delivery implements TransactionRunner.Work {
             throw new IllegalStateException("the event type " + event.type() + " has no handler for the aggregate type "
                     + event.aggregateType() + ": add Handler.of or Handler.ignoring");
         }
-        try (var lent = new LentConnection(connection)) {
+        try (var lent = new LentConnection(connection, event)) {
             handler.apply(event, lent.proxy());
         }
     }
@@ -66,6 +66,11 @@ final class Delivery implements TransactionRunner.Work {
             }
             throw error;
         }
+    }
+
+    /** Covers more than {@link #apply}, because a flush or a before-commit listener can enqueue too. */
+    Tracing.Scope enterTrace() {
+        return Tracing.enter(envelope.event());
     }
 
     boolean isBehindEarlierRequest() {

@@ -80,7 +80,14 @@ record Envelope(String idempotencyKey, Event<Body> event) {
                         headers(attributes),
                         Optional.ofNullable(attributes.get("traceparent")),
                         Optional.ofNullable(attributes.get("tracestate")),
-                        data));
+                        data,
+                        cause(attributes)));
+    }
+
+    private static Optional<Event.Cause> cause(Map<String, String> attributes) {
+        String source = attributes.get("causationsource");
+        String id = attributes.get("causationid");
+        return source == null || id == null ? Optional.empty() : Optional.of(new Event.Cause(source, id));
     }
 
     private static String get(Map<String, String> attributes, String name) {

@@ -18,6 +18,7 @@ import java.util.Optional;
  * @param traceparent the producer's W3C trace context
  * @param tracestate the vendors' part of that context
  * @param payload the validated body
+ * @param cause empty unless a handler enqueued this event
  */
 public record Event<T>(
         String id,
@@ -29,9 +30,45 @@ public record Event<T>(
         Map<String, String> headers,
         Optional<String> traceparent,
         Optional<String> tracestate,
-        T payload) {
+        T payload,
+        Optional<Cause> cause) {
+
+    /**
+     * The event whose handler enqueued another, as that handler got it.
+     *
+     * @param source the name of its producer's outbox
+     * @param id its producer's id
+     */
+    public record Cause(String source, String id) {}
+
+    /** Makes an event without a cause. */
+    public Event(
+            String id,
+            String source,
+            String type,
+            String aggregateType,
+            String aggregateId,
+            Instant time,
+            Map<String, String> headers,
+            Optional<String> traceparent,
+            Optional<String> tracestate,
+            T payload) {
+        this(
+                id,
+                source,
+                type,
+                aggregateType,
+                aggregateId,
+                time,
+                headers,
+                traceparent,
+                tracestate,
+                payload,
+                Optional.empty());
+    }
 
     <U> Event<U> withPayload(U other) {
-        return new Event<>(id, source, type, aggregateType, aggregateId, time, headers, traceparent, tracestate, other);
+        return new Event<>(
+                id, source, type, aggregateType, aggregateId, time, headers, traceparent, tracestate, other, cause);
     }
 }

@@ -5,14 +5,24 @@ import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
+import java.util.Optional;
 
 /** The connection as a handler sees it: it cannot end the transaction, or outlive the call. */
 final class LentConnection implements InvocationHandler, AutoCloseable {
     private final Connection target;
+    private final Event<?> event;
     private volatile boolean isReturned;
 
-    LentConnection(Connection target) {
+    LentConnection(Connection target, Event<?> event) {
         this.target = target;
+        this.event = event;
+    }
+
+    /** The event for whose handler this connection was lent, if it was. */
+    static Optional<Event<?>> eventOf(Connection tx) {
+        return Proxy.isProxyClass(tx.getClass()) && Proxy.getInvocationHandler(tx) instanceof LentConnection lent
+                ? Optional.of(lent.event)
+                : Optional.empty();
     }
 
     Connection proxy() {

@@ -59,7 +59,8 @@ public final class Outbox {
             throw new NoTransactionException("the connection is in auto-commit mode, so the message would survive a"
                     + " rollback: call setAutoCommit(false), or use withoutTransaction()");
         }
-        List<Row> rows = messages.stream().map(Row::toEnqueue).toList();
+        List<Row> rows =
+                messages.stream().map(message -> Row.toEnqueue(message, tx)).toList();
         schema.requireCurrent(tx);
         try {
             return rows.size() == 1 ? List.of(insertOne(tx, rows.get(0))) : insertMany(tx, rows);

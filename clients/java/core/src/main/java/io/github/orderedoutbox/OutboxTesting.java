@@ -12,7 +12,7 @@ import tools.jackson.databind.json.JsonMapper;
 public final class OutboxTesting {
     private static final String DESCRIBE = """
             SELECT concat_ws(' ', aggregate_type, aggregate_id, event_type, payload::jsonb,
-                             nullif(headers::jsonb - '{traceparent,tracestate}'::text[], '{}'),
+                             nullif(headers::jsonb - '{traceparent,tracestate,outbox-cause}'::text[], '{}'),
                              CASE WHEN NOT ordered THEN 'unordered' END)
             FROM %s ORDER BY aggregate_id COLLATE "C", place""";
 
@@ -33,8 +33,8 @@ public final class OutboxTesting {
     private OutboxTesting() {}
 
     /**
-     * Asserts that the action enqueues exactly these messages, in this order within each aggregate. Times and the
-     * trace context are not compared.
+     * Asserts that the action enqueues exactly these messages, in this order within each aggregate. Times, the
+     * trace context and the cause are not compared.
      *
      * @param connection if it is in a transaction, only the messages of that transaction count; in auto-commit mode,
      *     all that are committed during the action
@@ -95,7 +95,8 @@ public final class OutboxTesting {
 
     private static void applyInSavepoint(Connection tx, Delivery delivery, Action flush) throws Exception {
         Savepoint savepoint = tx.setSavepoint();
-        try {
+        Tracing.Scope trace = delivery.enterTrace();
+        try (trace) {
             delivery.apply(tx);
             flush.run();
             delivery.verify(tx);

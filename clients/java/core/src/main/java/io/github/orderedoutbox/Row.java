@@ -1,11 +1,12 @@
 package io.github.orderedoutbox;
 
 import java.nio.charset.StandardCharsets;
+import java.sql.Connection;
 import java.time.Instant;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.function.UnaryOperator;
+import java.util.function.BiFunction;
 import tools.jackson.databind.json.JsonMapper;
 
 /** A message as the arguments of {@code outbox_enqueue_text}. {@code availableAt} may be null. */
@@ -37,27 +38,30 @@ record Row(
     }
 
     static <T> Row of(Message<T> message) {
-        return of(message, UnaryOperator.identity());
+        return of(message, (headers, content) -> headers);
     }
 
-    /** With the active trace context. */
-    static <T> Row toEnqueue(Message<T> message) {
+    /** With the trace context. */
+    static <T> Row toEnqueue(Message<T> message, Connection tx) {
         if (message.type().codec().headers(message.payload()).containsKey(Body.Tombstone.HEADER)) {
             throw new InvalidMessageException("a tombstone cannot be enqueued: pass a payload");
         }
-        return of(message, Tracing::addTo);
+        return of(message, (headers, content) -> Tracing.addTo(headers, content, tx));
     }
 
-    private static <T> Row of(Message<T> message, UnaryOperator<Map<String, String>> addTrace) {
+    private static <T> Row of(
+            Message<T> message, BiFunction<Map<String, String>, String, Map<String, String>> addTrace) {
         EventType<T> type = message.type();
         var all = new HashMap<>(message.headers());
         all.putAll(type.codec().headers(message.payload()));
+        String payload = type.codec().encode(message.payload());
         return new Row(
                 type.aggregateType(),
                 message.aggregateId(),
                 type.name(),
-                type.codec().encode(message.payload()),
-                JsonMapper.shared().writeValueAsString(addTrace.apply(all)),
+                payload,
+                JsonMapper.shared()
+                        .writeValueAsString(addTrace.apply(all, type.aggregateType() + type.name() + payload)),
                 message.availableAt().map(Instant::toString).orElse(null),
                 message.ordered());
     }
