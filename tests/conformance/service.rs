@@ -83,6 +83,15 @@ async fn handle(event: Event, tx: &mut PgConnection) -> Result<(), HandlerError>
             let query = sqlx::query(r#"SELECT outbox_enqueue('order', $1, 'Booked', '{"cents": 1}')"#);
             query.bind(&event.aggregate_id).execute(tx).await?;
         }
+        "forward" => {
+            let query =
+                sqlx::query(r#"SELECT outbox_enqueue('order', $1, 'Scripted', '{"action": "cause"}', $2::jsonb)"#);
+            query.bind(&event.aggregate_id).bind(json!(event.headers).to_string()).execute(tx).await?;
+        }
+        "cause" => {
+            let cause = event.cause().map_or("none".to_owned(), |cause| format!("{} {}", cause.source, cause.id));
+            book(&event, &cause, tx).await?;
+        }
         _ => {}
     }
     Ok(())
