@@ -256,7 +256,7 @@ async fn a_disabled_or_unusable_export_still_delivers() {
     for (variable, warns) in [
         (("OTEL_SDK_DISABLED", "TRUE"), false),
         (("OTEL_TRACES_EXPORTER", "none"), false),
-        (("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip"), true),
+        (("OTEL_EXPORTER_OTLP_ENDPOINT", "no address"), true),
     ] {
         write(&store, "order-1", &[]).await;
         let log = drain_with(&database, queue.url(), &collector.endpoint, &localstack(), &[variable]).await;
