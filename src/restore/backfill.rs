@@ -76,9 +76,11 @@ impl Backfill {
         })
     }
 
-    /// A resend goes aggregate by aggregate, so the gaps of an interrupted one mean nothing.
     pub(super) fn questions(&self) -> Vec<Question> {
-        if self.interrupted.is_some() { Vec::new() } else { self.comparison.survey.questions(&self.link.option) }
+        let mut questions = self.comparison.survey.questions(&self.link.option);
+        // Nothing blocks a resend that has begun, and the gaps that it has left mean nothing.
+        questions.retain(|question| !question.blocks || self.interrupted.is_none());
+        questions
     }
 
     pub(super) fn has_blocking_question(&self) -> bool {

@@ -25,8 +25,8 @@ pub(super) fn of_selection(backfill: &Backfill, backup_time: Option<DateTime<Utc
         let remedy = match backup_time {
             Some(backup) if backup > before => return None,
             Some(_) => {
-                "that is after the backup, so some may be gone. Pause its purges, and repair that period from the \
-                 producer's own data. Then add `since=` with a later time"
+                "that is after the backup, so some may be gone, unless its retention is longer than the time since. \
+                 Pause its purges, and repair that period from the producer's own data. Then pass a later --backup-time"
             }
             None => "pass --backup-time, which tells whether a lost message can be among them",
         };
@@ -98,17 +98,18 @@ pub(super) fn of_consumer(
 
 /// Messages that wait for an operator. `schema` is that of a restored inbox, or `None` for a consumer.
 fn stuck(totals: &Totals, schema: Option<&str>) -> impl Iterator<Item = (Topic, String)> + use<> {
-    let [gates, verify] = ["gates", "verify"].map(|command| match schema {
+    let [list, verify] = ["gates", "verify"].map(|command| match schema {
         Some(schema) => format!("`outbox {command} --schema {schema}`"),
         None => format!("`outbox {command}` in the consumer's inbox"),
     });
+    let list = if schema.is_some() { list } else { format!("{list}, or without one, `outbox consumer late`") };
     let late = format!(
-        "stored as gates behind a later message: list them with {gates}. `retry` admits one, and \
+        "stored as gates behind a later message: list them with {list}. `retry` admits one, and \
          `skip` dismisses it; for many, add --include-blocked"
     );
     let gated = format!(
-        "stored as gates: list them with {gates}. A ChangedReplay differs from what the same \
-         cause enqueued before the restore: `skip` keeps the first version, and `retry` applies the second too"
+        "stored as gates: list them with {list}. A ChangedReplay differs from what the same cause enqueued before \
+         the restore: decide which version stands, as docs/guides/chains.md describes"
     );
     let unapplied = format!("done, but the handler's response and its record disagree: run {verify} for the remedy");
     let kinds = [

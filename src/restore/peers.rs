@@ -9,7 +9,7 @@ use super::report::{Decision, Kind, Topic, listed};
 use super::request::{Filter, Peer, Request};
 use crate::publisher::names::KAFKA_PREFIX;
 use crate::schema::SchemaError;
-use crate::store::Store;
+use crate::store::{Login, Store};
 use crate::{inbox, inspect, schema};
 
 /// Pairs each producer with the inboxes that it feeds. An outbox of the restored database feeds those
@@ -114,8 +114,7 @@ async fn open_producer(peer: &Peer) -> Result<(Store, String), RestoreError> {
 
 async fn connect(peer: &Peer, schema: Option<&str>, subject: &str) -> Result<Store, RestoreError> {
     // A name must never lead to another schema's outbox.
-    let login =
-        schema.into_iter().fold(peer.login.clone().without_schema_fallback(), |login, name| login.in_schema(name));
+    let login = schema.into_iter().fold(peer.login.clone().without_schema_fallback(), Login::in_schema);
     let opened = Store::log_in_by(login, 1).await;
     opened.map_err(|error| at(subject)(error.to_string().replace("DATABASE_URL", "its database URL")))
 }

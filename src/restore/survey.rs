@@ -263,7 +263,8 @@ impl Survey {
         let other = self.streams.values().find_map(|counts| counts.other_source.as_ref());
         other.filter(|_| self.heard.is_empty()).map(|other| {
             format!(
-                "it has these ids under source {other}: if dispatchers send under it, add `source={other}` to `{option}`"
+                "it has these ids under source {other}: if dispatchers send under it, \
+                 add `source={other}` to `{option}`"
             )
         })
     }

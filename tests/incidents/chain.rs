@@ -7,14 +7,15 @@ use sqlx::{AssertSqlSafe, PgPool};
 use tempfile::NamedTempFile;
 use test_support::handler::{Handler, Reply};
 use test_support::server::programs_of;
+use test_support::{Database, Postgres};
 use tokio::process::Command;
 
 use crate::service::{Service, run, succeed};
 
 /// The route from orders to billing.
-pub(crate) const ROUTE: &str = "inbox:inbox@billing";
+pub(crate) const ROUTE: &str = "inbox:ledger@billing";
 
-/// Billing and the ledger each have an inbox in the schema `inbox`.
+/// Billing and the ledger each have an inbox in the schema `ledger`, as the template has it.
 pub(crate) struct Chain {
     pub(crate) orders: Service,
     pub(crate) billing: Service,
@@ -38,9 +39,7 @@ impl Restored {
 }
 
 pub(crate) async fn outbox() -> Service {
-    let service = Service::empty("public").await;
-    service.ok("migrate").await;
-    service
+    Service::on("public", Database::new().await)
 }
 
 pub(crate) async fn sql(service: &Service, statements: &str) {
@@ -62,9 +61,9 @@ pub(crate) async fn numbers(service: &Service, table: &str) -> Vec<i32> {
 
 impl Chain {
     pub(crate) async fn new() -> Self {
-        let (orders, billing, ledger) = tokio::join!(outbox(), outbox(), Service::empty("inbox"));
-        tokio::join!(billing.ok("migrate --inbox --schema inbox"), ledger.ok("migrate --inbox"));
-        sql(&ledger, "CREATE TABLE booked (id serial, payload jsonb)").await;
+        let with_inbox = async |schema| Service::on(schema, Database::with_inbox(Postgres::Latest).await);
+        let (orders, billing, ledger) = tokio::join!(outbox(), with_inbox("public"), with_inbox("ledger"));
+        sql(&ledger, "CREATE TABLE public.booked (id serial, payload jsonb)").await;
         Self { orders, billing, ledger }
     }
 
@@ -92,14 +91,14 @@ impl Chain {
     pub(crate) async fn settle(&self, invoice: &str) {
         let issue = format!("SELECT outbox_enqueue('invoice', 'invoice-1', 'Issued', {invoice})");
         self.handle(&self.billing, issue).await;
-        self.drain(&self.billing, "--queue-url inbox:inbox@ledger").await;
+        self.drain(&self.billing, "--queue-url inbox:ledger@ledger").await;
         self.handle(&self.ledger, "INSERT INTO booked (payload) VALUES ($1)".to_owned()).await;
     }
 
     async fn handle(&self, service: &Service, effect: String) {
         let (handler, pool) = (Handler::start(), service.pool.clone());
         handler.script(move |request| Reply::status(204).after(apply(pool.clone(), request.json(), effect.clone())));
-        self.drain(service, &format!("--schema inbox --webhook {}", handler.url())).await;
+        self.drain(service, &format!("--schema ledger --webhook {}", handler.url())).await;
     }
 
     /// A `pg_dump` of billing. `None` if the server's programs are not on this machine.
@@ -148,7 +147,7 @@ pub(crate) async fn restored(command: &mut Command) -> Restored {
 
 async fn apply(pool: PgPool, event: Value, effect: String) {
     let mut tx = pool.begin().await.unwrap();
-    let apply = sqlx::query_scalar("SELECT inbox.outbox_apply($1)").bind(event["idempotencykey"].as_str());
+    let apply = sqlx::query_scalar("SELECT ledger.outbox_apply($1)").bind(event["idempotencykey"].as_str());
     if apply.fetch_one(&mut *tx).await.unwrap() {
         sqlx::query(AssertSqlSafe(effect)).bind(&event["data"]).execute(&mut *tx).await.unwrap();
     }

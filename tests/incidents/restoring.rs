@@ -5,7 +5,7 @@ use std::process::Stdio;
 use crate::chain::{Chain, ROUTE, enqueue, numbers, outbox, restored, sql};
 use crate::service::{Service, run, succeed, wait_until};
 
-const INBOX: &str = "inbox.outbox";
+const INBOX: &str = "ledger.outbox";
 const BOTH: &str = "--producer orders --consumer ledger";
 
 /// Billing has handled five orders, and is restored from a dump that was taken after the second.
@@ -24,7 +24,7 @@ async fn restored_from_a_dump() -> Option<Chain> {
 async fn having_lost(orders: i32) -> Chain {
     let chain = Chain::new().await;
     chain.order(1..=orders).await;
-    chain.lose_after("inbox", 2).await;
+    chain.lose_after("ledger", 2).await;
     chain
 }
 
@@ -66,7 +66,7 @@ async fn a_loss_without_a_replay_is_unknown() {
     enqueue(&chain.billing, "invoice", 1..=2).await;
     chain.settle("$1").await;
     sql(&chain.billing, "DELETE FROM outbox WHERE payload = '2'").await;
-    assert_eq!(chain.restore("--consumer ledger --ignore-schema inbox").await.verdict(), (1, vec!["unknown"]));
+    assert_eq!(chain.restore("--consumer ledger --ignore-schema ledger").await.verdict(), (1, vec!["unknown"]));
 }
 
 #[tokio::test]
@@ -83,7 +83,7 @@ async fn a_killed_backfill_continues_in_order() {
     let second = chain.restore("--producer orders").await;
     assert_eq!((second.verdict(), &second.document["backfills"][0]["resumes"]), ((0, vec![]), &1.into()));
     chain.order(32..=32).await;
-    assert_eq!(numbers(&chain.billing, INBOX).await, Vec::from_iter(1..=32));
+    assert_eq!(numbers(&chain.billing, INBOX).await, (1..=32).collect::<Vec<_>>());
 }
 
 #[tokio::test]
@@ -119,7 +119,7 @@ async fn a_forgotten_producer_is_reported() {
 #[tokio::test]
 async fn a_foreign_topic_must_be_rewound() {
     let chain = having_lost(2).await;
-    sql(&chain.billing, "UPDATE inbox.outbox_received SET source = 'kafka:cdc', outbox_id = NULL").await;
+    sql(&chain.billing, "UPDATE ledger.outbox_received SET source = 'kafka:cdc', outbox_id = NULL").await;
     assert_eq!(chain.restore("").await.verdict(), (1, vec!["foreign_source"]));
 }
 
@@ -127,7 +127,7 @@ async fn a_foreign_topic_must_be_rewound() {
 async fn types_for_another_consumer_stay_out() {
     let chain = having_lost(3).await;
     enqueue(&chain.orders, "parcel", 7..=8).await;
-    chain.drain(&chain.orders, "--route parcel=inbox:inbox@ledger").await;
+    chain.drain(&chain.orders, "--route parcel=inbox:ledger@ledger").await;
     assert_eq!(chain.restore("--producer orders").await.verdict(), (1, vec!["unclear"]));
     assert_eq!(chain.restore(&format!("--producer orders,destination={ROUTE}")).await.verdict(), (0, vec![]));
     assert_eq!(numbers(&chain.billing, INBOX).await, [1, 2, 3]);
@@ -136,7 +136,7 @@ async fn types_for_another_consumer_stay_out() {
 #[tokio::test]
 async fn an_empty_backup_needs_the_destination() {
     let chain = having_lost(2).await;
-    chain.lose_after("inbox", 0).await;
+    chain.lose_after("ledger", 0).await;
     assert_eq!(chain.restore("--producer orders").await.verdict(), (1, vec!["unclear"]));
     assert_eq!(count(&chain.billing, INBOX).await, 0);
     assert_eq!(chain.restore(&format!("--producer orders,destination={ROUTE}")).await.verdict(), (0, vec![]));
@@ -169,7 +169,7 @@ async fn the_old_shard_is_backfilled_first() {
     }
     enqueue(&shard, "order", 4..=5).await;
     chain.drain(&shard, &route).await;
-    chain.lose_after("inbox", 2).await;
+    chain.lose_after("ledger", 2).await;
 
     let restore =
         async |options| restored(chain.restore_command(options).env("NEW_DATABASE_URL", shard.database.url())).await;
@@ -184,7 +184,7 @@ async fn a_purge_after_the_backup_is_reported() {
     let backup = chain.orders.now().await;
     chain.order(3..=3).await;
     chain.orders.ok("purge --older-than 0s").await;
-    chain.lose_after("inbox", 2).await;
+    chain.lose_after("ledger", 2).await;
     assert_eq!(chain.restore("--producer orders").await.verdict(), (1, vec!["purged"]));
     let late = chain.restore(&format!("--producer orders --backup-time {backup} --dry-run")).await;
     assert_eq!(late.verdict(), (1, vec!["purged"]));
@@ -211,9 +211,9 @@ async fn mistakes_change_nothing() {
         assert!(restored.code == code && restored.stderr.contains(remedy), "{restored:?}");
     };
     rejects("--producer stock", 2, "STOCK_DATABASE_URL is not set").await;
-    rejects("--producer orders,inbox=billing", 2, "choose one of inbox").await;
+    rejects("--producer orders,inbox=billing", 2, "choose one of ledger").await;
     rejects("--producer orders --producer twin,url-env=ORDERS_DATABASE_URL", 2, "both have source").await;
-    rejects("--producer ledger", 3, "has no outbox").await;
+    rejects("--producer ledger,schema=ledger", 3, "has no outbox").await;
     rejects("--consumer orders", 3, "cannot find an inbox").await;
 
     // This predefined role may read everything, and change nothing.
@@ -224,5 +224,5 @@ async fn mistakes_change_nothing() {
 
     sql(&chain.billing, "DELETE FROM outbox_migrations WHERE version > 36").await;
     rejects("--producer orders", 3, "run `outbox migrate --schema public` before").await;
-    assert_eq!((count(&chain.billing, INBOX).await, count(&chain.billing, "inbox.outbox_audit").await), (2, 0));
+    assert_eq!((count(&chain.billing, INBOX).await, count(&chain.billing, "ledger.outbox_audit").await), (2, 0));
 }

@@ -10,7 +10,7 @@ use crate::checks::{Expected, absent, assert_repaired, overtake, wait_for};
 use crate::consumer::{Inbox, original_id, poll};
 use crate::operator::{Listing, Report, listing, reconcile, resend_missing, resolve_entries, resolve_late};
 use crate::producer::{BUSY, Producer, QUIET, Sent};
-use crate::service::{Service, succeed, wait_until};
+use crate::service::{Service, run, succeed, wait_until};
 
 /// LocalStack could not keep up with the writers of all tests.
 static TURNS: Semaphore = Semaphore::const_new(2);
@@ -138,7 +138,7 @@ async fn a_restored_consumer_catches_up_in_order() {
         return;
     };
     let mut producer = Producer::sending_to(queue.url()).await;
-    let backed_up = producer.book().await.len();
+    producer.book().await;
     original.drain(&queue).await;
     let dump = tempfile::NamedTempFile::new().unwrap();
     let client = async |program: &str, options: &[&str], service: &Service| {
@@ -152,10 +152,17 @@ async fn a_restored_consumer_catches_up_in_order() {
 
     let inbox = Inbox::of(Service::empty("billing").await);
     client("psql", &["-Xq", "--set=ON_ERROR_STOP=1"], &inbox.service).await;
-    inbox.service.ok("source --keep --reason restored").await;
+    producer.book().await;
 
-    let report = report_for_backfill(&producer, &inbox, &producer.book().await[backed_up..], "").await;
-    backfill(&producer, &inbox, &report).await;
+    // A message that is on its way while the command runs can make it ask for a repetition.
+    let mut restore = inbox.service.command("restore --producer shop --reason restored --yes");
+    restore.env("SHOP_DATABASE_URL", producer.service.database.url());
+    wait_until("nothing is left to do", async || {
+        let output = run(&mut restore).await;
+        assert!(matches!(output.status.code(), Some(0 | 1)), "{output:?}");
+        output.status.success()
+    })
+    .await;
     let _receiver = inbox.receive(&queue);
     assert_repaired(&mut producer, &inbox.service, Expected::default()).await;
 }

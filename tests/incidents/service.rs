@@ -25,7 +25,10 @@ pub(crate) struct Service {
 
 impl Service {
     pub(crate) async fn empty(schema: &'static str) -> Self {
-        let database = Database::unmigrated(Postgres::Latest).await;
+        Self::on(schema, Database::unmigrated(Postgres::Latest).await)
+    }
+
+    pub(crate) fn on(schema: &'static str, database: Database) -> Self {
         Self { schema, pool: PgPool::connect_lazy(database.url()).unwrap(), database }
     }
 

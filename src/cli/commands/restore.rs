@@ -104,7 +104,8 @@ pub(crate) async fn execute(args: RestoreArgs, database: &DatabaseArgs, output: 
     let (report, dry_run) = (report?, args.dry_run);
     let document = Document { ok: report.decisions.is_empty(), dry_run, report: &report };
     output.write(&document, || if dry_run { text::plan(&report) } else { text::result(&report) })?;
-    ensure!(document.ok, "the restore is not complete: settle what is listed, and repeat the command");
+    let verb = if dry_run { "would not be" } else { "is not" };
+    ensure!(document.ok, "the restore {verb} complete: settle what is listed, and repeat the command");
     Ok(())
 }
 

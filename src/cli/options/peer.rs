@@ -105,7 +105,7 @@ mod tests {
     #[test]
     fn a_destination_is_named_as_in_holds() {
         let peer = PeerArg::producer("shop, destination=https://sqs/1/a.fifo,destination=inbox:b@c,inbox=b").unwrap();
-        assert_eq!(Vec::from_iter(peer.filter.destinations), ["a.fifo", "inbox:b@c"]);
+        assert_eq!(peer.filter.destinations.iter().collect::<Vec<_>>(), ["a.fifo", "inbox:b@c"]);
         assert_eq!(peer.local_schema.as_deref(), Some("b"));
     }
 
