@@ -35,6 +35,15 @@ macro_rules! fields {
     }};
 }
 
+/// For a struct that users can read but not build.
+macro_rules! readable {
+    ($($name:ident)::+ => $($field:ident),+) => {{
+        fn read(value: &$($name)::+) {
+            $(let _ = &value.$field;)+
+        }
+    }};
+}
+
 macro_rules! members {
     ($name:ty => $($member:ident),+) => {
         $(let _ = <$name>::$member;)+
@@ -44,6 +53,8 @@ macro_rules! members {
 // After the macros, which it uses.
 #[path = "released_api/v0_3.rs"]
 mod v0_3;
+#[path = "released_api/v0_4.rs"]
+mod v0_4;
 
 /// Implements only the required methods, so a new one must have a default.
 struct Custom;

@@ -5,15 +5,6 @@ use std::num::NonZeroU32;
 
 use super::*;
 
-/// For a struct that users can read but not build.
-macro_rules! readable {
-    ($($name:ident)::+ => $($field:ident),+) => {{
-        fn read(value: &$($name)::+) {
-            $(let _ = &value.$field;)+
-        }
-    }};
-}
-
 type Function = fn(handler::Event, &mut sqlx::PgConnection) -> Ready<Result<(), handler::HandlerError>>;
 type Observer = fn(&store::Resend, Option<&operator::resend::Wait>);
 type FutureOf<'t> = <Function as handler::HandlerFn<'t>>::Future;

@@ -7,7 +7,7 @@ use crate::outbox::{Outbox, Ran};
 use test_support::Database;
 
 /// The schema versions of the releases.
-pub(super) const RELEASED: [i64; 3] = [11, 17, 29];
+pub(super) const RELEASED: [i64; 4] = [11, 17, 29, 37];
 
 #[track_caller]
 pub(super) fn succeed(database: &Database, args: &[&str]) -> Ran {
