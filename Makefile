@@ -68,6 +68,16 @@ recipes: up ## Run the example services in examples/recipes [RECIPES=rails,inbox
 tools: ## Install missing system packages for lint and test (Debian, Ubuntu)
 	@.ci/tools
 
+# What `make quick` samples and leaves out; docs/internals/testing.md explains each.
+QUICK_SAMPLES := MODEL_STATES=200000 INTERLEAVINGS=20 CONSUMER_SEEDS=1
+QUICK_SKIPS := localstack interleavings::pairs_race plans:: check::drift:: hundred_thousand
+
+.PHONY: quick
+quick: ## Run the unit, model and store tests on one PostgreSQL, without the slowest
+	@url=$$(localstack/up --without-localstack --without-fsync) && $(TEST_THREADS) \
+		env -u CI -u DATABASE_URL_PG15 DATABASE_URL="$$url" $(QUICK_SAMPLES) \
+		cargo test --all-features --no-fail-fast --lib --test model --test store -- --quiet $(addprefix --skip ,$(QUICK_SKIPS))
+
 .PHONY: test
 test: ## Run the tests on PostgreSQL 15, PostgreSQL 18, LocalStack and Kafka
 	@localstack/up --with-postgres15 --without-fsync || { [ -z "$$CI" ] && localstack/up --without-fsync; }

@@ -28,7 +28,10 @@ use test_support::transitions;
 fn every_promise_holds_in_every_state_that_the_engine_can_reach() {
     let engine = Engine { guards: Guards { without: None }, promises: Promise::ALL.to_vec() };
     let threads = std::thread::available_parallelism().map_or(1, Into::into);
-    let checker = engine.checker().threads(threads).finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
+    // `make quick` stops after the nearest states. Zero is no limit.
+    let limit = std::env::var("MODEL_STATES").map_or(0, |states| states.parse().expect("a number"));
+    let checker = engine.checker().threads(threads).target_state_count(limit);
+    let checker = checker.finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     println!("{} states, the farthest after {} steps", checker.unique_state_count(), checker.max_depth() - 1);
     checker.assert_properties();
 }

@@ -224,7 +224,7 @@ async fn a_driver_that_declares_every_parameter_as_text_needs_no_cast() {
 
 /// What PostgreSQL holds is what consumers get, whatever it is.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_shape_of_json_arrives_as_postgresql_holds_it() {
+async fn every_shape_of_json_reaches_localstack_unchanged() {
     let deep = format!("{}1{}", "[".repeat(1_000), "]".repeat(1_000));
     let nested = format!("{}null{}", r#"{"a": "#.repeat(1_000), "}".repeat(1_000));
     let large = format!(r#"{{"text": "{}"}}"#, "ä".repeat(450_000));
@@ -269,7 +269,7 @@ async fn every_shape_of_json_arrives_as_postgresql_holds_it() {
 
 /// Beyond what a JavaScript number holds, and the last there can be.
 #[tokio::test(flavor = "multi_thread")]
-async fn ids_keep_every_digit_to_the_end_of_the_sequence() {
+async fn the_largest_ids_reach_localstack_intact() {
     let (database, queue) = (Database::new().await, Queue::fifo().await);
     let store = database.store().await;
     execute(&store, "ALTER SEQUENCE outbox_id_seq RESTART WITH 9007199254740993").await;

@@ -83,7 +83,7 @@ async fn messages_that_were_claimed_together_are_in_order_and_only_those_asked_f
 
 /// It is sent, counted and logged, and nobody else waits.
 #[tokio::test]
-async fn a_late_message_is_sent_and_counted() {
+async fn a_late_message_is_sent_to_localstack_and_counted() {
     let (database, queue) = (Database::new().await, Queue::fifo().await);
     let store = database.store().await;
     let running = Running::start(&database, queue.url()).await;
