@@ -69,6 +69,22 @@ pub(crate) async fn find_received(
     Ok(receipts(store, &ids).await?.into_values().collect())
 }
 
+/// A message that a second handling of its cause enqueued.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Replay {
+    /// The row id of what the other handling enqueued.
+    pub(crate) original_id: MessageId,
+    /// Whether it equals the original, and so has a record but no row.
+    pub(crate) is_dropped: bool,
+}
+
+/// Those of these messages that are replays. An outbox has none.
+pub(crate) async fn replays(store: &Store, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Replay>, StoreError> {
+    let query = sqlx::query_file!("src/inbox/sql/replays.sql", ids);
+    let query = query.map(|row| (row.id, Replay { original_id: row.original_id, is_dropped: row.is_dropped }));
+    Ok(query.fetch_all(store.executor()).await.map_err(failed("search for replays"))?.into_iter().collect())
+}
+
 /// Deletes one batch of expired records. Returns whether none are left.
 pub(crate) async fn purge_records(store: &Store, limit: u32, retention: Duration) -> Result<bool, StoreError> {
     if !has_records(store).await? {

@@ -2,6 +2,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod blocked;
+pub(crate) mod chain;
 pub(crate) mod check;
 pub(crate) mod gates;
 pub(crate) mod history;

@@ -19,6 +19,7 @@ use crate::inbox;
 use crate::inbox::effects::Contradictions;
 use crate::inspect;
 use crate::inspect::blocked::{self, Census};
+use crate::inspect::chain::Installation;
 use crate::inspect::lookup::Access;
 use crate::inspect::sample::PastSample;
 use crate::inspect::show::Row;
@@ -43,7 +44,7 @@ const POOL_SIZE: u32 = 4;
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
-const MAX_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const MAX_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 const READ_TIMEOUT: Duration = Duration::from_mins(2);
 /// How long a page of several connections waits for one that has not been found unreachable yet.
 pub(super) const SHARED_PAGE_WAIT: Duration = Duration::from_millis(700);
@@ -201,6 +202,17 @@ impl Live {
     /// A row id as commands take it.
     pub(super) fn reference(&self, id: MessageId) -> String {
         format!("{}{id}", if self.is_inbox { "row:" } else { "" })
+    }
+
+    /// For a search of several connections.
+    pub(super) fn installation(&self) -> Installation {
+        Installation {
+            name: self.name.clone(),
+            store: self.store.clone(),
+            is_inbox: self.is_inbox,
+            sources: self.access.sources.clone(),
+            timeout: self.lookup_timeout,
+        }
     }
 
     /// Whether to offer actions. `access` and the database's privileges enforce this.

@@ -5,6 +5,7 @@ pub(super) mod aggregate;
 pub(super) mod audit;
 pub(super) mod bulk;
 pub(super) mod causes;
+mod chain;
 mod filter;
 pub(super) mod holds;
 pub(super) mod message;

@@ -1,5 +1,6 @@
 //! The parts that pages are made of. maud escapes every interpolated value.
 
+pub(super) mod diff;
 pub(super) mod form;
 pub(super) mod json;
 pub(super) mod layout;

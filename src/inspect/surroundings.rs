@@ -51,6 +51,24 @@ pub(crate) async fn surroundings(store: &Store) -> Result<Surroundings, StoreErr
     Ok(Surroundings { schema, ..found })
 }
 
+/// Another outbox or inbox in the same database.
+pub(crate) struct Neighbour {
+    pub(crate) schema: String,
+    /// Whether this role may use the schema.
+    pub(crate) is_usable: bool,
+}
+
+pub(crate) async fn neighbours(store: &Store) -> Result<Vec<Neighbour>, StoreError> {
+    let query = sqlx::query_file_as!(Neighbour, "src/inspect/sql/neighbours.sql");
+    query.fetch_all(store.executor()).await.map_err(failed("search for other outboxes and inboxes"))
+}
+
+/// Equal for two connections that lead to the same table, whatever their URLs.
+pub(crate) async fn location(store: &Store) -> Result<String, StoreError> {
+    let query = sqlx::query_file_scalar!("src/inspect/sql/location.sql");
+    query.fetch_one(store.executor()).await.map_err(failed("identify the outbox"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,6 +4,7 @@ mod access;
 mod audit;
 mod blocked;
 mod bulk;
+mod chain;
 mod commands;
 mod fixture;
 mod input;

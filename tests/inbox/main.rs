@@ -16,6 +16,7 @@ mod fixture;
 mod handler;
 mod identity;
 mod installing;
+mod links;
 mod moved;
 mod optional;
 #[path = "../cli/outbox.rs"]

@@ -30,7 +30,12 @@ const LOAD: &str = "
     INSERT INTO outbox_failure (message_id, number, is_open, error)
     SELECT n, number, number = 1 AND n > 30000, 'e' FROM generate_series(1, 60000, 2) AS n, generate_series(1, 2) AS number;
     INSERT INTO outbox_received (message_id, outbox_id, source, producer_id, aggregate_id)
-    SELECT n, n, 'shop', n, 'hot' FROM generate_series(1, 30000) AS n";
+    SELECT n, n, 'shop', n, 'hot' FROM generate_series(1, 30000) AS n;
+    INSERT INTO outbox_cause (message_id, has_header, source, producer_id)
+    SELECT n, true, 'shop', CASE WHEN n % 2 = 0 THEN 7 ELSE n END FROM generate_series(1, 10000) AS n;
+    INSERT INTO outbox_received_cause (message_id, original_id, handling, key, place, is_dropped, sender, source,
+                                       producer_id)
+    SELECT n, 7, n, gen_random_uuid(), 1, true, 'shop', 'web', n FROM generate_series(1, 10000) AS n";
 
 const AUDIT: &str = include_str!("../../src/inspect/sql/audit.sql");
 const HOLDS: &str = include_str!("../../src/operator/sql/holds.sql");
@@ -76,6 +81,10 @@ const CASES: &[(&str, &str, u64)] = &[
     (include_str!("../../src/inspect/sql/traceparent.sql"), "(7)", 1),
     (include_str!("../../src/operator/sql/view.sql"), "(7, 'ann')", 1),
     (include_str!("../../src/inspect/sql/arrivals.sql"), "('{9, 29999}', '{hot, hot}', '{shop, other}')", 10),
+    (include_str!("../../src/inspect/sql/causes.sql"), "('{7, 29999}')", 5),
+    (include_str!("../../src/inspect/sql/effects.sql"), "('{shop, shop, other}', '{7, 9999, 9}', 4)", 10),
+    (include_str!("../../src/inspect/sql/received.sql"), "('{shop, other}', '{9, 29999}')", 5),
+    (include_str!("../../src/inbox/sql/replays.sql"), "('{7, 29999}')", 5),
 ];
 
 /// Rows that the scans of tables returned or discarded.
@@ -133,7 +142,10 @@ async fn what_the_console_reads_is_bounded() {
     for (postgres, version) in Postgres::all() {
         let database = Database::on(postgres).await;
         let mut admin = prepared(&database).await;
-        for table in ["outbox", "outbox_audit", "outbox_hold", "outbox_received", "outbox_failure"] {
+        let causes = ["outbox_cause", "outbox_received_cause"];
+        for table in
+            ["outbox", "outbox_audit", "outbox_hold", "outbox_received", "outbox_failure"].iter().chain(&causes)
+        {
             run(&mut admin, &format!("ALTER TABLE {table} SET (autovacuum_enabled = false); ANALYZE {table}")).await;
         }
         let mut early = prepared(&database).await;

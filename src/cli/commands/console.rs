@@ -1,11 +1,9 @@
 //! The command line of `outbox console`.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use axum::http::HeaderName;
 use clap::Args;
 use futures::future::join_all;
@@ -18,6 +16,7 @@ use url::Url;
 
 use crate::cli::failure::BadUsage;
 use crate::cli::options::by::By;
+use crate::cli::options::connect::Connect;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::kafka::KafkaArgs;
 use crate::cli::output::Output;
@@ -29,12 +28,9 @@ use crate::console::jobs::Jobs;
 use crate::console::server;
 use crate::frontend::resend::Feed;
 use crate::frontend::values::{bare, name};
-use crate::kafka::settings::check_topic;
 use crate::publisher::names::{InboxName, KAFKA_PREFIX};
 
 const PROXY: &str = "Behind an authenticating proxy";
-const KEYS: [&str; 4] = ["schema", "url-file", "url-env", "queue-url"];
-const MAX_NAME: usize = 40;
 
 /// What the console shows, and to whom.
 #[derive(Args, Debug)]
@@ -76,26 +72,23 @@ pub(crate) struct ConsoleArgs {
 
 impl ConsoleArgs {
     pub(super) fn targets(&self, database: &DatabaseArgs) -> anyhow::Result<Vec<Target>> {
-        let default = [Connect { name: "default".to_owned(), keys: BTreeMap::new() }];
-        let connects = if self.connect.is_empty() { &default[..] } else { &self.connect };
+        if self.connect.is_empty() {
+            let login = database.login_with(None, None, None)?;
+            return Ok(vec![Target { name: "default".to_owned(), login, feed: None }]);
+        }
         let mut targets: Vec<Target> = Vec::new();
-        for Connect { name, keys } in connects {
+        for connect in &self.connect {
+            let name = &connect.name;
             if targets.iter().any(|other| other.name == *name) {
                 return Err(BadUsage::new(format!("--connect {name} is given twice: choose another name")).into());
             }
-            let [schema, file, variable, queue_url] = KEYS.map(|key| keys.get(key).map(String::as_str));
-            let mut login = database.login_with(file, variable, schema);
-            if !self.connect.is_empty() {
-                // A name must never lead to another schema's outbox.
-                login = login.map(crate::store::Login::without_schema_fallback);
-                login = login.with_context(|| format!("--connect {name}"));
-            }
+            let (schema, queue_url) = (connect.get("schema"), connect.get("queue-url"));
             let inbox = queue_url.and_then(|name| InboxName::parse(name).ok());
             if let Some(inbox) = inbox.filter(|inbox| schema != Some(inbox.schema)) {
                 let remedy = format!("set schema={}, or correct queue-url", inbox.schema);
                 return Err(BadUsage::new(format!("--connect {name} names two inboxes: {remedy}")).into());
             }
-            let login = login?;
+            let login = connect.login(database)?;
             let feed = match queue_url.map(str::to_owned) {
                 Some(name) if inbox.is_some() => Some(Feed::Inbox(name, login.clone())),
                 Some(name) if name.starts_with(KAFKA_PREFIX) => Some(Feed::Topic(name, self.kafka.cluster()?)),
@@ -126,55 +119,6 @@ impl ConsoleArgs {
                 groups_header: self.groups_header,
             }))),
         }
-    }
-}
-
-/// One `--connect`.
-#[derive(Clone, Debug)]
-struct Connect {
-    name: String,
-    keys: BTreeMap<&'static str, String>,
-}
-
-impl Connect {
-    fn parse(text: &str) -> Result<Self, String> {
-        let mut parts = bare(text).split(',').map(str::trim);
-        let name = parts.next().unwrap_or_default().to_owned();
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        if name.is_empty() || name.len() > MAX_NAME || !name.bytes().all(is_allowed) {
-            return Err(format!(
-                "start with a name of up to {MAX_NAME} letters, digits, `-`, `_` or `.`, as in billing,schema=billing"
-            ));
-        }
-        let mut keys = BTreeMap::new();
-        for part in parts {
-            let (key, value) = part.split_once('=').map_or((part, ""), |(key, value)| (key.trim(), bare(value)));
-            let key = KEYS.into_iter().find(|known| *known == key);
-            let key =
-                key.ok_or_else(|| format!("expected KEY=VALUE after each comma, with a key of {}", KEYS.join(", ")))?;
-            if value.is_empty() {
-                return Err(format!("`{key}` has no value: give it one, or leave it out"));
-            }
-            let is_destination = match value.strip_prefix(KAFKA_PREFIX) {
-                Some(topic) => check_topic(topic).is_ok(),
-                None => Url::parse(value).is_ok_and(|url| url.has_host()) || InboxName::parse(value).is_ok(),
-            };
-            if key == "queue-url" && !is_destination {
-                return Err("`queue-url` is not a URL: write it as https://sqs.REGION.amazonaws.com/ACCOUNT/NAME, as \
-                            kafka:TOPIC, or as inbox:SCHEMA if no queue feeds the inbox"
-                    .to_owned());
-            }
-            if keys.insert(key, value.to_owned()).is_some() {
-                return Err(format!("`{key}` is given twice: remove one"));
-            }
-            if key.starts_with("url-") && value.contains("://") {
-                return Err(format!("`{key}` names where the URL is: other users of the machine can read arguments"));
-            }
-        }
-        if keys.contains_key("url-file") && keys.contains_key("url-env") {
-            return Err("give `url-file` or `url-env`, not both".to_owned());
-        }
-        Ok(Self { name, keys })
     }
 }
 

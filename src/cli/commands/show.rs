@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use crate::cli::options::connect::Connect;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::frontend;
@@ -17,11 +18,15 @@ use crate::inbox;
 use crate::inbox::Receipt;
 use crate::inspect;
 use crate::inspect::audit::{Answered, AuditFilter};
+use crate::inspect::chain::{self, Replayed};
 use crate::inspect::show::{Contents, Failure, Head, HeldBy, Original, Row};
+use crate::message::MessageId;
 use crate::operator;
 use crate::operator::resolution::{AnswerError, Replaced};
 use crate::resend;
 use crate::resend::records::Resent;
+
+mod links;
 
 /// Which message to show.
 #[derive(Args, Debug)]
@@ -32,6 +37,10 @@ pub(crate) struct ShowArgs {
     /// Include payload and headers, which may contain personal data
     #[arg(long)]
     payload: bool,
+    /// Also search this outbox or inbox for the message's cause and effects; repeatable. Keys: `schema`;
+    /// `url-file` or `url-env` for its database URL [default: only the schemas of this database]
+    #[arg(long, value_name = "NAME[,KEY=VALUE]...", value_parser = Connect::parse)]
+    connect: Vec<Connect>,
 }
 
 /// Maximum audit entries to show; the latest are kept.
@@ -51,6 +60,10 @@ struct Document<'a> {
     /// The first and the last 19, oldest first.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     failures: &'a [Failure],
+    #[serde(flatten)]
+    links: &'a links::Found,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replay_of: Option<ReplayOf<'a>>,
     /// What the producer wrote, if that was invalid.
     #[serde(skip_serializing_if = "Option::is_none")]
     original: Option<&'a Original>,
@@ -61,6 +74,24 @@ struct Document<'a> {
     headers: Option<&'a RawValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
     payload: Option<&'a RawValue>,
+}
+
+/// The original of a replay, with its contents when they were asked for.
+#[derive(Serialize)]
+struct ReplayOf<'a> {
+    #[serde(flatten)]
+    original: &'a Replayed,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    headers: Option<&'a RawValue>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload: Option<&'a RawValue>,
+}
+
+impl<'a> ReplayOf<'a> {
+    fn new(original: &'a Replayed, contents: Option<&'a Contents>) -> anyhow::Result<Self> {
+        let (headers, payload) = (json(contents.map(|it| &it.headers))?, json(contents.map(|it| &it.payload))?);
+        Ok(Self { original, headers, payload })
+    }
 }
 
 /// The contents before a replacement.
@@ -80,13 +111,12 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
     let id = args.id.resolve(&store).await?;
     let receipts = inbox::receipts(&store, &[id]).await?;
     let received = receipts.get(&id);
-    let row = match (inspect::show(&store, id).await?, received) {
-        (Some(row), _) => row,
-        (None, None) => return Err(AnswerError::Unknown(id).into()),
-        (None, Some(receipt)) => {
-            let record = record(receipt).map(|(name, value)| format!("{name}: {value}"));
-            anyhow::bail!("message {id} was purged; {}", record.join(", "))
-        }
+    let replayed = chain::replayed(&store, id).await?;
+    let row = inspect::show(&store, id).await?.ok_or_else(|| absent(id, received, replayed.as_ref()))?;
+    let links = links::find(&store, id, database, &args.connect).await?;
+    let replayed_contents = match &replayed {
+        Some(original) if args.payload => inspect::contents(&store, original.id).await?,
+        _ => None,
     };
     let mut history =
         inspect::audit(&store, AuditFilter { message: Some(id), ..AuditFilter::default() }, ENTRIES).await?;
@@ -118,6 +148,8 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
         history: &history,
         resends: &resends,
         failures: &failures,
+        links: &links,
+        replay_of: replayed.as_ref().map(|it| ReplayOf::new(it, replayed_contents.as_ref())).transpose()?,
         original: original.as_ref(),
         replaced: args.payload.then_some(old),
         headers,
@@ -125,11 +157,10 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
     };
     output.write_verbatim(&document, || {
         let written = original.as_ref().map(written).unwrap_or_default();
-        let whole =
-            [contents.as_ref().map(|contents| &contents.payload), contents.as_ref().map(|contents| &contents.headers)];
-        let mut whole = whole
-            .into_iter()
-            .flatten()
+        let mut whole = contents
+            .iter()
+            .chain(&replayed_contents)
+            .flat_map(|contents| [&contents.payload, &contents.headers])
             .chain(replaced.iter().flat_map(|old| old.payload.iter().chain(&old.headers)))
             .chain(written.iter().map(|(_, text)| text));
         let cut = if whole.any(|text| text::excerpt(text) != *text) {
@@ -141,12 +172,60 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
             String::new()
         };
         format!(
-            "{}\n\n{}{}{cut}",
+            "{}{}\n\n{}{}{}{cut}",
             text(&row, received, contents.as_ref(), &written),
+            replayed.as_ref().map(|it| replayed_text(id, it, replayed_contents.as_ref())).unwrap_or_default(),
             story(&row, &history, &replaced, &resends),
-            failures_text(&failures)
+            failures_text(&failures),
+            links.text()
         )
     })
+}
+
+/// Why a message has no row.
+fn absent(id: MessageId, received: Option<&Receipt>, replayed: Option<&Replayed>) -> anyhow::Error {
+    match (received, replayed.filter(|it| it.is_replay_dropped)) {
+        (None, _) => AnswerError::Unknown(id).into(),
+        (Some(receipt), Some(original)) => anyhow::anyhow!(
+            "{} was dropped at {} as a replay of {}, which has the same cause and contents: see `outbox show row:{}`",
+            identity(receipt),
+            time(receipt.received_at),
+            reference(original),
+            original.id
+        ),
+        (Some(receipt), None) => {
+            let record = record(receipt).map(|(name, value)| format!("{name}: {value}"));
+            anyhow::anyhow!("message {id} was purged; {}", record.join(", "))
+        }
+    }
+}
+
+fn reference(original: &Replayed) -> String {
+    let row = format!("row:{}", original.id);
+    original.received.as_ref().map_or_else(|| row.clone(), |receipt| format!("{} ({row})", identity(receipt)))
+}
+
+/// The other version of the replay `id`.
+fn replayed_text(id: MessageId, original: &Replayed, contents: Option<&Contents>) -> String {
+    let mut fields = vec![("replay of", reference(original))];
+    fields.extend(original.received.as_ref().map(|it| ("its effect", it.effect.label().to_owned())));
+    if let Some(row) = &original.message {
+        fields.extend(
+            [("its aggregate", &row.aggregate_id), ("its event", &row.event_type)]
+                .map(|(name, it)| (name, one_line(it))),
+        );
+        fields.push(("its status", row.status.to_string()));
+    }
+    match contents {
+        Some(contents) => {
+            fields.extend(body(contents).map(|body| ("its body", body.to_owned())));
+            let texts = [("its headers", &contents.headers), ("its payload", &contents.payload)];
+            fields.extend(texts.map(|(name, it)| (name, one_line(&text::excerpt(it)))));
+        }
+        None if original.message.is_none() => fields.push(("its payload", "purged".to_owned())),
+        None => fields.push(("its payload", with_schema(format!("`outbox show row:{id} --payload` prints both")))),
+    }
+    format!("\n\n{}", text::fields(fields))
 }
 
 /// As the text that it is: no digit of a number may change.

@@ -9,6 +9,7 @@ use axum::extract::State;
 use maud::{Markup, html};
 use serde::Deserialize;
 
+use super::chain::Chain;
 use super::timeline::{self, Arrivals};
 use super::{holds, resend};
 use crate::console::access::User;
@@ -34,6 +35,8 @@ use crate::resend::records::Resent;
 
 const PAGE_SIZE: u32 = 50;
 const MAX_UNORDERED: u32 = 20;
+/// For each message. Its own page has more.
+const MAX_EFFECTS: usize = 3;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -48,6 +51,7 @@ struct Records {
     receipts: BTreeMap<MessageId, Receipt>,
     resent: Vec<Resent>,
     inboxes: Vec<Arrivals>,
+    chain: Chain,
 }
 
 pub(crate) async fn show(
@@ -63,11 +67,12 @@ pub(crate) async fn show(
     let all = [&history.messages[..], &unordered].concat();
     let ids: Vec<_> = all.iter().map(|row| row.id).collect();
     let head = timeline::head(&live, &id).await?;
-    let (inboxes, unavailable) = timeline::arrivals(&app, &live, &id, &all).await;
+    let (inboxes, chain, unavailable) = timeline::follow(&app, &live, &id, &all, MAX_EFFECTS).await;
     let records = Records {
         receipts: inbox::receipts(&live.store, &ids).await?,
         resent: crate::resend::resent(&live.store, &ids).await?,
         inboxes,
+        chain,
     };
     // If only an inbox is stuck, it comes first: a hold at the producer would not stop its retries.
     let is_flowing = head.as_ref().is_none_or(|head| head.last_error.is_none());
@@ -177,9 +182,11 @@ fn obstacle(live: &Live, head: &Row) -> Markup {
     notice(tone, &body)
 }
 
-fn messages(live: &Live, messages: &[Row], Records { receipts, resent, inboxes }: &Records) -> Markup {
+fn messages(live: &Live, messages: &[Row], Records { receipts, resent, inboxes, chain }: &Records) -> Markup {
     let mut headings = vec!["Message", if live.is_inbox { "Received" } else { "Written" }, &live.name];
     headings.extend(inboxes.iter().map(|it| it.inbox.name.as_str()));
+    let has_effects = chain.has_effects();
+    headings.extend(has_effects.then_some("Effects"));
     let rows = messages.iter().map(|row| {
         let receipt = receipts.get(&row.id);
         let identity = receipt.map_or_else(|| row.id.to_string(), frontend::inbox::identity);
@@ -197,8 +204,9 @@ fn messages(live: &Live, messages: &[Row], Records { receipts, resent, inboxes }
                 }
             }
         };
-        let message = html! { a href=(message_href(&live.name, row.id)) { (name(&row.event_type)) } p.detail.id { (name(&identity)) } };
-        [message, time(row.created_at), own].into_iter().chain(inboxes.iter().map(|it| it.cell(row))).collect()
+        let message = html! { a href=(message_href(&live.name, row.id)) { (name(&row.event_type)) } p.detail.id { (name(&identity)) } (chain.cause(row.id)) };
+        let effects = has_effects.then(|| chain.effects(&live.name, row.id));
+        [message, time(row.created_at), own].into_iter().chain(inboxes.iter().map(|it| it.cell(row))).chain(effects).collect()
     });
     html! { div.timeline { (table(&headings, rows)) } }
 }

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::resolve::{self, Outcome, Seen};
-use super::{audit, replace, timeline};
+use super::{audit, chain, replace, timeline};
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::command::Command;
@@ -20,7 +20,7 @@ use crate::console::ui::form::{buttons, read_only};
 use crate::console::ui::json::indented;
 use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, cause_href, href};
-use crate::console::ui::state::state;
+use crate::console::ui::state::{dropped, state};
 use crate::console::ui::text::{name, number, quote, time};
 use crate::frontend;
 use crate::inbox;
@@ -29,6 +29,7 @@ use crate::inbox::effects::Effect;
 use crate::inspect;
 use crate::inspect::audit::AuditFilter;
 use crate::inspect::blocked::{self, Blocked};
+use crate::inspect::chain::{Replayed, replayed};
 use crate::inspect::show::{self, Row};
 use crate::message::{MessageId, Status};
 use crate::operator::resolution::AnswerError;
@@ -36,6 +37,7 @@ use crate::operator::{self, OperatorError, Viewed};
 use crate::routes;
 
 const MAX_ENTRIES: u32 = 20;
+const MAX_EFFECTS: usize = 100;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -76,8 +78,13 @@ pub(crate) async fn show_payload(
 async fn page(app: &App, user: &User, address: &Address, with_contents: bool) -> Result<Page, Failure> {
     let (live, id) = (&*app.live(&address.outbox)?, address.id);
     // The row is read first: if the message changes before its contents are read, the forms are stale.
-    let row = inspect::show(&live.store, id).await?.ok_or(OperatorError::from(AnswerError::Unknown(id)))?;
+    let (row, original) = (inspect::show(&live.store, id).await?, replayed(&live.store, id).await?);
+    let Some(row) = row else { return without_row(live, id, original.as_ref()) };
     let contents = if with_contents { Some(operator::view(&live.store, id, &user.name).await?) } else { None };
+    let original_contents = match original.as_ref().filter(|it| with_contents && it.message.is_some()) {
+        Some(original) => Some(operator::view(&live.store, original.id, &user.name).await?),
+        None => None,
+    };
     let receipt = inbox::receipts(&live.store, &[id]).await?.remove(&id);
     let effect = receipt.as_ref().map(|it| it.effect);
     let trace = if live.access.can_read_headers {
@@ -87,7 +94,8 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
     };
     let entries =
         inspect::audit(&live.store, AuditFilter { message: Some(id), ..AuditFilter::default() }, MAX_ENTRIES).await?;
-    let (inboxes, unavailable) = timeline::arrivals(app, live, &row.aggregate_id, std::slice::from_ref(&row)).await;
+    let (inboxes, links, unavailable) =
+        timeline::follow(app, live, &row.aggregate_id, std::slice::from_ref(&row), MAX_EFFECTS).await;
     let blocked = blocked::of(&live.store, id).await?;
     let blocked = blocked.as_ref();
     let (seen, can_skip) = (Seen::of(live, &row, blocked), operator::can_skip(&live.store, &row).await?);
@@ -115,6 +123,9 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
                         p.error { (quote(error)) }
                     }
                 }
+                @if let Some(original) = &original {
+                    (chain::replay(live, original, original_contents.as_ref().zip(contents.as_ref())))
+                }
                 @if can_skip || blocked.is_some() {
                     section.card {
                         h2 { "Resolve" }
@@ -127,7 +138,7 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
                         @if blocked.is_some() { (replace::editor(&seen, contents)) } @else { (read_out(contents)) }
                     } @else if live.allows(user) {
                         p.muted { "It may contain personal data, so the audit log records who views it." }
-                        form method="post" action={ (href("/message/payload", &parameters)) "#payload" } { (buttons("Show payload", "")) }
+                        form method="post" action={ (href("/message/payload", &parameters)) @if original.is_some() { "#replay" } @else { "#payload" } } { (buttons("Show payload", "")) }
                     } @else { (read_only(user)) }
                 }
             }
@@ -136,10 +147,12 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
                 dl {
                     (details(live, &row, receipt.as_ref()))
                     dt { "Trace id" } dd { (trace) }
+                    (links.origin(id))
                     @for it in &inboxes { dt { "In " (it.inbox.name) } dd { (it.cell(&row)) } }
                 }
             }
         }
+        (links.section(id))
         (history(&failures))
         section.card {
             header {
@@ -147,6 +160,20 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
                 span.about { a href=(href("/audit", &[("outbox", &live.name), ("message", &live.reference(id))])) { "Audit log" } }
             }
             @if entries.is_empty() { (empty("None.")) } @else { (audit::entries(live, &entries)) }
+        }
+    };
+    Ok(Page::new("", &format!("Message {id}"), body))
+}
+
+/// A dropped replay has only a record.
+fn without_row(live: &Live, id: MessageId, original: Option<&Replayed>) -> Result<Page, Failure> {
+    let original = original.filter(|it| it.is_replay_dropped).ok_or(OperatorError::from(AnswerError::Unknown(id)))?;
+    let body = html! {
+        p.crumbs { (live.name) " / " span.id { (id) } }
+        h1 { "A dropped replay" }
+        section.card {
+            p { (dropped(&live.name, original.id)) }
+            p.muted { "Its cause was handled twice, with the same result. Only the original goes to the handler." }
         }
     };
     Ok(Page::new("", &format!("Message {id}"), body))

@@ -1,7 +1,6 @@
 //! Replaces a blocked message's contents: edit, then validate and review the diff, then apply.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::State;
@@ -13,7 +12,6 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use sha2::{Digest as _, Sha256};
-use similar::{ChangeTag, TextDiff};
 
 use super::resolve::{self, Seen};
 use crate::console::access::User;
@@ -22,13 +20,13 @@ use crate::console::command::Command;
 use crate::console::connection::Live;
 use crate::console::extract::{self, Fields, Params};
 use crate::console::failure::Failure;
+use crate::console::ui::diff::{changes, diff};
 use crate::console::ui::form::{buttons, input, reason};
 use crate::console::ui::json::indented;
 use crate::console::ui::layout::{Page, Tone, notice};
 use crate::console::ui::link;
-use crate::console::ui::text::{counted, name, number, prose};
+use crate::console::ui::text::{counted, name, prose};
 use crate::frontend::payload::check_headers;
-use crate::frontend::text::shortened;
 use crate::frontend::values::bare;
 use crate::inbox;
 use crate::inbox::effects::Effect;
@@ -194,12 +192,6 @@ pub(crate) async fn submit(
     Ok(page(&live, &seen, &review, &form.render(&seen, Some(form.digest()))).into_response())
 }
 
-/// Compares JSON in one layout, so that the diff shows values and not whitespace.
-fn changes(label: &str, old: &str, new: &str) -> Markup {
-    let (old_json, new_json) = (indented(old), indented(new));
-    if old_json == new_json { diff(label, old, new) } else { diff(label, &old_json, &new_json) }
-}
-
 /// The action, and how many later messages would move with this one.
 async fn validate<'a>(
     live: &Live,
@@ -240,39 +232,4 @@ fn page(live: &Live, seen: &Seen, result: &Markup, form: &Markup) -> Page {
         section.card { (form) }
     };
     Page::new("", &format!("Replace message {}", seen.id), body)
-}
-
-const CONTEXT_LINES: usize = 3;
-const MAX_LINES: usize = 1_000;
-const MAX_LINE_CHARS: usize = 2_000;
-/// After this, the diff is still correct but no longer minimal.
-const TIMEOUT: Duration = Duration::from_millis(500);
-
-pub(crate) fn diff(label: &str, old: &str, new: &str) -> Markup {
-    let diff = TextDiff::configure().timeout(TIMEOUT).diff_lines(old, new);
-    let groups = diff.grouped_ops(CONTEXT_LINES);
-    // `None` separates the groups.
-    let mut lines = groups.iter().enumerate().flat_map(|(index, group)| {
-        let changes = group.iter().flat_map(|operation| diff.iter_changes(operation)).map(Some);
-        (index > 0).then_some(None).into_iter().chain(changes)
-    });
-    let shown: Vec<_> = lines.by_ref().take(MAX_LINES).collect();
-    let omitted = lines.count();
-    html! {
-        h3 { (label) }
-        pre.diff tabindex="0" role="group" aria-label={ "Changes to " (label) } {
-            @for change in shown {
-                @if let Some(change) = change {
-                    @let line = change.value();
-                    @let text = shortened(&line.strip_suffix('\n').unwrap_or(line).replace('\r', "␍"), MAX_LINE_CHARS);
-                    @match change.tag() {
-                        ChangeTag::Delete => del { "- " (text) },
-                        ChangeTag::Insert => ins { "+ " (text) },
-                        ChangeTag::Equal => span { "  " (text) },
-                    }
-                } @else { span.muted { "  ⋯" } }
-            }
-        }
-        @if omitted > 0 { p.detail { (number(omitted)) " more lines of this diff are not shown." } }
-    }
 }

@@ -115,6 +115,10 @@ async fn find(live: Arc<Live>, typed: &Name) -> Result<Found, StoreError> {
         let label = html! { (name(&row.event_type)) " of " (name(&row.aggregate_id)) " " (state) };
         hits.push(Hit { live: Arc::clone(&live), is_aggregate: false, href: message_href(&live.name, row.id), label });
     }
+    for (id, _) in inbox::replays(store, &ids).await?.into_iter().filter(|(_, replay)| replay.is_dropped) {
+        let (href, label) = (message_href(&live.name, id), html! { "A dropped replay" });
+        hits.push(Hit { live: Arc::clone(&live), is_aggregate: false, href, label });
+    }
     let similar = if hits.is_empty() { similar(store, query).await? } else { Vec::new() };
     let similar = similar.iter().map(|id| html! { (link::aggregate(&live.name, id)) " " span.muted { (live.name) } });
     Ok(Found { hits, similar: similar.collect() })

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use futures::future::join_all;
 use maud::{Markup, html};
 
+use super::chain::Chain;
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::connection::Live;
-use crate::console::failure::Failure;
 use crate::console::ui::layout::{Tone, chip, notice};
 use crate::console::ui::link::{self, aggregate_href, message_href};
-use crate::console::ui::state::{remark, state};
+use crate::console::ui::state::{dropped, purged, remark, state};
 use crate::console::ui::text::{counted, prose, time};
 use crate::inbox::effects::Effect;
-use crate::inbox::{self, Receipt};
+use crate::inbox::{self, Receipt, Replay};
 use crate::inspect;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
@@ -30,25 +30,37 @@ pub(super) struct Arrivals {
     rows: BTreeMap<MessageId, Row>,
     /// The copies that were made in the inbox, by their originals.
     copies: Vec<(MessageId, Receipt)>,
+    replays: BTreeMap<MessageId, Replay>,
     /// Sent messages that it lacks, although a later one has arrived from the same destination.
     lost: BTreeSet<MessageId>,
     /// The first unfinished message of the aggregate, from any source.
     pub(super) head: Option<Row>,
 }
 
-/// The inboxes' records of `sent`, and a notice for each connection that could not be read.
-pub(super) async fn arrivals(app: &App, outbox: &Live, aggregate: &str, sent: &[Row]) -> (Vec<Arrivals>, Markup) {
-    let others = app.connections.iter().filter(|other| !outbox.is_inbox && other.name != outbox.name);
+/// The inboxes' records of `rows`, their causes and effects, and a notice for each connection that
+/// could not be read.
+pub(super) async fn follow(
+    app: &App,
+    live: &Live,
+    aggregate: &str,
+    rows: &[Row],
+    max_effects: usize,
+) -> (Vec<Arrivals>, Chain, Markup) {
+    let others: Vec<_> = app.connections.iter().filter(|other| !live.is_inbox && other.name != live.name).collect();
     let read = async |inbox: Arc<Live>| {
         if !inbox.is_inbox {
             return Ok(None);
         }
-        Arrivals::read(inbox, outbox, aggregate, sent).await.map(Some)
+        Arrivals::read(inbox, live, aggregate, rows).await.map(Some)
     };
-    let results = join_all(others.map(|other| other.briefly(false, read))).await;
-    let failures: Vec<&Failure> = results.iter().filter_map(|result| result.as_ref().err()).collect();
-    let notices = html! { @for failure in failures { (notice(Tone::Warning, &prose(&failure.text))) } };
-    (results.into_iter().flatten().flatten().collect(), notices)
+    let ids: Vec<_> = rows.iter().map(|row| row.id).collect();
+    let arrivals = join_all(others.iter().map(|other| other.briefly(false, read)));
+    let (results, (chain, mut failures)) = tokio::join!(arrivals, Chain::read(app, live, &ids, max_effects));
+    for (other, result) in others.iter().zip(&results) {
+        failures.extend(result.as_ref().err().map(|failure| (other.name.clone(), failure.text.clone())));
+    }
+    let notices = html! { @for text in failures.values() { (notice(Tone::Warning, &prose(text))) } };
+    (results.into_iter().flatten().flatten().collect(), chain, notices)
 }
 
 pub(super) async fn head(live: &Live, aggregate: &str) -> Result<Option<Row>, StoreError> {
@@ -65,6 +77,7 @@ impl Arrivals {
         let successors = inspect::received_successors(store, &sent.iter().collect::<Vec<_>>(), sources).await?;
         let receipts = inspect::arrivals(store, sent, sources).await?;
         let mut ids: Vec<_> = receipts.iter().map(|receipt| receipt.message_id).collect();
+        let replays = inbox::replays(store, &ids).await?;
         let resent = resend::resent(store, &ids).await?;
         let copy_ids: Vec<_> = resent.iter().filter_map(|it| it.copy_id).collect();
         let mut copy_receipts = inbox::receipts(store, &copy_ids).await?;
@@ -73,7 +86,7 @@ impl Arrivals {
         ids.extend(copy_ids);
         let rows = inspect::rows(store, &ids).await?.into_iter().map(|row| (row.id, row)).collect();
         let head = head(&inbox, aggregate).await?;
-        let mut arrivals = Self { inbox, receipts, rows, copies, lost: BTreeSet::new(), head };
+        let mut arrivals = Self { inbox, receipts, rows, copies, replays, lost: BTreeSet::new(), head };
 
         let lacked = |(id, successor): &(MessageId, MessageId)| {
             sent.iter().find(|row| row.id == *id && arrivals.lacks(row)).map(|row| (row, *successor))
@@ -121,13 +134,13 @@ impl Arrivals {
         let receipts: Vec<_> = self.receipts.iter().filter(|receipt| receipt.producer_id == id).collect();
         html! {
             @for receipt in &receipts {
-                @match (self.rows.get(&receipt.message_id), receipt.effect) {
+                @match (self.rows.get(&receipt.message_id), self.replays.get(&receipt.message_id)) {
                     (Some(row), _) => {
                         a.plain href=(message_href(&self.inbox.name, row.id)) { (state(&self.inbox, row, Some(receipt))) }
                         (remark(row))
                     }
-                    (None, Effect::Applied) => (chip(Tone::Good, "Applied")),
-                    (None, _) => (chip(Tone::Neutral, "Received, then purged")),
+                    (None, Some(replay)) if replay.is_dropped => (dropped(&self.inbox.name, replay.original_id)),
+                    (None, _) => (purged(Some(receipt.effect))),
                 }
                 (receipt_times(receipt))
                 @for (_, copy) in self.copies.iter().filter(|(original, _)| *original == receipt.message_id) {

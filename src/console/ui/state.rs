@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 
 use super::layout::{Tone, chip};
+use super::link;
 use super::text::quote;
 use crate::console::connection::Live;
 use crate::frontend::text::shortened;
@@ -10,7 +11,7 @@ use crate::inbox::Receipt;
 use crate::inbox::effects::Effect;
 use crate::inspect::blocked::State;
 use crate::inspect::show::Row;
-use crate::message::Status;
+use crate::message::{MessageId, Status};
 use crate::model::outcome::DEFERRED;
 
 const BRIEF_CHARS: usize = 160;
@@ -38,6 +39,20 @@ pub(crate) fn state(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup
         Status::Pending => (Tone::Neutral, "Scheduled"),
     };
     chip(tone, label)
+}
+
+/// A message of which an inbox has only the record.
+pub(crate) fn purged(effect: Option<Effect>) -> Markup {
+    if effect == Some(Effect::Applied) {
+        chip(Tone::Good, "Applied")
+    } else {
+        chip(Tone::Neutral, "Received, then purged")
+    }
+}
+
+/// A replay that an inbox did not store, because it equals its original.
+pub(crate) fn dropped(inbox: &str, original: MessageId) -> Markup {
+    html! { (chip(Tone::Good, "Dropped")) " as a replay of " (link::message(inbox, original)) }
 }
 
 /// A deferral and a hold are deliberate.

@@ -1,0 +1,74 @@
+//! `--connect`, which names an outbox or inbox without putting its URL on the command line.
+
+use std::collections::BTreeMap;
+
+use anyhow::Context as _;
+use url::Url;
+
+use super::database::DatabaseArgs;
+use crate::frontend::values::bare;
+use crate::kafka::settings::check_topic;
+use crate::publisher::names::{InboxName, KAFKA_PREFIX};
+use crate::store::Login;
+
+const KEYS: [&str; 4] = ["schema", "url-file", "url-env", "queue-url"];
+const MAX_NAME: usize = 40;
+
+/// One `--connect`.
+#[derive(Clone, Debug)]
+pub(crate) struct Connect {
+    pub(crate) name: String,
+    keys: BTreeMap<&'static str, String>,
+}
+
+impl Connect {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let mut parts = bare(text).split(',').map(str::trim);
+        let name = parts.next().unwrap_or_default().to_owned();
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+        if name.is_empty() || name.len() > MAX_NAME || !name.bytes().all(is_allowed) {
+            return Err(format!(
+                "start with a name of up to {MAX_NAME} letters, digits, `-`, `_` or `.`, as in billing,schema=billing"
+            ));
+        }
+        let mut keys = BTreeMap::new();
+        for part in parts {
+            let (key, value) = part.split_once('=').map_or((part, ""), |(key, value)| (key.trim(), bare(value)));
+            let key = KEYS.into_iter().find(|known| *known == key);
+            let key =
+                key.ok_or_else(|| format!("expected KEY=VALUE after each comma, with a key of {}", KEYS.join(", ")))?;
+            if value.is_empty() {
+                return Err(format!("`{key}` has no value: give it one, or leave it out"));
+            }
+            let is_destination = match value.strip_prefix(KAFKA_PREFIX) {
+                Some(topic) => check_topic(topic).is_ok(),
+                None => Url::parse(value).is_ok_and(|url| url.has_host()) || InboxName::parse(value).is_ok(),
+            };
+            if key == "queue-url" && !is_destination {
+                return Err("`queue-url` is not a URL: write it as https://sqs.REGION.amazonaws.com/ACCOUNT/NAME, as \
+                            kafka:TOPIC, or as inbox:SCHEMA if no queue feeds the inbox"
+                    .to_owned());
+            }
+            if keys.insert(key, value.to_owned()).is_some() {
+                return Err(format!("`{key}` is given twice: remove one"));
+            }
+            if key.starts_with("url-") && value.contains("://") {
+                return Err(format!("`{key}` names where the URL is: other users of the machine can read arguments"));
+            }
+        }
+        if keys.contains_key("url-file") && keys.contains_key("url-env") {
+            return Err("give `url-file` or `url-env`, not both".to_owned());
+        }
+        Ok(Self { name, keys })
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
+        self.keys.get(key).map(String::as_str)
+    }
+
+    /// The credentials. A name must never lead to another schema's outbox, so there is no fallback.
+    pub(crate) fn login(&self, database: &DatabaseArgs) -> anyhow::Result<Login> {
+        let login = database.login_with(self.get("url-file"), self.get("url-env"), self.get("schema"));
+        Ok(login.with_context(|| format!("--connect {}", self.name))?.without_schema_fallback())
+    }
+}
