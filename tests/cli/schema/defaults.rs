@@ -105,7 +105,8 @@ async fn an_upgrade_keeps_producers_and_dumps_working() {
         let lost: Vec<_> = before.iter().filter(|it| !after.contains(it) && !it.ends_with("advance_ids")).collect();
         assert!(lost.is_empty(), "from schema {version}: {lost:?}");
         assert!(after.contains(&"SELECT outbox_received_traits".to_owned()));
-        assert!(!after.contains(&"EXECUTE outbox_forget_traits".to_owned()));
+        let function = "EXECUTE outbox_forget_traits".to_owned();
+        assert_eq!(after.contains(&function), before.contains(&function), "an upgrade grants no new function");
         run(&hosted.store, &format!("SET LOCAL ROLE {}; SELECT outbox_enqueue('t', 'a', 'e', '1')", hosted.role)).await;
     }
 }
