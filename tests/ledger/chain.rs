@@ -5,7 +5,6 @@
 //! All three ledgers must end up equal, and no message may need an operator.
 //! `DESTINATION` selects the route between billing and the books.
 
-use std::process::Command;
 use std::time::Duration;
 
 use axum::Router;
@@ -15,12 +14,14 @@ use axum::routing::post;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde::Deserialize;
+use serde_json::Value;
 use sqlx::{AssertSqlSafe, PgPool};
 use test_support::eventually_within;
 use test_support::queue::Queue;
 use test_support::server::Server;
 use tokio::net::TcpListener;
-use tokio::time::{Instant, sleep};
+use tokio::process::Command;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::database::Database;
 use crate::entries::{ACCOUNTS, Entry};
@@ -30,6 +31,7 @@ use crate::system::SETTINGS;
 use crate::{Run, checks};
 
 const TIMEOUT: Duration = Duration::from_mins(3);
+const TO_BILLING: &str = "inbox:billing@billing";
 
 /// What billing enqueues for an entry: an invoice, one that it takes back, and two equal fees.
 const BILL: &str = "
@@ -92,8 +94,8 @@ async fn count(database: &Database, from: &str) -> i64 {
 /// Fields drop in order: the processes before their servers.
 struct Chain {
     producer: Process,
-    /// Those that write to billing's database. They are stopped while it is repaired.
-    at_billing: [Process; 3],
+    at_orders: Process,
+    at_billing: [Process; 2],
     at_books: Process,
     orders: Database,
     billing: Database,
@@ -126,8 +128,8 @@ impl Chain {
             command.env("BILLING_DATABASE_URL", &billing.url).env("BOOKS_DATABASE_URL", &books.url);
             Process::start(&format!("chain-{name}"), command)
         };
+        let at_orders = start("orders", &orders, format!("run --queue-url={TO_BILLING}"));
         let at_billing = [
-            start("orders", &orders, "run --queue-url=inbox:billing@billing".to_owned()),
             start("billing-inbox", &billing, format!("run {}", serve(&billing).await)),
             start("billing-outbox", &billing, format!("run --schema=public {send}")),
         ];
@@ -135,18 +137,34 @@ impl Chain {
         let mut producer = entry_point("producer::process", &orders.url);
         producer.env("LEDGER_SEED", run.seed.to_string()).env("LEDGER_INBOX_URL", &billing.url);
         let producer = Process::start("chain-producer", producer);
-        Self { producer, at_billing, at_books, orders, billing, books, _brokers: (queue, cluster) }
+        Self { producer, at_orders, at_billing, at_books, orders, billing, books, _brokers: (queue, cluster) }
     }
 
-    fn restore_command(&self) -> Command {
-        let producer = "--producer=orders,destination=inbox:billing@billing,since=1d";
-        let mut command = self.billing.command(&["restore", producer, "--reason=chaos", "--yes"]);
-        command.env("ORDERS_DATABASE_URL", &self.orders.url).env_remove("OUTBOX_SCHEMA");
+    fn restore(&self, options: &[&str]) -> Command {
+        let producer = format!("--producer=orders,destination={TO_BILLING},since=1d");
+        let mut command = Command::from(self.billing.command(&["restore", &producer, "--reason=chaos", "--yes"]));
+        command.args(options).env("ORDERS_DATABASE_URL", &self.orders.url).env("BOOKS_DATABASE_URL", &self.books.url);
+        command.kill_on_drop(true);
         command
+    }
+
+    /// Runs `outbox restore`, and fails if its closing list has any other kinds than these.
+    async fn restore_up_to(&self, expected: &[&str], options: &[&str]) -> Result<(), String> {
+        let output = self.restore(options).arg("--json").output().await.unwrap();
+        let failure = format!("`outbox restore`: {}", String::from_utf8_lossy(&output.stderr));
+        let report: Value = serde_json::from_slice(&output.stdout).map_err(|_| failure)?;
+        let is_expected = |decision: &Value| expected.iter().any(|kind| decision["kind"] == *kind);
+        let is_settled = report["decisions"].as_array().unwrap().iter().all(is_expected);
+        if is_settled { Ok(()) } else { Err(format!("`outbox restore` left {}", report["decisions"])) }
     }
 
     /// Billing goes back to a state before messages that the books already have.
     async fn lose(&mut self, loss: Loss, random: &mut StdRng) -> Result<(), String> {
+        // On a slow machine, the producer would outrun the books.
+        self.producer.signal("-STOP");
+        let keeps_up = || async { count(&self.books, "books.outbox WHERE status <> 'done'").await < 300 };
+        eventually_within(TIMEOUT, "the books catch up", keeps_up).await;
+        self.producer.signal("-CONT");
         let backup = self.billing.copy(match loss {
             Loss::Restore => Server::restored_from_dump,
             Loss::Failover => Server::standby,
@@ -161,15 +179,18 @@ impl Chain {
         .await;
         sleep(Duration::from_millis(random.random_range(0..2_000))).await;
 
+        // From here on, this is the procedure of docs/operations/restoring.md.
+        self.billing.control(Server::stop).await;
         self.at_billing.iter().for_each(Process::kill);
+        self.orders.run(&["hold", "--queue", TO_BILLING, "--reason=chaos"]).await?;
+        let is_idle = || async { count(&self.orders, "outbox WHERE status = 'processing'").await == 0 };
+        eventually_within(TIMEOUT, "orders has released what it claimed before the hold", is_idle).await;
         self.billing.replace(backup, matches!(loss, Loss::Failover)).await;
-        let mut interrupted = tokio::process::Command::from(self.restore_command());
         let limit = Duration::from_millis(random.random_range(0..1_500));
-        let _killed_or_done = tokio::time::timeout(limit, interrupted.kill_on_drop(true).output()).await;
-        let output = tokio::process::Command::from(self.restore_command()).output().await.unwrap();
+        let _killed_or_done = timeout(limit, self.restore(&[]).output()).await;
+        let restored = self.restore_up_to(&["held", "unsent"], &[]).await;
         self.at_billing.iter().for_each(Process::restart);
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        if output.status.success() { Ok(()) } else { Err(format!("`outbox restore` after {loss:?}: {text}")) }
+        self.orders.run(&["unhold", "--queue", TO_BILLING]).await.and(restored)
     }
 
     /// Stops the producer, and waits until nothing moves any more. Returns what is left otherwise.
@@ -177,7 +198,7 @@ impl Chain {
         self.producer.kill();
         // Waits for a commit that the producer sent before it died.
         sqlx::query("DROP TABLE accounts").execute(&self.orders.pool).await.unwrap();
-        let deadline = Instant::now() + TIMEOUT;
+        let (mut deadline, mut before) = (Instant::now(), Vec::new());
         loop {
             // In the direction of delivery, so that a moving message is not missed.
             let newest = "SELECT max(id) FROM public.outbox GROUP BY aggregate_id";
@@ -190,8 +211,12 @@ impl Chain {
             let arrived = format!("books.outbox_received WHERE outbox_id = ANY (ARRAY{newest:?})");
             left.push(newest.len() as i64 - count(&self.books, &arrived).await);
             left.push(count(&self.books, "books.outbox WHERE status <> 'done'").await);
-            if left == [0; 5] || Instant::now() > deadline {
-                return (left != [0; 5]).then(|| format!("not drained after {TIMEOUT:?}, by stage: {left:?}"));
+            if left == [0; 5] {
+                return None;
+            } else if left != before {
+                (deadline, before) = (Instant::now() + TIMEOUT, left);
+            } else if Instant::now() > deadline {
+                return Some(format!("nothing has moved for {TIMEOUT:?}; left at each stage: {left:?}"));
             }
             sleep(Duration::from_millis(250)).await;
         }
@@ -211,10 +236,8 @@ impl Chain {
         let fees = count(&self.books, "fees").await as usize;
         violations.extend((fees != 2 * produced.len()).then(|| format!("{fees} fees instead of two for each entry")));
 
-        let mut reconcile = self.billing.command(&["reconcile", "--schema=public", "--consumer-schema=books"]);
-        let output = reconcile.env("CONSUMER_DATABASE_URL", &self.books.url).output().unwrap();
-        violations.extend((!output.status.success()).then(|| String::from_utf8_lossy(&output.stdout).into_owned()));
-        violations.extend(self.at_billing.iter().chain([&self.at_books]).filter_map(Process::finish));
+        violations.extend(self.restore_up_to(&[], &["--consumer=books"]).await.err());
+        violations.extend(self.at_billing.iter().chain([&self.at_orders, &self.at_books]).filter_map(Process::finish));
         violations
     }
 }

@@ -58,9 +58,8 @@ impl Database {
         tokio::task::spawn_blocking(move || make(&server)).await.unwrap()
     }
 
-    /// Crashes the server, and starts the copy at its address.
+    /// Starts the copy at the address of the server, which is stopped.
     pub(crate) async fn replace(&mut self, copy: Server, is_standby: bool) {
-        self.control(Server::stop).await;
         self.server = Arc::new(copy.at_port(self.port()));
         self.control(Server::start).await;
         if is_standby {
