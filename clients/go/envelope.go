@@ -44,13 +44,6 @@ func (e *envelope) isTombstone() bool {
 	return isMarked && string(e.Data) == "null"
 }
 
-func (e *envelope) cause() *Cause {
-	if e.CauseSource == "" || e.CauseID == "" {
-		return nil
-	}
-	return &Cause{Source: e.CauseSource, ID: e.CauseID}
-}
-
 // open verifies a request, and parses its body.
 func (in *Inbox[Tx]) open(body []byte, header http.Header) (*envelope, error) {
 	signs := func(verifier *standardwebhooks.Webhook) bool { return verifier.Verify(body, header) == nil }

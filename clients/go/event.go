@@ -103,11 +103,4 @@ type Event[T any] struct {
 	Payload                 T
 	// IsTombstone marks a Kafka tombstone, whose Payload is the zero value. See [Definition.OrTombstone].
 	IsTombstone bool
-	// Cause is nil unless a handler enqueued this event.
-	Cause *Cause
-}
-
-// A Cause is the event whose handler enqueued another, by the Source and ID that this handler got.
-type Cause struct {
-	Source, ID string
 }

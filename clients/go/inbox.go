@@ -98,7 +98,7 @@ func Handle[T, Tx any](inbox *Inbox[Tx], definition Definition[T], apply func(ct
 		return apply(ctx, Event[T]{
 			ID: e.ID, Source: e.Source, Type: e.Type, AggregateType: e.AggregateType, AggregateID: e.Subject,
 			Time: e.Time, Headers: e.headers, TraceParent: e.TraceParent, TraceState: e.TraceState, Payload: value,
-			IsTombstone: e.isTombstone(), Cause: e.cause(),
+			IsTombstone: e.isTombstone(),
 		}, tx)
 	})
 }
@@ -144,6 +144,7 @@ func (in *Inbox[Tx]) call(ctx context.Context, e *envelope, tx Tx) error {
 	if in.propagator != nil && e.TraceParent != "" {
 		ctx = in.propagator.Extract(ctx, e.TraceParent, e.TraceState)
 	}
+	ctx = withCause(ctx, e)
 	return f(withIncoming(ctx, trace{e.TraceParent, e.TraceState}), e, in.db.Lend(tx))
 }
 

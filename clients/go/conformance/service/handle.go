@@ -78,8 +78,8 @@ func (s service[Tx]) act(ctx context.Context, event outbox.Event[script], tx Tx)
 		_, err = s.box.Enqueue(ctx, tx, message)
 	case "cause":
 		cause := "none"
-		if event.Cause != nil {
-			cause = event.Cause.Source + " " + event.Cause.ID
+		if it, ok := outbox.CauseOf(ctx); ok {
+			cause = it.Source + " " + it.ID
 		}
 		err = s.exec(ctx, tx, bookSQL, event.AggregateID, event.ID, cause)
 	}

@@ -93,7 +93,7 @@ class ChainTest extends Fixture {
     }
 
     @Test
-    void theReleasedConstructorGivesNoCause() {
+    void aConstructedEventHasNoCause() {
         var event = new Event<>(
                 "1",
                 "shop",

@@ -18,7 +18,6 @@ import java.util.Optional;
  * @param traceparent the producer's W3C trace context
  * @param tracestate the vendors' part of that context
  * @param payload the validated body
- * @param cause empty unless a handler enqueued this event
  */
 public record Event<T>(
         String id,
@@ -30,8 +29,7 @@ public record Event<T>(
         Map<String, String> headers,
         Optional<String> traceparent,
         Optional<String> tracestate,
-        T payload,
-        Optional<Cause> cause) {
+        T payload) {
 
     /**
      * The event whose handler enqueued another, as that handler got it.
@@ -41,34 +39,12 @@ public record Event<T>(
      */
     public record Cause(String source, String id) {}
 
-    /** Makes an event without a cause. */
-    public Event(
-            String id,
-            String source,
-            String type,
-            String aggregateType,
-            String aggregateId,
-            Instant time,
-            Map<String, String> headers,
-            Optional<String> traceparent,
-            Optional<String> tracestate,
-            T payload) {
-        this(
-                id,
-                source,
-                type,
-                aggregateType,
-                aggregateId,
-                time,
-                headers,
-                traceparent,
-                tracestate,
-                payload,
-                Optional.empty());
+    /** {@return the event whose handler enqueued this one, or nothing if it was enqueued outside a handler} */
+    public Optional<Cause> cause() {
+        return headers instanceof CausedHeaders caused ? Optional.of(caused.cause()) : Optional.empty();
     }
 
     <U> Event<U> withPayload(U other) {
-        return new Event<>(
-                id, source, type, aggregateType, aggregateId, time, headers, traceparent, tracestate, other, cause);
+        return new Event<>(id, source, type, aggregateType, aggregateId, time, headers, traceparent, tracestate, other);
     }
 }
