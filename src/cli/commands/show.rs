@@ -111,10 +111,10 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
     let id = args.id.resolve(&store).await?;
     let receipts = inbox::receipts(&store, &[id]).await?;
     let received = receipts.get(&id);
-    let replayed = chain::replayed(&store, id).await?;
-    let row = inspect::show(&store, id).await?.ok_or_else(|| absent(id, received, replayed.as_ref()))?;
+    let other_version = chain::replayed(&store, id).await?;
+    let row = inspect::show(&store, id).await?.ok_or_else(|| absent(id, received, other_version.as_ref()))?;
     let links = links::find(&store, id, database, &args.connect).await?;
-    let replayed_contents = match &replayed {
+    let other_contents = match &other_version {
         Some(original) if args.payload => inspect::contents(&store, original.id).await?,
         _ => None,
     };
@@ -149,7 +149,7 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
         resends: &resends,
         failures: &failures,
         links: &links,
-        replay_of: replayed.as_ref().map(|it| ReplayOf::new(it, replayed_contents.as_ref())).transpose()?,
+        replay_of: other_version.as_ref().map(|it| ReplayOf::new(it, other_contents.as_ref())).transpose()?,
         original: original.as_ref(),
         replaced: args.payload.then_some(old),
         headers,
@@ -159,7 +159,7 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
         let written = original.as_ref().map(written).unwrap_or_default();
         let mut whole = contents
             .iter()
-            .chain(&replayed_contents)
+            .chain(&other_contents)
             .flat_map(|contents| [&contents.payload, &contents.headers])
             .chain(replaced.iter().flat_map(|old| old.payload.iter().chain(&old.headers)))
             .chain(written.iter().map(|(_, text)| text));
@@ -174,7 +174,7 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
         format!(
             "{}{}\n\n{}{}{}{cut}",
             text(&row, received, contents.as_ref(), &written),
-            replayed.as_ref().map(|it| replayed_text(id, it, replayed_contents.as_ref())).unwrap_or_default(),
+            other_version.as_ref().map(|it| replayed_text(id, it, other_contents.as_ref())).unwrap_or_default(),
             story(&row, &history, &replaced, &resends),
             failures_text(&failures),
             links.text()
