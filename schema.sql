@@ -31,7 +31,8 @@ CREATE TABLE outbox (
     queue text,
     done_below bigint,
     lease_expired_at timestamp with time zone,
-    error_code text
+    error_code text,
+    scheduled_at timestamp with time zone
 ) WITH (
     fillfactor=80,
     autovacuum_vacuum_scale_factor=0.01,
@@ -679,13 +680,21 @@ CREATE OR REPLACE FUNCTION outbox_adopt_lock(aggregate_ids text[])
  RETURNS void
  LANGUAGE plpgsql
 AS $function$
+DECLARE
+    application CONSTANT name := current_setting('application_name');
+    setting text;
 BEGIN
     INSERT INTO outbox_guard (aggregate_id)
-    SELECT DISTINCT a.id COLLATE "C"
-    FROM unnest(aggregate_ids) AS a (id)
-    WHERE octet_length(a.id) BETWEEN 1 AND 512
-    ORDER BY 1
+    SELECT sorted.id
+    FROM (SELECT DISTINCT a.id COLLATE "C" AS id
+          FROM unnest(aggregate_ids) AS a (id)
+          WHERE octet_length(a.id) BETWEEN 1 AND 512
+          ORDER BY 1
+          OFFSET 0) AS sorted
+    WHERE set_config('application_name',
+                     ('guard: ' || sorted.id || ' | ' || application::text)::name, true) IS NOT NULL
     ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+    setting := set_config('application_name', application, true);
 END
 $function$;
 
@@ -1220,6 +1229,20 @@ BEGIN
 END
 $function$;
 
+--- function outbox_due_at(timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone)
+CREATE OR REPLACE FUNCTION outbox_due_at(created_at timestamp with time zone, scheduled_at timestamp with time zone, available_at timestamp with time zone, first_tried_at timestamp with time zone)
+ RETURNS timestamp with time zone
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT CASE
+        -- Also a message that was scheduled before this migration, or by an UPDATE.
+        WHEN first_tried_at IS NULL AND available_at > now() THEN available_at
+        WHEN scheduled_at IS NULL THEN created_at
+        -- An operator's retry makes it due before its time.
+        ELSE greatest(created_at, least(scheduled_at, available_at, first_tried_at)) END
+$function$;
+
 --- function outbox_effects(bigint[])
 CREATE OR REPLACE FUNCTION outbox_effects(ids bigint[])
  RETURNS TABLE(message_id bigint, effect text, applied_at timestamp with time zone)
@@ -1292,6 +1315,8 @@ DECLARE
     body CONSTANT text COLLATE "C" := payload;
     refusal text;
     new_id bigint;
+    application name;
+    setting text;
 BEGIN
     IF (headers = '{}' AND octet_length(aggregate_id) <= 108
         AND (aggregate_id || ' ' || aggregate_type || ' ' || event_type) COLLATE "C"
@@ -1304,11 +1329,17 @@ BEGIN
             RAISE EXCEPTION '%', refusal USING ERRCODE = 'check_violation';
         END IF;
     END IF;
-    IF ordered AND current_setting('lock_timeout') = '0' THEN
-        INSERT INTO outbox_guard (aggregate_id) VALUES (outbox_enqueue.aggregate_id)
-        ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
-    ELSIF ordered THEN
-        PERFORM outbox_guard_in_time(aggregate_id);
+    IF ordered THEN
+        application := current_setting('application_name');
+        setting := set_config('application_name',
+            ('guard: ' || aggregate_id || ' | ' || application::text)::name, true);
+        IF current_setting('lock_timeout') = '0' THEN
+            INSERT INTO outbox_guard (aggregate_id) VALUES (outbox_enqueue.aggregate_id)
+            ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+        ELSE
+            PERFORM outbox_guard_in_time(aggregate_id);
+        END IF;
+        setting := set_config('application_name', application, true);
     END IF;
     INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, available_at,
                         ordered)
@@ -1335,6 +1366,8 @@ DECLARE
     parsed record;
     error text;
     new_id bigint;
+    application name;
+    setting text;
 BEGIN
     parsed := outbox_parse(
         aggregate_type COLLATE "default", coalesce(key, CASE WHEN NOT is_ordered THEN 'no-key' END),
@@ -1361,12 +1394,18 @@ BEGIN
         -- Fits an index entry, stays invalid, and keeps equal keys in one aggregate.
         key := left(key, 128) || '...' || md5(key);
     END IF;
-    IF is_ordered AND current_setting('lock_timeout') = '0' THEN
-        INSERT INTO outbox_guard (aggregate_id) VALUES (key)
-        ON CONFLICT ON CONSTRAINT outbox_guard_pkey
-        DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
-    ELSIF is_ordered THEN
-        PERFORM outbox_guard_in_time(key);
+    IF is_ordered THEN
+        application := current_setting('application_name');
+        setting := set_config('application_name',
+            ('guard: ' || key || ' | ' || application::text)::name, true);
+        IF current_setting('lock_timeout') = '0' THEN
+            INSERT INTO outbox_guard (aggregate_id) VALUES (key)
+            ON CONFLICT ON CONSTRAINT outbox_guard_pkey
+            DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+        ELSE
+            PERFORM outbox_guard_in_time(key);
+        END IF;
+        setting := set_config('application_name', application, true);
     END IF;
 
     IF error IS NULL THEN
@@ -1488,6 +1527,8 @@ CREATE OR REPLACE FUNCTION outbox_guard_insert()
 AS $function$
 DECLARE
     ids CONSTANT regclass := pg_get_serial_sequence('outbox', 'id');
+    application name;
+    setting text;
 BEGIN
     -- An id that was drawn for this row is the last one that this session has drawn. Any other was given.
     BEGIN
@@ -1498,12 +1539,16 @@ BEGIN
         -- it has drawn none
         RETURN NEW;
     END;
+    application := current_setting('application_name');
+    setting := set_config('application_name',
+        ('guard: ' || NEW.aggregate_id || ' | ' || application::text)::name, true);
     IF current_setting('lock_timeout') = '0' THEN
         INSERT INTO outbox_guard (aggregate_id) VALUES (NEW.aggregate_id)
         ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
     ELSE
         PERFORM outbox_guard_in_time(NEW.aggregate_id);
     END IF;
+    setting := set_config('application_name', application, true);
     -- its first id was drawn before this waited
     NEW.id := nextval(ids);
     RETURN NEW;
@@ -1537,6 +1582,18 @@ BEGIN
             'outbox:id', OLD.headers -> 'outbox:id',
             'outbox:time', OLD.headers -> 'outbox:time'));
     END IF;
+    RETURN NEW;
+END
+$function$;
+
+--- function outbox_keep_schedule()
+CREATE OR REPLACE FUNCTION outbox_keep_schedule()
+ RETURNS trigger
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    -- The default is no schedule, even if created_at is given and earlier.
+    NEW.scheduled_at := nullif(NEW.available_at, now());
     RETURN NEW;
 END
 $function$;
@@ -3364,6 +3421,11 @@ CREATE OR REPLACE TRIGGER outbox_inbox BEFORE INSERT OR UPDATE OF headers ON out
     FOR EACH ROW WHEN (NOT new.headers ?& '{outbox:source,outbox:id,outbox:time}'::text[])
     EXECUTE FUNCTION outbox_keep_identity();
 
+--- trigger outbox_keep_schedule on outbox
+CREATE OR REPLACE TRIGGER outbox_keep_schedule BEFORE INSERT ON outbox
+    FOR EACH ROW WHEN (new.available_at > new.created_at)
+    EXECUTE FUNCTION outbox_keep_schedule();
+
 --- trigger outbox_other_server on outbox
 CREATE OR REPLACE TRIGGER outbox_other_server BEFORE INSERT ON outbox
     FOR EACH STATEMENT WHEN (outbox_is_other_server('outbox_server'::regclass, 'outbox'::regclass))
@@ -3483,6 +3545,9 @@ REVOKE EXECUTE ON FUNCTION outbox_compare_done(bigint) FROM PUBLIC;
 --- revoke EXECUTE on outbox_delete_replaced()
 REVOKE EXECUTE ON FUNCTION outbox_delete_replaced() FROM PUBLIC;
 
+--- grant EXECUTE on outbox_due_at(timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone)
+GRANT EXECUTE ON FUNCTION outbox_due_at(timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone) TO PUBLIC;
+
 --- revoke EXECUTE on outbox_effects(bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_effects(bigint[]) FROM PUBLIC;
 
@@ -3518,6 +3583,9 @@ GRANT EXECUTE ON FUNCTION outbox_is_other_server(regclass, regclass) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_keep_identity()
 REVOKE EXECUTE ON FUNCTION outbox_keep_identity() FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_keep_schedule()
+REVOKE EXECUTE ON FUNCTION outbox_keep_schedule() FROM PUBLIC;
 
 --- grant EXECUTE on outbox_location()
 GRANT EXECUTE ON FUNCTION outbox_location() TO PUBLIC;

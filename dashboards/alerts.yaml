@@ -12,8 +12,7 @@
 #   each outbox's newest sample, which `topk` selects. If all lose it, the rising ages are correct.
 #   `max` drops `instance`, whose changes would reset `for`.
 # * Counters start at zero, and are summed after `increase` to survive restarts.
-# * Ages count from `created_at`, so messages scheduled with `available_at` look old. If you use it,
-#   raise the threshold of OutboxOldestPendingTooOld.
+# * An age counts from when a message first became due: its creation, unless it was scheduled.
 # * Every alert links to the page of `outbox console` that explains it. Set the external label
 #   `console_url` to the console's URL, in which `{outbox}` and `{namespace}` stand for the alert's
 #   labels. The first rule that links to a page defines its YAML anchor: keep it if you delete the rule.
@@ -104,7 +103,7 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxgateopened
           console_url: *causes
 
-      # The age counts from `created_at`, so a new gate can be old already. `for` leaves time to
+      # The age is that of the message, so a new gate can be old already. `for` leaves time to
       # handle the ticket. The 5-minute window bridges restarts.
       - alert: OutboxGateTooOld
         expr: |
@@ -153,12 +152,13 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxaggregatesblocked
           console_url: *causes
 
-      # Deferrals and holds are deliberate, so they get an hour. The 5-minute window bridges restarts.
+      # Deferrals, holds and schedules are deliberate, so they get an hour. The 5-minute window
+      # bridges restarts.
       - alert: OutboxAggregatesBlocked
         expr: |
           last_over_time(
             max by (namespace, outbox, state) (
-              outbox_blocked_aggregates{job="outbox", state=~"deferred|held"}
+              outbox_blocked_aggregates{job="outbox", state=~"deferred|held|scheduled"}
               and on (namespace, outbox, instance)
               topk by (namespace, outbox) (1, outbox_sample_timestamp_seconds{job="outbox"} > 0)
             )[5m:15s]
@@ -168,11 +168,35 @@ groups:
           severity: ticket
         annotations:
           summary: >-
-            {{ with $labels.outbox }}{{ . }}: {{ end }}Aggregates have been {{ $labels.state }} for
-            an hour. Now: {{ $value }}.
+            {{ with $labels.outbox }}{{ . }}: {{ end }}Aggregates have been
+            {{ if eq $labels.state "scheduled" }}blocked by scheduled messages{{ else }}{{ $labels.state }}{{ end }}
+            for an hour. Now: {{ $value }}.
           description: Run `outbox blocked --by-cause` to see what they wait for.
           runbook_url: docs/operations/runbook.md#outboxaggregatesblocked
           console_url: *causes
+
+      # A page: the application's own transactions hang. The metric is a duration, so it needs no `for`.
+      # The description quotes the names, which as labels would restart the alert with each new waiter.
+      - alert: OutboxGuardWait
+        expr: |
+          max by (namespace, outbox) (
+            outbox_longest_guard_wait_seconds{job="outbox"}
+            and on (namespace, outbox, instance)
+            topk by (namespace, outbox) (1, outbox_sample_timestamp_seconds{job="outbox"})
+          ) > 60
+        labels:
+          severity: page
+        annotations:
+          summary: >-
+            {{ with $labels.outbox }}{{ . }}: {{ end }}A transaction has waited for the order guard
+            for {{ $value | humanizeDuration }}.
+          description: >-
+            {{ $own := printf "{job='outbox', namespace=%q, outbox=%q}" $labels.namespace $labels.outbox -}}
+            {{ range printf "outbox_guard_wait_info%s > 0 and on (instance) topk(1, outbox_sample_timestamp_seconds%s)" $own $own | query -}}
+            The guard of {{ .Labels.aggregate }} is held by {{ .Labels.holder }}. Waiting:
+            {{ .Labels.waiters }}. {{ end }}Run `outbox status`, and end the holder if it hangs.
+          runbook_url: docs/operations/runbook.md#outboxguardwait
+          console_url: *overview
 
       # One crash stays in the window for 5 minutes, less than `for`. So this means repeated
       # crashes, which use up attempts, or no takeover. Delayed messages page separately.
@@ -560,7 +584,8 @@ groups:
 
       # Excludes messages behind gates, which are not a capacity problem. 1,000 is ten claims. A
       # batch job's backlog shrinks before `for` elapses. Counts above 10,000 are estimates that
-      # move in steps, hence the 15-minute offset.
+      # move in steps, hence the 15-minute offset. Scheduled messages are pending too, but have no
+      # age: if the oldest message is seconds old, the dispatchers keep up.
       - alert: OutboxBacklogGrowing
         expr: |
           (
@@ -591,6 +616,12 @@ groups:
               topk by (namespace, outbox) (1, outbox_sample_timestamp_seconds{job="outbox"} offset 15m)
             )
           )
+          unless
+          max by (namespace, outbox) (
+            outbox_oldest_pending_age_seconds{job="outbox"}
+            and on (namespace, outbox, instance)
+            topk by (namespace, outbox) (1, outbox_sample_timestamp_seconds{job="outbox"} > 0)
+          ) < 5
         for: 30m
         labels:
           severity: ticket

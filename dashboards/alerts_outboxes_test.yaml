@@ -17,6 +17,8 @@ tests:
       - {series: 'outbox_expired_leases{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
       - {series: 'outbox_unrouted_aggregate_types{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
       - {series: 'outbox_broken_adoptions{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
+      - {series: 'outbox_longest_guard_wait_seconds{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '90x92'}
+      - {series: 'outbox_guard_wait_info{job="outbox", namespace="prod", outbox="shard-1", instance="a", aggregate="order-90", waiters="session 2", holder="session 1"}', values: '1x92'}
       - {series: 'outbox_waiting_moves{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
       - {series: 'outbox_contradicted_messages{job="outbox", namespace="prod", outbox="shard-1", instance="a", kind="refused"}', values: '1x92'}
       - {series: 'outbox_highest_attempts{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '3x92'}
@@ -32,6 +34,8 @@ tests:
       - {series: 'outbox_expired_leases{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
       - {series: 'outbox_unrouted_aggregate_types{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
       - {series: 'outbox_broken_adoptions{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
+      - {series: 'outbox_longest_guard_wait_seconds{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '40x92'}
+      - {series: 'outbox_guard_wait_info{job="outbox", namespace="prod", outbox="shard-2", instance="a", aggregate="order-40", waiters="session 2", holder="session 1"}', values: '1x92'}
       - {series: 'outbox_waiting_moves{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
       - {series: 'outbox_contradicted_messages{job="outbox", namespace="prod", outbox="shard-2", instance="a", kind="refused"}', values: '0x92'}
       - {series: 'outbox_highest_attempts{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '3x92'}
@@ -47,6 +51,8 @@ tests:
       - {series: 'outbox_expired_leases{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
       - {series: 'outbox_unrouted_aggregate_types{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
       - {series: 'outbox_broken_adoptions{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
+      - {series: 'outbox_longest_guard_wait_seconds{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '40x92'}
+      - {series: 'outbox_guard_wait_info{job="outbox", namespace="staging", outbox="shard-1", instance="a", aggregate="order-40", waiters="session 2", holder="session 1"}', values: '1x92'}
       - {series: 'outbox_waiting_moves{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
       - {series: 'outbox_contradicted_messages{job="outbox", namespace="staging", outbox="shard-1", instance="a", kind="refused"}', values: '0x92'}
       - {series: 'outbox_highest_attempts{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '3x92'}
@@ -66,11 +72,23 @@ tests:
           - {labels: '{alertname="OutboxExpiredLeases", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxNoRoute", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxAdoptionBroken", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
+          - {labels: '{alertname="OutboxGuardWait", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxMoveWaiting", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxHandlerContradiction", severity="page", namespace="prod", outbox="shard-1", kind="refused"}', value: 1}
           - {labels: '{alertname="OutboxAttemptsNearLimit", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxBacklogGrowing", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
     alert_rule_test:
+      - eval_time: 1m
+        alertname: OutboxGuardWait
+        exp_alerts:
+          - exp_labels: {severity: page, namespace: prod, outbox: shard-1}
+            exp_annotations:
+              summary: "shard-1: A transaction has waited for the order guard for 1m 30s."
+              description: >-
+                The guard of order-90 is held by session 1. Waiting: session 2. Run `outbox status`, and
+                end the holder if it hangs.
+              runbook_url: docs/operations/runbook.md#outboxguardwait
+              console_url: http://127.0.0.1:9470/
       - eval_time: 4m
         alertname: OutboxMoveWaiting
       - eval_time: 5m

@@ -1057,6 +1057,57 @@ tests:
               console_url: http://127.0.0.1:9470/causes
       - {eval_time: 61m15s, alertname: OutboxAggregatesBlocked}
 
+  - name: a scheduled head that blocks is a ticket after an hour
+    interval: 15s
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1+15x250'}
+      - {series: 'outbox_blocked_aggregates{job="outbox", instance="a", state="scheduled"}', values: '1x250'}
+    alert_rule_test:
+      - {eval_time: 59m45s, alertname: OutboxAggregatesBlocked}
+      - eval_time: 1h
+        alertname: OutboxAggregatesBlocked
+        exp_alerts:
+          - exp_labels: {severity: ticket, state: scheduled}
+            exp_annotations:
+              summary: 'Aggregates have been blocked by scheduled messages for an hour. Now: 1.'
+              description: Run `outbox blocked --by-cause` to see what they wait for.
+              runbook_url: docs/operations/runbook.md#outboxaggregatesblocked
+              console_url: http://127.0.0.1:9470/causes
+
+  - name: scheduled messages are no backlog
+    interval: 1m
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1+60x50'}
+      - {series: 'outbox_messages{job="outbox", instance="a", status="pending"}', values: '2000+100x50'}
+      - {series: 'outbox_waiting_behind_gates{job="outbox", instance="a"}', values: '0x50'}
+      - {series: 'outbox_oldest_pending_age_seconds{job="outbox", instance="a"}', values: '0x50'}
+    alert_rule_test:
+      - {eval_time: 50m, alertname: OutboxBacklogGrowing}
+
+  - name: a minute at the order guard pages, and names the sessions
+    interval: 15s
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '1+15x10'}
+      - {series: 'outbox_longest_guard_wait_seconds{job="outbox", instance="a"}', values: '0+15x6 0x3'}
+      - series: >-
+          outbox_guard_wait_info{job="outbox", instance="a", aggregate="order-42", waiters="sessions 8, 9",
+          holder="session 7 (role shop)"}
+        values: '_ _ 1x4 stale'
+    alert_rule_test:
+      - {eval_time: 1m, alertname: OutboxGuardWait}
+      - eval_time: 1m15s
+        alertname: OutboxGuardWait
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations:
+              summary: A transaction has waited for the order guard for 1m 15s.
+              description: >-
+                The guard of order-42 is held by session 7 (role shop). Waiting: sessions 8, 9. Run
+                `outbox status`, and end the holder if it hangs.
+              runbook_url: docs/operations/runbook.md#outboxguardwait
+              console_url: http://127.0.0.1:9470/
+      - {eval_time: 1m45s, alertname: OutboxGuardWait}
+
   - name: a released hold starts the hour again
     interval: 15s
     input_series:

@@ -140,7 +140,7 @@ pub async fn enqueue_many(
         message.validate().map_err(|source| EnqueueError::Invalid { index, source })?;
     }
     let column = |text: fn(&NewMessage) -> &String| messages.iter().map(text).cloned().collect::<Vec<_>>();
-    let mut ids = sqlx::query_file_scalar!(
+    let mut ids = sqlx::query_file!(
         "src/enqueue/sql/enqueue.sql",
         &column(|m| &m.aggregate_type),
         &column(|m| &m.aggregate_id),
@@ -150,6 +150,7 @@ pub async fn enqueue_many(
         &messages.iter().map(|m| m.available_at).collect::<Vec<_>>() as &[Option<DateTime<Utc>>],
         &messages.iter().map(|m| m.ordered).collect::<Vec<_>>()
     )
+    .map(|row| row.id)
     .fetch_all(&mut **tx)
     .await
     .map_err(EnqueueError::Insert)?;

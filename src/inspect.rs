@@ -5,6 +5,7 @@ pub(crate) mod blocked;
 pub(crate) mod chain;
 pub(crate) mod check;
 pub(crate) mod gates;
+pub(crate) mod guard_waits;
 pub(crate) mod history;
 pub(crate) mod list;
 pub(crate) mod lookup;
@@ -19,6 +20,7 @@ pub(crate) use check::risks::check_ids;
 pub(crate) use check::work::check_work;
 pub(crate) use check::{broken_adoptions, check_retention, check_routes, checks};
 pub(crate) use gates::{dead_messages, done_unapplied, gate_groups, gates};
+pub(crate) use guard_waits::guard_waits;
 pub(crate) use history::{history, history_since, resolutions};
 pub(crate) use lookup::{
     access, arrivals, oldest_waiting, received_successors, recent_aggregates, traceparent, unordered,

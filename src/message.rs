@@ -158,7 +158,8 @@ pub struct Message {
     pub first_tried: Option<Duration>,
     /// When the producer's transaction began, by the database clock.
     pub created_at: DateTime<Utc>,
-    /// The message's age when it was claimed, by the database clock.
+    /// The message's age when it was claimed, by the database clock. That of a scheduled message
+    /// counts from when it first became due.
     pub age: Duration,
 }
 

@@ -42,6 +42,7 @@ pub struct CountedGate {
     pub created_at: DateTime<Utc>,
     /// Unfinished messages behind it, capped at 1,000.
     pub waiting: i64,
+    due_at: DateTime<Utc>,
 }
 
 impl CountedGate {
@@ -53,7 +54,7 @@ impl CountedGate {
             && allows(&filter.aggregate_type, &self.aggregate_type)
             && allows(&filter.event_type, &self.event_type)
             && (allows(&filter.fingerprint, &self.cause.key) || allows(&filter.fingerprint, &self.cause.text))
-            && filter.older_than.is_none_or(|min| (now - self.created_at).to_std().is_ok_and(|age| age > min))
+            && filter.older_than.is_none_or(|min| (now - self.due_at).to_std().is_ok_and(|age| age > min))
     }
 }
 
@@ -75,6 +76,7 @@ pub(crate) async fn census(store: &Store, limit: usize) -> Result<Vec<CountedGat
                 event_type: head.event_type,
                 cause: Arc::clone(shared.or_insert_with(|| Arc::new(cause(&head.fingerprint)))),
                 created_at: head.created_at,
+                due_at: head.due_at,
                 waiting: waiting.get(&head.death.id).map_or(0, |waiting| waiting.rows),
             }
         }));

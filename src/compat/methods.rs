@@ -170,7 +170,7 @@ impl Store {
     }
 
     pub async fn oldest_waiting(&self, limit: u32) -> Result<Vec<Row>, StoreError> {
-        inspect::lookup::oldest_waiting(self, limit).await
+        Ok(inspect::lookup::oldest_waiting(self, limit).await?.into_iter().map(|it| it.row).collect())
     }
 
     pub async fn unordered(&self, key: &str, limit: u32) -> Result<Vec<Row>, StoreError> {

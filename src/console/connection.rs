@@ -20,9 +20,9 @@ use crate::inbox::effects::Contradictions;
 use crate::inspect;
 use crate::inspect::blocked::{self, Census};
 use crate::inspect::chain::Installation;
-use crate::inspect::lookup::Access;
+use crate::inspect::guard_waits::GuardWait;
+use crate::inspect::lookup::{Access, Waiting};
 use crate::inspect::sample::PastSample;
-use crate::inspect::show::Row;
 use crate::message::MessageId;
 use crate::model::check::Check;
 use crate::operator;
@@ -256,7 +256,8 @@ pub(crate) struct Status {
     pub(crate) read_at: DateTime<Utc>,
     pub(crate) samples: Vec<PastSample>,
     pub(crate) dispatchers: usize,
-    pub(crate) oldest: Vec<Row>,
+    pub(crate) oldest: Vec<Waiting>,
+    pub(crate) guard_waits: Vec<GuardWait>,
     pub(crate) holds: Vec<Hold>,
     pub(crate) outages: Vec<InTrouble>,
     pub(crate) conflicts: Vec<RouteConflict>,
@@ -276,6 +277,7 @@ impl Status {
             samples: inspect::sample_history(store).await?,
             dispatchers: routes::running_dispatchers(store).await?,
             oldest: inspect::oldest_waiting(store, OLDEST_LISTED).await?,
+            guard_waits: inspect::guard_waits(store).await?,
             holds: operator::holds_from(store, None, MAX_HOLDS, 0).await?,
             outages: routes::troubles(store).await?,
             conflicts: routes::route_conflicts(store).await?,

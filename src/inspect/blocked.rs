@@ -1,5 +1,5 @@
 //! Blocked aggregates: those whose head is dead, keeps failing, is deferred, is held, has no route,
-//! or waits out an outage.
+//! waits out an outage, or is scheduled for later while messages behind it are due.
 //!
 //! Commands, the console and metrics all take the state and the cause of a head from here.
 
@@ -28,8 +28,12 @@ const PAGE: usize = 1_000;
 /// Metrics count no further, which bounds the cost of a sample.
 const MAX_SAMPLED: i64 = 10_000;
 
-/// The unfinished aggregates that are searched for heads of a held, unrouted or unavailable type.
+/// The unfinished aggregates that are searched for heads of a held, unrouted or unavailable type,
+/// and those with parked messages that are searched for scheduled heads.
 const MAX_WALKED: i64 = 200_000;
+
+/// A cause quotes no more of an event type.
+const MAX_EVENT_TYPE_CHARS: usize = 200;
 
 /// The code with which an inbox gates a message that arrives after a later one.
 pub(crate) const LATE_ARRIVAL: &str = "LateArrival:";
@@ -45,6 +49,8 @@ pub(crate) enum State {
     Failing,
     /// It is due, and is not tried because of its destination's outage.
     Outage,
+    /// Its producer delayed it, and a message behind it is due.
+    Scheduled,
 }
 
 impl State {
@@ -56,7 +62,13 @@ impl State {
             Self::Deferred => "deferred",
             Self::Failing => "failing",
             Self::Outage => "outage",
+            Self::Scheduled => "scheduled",
         }
+    }
+
+    /// Whether making the head due helps. A retry cannot end a hold or an outage, or add a route.
+    pub(crate) const fn is_retryable(self) -> bool {
+        matches!(self, Self::Dead | Self::Deferred | Self::Failing | Self::Scheduled)
     }
 
     pub(crate) const fn label(self) -> &'static str {
@@ -79,7 +91,12 @@ pub(crate) struct Blocked {
     /// A gate's fingerprint in `outbox gates`, which includes how it died.
     gate_fingerprint: Option<Arc<Fingerprint>>,
     pub(crate) created_at: DateTime<Utc>,
+    /// When it first became due. If it is scheduled, when a message behind it did.
+    pub(crate) since: DateTime<Utc>,
+    /// Counts from `since`.
     pub(crate) age_seconds: f64,
+    /// When it will be due, if its state is `Scheduled`.
+    pub(crate) scheduled_for: Option<DateTime<Utc>>,
     /// Unfinished messages behind it, capped at 1,000. Only [`count_waiting`] sets it.
     pub(crate) waiting: i64,
     /// One recent failure is no reason to list it, but an operator may already act on it.
@@ -89,7 +106,7 @@ pub(crate) struct Blocked {
 }
 
 impl Blocked {
-    /// Whether only its own failure blocks it, so that a retry can help.
+    /// Whether only its own failure blocks it.
     pub(crate) const fn has_failed(&self) -> bool {
         matches!(self.state, State::Dead | State::Deferred | State::Failing)
     }
@@ -145,7 +162,7 @@ pub(crate) fn group<'a>(heads: impl IntoIterator<Item = &'a Blocked>) -> Vec<Gro
         *group.states.entry(head.state).or_default() += 1;
         group.waiting += head.waiting;
         group.is_capped |= head.waiting >= MOST_COUNTED;
-        if head.created_at < group.oldest.created_at {
+        if head.since < group.oldest.since {
             group.oldest = head;
         }
         group.event_types.insert(head.event_type.as_str());
@@ -193,6 +210,10 @@ impl<'a> Reader<'a> {
                 None if self.unrouted.contains(&row.aggregate_type) => {
                     (State::NoRoute, Fingerprint::verbatim(format!("no route for {}", row.aggregate_type)))
                 }
+                None if row.scheduled_for.is_some() => {
+                    let event_type: String = row.event_type.chars().take(MAX_EVENT_TYPE_CHARS).collect();
+                    (State::Scheduled, Fingerprint::verbatim(format!("{event_type} is scheduled for later")))
+                }
                 None if row.is_repeated.is_none() => match destination(&self.labels, &row.aggregate_type) {
                     Some(name) if row.is_due && self.down.contains(name) => {
                         (State::Outage, Fingerprint::verbatim(format!("not tried during the outage of {name}")))
@@ -211,7 +232,9 @@ impl<'a> Reader<'a> {
                 cause: self.shared(cause),
                 gate_fingerprint: has_verdict.then(|| self.shared(Fingerprint::of(error))),
                 created_at: row.created_at,
+                since: row.since,
                 age_seconds: row.age_seconds,
+                scheduled_for: row.scheduled_for.filter(|_| state == State::Scheduled),
                 waiting: 0,
                 is_confirmed: !matches!(state, State::Deferred | State::Failing) || row.is_repeated == Some(true),
                 is_head: row.is_head,
@@ -238,12 +261,14 @@ impl<'a> Reader<'a> {
         let wide_hold = sqlx::query_file_scalar!("src/inspect/sql/wide_hold.sql").fetch_one(self.store.executor());
         let walks = wide_hold.await.map_err(failed("read holds"))? || self.unrouted.len() + self.down.len() > 0;
         let walked = if walks { limit.min(MAX_WALKED) } else { 0 };
-        let candidates = sqlx::query_file_scalar!("src/inspect/sql/blocked_candidates.sql", limit, with_gates, walked)
-            .fetch_all(
-                self.store.through(To::OwnTransaction(self.store, Some(if with_gates { ORDERED } else { SETTINGS }))),
-            )
-            .await
-            .map_err(failed("search for blocked heads"))?;
+        let store = self.store;
+        let executor = || store.through(To::OwnTransaction(store, Some(if with_gates { ORDERED } else { SETTINGS })));
+        let query = sqlx::query_file_scalar!("src/inspect/sql/blocked_candidates.sql", limit, with_gates, walked);
+        let mut candidates = query.fetch_all(executor()).await.map_err(failed("search for blocked heads"))?;
+        let query = sqlx::query_file_scalar!("src/inspect/sql/blocked_scheduled.sql", limit.min(MAX_WALKED));
+        candidates.extend(query.fetch_all(executor()).await.map_err(failed("search for scheduled heads"))?);
+        candidates.sort_unstable();
+        candidates.dedup();
         let mut found = Vec::new();
         for ids in candidates.chunks(PAGE) {
             found.extend(self.read(ids).await?.into_iter().filter(|it| it.is_confirmed && keep(it)));
@@ -308,7 +333,7 @@ pub(crate) struct Count {
 pub(crate) async fn count_without_gates(store: &Store) -> Result<Vec<Count>, StoreError> {
     let heads = Reader::open(store).await?.scan(MAX_SAMPLED, false, |_| true).await?;
     let mut counts = Vec::new();
-    for state in [State::Held, State::NoRoute, State::Deferred, State::Failing, State::Outage] {
+    for state in [State::Held, State::NoRoute, State::Deferred, State::Failing, State::Outage, State::Scheduled] {
         let own = heads.iter().filter(|head| head.state == state);
         let (ids, aggregates): (Vec<_>, Vec<_>) = own.map(|head| (head.seen.id, &*head.seen.aggregate_id)).unzip();
         let mut count = Count { state, aggregates: ids.len() as u64, waiting: 0 };

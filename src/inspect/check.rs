@@ -7,6 +7,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use humantime::format_duration;
 use tokio::time::{Instant, timeout_at};
 
+use super::guard_waits::guard_waits;
 use super::surroundings;
 use crate::adopt::Installed;
 use crate::consumer;
@@ -40,6 +41,7 @@ const SCHEMA: &str = "schema version";
 const PRIVILEGES: &str = "privileges";
 const RETENTION: &str = "retention";
 const ROUTES: &str = "routes";
+const GUARD: &str = "order guard";
 const APPLYING: &str = "outbox_apply";
 
 /// How far apart clocks may be before somebody reading logs is misled.
@@ -105,12 +107,20 @@ async fn check_objects(store: &Store, deadline: Instant, version: i64, checks: &
     checks.extend(risks::check_two_phase(store, deadline).await);
     checks.extend(risks::check_causes(store, deadline).await);
     checks.extend(risks::check_wal(store, deadline).await);
+    checks.extend(check_guard_waits(store, deadline).await);
     // Producers and handlers may not read the leases.
     let shared = timeout_at(deadline, routes::shared_inbox(store)).await.ok().and_then(Result::ok);
     checks.extend(shared.into_iter().flatten().map(shared_inbox::as_check));
     if is_writable {
         checks.extend(statements::check_statements(store, deadline, may_dispatch).await);
     }
+}
+
+/// The ten longest. Never worse than a warning: a dispatcher must start, to export the metrics.
+/// A role that may not read the guards gets no finding.
+async fn check_guard_waits(store: &Store, deadline: Instant) -> Vec<Check> {
+    let waits = timeout_at(deadline, guard_waits(store)).await.ok().and_then(Result::ok).unwrap_or_default();
+    waits.iter().take(10).map(|wait| Check::new(GUARD, State::Warning, wait.to_string())).collect()
 }
 
 async fn check_session(store: &Store, deadline: Instant) -> Result<Vec<Check>, String> {

@@ -38,7 +38,7 @@ pub struct Gate {
     pub fingerprint: String,
     /// When its producer's transaction began.
     pub created_at: DateTime<Utc>,
-    /// Age in seconds, by the database clock.
+    /// Age in seconds since it first became due, by the database clock.
     pub age_seconds: f64,
     /// Unfinished rows of the aggregate behind it.
     pub waiting: i64,
@@ -144,6 +144,7 @@ pub(crate) struct DeadHead {
     last_error: Option<String>,
     pub(crate) fingerprint: Fingerprint,
     pub(crate) created_at: DateTime<Utc>,
+    pub(crate) due_at: DateTime<Utc>,
     age_seconds: f64,
 }
 
@@ -265,6 +266,7 @@ pub(crate) async fn dead_heads(
         fingerprint: Fingerprint::of(row.last_error.as_deref().unwrap_or_default()),
         last_error: row.last_error,
         created_at: row.created_at,
+        due_at: row.due_at,
         age_seconds: row.age_seconds,
     });
     Ok(Some(heads.filter(|head| filter.takes(&head.fingerprint)).collect()))

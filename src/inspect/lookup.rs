@@ -36,18 +36,24 @@ pub(crate) async fn access(store: &Store) -> Result<Access, StoreError> {
     Ok(access)
 }
 
+/// An undelivered message, and when it first became due.
+pub(crate) struct Waiting {
+    pub(crate) row: Row,
+    pub(crate) due_at: DateTime<Utc>,
+}
+
 /// The oldest messages that are due, in backoff or leased, oldest first. Reads up to 3,000 rows.
 ///
 /// # Errors
 /// A statement failed, or took more than 2 s.
-pub(crate) async fn oldest_waiting(store: &Store, limit: u32) -> Result<Vec<Row>, StoreError> {
-    let ids = sqlx::query_file_scalar!("src/inspect/sql/oldest_waiting.sql", i64::from(limit))
+pub(crate) async fn oldest_waiting(store: &Store, limit: u32) -> Result<Vec<Waiting>, StoreError> {
+    let oldest = sqlx::query_file!("src/inspect/sql/oldest_waiting.sql", i64::from(limit))
         .fetch_all(store.through(To::OwnTransaction(store, Some(sample::SETTINGS))))
         .await
         .map_err(failed("search for the oldest waiting messages"))?;
-    let mut rows = show::rows(store, &ids).await?;
-    rows.sort_by_key(|row| row.created_at);
-    Ok(rows)
+    let rows = show::rows(store, &oldest.iter().map(|it| it.id).collect::<Vec<_>>()).await?;
+    let row = |id| rows.iter().find(|row| row.id == id).cloned();
+    Ok(oldest.iter().filter_map(|it| Some(Waiting { row: row(it.id)?, due_at: it.due_at })).collect())
 }
 
 /// The newest unordered messages that were written for this key, by ascending id.

@@ -44,11 +44,11 @@ pub struct Sample {
     pub by_attempts: Vec<u64>,
     /// Most attempts of these.
     pub highest_attempts: u64,
-    /// Age of the oldest of these since `created_at`, now.
+    /// Age of the oldest of these since it first became due, now.
     pub oldest_pending: Option<Duration>,
     /// For how long the message that waits longest could have been claimed, now.
     pub oldest_due: Option<Duration>,
-    /// Age of the oldest `dead` row since `created_at`, now.
+    /// Age of the oldest `dead` row since it first became due, now.
     pub oldest_gate: Option<Duration>,
     /// Since when the oldest `done` row is done, now.
     pub oldest_done: Option<Duration>,

@@ -30,12 +30,12 @@ pub struct AttemptsCount {
 pub struct Stats {
     /// Rows by status, in the order of the state machine; all four, zero included.
     pub depth: Vec<StatusCount>,
-    /// Age of the oldest `pending` or `processing` row in seconds; `None` if there is none. The number to watch: it
-    /// rises without end when delivery stops.
+    /// Age of the oldest `pending` or `processing` row in seconds, since it first became due; `None` if there is
+    /// none. The number to watch: it rises without end when delivery stops.
     pub oldest_undelivered_seconds: Option<f64>,
     /// `processing` rows whose lease ran out and that nobody took over yet.
     pub expired_leases: i64,
-    /// `pending` rows that are not due yet: backoff, deferral.
+    /// `pending` rows that are not due yet: scheduled, in backoff or deferred.
     pub not_yet_due: i64,
     /// Aggregates with a dead row.
     pub gated_aggregates: i64,

@@ -243,7 +243,7 @@ pub enum Verdict {
 pub struct Patience {
     /// Attempts after which a failing message is dead. Default 12.
     pub max_attempts: u32,
-    /// Age after which a deferred message is dead. At a [handler](crate::Publisher::is_handler), the
+    /// [Age](Message::age) after which a deferred message is dead. At a [handler](crate::Publisher::is_handler), the
     /// deferral becomes an ordinary failure instead. Default 24 h.
     pub max_defer_age: Duration,
     /// Waits between attempts.

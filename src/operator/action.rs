@@ -69,7 +69,7 @@ pub struct Applied {
 }
 
 impl<'a> Action<'a> {
-    /// Makes a dead or failing message due, with its attempts reset.
+    /// Makes a dead or failing message, or a scheduled head that blocks others, due, with its attempts reset.
     #[must_use]
     pub const fn retry(by: &'a str, reason: Option<&'a str>) -> Self {
         Self { resolution: Answer::Retry, repair: None, by, reason, seen: None, applies_again: false }
@@ -203,9 +203,9 @@ impl<'a> Action<'a> {
         Ok(self.repair_if_needed(store, (&death, status), true).await?.unwrap_or_default())
     }
 
-    /// Resolves one message that is dead, or a head that has failed, is held or has no route. If that
-    /// is in flight, it waits for up to a minute. A retry accepts only the first two. A
-    /// skip also accepts a done message whose response and record disagree.
+    /// Resolves one message that is dead, or a head that has failed, is scheduled and blocks due
+    /// messages, is held or has no route. If that is in flight, it waits for up to a minute. A retry
+    /// accepts only the first three. A skip also accepts a done message whose response and record disagree.
     ///
     /// # Errors
     /// The message is unknown, has another status, would be invalid or out of order, or was

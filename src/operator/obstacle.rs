@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::inbox;
 use crate::inspect;
+use crate::inspect::blocked;
 use crate::inspect::show::{Head, HeldBy};
 use crate::message::{MessageId, Status};
 use crate::publisher::rejection::Rejection;
@@ -26,6 +27,8 @@ pub enum Obstacle {
     Held(HeldBy),
     /// This aggregate type has no route.
     NoRoute(String),
+    /// This head is scheduled for later, and blocks due messages. A replacement keeps the delay.
+    Scheduled(Head),
 }
 
 impl Obstacle {
@@ -33,6 +36,9 @@ impl Obstacle {
         let Some(row) = inspect::show(store, id).await? else { return Ok(None) };
         if let Some(obstacle) = row.waits_behind.map(Self::Behind).or(row.held.map(Self::Held)) {
             return Ok(Some(obstacle));
+        }
+        if let Some(available_at) = blocked::of(store, id).await?.and_then(|head| head.scheduled_for) {
+            return Ok(Some(Self::Scheduled(Head { id, status: row.status, available_at })));
         }
         Ok(routes::is_unrouted(store, &row.aggregate_type).await?.then_some(Self::NoRoute(row.aggregate_type)))
     }
@@ -56,6 +62,11 @@ impl fmt::Display for Obstacle {
             }
             Self::Held(hold) => write!(f, "its {} is held by {}: see `outbox holds`", hold.kind, hold.held_by),
             Self::NoRoute(name) => write!(f, "its aggregate type `{name}` has no route: see `outbox status`"),
+            Self::Scheduled(Head { id, available_at, .. }) => write!(
+                f,
+                "message {id} is scheduled for {}, and blocks its aggregate until then: `outbox retry` sends it now",
+                available_at.format("%F %T UTC")
+            ),
         }
     }
 }
@@ -90,7 +101,7 @@ async fn rejections(store: &Store, id: MessageId) -> Result<Vec<bool>, StoreErro
     let states = entries.iter().rev().filter(|entry| entry.action != "reapply").map(|entry| &entry.before);
     let verdicts = states.filter_map(|before| {
         let (is_pending, error) = (before["status"] == "pending", before["last_error"].as_str().unwrap_or_default());
-        // A pending message without an error was only held.
+        // A pending message without an error was only held or scheduled.
         let was_never_sent = is_pending && error.is_empty() || HARMLESS.iter().any(|start| error.starts_with(start));
         (!was_never_sent).then(|| !is_pending && Rejection::parse(error).is_some())
     });

@@ -109,8 +109,8 @@ pub enum AnswerError {
 const fn unresolvable(status: Status) -> &'static str {
     match status {
         Status::Pending | Status::Processing => {
-            "and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held \
-             (`outbox hold`) or has no route"
+            "and not a dead, failing or deferred head, or a scheduled one that blocks due messages; `replace` and \
+             `skip` also accept a head that is held (`outbox hold`) or has no route"
         }
         Status::Done | Status::Dead => "not dead: only a blocked one can be retried, replaced or skipped",
     }
@@ -262,9 +262,9 @@ async fn is_stuck(store: &Store, row: &Row) -> Result<bool, StoreError> {
         || routes::is_unrouted(store, &row.aggregate_type).await?)
 }
 
-/// Whether this resolution makes sense for a blocked head. A retry cannot end a hold, or add a route.
+/// Whether this resolution makes sense for a blocked head.
 pub(crate) fn suits(answer: Answer<'_>, head: &Blocked) -> bool {
-    answer != Answer::Retry || head.has_failed()
+    answer != Answer::Retry || head.state.is_retryable()
 }
 
 pub(crate) async fn resolvable(

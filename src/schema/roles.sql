@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 38 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 39 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
@@ -40,7 +40,7 @@ REVOKE ALL ON FUNCTION outbox_forget_traits, outbox_receive_body, outbox_receive
     FROM PUBLIC;
 REVOKE ALL ON FUNCTION outbox_percent_encode, outbox_receive_is_behind_move, outbox_test_request FROM PUBLIC;
 REVOKE ALL ON FUNCTION outbox_purge_resends, outbox_resend_copy, outbox_resend_obstacle FROM PUBLIC;
-REVOKE ALL ON FUNCTION outbox_raise_ids, outbox_record_failure, outbox_record_reconciliation FROM PUBLIC;
+REVOKE ALL ON FUNCTION outbox_keep_schedule, outbox_raise_ids, outbox_record_failure, outbox_record_reconciliation FROM PUBLIC;
 REVOKE ALL ON FUNCTION outbox_apply_again, outbox_apply_lock, outbox_compare, outbox_compare_done,
     outbox_effects, outbox_refused_gates, outbox_require_apply, outbox_requires_apply,
     outbox_statement_sees_record FROM PUBLIC;
@@ -84,7 +84,6 @@ GRANT SELECT, INSERT (answered_by, action, kind, name, aggregate_id, reason, bef
     TO outbox_operator;
 GRANT SELECT, INSERT ON outbox_replaced TO outbox_operator;
 GRANT SELECT ON outbox_destination, outbox_sample TO outbox_operator;
-GRANT SELECT (aggregate_id) ON outbox_guard TO outbox_operator;
 GRANT EXECUTE ON FUNCTION outbox_erase, outbox_recover, outbox_repair TO outbox_operator;
 
 -- People and programs who only read: everything but payloads and headers. `outbox status`, `gates`, `show`, `history`,
@@ -136,6 +135,10 @@ GRANT INSERT, UPDATE ON outbox_sample_history TO outbox_dispatcher;
 -- The history of failures, and the last result of `outbox reconcile --every`
 GRANT SELECT ON outbox_failure, outbox_reconciliation TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT EXECUTE ON FUNCTION outbox_record_reconciliation TO outbox_dispatcher, outbox_operator, outbox_reader;
+
+-- When a message became due, and which aggregate's guard a session waits for
+GRANT SELECT (scheduled_at) ON outbox TO outbox_reader;
+GRANT SELECT (aggregate_id, ctid) ON outbox_guard TO outbox_dispatcher, outbox_operator;
 
 -- The partition counts of Kafka topics: sending records one, and `outbox repartition` deletes it
 GRANT SELECT ON outbox_topic TO outbox_dispatcher, outbox_operator, outbox_reader;

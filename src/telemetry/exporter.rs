@@ -5,7 +5,7 @@ use std::time::Duration;
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_process::Collector;
 
-use crate::telemetry::metrics::{CATALOG, Kind};
+use crate::telemetry::metrics::{CATALOG, Kind, render_guard_wait};
 
 /// How often samples of histograms are folded into their buckets: between two scrapes, or without any, they take no memory.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -60,7 +60,7 @@ impl Exporter {
     #[must_use]
     pub fn render(&self) -> String {
         self.process.collect();
-        self.handle.render()
+        self.handle.render() + &render_guard_wait()
     }
 }
 

@@ -3,10 +3,13 @@
 //!
 //! Series with known label values start at zero, so the first event shows as an increase. Labels
 //! never contain an aggregate, an error message or a queue URL, so cardinality does not depend on
-//! traffic.
+//! traffic. The exception is the single series of `outbox_guard_wait_info`, which only the
+//! [`Exporter`](crate::Exporter) has.
 
+mod guard_wait;
 mod record;
 
+pub(crate) use guard_wait::*;
 pub(crate) use record::*;
 
 use crate::model::outcome::Trouble;
@@ -181,7 +184,7 @@ pub(crate) const END_TO_END: Metric = own(
     "outbox_end_to_end_seconds",
     Kind::Histogram(AGES),
     &[QUEUE],
-    "Time from created_at until the broker accepted the message",
+    "Time from when a message first became due until the broker accepted it",
 );
 pub(crate) const LAST_PUBLISH: Metric = own(
     "outbox_last_publish_timestamp_seconds",
@@ -323,7 +326,7 @@ pub(crate) const PARKED_MESSAGES: Metric =
 pub(crate) const OLDEST_PENDING: Metric = of_table(
     "outbox_oldest_pending_age_seconds",
     &[],
-    "Age since created_at of the oldest message that is processing, or pending and not parked; 0 if none",
+    "Age of the oldest message that is processing, or pending and not parked, since it first became due; 0 if none",
 );
 pub(crate) const OLDEST_DUE: Metric =
     of_table("outbox_oldest_due_age_seconds", &[], "Longest time that a waiting message has been claimable; 0 if none");
@@ -345,8 +348,10 @@ pub(crate) const HELD_AGGREGATES: Metric =
     of_table("outbox_held_aggregates", &[], "Aggregates held individually by an operator; capped at 10,000");
 pub(crate) const BEHIND_GATES: Metric =
     of_table("outbox_waiting_behind_gates", &[], "Messages waiting behind dead ones; capped at 10,000");
-const BLOCKED_STATE: Label =
-    Label { name: "state", values: Values::Known(&["dead", "failing", "deferred", "held", "no_route", "outage"]) };
+const BLOCKED_STATE: Label = Label {
+    name: "state",
+    values: Values::Known(&["dead", "failing", "deferred", "held", "no_route", "outage", "scheduled"]),
+};
 pub(crate) const BLOCKED: Metric = of_table(
     "outbox_blocked_aggregates",
     &[BLOCKED_STATE],
@@ -357,8 +362,11 @@ pub(crate) const BEHIND_BLOCKED: Metric = of_table(
     &[BLOCKED_STATE],
     "Messages waiting behind blocked heads; capped at 10,000",
 );
-pub(crate) const OLDEST_GATE: Metric =
-    of_table("outbox_oldest_gate_age_seconds", &[], "Age since created_at of the oldest dead message; 0 if none");
+pub(crate) const OLDEST_GATE: Metric = of_table(
+    "outbox_oldest_gate_age_seconds",
+    &[],
+    "Age of the oldest dead message since it first became due; 0 if none",
+);
 pub(crate) const OLDEST_DONE: Metric =
     of_table("outbox_oldest_done_age_seconds", &[], "Time since the oldest done message was completed; 0 if none");
 pub(crate) const PURGED: Metric =
@@ -369,6 +377,19 @@ pub(crate) const BROKEN_ADOPTIONS: Metric =
     of_table("outbox_broken_adoptions", &[], "Adopted tables whose new rows are not all forwarded");
 pub(crate) const WAITING_MOVES: Metric =
     of_table("outbox_waiting_moves", &[], "Aggregates whose messages wait under a hold of `outbox move`");
+pub(crate) const GUARD_WAITERS: Metric =
+    of_table("outbox_guard_waiters", &[], "Transactions that have waited over a second for the order guard");
+pub(crate) const LONGEST_GUARD_WAIT: Metric =
+    of_table("outbox_longest_guard_wait_seconds", &[], "The longest current wait for the order guard; 0 if none");
+const GUARD_WAIT_INFO: Metric = of_table(
+    "outbox_guard_wait_info",
+    &[
+        Label { name: "aggregate", values: Values::Known(&[]) },
+        Label { name: "waiters", values: Values::Known(&[]) },
+        Label { name: "holder", values: Values::Known(&[]) },
+    ],
+    "One series: 1 and labelled with the longest wait for the order guard if that has lasted 30 s, otherwise 0",
+);
 pub(crate) const CONTRADICTED: Metric = of_table(
     "outbox_contradicted_messages",
     &[CONTRADICTION],
@@ -495,6 +516,9 @@ pub const CATALOG: &[Metric] = &[
     UNROUTED_TYPES,
     BROKEN_ADOPTIONS,
     WAITING_MOVES,
+    GUARD_WAITERS,
+    LONGEST_GUARD_WAIT,
+    GUARD_WAIT_INFO,
     CONTRADICTED,
     SAMPLED_AT,
     SAMPLE_DURATION,

@@ -67,13 +67,13 @@ async fn only_a_dead_message_can_be_answered() {
     exit 1
     stderr: outbox: message 1 is done, not dead: only a blocked one can be retried, replaced or skipped; see `outbox show 1`
     exit 1
-    stderr: outbox: message 2 is processing, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 2`
+    stderr: outbox: message 2 is processing, and not a dead, failing or deferred head, or a scheduled one that blocks due messages; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 2`
     exit 1
-    stderr: outbox: message 2 is processing, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 2`
+    stderr: outbox: message 2 is processing, and not a dead, failing or deferred head, or a scheduled one that blocks due messages; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 2`
     exit 1
-    stderr: outbox: message 3 is pending, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 3`
+    stderr: outbox: message 3 is pending, and not a dead, failing or deferred head, or a scheduled one that blocks due messages; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 3`
     exit 1
-    stderr: outbox: message 3 is pending, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 3`
+    stderr: outbox: message 3 is pending, and not a dead, failing or deferred head, or a scheduled one that blocks due messages; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 3`
     exit 1
     stderr: outbox: there is no message 4: it never existed, or it was purged
     exit 1
@@ -119,7 +119,7 @@ async fn a_replaced_message_goes_with_the_payload_of_a_file_and_show_keeps_the_o
         insta::assert_snapshot!(told.join("\n"), @r#"
         message 1 is replaced, but it may have arrived before, in which case the new contents are dropped as a duplicate: check the consumer, and enqueue them as a new message if they are missing
         exit 0
-        stderr: outbox: message 1 is pending, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 1`
+        stderr: outbox: message 1 is pending, and not a dead, failing or deferred head, or a scheduled one that blocks due messages; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 1`
         exit 1
         id             1
         aggregate      order-1
@@ -343,7 +343,7 @@ async fn an_answer_says_what_still_keeps_its_message_from_being_sent() {
     insta::assert_snapshot!([answer(&["retry", "4"]), answer(&["skip", "3", "--reason", "x"])].join("\n"), @r"
     message 4 is retried, but its aggregate is held by ann: see `outbox holds`
     exit 0
-    stderr: outbox: message 3 is pending, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 3`
+    stderr: outbox: message 3 is pending, and not a dead, failing or deferred head, or a scheduled one that blocks due messages; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 3`
     exit 1
     ");
 }

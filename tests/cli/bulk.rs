@@ -143,7 +143,7 @@ async fn a_dry_run_says_what_would_be_answered_and_changes_nothing() {
     exit 0
     {"dry_run":true,"id":2}
     exit 0
-    stderr: outbox: message 5 is pending, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 5`
+    stderr: outbox: message 5 is pending, and not a dead, failing or deferred head, or a scheduled one that blocks due messages; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 5`
     exit 1
     "#);
     assert_eq!(statuses(&database).await, NONE_ANSWERED);

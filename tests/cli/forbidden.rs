@@ -189,11 +189,12 @@ async fn no_function_of_the_outbox_that_does_anything_by_itself_is_open_to_every
     let logins = Logins::on(Postgres::Latest).await;
     let open = "SELECT proname::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace AND has_function_privilege('public', oid, 'EXECUTE') ORDER BY 1";
     let open: Vec<String> = sqlx::query_scalar(open).fetch_all(logins.store("reader").await.pool()).await.unwrap();
-    // Four read no table, and the other two run with the privileges of their caller.
+    // Each reads no table, or runs with the privileges of its caller.
     assert_eq!(
         open,
         [
             "outbox_check_row",
+            "outbox_due_at",
             "outbox_enqueue_bytes",
             "outbox_enqueue_text",
             "outbox_is_other_server",

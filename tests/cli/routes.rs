@@ -67,7 +67,7 @@ async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_mes
         1   TIME  a      waits: no route for its aggregate type `payment`, see `outbox status`
         2   TIME  b      waits behind message 1, which is pending
         exit 0
-        stderr: outbox: message 1 is pending, and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 1`
+        stderr: outbox: message 1 is pending, and not a dead, failing or deferred head, or a scheduled one that blocks due messages; `replace` and `skip` also accept a head that is held (`outbox hold`) or has no route; see `outbox show 1`
         exit 1
         message 1 would be skipped
         exit 0

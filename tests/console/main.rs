@@ -26,3 +26,4 @@ mod replace;
 mod resend;
 mod resolve;
 mod roles;
+mod waits;

@@ -42,6 +42,7 @@ const HOLDS: &str = include_str!("../../src/operator/sql/holds.sql");
 const UNORDERED: &str = include_str!("../../src/inspect/sql/unordered.sql");
 const OLDEST: &str = include_str!("../../src/inspect/sql/oldest_waiting.sql");
 const CANDIDATES: &str = include_str!("../../src/inspect/sql/blocked_candidates.sql");
+const SCHEDULED: &str = include_str!("../../src/inspect/sql/blocked_scheduled.sql");
 const LIST: &str = include_str!("../../src/inspect/sql/list.sql");
 const RECORD: &str = include_str!("../../src/inspect/sql/sample_record.sql");
 
@@ -68,6 +69,9 @@ const CASES: &[(&str, &str, u64)] = &[
     (RECORD, "(0)", 20_100),
     (CANDIDATES, "(500, true, 0)", 2_100),
     (CANDIDATES, "(500, true, 500)", 2_600),
+    (SCHEDULED, "(500)", 5_000),
+    // Scheduled messages: one with thousands behind it, and a head.
+    (include_str!("../../src/inspect/sql/blocked.sql"), "('{35001, 35003}', '{}')", 20),
     (include_str!("../../src/inspect/sql/blocked.sql"), "('{30003, 40001, 50001}', '{}')", 30),
     (include_str!("../../src/inspect/sql/blocked_waiting.sql"), "('{30003}', '{hot}', 100)", 110),
     (include_str!("../../src/inspect/sql/failures.sql"), "(7)", 5),
@@ -115,7 +119,7 @@ async fn excesses(connection: &mut PgConnection, situation: &str) -> Vec<String>
     let mut excesses = Vec::new();
     for (index, &(sql, arguments, limit)) in CASES.iter().enumerate() {
         // The store runs these without bitmap scans.
-        let settings = if [AUDIT, OLDEST, RECORD, CANDIDATES, LIST].contains(&sql) {
+        let settings = if [AUDIT, OLDEST, RECORD, CANDIDATES, SCHEDULED, LIST].contains(&sql) {
             "SET LOCAL enable_bitmapscan = off"
         } else {
             ""

@@ -218,7 +218,7 @@ async fn only_a_dead_row_can_be_answered_and_the_refusal_names_the_state() {
     store.release(&[test_support::untried(claimed[1].id, claimed[1].lease_version)]).await.unwrap();
     let before = rows(&store).await;
     let finished = "not dead: only a blocked one can be retried, replaced or skipped";
-    let moving = "and not a dead, failing or deferred head; `replace` and `skip` also accept a head that is held \
+    let moving = "and not a dead, failing or deferred head, or a scheduled one that blocks due messages; `replace` and `skip` also accept a head that is held \
                   (`outbox hold`) or has no route";
     for (id, state, why) in [(1, "done", finished), (2, "pending", moving), (3, "processing", moving)] {
         let expected = format!("message {id} is {state}, {why}; see `outbox show {id}`");

@@ -1,5 +1,6 @@
 //! What the store and its SQL do, on real PostgreSQL.
 
+mod ages;
 mod answers;
 mod blockers;
 mod bounds;

@@ -306,6 +306,8 @@ const GUARDS: &[Guard] = &[
             "outbox_parked",
             "outbox_sample_pkey",
             "outbox_hold_pkey",
+            "outbox_failure_open",
+            "outbox_pkey",
             "pg_class_oid_index",
         ],
         rows: 40_000,

@@ -51,6 +51,8 @@ struct Head<'a> {
     cause_text: &'a str,
     created_at: DateTime<Utc>,
     age_seconds: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scheduled_for: Option<DateTime<Utc>>,
     /// Capped at 1,000.
     waiting: i64,
 }
@@ -123,6 +125,7 @@ fn head(head: &Blocked) -> Head<'_> {
         cause_text: head.cause.text(),
         created_at: head.created_at,
         age_seconds: head.age_seconds,
+        scheduled_for: head.scheduled_for,
         waiting: head.waiting,
     }
 }
@@ -144,11 +147,6 @@ pub(super) async fn causes(store: &Store, filter: &GateFilter) -> Result<Vec<Cau
     Ok(blocked::group(&heads).into_iter().map(cause).collect())
 }
 
-/// `retry` rejects a head in any other state.
-const fn is_retryable(state: State) -> bool {
-    matches!(state, State::Dead | State::Deferred | State::Failing)
-}
-
 fn heads_text(heads: &[Head<'_>], receipts: &Receipts, next_after: Option<MessageId>) -> String {
     let rows = heads.iter().map(|head| {
         [
@@ -159,13 +157,16 @@ fn heads_text(heads: &[Head<'_>], receipts: &Receipts, next_after: Option<Messag
             age(head.age_seconds),
             head.waiting.to_string(),
             head.cause.clone(),
-            shortened(&one_line(head.cause_text), CAUSE_CHARS),
+            match head.scheduled_for {
+                Some(at) => format!("due at {}", text::precise_time(at)),
+                None => shortened(&one_line(head.cause_text), CAUSE_CHARS),
+            },
         ]
     });
     let header = [id_heading(receipts), "aggregate", "event", "state", "age", "waiting", "cause", "why"];
     let next = match next_after {
         Some(after) => format!("more: repeat with --after {after}; grouped: `outbox blocked --by-cause`"),
-        None if !heads.iter().any(|head| is_retryable(head.state)) => WAITING.to_owned(),
+        None if !heads.iter().any(|head| head.state.is_retryable()) => WAITING.to_owned(),
         None => {
             "details: `outbox show ID`; resolve with `outbox retry`, `replace` or `skip`, by ID or --cause".to_owned()
         }
@@ -189,7 +190,9 @@ pub(super) fn causes_text(causes: &[Cause]) -> String {
     let table =
         text::fitted(["cause", "blocked", "waiting", "oldest", "sample", "why"], rows.collect(), &["sample", "oldest"]);
     let key = &causes[0].key;
-    let next = if causes[0].states.keys().copied().any(is_retryable) {
+    let next = if causes[0].states.contains_key(&State::Scheduled) {
+        format!("to send these heads before their time, run `outbox retry --cause {key}`")
+    } else if causes[0].states.keys().any(|state| state.is_retryable()) {
         format!("once it is fixed, run `outbox retry --cause {key}`")
     } else {
         WAITING.to_owned()

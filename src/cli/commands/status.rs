@@ -12,6 +12,7 @@ use crate::inbox;
 use crate::inbox::effects::{Blocker, Contradictions};
 use crate::inspect;
 use crate::inspect::gates::GateFilter;
+use crate::inspect::guard_waits::GuardWait;
 use crate::inspect::stats::{Failing, Stats};
 use crate::model::check::Check;
 use crate::model::target::HoldKind;
@@ -38,6 +39,9 @@ struct Document {
     failing_messages: Vec<Failing>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     blocking_sessions: Vec<Blocker>,
+    /// Longest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    guard_waits: Vec<GuardWait>,
     /// Only for an inbox.
     #[serde(skip_serializing_if = "Option::is_none")]
     require_apply: Option<bool>,
@@ -78,6 +82,7 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
         troubles,
         failing_messages: inspect::failing(&store, None).await?,
         blocking_sessions: inbox::blockers(&store).await?,
+        guard_waits: inspect::guard_waits(&store).await?,
         require_apply: if inbox::is_inbox(&store).await? { Some(inbox::requires_apply(&store).await?) } else { None },
         contradictions: inbox::contradictions(&store, 10, true).await?,
         waiting_for_route,
@@ -104,6 +109,7 @@ fn text(
         troubles,
         failing_messages,
         blocking_sessions,
+        guard_waits,
         require_apply,
         contradictions,
         waiting_for_route,
@@ -141,6 +147,7 @@ fn text(
         parts.push(failing(failing_messages));
     }
     parts.extend(blocking_sessions.iter().map(frontend::contradictions::blocker));
+    parts.extend(guard_waits.iter().map(|wait| one_line(&wait.to_string())));
     parts.extend(frontend::contradictions::text(contradictions));
     parts.extend(waiting_for_route.iter().map(without_route));
     parts.extend(route_conflicts.iter().map(|RouteConflict { dispatcher, reason, .. }| {

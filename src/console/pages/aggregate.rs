@@ -169,6 +169,9 @@ fn obstacle(live: &Live, head: &Row) -> Markup {
         ),
         (None, Some(error)) if error.starts_with(DEFERRED) => (Tone::Warning, "Deferred", quote(error)),
         (None, Some(error)) => (Tone::Bad, "Being retried", quote(error)),
+        (None, None) if head.available_at > live.now() => {
+            (Tone::Neutral, "Scheduled", html! { "It is due at " (time(head.available_at)) "." })
+        }
         (None, None) => return html! {},
     };
     let body = html! {

@@ -47,10 +47,11 @@ pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize) -> Markup 
         form.stack method="post" action=(filter.href("/bulk", None)) {
             fieldset {
                 legend { "Action" }
-                @if group.first.has_failed() {
+                @if group.first.state.is_retryable() {
                     label.choice {
                         input type="radio" name="action" value="retry" checked[!is_late] required;
                         @if is_late { span { strong { "Apply" } " them out of order" } }
+                        @else if group.first.scheduled_for.is_some() { span { strong { "Send" } " now, before they are due" } }
                         @else { span { strong { "Retry" } " now, if the cause is fixed" } }
                     }
                 }

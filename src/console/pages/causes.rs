@@ -97,7 +97,7 @@ async fn section(connection: &Connection, filter: &Filter, wanted: &GateFilter) 
             states(group),
             html! { strong.count { (number(group.aggregates())) } },
             html! { span.count { (waiting(group)) } },
-            since(group.oldest.created_at, now),
+            since(group.oldest.since, now),
         ]
     });
     let total: u64 = groups.iter().map(Group::aggregates).sum();
@@ -143,6 +143,9 @@ fn advice(live: &Live, state: blocked::State) -> Markup {
         blocked::State::Outage => {
             html! { "These have not failed. They are sent as soon as their destination recovers." }
         }
+        blocked::State::Scheduled => {
+            html! { "Their producer delayed these messages, and those behind them wait until then. A retry sends them now." }
+        }
         blocked::State::Held => html! {
             span { "Held messages wait until an operator releases the hold." }
             a.button href=(href("/holds", &[("outbox", &live.name)])) { "See holds" }
@@ -178,7 +181,7 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
             html! { (link::message(&live.name, head.seen.id)) @if unresolved(head).is_none() { p.detail { "since resolved" } } },
             name(&head.event_type),
             html! { span.count { (number(head.waiting)) @if head.waiting >= MAX_WAITING { "+" } } },
-            since(head.created_at, now),
+            since(head.since, now),
         ]
     });
     let example = listed
@@ -193,7 +196,7 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
             h1.long { (title(group.first.cause.text())) }
             p.lead {
                 (states(group)) " " strong { (counted(group.aggregates(), "blocked aggregate")) } " · " (waiting(group))
-                " waiting behind · oldest " (live.created()) " " (since(group.oldest.created_at, now)) " ago" (as_of(reading.started))
+                " waiting behind · the oldest has waited " (since(group.oldest.since, now)) (as_of(reading.started))
             }
             (truncation(&census.heads))
             @for state in group.states.keys() { (advice(live, *state)) }

@@ -19,6 +19,8 @@ use crate::frontend;
 use crate::frontend::text::age;
 use crate::inbox::effects::Contradictions;
 use crate::inspect::blocked::Blocked;
+use crate::inspect::guard_waits::GuardWait;
+use crate::inspect::lookup::Waiting;
 use crate::inspect::sample::PastSample;
 
 /// The default threshold of `OutboxOldestPendingTooOld`.
@@ -30,6 +32,9 @@ const LATE_SAMPLE_SECONDS: f64 = 20.0;
 /// A sample counts no further.
 const EXACT_UP_TO: i64 = 10_000;
 const MAX_OUTAGES: usize = 10;
+const MAX_GUARD_WAITS: usize = 10;
+/// The threshold of `OutboxGuardWait`.
+const LONG_GUARD_WAIT_SECONDS: f64 = 60.0;
 
 type Finding = (Tone, Markup);
 
@@ -87,6 +92,7 @@ async fn card(connection: &Connection) -> Finding {
     });
     findings.extend(reconciliation_findings(status));
     findings.extend(contradiction_finding(&live, &status.contradictions));
+    findings.extend(guard_findings(&live, &status.guard_waits));
     findings.extend(other_findings(&live, status));
     let tone = findings.iter().map(|finding| finding.0).max().unwrap_or(Tone::Good);
     let label = match tone {
@@ -115,7 +121,7 @@ async fn card(connection: &Connection) -> Finding {
 }
 
 fn blocked_finding(live: &Live, heads: &[Blocked]) -> Option<Finding> {
-    let oldest = heads.iter().map(|head| head.created_at).min()?;
+    let oldest = heads.iter().map(|head| head.since).min()?;
     let waiting: i64 = heads.iter().map(|head| head.waiting).sum();
     let mut states = BTreeMap::new();
     for head in heads {
@@ -127,7 +133,7 @@ fn blocked_finding(live: &Live, heads: &[Blocked]) -> Option<Finding> {
         span {
             strong { @if heads.len() == MAX_BLOCKED as usize { "At least " } (counted(heads.len(), "blocked aggregate")) }
             " (" (by_state.join(", ")) ") with " @if heads.iter().any(|head| head.waiting >= MAX_WAITING) { "at least " }
-            (counted(waiting, "message")) " waiting. The oldest was " (live.created()) " " (since(oldest, live.now())) " ago."
+            (counted(waiting, "message")) " waiting. The oldest has waited " (since(oldest, live.now())) "."
         }
         a.button href=(href("/causes", &[("outbox", &live.name)])) { "See causes" }
     };
@@ -162,6 +168,19 @@ fn contradiction_finding(live: &Live, found: &Contradictions) -> Option<Finding>
     (found.total() > 0).then_some((Tone::Bad, finding))
 }
 
+fn guard_findings(live: &Live, waits: &[GuardWait]) -> Vec<Finding> {
+    let finding = |wait: &GuardWait| {
+        let tone = if wait.waiting_seconds > LONG_GUARD_WAIT_SECONDS { Tone::Bad } else { Tone::Warning };
+        (tone, html! { span { strong { "Producers wait: " } (quote(&wait.to_string())) } })
+    };
+    let mut findings: Vec<_> = waits.iter().take(MAX_GUARD_WAITS).map(finding).collect();
+    if waits.len() > MAX_GUARD_WAITS {
+        let more = counted(waits.len() - MAX_GUARD_WAITS, "more wait");
+        findings.push((Tone::Warning, html! { span { (more) ": see " code { (Command::new(live, "status")) } } }));
+    }
+    findings
+}
+
 fn other_findings(live: &Live, status: &Status) -> Vec<Finding> {
     let mut findings = Vec::new();
     let now = status.read_at;
@@ -189,7 +208,7 @@ fn other_findings(live: &Live, status: &Status) -> Vec<Finding> {
     findings.extend(sentences.map(|(what, text)| (Tone::Bad, html! { span { strong { (what) } (prose(text)) } })));
     let shared = status.shared_inbox.iter().map(|text| html! { span { strong { "Shared inbox: " } (prose(text)) } });
     findings.extend(shared.map(|finding| (Tone::Warning, finding)));
-    if status.oldest.first().is_some_and(|row| (now - row.created_at).as_seconds_f64() > TOO_OLD_SECONDS) {
+    if status.oldest.first().is_some_and(|it| (now - it.due_at).as_seconds_f64() > TOO_OLD_SECONDS) {
         findings.push((
             Tone::Warning,
             html! { span { strong { "Messages have waited over 5 minutes." } " The oldest are below." } },
@@ -227,7 +246,7 @@ fn tiles(live: &Live, status: &Status, heads: Option<&[Blocked]>) -> Markup {
     let count = |value: f64| number(value as u64);
     let oldest = status.oldest.first().map_or_else(
         || if blocked > Some(0) { "only blocked" } else { "none" }.to_owned(),
-        |row| age((now - row.created_at).as_seconds_f64()),
+        |it| age((now - it.due_at).as_seconds_f64()),
     );
     let tile = |label: &str, current: Option<String>, value: fn(&PastSample) -> f64, format: fn(f64) -> String| {
         let current = current.unwrap_or_else(|| "–".to_owned());
@@ -260,14 +279,14 @@ fn capped(count: f64) -> String {
 
 fn oldest(live: &Live, status: &Status) -> Markup {
     let now = status.read_at;
-    let rows = status.oldest.iter().filter(|row| (now - row.created_at).as_seconds_f64() > LISTED_AFTER_SECONDS);
+    let rows = status.oldest.iter().filter(|it| (now - it.due_at).as_seconds_f64() > LISTED_AFTER_SECONDS);
     let rows: Vec<_> = rows
-        .map(|row| {
+        .map(|Waiting { row, due_at }| {
             vec![
                 link::message(&live.name, row.id),
                 link::aggregate(&live.name, &row.aggregate_id),
                 name(&row.event_type),
-                since(row.created_at, now),
+                since(*due_at, now),
                 html! { (state(live, row, None)) (remark(row)) },
             ]
         })

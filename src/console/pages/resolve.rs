@@ -148,6 +148,9 @@ pub(super) fn forms(seen: &Seen, status: Status, effect: Option<Effect>, blocked
         } @else if blocked.is_some_and(Blocked::has_failed) {
             p.muted { "Retry it if the cause is fixed. To correct its contents, show the payload below." }
             (form("retry", if status == Status::Dead { "Retry" } else { "Retry now" }, "primary"))
+        } @else if blocked.is_some_and(|head| head.scheduled_for.is_some()) {
+            p.muted { "It is scheduled for later, and due messages wait behind it." }
+            (form("retry", "Send now", "primary"))
         }
         details {
             summary { "Skip this message" }

@@ -55,11 +55,11 @@ pub(crate) fn dropped(inbox: &str, original: MessageId) -> Markup {
     html! { (chip(Tone::Good, "Dropped")) " as a replay of " (link::message(inbox, original)) }
 }
 
-/// A deferral and a hold are deliberate.
+/// A deferral, a hold and a schedule are deliberate.
 pub(crate) const fn tone(state: State) -> Tone {
     match state {
         State::Dead | State::Failing | State::NoRoute | State::Outage => Tone::Bad,
-        State::Deferred | State::Held => Tone::Warning,
+        State::Deferred | State::Held | State::Scheduled => Tone::Warning,
     }
 }
 

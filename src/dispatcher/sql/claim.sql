@@ -92,7 +92,8 @@ WITH scanned AS MATERIALIZED (
         -- a map, because a join could be planned as a scan of the table
         done_below = ((SELECT jsonb_object_agg(h.aggregate_id, h.done_below) FROM head AS h) ->> o.aggregate_id)::bigint
     WHERE o.id = ANY (ARRAY(SELECT p.id FROM picked AS p))
-    RETURNING o.id, o.lease_version, o.attempts, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.headers, o.created_at, o.first_tried_at
+    RETURNING o.id, o.lease_version, o.attempts, o.aggregate_type, o.aggregate_id, o.event_type, o.payload, o.headers,
+              o.created_at, o.scheduled_at, o.available_at, o.first_tried_at
 ), dealt AS (
     -- The scanned rows before the first head that did not fit. The next claim resumes there.
     SELECT least((SELECT min(h.nth) - 1 FROM head AS h WHERE h.id NOT IN (SELECT p.id FROM picked AS p)),

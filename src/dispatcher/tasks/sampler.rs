@@ -19,7 +19,11 @@ const LOG: &str = "ordered_outbox::dispatcher::upkeep::sampler";
 /// How often the gauges are refreshed: ages grow, also while the database is down.
 const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Only a wait of this length is named, since every name is a new series in Prometheus.
+const NAMED_WAIT_SECONDS: f64 = 30.0;
+
 static CONTRADICTED: Repeated = Repeated::new();
+static GUARD_WAIT: Repeated = Repeated::new();
 
 /// The last sample, and when it was read.
 type Latest = Option<(Sample, Instant)>;
@@ -116,8 +120,9 @@ impl Task for SourceInfo {
     }
 }
 
-/// Every dispatcher counts adoptions, moves and blocked aggregates itself, since there are usually none.
+/// Every dispatcher counts waits, adoptions, moves and blocked aggregates itself, since there are usually none.
 async fn sample(store: &Store, interval: Duration) -> Result<Sample, StoreError> {
+    count_guard_waits(store).await?;
     metrics::set(&metrics::BROKEN_ADOPTIONS, inspect::broken_adoptions(store).await?.len() as f64);
     metrics::set(&metrics::WAITING_MOVES, inspect::move_holds(store).await?.waiting as f64);
     let mut counts = blocked::count_without_gates(store).await?;
@@ -132,6 +137,26 @@ async fn sample(store: &Store, interval: Duration) -> Result<Sample, StoreError>
         count_contradictions(store, interval).await?;
     }
     Ok(sample)
+}
+
+async fn count_guard_waits(store: &Store) -> Result<(), StoreError> {
+    let waits = inspect::guard_waits(store).await?;
+    metrics::set(&metrics::GUARD_WAITERS, waits.iter().map(|wait| wait.waiters.len()).sum::<usize>() as f64);
+    metrics::set(&metrics::LONGEST_GUARD_WAIT, waits.first().map_or(0.0, |wait| wait.waiting_seconds));
+    let named = waits.first().filter(|wait| wait.waiting_seconds >= NAMED_WAIT_SECONDS);
+    let names = named.map(|wait| [wait.aggregate(), wait.sessions(), wait.holder.name()]);
+    if let Some([aggregate, waiters, holder]) = &names {
+        repeated!(
+            target: LOG, GUARD_WAIT,
+            warn,
+            aggregate.id = aggregate,
+            waiters,
+            holder,
+            "transactions wait for the order guard; see `outbox status`"
+        );
+    }
+    metrics::name_guard_wait(names);
+    Ok(())
 }
 
 /// The first scan of a large inbox takes many samples, since it gets a tenth of the time.

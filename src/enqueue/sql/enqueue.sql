@@ -6,16 +6,24 @@
 -- producer of an aggregate has the higher id (P2). A guard row that is there already is locked by DO UPDATE and not written.
 --
 -- ORDER BY is evaluated before the identity is drawn, too, so ids rise in the order the messages were given.
-WITH message AS MATERIALIZED (
+--
+-- While it takes a guard, application_name shows the aggregate: see inspect/sql/guard_waits.sql.
+WITH application AS MATERIALIZED (
+    SELECT current_setting('application_name') AS name
+), message AS MATERIALIZED (
     SELECT m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers, m.available_at, m.ordered, m.place
     FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::text[], $6::timestamptz[], $7::boolean[])
         WITH ORDINALITY AS m (aggregate_type, aggregate_id, event_type, payload, headers, available_at, ordered, place)
 ), guarded AS (
     INSERT INTO outbox_guard (aggregate_id)
-    SELECT DISTINCT m.aggregate_id COLLATE "C"
-    FROM message AS m
-    WHERE m.ordered
-    ORDER BY m.aggregate_id COLLATE "C"
+    SELECT sorted.id
+    FROM (SELECT DISTINCT m.aggregate_id COLLATE "C" AS id
+          FROM message AS m
+          WHERE m.ordered
+          ORDER BY m.aggregate_id COLLATE "C"
+          OFFSET 0) AS sorted
+    WHERE set_config('application_name',
+                     ('guard: ' || sorted.id || ' | ' || (SELECT a.name FROM application AS a))::name, true) IS NOT NULL
     ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false
     RETURNING aggregate_id
 )
@@ -24,4 +32,5 @@ SELECT m.aggregate_type, m.aggregate_id, m.event_type, m.payload::jsonb, m.heade
 FROM message AS m
 WHERE (SELECT count(*) FROM guarded) >= 0
 ORDER BY m.place
-RETURNING id
+RETURNING id,
+          set_config('application_name', (SELECT a.name FROM application AS a)::name, true) AS application_name

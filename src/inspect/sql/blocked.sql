@@ -6,14 +6,10 @@
 SELECT o.id AS "id!", o.lease_version AS "lease_version!", o.status AS "status!",
        o.aggregate_type AS "aggregate_type!", o.aggregate_id AS "aggregate_id!",
        o.event_type AS "event_type!", o.created_at AS "created_at!", o.last_error, o.error_code,
-       greatest(extract(epoch FROM now() - o.created_at), 0)::double precision AS "age_seconds!",
-       (SELECT first.id
-        FROM outbox AS first
-        WHERE (first.aggregate_id, first.id) > (o.aggregate_id, 0::bigint)
-          AND (first.aggregate_id, first.id) <= (o.aggregate_id, o.id)
-          AND first.status IN ('pending', 'processing', 'dead')
-        ORDER BY first.aggregate_id, first.id
-        LIMIT 1) = o.id AS "is_head!",
+       blocked.since AS "since!",
+       greatest(extract(epoch FROM now() - blocked.since), 0)::double precision AS "age_seconds!",
+       CASE WHEN behind.due_at IS NOT NULL THEN o.available_at END AS scheduled_for,
+       head.id = o.id AS "is_head!",
        o.status = 'pending' AND o.available_at <= now() AS "is_due!",
        hold.reason AS "hold_reason?",
        -- NULL unless it is being retried. A breaker or a long delay can keep it from failing twice.
@@ -21,10 +17,18 @@ SELECT o.id AS "id!", o.lease_version AS "lease_version!", o.status AS "status!"
 FROM unnest($1::bigint[]) AS wanted (id)
 CROSS JOIN LATERAL (
     SELECT o.id, o.lease_version, o.status, o.aggregate_type, o.aggregate_id, o.event_type,
-           o.created_at, o.available_at, o.last_error, o.error_code
+           o.created_at, o.scheduled_at, o.available_at, o.first_tried_at, o.last_error, o.error_code
     FROM outbox AS o
     WHERE o.id = wanted.id
     LIMIT 1) AS o
+LEFT JOIN LATERAL (
+    SELECT first.id
+    FROM outbox AS first
+    WHERE (first.aggregate_id, first.id) > (o.aggregate_id, 0::bigint)
+      AND (first.aggregate_id, first.id) <= (o.aggregate_id, o.id)
+      AND first.status IN ('pending', 'processing', 'dead')
+    ORDER BY first.aggregate_id, first.id
+    LIMIT 1) AS head ON true
 LEFT JOIN LATERAL (
     SELECT h.reason
     FROM (VALUES ('aggregate', o.aggregate_id), ('aggregate_type', o.aggregate_type),
@@ -42,4 +46,27 @@ LEFT JOIN LATERAL (
     FROM outbox_failure AS f
     WHERE o.status <> 'dead' AND (f.message_id, f.number) = (o.id, 1) AND f.is_open
     LIMIT 1) AS failure ON true
+-- For a scheduled head: since when one of the next 100 messages, or the newest, has been due.
+LEFT JOIN LATERAL (
+    SELECT min(outbox_due_at(w.created_at, w.scheduled_at, w.available_at, w.first_tried_at)) AS due_at
+    FROM ((SELECT w.created_at, w.scheduled_at, w.available_at, w.first_tried_at
+           FROM outbox AS w
+           WHERE (w.aggregate_id, w.id) > (o.aggregate_id, o.id)
+             AND (w.aggregate_id, w.id) <= (o.aggregate_id, 9223372036854775807::bigint)
+             AND w.status IN ('pending', 'processing', 'dead')
+           ORDER BY w.aggregate_id, w.id
+           LIMIT 100)
+          UNION ALL
+          (SELECT w.created_at, w.scheduled_at, w.available_at, w.first_tried_at
+           FROM outbox AS w
+           WHERE (w.aggregate_id, w.id) > (o.aggregate_id, o.id)
+             AND (w.aggregate_id, w.id) <= (o.aggregate_id, 9223372036854775807::bigint)
+             AND w.status IN ('pending', 'processing', 'dead')
+           ORDER BY w.aggregate_id DESC, w.id DESC
+           LIMIT 1)) AS w
+    WHERE o.status = 'pending' AND o.first_tried_at IS NULL AND o.available_at > now()
+      AND head.id = o.id AND w.available_at <= now()) AS behind ON true
+CROSS JOIN LATERAL (
+    SELECT least(outbox_due_at(o.created_at, o.scheduled_at, o.available_at, o.first_tried_at), behind.due_at))
+    AS blocked (since)
 WHERE o.status <> 'done'

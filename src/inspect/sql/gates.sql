@@ -9,14 +9,16 @@ SELECT d.id AS "id!",
        d.attempts AS "attempts!",
        d.last_error,
        d.created_at AS "created_at!",
-       greatest(extract(epoch FROM now() - d.created_at), 0)::double precision AS "age_seconds!"
+       due.at AS "due_at!",
+       greatest(extract(epoch FROM now() - due.at), 0)::double precision AS "age_seconds!"
 FROM outbox AS d
+CROSS JOIN LATERAL (SELECT outbox_due_at(d.created_at, d.scheduled_at, d.available_at, d.first_tried_at)) AS due (at)
 WHERE d.status = 'dead'
   AND d.id > $1::bigint
   AND ($3::text IS NULL OR d.aggregate_id = $3::text)
   AND ($4::text IS NULL OR d.aggregate_type = $4::text)
   AND ($5::text IS NULL OR d.event_type = $5::text)
-  AND ($6::double precision IS NULL OR d.created_at < now() - make_interval(secs => $6::double precision))
+  AND ($6::double precision IS NULL OR due.at < now() - make_interval(secs => $6::double precision))
   -- One probe per row: as a join, a plan could read every unfinished row; and not in this order, the table.
   AND ($7::boolean OR NOT EXISTS (
       SELECT FROM (

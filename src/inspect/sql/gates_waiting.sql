@@ -9,8 +9,8 @@ SELECT d.id AS "id!",
                 AND w.status IN ('pending', 'processing', 'dead')
               ORDER BY w.aggregate_id, w.id
               LIMIT $2::bigint) AS few) AS "waiting!",
-       (SELECT greatest(extract(epoch FROM now() - next.created_at), 0)::double precision
-        FROM (SELECT w.created_at
+       (SELECT greatest(extract(epoch FROM now() - next.due_at), 0)::double precision
+        FROM (SELECT outbox_due_at(w.created_at, w.scheduled_at, w.available_at, w.first_tried_at) AS due_at
               FROM outbox AS w
               WHERE (w.aggregate_id, w.id) > (d.aggregate_id, d.id)
                 AND (w.aggregate_id, w.id) <= (d.aggregate_id, 9223372036854775807::bigint)

@@ -13,27 +13,38 @@ WITH turn AS MATERIALIZED (
 ), ready AS MATERIALIZED (
     -- those that became due first, and those that become due last: the oldest of a backlog are among the former, those with
     -- the longest backoff among the latter
-    (SELECT o.id, o.created_at, o.attempts
+    (SELECT o.id, outbox_due_at(o.created_at, o.scheduled_at, o.available_at, o.first_tried_at) AS due_at, o.attempts
      FROM outbox AS o
      WHERE o.status = 'pending' AND NOT o.parked AND o.available_at >= $2::timestamptz
      ORDER BY o.available_at, o.id
      LIMIT 1000)
     UNION
-    (SELECT o.id, o.created_at, o.attempts
+    (SELECT o.id, outbox_due_at(o.created_at, o.scheduled_at, o.available_at, o.first_tried_at) AS due_at, o.attempts
      FROM outbox AS o
      WHERE o.status = 'pending' AND NOT o.parked AND o.available_at >= $2::timestamptz
      ORDER BY o.available_at DESC, o.id DESC
      LIMIT 1000)
+    UNION
+    -- scheduled messages can fill both ends, and hide those in backoff
+    SELECT o.id, outbox_due_at(o.created_at, o.scheduled_at, o.available_at, o.first_tried_at), o.attempts
+    FROM (SELECT f.message_id FROM outbox_failure AS f WHERE f.is_open ORDER BY f.message_id LIMIT 100) AS retried
+    CROSS JOIN LATERAL (
+        SELECT o.id, o.status, o.parked, o.attempts, o.created_at, o.scheduled_at, o.available_at, o.first_tried_at
+        FROM outbox AS o
+        WHERE o.id = retried.message_id
+        LIMIT 1) AS o
+    WHERE o.status = 'pending' AND NOT o.parked
 ), leased AS MATERIALIZED (
-    SELECT o.id, o.created_at, o.attempts, o.lease_until
+    SELECT o.id, outbox_due_at(o.created_at, o.scheduled_at, o.available_at, o.first_tried_at) AS due_at,
+           o.attempts, o.lease_until
     FROM outbox AS o
     WHERE o.status = 'processing' AND o.lease_until >= $3::timestamptz
     ORDER BY o.lease_until, o.id
     LIMIT 10001
 ), moving AS MATERIALIZED (
-    SELECT r.created_at, r.attempts FROM ready AS r
+    SELECT r.due_at, r.attempts FROM ready AS r
     UNION ALL
-    SELECT l.created_at, l.attempts FROM leased AS l
+    SELECT l.due_at, l.attempts FROM leased AS l
 ), due AS MATERIALIZED (
     SELECT o.id, o.aggregate_id, o.available_at
     FROM outbox AS o
@@ -42,7 +53,7 @@ WITH turn AS MATERIALIZED (
     ORDER BY o.available_at, o.id
     LIMIT 1000
 ), dead AS MATERIALIZED (
-    SELECT o.id, o.aggregate_id, o.created_at
+    SELECT o.id, o.aggregate_id, outbox_due_at(o.created_at, o.scheduled_at, o.available_at, o.first_tried_at) AS due_at
     FROM outbox AS o
     WHERE o.status = 'dead'
     ORDER BY o.id
@@ -107,7 +118,7 @@ WITH turn AS MATERIALIZED (
                          count(*) FILTER (WHERE m.attempts >= 10)]
             FROM moving AS m) AS by_attempts,
            (SELECT coalesce(max(m.attempts), 0) FROM moving AS m) AS highest_attempts,
-           (SELECT min(m.created_at) FROM moving AS m) AS oldest_pending_at,
+           (SELECT min(m.due_at) FROM moving AS m WHERE m.due_at <= clock_timestamp()) AS oldest_pending_at,
            (SELECT min(d.available_at)
             FROM due AS d
             LEFT JOIN LATERAL (
@@ -131,7 +142,7 @@ WITH turn AS MATERIALIZED (
                 LIMIT 1
             ) AS nearest ON true
             WHERE nearest.id IS NULL) AS oldest_due_at,
-           (SELECT min(d.created_at) FROM dead AS d) AS oldest_gate_at,
+           (SELECT min(d.due_at) FROM dead AS d WHERE d.due_at <= clock_timestamp()) AS oldest_gate_at,
            (SELECT o.done_at
             FROM outbox AS o
             WHERE o.status = 'done'

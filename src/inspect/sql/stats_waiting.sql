@@ -1,9 +1,10 @@
 -- Called by inspect::stats. How long the oldest undelivered message waits, and what keeps messages from moving.
 -- Locks nothing.
--- Never zero rows: always one. A NULL age: nothing is undelivered.
-SELECT (SELECT extract(epoch FROM now() - min(o.created_at))::double precision
+-- Never zero rows: always one. A NULL age: nothing undelivered has been due.
+SELECT (SELECT extract(epoch FROM now() - min(due.at))::double precision
         FROM outbox AS o
-        WHERE o.status IN ('pending', 'processing')) AS oldest_undelivered_seconds,
+        CROSS JOIN LATERAL (SELECT outbox_due_at(o.created_at, o.scheduled_at, o.available_at, o.first_tried_at)) AS due (at)
+        WHERE o.status IN ('pending', 'processing') AND due.at <= clock_timestamp()) AS oldest_undelivered_seconds,
        (SELECT count(*)
         FROM outbox AS o
         WHERE o.status = 'processing' AND o.lease_until < now()) AS "expired_leases!",

@@ -142,7 +142,7 @@ impl Accepted {
         }
     }
 
-    /// By the time from `created_at` until now.
+    /// By the time since each first became due.
     pub(crate) fn messages(&self, ages: impl Iterator<Item = Duration>) {
         for age in ages {
             self.end_to_end.record(age);
