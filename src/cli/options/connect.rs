@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use url::Url;
 
 use super::database::DatabaseArgs;
-use crate::frontend::values::bare;
+use super::named;
 use crate::kafka::settings::check_topic;
 use crate::publisher::names::{InboxName, KAFKA_PREFIX};
 use crate::store::Login;
@@ -23,8 +23,7 @@ pub(crate) struct Connect {
 
 impl Connect {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let mut parts = bare(text).split(',').map(str::trim);
-        let name = parts.next().unwrap_or_default().to_owned();
+        let (name, settings) = named::split(text, &KEYS);
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         if name.is_empty() || name.len() > MAX_NAME || !name.bytes().all(is_allowed) {
             return Err(format!(
@@ -32,14 +31,7 @@ impl Connect {
             ));
         }
         let mut keys = BTreeMap::new();
-        for part in parts {
-            let (key, value) = part.split_once('=').map_or((part, ""), |(key, value)| (key.trim(), bare(value)));
-            let key = KEYS.into_iter().find(|known| *known == key);
-            let key =
-                key.ok_or_else(|| format!("expected KEY=VALUE after each comma, with a key of {}", KEYS.join(", ")))?;
-            if value.is_empty() {
-                return Err(format!("`{key}` has no value: give it one, or leave it out"));
-            }
+        for (key, value) in settings? {
             let is_destination = match value.strip_prefix(KAFKA_PREFIX) {
                 Some(topic) => check_topic(topic).is_ok(),
                 None => Url::parse(value).is_ok_and(|url| url.has_host()) || InboxName::parse(value).is_ok(),
@@ -52,14 +44,8 @@ impl Connect {
             if keys.insert(key, value.to_owned()).is_some() {
                 return Err(format!("`{key}` is given twice: remove one"));
             }
-            if key.starts_with("url-") && value.contains("://") {
-                return Err(format!("`{key}` names where the URL is: other users of the machine can read arguments"));
-            }
         }
-        if keys.contains_key("url-file") && keys.contains_key("url-env") {
-            return Err("give `url-file` or `url-env`, not both".to_owned());
-        }
-        Ok(Self { name, keys })
+        Ok(Self { name: name.to_owned(), keys })
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<&str> {

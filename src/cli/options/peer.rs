@@ -3,14 +3,15 @@
 use anyhow::Context as _;
 
 use super::database::DatabaseArgs;
+use super::named;
 use crate::frontend::time::moment;
-use crate::frontend::values::bare;
 use crate::model::target::HoldKind;
 use crate::operator::HoldTarget;
 use crate::publisher::names::is_database_name;
 use crate::restore::{Filter, Peer};
 
-const KEYS: &str = "url-env, url-file, schema, source, since, destination, aggregate-type, event-type";
+const KEYS: [&str; 8] =
+    ["url-env", "url-file", "schema", "source", "since", "destination", "aggregate-type", "event-type"];
 
 /// One `--producer` or `--consumer`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,34 +35,18 @@ impl PeerArg {
         Self::parse(text, &["outbox", "name"])
     }
 
-    fn parse(text: &str, own_keys: &[&str]) -> Result<Self, String> {
-        let mut parts = bare(text).split(',').map(str::trim);
-        let mut peer = Self { name: parts.next().unwrap_or_default().to_owned(), ..Self::default() };
+    fn parse(text: &str, own_keys: &[&'static str]) -> Result<Self, String> {
+        let (name, settings) = named::split(text, &[&KEYS, own_keys].concat());
+        let mut peer = Self { name: name.to_owned(), ..Self::default() };
         if !is_database_name(&peer.name) {
             return Err(
                 "start with a name in lower case, such as `orders` for the URL in ORDERS_DATABASE_URL".to_owned()
             );
         }
-        for part in parts {
-            let (key, value) = part.split_once('=').map_or((part, ""), |(key, value)| (key.trim(), bare(value)));
-            if !KEYS.split(", ").any(|known| known == key) && !own_keys.contains(&key) {
-                return Err(format!(
-                    "expected KEY=VALUE after each comma, with a key of {KEYS}, {}",
-                    own_keys.join(", ")
-                ));
-            }
-            if value.is_empty() {
-                return Err(format!("`{key}` has no value: give it one, or leave it out"));
-            }
-            if key.starts_with("url-") && value.contains("://") {
-                return Err(format!("`{key}` names where the URL is: other users of the machine can read arguments"));
-            }
+        for (key, value) in settings? {
             if peer.set(key, value)? {
                 return Err(format!("`{key}` is given twice: remove one"));
             }
-        }
-        if peer.url_file.is_some() && peer.url_variable.is_some() {
-            return Err("give `url-file` or `url-env`, not both".to_owned());
         }
         Ok(peer)
     }
