@@ -2454,7 +2454,8 @@ BEGIN
     FOR round IN 1..2 LOOP
         -- By contents first, since a handler can enqueue in another order. Each original accounts
         -- for one message of a handling, so equal messages are counted.
-        SELECT c.message_id INTO own.original_id FROM outbox_received_cause AS c
+        SELECT coalesce(c.original_id, c.message_id), c.sender INTO own.original_id, original_sender
+        FROM outbox_received_cause AS c
         WHERE c.digest = own.digest AND c.handling <> own.handling
           AND c.sender = m.source AND m.source <> no_source
           AND NOT EXISTS (SELECT FROM outbox_received_cause AS r
@@ -2462,7 +2463,12 @@ BEGIN
                             AND r.is_dropped OFFSET 0)
         ORDER BY c.place <> own.place, c.place LIMIT 1;
         own.is_dropped := FOUND;
-        IF NOT own.is_dropped THEN
+        IF own.is_dropped THEN
+            -- If earlier versions differ, it may equal the one that an operator has rejected.
+            own.is_dropped := NOT EXISTS (
+                SELECT FROM outbox_received_cause AS r
+                WHERE r.original_id = own.original_id AND NOT r.is_dropped AND r.handling <> own.handling);
+        ELSE
             SELECT c.message_id, c.sender INTO own.original_id, original_sender
             FROM outbox_received_cause AS c
             WHERE c.key = own.key AND c.place = own.place AND c.original_id IS NULL
@@ -2485,8 +2491,8 @@ BEGIN
         WHEN no_source IN (original_sender, m.source)
         THEN format('PossibleDuplicate: message %s has the same cause, and one of the two has lost its '
                     'source; compare the two', own.original_id)
-        ELSE format('ChangedReplay: its cause was handled twice, and message %s of the other time has '
-                    'other contents, or was erased; `outbox show` has both', own.original_id) END;
+        ELSE format('ChangedReplay: its cause was handled again, and the versions differ or one was '
+                    'erased; `outbox show` compares it with the first, message %s', own.original_id) END;
 END
 $function$;
 

@@ -123,7 +123,7 @@ CREATE INDEX outbox_received_cause_contents ON outbox_received_cause (digest) WH
 CREATE INDEX outbox_received_cause_replays ON outbox_received_cause (original_id)
     WHERE original_id IS NOT NULL;
 COMMENT ON TABLE outbox_received_cause IS 'The header outbox-cause of each received message that has one';
-COMMENT ON COLUMN outbox_received_cause.original_id IS 'The message of which this one is a replay';
+COMMENT ON COLUMN outbox_received_cause.original_id IS 'The first version, if this is a replay';
 COMMENT ON COLUMN outbox_received_cause.is_dropped IS 'Whether it equals its original, and was not stored';
 COMMENT ON COLUMN outbox_received_cause.sender IS 'The source of the message itself';
 COMMENT ON COLUMN outbox_received_cause.source IS 'With producer_id: the message that caused it';
@@ -179,7 +179,8 @@ BEGIN
     FOR round IN 1..2 LOOP
         -- By contents first, since a handler can enqueue in another order. Each original accounts
         -- for one message of a handling, so equal messages are counted.
-        SELECT c.message_id INTO own.original_id FROM outbox_received_cause AS c
+        SELECT coalesce(c.original_id, c.message_id), c.sender INTO own.original_id, original_sender
+        FROM outbox_received_cause AS c
         WHERE c.digest = own.digest AND c.handling <> own.handling
           AND c.sender = m.source AND m.source <> no_source
           AND NOT EXISTS (SELECT FROM outbox_received_cause AS r
@@ -187,7 +188,12 @@ BEGIN
                             AND r.is_dropped OFFSET 0)
         ORDER BY c.place <> own.place, c.place LIMIT 1;
         own.is_dropped := FOUND;
-        IF NOT own.is_dropped THEN
+        IF own.is_dropped THEN
+            -- If earlier versions differ, it may equal the one that an operator has rejected.
+            own.is_dropped := NOT EXISTS (
+                SELECT FROM outbox_received_cause AS r
+                WHERE r.original_id = own.original_id AND NOT r.is_dropped AND r.handling <> own.handling);
+        ELSE
             SELECT c.message_id, c.sender INTO own.original_id, original_sender
             FROM outbox_received_cause AS c
             WHERE c.key = own.key AND c.place = own.place AND c.original_id IS NULL
@@ -210,8 +216,8 @@ BEGIN
         WHEN no_source IN (original_sender, m.source)
         THEN format('PossibleDuplicate: message %s has the same cause, and one of the two has lost its '
                     'source; compare the two', own.original_id)
-        ELSE format('ChangedReplay: its cause was handled twice, and message %s of the other time has '
-                    'other contents, or was erased; `outbox show` has both', own.original_id) END;
+        ELSE format('ChangedReplay: its cause was handled again, and the versions differ or one was '
+                    'erased; `outbox show` compares it with the first, message %s', own.original_id) END;
 END
 $$;
 COMMENT ON FUNCTION outbox_receive_replay IS

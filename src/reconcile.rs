@@ -117,6 +117,7 @@ impl Reconciliation {
         let states = Box::pin(consumer::states(&self.sides.consumer, &self.sides.subject, messages)).await;
         let mut messages: Vec<_> = candidates.into_iter().zip(states.map_err(ReconcileError::Consumer)?).collect();
         candidates::exempt_erased(&self.sides, &mut messages).await.map_err(ReconcileError::Producer)?;
+        candidates::exempt_replayed(&self.sides, &mut messages).await.map_err(ReconcileError::Producer)?;
         messages.iter().filter_map(|(message, lookup)| Observation::of(message, lookup)).for_each(observe);
         let differences = self.tally.add(messages.into_iter());
         self.is_interrupted = false;

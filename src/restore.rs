@@ -50,15 +50,18 @@ impl Restore {
         let stop = &CancellationToken::new();
         let (locals, unreachable) = local::find(&request).await?;
         let producers = peers::producers(&request, &locals).await?;
-        let mut consumers = Vec::new();
+        // A consumer is compared now too, since a wrong source would let it apply the replays again.
+        let (mut consumers, mut doubts, mut notes) = (Vec::new(), Vec::new(), Vec::new());
         for link in peers::consumers(&request, &locals).await? {
-            let began_at = link.start().await?.parties().started_at;
-            consumers.push((link, began_at));
+            let parties = link.start().await?.parties().clone();
+            doubts.extend(decisions::of_consumer_selection(&link, &link.compare(parties.started_at, stop).await?));
+            notes.extend((!parties.inbox && locals.iter().any(Local::is_inbox)).then(|| decisions::unprotected(&link)));
+            consumers.push((link, parties.started_at));
         }
         let mut backfills = Vec::new();
         for link in producers {
             let inbox = &locals[link.local];
-            backfills.push(Backfill::plan(link, inbox, stop).await?);
+            backfills.push(Backfill::plan(link, inbox, request.backup_time, stop).await?);
         }
         let mut restore = Self { request, locals, unreachable, backfills, consumers };
         // Only an inbox with several sources can have shards to put in order.
@@ -67,7 +70,9 @@ impl Restore {
                 restore.drafts(inbox, None, stop).await?;
             }
         }
-        let report = restore.report(decisions::of_plan).await;
+        let mut report = restore.report(decisions::of_plan).await;
+        report.decisions.extend(doubts);
+        report.notes.extend(notes);
         Ok((restore, report))
     }
 
@@ -192,7 +197,7 @@ impl Restore {
             backfills: self.backfills.iter().map(|backfill| backfill.report.clone()).collect(),
             consumers: self.consumers.iter().map(|(link, _)| link.peer.clone()).collect(),
             decisions: self.unreachable.clone(),
-            notes: self.backfills.iter().filter_map(decisions::erased).collect(),
+            notes: self.backfills.iter().flat_map(decisions::left_out).collect(),
             ..Report::default()
         };
         for (index, local) in self.locals.iter().enumerate() {
@@ -201,8 +206,8 @@ impl Restore {
                 open.extend(peers::uncovered(&self.request, local, self.of(index).map(|backfill| &backfill.link)));
             } else if self.consumers.iter().all(|(link, _)| link.local != index) {
                 report.notes.push(format!(
-                    "{}: no consumer is compared. Name each with --consumer, to find messages that it has and this \
-                     database has lost",
+                    "{}: no consumer is compared. Name each with --consumer, to find messages that this database \
+                     has lost, or that the consumer has applied twice",
                     local.subject
                 ));
             }

@@ -24,8 +24,6 @@ pub(super) enum Origin {
     Sent,
     SentRecently,
     Unknown,
-    /// Unknown, but a replay has taken its place.
-    Replayed,
     /// Only a problem at the consumer can be reported.
     Exempt(Reason),
 }
@@ -161,6 +159,23 @@ pub(super) async fn exempt_erased(sides: &Sides, messages: &mut [(Candidate, Loo
     for (message, _) in messages {
         if matches!(message.origin, Origin::Sent | Origin::SentRecently) && erased.contains(&message.id) {
             message.origin = Origin::Exempt(Reason::Erased);
+        }
+    }
+    Ok(())
+}
+
+/// Exempts a message that the producer has lost, if the producer has a replay of it instead (P11).
+pub(super) async fn exempt_replayed(sides: &Sides, messages: &mut [(Candidate, Lookup)]) -> Result<(), StoreError> {
+    let unknown = messages.iter().filter(|(message, _)| message.origin == Origin::Unknown);
+    let ids: Vec<_> = unknown.flat_map(|(_, lookup)| lookup.versions.iter().copied()).collect();
+    if ids.is_empty() {
+        return Ok(());
+    }
+    let kept: BTreeSet<_> = producer::nearest(&sides.producer, &ids).await?.iter().filter_map(|it| it.id).collect();
+    for (message, lookup) in messages {
+        if message.origin == Origin::Unknown && lookup.versions.iter().any(|id| *id != message.id && kept.contains(id))
+        {
+            message.origin = Origin::Exempt(Reason::Replayed);
         }
     }
     Ok(())

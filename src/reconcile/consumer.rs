@@ -61,8 +61,8 @@ pub(crate) struct Lookup {
     pub(crate) state: State,
     /// Another source with a record of the same aggregate and id.
     pub(crate) other_source: Option<String>,
-    /// The inbox has paired it with a message of another handling of its cause.
-    pub(crate) has_counterpart: bool,
+    /// If it has a cause: the ids of its first version and of all replays, including its own.
+    pub(crate) versions: Vec<MessageId>,
 }
 
 impl Subject {

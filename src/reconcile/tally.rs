@@ -23,7 +23,6 @@ pub(super) struct Tally {
 const fn verdict(origin: Origin, state: State) -> Result<Option<Kind>, Reason> {
     match (origin, state) {
         (Origin::Unknown, _) => Ok(Some(Kind::Unknown)),
-        (Origin::Replayed, _) => Err(Reason::Replayed),
         (_, State::Late) => Ok(Some(Kind::Late)),
         (_, State::Gated) => Ok(Some(Kind::Gated)),
         (_, State::Unapplied) => Ok(Some(Kind::Unapplied)),
@@ -40,9 +39,7 @@ const fn verdict(origin: Origin, state: State) -> Result<Option<Kind>, Reason> {
 impl Tally {
     pub(super) fn add(&mut self, messages: impl Iterator<Item = (Candidate, Lookup)>) -> Vec<Difference> {
         let mut differences: Vec<Difference> = Vec::new();
-        for (Candidate { aggregate_id, id, origin, .. }, Lookup { state, other_source, has_counterpart }) in messages {
-            // P11: the producer lost it, and has enqueued it again. The new one is compared instead.
-            let origin = if origin == Origin::Unknown && has_counterpart { Origin::Replayed } else { origin };
+        for (Candidate { aggregate_id, id, origin, .. }, Lookup { state, other_source, .. }) in messages {
             if origin == Origin::Exempt(Reason::Skipped) && matches!(state, State::Applied | State::Waiting) {
                 self.skipped_but_received.get_or_insert((0, id)).0 += 1;
             }

@@ -16,7 +16,7 @@ use crate::model::target::HoldKind;
 use crate::publisher::Destination;
 use crate::publisher::aws::routes::Routes;
 use crate::publisher::names::INBOX_PREFIX;
-use crate::reconcile::{Observation, Standing};
+use crate::reconcile::{Observation, Parties, Standing};
 use crate::resend::records::Resend;
 use crate::resend::{Draft, Purpose, Run, Wait};
 use crate::store::Login;
@@ -43,7 +43,12 @@ pub(super) struct Backfill {
 
 impl Backfill {
     /// Changes nothing.
-    pub(super) async fn plan(link: Link, inbox: &Local, stop: &CancellationToken) -> Result<Self, RestoreError> {
+    pub(super) async fn plan(
+        link: Link,
+        inbox: &Local,
+        backup_time: Option<DateTime<Utc>>,
+        stop: &CancellationToken,
+    ) -> Result<Self, RestoreError> {
         // The inbox's source tells it from other inboxes whose schema has the same name.
         let name: String = inbox.report.source.chars().filter(char::is_ascii_alphanumeric).take(30).collect();
         let destination = format!("{INBOX_PREFIX}{}@restored-{}", inbox.report.schema, name.to_ascii_lowercase());
@@ -51,7 +56,14 @@ impl Backfill {
         let is_ours =
             |it: &Resend| it.queue_url.as_ref() == Some(&destination) && it.source.as_ref() == Some(&link.source);
         let resumes = resends.iter().find(|it| it.finished_at.is_none() && is_ours(it)).map(|it| it.id);
-        let began_at = link.start().await?.parties().started_at;
+        let Parties { started_at: began_at, since, .. } = *link.start().await?.parties();
+        // Either would hide lost messages.
+        for (name, time) in [("--backup-time", backup_time), ("`since=`", since)] {
+            if time.is_some_and(|time| time > began_at) {
+                let problem = format!("{name} is in the future by the clock of {}: correct it", link.peer);
+                return Err(RestoreError::Request(problem));
+            }
+        }
         let comparison = link.compare(began_at, stop).await?;
         let report = BackfillReport {
             producer: link.peer.clone(),

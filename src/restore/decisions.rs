@@ -4,11 +4,18 @@ use chrono::{DateTime, SecondsFormat, Utc};
 
 use super::backfill::Backfill;
 use super::link::{Comparison, Link};
-use super::report::{Decision, Topic};
-use crate::reconcile::Totals;
+use super::report::{Decision, Topic, listed};
+use crate::reconcile::{Reason, Totals};
 
-const LOST: &str = "list them with `outbox reconcile`. For each, restore its change at the producer without \
-                    enqueueing it again, or reverse its effect at the consumer. Then add `since=` with a later time";
+/// The remedy for messages that only the consumer has.
+fn lost(link: &Link) -> String {
+    format!(
+        "list them with `outbox reconcile`. For each, restore its change at the producer without enqueueing it \
+         again, or reverse its effect at the consumer. Once all are settled, add `since=` to `{}`, with a time \
+         after the last one was received",
+        link.option
+    )
+}
 
 /// What stands in the way of a backfill, or limits it.
 pub(super) fn of_selection(backfill: &Backfill, backup_time: Option<DateTime<Utc>>) -> Vec<Decision> {
@@ -59,7 +66,8 @@ pub(super) fn of_inbox(backfill: &Backfill) -> Vec<Decision> {
              this command once they are sent. `outbox status` at the producer shows what stops them",
         ),
     ]);
-    let unknown = format!("in the inbox, but the producer has lost them too, or a copy of it sent them: {LOST}");
+    let lost = lost(&backfill.link);
+    let unknown = format!("in the inbox, but the producer has lost them too, or a copy of it sent them: {lost}");
     about(
         &backfill.link,
         open.chain(stuck(totals, Some(&backfill.report.inbox))).chain(counted([(
@@ -70,30 +78,50 @@ pub(super) fn of_inbox(backfill: &Backfill) -> Vec<Decision> {
     )
 }
 
+/// What makes the comparison with a consumer doubtful.
+pub(super) fn of_consumer_selection(link: &Link, Comparison { survey, totals }: &Comparison) -> Vec<Decision> {
+    let mut questions: Vec<_> = survey.questions(&link.option).into_iter().map(|question| question.text).collect();
+    let is_related = survey.counts().received + survey.counts().missing + totals.unknown > 0
+        || [Reason::Replayed, Reason::Purged, Reason::Filtered].iter().any(|it| totals.not_compared.contains_key(it));
+    if questions.is_empty() && !is_related && !survey.left_out().is_empty() {
+        questions.push(format!(
+            "it has no message of this outbox, which has sent only to {}: check its URL and `schema=`, or leave out `{}`",
+            listed(&survey.left_out()),
+            link.option
+        ));
+    }
+    about(link, questions.into_iter().map(|text| (Topic::Unclear, text)))
+}
+
+/// Only an inbox recognizes a replay.
+pub(super) fn unprotected(link: &Link) -> String {
+    format!(
+        "{}: it has no inbox, so it applies whatever the handlers enqueue a second time. Keep it stopped until you \
+         can deduplicate or reverse that",
+        link.subject
+    )
+}
+
 /// `is_catching_up`: the restored database has messages that are still to be handled or sent.
-pub(super) fn of_consumer(
-    link: &Link,
-    Comparison { survey, totals }: &Comparison,
-    is_catching_up: bool,
-) -> Vec<Decision> {
-    let questions = survey.questions(&link.option).into_iter().map(|question| (Topic::Unclear, question.text));
+pub(super) fn of_consumer(link: &Link, comparison: &Comparison, is_catching_up: bool) -> Vec<Decision> {
+    let (Comparison { survey, totals }, lost) = (comparison, lost(link));
     let missing = "sent, but not received yet: repeat this command once the consumer has emptied its queue. If they \
                    stay, resend them as docs/operations/repairing.md describes";
     let (kind, unknown) = if is_catching_up || survey.counts().missing > 0 {
         let text = format!(
             "received, but lost here, and not replayed yet. Messages are still waiting here or on their way: start \
-             the service, and repeat this command once it has caught up. If the number then stays, {LOST}"
+             the service, and repeat this command once it has caught up. If the number then stays, {lost}"
         );
         (Topic::Replaying, text)
     } else {
         let text = format!(
             "received, but lost here along with their changes. No replay has replaced them, or the consumer did not \
-             recognize it and has applied both. If its queue is empty, {LOST}"
+             recognize it and has applied both. If its queue is empty, {lost}"
         );
         (Topic::Unknown, text)
     };
     let open = counted([(Topic::Missing, survey.counts().missing, missing), (kind, totals.unknown, &unknown)]);
-    about(link, questions.chain(open).chain(stuck(totals, None)))
+    [of_consumer_selection(link, comparison), about(link, open.chain(stuck(totals, None)))].concat()
 }
 
 /// Messages that wait for an operator. `schema` is that of a restored inbox, or `None` for a consumer.
@@ -132,15 +160,20 @@ pub(super) fn queued(link: &Link, comparison: &Comparison) -> Option<String> {
     (!comparison.survey.has_direct_route()).then(|| format!("{}: {caveat}", link.subject))
 }
 
-/// Erased contents cannot be resent, and are not meant to be.
-pub(super) fn erased(backfill: &Backfill) -> Option<String> {
-    let count = backfill.comparison.survey.counts().erased;
-    (count > 0).then(|| {
-        format!(
-            "{}: {count} of the messages that it lacks were erased at the producer, and are left out",
-            backfill.link.subject
-        )
-    })
+/// What a backfill passes over, by the operator's choice or by an erasure.
+pub(super) fn left_out(backfill: &Backfill) -> Vec<String> {
+    let Comparison { survey, totals } = &backfill.comparison;
+    let notes = [
+        (survey.counts().erased, "of the messages that it lacks were erased at the producer, and are left out"),
+        (
+            totals.not_compared.get(&Reason::Filtered).copied().unwrap_or(0),
+            "of the messages are older than `since=`, so they are neither compared nor backfilled. If the inbox may \
+             have lost any of them, give an earlier time",
+        ),
+        (survey.unwanted(), "of the messages that it lacks have a type that you have not named, and are left out"),
+    ];
+    let notes = notes.into_iter().filter(|(count, _)| *count > 0);
+    notes.map(|(count, text)| format!("{}: {count} {text}", backfill.link.subject)).collect()
 }
 
 fn counted<T: AsRef<str>, const N: usize>(kinds: [(Topic, u64, T); N]) -> impl Iterator<Item = (Topic, String)> {

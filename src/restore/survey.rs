@@ -195,6 +195,11 @@ impl Survey {
         others.map(|(stream, _)| stream.destination.clone()).collect()
     }
 
+    /// The missing messages that the operator's types leave out.
+    pub(super) fn unwanted(&self) -> u64 {
+        self.streams.iter().filter(|(stream, _)| !stream.has_wanted_type).map(|(_, counts)| counts.missing).sum()
+    }
+
     pub(super) fn has_direct_route(&self) -> bool {
         self.destinations().iter().any(|name| name.starts_with(INBOX_PREFIX))
     }

@@ -83,7 +83,7 @@ async fn a_dropped_replay_is_not_lost() {
 #[tokio::test(flavor = "multi_thread")]
 async fn comparing_a_changed_replay_audits_both_views() {
     let (it, inbox) = handled(&[10, 11]).await;
-    it.client.get(REPLAY).await.has("The other time produced 103").lacks("total");
+    it.client.get(REPLAY).await.has("The first version is message 103").lacks("total");
     it.payload(REPLAY).await.has(r#"- "total": 10 + "total": 11"#);
     assert_eq!(audited(&inbox).await, ["local view 105", "local view 103"]);
 }
@@ -110,5 +110,5 @@ async fn a_reader_follows_the_links() {
     assert_eq!([&document["cause"]["records"][0]["id"], &document["replay_of"]["id"]], [1, 103]);
     let console = Console::start(&logins.url("reader"), &BOTH).await;
     let page = console.client().await.get(REPLAY).await;
-    page.has("Placed of order-1").has("The other time produced 103").lacks("total").lacks("not searched");
+    page.has("Placed of order-1").has("The first version is message 103").lacks("total").lacks("not searched");
 }

@@ -85,11 +85,20 @@ async fn a_changed_replay_is_a_gate() {
     let headers = r#"SELECT outbox_enqueue('invoice', 'invoice-17', 'Issued', '1', '{"n": "1"}')"#.to_owned();
     for changed in [enqueue("invoice-17", "Issued", 2), enqueue("invoice-23", "Issued", 1), headers] {
         let (originals, replays, ledger) = handled_twice(&enqueue("invoice-17", "Issued", 1), &changed).await;
-        assert_eq!(ledger.inbox.receive(&[originals, replays].concat()).await, (1, 0, 1));
-        assert_has(
-            &ledger.inbox.each("last_error").await[1],
-            "ChangedReplay: its cause was handled twice, and message 101",
-        );
+        ledger.inbox.receive(&[originals, replays].concat()).await;
+        assert_eq!(ledger.inbox.error_codes().await, ["", "ChangedReplay"]);
+        assert_has(&ledger.inbox.each("last_error").await[1], "with the first, message 101");
+    }
+}
+
+#[tokio::test]
+async fn after_a_change_no_replay_is_dropped() {
+    let (mut backup, ledger) = (Service::new("billing").await, Service::new("ledger").await);
+    for (number, counts) in [(1, STORED), (2, GATED), (1, GATED), (2, GATED)] {
+        let billing;
+        (backup, billing) = backup.with_backup().await;
+        billing.handle_orders(&[7], &enqueue("a", "Issued", number)).await;
+        assert_eq!(billing.send_to(&ledger).await, counts);
     }
 }
 
@@ -275,6 +284,17 @@ async fn reconcile_pairs_originals_with_replays() {
             [0, unknown, replayed]
         );
     }
+}
+
+#[tokio::test]
+async fn a_lost_replay_replaces_nothing() {
+    let ((billing, backup), ledger) = (Service::billing().await, Service::new("ledger").await);
+    let (restored, restored_again) = backup.with_backup().await;
+    for billing in [billing, restored] {
+        billing.handle_orders(&[7], INVOICE).await;
+        billing.send_to(&ledger).await;
+    }
+    assert_eq!(summary(&reconcile(&restored_again, &ledger))["unknown"], 2);
 }
 
 #[tokio::test]

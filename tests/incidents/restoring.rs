@@ -70,6 +70,44 @@ async fn a_loss_without_a_replay_is_unknown() {
 }
 
 #[tokio::test]
+async fn a_future_time_is_rejected() {
+    let chain = having_lost(3).await;
+    for option in [",since=2999-01-01T00:00:00Z", " --backup-time 2999-01-01T00:00:00Z"] {
+        let restored = chain.restore(&format!("--producer orders{option}")).await;
+        assert!(restored.code == 2 && restored.stderr.contains("is in the future"), "{restored:?}");
+    }
+}
+
+#[tokio::test]
+async fn what_since_leaves_out_is_counted() {
+    let restored = having_lost(3).await.restore("--producer orders,since=0s").await;
+    assert!(restored.document["notes"].to_string().contains("3 of the messages are older"), "{restored:?}");
+}
+
+#[tokio::test]
+async fn an_unrelated_consumer_is_unclear() {
+    let chain = Chain::new().await;
+    enqueue(&chain.billing, "invoice", 1..=1).await;
+    chain.billing.ok("migrate --inbox --schema other").await;
+    chain.drain(&chain.billing, "--queue-url inbox:other").await;
+    let options = "--consumer ledger --ignore-schema ledger --ignore-schema other --dry-run";
+    assert_eq!(chain.restore(options).await.verdict(), (1, vec!["unclear"]));
+}
+
+#[tokio::test]
+async fn a_renewed_source_stops_the_backfill() {
+    let chain = Chain::new().await;
+    chain.order(1..=2).await;
+    chain.settle("$1").await;
+    chain.order(3..=3).await;
+    chain.lose_after("ledger", 2).await;
+    chain.billing.ok("source --renew --reason mistake").await;
+    let restored = chain.restore(BOTH).await;
+    assert!(restored.code == 3 && restored.stderr.contains("under source"), "{restored:?}");
+    assert_eq!(numbers(&chain.billing, INBOX).await, [1, 2]);
+}
+
+#[tokio::test]
 async fn a_killed_backfill_continues_in_order() {
     let chain = having_lost(30).await;
     let mut first = chain.restore_command("--producer orders --rate 2/s").stdout(Stdio::null()).spawn().unwrap();

@@ -144,7 +144,7 @@ pub(super) fn replay(live: &Live, original: &Replayed, contents: Option<(&Viewed
         section.card #replay {
             h2 { "Replay" }
             p {
-                "Its cause was handled twice. The other time produced "
+                "Its cause was handled again. The first version is message "
                 @if let Some(row) = &original.message {
                     (link::message(&live.name, row.id)) ": " (name(&row.event_type)) " of "
                     (link::aggregate(&live.name, &row.aggregate_id)) " " (state(live, row, original.received.as_ref()))

@@ -9,11 +9,9 @@ WITH found AS MATERIALIZED (
         SELECT array_agg(c.state) FILTER (WHERE c.is_ours) AS states,
                array_agg(c.message_id) FILTER (WHERE c.is_ours AND c.state = 'done') AS done,
                min(c.source) FILTER (WHERE NOT c.is_ours) AS other_source,
-               bool_or(c.has_counterpart) FILTER (WHERE c.is_ours) AS has_counterpart
+               min(c.first_id) FILTER (WHERE c.is_ours) AS first_id
         FROM (SELECT stored.message_id, r.aggregate_id, r.source, r.outbox_id,
-                     replay.original_id IS NOT NULL
-                         OR (SELECT true FROM outbox_received_cause AS c
-                             WHERE c.original_id = r.message_id LIMIT 1) AS has_counterpart,
+                     coalesce(replay.original_id, replay.message_id) AS first_id,
                      r.source IN ($3::text, 'outbox:unknown') AS is_ours,
                      -- Only a done message is purged.
                      coalesce((
@@ -26,7 +24,7 @@ WITH found AS MATERIALIZED (
                          FROM outbox AS o WHERE o.id = stored.message_id), 'applied') AS state
               FROM outbox_received AS r
               LEFT JOIN LATERAL (
-                  SELECT c.original_id, c.is_dropped FROM outbox_received_cause AS c
+                  SELECT c.message_id, c.original_id, c.is_dropped FROM outbox_received_cause AS c
                   WHERE c.message_id = r.message_id LIMIT 1) AS replay ON true
               -- A dropped replay has the state of its original.
               CROSS JOIN LATERAL (
@@ -59,6 +57,10 @@ SELECT CASE
                             LIMIT 1) AS later) THEN 'overtaken'
            ELSE 'absent' END AS "state!: State",
        f.other_source AS "other_source?",
-       f.has_counterpart IS TRUE AS "has_counterpart!"
+       ARRAY(SELECT (SELECT r.outbox_id FROM outbox_received AS r WHERE r.message_id = c.message_id)
+             FROM outbox_received_cause AS c WHERE c.original_id = f.first_id
+             UNION ALL
+             SELECT r.outbox_id FROM outbox_received AS r WHERE r.message_id = f.first_id
+       ) AS "versions!"
 FROM found AS f
 ORDER BY f.place

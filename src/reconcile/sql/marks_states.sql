@@ -14,7 +14,7 @@ SELECT CASE
            WHEN 'legacy_mark' = ANY (marked.states) THEN 'legacy_mark'
            WHEN 'overtaken' = ANY (marked.states) THEN 'overtaken'
            ELSE 'absent' END AS "state!: State",
-       marked.other_source AS "other_source?", false AS "has_counterpart!"
+       marked.other_source AS "other_source?", '{}'::bigint[] AS "versions!"
 FROM unnest($1::text[], $2::bigint[], $3::text[])
      WITH ORDINALITY AS w (aggregate_id, id, aggregate_type, place)
 CROSS JOIN LATERAL (
