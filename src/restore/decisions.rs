@@ -86,7 +86,7 @@ pub(super) fn of_consumer_selection(link: &Link, Comparison { survey, totals }: 
     if questions.is_empty() && !is_related && !survey.left_out().is_empty() {
         questions.push(format!(
             "it has no message of this outbox, which has sent only to {}: check its URL and `schema=`, or leave out `{}`",
-            listed(&survey.left_out()),
+            listed(survey.left_out()),
             link.option
         ));
     }

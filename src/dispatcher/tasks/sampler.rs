@@ -143,8 +143,8 @@ async fn count_guard_waits(store: &Store) -> Result<(), StoreError> {
     let waits = inspect::guard_waits(store).await?;
     metrics::set(&metrics::GUARD_WAITERS, waits.iter().map(|wait| wait.waiters.len()).sum::<usize>() as f64);
     metrics::set(&metrics::LONGEST_GUARD_WAIT, waits.first().map_or(0.0, |wait| wait.waiting_seconds));
-    let named = waits.first().filter(|wait| wait.waiting_seconds >= NAMED_WAIT_SECONDS);
-    let names = named.map(|wait| [wait.aggregate(), wait.sessions(), wait.holder.name()]);
+    let longest = waits.first().filter(|wait| wait.waiting_seconds >= NAMED_WAIT_SECONDS);
+    let names = longest.map(|wait| [wait.aggregate(), wait.sessions(), wait.holder.name()]);
     if let Some([aggregate, waiters, holder]) = &names {
         repeated!(
             target: LOG, GUARD_WAIT,
