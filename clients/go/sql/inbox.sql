@@ -146,7 +146,7 @@ BEGIN
         (35, 'cheaper checks', 'c6057d74eb1caf10a7f2ab40e9568d8fd4db1a6da1e1cd6bc3299e4d242218807b86ceffab9d00898d33eb666b4bcb44'),
         (36, 'test request', 'e7ba16c2215d8f9be3a706c9dc93bc8eca18f8c253ccdbecb8a5ed7c5d9b40b1c88fa7e583ead522661feef18f77e275'),
         (37, 'kafka', 'ca72cc275a36f8aa63af31b86acb6daf472ecbf7f54146edb906db1fef0d5043af7554e306e5c67aeb690f65af5dbc44'),
-        (38, 'causes', '6b4115e4652c3f0c6d37d9b42cd104e5708e310eadbf3d86a6fef2c7fa2641000d1b3784579b292962b6340b315e2a8b'),
+        (38, 'causes', 'e4027478227685f762aa250beaf69d2492db812378336cbaa6e73e86a6081418f289c1b08063fb81fcda3c15ca567d3a'),
         (39, 'waits', '54097707c4457fdf3be7b0b46f8105656e06418743fbe8865a3ea920d19fa382f5b79b30b1ad67763251bfef783bf8a7')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
@@ -5757,7 +5757,7 @@ END
 $$;
 $outbox_sql$),
 
-(38, 'causes', '6b4115e4652c3f0c6d37d9b42cd104e5708e310eadbf3d86a6fef2c7fa2641000d1b3784579b292962b6340b315e2a8b',
+(38, 'causes', 'e4027478227685f762aa250beaf69d2492db812378336cbaa6e73e86a6081418f289c1b08063fb81fcda3c15ca567d3a',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 38;',
 $outbox_sql$-- A message knows its cause, and an inbox recognizes a replay (P11). See docs/guides/chains.md.
 -- Neither scans nor rewrites a table.
@@ -5884,7 +5884,7 @@ CREATE INDEX outbox_received_cause_contents ON outbox_received_cause (digest) WH
 CREATE INDEX outbox_received_cause_replays ON outbox_received_cause (original_id)
     WHERE original_id IS NOT NULL;
 COMMENT ON TABLE outbox_received_cause IS 'The header outbox-cause of each received message that has one';
-COMMENT ON COLUMN outbox_received_cause.original_id IS 'The message of which this one is a replay';
+COMMENT ON COLUMN outbox_received_cause.original_id IS 'The first version, if this is a replay';
 COMMENT ON COLUMN outbox_received_cause.is_dropped IS 'Whether it equals its original, and was not stored';
 COMMENT ON COLUMN outbox_received_cause.sender IS 'The source of the message itself';
 COMMENT ON COLUMN outbox_received_cause.source IS 'With producer_id: the message that caused it';
@@ -5940,7 +5940,8 @@ BEGIN
     FOR round IN 1..2 LOOP
         -- By contents first, since a handler can enqueue in another order. Each original accounts
         -- for one message of a handling, so equal messages are counted.
-        SELECT c.message_id INTO own.original_id FROM outbox_received_cause AS c
+        SELECT coalesce(c.original_id, c.message_id), c.sender INTO own.original_id, original_sender
+        FROM outbox_received_cause AS c
         WHERE c.digest = own.digest AND c.handling <> own.handling
           AND c.sender = m.source AND m.source <> no_source
           AND NOT EXISTS (SELECT FROM outbox_received_cause AS r
@@ -5948,7 +5949,12 @@ BEGIN
                             AND r.is_dropped OFFSET 0)
         ORDER BY c.place <> own.place, c.place LIMIT 1;
         own.is_dropped := FOUND;
-        IF NOT own.is_dropped THEN
+        IF own.is_dropped THEN
+            -- If earlier versions differ, it may equal the one that an operator has rejected.
+            own.is_dropped := NOT EXISTS (
+                SELECT FROM outbox_received_cause AS r
+                WHERE r.original_id = own.original_id AND NOT r.is_dropped AND r.handling <> own.handling);
+        ELSE
             SELECT c.message_id, c.sender INTO own.original_id, original_sender
             FROM outbox_received_cause AS c
             WHERE c.key = own.key AND c.place = own.place AND c.original_id IS NULL
@@ -5971,8 +5977,8 @@ BEGIN
         WHEN no_source IN (original_sender, m.source)
         THEN format('PossibleDuplicate: message %s has the same cause, and one of the two has lost its '
                     'source; compare the two', own.original_id)
-        ELSE format('ChangedReplay: its cause was handled twice, and message %s of the other time has '
-                    'other contents, or was erased; `outbox show` has both', own.original_id) END;
+        ELSE format('ChangedReplay: its cause was handled again, and the versions differ or one was '
+                    'erased; `outbox show` compares it with the first, message %s', own.original_id) END;
 END
 $$;
 COMMENT ON FUNCTION outbox_receive_replay IS
