@@ -116,6 +116,11 @@ impl Blocked {
         self.cause.text().starts_with(LATE_ARRIVAL)
     }
 
+    /// The inbox has another version of it, from before its producer's restore.
+    pub(crate) fn is_changed_replay(&self) -> bool {
+        self.cause.text().starts_with("ChangedReplay:")
+    }
+
     /// The filter's fingerprint may name the cause, or a gate's fingerprint.
     pub(crate) fn matches(&self, filter: &GateFilter) -> bool {
         let allows = |wanted: &Option<String>, name: &str| wanted.as_ref().is_none_or(|wanted| wanted == name);

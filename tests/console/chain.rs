@@ -81,6 +81,12 @@ async fn a_dropped_replay_is_not_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_changed_replay_advises_no_retry() {
+    let (it, _inbox) = handled(&[10, 11]).await;
+    it.client.get(REPLAY).await.has("already has the first version").lacks("Retry it if");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn comparing_a_changed_replay_audits_both_views() {
     let (it, inbox) = handled(&[10, 11]).await;
     it.client.get(REPLAY).await.has("The first version is message 103").lacks("total");

@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use super::actions;
 use super::filter::Filter;
-use super::resolve::LATE;
+use super::resolve::{CHANGED, LATE};
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::command::Command;
@@ -41,15 +41,16 @@ pub(super) fn heading(group: &Group<'_>, behind: usize) -> Markup {
 }
 
 pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize) -> Markup {
-    let is_late = group.first.is_late();
+    let (is_late, is_changed) = (group.first.is_late(), group.first.is_changed_replay());
     html! {
         @if is_late { p.muted { (LATE) } }
+        @if is_changed { p.muted { (CHANGED) } }
         form.stack method="post" action=(filter.href("/bulk", None)) {
             fieldset {
                 legend { "Action" }
                 @if group.first.state.is_retryable() {
                     label.choice {
-                        input type="radio" name="action" value="retry" checked[!is_late] required;
+                        input type="radio" name="action" value="retry" checked[!is_late && !is_changed] required;
                         @if is_late { span { strong { "Apply" } " them out of order" } }
                         @else if group.first.scheduled_for.is_some() { span { strong { "Send" } " now, before they are due" } }
                         @else { span { strong { "Retry" } " now, if the cause is fixed" } }

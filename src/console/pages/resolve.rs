@@ -32,6 +32,9 @@ const RESULT_WAIT: Duration = Duration::from_secs(2);
 pub(super) const LATE: &str = "A late message arrived after a later one of its aggregate. Applying it now is out of \
                                order, and may overwrite newer state. Check your data; if that makes it obsolete, skip it.";
 
+pub(super) const CHANGED: &str = "The inbox already has the first version. If that stands, skip the replay. Otherwise \
+                                  reverse the first version in your data, and then apply the replay.";
+
 /// The failure that a page showed. It is part of each form's address.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -145,6 +148,9 @@ pub(super) fn forms(seen: &Seen, status: Status, effect: Option<Effect>, blocked
         @if blocked.is_some_and(Blocked::is_late) {
             p.muted { (LATE) }
             (form("retry", "Apply out of order", "primary"))
+        } @else if blocked.is_some_and(Blocked::is_changed_replay) {
+            p.muted { (CHANGED) }
+            details { summary { "The new version stands" } (form("retry", "Apply it too", "primary")) }
         } @else if blocked.is_some_and(Blocked::has_failed) {
             p.muted { "Retry it if the cause is fixed. To correct its contents, show the payload below." }
             (form("retry", if status == Status::Dead { "Retry" } else { "Retry now" }, "primary"))
