@@ -13,7 +13,9 @@ fn their_schema_sql_is_current() {
             std::fs::write(&path, &sql).unwrap();
         }
         assert!(std::fs::read_to_string(&path).unwrap() == sql, "{path} is stale: run `make schema`");
-        assert_eq!(sql.matches("'OUTBOX_SCHEMA'").count(), 1);
+        for placeholder in ["'OUTBOX_SCHEMA'", "last_version CONSTANT integer := "] {
+            assert_eq!(sql.matches(placeholder).count(), 1, "{placeholder}");
+        }
     }
 }
 

@@ -222,6 +222,8 @@ IF to_regclass('outbox_migrations') IS NULL THEN
 END IF;
 -- Apply the missing migrations, and record them as `outbox migrate` does.
 DECLARE
+    -- A client package lowers this, so that a committed migration always installs the same version.
+    last_version CONSTANT integer := 39;
     migration record;
     is_intact boolean;
 BEGIN
@@ -6757,6 +6759,7 @@ $$;
 $outbox_sql$)
 
         ) AS known (version, description, checksum, stamp, body)
+        WHERE version <= last_version
         ORDER BY version
     LOOP
         SELECT m.success AND m.checksum = migration.checksum INTO is_intact

@@ -1,5 +1,7 @@
 -- Apply the missing migrations, and record them as `outbox migrate` does.
 DECLARE
+    -- A client package lowers this, so that a committed migration always installs the same version.
+    last_version CONSTANT integer := {last_version};
     migration record;
     is_intact boolean;
 BEGIN
@@ -11,6 +13,7 @@ BEGIN
 {migrations}
 
         ) AS known (version, description, checksum, stamp, body)
+        WHERE version <= last_version
         ORDER BY version
     LOOP
         SELECT m.success AND m.checksum = migration.checksum INTO is_intact
