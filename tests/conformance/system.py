@@ -97,7 +97,7 @@ class System:
         self.cleanup.callback(lambda: process.poll() is not None or kill())
         return process, kill
 
-    def start_service(self, name="service"):
+    def start_service(self, name="service", **more):
         def is_up():
             assert process.poll() is None, f"the service has ended: see {self.logs}"
             with contextlib.suppress(OSError, http.client.HTTPException):
@@ -107,7 +107,7 @@ class System:
         if self.is_embedded:
             serve = Path(os.environ["OUTBOX_PROGRAM"]).with_name("examples") / "conformance"
         variables = {"DATABASE_URL": self.service_url, "PORT": str(self.port), "WEBHOOK_SECRETS": " ".join(SECRETS)}
-        process, self.kill_service = self.spawn(name, [serve, self.adapter], **variables)
+        process, self.kill_service = self.spawn(name, [serve, self.adapter], **variables, **more)
         eventually("the service responds", is_up, seconds=180)
 
     def request(self, method, path, body=None, headers=None):
@@ -116,6 +116,11 @@ class System:
             connection.request(method, path, body and body.encode(), headers or {})
             response = connection.getresponse()
             return response.status, response.headers, response.read().decode()
+
+    def produce(self, **production):
+        status, _, text = self.request("POST", "/produce", json.dumps(production), {"content-type": "application/json"})
+        assert status == 200, text
+        return json.loads(text)
 
     def rows(self, query, *parameters):
         return self.database.execute(query, parameters or None).fetchall()
@@ -135,6 +140,10 @@ class Aggregate:
         """Through both dispatchers. Returns the producer's id."""
         query = "SELECT messages.outbox_enqueue(%s, %s, %s, %s::jsonb, %s::jsonb)::text"
         return self.system.rows(query, *self.arguments(event_type, payload, headers))[0][0]
+
+    def send_json(self, event_type, text):
+        """For JSON whose numbers Python would round."""
+        self.system.rows("SELECT messages.outbox_enqueue(%s, %s, %s, %s::jsonb)", self.type, self.id, event_type, text)
 
     def request(self, event_type, payload, secret=SECRETS[0], body_format="cloudevents"):
         """The body and headers of a request that no dispatcher sends."""

@@ -13,8 +13,8 @@ def send_bytes(account: Aggregate, event_type: str, data: bytes, content_type: s
 
 
 def gate_reason(account: Aggregate) -> str:
-    message = account.reaches("status IN ('dead', 'done')")
-    assert (message.status, account.ledger()) == ("dead", [])
+    message = account.reaches("(last_error IS NOT NULL OR status = 'done')")
+    assert ("InvalidPayload" in (message.last_error or ""), account.ledger()) == (True, [])
     return message.last_error
 
 

@@ -74,10 +74,11 @@ def test_a_deferral_waits_as_long_as_asked(account):
 
 
 @pytest.mark.parametrize("payload", [{"cents": "s3cret"}, {"cents": 1.5}, {"cents": None}, {}, ["s3cret"], "s3cret"])
-def test_an_invalid_payload_is_a_gate_without_its_values(account, payload):
+def test_an_invalid_payload_is_reported_without_its_values(account, payload):
     account.send("Booked", payload)
-    assert "s3cret" not in account.reaches("status = 'dead'").last_error
-    assert account.ledger() == []
+    message = account.reaches(FAILED)
+    assert "s3cret" not in message.last_error
+    assert (message.error_code, account.ledger()) == ("handler_failed", [])
 
 
 def test_a_type_without_a_function_is_retried(account):
@@ -124,6 +125,12 @@ def test_a_function_enqueues_in_its_transaction(system, account):
     query = "SELECT created_at FROM messages.outbox WHERE event_type = 'Booked' AND aggregate_id = %s"
     assert [row.created_at for row in system.rows(query, account.id)] == account.ledger("began")[:1]
     assert account.ledger() == ["enqueue", "1"]
+
+
+def test_an_ignored_enqueue_failure_is_no_success(package, account):
+    account.send("Scripted", {"action": "lose"})
+    message = account.reaches(f"({FAILED} OR status = 'done')")
+    assert (message.status != "done", account.ledger()) == (True, [])
 
 
 def test_a_failed_commit_is_reported_and_retried(account):

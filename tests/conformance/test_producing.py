@@ -1,7 +1,6 @@
 """Enqueueing in the caller's transaction."""
 
 import base64
-import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -17,10 +16,9 @@ def produce(system, account):
 
     def call(*events, mode="commit", **more):
         events = [{"aggregate_id": account.id + suffix, **fields} for suffix, fields in events]
-        body = json.dumps({"order": account.id, "mode": mode, "events": events, **more})
-        status, _, text = system.request("POST", "/produce", body, {"content-type": "application/json"})
-        assert status == 200, text
-        return json.loads(text)
+        result = system.produce(order=account.id, mode=mode, events=events, **more)
+        result.pop("text", None)
+        return result
 
     return call
 
@@ -54,6 +52,18 @@ def test_many_keep_their_order(produce, written):
     amounts = dict(written("id::text, payload -> 'cents'"))
     assert [amounts[message_id] for message_id in ids] == [1, 2, 3, 4]
     assert int(ids[0]) < int(ids[2]) and int(ids[1]) < int(ids[3])
+
+
+def test_calls_that_are_not_awaited_in_turn_keep_their_order(package, produce, written):
+    amounts = [2**53 + 1, *range(1, 9)]
+    produce(*map(cents, amounts), mode="separately")
+    assert [amount for (amount,) in written("payload -> 'cents'")] == amounts
+
+
+def test_an_ignored_failure_does_not_let_the_change_commit(package, account, produce, written):
+    result = produce(("", {"text": "a" * 2**20}), mode="ignoring")
+    orders = package.rows("SELECT FROM orders WHERE id = %s", account.id)
+    assert (result, orders, written()) == ({"ids": []}, [], [])
 
 
 def test_many_lock_their_aggregates_in_sorted_order(system, account, produce):
