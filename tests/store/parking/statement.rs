@@ -133,7 +133,11 @@ impl Statement {
         sqlx::query("SELECT pg_advisory_lock(7)").execute(&mut doorkeeper).await.unwrap();
         let mut connection = connect(database).await;
         let statement = Self { sql: gated.sql, arguments: self.arguments };
-        let running = tokio::spawn(async move { statement.try_run(&mut connection).await });
+        let running = tokio::spawn(async move {
+            let result = statement.try_run(&mut connection).await;
+            // PostgreSQL sends an error before it rolls back, so the statement may still have its locks.
+            connection.ping().await.and(result)
+        });
         waits(store, "advisory").await;
         HeldUp { doorkeeper, running }
     }
