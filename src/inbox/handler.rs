@@ -9,7 +9,7 @@
 //! use sqlx::{PgConnection, PgPool};
 //!
 //! async fn book(event: Event, tx: &mut PgConnection) -> Result<(), HandlerError> {
-//!     let cents: i64 = event.body.parse().map_err(HandlerError::permanent)?;
+//!     let cents: i64 = event.body.parse().map_err(HandlerError::invalid_payload)?;
 //!     sqlx::query("INSERT INTO ledger VALUES ($1)").bind(cents).execute(tx).await?;
 //!     Ok(())
 //! }
@@ -36,6 +36,7 @@ use crate::binary::{self, BINARY_HEADER};
 use crate::database_error::describe;
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
+use crate::model::unordered;
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::schema;
 use crate::store::{Store, StoreError};
@@ -222,6 +223,15 @@ impl Event {
     #[must_use]
     pub const fn cause(&self) -> Option<&Cause> {
         self.cause.as_ref()
+    }
+
+    /// The aggregate id as its producer enqueued it. That of an [unordered](crate::NewMessage::unordered)
+    /// message is stored with the suffix `#ID`, which [`aggregate_id`](Self::aggregate_id) includes.
+    #[must_use]
+    pub fn enqueued_aggregate_id(&self) -> &str {
+        // An inbox appends to an id that it already knows.
+        let id = self.id.split('-').next().and_then(|id| id.parse().ok());
+        id.map_or(&self.aggregate_id, |id| unordered::key(&self.aggregate_id, id))
     }
 
     /// A message that was not received from a queue has the identity of its own row.

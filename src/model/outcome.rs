@@ -28,6 +28,11 @@ pub(crate) const MIN_DEFER: Duration = Duration::from_secs(1);
 /// Starts the reason of a deferral that a handler marked as such.
 pub(crate) const NOT_READY: &str = "the handler is not ready for it";
 
+/// Starts the reason of a deferral that stands for a payload which the handler cannot read. During a
+/// rolling deployment its next release can, so the message must not become a gate. But nobody chose
+/// this wait, so it is stored and reported as a failure.
+pub(crate) const INVALID_PAYLOAD: &str = "InvalidPayload";
+
 /// Follows a status that gateways also use, if this response cannot stand for a lost one.
 pub(crate) const DELIBERATE: &str = " with Retry-After";
 
@@ -159,6 +164,11 @@ impl Outcome {
         matches!(self, Self::Published { .. })
     }
 
+    /// See [`INVALID_PAYLOAD`].
+    pub(crate) fn is_invalid_payload(&self) -> bool {
+        matches!(self, Self::Defer { reason, .. } if reason.starts_with(INVALID_PAYLOAD))
+    }
+
     /// The outcome's name in metrics and logs.
     #[must_use]
     pub const fn class(&self) -> &'static str {
@@ -188,8 +198,9 @@ pub(crate) enum ErrorCode {
 }
 
 impl ErrorCode {
-    pub(crate) const fn of(outcome: &Outcome) -> Self {
+    pub(crate) fn of(outcome: &Outcome) -> Self {
         match outcome {
+            _ if outcome.is_invalid_payload() => Self::HandlerFailed,
             Outcome::Defer { .. } => Self::Deferred,
             Outcome::Unavailable { .. } | Outcome::TimedOut { .. } => Self::Unavailable,
             _ => Self::Failed,
@@ -297,14 +308,18 @@ impl Patience {
 
     /// The verdict on a message that went to a handler, once its failure has been attributed.
     pub(crate) fn handler_verdict(&self, message: &Message, outcome: Outcome, wait: Duration) -> Option<Verdict> {
+        // grows with the time that it has been failing, which survives restarts
+        let growing = message.first_tried.unwrap_or_default().max(self.backoff.base).min(self.backoff.cap);
+        let uncounted = |wait: Duration, error| {
+            let wait = wait.min(MAX_OUTAGE_WAIT);
+            Verdict::Defer { delay: wait / 2 + jitter(wait / 2), error }
+        };
+        let is_invalid = outcome.is_invalid_payload();
         let mut verdict = match outcome {
+            Outcome::Defer { reason, .. } if is_invalid => uncounted(growing, reason),
             Outcome::Defer { .. } => return self.verdict(message, outcome, wait),
-            Outcome::Unavailable { trouble, error } => {
-                // grows with the time that it has been failing, which survives restarts
-                let growing = message.first_tried.unwrap_or_default().max(self.backoff.base).min(self.backoff.cap);
-                let wait = if trouble == Trouble::Network { wait } else { growing }.min(MAX_OUTAGE_WAIT);
-                Verdict::Defer { delay: wait / 2 + jitter(wait / 2), error }
-            }
+            Outcome::Unavailable { trouble: Trouble::Network, error } => uncounted(wait, error),
+            Outcome::Unavailable { error, .. } => uncounted(growing, error),
             // one counted failure may be the start of a second outage
             outcome => Self { max_attempts: self.max_attempts.max(2), ..*self }.verdict(message, outcome, wait)?,
         };

@@ -60,7 +60,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 async fn handle(event: Event, tx: &mut PgConnection) -> Result<(), HandlerError> {
     let payload = serde_json::from_str::<Value>(&event.body).unwrap_or_default();
     let value = match event.event_type.as_str() {
-        "Booked" => payload["cents"].as_i64().ok_or(HandlerError::permanent("cents is no integer"))?.to_string(),
+        "Booked" => payload["cents"].as_i64().ok_or(HandlerError::invalid_payload("cents is no integer"))?.to_string(),
         "Noted" => event.body.clone(),
         "Scanned" => event.bytes.iter().flatten().flat_map(|byte| [byte >> 4, byte & 15]).map(hex_digit).collect(),
         "Scripted" => payload["action"].as_str().unwrap_or_default().to_owned(),
@@ -88,6 +88,7 @@ async fn handle(event: Event, tx: &mut PgConnection) -> Result<(), HandlerError>
                 sqlx::query(r#"SELECT outbox_enqueue('order', $1, 'Scripted', '{"action": "cause"}', $2::jsonb)"#);
             query.bind(&event.aggregate_id).bind(json!(event.headers).to_string()).execute(tx).await?;
         }
+        "key" => book(&event, event.enqueued_aggregate_id(), tx).await?,
         "cause" => {
             let cause = event.cause().map_or("none".to_owned(), |cause| format!("{} {}", cause.source, cause.id));
             book(&event, &cause, tx).await?;

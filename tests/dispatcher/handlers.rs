@@ -23,6 +23,7 @@ const MS: Duration = Duration::from_millis(1);
 /// In place of a status.
 const HANG: u16 = 0;
 const REFUSED: u16 = 1;
+const INVALID: u16 = 2;
 
 /// Responds with the status that a message has as its event type.
 #[derive(Clone, Default)]
@@ -102,6 +103,7 @@ impl Publisher for Script {
             403 => Outcome::Unavailable { trouble: Trouble::Access, error },
             404 => Outcome::Unavailable { trouble: Trouble::Queue, error },
             409 => Outcome::Defer { delay: 10 * MS, reason: error },
+            INVALID => Outcome::Defer { delay: 1_000 * MS, reason: format!("InvalidPayload: {error}") },
             422 => Outcome::Permanent { error },
             429 => Outcome::Unavailable { trouble: Trouble::Throttled, error },
             502 => Outcome::Unavailable { trouble: Trouble::Internal, error },

@@ -6,7 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::database_error::describe;
-use crate::model::outcome::{MIN_DEFER, NOT_READY, Outcome, RESPONSE, Trouble};
+use crate::model::outcome::{INVALID_PAYLOAD, MIN_DEFER, NOT_READY, Outcome, RESPONSE, Trouble};
 
 type Cause = Box<dyn Error + Send + Sync>;
 
@@ -34,6 +34,13 @@ impl HandlerError {
     /// An error that no retry can fix. The message becomes a gate immediately.
     pub fn permanent(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self { summary: "the function rejected the message", cause: error.into(), retry: Retry::Never }
+    }
+
+    /// The function cannot read the payload, but its next release may. The message is listed as
+    /// failing, and is retried without spending an attempt until
+    /// [`max_defer_age`](crate::config::Patience::max_defer_age).
+    pub fn invalid_payload(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self { summary: INVALID_PAYLOAD, cause: error.into(), retry: Retry::After(MIN_DEFER) }
     }
 
     /// The message must wait, for example for an event of another aggregate. It is retried after

@@ -8,7 +8,7 @@ use reqwest::Response;
 use tokio::time::{Instant, timeout_at};
 
 use super::endpoint::Endpoint;
-use crate::model::outcome::{DELIBERATE, MIN_DEFER, NOT_READY, Outcome, RESPONSE, Trouble};
+use crate::model::outcome::{DELIBERATE, INVALID_PAYLOAD, MIN_DEFER, NOT_READY, Outcome, RESPONSE, Trouble};
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 const BODY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -41,6 +41,12 @@ pub(super) fn failure(endpoint: &Endpoint, response: &Response, excerpt: &str, n
     if is_marked(response, "deferred") {
         let delay = retry_after(response, now).unwrap_or(DEFAULT_DEFER).max(MIN_DEFER);
         return Outcome::Defer { delay, reason: format!("{NOT_READY}: HTTP {code}{RESPONSE}{excerpt}") };
+    }
+    if is_marked(response, "invalid") {
+        return Outcome::Defer {
+            delay: MIN_DEFER,
+            reason: format!("{INVALID_PAYLOAD}: HTTP {code}{RESPONSE}{excerpt}"),
+        };
     }
     let is_permanent = is_marked(response, "permanent");
     // A proxy can respond in the handler's place, unless it only tunnels TLS.

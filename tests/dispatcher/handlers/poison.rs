@@ -3,7 +3,7 @@
 use ordered_outbox::store::HoldKind;
 use test_support::{Postgres, eventually, seed};
 
-use super::{HANG, MS, Scene};
+use super::{HANG, INVALID, MS, Scene};
 
 async fn light_traffic_until_dead(scene: &Scene, count: i64) {
     eventually("gates", || async {
@@ -186,5 +186,32 @@ async fn a_deferral_is_not_stored_as_a_failure_of_the_handler() {
     scene.add(1, 409).await;
     let running = scene.start();
     scene.until(1, "error_code = 'deferred' AND last_error LIKE 'deferred: HTTP 409%'").await;
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn an_invalid_payload_waits_for_the_next_release() {
+    let mut scene = Scene::new(2).await;
+    scene.config.patience.max_defer_age = 3_600_000 * MS;
+    scene.add(1, INVALID).await;
+    let running = scene.start();
+    for _ in 0..4 {
+        scene.more_requests(2).await;
+        scene.one_succeeds().await;
+    }
+    scene.until(1, "error_code = 'handler_failed' AND last_error LIKE 'handler failed: InvalidPayload%'").await;
+    scene.script.state.lock().unwrap().outage = Some(200);
+    eventually("all are done", || async { scene.count("status <> 'done'").await == 0 }).await;
+    let summary = running.stop().await;
+    assert_eq!((summary.dead, summary.backoff, summary.outages), (0, 0, 0));
+}
+
+#[tokio::test]
+async fn an_invalid_payload_is_a_gate_past_the_maximum_age() {
+    let mut scene = Scene::new(2).await;
+    scene.config.patience.max_defer_age = MS;
+    scene.add(1, INVALID).await;
+    let running = scene.start();
+    light_traffic_until_dead(&scene, 1).await;
     running.stop().await;
 }

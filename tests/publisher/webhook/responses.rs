@@ -65,6 +65,13 @@ async fn the_marker_defers_one_message_and_pauses_no_other() {
 }
 
 #[tokio::test]
+async fn an_invalid_payload_is_no_permanent_failure() {
+    let reply = Reply::status(422).header("outbox-failure", "invalid").body("carrier is unknown");
+    let reason = "InvalidPayload: HTTP 422; response: carrier is unknown".to_owned();
+    assert_eq!(respond(reply).await, (Outcome::Defer { delay: Duration::from_secs(1), reason }, None));
+}
+
+#[tokio::test]
 async fn retry_after_pauses_the_destination() {
     for (status, value, minutes) in [
         (429, "120", Some(2)),
