@@ -18,6 +18,8 @@ pub mod handler;
 pub(crate) mod publisher;
 #[cfg(feature = "sqs")]
 pub(crate) mod receiver;
+#[cfg(feature = "console")]
+pub(crate) mod rollback;
 
 pub(crate) use effects::{
     after_grace, all_contradictions, blockers, compare, compare_done, confirmed, contradictions, is_unverified,

@@ -23,6 +23,8 @@ pub(crate) mod source;
 
 pub(crate) use drift::check_drift;
 pub(crate) use drift::repair::repair;
+#[cfg(feature = "console")]
+pub(crate) use install::installation;
 pub(crate) use install::{
     check_schema, install_guard, install_roles, migrate, migrate_consumer, migrate_inbox, require_apply,
 };

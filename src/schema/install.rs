@@ -108,6 +108,13 @@ pub(crate) async fn check_schema(store: &Store) -> Result<(), SchemaError> {
     schema::check(store.executor()).await
 }
 
+/// Identifies this installation, until it is dropped. `None` if there is none.
+#[cfg(feature = "console")]
+pub(crate) async fn installation(store: &Store) -> Result<Option<i64>, crate::store::StoreError> {
+    let query = sqlx::query_file_scalar!("src/schema/sql/installation.sql");
+    query.fetch_one(store.executor()).await.map_err(crate::store::failed("search for the outbox"))
+}
+
 /// Like `migrate`, but installs an inbox. Give it a schema of its own with
 /// [`Login::in_schema`](super::Login::in_schema).
 ///

@@ -20,6 +20,15 @@ fn their_schema_sql_is_current() {
 }
 
 #[test]
+fn their_rollback_check_schema_sql_is_current() {
+    let (original, copy) = ("src/inbox/sql/table_states.sql", "clients/go/sql/table_states.sql");
+    if std::env::var_os("UPDATE_SCHEMA").is_some() {
+        std::fs::copy(original, copy).unwrap();
+    }
+    assert!(std::fs::read(original).unwrap() == std::fs::read(copy).unwrap(), "{copy} is stale: run `make schema`");
+}
+
+#[test]
 fn they_have_the_version_of_the_program() {
     let version = env!("CARGO_PKG_VERSION");
     for (file, line) in [

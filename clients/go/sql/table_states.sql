@@ -1,5 +1,8 @@
--- Returns the text of a query for the rollback check of the test helpers and `outbox dev --chaos`.
--- That query has the columns name and state, and a table's state changes with every write to it.
+-- Called by inbox::rollback and the test helpers of the packages. Returns the text of a query.
+-- Locks each table briefly in ACCESS SHARE mode.
+-- Never zero rows: always one.
+--
+-- That query has the columns name and state, and the state changes with every write to a table.
 -- Of an outbox, only new messages count. Tables above 64 MiB are left out, since each is scanned.
 SELECT coalesce(string_agg(
            'SELECT CAST(' || quote_literal(t.name) || ' AS text) AS name, '

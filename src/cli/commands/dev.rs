@@ -38,6 +38,8 @@ mod postgres;
 mod report;
 
 const CONSOLE_PORT: u16 = 9470;
+/// Development servers have few threads.
+const CONCURRENCY: u32 = 8;
 
 /// None has a variable: an environment file of `run` must not lead to a real handler.
 #[derive(Args, Debug)]
@@ -53,7 +55,7 @@ pub(crate) struct DevArgs {
     #[arg(long, value_name = "FORMAT", value_parser = format)]
     #[arg(default_value = "cloudevents", requires = "webhook")]
     webhook_format: Format,
-    /// Lose the first response to each message, retry twice at once, and send a late copy
+    /// Roll each message's first delivery back, lose a response, retry twice at once, and send a late copy
     #[arg(long, requires = "webhook")]
     chaos: bool,
     /// Timeout of a request to the handler, up to 30m; raise it to step through a request
@@ -86,6 +88,7 @@ pub(crate) async fn execute(args: DevArgs, database: &DatabaseArgs, output: Outp
     let folder = Folder::open(&args.data_dir)?;
     // A shell that has read the folder's env file has the URL of the folder's server.
     let server = if given_url.is_none() || given_url == folder.database_url() {
+        postgres::drop_foreign_settings()?;
         let starting = Server::start(&folder, args.postgres_bin.as_deref());
         let Some(server) = stop.run_until_cancelled(starting).await else { return Ok(()) };
         Some(server?)
@@ -124,10 +127,10 @@ async fn run(
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let timeout = args.publish_timeout.0;
-    let Some(pipeline) = stop.run_until_cancelled(Pipeline::install(login, &args.inbox, timeout, report)).await else {
-        return Ok(());
-    };
-    let pipeline = pipeline.map_err(|error| match error.downcast_ref() {
+    let concurrency = if args.chaos { 1 } else { CONCURRENCY };
+    let installing = Pipeline::install(login, &args.inbox, timeout, concurrency, report.clone());
+    let Some(pipeline) = stop.run_until_cancelled(installing).await else { return Ok(()) };
+    let mut pipeline = pipeline.map_err(|error| match error.downcast_ref() {
         Some(cause @ StoreError::Connect { .. }) if welcome.database_url.is_none() => {
             anyhow!("{cause}; or unset DATABASE_URL, and `outbox dev` starts a PostgreSQL of its own")
         }
@@ -136,13 +139,12 @@ async fn run(
     if webhook.is_none() {
         pipeline.ensure_nothing_waits().await?;
     }
-    let announced = CancellationToken::new();
+    let (announced, place) = (CancellationToken::new(), pipeline.outbox_place.clone());
     let announce = |link: &str, _| {
-        let (place, schema) = (pipeline.outbox_place.clone(), args.inbox.clone());
         report.welcome(&Welcome {
             database: place.database,
             outbox_schema: place.schema.unwrap_or_default(),
-            inbox_schema: schema,
+            inbox_schema: args.inbox.clone(),
             has_handler: webhook.is_some(),
             console_url: link.to_owned(),
             has_chaos: args.chaos,
@@ -157,19 +159,17 @@ async fn run(
         if stop.run_until_cancelled(announced.cancelled()).await.is_none() {
             return Ok(());
         }
-        let Some(config) = webhook.clone() else {
-            let handler = Handler::new(pipeline.inbox.pool().clone(), &pipeline.inbox, timeout, ignore).await?;
-            return pipeline.run(handler, true, &stop).await;
-        };
-        let publisher = WebhookPublisher::new(config, &pipeline.inbox_source, timeout)?;
-        if !args.chaos {
-            return pipeline.run(publisher, false, &stop).await;
+        loop {
+            let result = dispatch(args, &pipeline, webhook.clone(), &report, &stop).await;
+            // Any step can fail from a reset before the watch sees it.
+            if stop.is_cancelled() || result.is_err() && !pipeline.is_reset().await {
+                break result?;
+            }
+            if stop.run_until_cancelled(pipeline.reinstall()).await.is_none() {
+                break;
+            }
         }
-        let (chaos, late_copies) = Chaos::new(publisher, report);
-        tokio::select! {
-            result = pipeline.run(chaos, false, &stop) => result,
-            () = late_copies => Ok(()),
-        }
+        report.conclude()
     };
     // A failure of either stops the other.
     let (served, dispatched) = tokio::join!(async { Box::pin(serving).await.inspect_err(|_| stop.cancel()) }, async {
@@ -177,6 +177,30 @@ async fn run(
     });
     pipeline.close().await;
     dispatched.and(served)
+}
+
+/// Runs until `stop` or a reset. Publishers know their inbox's source, which a reset changes.
+async fn dispatch(
+    args: &DevArgs,
+    pipeline: &Pipeline,
+    webhook: Option<WebhookConfig>,
+    report: &Report,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
+    let (inbox, timeout) = (&pipeline.inbox, args.publish_timeout.0);
+    let Some(config) = webhook else {
+        let handler = Handler::new(inbox.pool().clone(), inbox, timeout, ignore).await?;
+        return pipeline.run(handler, true, stop).await;
+    };
+    let publisher = WebhookPublisher::new(config, &crate::schema::source(inbox).await?, timeout)?;
+    if !args.chaos {
+        return pipeline.run(publisher, false, stop).await;
+    }
+    let (chaos, late_copies) = Chaos::new(publisher, inbox.clone(), report.clone());
+    tokio::select! {
+        result = pipeline.run(chaos, false, stop) => result,
+        () = late_copies => Ok(()),
+    }
 }
 
 async fn ignore(_: Event, _: &mut sqlx::PgConnection) -> Result<(), HandlerError> {

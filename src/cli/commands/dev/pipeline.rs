@@ -38,6 +38,9 @@ const MAX_GATES: u32 = 20;
 
 const REFUSAL: &str = "`outbox dev` would take their messages: stop them, or use a database of its own";
 
+/// Identifies the outbox and the inbox, until one is dropped.
+type Installations = [Option<i64>; 2];
+
 pub(super) struct Pipeline {
     outbox: Store,
     outbox_login: Login,
@@ -45,8 +48,9 @@ pub(super) struct Pipeline {
     pub(super) inbox: Store,
     inbox_login: Login,
     inbox_schema: String,
-    pub(super) inbox_source: String,
     publish_timeout: Duration,
+    concurrency: u32,
+    installed: Installations,
     report: Report,
 }
 
@@ -56,6 +60,7 @@ impl Pipeline {
         outbox_login: Login,
         inbox_schema: &str,
         publish_timeout: Duration,
+        concurrency: u32,
         report: Report,
     ) -> anyhow::Result<Self> {
         let began = Instant::now();
@@ -83,36 +88,47 @@ impl Pipeline {
                 ensure_alone(&routes::route_leases(store).await?)?;
             }
         }
-        schema::migrate_inbox(&inbox).await?;
-        schema::migrate(&outbox).await?;
-        for store in [&outbox, &inbox] {
-            for finding in schema::repair(store).await?.remaining {
-                report.warning(&finding);
-            }
-            // Those of a killed predecessor, which may have had other routes.
-            for lease in routes::route_leases(store).await?.iter().filter(|lease| lease.dispatcher == OWNER) {
-                routes::release_route_lease(store, &lease.key).await?;
-            }
-        }
-        schema::require_apply(&inbox, true).await?;
         let pipeline = Self {
+            installed: migrate(&outbox, &inbox, &report).await?,
             outbox_place: inspect::surroundings(&outbox).await?,
-            inbox_source: schema::source(&inbox).await?,
             inbox_schema: inbox_schema.to_owned(),
             outbox,
             outbox_login,
             inbox,
             inbox_login,
             publish_timeout,
+            concurrency,
             report,
         };
         let mut others = routes::known(&pipeline.outbox, HoldKind::Queue, "").await?;
         others.retain(|name| *name != pipeline.route());
         if !others.is_empty() {
-            report
-                .warning(&format!("this outbox has sent to {}, which will not get these messages", others.join(", ")));
+            let others = others.join(", ");
+            pipeline.report.warning(&format!("this outbox has sent to {others}, which will not get these messages"));
         }
         Ok(pipeline)
+    }
+
+    /// Installs both schemas again after a reset. That fails while the database or a schema is missing.
+    pub(super) async fn reinstall(&mut self) {
+        let mut last_error = None;
+        loop {
+            // The tool that has dropped them usually runs its own migrations next.
+            sleep(WATCH_EVERY).await;
+            match migrate(&self.outbox, &self.inbox, &self.report).await.map_err(|error| error.to_string()) {
+                Ok(installed) => {
+                    self.installed = installed;
+                    return self.report.warning("the database was reset; the outbox and the inbox are ready again");
+                }
+                Err(error) if last_error.as_ref() == Some(&error) => {}
+                Err(error) => self.report.warning(last_error.insert(error)),
+            }
+        }
+    }
+
+    /// Whether the outbox or the inbox was dropped, as by `prisma migrate reset`.
+    pub(super) async fn is_reset(&self) -> bool {
+        installations(&self.outbox, &self.inbox).await.is_ok_and(|now| now != self.installed)
     }
 
     /// Without a handler, printing would use up what a handler has failed to apply.
@@ -143,7 +159,7 @@ impl Pipeline {
         ]
     }
 
-    /// Dispatches until `stop`, or until another dispatcher appears.
+    /// Dispatches until `stop` or a reset, or until another dispatcher appears.
     pub(super) async fn run(
         &self,
         handler: impl Publisher,
@@ -153,14 +169,15 @@ impl Pipeline {
         let logins = [(Destination::new(&self.route()), self.inbox_login.clone())].into();
         let routes = InboxRoutes { routes: Routes::All(self.route()), logins, connections: CONNECTIONS };
         let publisher = InboxPublisher::new(routes, &schema::source(&self.outbox).await?);
-        let report = self.report;
-        let sender = Dispatcher::new(self.outbox.clone(), publisher.clone(), config(Duration::from_secs(10)))?;
+        let report = self.report.clone();
+        let sender = Dispatcher::new(self.outbox.clone(), publisher.clone(), self.config(Duration::from_secs(10)))?;
         let sender = sender.observe(move |message: &Message, verdict: &Verdict| {
             if !matches!(verdict, Verdict::Done { .. }) {
                 report.verdict(message, verdict, false);
             }
         });
-        let deliverer = Dispatcher::new(self.inbox.clone(), handler, config(self.publish_timeout))?;
+        let deliverer = Dispatcher::new(self.inbox.clone(), handler, self.config(self.publish_timeout))?;
+        let report = self.report.clone();
         let deliverer = deliverer.observe(move |message, verdict| report.verdict(message, verdict, shows_payload));
         let ending = stop.child_token();
         let watching = async {
@@ -184,12 +201,16 @@ impl Pipeline {
         watched.and(sent).and(applied)
     }
 
-    /// Reports gates, since a message behind one gets no line. Fails if another dispatcher starts.
+    /// Reports gates, since a message behind one gets no line. Ends after a reset, and fails if another
+    /// dispatcher starts.
     async fn watch(&self) -> anyhow::Result<()> {
         let outbox_schema = self.outbox_place.schema.as_deref().unwrap_or_default();
         let (mut reported, mut last_error) = (BTreeMap::new(), None);
         loop {
             sleep(WATCH_EVERY).await;
+            if self.is_reset().await {
+                return Ok(());
+            }
             let read = async {
                 let (mut leases, mut gates) = (Vec::new(), BTreeMap::new());
                 for (schema, store) in [(outbox_schema, &self.outbox), (&self.inbox_schema, &self.inbox)] {
@@ -216,6 +237,20 @@ impl Pipeline {
         }
     }
 
+    fn config(&self, publish_timeout: Duration) -> DispatcherConfig {
+        DispatcherConfig {
+            owner: OWNER.to_owned(),
+            publish_timeout,
+            lease: (publish_timeout * 2).max(MIN_LEASE),
+            concurrency: self.concurrency,
+            patience: Patience { backoff: QUICK, ..Patience::default() },
+            breaker: QUICK,
+            sample_interval: Duration::from_secs(2),
+            shutdown_grace: Duration::from_secs(2),
+            ..DispatcherConfig::default()
+        }
+    }
+
     pub(super) async fn close(&self) {
         tokio::join!(self.outbox.close(), self.inbox.close());
     }
@@ -228,17 +263,22 @@ fn ensure_alone(leases: &[routes::lease::RouteLease]) -> anyhow::Result<()> {
     }
 }
 
-fn config(publish_timeout: Duration) -> DispatcherConfig {
-    DispatcherConfig {
-        owner: OWNER.to_owned(),
-        publish_timeout,
-        lease: (publish_timeout * 2).max(MIN_LEASE),
-        // Development servers have few threads.
-        concurrency: 8,
-        patience: Patience { backoff: QUICK, ..Patience::default() },
-        breaker: QUICK,
-        sample_interval: Duration::from_secs(2),
-        shutdown_grace: Duration::from_secs(2),
-        ..DispatcherConfig::default()
+async fn migrate(outbox: &Store, inbox: &Store, report: &Report) -> anyhow::Result<Installations> {
+    schema::migrate_inbox(inbox).await?;
+    schema::migrate(outbox).await?;
+    for store in [outbox, inbox] {
+        for finding in schema::repair(store).await?.remaining {
+            report.warning(&finding);
+        }
+        // Those of a killed predecessor, which may have had other routes.
+        for lease in routes::route_leases(store).await?.iter().filter(|lease| lease.dispatcher == OWNER) {
+            routes::release_route_lease(store, &lease.key).await?;
+        }
     }
+    schema::require_apply(inbox, true).await?;
+    Ok(installations(outbox, inbox).await?)
+}
+
+async fn installations(outbox: &Store, inbox: &Store) -> Result<Installations, StoreError> {
+    Ok([schema::installation(outbox).await?, schema::installation(inbox).await?])
 }

@@ -4,11 +4,13 @@ use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
 use std::os::unix::fs::chown;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use sqlx::{Connection as _, PgConnection};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::time::{sleep, timeout};
@@ -21,6 +23,8 @@ use super::folder::Folder;
 const PORTS: Range<u16> = 20_000..32_000;
 const START_TIMEOUT: Duration = Duration::from_mins(1);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The first that the system has. In `C`, `lower` and `ILIKE` know only ASCII letters.
+const LOCALES: [&str; 3] = ["C.UTF-8", "en_US.UTF-8", "C"];
 /// PostgreSQL refuses to run as root.
 const NOBODY: u32 = 65_534;
 
@@ -51,6 +55,9 @@ impl Server {
             data.display()
         );
         let password = password.unwrap_or_else(|| format!("{:016x}", rand::random::<u64>()));
+        if let Some(url) = &last {
+            stop_predecessor(&data, url.as_str()).await;
+        }
         let port = free_port(last.and_then(|url| url.port()).unwrap_or_else(|| rand::random_range(PORTS)))?;
         let url = format!("postgres://postgres:{password}@127.0.0.1:{port}/postgres");
         folder.set_database_url(&url)?;
@@ -113,6 +120,40 @@ impl Server {
     }
 }
 
+/// The driver and the server take defaults from `PGSSLMODE`, `PGOPTIONS` and the like, which are meant
+/// for another server. A process cannot safely change its own environment, so it replaces itself.
+pub(super) fn drop_foreign_settings() -> anyhow::Result<()> {
+    let foreign = std::env::vars_os().map(|(name, _)| name).filter(|name| name.as_encoded_bytes().starts_with(b"PG"));
+    let foreign: Vec<_> = foreign.collect();
+    if foreign.is_empty() {
+        return Ok(());
+    }
+    let mut command = std::process::Command::new(std::env::current_exe().context("find this program")?);
+    for name in foreign {
+        command.env_remove(name);
+    }
+    Err(command.args(std::env::args_os().skip(1)).exec()).context("start again without the PG* variables: unset them")
+}
+
+/// After a SIGKILL, the last run's server is still shutting down, or does not know that it should.
+async fn stop_predecessor(data: &Path, url: &str) {
+    let running = || {
+        let pid = fs::read_to_string(data.join("postmaster.pid")).ok()?.lines().next()?.parse().ok()?;
+        Pid::from_raw(pid).filter(|pid| test_kill_process(*pid).is_ok())
+    };
+    let stopping = async {
+        while let Some(pid) = running() {
+            // The id may be another program's by now, but only our server knows the password.
+            if PgConnection::connect(url).await.is_ok() {
+                kill_process(pid, Signal::INT).ok();
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    // PostgreSQL itself reports a server that is in the way.
+    timeout(STOP_TIMEOUT / 3, stopping).await.ok();
+}
+
 /// Builds the data under another name, so that an interrupted run leaves nothing half done.
 async fn create(binaries: &Path, folder: &Folder, data: &Path, password: &str) -> anyhow::Result<()> {
     let (draft, password_file) =
@@ -123,10 +164,24 @@ async fn create(binaries: &Path, folder: &Folder, data: &Path, password: &str) -
     for path in [&draft, &password_file] {
         chown(path, owner, owner).with_context(|| format!("give {} to the user nobody", path.display()))?;
     }
-    let mut initdb = unprivileged(binaries.join("initdb"));
-    initdb.args(["--username=postgres", "--auth=scram-sha-256", "--encoding=UTF8", "--locale=C", "--no-sync"]);
-    let output =
-        initdb.arg("--pwfile").arg(&password_file).arg(&draft).stdin(Stdio::null()).kill_on_drop(true).output().await;
+    let initdb = async |locale| {
+        let mut initdb = unprivileged(binaries.join("initdb"));
+        initdb.args([
+            "--username=postgres",
+            "--auth=scram-sha-256",
+            "--encoding=UTF8",
+            "--no-sync",
+            "--locale",
+            locale,
+        ]);
+        initdb.arg("--pwfile").arg(&password_file).arg(&draft).stdin(Stdio::null()).kill_on_drop(true).output().await
+    };
+    let mut output = initdb(LOCALES[0]).await;
+    for locale in &LOCALES[1..] {
+        if output.as_ref().is_ok_and(|output| String::from_utf8_lossy(&output.stderr).contains("invalid locale")) {
+            output = initdb(locale).await;
+        }
+    }
     fs::remove_file(password_file).ok();
     let cause = match output {
         Ok(output) if output.status.success() => {

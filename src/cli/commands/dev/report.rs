@@ -1,6 +1,8 @@
 //! What `outbox dev` prints: where everything is, then a line for each result.
 
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::Serialize;
 use serde_json::json;
@@ -12,6 +14,9 @@ use crate::inspect::gates::Gate;
 use crate::message::Message;
 use crate::model::outcome::{DEFERRED, Verdict, without_verdict};
 use crate::store::quoted;
+
+/// Why `--chaos` defers a message. That gets no line.
+pub(super) const ROLLED_BACK: &str = "--chaos rolled the handler's transaction back";
 
 /// The first output.
 #[derive(Default, Serialize)]
@@ -32,15 +37,18 @@ pub(super) struct Welcome {
     pub(super) has_chaos: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Report(Output);
+#[derive(Clone, Debug)]
+pub(super) struct Report {
+    output: Output,
+    has_kept_write: Arc<AtomicBool>,
+}
 
 impl Report {
-    pub(super) const fn new(output: Output) -> Self {
-        Self(output)
+    pub(super) fn new(output: Output) -> Self {
+        Self { output, has_kept_write: Arc::default() }
     }
 
-    pub(super) fn welcome(self, welcome: &Welcome) -> anyhow::Result<()> {
+    pub(super) fn welcome(&self, welcome: &Welcome) -> anyhow::Result<()> {
         let Welcome { database_url, database, outbox_schema, inbox_schema, env_file, console_url, .. } = welcome;
         let psql = welcome.psql.as_ref().map_or("psql".to_owned(), |path| shell_word(&path.to_string_lossy()));
         let enqueue = if outbox_schema == "public" { String::new() } else { identifier(outbox_schema) + "." };
@@ -67,17 +75,17 @@ impl Report {
             format!("{psql} {} -c \"{enqueue}\"", database_url.as_deref().unwrap_or("\"$DATABASE_URL\"")),
         ];
         if welcome.has_chaos {
-            let line =
-                "chaos     each message arrives four times; only your own tables show whether it took effect once";
+            let line = "chaos     each message is rolled back, then arrives four times; check that it took effect once";
             lines.insert(3, line.to_owned());
         }
-        self.0.write_verbatim(welcome, || lines.iter().map(|line| one_line(line)).collect::<Vec<_>>().join("\n"))
+        self.output.write_verbatim(welcome, || lines.iter().map(|line| one_line(line)).collect::<Vec<_>>().join("\n"))
     }
 
-    pub(super) fn verdict(self, message: &Message, verdict: &Verdict, shows_payload: bool) {
+    pub(super) fn verdict(&self, message: &Message, verdict: &Verdict, shows_payload: bool) {
         let (result, detail) = match verdict {
             Verdict::Done { .. } if shows_payload => ("printed", message.payload.as_str()),
             Verdict::Done { .. } => ("applied", ""),
+            Verdict::Defer { error, .. } if error.strip_prefix(DEFERRED) == Some(ROLLED_BACK) => return,
             Verdict::Defer { error, .. } if error.starts_with(DEFERRED) => ("deferred", &error[DEFERRED.len()..]),
             Verdict::Backoff { error, .. } | Verdict::Defer { error, .. } => ("failed", without_verdict(error)),
             Verdict::Dead { error } => ("dead", error.as_str()),
@@ -90,11 +98,29 @@ impl Report {
         self.message(result, message, &format!("{detail}{hint}"));
     }
 
-    pub(super) fn message(self, result: &str, message: &Message, detail: &str) {
+    pub(super) fn message(&self, result: &str, message: &Message, detail: &str) {
         self.line(result, &message.aggregate_id, &message.event_type, detail);
     }
 
-    pub(super) fn gate(self, schema: &str, gate: &Gate) {
+    pub(super) fn kept_write(&self, message: &Message, tables: &str) {
+        self.has_kept_write.store(true, Ordering::Relaxed);
+        let detail = format!(
+            "a rollback did not undo its write to {tables}, so a retry repeats that: write and enqueue only \
+             through the handler's transaction"
+        );
+        self.message("unsafe", message, &detail);
+    }
+
+    /// Fails if there was a line `unsafe`, so that a script notices it.
+    pub(super) fn conclude(&self) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            !self.has_kept_write.load(Ordering::Relaxed),
+            "the handler wrote outside its transaction: the lines that start with `unsafe` name the tables"
+        );
+        Ok(())
+    }
+
+    pub(super) fn gate(&self, schema: &str, gate: &Gate) {
         let detail = format!(
             "blocks its aggregate, with {} behind it: retry or skip it in the console, or run `outbox retry {} \
              --schema={} --reason=fixed`",
@@ -105,19 +131,19 @@ impl Report {
         self.line("gate", &gate.aggregate_id, &gate.event_type, &detail);
     }
 
-    pub(super) fn warning(self, text: &str) {
+    pub(super) fn warning(&self, text: &str) {
         self.write(&json!({ "warning": text }), &format!("warning   {text}"));
     }
 
-    fn line(self, result: &str, aggregate_id: &str, event_type: &str, detail: &str) {
+    fn line(&self, result: &str, aggregate_id: &str, event_type: &str, detail: &str) {
         let document =
             json!({ "result": result, "aggregate_id": aggregate_id, "event_type": event_type, "detail": detail });
         self.write(&document, format!("{result:<9} {aggregate_id}  {event_type}  {detail}").trim_end());
     }
 
     /// A closed terminal is no reason to stop delivering.
-    fn write(self, document: &impl Serialize, text: &str) {
-        self.0.write_verbatim(document, || one_line(text)).ok();
+    fn write(&self, document: &impl Serialize, text: &str) {
+        self.output.write_verbatim(document, || one_line(text)).ok();
     }
 }
 
