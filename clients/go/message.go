@@ -24,17 +24,21 @@ type Message struct {
 	headers     map[string]string
 	availableAt *time.Time
 	isUnordered bool
+	// writeOnly is the path of a value that the definition cannot decode, or empty.
+	writeOnly string
 	// err is reported by Enqueue, so that a message can be written in its argument list.
 	err error
 }
 
 // Message returns a message for [Outbox.Enqueue]. The aggregate id is the unit of ordering, and
 // must be unique across aggregate types: "order-42", not "42".
+//
+// The message is invalid if its JSON does not decode to an equal value; see [Define].
 func (d Definition[T]) Message(aggregateID string, value T, options ...Option) Message {
 	m := Message{aggregateType: d.aggregateType, aggregateID: aggregateID, eventType: d.eventType, isText: d.isText}
 	m.headers = map[string]string{}
 	if d.contentType == "" {
-		m.payload, m.err = payload.Encode(value)
+		m.payload, m.writeOnly, m.err = payload.Encode(value)
 	} else {
 		m.isText, m.contentType = true, d.contentType
 		m.payload, m.err = json.Marshal(textBody(any(value).([]byte)))
@@ -72,7 +76,8 @@ func WithDelay(delay time.Duration) Option {
 	return func(m *Message) { WithTime(time.Now().Add(delay))(m) }
 }
 
-// Unordered makes a message wait for no other, and no other for it.
+// Unordered makes a message wait for no other, and no other for it. Its aggregate id gets a suffix;
+// see [Event.EnqueuedAggregateID].
 func Unordered() Option {
 	return func(m *Message) { m.isUnordered = true }
 }

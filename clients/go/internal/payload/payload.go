@@ -7,45 +7,66 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"unicode/utf8"
 )
 
-// Encode returns JSON that [Decode] accepts: a nil slice or map is empty, not null.
-func Encode[T any](value T) ([]byte, error) {
+// Encode returns JSON from which [Decode] gets an equal value. A nil slice or map is empty, not null.
+//
+// The exception is a type that cannot be decoded at all. Then writeOnly is the path of such a value.
+func Encode[T any](value T) (data []byte, writeOnly string, err error) {
+	sent := reflect.ValueOf(&value).Elem()
+	if data, err = marshal(sent, root); err != nil {
+		return nil, "", err
+	}
+	c := comparer{visited: map[[2]any]bool{}}
+	if err := c.roundTrip(sent, data, root); err != nil {
+		return nil, "", err
+	}
+	return data, c.writeOnly, nil
+}
+
+// Decode fails where encoding/json would leave a zero value or round an integer.
+func Decode[T any](data []byte) (T, error) {
+	var value, none T
+	if err := decode(data, reflect.ValueOf(&value), root); err != nil {
+		return none, err
+	}
+	return value, nil
+}
+
+func marshal(value reflect.Value, path string) ([]byte, error) {
 	// By pointer, so that methods with a pointer receiver are used, as those of big.Int.
-	data, err := json.Marshal(&value)
+	data, err := json.Marshal(value.Addr().Interface())
 	if err != nil {
 		return nil, marshalError(err)
 	}
-	if !isUTF8(reflect.ValueOf(value)) {
+	if !isUTF8(value) || !utf8.Valid(data) {
 		return nil, errors.New("a string in the payload is not UTF-8: put binary data into a []byte field")
 	}
 	var tree any
 	if err := unmarshal(data, &tree); err != nil {
-		return nil, unmarshalError(err)
+		return nil, unmarshalError(err, path)
 	}
-	if tree, err = (checker{fillsNil: true}).check(tree, reflect.TypeFor[T](), root); err != nil {
+	if tree, err = (checker{fillsNil: true}).check(tree, value.Type(), path); err != nil {
 		return nil, err
 	}
 	return json.Marshal(tree)
 }
 
-// Decode fails where encoding/json would leave a zero value or round an integer.
-func Decode[T any](data []byte) (T, error) {
-	var (
-		value, none T
-		tree        any
-	)
+// decode fills in as much as it can, also if it fails.
+func decode(data []byte, pointer reflect.Value, path string) error {
+	var tree any
 	if unmarshal(data, &tree) != nil {
-		return none, errors.New("it is not JSON")
+		return errors.New("it is not JSON")
 	}
-	failure := unmarshal(data, &value)
-	if _, err := (checker{triesFormats: failure != nil}).check(tree, reflect.TypeFor[T](), root); err != nil {
-		return none, err
+	failure := unmarshal(data, pointer.Interface())
+	if _, err := (checker{triesFormats: failure != nil}).check(tree, pointer.Type().Elem(), path); err != nil {
+		return err
 	}
 	if failure != nil {
-		return none, unmarshalError(failure)
+		return unmarshalError(failure, path)
 	}
-	return value, nil
+	return nil
 }
 
 // unmarshal keeps the digits of a number in an interface.
@@ -70,12 +91,11 @@ func marshalError(err error) error {
 	}
 }
 
-func unmarshalError(err error) error {
+func unmarshalError(err error, path string) error {
 	var mismatch *json.UnmarshalTypeError
 	if !errors.As(err, &mismatch) {
 		return fmt.Errorf("a value has the wrong format for its type (%T)", err)
 	}
-	path := root
 	if mismatch.Field != "" {
 		path += "." + mismatch.Field
 	}

@@ -51,9 +51,12 @@ func decoded[T any](data string) string {
 }
 
 func encoded[T any](value T) string {
-	data, err := Encode(value)
+	data, writeOnly, err := Encode(value)
 	if err != nil {
 		return "error: " + err.Error()
+	}
+	if writeOnly != "" {
+		return "warning: " + writeOnly + " " + string(data)
 	}
 	return string(data)
 }
