@@ -16,9 +16,13 @@ var (
 	ErrInvalidMessage = errors.New("outbox: invalid message")
 	// ErrLockTimeout means that another transaction held the aggregate for longer than lock_timeout.
 	ErrLockTimeout = errors.New("outbox: lock timeout")
-	// ErrOutdatedSchema means that the schema is missing, or older than this package needs.
+	// ErrOutdatedSchema means that the schema is missing, or older than the call needs.
 	ErrOutdatedSchema = errors.New("outbox: outdated schema")
 )
+
+// ErrInvalidPayload means that a handler does not understand a payload. The dispatcher retries the
+// message, since the handler's next release may. Wrap it in the error of your own decoding.
+var ErrInvalidPayload = errors.New("invalid payload")
 
 // Permanent returns the error for a message that no retry can apply. The message becomes a gate,
 // which blocks its aggregate until an operator resolves it. The result is never nil.
@@ -32,7 +36,8 @@ func Defer(delay time.Duration, reason error) error {
 	return &DeferredError{Delay: delay, Reason: reason}
 }
 
-// PermanentError is the result of [Permanent], or of an invalid payload.
+// PermanentError is the result of [Permanent]. The inbox also wraps [ErrInvalidPayload] in one, but
+// that message is retried.
 type PermanentError struct {
 	Reason error
 }

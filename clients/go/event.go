@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 	"time"
 
 	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/payload"
@@ -23,6 +24,10 @@ type Definition[T any] struct {
 // A field is required, unless it is a pointer or an interface, or has the option omitempty or
 // omitzero. A payload in which a required field is missing, null or of another type never reaches
 // the handler's function. Unknown fields are ignored.
+//
+// Enqueue rejects a payload that would arrive changed, such as one with a value in an unexported
+// field, a struct in a field of the type any, or a MarshalJSON that drops something. The tag
+// json:"-" leaves a field out, and a type's Equal or Cmp method decides which values are the same.
 //
 // Define panics if a name is empty, or if T has only unexported fields.
 func Define[T any](aggregateType, eventType string) Definition[T] {
@@ -92,7 +97,8 @@ type Event[T any] struct {
 	Source        string
 	Type          string
 	AggregateType string
-	// AggregateID is the unit of ordering.
+	// AggregateID is the unit of ordering. For an unordered event, it ends in "#" and the event's
+	// number: see [Event.EnqueuedAggregateID].
 	AggregateID string
 	// Time is when the producer's transaction started.
 	Time time.Time
@@ -103,4 +109,14 @@ type Event[T any] struct {
 	Payload                 T
 	// IsTombstone marks a Kafka tombstone, whose Payload is the zero value. See [Definition.OrTombstone].
 	IsTombstone bool
+}
+
+// EnqueuedAggregateID returns the aggregate id as the producer passed it, which is AggregateID
+// without the suffix of an unordered event. Use it to find the aggregate's rows.
+func (e Event[T]) EnqueuedAggregateID() string {
+	number := strings.TrimSuffix(e.ID, strings.TrimLeft(e.ID, "0123456789"))
+	if number == "" {
+		return e.AggregateID
+	}
+	return strings.TrimSuffix(e.AggregateID, "#"+number)
 }

@@ -1,6 +1,7 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,12 +10,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/driver"
 	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/hook"
 )
 
 // This file implements the package outboxtest.
 
 func init() {
+	hook.OldestVersion, hook.NewestVersion = oldestVersion, newestVersion
 	hook.Deliver = func(ctx context.Context, inbox, tx, message any) error {
 		return inbox.(deliverer).deliverTwice(ctx, tx, message.(Message))
 	}
@@ -40,8 +43,13 @@ func (in *Inbox[Tx]) deliverTwice(ctx context.Context, testTx any, message Messa
 	if err != nil {
 		return err
 	}
+	if ctx.Value(hook.RollbackCheckKey{}) != false {
+		if err := in.checkRollback(ctx, e, tx); err != nil {
+			return err
+		}
+	}
 	for _, isFirst := range []bool{true, false} {
-		isNew, err := in.applyInSavepoint(ctx, e, tx)
+		isNew, err := in.applyInSavepoint(ctx, e, tx, true)
 		if err != nil {
 			return err
 		}
@@ -59,7 +67,7 @@ func (in *Inbox[Tx]) testRequest(ctx context.Context, tx Tx, message Message) (*
 	if err != nil {
 		return nil, err
 	}
-	if err := in.schema.check(ctx, query); err != nil {
+	if err := in.schema.check(ctx, query, versionFor(deliverVersion, message)); err != nil {
 		return nil, err
 	}
 	rows, err := query(ctx, in.schema.qualify(testRequestSQL), a.AggregateType, a.AggregateID, a.EventType, a.Payload, a.Headers)
@@ -71,29 +79,40 @@ func (in *Inbox[Tx]) testRequest(ctx context.Context, tx Tx, message Message) (*
 	if err != nil {
 		return nil, err
 	}
-	return in.open(body, http.Header{
+	e, err := in.open(body, http.Header{
 		"Webhook-Id": {id}, "Webhook-Timestamp": {fmt.Sprint(now.Unix())}, "Webhook-Signature": {signature},
 	})
+	if err == nil && message.isUnordered {
+		e.Subject += "#" + e.ID // as the outbox does
+	}
+	return e, err
 }
 
 // applyInSavepoint sets none of PostgreSQL's timeouts, which would outlast the savepoint.
-func (in *Inbox[Tx]) applyInSavepoint(ctx context.Context, e *envelope, tx Tx) (isNew bool, err error) {
-	query := in.db.Join(tx)
-	if _, err := query(ctx, "SAVEPOINT outbox_delivery"); err != nil {
-		return false, err
-	}
-	limited, cancel := context.WithTimeout(ctx, in.timeout)
-	defer cancel()
-	if isNew, err = in.apply(limited, e, tx); err == nil {
-		err = expiry(limited)
-	}
-	if err != nil {
-		// If this fails, the transaction is gone, and err says why.
-		_, _ = query(ctx, "ROLLBACK TO SAVEPOINT outbox_delivery")
-		return isNew, err
-	}
-	_, err = query(ctx, "RELEASE SAVEPOINT outbox_delivery")
+func (in *Inbox[Tx]) applyInSavepoint(ctx context.Context, e *envelope, tx Tx, keeps bool) (isNew bool, err error) {
+	err = inSavepoint(ctx, in.db.Join(tx), keeps, func() (err error) {
+		limited, cancel := context.WithTimeout(ctx, in.timeout)
+		defer cancel()
+		isNew, err = in.apply(limited, e, tx)
+		return cmp.Or(err, expiry(limited))
+	})
 	return isNew, err
+}
+
+// inSavepoint rolls back the changes, locks and settings of work, unless it succeeds and keeps is true.
+func inSavepoint(ctx context.Context, query driver.Query, keeps bool, work func() error) error {
+	if _, err := query(ctx, "SAVEPOINT outbox_delivery"); err != nil {
+		return err
+	}
+	failure := work()
+	if failure != nil || !keeps {
+		// If this fails, the transaction is gone, and the failure says why.
+		if _, err := query(ctx, "ROLLBACK TO SAVEPOINT outbox_delivery"); err != nil {
+			return cmp.Or(failure, err)
+		}
+	}
+	_, err := query(ctx, "RELEASE SAVEPOINT outbox_delivery")
+	return cmp.Or(failure, err)
 }
 
 // PostgreSQL prints both sides, so that equal JSON is equal text. Only the order within an
@@ -115,9 +134,10 @@ ORDER BY m.aggregate_id COLLATE "C", m.place`
 
 func (o *Outbox[Tx]) describe(ctx context.Context, scope hook.Scope, messages []Message) (got, want []string, err error) {
 	query, isInTransaction := o.db.Query, scope.IDs == nil
+	hasOpenNested := false
 	if isInTransaction {
 		tx, _ := scope.Tx.(Tx) // the driver rejects nil
-		query = o.db.Join(tx)
+		query, hasOpenNested = o.db.Join(tx), o.db.HasOpenNested(tx)
 	}
 	all := make([]arguments, len(messages))
 	for i, message := range messages {
@@ -129,7 +149,7 @@ func (o *Outbox[Tx]) describe(ctx context.Context, scope hook.Scope, messages []
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := o.schema.check(ctx, query); err != nil {
+	if err := o.schema.check(ctx, query, enqueueVersion); err != nil {
 		return nil, nil, err
 	}
 	ids := "{" + strings.Join(scope.IDs[o.schema.name], ",") + "}"
@@ -137,6 +157,9 @@ func (o *Outbox[Tx]) describe(ctx context.Context, scope hook.Scope, messages []
 	lines := map[string][]string{}
 	for _, row := range rows {
 		lines[row[0]] = append(lines[row[0]], row[1])
+	}
+	if hasOpenNested && len(lines["got"]) > 0 {
+		return nil, nil, errors.New("a transaction that was begun on tx is still open, so its messages may never commit: commit it")
 	}
 	return lines["got"], lines["want"], err
 }

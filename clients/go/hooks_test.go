@@ -62,7 +62,26 @@ func TestDeliveryValidatesThePayload(t *testing.T) {
 	message := outbox.Define[map[string]int]("order", "Paid").Message(newID(), nil)
 	err := outboxtest.Deliver(t.Context(), newInbox(t, pgxDB, outbox.InboxConfig{}, book), outboxtest.Begin(t, pgxDB), message)
 	equal(t, errors.As(err, new(*outbox.PermanentError)), true)
-	contains(t, err.Error(), "payload.cents is missing")
+	fails(t, err, outbox.ErrInvalidPayload, "payload.cents is missing")
+}
+
+func TestUnorderedDeliveryHasItsSuffix(t *testing.T) {
+	event, err := received(t, paid, paid.Message("order-42", payment{1}, outbox.Unordered()))
+	must(t, err)
+	equal(t, event.AggregateID, "order-42#"+event.ID)
+	equal(t, event.EnqueuedAggregateID(), "order-42")
+}
+
+func TestEnqueuedRejectsAMissingCommit(t *testing.T) {
+	tx, s, message := outboxtest.Begin(t, pgxDB), &spy{TB: t}, paid.Message(newID(), payment{1})
+	own, err := tx.Begin(t.Context())
+	must(t, err)
+	_, err = box.Enqueue(t.Context(), own, message)
+	must(t, err)
+	outboxtest.RequireEnqueued(s, box, tx, message)
+	contains(t, s.failure, "still open")
+	must(t, own.Commit(t.Context()))
+	outboxtest.RequireEnqueued(t, box, tx, message)
 }
 
 func TestEnqueuedSeesOnlyItsTransaction(t *testing.T) {

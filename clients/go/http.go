@@ -75,6 +75,9 @@ func describe(err error, header http.Header) (status int, text string) {
 	switch {
 	case errors.As(err, &own):
 		return own.status, text
+	case errors.Is(err, ErrInvalidPayload):
+		header.Set("Outbox-Failure", "invalid")
+		return http.StatusUnprocessableEntity, text
 	case errors.As(err, &permanent):
 		header.Set("Outbox-Failure", "permanent")
 		return http.StatusUnprocessableEntity, text

@@ -93,7 +93,7 @@ func Handle[T, Tx any](inbox *Inbox[Tx], definition Definition[T], apply func(ct
 	inbox.register(route{definition.aggregateType, definition.eventType}, func(ctx context.Context, e *envelope, tx Tx) error {
 		value, err := definition.decode(e)
 		if err != nil {
-			return Permanent(fmt.Errorf("invalid payload of %s: %w", e.Type, err))
+			return Permanent(fmt.Errorf("%w of %s: %w", ErrInvalidPayload, e.Type, err))
 		}
 		return apply(ctx, Event[T]{
 			ID: e.ID, Source: e.Source, Type: e.Type, AggregateType: e.AggregateType, AggregateID: e.Subject,
@@ -112,9 +112,10 @@ func (in *Inbox[Tx]) Ignore(eventTypes ...string) {
 }
 
 // Check returns [ErrOutdatedSchema] unless the inbox is installed and recent enough. The first
-// request checks that too; call this to fail at startup.
+// request checks that too; call this to fail at startup. It logs a warning if this package has a
+// newer migration.
 func (in *Inbox[Tx]) Check(ctx context.Context) error {
-	return in.schema.check(ctx, in.db.Query)
+	return in.schema.checkAtStartup(ctx, in.db.Query, handleVersion, in.log())
 }
 
 func (in *Inbox[Tx]) register(r route, f function[Tx]) {

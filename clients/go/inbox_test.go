@@ -79,6 +79,17 @@ func TestEventHasItsAttributes(t *testing.T) {
 	}))
 }
 
+func TestOnlyTheOwnSuffixIsRemoved(t *testing.T) {
+	for id, want := range map[string]string{"17": "a#7", "17-again-3": "a#7", "7": "a#7#17", "x17": "a#7#17"} {
+		equal(t, paidEvent{ID: id, AggregateID: "a#7#17"}.EnqueuedAggregateID(), want)
+	}
+}
+
+func TestOwnDecodingCanBeInvalid(t *testing.T) {
+	header := failsAfterBooking(t, 422, "no such field", returning(fmt.Errorf("%w: no such field", outbox.ErrInvalidPayload)))
+	equal(t, header.Get("Outbox-Failure"), "invalid")
+}
+
 func TestPanicRollsBack(t *testing.T) {
 	failsAfterBooking(t, 500, "panic: no account", func(context.Context, pgx.Tx) error { panic("no account") })
 }

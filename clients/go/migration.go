@@ -4,6 +4,7 @@ import (
 	"cmp"
 	_ "embed"
 	"fmt"
+	"strconv"
 	"strings"
 	"unicode/utf8"
 )
@@ -15,18 +16,55 @@ var (
 	inboxScript string
 )
 
-// OutboxSQL returns one statement that installs or upgrades an outbox, and is safe to repeat. Run it
-// unchanged and without arguments, as a migration of its own. An empty schema means "public".
+const (
+	// oldestVersion is also what a migration installs if it names none.
+	oldestVersion = 37
+	versionPrefix = "last_version CONSTANT integer := "
+)
+
+// newestVersion is the one that the scripts install unless it is lowered.
+var newestVersion = func() int {
+	_, rest, _ := strings.Cut(outboxScript, versionPrefix)
+	digits, _, _ := strings.Cut(rest, ";")
+	version, _ := strconv.Atoi(digits) // if this were 0, every version would be rejected
+	return version
+}()
+
+// OutboxSQLAt returns one statement that installs an outbox or upgrades it to a schema version, and
+// is safe to repeat. Run it unchanged and without arguments, as a migration of its own. An empty
+// schema means "public".
+//
+// Write the version as a number, so that the migration means the same with every later release of
+// this package. `go tool outbox-sql --help` shows the newest.
+func OutboxSQLAt(schema string, version int) (string, error) {
+	return script(outboxScript, cmp.Or(schema, defaultOutboxSchema), version)
+}
+
+// InboxSQLAt is [OutboxSQLAt] for an inbox. An empty schema means "inbox".
+func InboxSQLAt(schema string, version int) (string, error) {
+	return script(inboxScript, cmp.Or(schema, defaultInboxSchema), version)
+}
+
+// OutboxSQL is [OutboxSQLAt] with version 37.
+//
+// Deprecated: It installs version 37 in every release. In a new migration, use [OutboxSQLAt].
 func OutboxSQL(schema string) (string, error) {
-	return script(outboxScript, cmp.Or(schema, defaultOutboxSchema))
+	return OutboxSQLAt(schema, oldestVersion)
 }
 
-// InboxSQL is [OutboxSQL] for an inbox. An empty schema means "inbox".
+// InboxSQL is [InboxSQLAt] with version 37.
+//
+// Deprecated: It installs version 37 in every release. In a new migration, use [InboxSQLAt].
 func InboxSQL(schema string) (string, error) {
-	return script(inboxScript, cmp.Or(schema, defaultInboxSchema))
+	return InboxSQLAt(schema, oldestVersion)
 }
 
-func script(template, schema string) (string, error) {
+func script(template, schema string, version int) (string, error) {
+	if version < oldestVersion || version > newestVersion {
+		return "", fmt.Errorf("outbox: this package has no migration to version %d: use %d to %d, or upgrade the package",
+			version, oldestVersion, newestVersion)
+	}
+	template = strings.Replace(template, versionPrefix+strconv.Itoa(newestVersion), versionPrefix+strconv.Itoa(version), 1)
 	// PostgreSQL would truncate a longer name.
 	if len(schema) > 63 || !utf8.ValidString(schema) || strings.ContainsRune(schema, 0) {
 		return "", fmt.Errorf("outbox: %q is no schema name: use at most 63 bytes of UTF-8, without NUL", schema)

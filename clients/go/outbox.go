@@ -6,9 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strconv"
 	"strings"
-	"time"
+	"sync"
 
 	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/driver"
 	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/hook"
@@ -30,11 +31,6 @@ FROM ROWS FROM (json_to_recordset($1::text::json) AS (
                            ordered, place)
 ORDER BY m.aggregate_id COLLATE "C", m.place`
 
-const (
-	abortSQL     = `DO $$ BEGIN RAISE 'outbox: Enqueue failed, so this transaction must not commit'; END $$`
-	abortTimeout = 5 * time.Second
-)
-
 // OutboxConfig configures an [Outbox]. The zero value is valid.
 type OutboxConfig struct {
 	// Schema holds the outbox. The default is "public".
@@ -48,6 +44,8 @@ type Outbox[Tx any] struct {
 	db         Driver[Tx]
 	schema     *schema
 	propagator Propagator
+	// warned has the event types whose payload was reported as write-only.
+	warned sync.Map
 }
 
 // NewOutbox returns an outbox. It does not connect.
@@ -57,33 +55,28 @@ func NewOutbox[Tx any](db Driver[Tx], config OutboxConfig) *Outbox[Tx] {
 }
 
 // Check returns [ErrOutdatedSchema] unless the outbox is installed and recent enough. The first
-// Enqueue checks that too; call this to fail at startup.
+// Enqueue checks that too; call this to fail at startup. It logs a warning with [slog.Default] if
+// this package has a newer migration.
 func (o *Outbox[Tx]) Check(ctx context.Context) error {
-	return o.schema.check(ctx, o.db.Query)
+	return o.schema.checkAtStartup(ctx, o.db.Query, enqueueVersion, slog.Default())
 }
 
 // Enqueue writes messages in tx with one statement, and returns their ids in the same order. Their
 // aggregates stay locked until tx ends, so enqueue last and commit soon.
 //
 // An error aborts tx, as a failed statement does, so the change cannot commit without its messages.
+// While rows of tx are open, no statement can run. Then the whole transaction is lost, and no savepoint
+// recovers it: the commit fails, or in a handler's function the request does.
 func (o *Outbox[Tx]) Enqueue(ctx context.Context, tx Tx, messages ...Message) ([]string, error) {
-	query := o.db.Join(tx)
-	ids, err := o.enqueue(ctx, query, messages)
+	ids, err := o.enqueue(ctx, o.db.Join(tx), messages)
 	if errors.Is(err, ErrNoTransaction) {
 		return nil, fmt.Errorf("%w: enqueue in the transaction of your change, before it ends, "+
 			"or call EnqueueWithoutTransaction", ErrNoTransaction)
 	}
 	if err != nil && sqlState(err) == "" {
-		abort(ctx, query)
+		return nil, abort(ctx, o.db, tx, err)
 	}
 	return ids, err
-}
-
-// abort fails the transaction after an error that PostgreSQL has not seen, such as a canceled ctx.
-func abort(ctx context.Context, query driver.Query) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
-	defer cancel()
-	_, _ = query(ctx, abortSQL) // always fails
 }
 
 // EnqueueWithoutTransaction commits messages by themselves. Use it only if no change in the database
@@ -100,7 +93,7 @@ func (o *Outbox[Tx]) enqueue(ctx context.Context, query driver.Query, messages [
 	if err != nil {
 		return nil, err
 	}
-	if err := o.schema.check(ctx, query); err != nil {
+	if err := o.schema.check(ctx, query, versionFor(enqueueVersion, messages...)); err != nil {
 		return nil, err
 	}
 	rows, err := query(ctx, o.schema.qualify(sql), args...)
@@ -128,6 +121,7 @@ func (o *Outbox[Tx]) statement(ctx context.Context, messages []Message) (sql str
 		if all[i], err = message.arguments(ctx, o.propagator); err != nil {
 			return "", nil, err
 		}
+		o.warnIfWriteOnly(ctx, message)
 	}
 	if a := all[0]; len(all) == 1 {
 		return enqueueOneSQL, []any{a.AggregateType, a.AggregateID, a.EventType, a.Payload, a.Headers, a.AvailableAt, a.Ordered}, nil
@@ -137,6 +131,17 @@ func (o *Outbox[Tx]) statement(ctx context.Context, messages []Message) (sql str
 		return "", nil, fmt.Errorf("%w: %w", ErrInvalidMessage, err)
 	}
 	return enqueueManySQL, []any{string(encoded)}, nil
+}
+
+// warnIfWriteOnly does not reject the message, since a handler with another type can read it.
+func (o *Outbox[Tx]) warnIfWriteOnly(ctx context.Context, m Message) {
+	if m.writeOnly == "" {
+		return
+	}
+	if _, isRepeated := o.warned.LoadOrStore(m.eventType, true); !isRepeated {
+		slog.WarnContext(ctx, "outbox: a handler with this definition cannot get the value back: "+
+			"use a concrete type that has an UnmarshalJSON for its MarshalJSON", "event_type", m.eventType, "field", m.writeOnly)
+	}
 }
 
 func enqueueError(err error) error {

@@ -2,8 +2,10 @@ package outbox_test
 
 import (
 	"context"
+	"log/slog"
 	"math"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -120,6 +122,16 @@ func TestInvalidMessageNamesItsCause(t *testing.T) {
 		_, err := box.Enqueue(t.Context(), tx, paid.Message(newID(), payment{1}), message)
 		fails(t, err, outbox.ErrInvalidMessage, cause)
 	}
+}
+
+func TestWriteOnlyPayloadIsLoggedOnce(t *testing.T) {
+	var log strings.Builder
+	defer slog.SetDefault(slog.Default())
+	slog.SetDefault(slog.New(slog.NewTextHandler(&log, nil)))
+	message := outbox.Define[any]("order", "Paid").Message(newID(), payment{1})
+	_, err := outbox.NewOutbox(pgxDB, outbox.OutboxConfig{}).Enqueue(t.Context(), outboxtest.Begin(t, pgxDB), message, message)
+	must(t, err)
+	equal(t, strings.Count(log.String(), "event_type=Paid field=payload"), 1)
 }
 
 func TestFailedEnqueuePreventsCommit(t *testing.T) {

@@ -3,6 +3,8 @@ package outbox
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -13,8 +15,23 @@ import (
 const (
 	defaultOutboxSchema = "public"
 	defaultInboxSchema  = "inbox"
-	requiredVersion     = 37
 )
+
+// The oldest schema versions that have what each use needs.
+const (
+	enqueueVersion = 19
+	handleVersion  = 30
+	deliverVersion = 36
+	binaryVersion  = 37
+)
+
+// versionFor raises the version of a use to what its messages need.
+func versionFor(use int64, messages ...Message) int64 {
+	if slices.ContainsFunc(messages, func(m Message) bool { return m.contentType != "" }) {
+		return max(use, binaryVersion)
+	}
+	return use
+}
 
 // The version is a column's default, which every role can read, also after a schema-only dump.
 const versionSQL = `
@@ -27,9 +44,10 @@ WHERE n.nspname = $1::text AND c.relname = 'outbox_migrations'`
 
 // schema is where an outbox or an inbox is installed.
 type schema struct {
-	name      string
-	isInbox   bool
-	isCurrent atomic.Bool
+	name    string
+	isInbox bool
+	// version is the one that was last read.
+	version atomic.Int64
 }
 
 // qualify replaces the %s of a statement with the quoted name.
@@ -37,27 +55,42 @@ func (s *schema) qualify(sql string) string {
 	return fmt.Sprintf(sql, `"`+strings.ReplaceAll(s.name, `"`, `""`)+`"`)
 }
 
-// check remembers only a success, so that a migration needs no restart.
-func (s *schema) check(ctx context.Context, query driver.Query) error {
-	if s.isCurrent.Load() {
+// check reads the version again until it suffices, so that a migration needs no restart.
+func (s *schema) check(ctx context.Context, query driver.Query, needed int64) error {
+	if s.version.Load() >= needed {
 		return nil
 	}
 	rows, err := query(ctx, versionSQL, s.name)
 	if err != nil {
 		return fmt.Errorf("outbox: read the version of schema %q: %w", s.name, err)
 	}
+	if len(rows) == 0 {
+		return fmt.Errorf("%w: nothing is installed in schema %q: correct the name, %s", ErrOutdatedSchema, s.name, s.remedy())
+	}
+	version, err := strconv.ParseInt(rows[0][0], 10, 64)
+	if err != nil || version < needed {
+		return fmt.Errorf("%w: schema %q has version %s, and this call needs %d: %s",
+			ErrOutdatedSchema, s.name, rows[0][0], needed, s.remedy())
+	}
+	s.version.Store(version)
+	return nil
+}
+
+// checkAtStartup also reports a migration that only some features need.
+func (s *schema) checkAtStartup(ctx context.Context, query driver.Query, needed int64, log *slog.Logger) error {
+	if err := s.check(ctx, query, needed); err != nil {
+		return err
+	}
+	if version := s.version.Load(); version < int64(newestVersion) {
+		log.WarnContext(ctx, "outbox: this package has a newer migration: "+s.remedy(), "schema", s.name, "version", version)
+	}
+	return nil
+}
+
+func (s *schema) remedy() string {
 	flags := fmt.Sprintf("--schema %q", s.name)
 	if s.isInbox {
 		flags = "--inbox " + flags
 	}
-	remedy := fmt.Sprintf("add a migration from `go tool outbox-sql %s`, or run `outbox migrate %[1]s`", flags)
-	if len(rows) == 0 {
-		return fmt.Errorf("%w: nothing is installed in schema %q: correct the name, %s", ErrOutdatedSchema, s.name, remedy)
-	}
-	if version, err := strconv.Atoi(rows[0][0]); err != nil || version < requiredVersion {
-		return fmt.Errorf("%w: schema %q has version %s, and this package needs %d: %s",
-			ErrOutdatedSchema, s.name, rows[0][0], requiredVersion, remedy)
-	}
-	s.isCurrent.Store(true)
-	return nil
+	return fmt.Sprintf("add a migration from `go tool outbox-sql --version %d %s`, or run `outbox migrate %[2]s`", newestVersion, flags)
 }

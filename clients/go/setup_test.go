@@ -17,6 +17,7 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	outbox "github.com/ordered-outbox/ordered-outbox/clients/go"
+	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/hook"
 	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/testdb"
 	"github.com/ordered-outbox/ordered-outbox/clients/go/outboxpgx"
 	"github.com/ordered-outbox/ordered-outbox/clients/go/outboxsql"
@@ -61,8 +62,8 @@ func setUp(url string) (err error) {
 	}
 	pgxDB, sqlDB = outboxpgx.New(pool), outboxsql.New(db)
 	box = outbox.NewOutbox(pgxDB, outbox.OutboxConfig{})
-	outboxSQL, outboxErr := outbox.OutboxSQL("")
-	inboxSQL, inboxErr := outbox.InboxSQL("")
+	outboxSQL, outboxErr := outbox.OutboxSQLAt("", hook.NewestVersion)
+	inboxSQL, inboxErr := outbox.InboxSQLAt("", hook.NewestVersion)
 	_, err = db.Exec(outboxSQL + inboxSQL + "CREATE TABLE ledger (aggregate_id text, cents bigint)")
 	return errors.Join(outboxErr, inboxErr, err)
 }

@@ -65,7 +65,7 @@ func (in *Inbox[Tx]) transact(ctx context.Context, e *envelope) error {
 // apply records the event, and calls its function unless it is a duplicate.
 func (in *Inbox[Tx]) apply(ctx context.Context, e *envelope, tx Tx) (isNew bool, err error) {
 	query := in.db.Join(tx)
-	if err := in.schema.check(ctx, query); err != nil {
+	if err := in.schema.check(ctx, query, handleVersion); err != nil {
 		return false, withStatus(http.StatusServiceUnavailable, err)
 	}
 	recorded, err := query(ctx, in.schema.qualify(applySQL), e.IdempotencyKey)
@@ -77,7 +77,7 @@ func (in *Inbox[Tx]) apply(ctx context.Context, e *envelope, tx Tx) (isNew bool,
 	case recorded[0][0] == "false":
 		return false, nil
 	}
-	failure := in.call(ctx, e, tx)
+	failure := failIfAborted(in.db, tx, func() error { return in.call(ctx, e, tx) })
 	// COMMIT can report success for an aborted transaction, and outside of one.
 	current, err := query(ctx, transactionIDSQL)
 	switch {

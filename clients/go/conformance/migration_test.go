@@ -4,6 +4,8 @@ package conformance_test
 import (
 	"database/sql"
 	"os/exec"
+	"strconv"
+	"strings"
 	"testing"
 	"testing/fstest"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/pressly/goose/v3"
 
 	outbox "github.com/ordered-outbox/ordered-outbox/clients/go"
+	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/hook"
 	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/testdb"
 	"github.com/ordered-outbox/ordered-outbox/clients/go/outboxsql"
 )
@@ -22,12 +25,19 @@ func TestGooseInstallsAndRepeats(t *testing.T) {
 	provider, err := goose.NewProvider(goose.DialectPostgres, db, fstest.MapFS{
 		"00001_outbox.sql":  generate(t, "--goose"),
 		"00002_inbox.sql":   generate(t, "--goose", "--inbox"),
-		"00003_upgrade.sql": generate(t, "--goose"),
+		"00003_upgrade.sql": generate(t, "--goose", "--version", strconv.Itoa(hook.NewestVersion)),
+		"00004_again.sql":   generate(t, "--goose", "--version", "37"),
 	})
 	must(t, err)
 	_, err = provider.Up(t.Context())
 	must(t, err)
 	requireInstalled(t, db, "", "")
+	var outboxVersion, inboxVersion int
+	query := "SELECT (SELECT max(version) FROM outbox_migrations), (SELECT max(version) FROM inbox.outbox_migrations)"
+	must(t, db.QueryRow(query).Scan(&outboxVersion, &inboxVersion))
+	if outboxVersion != hook.NewestVersion || inboxVersion != 37 {
+		t.Errorf("the outbox has version %d, and the inbox %d", outboxVersion, inboxVersion)
+	}
 }
 
 func TestGolangMigrateInstalls(t *testing.T) {
@@ -44,6 +54,16 @@ func TestGolangMigrateInstalls(t *testing.T) {
 	must(t, err)
 	must(t, migrator.Up())
 	requireInstalled(t, db, "Our Messages", "billing")
+}
+
+func TestOmittedVersionIsReported(t *testing.T) {
+	var note strings.Builder
+	command := exec.Command("go", "tool", "outbox-sql")
+	command.Stderr = &note
+	must(t, command.Run())
+	if !strings.Contains(note.String(), "add --version "+strconv.Itoa(hook.NewestVersion)) {
+		t.Errorf("got %q", note.String())
+	}
 }
 
 func open(t *testing.T) *sql.DB {

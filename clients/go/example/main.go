@@ -4,6 +4,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log"
 	"net/http"
 	"os"
@@ -22,6 +23,9 @@ func main() {
 	box, inbox, err := setUp(outboxpgx.New(pool))
 	if err != nil {
 		log.Fatal(err)
+	}
+	if err := errors.Join(box.Check(context.Background()), inbox.Check(context.Background())); err != nil {
+		log.Fatal(err) // names the missing migration
 	}
 	http.Handle("POST /events", inbox)
 	http.HandleFunc("POST /orders/{order}/pay", func(w http.ResponseWriter, r *http.Request) {

@@ -21,7 +21,7 @@ func TestPaymentIsBookedOnce(t *testing.T) {
 	paid := OrderPaid.Message("order-7", Payment{Cents: 1999})
 	must(t, pay(t.Context(), box, tx, "order-7", 1999))
 	outboxtest.RequireEnqueued(t, box, tx, paid)
-	outboxtest.RequireApplied(t, inbox, tx, paid) // delivers it twice
+	outboxtest.RequireApplied(t, inbox, tx, paid) // also finds a write outside tx
 
 	var cents int64
 	must(t, tx.QueryRow(t.Context(), "SELECT sum(cents) FROM ledger WHERE order_id = 'order-7'").Scan(&cents))

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -47,10 +49,31 @@ func (d database) Begin(ctx context.Context) (driver.Transaction[pgx.Tx], error)
 		conn.Release()
 		return nil, err
 	}
-	return transaction{conn, tx, conn.Conn().PgConn().Conn()}, nil
+	return transaction{conn, &nesting{Tx: tx, end: func() {}}, conn.Conn().PgConn().Conn()}, nil
 }
 
-func (database) Lend(tx pgx.Tx) pgx.Tx { return lent{tx} }
+func (database) Lend(tx pgx.Tx) pgx.Tx {
+	// What a function leaves in an open savepoint commits with the message, so it is not counted.
+	if counting, ok := tx.(*nesting); ok {
+		tx = counting.Tx
+	}
+	return lent{tx}
+}
+
+func (database) Identify(tx pgx.Tx) any { return tx.Conn() }
+
+// Discard closes the socket. Rollback would end only a savepoint, or give the connection back to the
+// pool while the caller reads rows from it.
+func (database) Discard(_ context.Context, tx pgx.Tx) {
+	if conn := tx.Conn(); conn != nil { // a mock has none
+		_ = conn.PgConn().Conn().Close() // fails if pgx has closed it already
+	}
+}
+
+func (database) HasOpenNested(tx pgx.Tx) bool {
+	counting, ok := tx.(*nesting)
+	return ok && counting.open.Load() > 0
+}
 
 func collect(rows pgx.Rows, err error) ([][]string, error) {
 	if err != nil {
@@ -77,6 +100,33 @@ type lent struct{ pgx.Tx }
 
 func (lent) Commit(context.Context) error {
 	return errors.New("outbox: the inbox commits this transaction: remove the call of Commit, and return nil")
+}
+
+// nesting counts the transactions that were begun on it, and have not ended. Code that gets a test's
+// transaction in place of a pool begins those, and one without a commit is lost in production.
+type nesting struct {
+	pgx.Tx
+	open atomic.Int32
+	end  func()
+}
+
+func (n *nesting) Begin(ctx context.Context) (pgx.Tx, error) {
+	tx, err := n.Tx.Begin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	n.open.Add(1)
+	return &nesting{Tx: tx, end: sync.OnceFunc(func() { n.open.Add(-1) })}, nil
+}
+
+func (n *nesting) Commit(ctx context.Context) error {
+	n.end()
+	return n.Tx.Commit(ctx)
+}
+
+func (n *nesting) Rollback(ctx context.Context) error {
+	n.end()
+	return n.Tx.Rollback(ctx)
 }
 
 type transaction struct {

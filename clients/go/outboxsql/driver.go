@@ -46,6 +46,22 @@ func (d database) Begin(ctx context.Context) (driver.Transaction[*sql.Tx], error
 // Lend cannot prevent a commit, because sql.Tx is a struct. The inbox detects it afterwards.
 func (database) Lend(tx *sql.Tx) *sql.Tx { return tx }
 
+func (database) Identify(tx *sql.Tx) any { return tx }
+
+// Discard rolls back, which closes open rows. That waits for as long as the caller holds a
+// sql.RawBytes of theirs, but tx rejects a commit from the start.
+func (database) Discard(ctx context.Context, tx *sql.Tx) {
+	done := make(chan error, 1)
+	go func() { done <- tx.Rollback() }()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+// HasOpenNested is false, because a sql.Tx cannot begin another.
+func (database) HasOpenNested(*sql.Tx) bool { return false }
+
 func collect(rows *sql.Rows, err error) ([][]string, error) {
 	if err != nil {
 		return nil, err

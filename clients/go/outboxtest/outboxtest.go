@@ -36,7 +36,7 @@ func Begin[Tx any](t testing.TB, db outbox.Driver[Tx]) Tx {
 // RequireEnqueued fails the test unless tx has enqueued exactly these messages.
 //
 // It compares the order within each aggregate, and everything but times, the trace context and
-// the cause.
+// the cause. It also fails while a transaction that was begun on tx is open.
 func RequireEnqueued[Tx any](t testing.TB, box *outbox.Outbox[Tx], tx Tx, want ...outbox.Message) {
 	t.Helper()
 	require(t, box, hook.Scope{Tx: tx}, want)
@@ -80,8 +80,17 @@ func RequireApplied[Tx any](t testing.TB, inbox *outbox.Inbox[Tx], tx Tx, messag
 
 // Deliver delivers a signed message twice, as a dispatcher may, each time in a savepoint of tx.
 //
+// The rollback check comes first: it calls the function, rolls back, and fails if a table has kept a
+// write, such as one through the pool. So the function runs twice; see [WithRollbackCheck].
+//
 // It returns the function's own error, after rolling back its changes. A panic is not recovered.
-// The message's time and [outbox.Unordered] have no effect.
+// The message's time has no effect. An unordered message's aggregate id gets its suffix.
 func Deliver[Tx any](ctx context.Context, inbox *outbox.Inbox[Tx], tx Tx, message outbox.Message) error {
 	return hook.Deliver(ctx, inbox, tx, message)
+}
+
+// WithRollbackCheck returns a context that turns the rollback check of [Deliver] on or off. Turn it
+// off for a function that writes outside its transaction on purpose, or that must run only once.
+func WithRollbackCheck(ctx context.Context, isOn bool) context.Context {
+	return context.WithValue(ctx, hook.RollbackCheckKey{}, isOn)
 }

@@ -1,7 +1,9 @@
 // Command outbox-sql prints the migration that installs or upgrades an outbox or an inbox.
 //
-//	go tool outbox-sql --goose > migrations/00002_outbox.sql
-//	go tool outbox-sql --inbox --schema billing > migrations/000003_inbox.up.sql
+//	go tool outbox-sql --version 37 --goose > migrations/00002_outbox.sql
+//	go tool outbox-sql --version 37 --inbox --schema billing > migrations/000003_inbox.up.sql
+//
+// Its --help shows the newest version.
 package main
 
 import (
@@ -10,6 +12,7 @@ import (
 	"log"
 
 	outbox "github.com/ordered-outbox/ordered-outbox/clients/go"
+	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/hook"
 )
 
 func main() {
@@ -17,16 +20,23 @@ func main() {
 	isInbox := flag.Bool("inbox", false, "print an inbox instead of an outbox")
 	schema := flag.String("schema", "", `the schema (default "public", or "inbox" with --inbox)`)
 	isGoose := flag.Bool("goose", false, "add the annotations that goose needs")
+	version := flag.Int("version", hook.OldestVersion, fmt.Sprintf("the schema version to install; the newest is %d", hook.NewestVersion))
 	flag.Parse()
 	if flag.NArg() > 0 {
 		log.Fatalf("outbox-sql: unexpected argument %q: see --help", flag.Arg(0))
 	}
-
-	script := outbox.OutboxSQL
-	if *isInbox {
-		script = outbox.InboxSQL
+	hasVersion := false
+	flag.Visit(func(f *flag.Flag) { hasVersion = hasVersion || f.Name == "version" })
+	if !hasVersion {
+		log.Printf("outbox-sql: omitting --version is deprecated, and always means %d: for the newest schema, add --version %d",
+			hook.OldestVersion, hook.NewestVersion)
 	}
-	sql, err := script(*schema)
+
+	script := outbox.OutboxSQLAt
+	if *isInbox {
+		script = outbox.InboxSQLAt
+	}
+	sql, err := script(*schema, *version)
 	if err != nil {
 		log.Fatal(err)
 	}

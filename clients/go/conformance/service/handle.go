@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"strconv"
+	"strings"
 	"time"
 
 	outbox "github.com/ordered-outbox/ordered-outbox/clients/go"
@@ -76,6 +77,10 @@ func (s service[Tx]) act(ctx context.Context, event outbox.Event[script], tx Tx)
 	case "forward":
 		message := scripted.Message(event.AggregateID, script{Action: "cause"}, outbox.WithHeaders(event.Headers))
 		_, err = s.box.Enqueue(ctx, tx, message)
+	case "lose":
+		_, _ = s.box.Enqueue(ctx, tx, noted.Message(event.AggregateID, strings.Repeat("a", 1<<20)))
+	case "key":
+		err = s.exec(ctx, tx, bookSQL, event.AggregateID, event.ID, event.EnqueuedAggregateID())
 	case "cause":
 		cause := "none"
 		if it, ok := outbox.CauseOf(ctx); ok {

@@ -26,10 +26,11 @@ const poolSize = 4
 
 // service has the few operations in which pgx and database/sql differ.
 type service[Tx any] struct {
-	box   *outbox.Outbox[Tx]
-	begin func(ctx context.Context) (Tx, error)
-	exec  func(ctx context.Context, tx Tx, query string, args ...any) error
-	end   func(ctx context.Context, tx Tx, commits bool) error
+	box     *outbox.Outbox[Tx]
+	vectors map[string]messageOf
+	begin   func(ctx context.Context) (Tx, error)
+	exec    func(ctx context.Context, tx Tx, query string, args ...any) error
+	end     func(ctx context.Context, tx Tx, commits bool) error
 }
 
 func main() {
@@ -95,7 +96,10 @@ func serve[Tx any](db outbox.Driver[Tx], s service[Tx]) error {
 	if err != nil {
 		return err
 	}
+	s.vectors = map[string]messageOf{}
 	s.addFunctions(inbox)
+	s.addVectors(inbox)
+	s.addChanges(inbox)
 	http.Handle("POST /events", inbox)
 	http.HandleFunc("POST /produce", s.serveProduce)
 	http.HandleFunc("GET /health", func(http.ResponseWriter, *http.Request) {})

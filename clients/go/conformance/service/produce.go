@@ -17,9 +17,10 @@ type production struct {
 	Order, Mode, Traceparent string
 
 	Events []struct {
-		AggregateID string `json:"aggregate_id"`
-		Cents       int64  `json:"cents,string"`
-		Text, Hex   *string
+		AggregateID   string `json:"aggregate_id"`
+		Cents         int64  `json:"cents,string"`
+		Text, Hex     *string
+		Kind, Meaning string
 	}
 }
 
@@ -31,7 +32,11 @@ func (s service[Tx]) serveProduce(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx := propagation.TraceContext{}.Extract(r.Context(), propagation.MapCarrier{"traceparent": request.Traceparent})
 	response := map[string]any{}
-	switch ids, err := s.produce(ctx, request); {
+	ids, err := s.produce(ctx, request)
+	if err != nil {
+		response["text"] = err.Error()
+	}
+	switch {
 	case err == nil:
 		response["ids"] = ids
 	case errors.Is(err, outbox.ErrNoTransaction):
@@ -53,6 +58,12 @@ func (s service[Tx]) produce(ctx context.Context, request production) (ids []str
 	var messages []outbox.Message
 	for _, event := range request.Events {
 		switch {
+		case event.Kind != "":
+			message, err := s.vectors[event.Kind](event.AggregateID, event.Meaning)
+			if err != nil {
+				return nil, err
+			}
+			messages = append(messages, message)
 		case event.Text != nil:
 			messages = append(messages, noted.Message(event.AggregateID, *event.Text))
 		case event.Hex != nil:
@@ -79,12 +90,32 @@ func (s service[Tx]) produce(ctx context.Context, request production) (ids []str
 		}
 		return s.box.Enqueue(ctx, tx, messages...)
 	}
-	defer func() { err = errors.Join(err, s.end(ctx, tx, err == nil && request.Mode == "commit")) }()
+	defer func() {
+		failure := s.end(ctx, tx, err == nil && request.Mode != "rollback")
+		if request.Mode != "ignoring" {
+			err = errors.Join(err, failure)
+		}
+	}()
 	if err := s.exec(ctx, tx, "SET LOCAL lock_timeout = '1s'"); err != nil {
 		return nil, err
 	}
 	if err := s.exec(ctx, tx, "INSERT INTO orders (id) VALUES ($1)", request.Order); err != nil {
 		return nil, err
 	}
-	return s.box.Enqueue(ctx, tx, messages...)
+	switch request.Mode {
+	case "ignoring":
+		_, _ = s.box.Enqueue(ctx, tx, messages...)
+		return []string{}, nil
+	case "separately": // in turn, since a transaction is not for concurrent use
+		for _, message := range messages {
+			id, err := s.box.Enqueue(ctx, tx, message)
+			if err != nil {
+				return nil, err
+			}
+			ids = append(ids, id...)
+		}
+		return ids, nil
+	default:
+		return s.box.Enqueue(ctx, tx, messages...)
+	}
 }

@@ -22,6 +22,12 @@ type Driver[Tx any] interface {
 	Begin(ctx context.Context) (Transaction[Tx], error)
 	// Lend returns tx as a handler's function gets it.
 	Lend(tx Tx) Tx
+	// Identify returns a comparable value that an open tx shares only with its savepoints.
+	Identify(tx Tx) any
+	// Discard keeps an open tx from committing, also while it cannot run a statement.
+	Discard(ctx context.Context, tx Tx)
+	// HasOpenNested reports whether tx is from Begin, and a transaction begun on it has not ended.
+	HasOpenNested(tx Tx) bool
 }
 
 // Transaction holds a connection until one call of Commit, Rollback or Abandon.

@@ -1,16 +1,21 @@
-// Package hook gives outboxtest access to the package outbox, without adding to the latter's API.
+// Package hook gives outboxtest and outbox-sql access to the package outbox, without adding to its API.
 package hook
 
 import "context"
 
 // The package outbox sets these. Variables cannot be generic, so outboxtest checks the types.
 var (
-	// Deliver applies an outbox.Message twice in tx, with an *outbox.Inbox.
+	// Deliver applies an outbox.Message twice in tx, with an *outbox.Inbox, after the rollback check.
 	Deliver func(ctx context.Context, inbox, tx, message any) error
 	// Describe returns a line for each message of an *outbox.Outbox in the scope, and for each of an
 	// []outbox.Message.
 	Describe func(ctx context.Context, box any, scope Scope, messages any) (got, want []string, err error)
+	// OldestVersion and NewestVersion are the schema versions that a migration can name.
+	OldestVersion, NewestVersion int
 )
+
+// RollbackCheckKey is the context key of a bool. Without it, the check is on.
+type RollbackCheckKey struct{}
 
 // Scope selects the committed messages among IDs or, if that is nil, the messages of Tx.
 type Scope struct {
