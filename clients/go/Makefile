@@ -34,11 +34,12 @@ docs:
 	go doc -all . > $(DOCS)/outbox.txt
 	for package in $(PACKAGES); do go doc -all ./$$package > $(DOCS)/$${package##*/}.txt || exit; done
 
-# The race detector and the tidiness check are too slow for `test` and `lint`.
+# The race detector, other versions and the tidiness check are too slow for `test` and `lint`.
 release-check: dist
 	$(if $(PROGRAM),,$(error set PROGRAM to the path of outbox))
 	for module in . conformance example tools; do go -C $$module mod tidy -diff || exit; done
 	go test -race -count=1 ./...
+	tools/versions
 	tools/release-check $(abspath $(PROGRAM)) $(DIST)
 
 # Both are release 2026.1. Building it takes over a minute on two cores, so a binary comes first.
