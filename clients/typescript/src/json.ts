@@ -49,8 +49,20 @@ function problemOf(original: unknown, value: unknown): string | undefined {
     }
     if (value === null && typeOf(original) === "Date") return "an invalid Date: use a valid one, or null";
     const type = typeOf(value);
+    if (type === "Object" && hidesItsState(value as object)) {
+        return "an instance with only private fields, which JSON would write as {}: convert it, or add toJSON";
+    }
     if (["Null", "Boolean", "String", "Array", "Object"].includes(type)) return undefined;
     return `of the type ${type}, which JSON cannot express: ${type === "Promise" ? "await" : "convert"} it`;
+}
+
+/** Only a class's source shows its private fields. Without any, an empty instance loses nothing. */
+function hidesItsState(value: object): boolean {
+    if (Object.keys(value).length > 0) return false;
+    for (let type = value.constructor; typeof type === "function"; type = Object.getPrototypeOf(type)) {
+        if (String(type).includes("this.#")) return true;
+    }
+    return false;
 }
 
 function typeOf(value: unknown): string {

@@ -3,7 +3,7 @@ import { TOMBSTONE_HEADER } from "./envelope.js";
 import { InvalidMessageError } from "./errors.js";
 import type { Message } from "./event.js";
 import { stringify } from "./json.js";
-import { decode } from "./payload.js";
+import { roundTripProblem } from "./round-trip.js";
 import { withTraceContext } from "./trace.js";
 
 /** A message as the SQL functions take it. */
@@ -77,13 +77,13 @@ function isTombstone({ event, payload }: Message): boolean {
     return event.acceptsTombstone && payload === null;
 }
 
-/** Validates the JSON instead of the original value, because the JSON is what a handler gets. */
+/** Throws unless a handler with the same definition would get this payload. */
 export async function validate(message: Message, row: Row): Promise<void> {
     const { event } = message;
     if (isTombstone(message)) {
         throw new InvalidMessageError(`${event.type}: a tombstone cannot be enqueued: pass a payload`);
     }
     if (event.payload === "text" || event.payload === "binary") return;
-    const result = await decode(event.payload, row.payload);
-    if ("problem" in result) throw new InvalidMessageError(`${event.type}, as JSON, ${result.problem}`);
+    const problem = await roundTripProblem(event.payload, message.payload, row.payload);
+    if (problem) throw new InvalidMessageError(`${event.type}, as JSON, ${problem}`);
 }

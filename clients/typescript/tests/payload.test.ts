@@ -99,3 +99,94 @@ for (const [name, payload] of Object.entries(unwritable)) {
         await assert.rejects(new Outbox(adapter).enqueueWithoutTransaction(message), InvalidMessageError);
     });
 }
+
+const enqueue = (schema: StandardSchemaV1, payload: unknown) =>
+    new Outbox(adapter).enqueueWithoutTransaction(receiver(schema).event.message(newId(), payload));
+
+for (const [name, schema] of Object.entries(z.coerce)) {
+    test(`z.coerce.${name} does not read null`, () =>
+        assert.rejects(roundTrip(z.object({ rows: z.array(schema()) }), { rows: [1, null] }), {
+            message: / at payload.rows.1\b/,
+        }));
+}
+
+test("null can have a default", async () => {
+    const schema = z.object({
+        fee: z
+            .int()
+            .nullable()
+            .transform((fee) => fee ?? 0),
+        paid: z.boolean().catch(false),
+        note: z.unknown().transform((note) => note ?? false),
+        at: z.coerce.date().nullable(),
+    });
+    const nulls = { fee: null, paid: null, note: null, at: null };
+    assert.deepEqual(await roundTrip(schema, nulls), { fee: 0, paid: false, note: false, at: null });
+});
+
+test("a coercion does not round an integer", () =>
+    assert.rejects(roundTrip(z.coerce.number(), 2n ** 53n + 1n), /integer at payload that its schema rounds/));
+
+class Price {
+    readonly #cents = 1999;
+    get cents(): number {
+        return this.#cents;
+    }
+}
+
+const price = z.object({ cents: z.int().default(0) });
+const refund = { cents: 1999, reason: "damaged" };
+const [fee, charge] = [z.object({ cents: z.int(), rate: z.number() }), z.object({ cents: z.int() })];
+const movement = z.union([fee, charge, charge.extend({ reason: z.string() })]);
+const valibotMovement = v.union([v.object({ cents: v.number() }), v.object({ cents: v.number(), reason: v.string() })]);
+
+const changing: Record<string, [StandardSchemaV1, unknown, string]> = {
+    "a getter": [price, Object.assign(new Price(), { currency: "EUR" }), "at payload.cents:"],
+    "private fields": [z.unknown(), { price: new Price() }, "member price is"],
+    "a renaming toJSON": [price, { cents: 1999, toJSON: () => ({ amount: 1999 }) }, "at payload.cents:"],
+    "a masking toJSON": [z.coerce.string(), { toString: () => "1999", toJSON: () => "***" }, "at payload:"],
+    "an ambiguous Zod union": [z.array(movement), [{ cents: 1 }, refund], "lose payload.1.reason"],
+    "an ambiguous Valibot union": [valibotMovement, refund, "lose payload.reason"],
+};
+for (const [name, [schema, payload, member]] of Object.entries(changing)) {
+    test(`enqueue rejects ${name}`, () =>
+        assert.rejects(
+            enqueue(schema, payload),
+            (error) =>
+                error instanceof InvalidMessageError && error.message.includes(member) && !/1999/.test(error.message),
+        ));
+}
+
+const at = new Date(0);
+const unchanged: Record<string, [StandardSchemaV1, unknown]> = {
+    "a member that the schema strips": [charge, refund],
+    "a member that no alternative has": [movement, { cents: 1, note: "" }],
+    "a member of an alternative that does not match": [movement, { cents: 1, reason: null }],
+    "a random default": [z.object({ at: z.coerce.date(), id: z.number().default(Math.random) }), { at }],
+    "a random transform": [z.object({ at: z.coerce.date(), n: z.int().transform(Math.random) }), { at, n: 1 }],
+    "a renaming transform": [charge.transform(({ cents }) => ({ amount: cents })), { cents: 1 }],
+    "a transform that drops nulls": [
+        z.object({ note: z.unknown() }).transform(({ note }) => (note === null ? {} : { note })),
+        { note: null },
+    ],
+    "a Date for a string": [z.tuple([z.iso.datetime(), z.coerce.string()]), [at, at]],
+    "an untyped Date and bigint": [z.unknown(), { at, id: 1n, zero: -0, none: undefined }],
+    "an instance with fields": [charge, Object.assign(new (class {})(), { cents: 1 })],
+    "an empty instance with a method": [
+        z.object({}),
+        new (class {
+            describe() {}
+        })(),
+    ],
+    "an object with toJSON": [z.coerce.string(), new URL("https://example.com/")],
+};
+for (const [name, [schema, payload]] of Object.entries(unchanged)) {
+    test(`enqueue accepts ${name}`, () => assert.doesNotReject(enqueue(schema, payload)));
+}
+
+test("a payload can be reused at once", async () => {
+    const payload = { at: new Date(0) };
+    const enqueuing = enqueue(z.object({ at: z.coerce.date() }), payload);
+    payload.at.setTime(1);
+    await assert.doesNotReject(enqueuing);
+});
