@@ -31,7 +31,8 @@ export function describe(error: unknown): string {
     const { name, message, cause } = error as Fields;
     const type = typeof name === "string" && !/^error$/i.test(name) ? name : error.constructor?.name;
     // Drizzle and Prisma quote the statement's arguments, and put the cause last or leave it out.
-    if (type === "DrizzleQueryError" && cause) return describe(cause);
+    // A bundler renames Drizzle's class, so its error is known by its members.
+    if ("query" in error && "params" in error && cause) return describe(cause);
     if (type?.startsWith("PrismaClient")) {
         return `${type}: ${databaseError(error)?.message ?? String(message).trim().split("\n").at(-1)}`;
     }

@@ -6,7 +6,7 @@ import { type Driver, newPool } from "../driver.js";
 export const ledger = pgTable("ledger", { aggregate_id: text(), event_id: text(), value: text() });
 
 export function connect(url: string) {
-    const db = drizzle(newPool(url), { schema: { ledger } });
+    const db = drizzle({ client: newPool(url), schema: { ledger } });
     const adapter = drizzleAdapter(db);
     const driver: Driver<Parameters<typeof adapter.guard>[0]> = {
         adapter,

@@ -5,7 +5,7 @@ import { type Driver, POOL_SIZE } from "../driver.js";
 import { ledger } from "./drizzle.js";
 
 export function connect(url: string) {
-    const db = drizzle(postgres(url, { max: POOL_SIZE }));
+    const db = drizzle({ client: postgres(url, { max: POOL_SIZE }) });
     const adapter = drizzleAdapter(db);
     const driver: Driver<Parameters<typeof adapter.guard>[0]> = {
         adapter,

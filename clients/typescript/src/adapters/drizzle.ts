@@ -19,6 +19,8 @@ interface Internals {
     dialect: unknown;
     session: { client: Parameters<typeof surviveDisconnect>[0] };
     schema: unknown;
+    /** Drizzle 1 has relations in place of the schema. */
+    _: { relations?: unknown };
     nestedIndex: number;
 }
 
@@ -32,7 +34,7 @@ export function drizzleAdapter<Tx extends DrizzleLike<Tx>>(db: DrizzleLike<Tx> &
     }
     return {
         async query(tx, text, parameters) {
-            const parts = text.split(/\$(\d+)/);
+            const parts = parameters.length > 0 ? text.split(/\$(\d+)/) : [text];
             const chunks = parts.map((part, i) => (i % 2 ? sql.param(parameters[Number(part) - 1]) : sql.raw(part)));
             const result = await (tx ?? db).execute(sql.join(chunks));
             return isPg ? (result as { rows: object[] }).rows : (result as object[]);
@@ -45,9 +47,9 @@ export function drizzleAdapter<Tx extends DrizzleLike<Tx>>(db: DrizzleLike<Tx> &
         savepoint: (tx, body) => tx.transaction(body),
         // An ended transaction would go on using its connection, which another request may have by then.
         guard(tx, guard) {
-            const { constructor: Transaction, dialect, session, schema, nestedIndex } = tx as unknown as Internals;
+            const { constructor: Transaction, dialect, session, schema, _, nestedIndex } = tx as unknown as Internals;
             const guarded = Object.create(session, { client: { value: guardCalls(session.client, guard) } });
-            const copy = new Transaction(dialect, guarded, schema, nestedIndex) as Tx;
+            const copy = new Transaction(dialect, guarded, _.relations ?? schema, nestedIndex) as Tx;
             return guardCalls(copy, guard, expectWrites(guard, /^(insert|update|delete|execute)$/));
         },
     };
