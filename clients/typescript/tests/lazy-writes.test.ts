@@ -59,6 +59,18 @@ test("Kysely reports a write without execute", () =>
         /never ran/,
     ));
 
+test("Kysely reports a builder that is only awaited", () =>
+    assert.rejects(
+        run(kysely.adapter, async (tx) => void (await tx.insertInto("ledger").values(entry))),
+        /never ran/,
+    ));
+
+test("Kysely reports a write after withSchema", () =>
+    assert.rejects(
+        run(kysely.adapter, async (tx) => tx.withSchema("public").deleteFrom("ledger")),
+        /never ran/,
+    ));
+
 test("Kysely accepts a write as a subquery", () =>
     run(kysely.adapter, async (tx) => {
         const added = tx.insertInto("ledger").values(entry).returning("value");

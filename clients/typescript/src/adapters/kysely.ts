@@ -4,7 +4,7 @@
  * @module ordered-outbox/kysely
  */
 import { CompiledQuery, type Kysely, type Transaction } from "kysely";
-import type { Adapter } from "../adapter.js";
+import type { Adapter, Guard } from "../adapter.js";
 import { expectWrites, guardCalls } from "./shared.js";
 
 /** `tx` is a `Transaction`, from `db.transaction()` or `db.startTransaction()`. */
@@ -16,7 +16,7 @@ export function kyselyAdapter<DB>(db: Kysely<DB>): Adapter<Transaction<DB>> {
         transaction: (body) => db.transaction().execute(body),
         // The plugin covers builders that were made earlier, and the proxy covers compiled queries.
         guard: (tx, guard) =>
-            guardCalls(
+            guardWrites(
                 tx.withPlugin({
                     transformQuery({ node }) {
                         guard.assertOpen();
@@ -25,7 +25,14 @@ export function kyselyAdapter<DB>(db: Kysely<DB>): Adapter<Transaction<DB>> {
                     transformResult: async ({ result }) => result,
                 }),
                 guard,
-                expectWrites(guard, /^(insertInto|updateTable|deleteFrom|mergeInto)$/),
             ),
     };
+}
+
+/** `with`, `withSchema` and their kin return an object that can start a write too. */
+function guardWrites<T extends object>(creator: T, guard: Guard): T {
+    const expect = expectWrites(guard, /^(insertInto|updateTable|deleteFrom|mergeInto)$/);
+    return guardCalls(creator, guard, (name, result, args) =>
+        name.startsWith("with") ? guardWrites(result as object, guard) : expect(name, result, args),
+    );
 }

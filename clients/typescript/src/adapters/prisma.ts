@@ -1,5 +1,5 @@
 /**
- * The adapter for Prisma 7.
+ * The adapter for Prisma 6 and 7.
  *
  * @module ordered-outbox/prisma
  */
@@ -38,10 +38,23 @@ export function prismaAdapter<Client extends PrismaLike>(prisma: Client): Adapte
             return new Proxy(guardCalls(tx, guard, after), {
                 get(client, name) {
                     const member: unknown = Reflect.get(client, name);
+                    if (name === "$transaction" && typeof member === "function") return nesting(member as Nest);
                     const isModel = typeof name === "string" && /^[a-z]/i.test(name);
                     return isModel && typeof member === "object" && member ? guardCalls(member, guard, after) : member;
                 },
             });
         },
     };
+}
+
+type Nest = (body: unknown, ...options: unknown[]) => Promise<unknown>;
+
+/** Prisma would commit a batch on another connection. Awaited in turn, its statements stay in `tx`. */
+function nesting(nest: Nest): Nest {
+    const inTurn = (statements: unknown[]) => async () => {
+        const results: unknown[] = [];
+        for (const statement of statements) results.push(await statement);
+        return results;
+    };
+    return (body, ...options) => nest(Array.isArray(body) ? inTurn(body) : body, ...options);
 }

@@ -39,8 +39,9 @@ export function expectWrites(guard: Guard, writes: RegExp): AfterCall {
             if (wasUsed || typeof builder !== "object" || builder === null) return builder;
             return new Proxy(builder, {
                 get(object, name) {
-                    wasUsed ||= USES_BUILDER.test(String(name));
                     const member: unknown = Reflect.get(object, name);
+                    // `await` also asks for the `then` of a builder that has none, and runs nothing.
+                    wasUsed ||= member !== undefined && USES_BUILDER.test(String(name));
                     if (typeof member !== "function" || name === "constructor") return member;
                     return (...args: unknown[]) => follow(member.apply(object, args));
                 },
