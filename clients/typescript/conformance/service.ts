@@ -5,9 +5,11 @@ import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-ho
 import {
     DeferError,
     defineEvent,
+    enqueuedAggregateId,
     Inbox,
     InvalidMessageError,
     LockTimeoutError,
+    type Message,
     NoTransactionError,
     Outbox,
     PermanentError,
@@ -16,6 +18,7 @@ import {
 import { expressHandler } from "ordered-outbox/express";
 import { z } from "zod";
 import type { Driver } from "./driver.js";
+import { money, VECTORS } from "./vectors.js";
 
 const Booked = defineEvent({ type: "Booked", aggregateType: "order", payload: z.object({ cents: z.int64() }) });
 const Noted = defineEvent({ type: "Noted", aggregateType: "order", payload: "text" });
@@ -26,13 +29,27 @@ const Scanned = defineEvent({
     payload: "binary",
     contentType: "application/x-scan",
 });
+const Priced = defineEvent({ type: "Priced", aggregateType: "order", payload: z.object({ cents: z.int() }) });
+const PricedV2 = defineEvent({
+    type: "Priced.v2",
+    aggregateType: "order",
+    payload: z.object({ amount: money, currency: z.string().default("EUR") }),
+});
+const carriers = process.env.RELEASE === "next" ? ["POST", "DRONE"] : ["POST"];
+const Shipped = defineEvent({
+    type: "Shipped",
+    aggregateType: "order",
+    payload: z.object({ carrier: z.enum(carriers) }),
+});
 
 class Boom extends Error {}
 
+type Content = { cents: string } | { text: string } | { hex: string } | { kind: string; meaning: string };
+
 interface Production {
     order: string;
-    events: ({ aggregate_id: string } & ({ cents: string } | { text: string } | { hex: string }))[];
-    mode: "commit" | "rollback" | "outside" | "allowed";
+    events: ({ aggregate_id: string } & Content)[];
+    mode: "commit" | "rollback" | "outside" | "allowed" | "separately" | "ignoring";
     traceparent?: string;
 }
 
@@ -40,8 +57,23 @@ function newInbox<Tx>(driver: Driver<Tx>, outbox: Outbox<Tx>): Inbox<Tx> {
     const book = async (event: ReceivedEvent<unknown>, tx: Tx, value: string) =>
         await driver.book(tx, { aggregate_id: event.aggregateId, event_id: event.id, value });
     const tryTo = async (tx: Tx, statement: string) => Promise.allSettled([driver.execute(tx, statement)]);
+    const price = (event: ReceivedEvent<unknown>, tx: Tx, { amount, currency }: { amount: string; currency: string }) =>
+        book(event, tx, `${amount} ${currency}`);
 
-    return new Inbox(driver.adapter, { schema: "billing", secrets: process.env.WEBHOOK_SECRETS, timeoutMs: 1500 })
+    const inbox = new Inbox(driver.adapter, {
+        schema: "billing",
+        secrets: process.env.WEBHOOK_SECRETS,
+        timeoutMs: 1500,
+    });
+    for (const vector of VECTORS.values()) {
+        inbox.on(vector.event, (event, tx) => book(event, tx, vector.meaning(event.payload)));
+    }
+    return inbox
+        .on(Priced, (event, tx) =>
+            price(event, tx, { amount: (event.payload.cents / 100).toFixed(2), currency: "EUR" }),
+        )
+        .on(PricedV2, (event, tx) => price(event, tx, event.payload))
+        .on(Shipped, (event, tx) => book(event, tx, event.payload.carrier))
         .on(Booked, (event, tx) => book(event, tx, String(event.payload.cents)))
         .on(Noted, (event, tx) => book(event, tx, event.payload))
         .on(Scanned.orTombstone(), (event, tx) =>
@@ -63,13 +95,18 @@ function newInbox<Tx>(driver: Driver<Tx>, outbox: Outbox<Tx>): Inbox<Tx> {
                 const { aggregateId, headers } = event;
                 await outbox.enqueue(tx, Scripted.message(aggregateId, { action: "cause" }, { headers }));
             }
+            if (action === "lose") {
+                await Promise.allSettled([outbox.enqueue(tx, Noted.message(event.aggregateId, "a".repeat(2 ** 20)))]);
+            }
+            if (action === "key") await book(event, tx, enqueuedAggregateId(event));
             if (action === "cause")
                 await book(event, tx, event.cause ? `${event.cause.source} ${event.cause.id}` : "none");
         });
 }
 
 async function enqueue<Tx>(driver: Driver<Tx>, outbox: Outbox<Tx>, { order, events, mode }: Production) {
-    const messages = events.map((event) => {
+    const messages = events.map((event): Message => {
+        if ("kind" in event) return VECTORS.get(event.kind)?.message(event.aggregate_id, event.meaning) as Message;
         if ("text" in event) return Noted.message(event.aggregate_id, event.text);
         if ("hex" in event) return Scanned.message(event.aggregate_id, Buffer.from(event.hex, "hex"));
         return Booked.message(event.aggregate_id, { cents: BigInt(event.cents) });
@@ -81,11 +118,13 @@ async function enqueue<Tx>(driver: Driver<Tx>, outbox: Outbox<Tx>, { order, even
         await driver.transaction(async (tx) => {
             await driver.execute(tx, "SET LOCAL lock_timeout = '1s'");
             await driver.execute(tx, `INSERT INTO orders (id) VALUES ('${order.replaceAll("'", "''")}')`);
-            ids = await outbox.enqueue(tx, messages);
+            if (mode === "ignoring") await Promise.allSettled([outbox.enqueue(tx, messages)]);
+            else if (mode === "separately") ids = await Promise.all(messages.map((one) => outbox.enqueue(tx, one)));
+            else ids = await outbox.enqueue(tx, messages);
             if (mode === "rollback") throw new Boom();
         });
     } catch (error) {
-        if (!(error instanceof Boom)) throw error;
+        if (mode !== "ignoring" && !(error instanceof Boom)) throw error;
     }
     return ids;
 }
@@ -99,9 +138,9 @@ async function produce<Tx>(driver: Driver<Tx>, outbox: Outbox<Tx>, request: Prod
     try {
         return { ids: await context.with(active, () => enqueue(driver, outbox, request)) };
     } catch (error) {
-        if (error instanceof NoTransactionError) return { error: "no_transaction" };
-        if (error instanceof InvalidMessageError) return { error: "invalid_message" };
-        if (error instanceof LockTimeoutError) return { error: "lock_timeout" };
+        if (error instanceof NoTransactionError) return { error: "no_transaction", text: error.message };
+        if (error instanceof InvalidMessageError) return { error: "invalid_message", text: error.message };
+        if (error instanceof LockTimeoutError) return { error: "lock_timeout", text: error.message };
         throw error;
     }
 }
@@ -110,6 +149,7 @@ export async function serve<Tx>(driver: Driver<Tx>, server: string): Promise<voi
     context.setGlobalContextManager(new AsyncLocalStorageContextManager());
     const outbox = new Outbox(driver.adapter, { schema: "messages" });
     const inbox = newInbox(driver, outbox);
+    await Promise.all([outbox.checkSchema(Scanned), inbox.checkSchema()]);
     const port = Number(process.env.PORT);
     if (server === "express") {
         const { default: express } = await import("express");

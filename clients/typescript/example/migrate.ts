@@ -2,5 +2,7 @@ import { inboxSql, outboxSql } from "ordered-outbox/migrations";
 import { sql } from "./app.js";
 
 const tables = "CREATE TABLE orders (id text); CREATE TABLE ledger (order_id text, cents int)";
-for (const script of [outboxSql(), inboxSql(), tables]) await sql.unsafe(script);
+await sql.unsafe(outboxSql("public", { version: 39 }));
+await sql.unsafe(inboxSql("inbox", { version: 39 }));
+await sql.unsafe(tables);
 await sql.end();

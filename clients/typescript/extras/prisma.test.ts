@@ -9,7 +9,7 @@ import { Inbox } from "../dist/esm/index.js";
 import { inboxSql, outboxSql } from "../dist/esm/migrations.js";
 import { deliver } from "../dist/esm/testing.js";
 import { describeAdapter } from "../tests/adapter-suite.js";
-import { emptyDatabase, installedSchemas, migratedDatabase, Paid, secrets } from "../tests/support.js";
+import { emptyDatabase, installedSchemas, migratedDatabase, Paid, secrets, version } from "../tests/support.js";
 import { connect } from "./driver.js";
 import { PrismaClient } from "./generated/client.js";
 
@@ -23,6 +23,19 @@ test("Prisma reports a write without await", async (t) => {
     await assert.rejects(deliver(inbox, Paid.message("order-1", { cents: 1 })), /never ran/);
 });
 
+test("a batch stays in the handler's transaction", async (t) => {
+    const database = await migratedDatabase();
+    const { adapter, close } = connect(database.url);
+    t.after(() => close().then(database.drop));
+    const data = { aggregate_id: "order-1", event_id: "1", value: "" };
+    const inbox = new Inbox(adapter, { secrets }).on(Paid, async (_, tx) => {
+        const [, count] = await tx.$transaction([tx.ledger.create({ data }), tx.ledger.count()]);
+        throw new Error(`counted ${count}`);
+    });
+    await assert.rejects(deliver(inbox, Paid.message("order-1", { cents: 1 })), /counted 1/);
+    assert.equal((await database.pool.query("SELECT FROM ledger")).rowCount, 0);
+});
+
 test("tx keeps a client's extensions", async (t) => {
     const database = await migratedDatabase();
     const prisma = new PrismaClient({ adapter: new PrismaPg(database.url) }).$extends({
@@ -32,7 +45,9 @@ test("tx keeps a client's extensions", async (t) => {
     const seen: [string, number][] = [];
     const inbox = new Inbox(prismaAdapter(prisma), { secrets });
     inbox.on(Paid, async (_, tx) => seen.push([tx.ledger.currency(), await tx.ledger.count()]));
-    await prisma.$transaction((tx) => deliver(inbox, Paid.message("order-1", { cents: 1 }), tx));
+    await prisma.$transaction((tx) =>
+        deliver(inbox, Paid.message("order-1", { cents: 1 }), tx, { rollbackCheck: false }),
+    );
     assert.deepEqual(seen, [["EUR", 0]]);
 });
 
@@ -40,7 +55,10 @@ test("Prisma Migrate runs the scripts", async (t) => {
     const database = await emptyDatabase();
     const folder = mkdtempSync(`${tmpdir()}/migrations-`);
     t.after(() => database.drop().finally(() => rmSync(folder, { recursive: true })));
-    for (const [name, script] of Object.entries({ "1_outbox": outboxSql("messages"), "2_inbox": inboxSql() })) {
+    for (const [name, script] of Object.entries({
+        "1_outbox": outboxSql("messages", { version }),
+        "2_inbox": inboxSql("inbox", { version }),
+    })) {
         mkdirSync(`${folder}/${name}`);
         writeFileSync(`${folder}/${name}/migration.sql`, script);
     }

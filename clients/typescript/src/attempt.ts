@@ -1,9 +1,16 @@
 import { type Adapter, Session } from "./adapter.js";
 import { databaseError, describe, isConnectionLost } from "./database-error.js";
-import { DeferError, NoTransactionError, OutboxError, OutdatedSchemaError, PermanentError } from "./errors.js";
+import {
+    DeferError,
+    InvalidPayloadError,
+    NoTransactionError,
+    OutboxError,
+    OutdatedSchemaError,
+    PermanentError,
+} from "./errors.js";
 import { APPLIED, failure, type Reply } from "./http.js";
-import { pendingIn } from "./pending.js";
-import type { Schema } from "./schema.js";
+import { hasPendingCall } from "./pending.js";
+import { NEEDED_VERSION, type Schema } from "./schema.js";
 
 /** The reply, and the error behind it. */
 export interface Outcome {
@@ -76,7 +83,7 @@ export class Attempt<Tx> {
     }
 
     async #record(session: Session<Tx>, key: string): Promise<[isNew: string, transactionId: string, ...string[]]> {
-        await this.schema.check(session);
+        await this.schema.check(session, NEEDED_VERSION.handle);
         const remainingMs = Math.max(1, Math.ceil(this.#deadline - performance.now()));
         return session.row(
             `SELECT ${this.schema.identifier}.outbox_apply($1::text)::text AS fresh, pg_current_xact_id()::text AS id,
@@ -99,7 +106,7 @@ export class Attempt<Tx> {
         } finally {
             this.#mayUseTx = false;
         }
-        this.#usedTxLate = pendingIn(guarded as object) > 0;
+        this.#usedTxLate = hasPendingCall(guarded as object);
         if (!writes.every((hasRun) => hasRun())) {
             throw new OutboxError("the handler built a write that never ran: add the missing await or execute()");
         }
@@ -149,6 +156,7 @@ export class Attempt<Tx> {
     }
 
     #reply(error: unknown, isOutage: boolean): Reply {
+        if (error instanceof InvalidPayloadError) return failure(422, error.message, { "outbox-failure": "invalid" });
         if (error instanceof PermanentError) return failure(422, error.message, { "outbox-failure": "permanent" });
         if (error instanceof DeferError) {
             const seconds = String(Math.max(1, Math.ceil(error.delayMs / 1000)));

@@ -1,5 +1,5 @@
 import { fromBase64, mediaType } from "./binary.js";
-import { PermanentError } from "./errors.js";
+import { InvalidPayloadError } from "./errors.js";
 import type { EventDefinition, ReceivedEvent } from "./event.js";
 import { type Decoded, decode } from "./payload.js";
 
@@ -69,13 +69,13 @@ function verbatimData(json: string): string | undefined {
     return name ? json.slice(name.index + name[0].length, json.lastIndexOf("}")) : undefined;
 }
 
-/** Throws a {@link PermanentError} if the payload does not match the definition. */
+/** Throws an {@link InvalidPayloadError} if the payload does not match the definition. */
 export async function toEvent(
     { attributes, body }: Envelope,
     event: EventDefinition<unknown, unknown>,
 ): Promise<ReceivedEvent<unknown>> {
     const result = await payloadOf(body, event);
-    if ("problem" in result) throw new PermanentError(`${event.type} ${result.problem}`);
+    if ("problem" in result) throw new InvalidPayloadError(`${event.type} ${result.problem}`);
     return { ...attributes, payload: result.value };
 }
 

@@ -51,6 +51,7 @@ export interface ReceivedEvent<Payload> {
     readonly source: string;
     readonly type: string;
     readonly aggregateType: string;
+    /** That of an unordered event ends in `#` and its id: see {@link enqueuedAggregateId}. */
     readonly aggregateId: string;
     /** When the producer's transaction started. */
     readonly time: Date;
@@ -60,6 +61,12 @@ export interface ReceivedEvent<Payload> {
     /** Absent unless a handler enqueued this event. */
     readonly cause?: Cause;
     readonly payload: Payload;
+}
+
+/** The aggregate id that the producer passed: `order-42`, even if an unordered event has `order-42#17`. */
+export function enqueuedAggregateId({ id, aggregateId }: Pick<ReceivedEvent<unknown>, "id" | "aggregateId">): string {
+    const digits = /^\d+/.exec(id)?.[0];
+    return digits && aggregateId.endsWith(`#${digits}`) ? aggregateId.slice(0, -digits.length - 1) : aggregateId;
 }
 
 /** Defines an event whose JSON payload is validated by a Standard Schema, such as one of Zod. */

@@ -1,10 +1,10 @@
-import type { Adapter } from "./adapter.js";
+import { type Adapter, Session } from "./adapter.js";
 import { Attempt, type Outcome } from "./attempt.js";
 import { type Envelope, parseEnvelope, toEvent } from "./envelope.js";
 import { OutboxError } from "./errors.js";
 import type { EventDefinition, ReceivedEvent } from "./event.js";
 import { BODY_WAS_READ, failure, MAX_BODY_BYTES, type Reply, readBody } from "./http.js";
-import { Schema } from "./schema.js";
+import { NEEDED_VERSION, Schema } from "./schema.js";
 import { type RequestHeaders, Secrets } from "./signature.js";
 import { inTraceOf } from "./trace.js";
 
@@ -46,6 +46,7 @@ export class Inbox<Tx> {
     readonly #timeoutMs: number;
     readonly #onError: (error: unknown) => void;
     readonly #handlers = new Map<string, (envelope: Envelope, tx: Tx) => Promise<void>>();
+    readonly #replaced = new Set<string>();
 
     constructor(adapter: Adapter<Tx>, options: InboxOptions) {
         const { secrets, schema, timeoutMs = 10_000, onError = (error) => console.error(error) } = options;
@@ -59,7 +60,10 @@ export class Inbox<Tx> {
         this.#onError = onError;
     }
 
-    /** Sets the one handler of an event. It gets only events of that aggregate type. */
+    /**
+     * Sets the one handler of an event. It gets only events of that aggregate type. A second one throws,
+     * unless `NODE_ENV` is `development`: then it replaces the first, as a hot reload needs.
+     */
     on<Input, Payload>(event: EventDefinition<Input, Payload>, handler: Handler<NoInfer<Payload>, Tx>): this {
         if (typeof handler !== "function") throw new TypeError(`the handler of ${event.type} must be a function`);
         return this.#register(event, async (envelope, tx) => {
@@ -87,6 +91,15 @@ export class Inbox<Tx> {
     ignore(...events: (string | { readonly type: string; readonly aggregateType: string })[]): this {
         for (const event of events) this.#register(typeof event === "string" ? { type: event } : event, async () => {});
         return this;
+    }
+
+    /**
+     * Call it at startup, to find a missing migration before the first event does.
+     *
+     * @throws {@link OutdatedSchemaError}, which names the migration to add.
+     */
+    async checkSchema(): Promise<void> {
+        await this.schema.check(new Session(this.adapter, undefined), NEEDED_VERSION.handle);
     }
 
     /** A Fetch API handler, for Hono, Next.js and others. It needs no `this`. */
@@ -138,10 +151,16 @@ export class Inbox<Tx> {
     #register(route: Route, handler: (envelope: Envelope, tx: Tx) => Promise<void>): this {
         const { type } = route;
         if (!type) throw new TypeError("expected an event: make one with defineEvent");
-        if (this.#handlers.has(routeKey(route))) {
-            throw new TypeError(`${type} is already handled or ignored: do all of its work in one handler`);
+        const key = routeKey(route);
+        if (this.#handlers.has(key) && !this.#replaced.has(key)) {
+            const problem = `${type} is already handled or ignored: do all of its work in one handler`;
+            if (process.env.NODE_ENV !== "development") {
+                throw new TypeError(`${problem}. For hot reloading, set NODE_ENV=development`);
+            }
+            console.warn(`ordered-outbox: ${problem}, unless this is a hot reload. Only the newest one runs`);
+            this.#replaced.add(key);
         }
-        this.#handlers.set(routeKey(route), handler);
+        this.#handlers.set(key, handler);
         return this;
     }
 }

@@ -1,10 +1,10 @@
 import { type Adapter, Session } from "./adapter.js";
 import { databaseError } from "./database-error.js";
 import { InvalidMessageError, LockTimeoutError, NoTransactionError } from "./errors.js";
-import type { Message } from "./event.js";
-import { track } from "./pending.js";
+import type { EventDefinition, Message } from "./event.js";
+import { inCallOrder } from "./pending.js";
 import { type Row, toRow, validate } from "./row.js";
-import { Schema } from "./schema.js";
+import { Schema, versionFor } from "./schema.js";
 
 /** The options of an {@link Outbox}. */
 export interface OutboxOptions {
@@ -23,7 +23,7 @@ export class Outbox<Tx> {
     /** @internal */
     readonly schema: Schema;
     /** @internal For `enqueuedBy`. */
-    readonly observers = new Set<(id: string, message: Message) => void>();
+    readonly observers = new Set<(id: string, message: Message, transactionId: string) => void>();
 
     constructor(adapter: Adapter<Tx>, options: OutboxOptions = {}) {
         this.adapter = adapter;
@@ -31,7 +31,8 @@ export class Outbox<Tx> {
     }
 
     /**
-     * Enqueues a message, and returns its id. Its aggregate stays locked until `tx` ends.
+     * Enqueues a message, and returns its id. Its aggregate stays locked until `tx` ends. Calls on
+     * one `tx` are written in the order in which they were made, even if you await them together.
      *
      * @throws {@link NoTransactionError}, {@link InvalidMessageError}, {@link LockTimeoutError} or
      * {@link OutdatedSchemaError}. Other errors, such as a deadlock, are the driver's own.
@@ -42,7 +43,7 @@ export class Outbox<Tx> {
     async enqueue(tx: Tx, messages: Message | readonly Message[], ...extra: unknown[]): Promise<unknown> {
         if (!tx) throw new NoTransactionError(NO_TRANSACTION);
         refuseExtra(extra);
-        return track(tx, () => this.#write(tx, messages));
+        return inCallOrder(tx, (earlier) => this.#write(tx, messages, earlier));
     }
 
     /** Enqueues a message that belongs to no change, and commits it at once. */
@@ -54,22 +55,42 @@ export class Outbox<Tx> {
         return this.#write(undefined, messages);
     }
 
-    async #write(tx: Tx | undefined, oneOrMany: Message | readonly Message[]): Promise<unknown> {
+    /**
+     * Call it at startup, to find a missing migration before the first message does. Pass the events
+     * that you enqueue if some are binary, since those need a newer schema.
+     *
+     * @throws {@link OutdatedSchemaError}, which names the migration to add.
+     */
+    async checkSchema(...events: EventDefinition<unknown, unknown>[]): Promise<void> {
+        await this.schema.check(new Session(this.adapter, undefined), versionFor("enqueue", events));
+    }
+
+    async #write(
+        tx: Tx | undefined,
+        oneOrMany: Message | readonly Message[],
+        earlier?: Promise<unknown>,
+    ): Promise<unknown> {
         const messages = [oneOrMany].flat();
         const rows = messages.map((message) => toRow(message, tx));
         if (rows.length === 0) return [];
         const session = new Session(this.adapter, tx);
         // Few drivers know whether a transaction is open. So ask PostgreSQL for its id, and write
         // only under the same id. That fails on a pool, in autocommit mode and after the commit.
-        const transactionId = tx === undefined ? "" : await session.transactionId();
-        await Promise.all(messages.map((message, place) => validate(message, rows[place] as Row)));
-        await this.schema.check(session);
+        // Both start at once: later, the connection may be another request's, and the payload changed.
+        const reading = tx === undefined ? "" : session.transactionId();
+        const validating = Promise.all(messages.map((message, place) => validate(message, rows[place] as Row)));
+        await Promise.allSettled([reading, validating]);
+        const transactionId = await reading;
+        await validating;
+        await earlier;
+        const events = messages.map((message) => message.event);
+        await this.schema.check(session, versionFor("enqueue", events));
 
         const written = await session.rows<[string, string]>(...this.#statement(transactionId, rows)).catch(rethrow);
         if (written.length === 0) throw new NoTransactionError(NO_TRANSACTION);
         const ids = written.sort(([a], [b]) => Number(a) - Number(b)).map(([, id]) => id);
         for (const observe of this.observers) {
-            for (const [place, id] of ids.entries()) observe(id, messages[place] as Message);
+            for (const [place, id] of ids.entries()) observe(id, messages[place] as Message, transactionId);
         }
         return Array.isArray(oneOrMany) ? ids : ids[0];
     }

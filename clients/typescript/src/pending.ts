@@ -1,15 +1,21 @@
-const pending = new WeakMap<object, number>();
+import { shared } from "./copies.js";
 
-/** Counts `work` as running in `tx`, so that the inbox can tell that a handler did not await it. */
-export async function track<T>(tx: object, work: () => Promise<T>): Promise<T> {
-    pending.set(tx, pendingIn(tx) + 1);
-    try {
-        return await work();
-    } finally {
-        pending.set(tx, pendingIn(tx) - 1);
-    }
+/** For each transaction, the end of its last call and of all earlier ones. */
+const lastCalls = shared("lastCalls", () => new WeakMap<object, Promise<unknown>>());
+
+/** Starts `call` at once. Its argument resolves when all earlier calls on `tx` have ended. */
+export function inCallOrder<T>(tx: object, call: (earlier: Promise<unknown> | undefined) => Promise<T>): Promise<T> {
+    const earlier = lastCalls.get(tx);
+    const result = call(earlier).finally(async () => {
+        await earlier;
+        if (lastCalls.get(tx) === ended) lastCalls.delete(tx);
+    });
+    const ended: Promise<unknown> = Promise.allSettled([result]).then(() => {});
+    lastCalls.set(tx, ended);
+    return result;
 }
 
-export function pendingIn(tx: object): number {
-    return pending.get(tx) ?? 0;
+/** Lets the inbox tell that a handler did not await a call. */
+export function hasPendingCall(tx: object): boolean {
+    return lastCalls.has(tx);
 }

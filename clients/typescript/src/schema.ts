@@ -1,7 +1,17 @@
 import type { Session } from "./adapter.js";
 import { OutdatedSchemaError } from "./errors.js";
+import type { EventDefinition } from "./event.js";
+import { NEWEST_VERSION } from "./version.generated.js";
 
-const NEEDED_VERSION = 37;
+/** The oldest version that has what each use needs. */
+export const NEEDED_VERSION = { enqueue: 19, handle: 30, deliver: 36, binary: 37 } as const;
+
+export function versionFor(
+    use: "enqueue" | "deliver",
+    events: readonly Pick<EventDefinition<unknown, unknown>, "payload">[],
+): number {
+    return NEEDED_VERSION[events.some((event) => event.payload === "binary") ? "binary" : use];
+}
 
 // The version is a column's default, so every role can read it, also after a schema-only dump.
 const VERSION = `SELECT coalesce(pg_get_expr(d.adbin, d.adrelid), '0') AS version
@@ -15,7 +25,7 @@ WHERE n.nspname = $1::text AND c.relname = 'outbox_migrations'`;
 export class Schema {
     readonly identifier: string;
     readonly literal: string;
-    #isCurrent = false;
+    #knownVersion = 0;
 
     constructor(
         readonly kind: "outbox" | "inbox",
@@ -31,19 +41,22 @@ export class Schema {
         this.literal = `${prefix}'${escaped}'`;
     }
 
-    /** Throws unless the schema is new enough. Remembers only a success. */
-    async check<Tx>(session: Session<Tx>): Promise<void> {
-        if (this.#isCurrent) return;
+    /** Throws unless the schema has this version or a later one. Remembers only a success. */
+    async check<Tx>(session: Session<Tx>, needed: number): Promise<void> {
+        if (this.#knownVersion >= needed) return;
         const [row] = await session.rows<[string]>(VERSION, this.name);
-        const subject = `schema ${JSON.stringify(this.name)}`;
-        const remedy = `add ${this.kind}Sql(${JSON.stringify(this.name)}) from ordered-outbox/migrations as a migration`;
-        if (!row)
-            throw new OutdatedSchemaError(`${subject} has no ${this.kind}: correct the option schema, or ${remedy}`);
-        if (!(Number(row[0]) >= NEEDED_VERSION)) {
+        const name = JSON.stringify(this.name);
+        const remedy = `add a migration that runs ${this.kind}Sql(${name}, { version: ${NEWEST_VERSION} }) from ordered-outbox/migrations`;
+        if (!row) {
             throw new OutdatedSchemaError(
-                `${subject} has version ${row[0]}, but this package needs ${NEEDED_VERSION}: run outbox migrate, or ${remedy}`,
+                `schema ${name} has no ${this.kind}: correct the option schema, or ${remedy}`,
             );
         }
-        this.#isCurrent = true;
+        if (!(Number(row[0]) >= needed)) {
+            throw new OutdatedSchemaError(
+                `schema ${name} has version ${row[0]}, but this call needs ${needed}: run outbox migrate, or ${remedy}`,
+            );
+        }
+        this.#knownVersion = Number(row[0]);
     }
 }

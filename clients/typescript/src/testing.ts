@@ -6,44 +6,40 @@
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { type Adapter, Session } from "./adapter.js";
+import { shared } from "./copies.js";
 import { NoTransactionError, OutboxError } from "./errors.js";
 import type { Message } from "./event.js";
 import type { Inbox } from "./inbox.js";
 import type { Outbox } from "./outbox.js";
 import { toRow } from "./row.js";
+import { versionFor } from "./schema.js";
+import { checkRollback } from "./testing/rollback-check.js";
+import { rollingBack, Savepoints } from "./testing/savepoints.js";
 
 const TEST_TIMEOUT_MS = 10 * 60 * 1000;
 
 /** Runs a test in a transaction, and rolls that back. */
 export async function withRollback<Tx>(adapter: Adapter<Tx>, test: (tx: Tx) => PromiseLike<unknown>): Promise<void> {
-    const rollback = new Error("rollback");
-    try {
-        await adapter.transaction(async (tx) => {
-            await test(tx);
-            throw rollback;
-        }, TEST_TIMEOUT_MS);
-    } catch (error) {
-        if (error !== rollback) throw error;
-    }
+    await rollingBack(adapter).transaction(async (tx) => void (await test(tx)), TEST_TIMEOUT_MS);
 }
 
-type Observer = (id: string, message: Message) => void;
-const currentObserver = new AsyncLocalStorage<Observer>();
+type Observer = (id: string, message: Message, transactionId: string) => void;
+const currentObserver = shared("currentObserver", () => new AsyncLocalStorage<Observer>());
 
 /**
- * The messages that `action` enqueued through this `outbox` and did not roll back, in order. Pass
- * `tx` if they are in the test's open transaction.
+ * The messages that `action` enqueued through this `outbox` and committed, in order. Pass
+ * `tx` to count those in the test's open transaction too.
  *
  * ```ts
  * assert.deepEqual(await enqueuedBy(outbox, () => pay(42)), [OrderPaid.message("order-42", { cents: 1999 })]);
  * ```
  */
 export async function enqueuedBy<Tx>(outbox: Outbox<Tx>, action: () => unknown, tx?: NoInfer<Tx>): Promise<Message[]> {
-    const seen = new Map<string, Message>();
-    const observer: Observer = (id, message) => {
+    const seen = new Map<string, { message: Message; transactionId: string }>();
+    const observer: Observer = (id, message, transactionId) => {
         // Skip a concurrent test's messages. A request through a socket has no owner, and counts.
         const owner = currentObserver.getStore();
-        if (!owner || owner === observer || !outbox.observers.has(owner)) seen.set(id, message);
+        if (!owner || owner === observer || !outbox.observers.has(owner)) seen.set(id, { message, transactionId });
     };
     outbox.observers.add(observer);
     try {
@@ -51,26 +47,83 @@ export async function enqueuedBy<Tx>(outbox: Outbox<Tx>, action: () => unknown, 
     } finally {
         outbox.observers.delete(observer);
     }
+    // The pool may hand out a connection on which `action` has left its transaction open.
     const kept = await new Session(outbox.adapter, tx).rows<[string]>(
-        `SELECT id::text FROM ${outbox.schema.identifier}.outbox WHERE id = ANY ($1::text::bigint[])`,
+        `SELECT o.id::text FROM unnest($1::text::bigint[], string_to_array($2::text, ',')) AS m (id, xact)
+JOIN ${outbox.schema.identifier}.outbox AS o ON o.id = m.id
+WHERE $3::text = 'true' OR pg_xact_status(nullif(m.xact, '')::xid8) IS DISTINCT FROM 'in progress'`,
         `{${[...seen.keys()].join()}}`,
+        [...seen.values()].map(({ transactionId }) => transactionId).join(),
+        String(tx !== undefined),
     );
     const ids = new Set(kept.flat());
-    return [...seen].filter(([id]) => ids.has(id)).map(([, message]) => message);
+    return [...seen].filter(([id]) => ids.has(id)).map(([, { message }]) => message);
 }
+
+/** The options of {@link deliver}. */
+export interface DeliverOptions {
+    /**
+     * Whether to run the handler once more beforehand, roll that back, and fail if a table has kept a
+     * write. The default is true. Turn it off to count a handler's calls.
+     */
+    readonly rollbackCheck?: boolean;
+}
+
+/** The deliveries that are running. One that overlaps another cannot tell whose writes it sees. */
+const running = shared("deliveries", () => new Set<{ hasCompany: boolean }>());
 
 /**
  * Delivers a message to its handler twice, as a signed request, and throws what the handler throws.
  * With `tx`, each delivery is a savepoint in that transaction. Without it, the handler commits.
+ * A delivery that is rolled back comes first: see {@link DeliverOptions.rollbackCheck}.
  */
-export async function deliver<Tx>(inbox: Inbox<Tx>, message: Message, tx?: NoInfer<Tx>): Promise<void> {
+export async function deliver<Tx>(
+    inbox: Inbox<Tx>,
+    message: Message,
+    tx?: NoInfer<Tx>,
+    { rollbackCheck = true }: DeliverOptions = {},
+): Promise<void> {
+    const { id, body } = await testRequest(inbox, message, tx);
+    const savepoints = tx === undefined ? undefined : new Savepoints(inbox.adapter, tx);
+    const adapter = savepoints?.adapter ?? inbox.adapter;
+    const send = async (through: Adapter<Tx>) => {
+        const outcome = await inbox.process(body, inbox.secrets.sign(id, body), through);
+        await savepoints?.settled;
+        if (outcome.reply.status !== 204) throw outcome.error ?? new OutboxError(outcome.reply.body);
+    };
+
+    const delivery = { hasCompany: false };
+    running.add(delivery);
+    if (running.size > 1) for (const each of running) each.hasCompany = true;
+    try {
+        if (rollbackCheck) {
+            await checkRollback(
+                adapter,
+                tx,
+                () => send(rollingBack(adapter)),
+                () => delivery.hasCompany,
+            );
+        }
+        await send(adapter);
+        await send(adapter);
+    } finally {
+        running.delete(delivery);
+    }
+}
+
+/** Stores the message in the inbox, and returns the request that a dispatcher would send for it. */
+async function testRequest<Tx>(
+    inbox: Inbox<Tx>,
+    message: Message,
+    tx: Tx | undefined,
+): Promise<{ id: string; body: Uint8Array }> {
     const row = toRow(message, tx);
     const session = new Session(inbox.adapter, tx);
     if (tx !== undefined && !(await isInTransaction(session))) {
         throw new NoTransactionError("deliver got no open transaction: use withRollback, or omit tx to commit");
     }
-    await inbox.schema.check(session);
-    // Signed here, so that the secret stays out of PostgreSQL's log and the driver's errors.
+    await inbox.schema.check(session, versionFor("deliver", [message.event]));
+    // Unsigned, so that the secret stays out of PostgreSQL's log and the driver's errors.
     const [text, id] = await session.row<[string, string]>(
         `SELECT body, headers ->> 'webhook-id' AS id FROM ${inbox.schema.identifier}.outbox_test_request(
     $1::text, $2::text, $3::text, $4::text::jsonb, $5::text::jsonb)`,
@@ -80,62 +133,12 @@ export async function deliver<Tx>(inbox: Inbox<Tx>, message: Message, tx?: NoInf
         row.payload,
         row.headers,
     );
-    const body = new TextEncoder().encode(text);
-    for (let copy = 0; copy < 2; copy++) {
-        const savepoints = tx === undefined ? undefined : new Savepoints(inbox.adapter, tx);
-        const outcome = await inbox.process(body, inbox.secrets.sign(id, body), savepoints?.adapter ?? inbox.adapter);
-        await savepoints?.settled;
-        if (outcome.reply.status !== 204) throw outcome.error ?? new OutboxError(outcome.reply.body);
-    }
+    // The members before it are strings, in which quotes are escaped, so the first match is the subject.
+    const suffix = message.unordered ? `#${JSON.parse(text).id}` : "";
+    return { id, body: new TextEncoder().encode(text.replace(/,"subject":"(?:[^"\\]|\\.)*/, `$&${suffix}`)) };
 }
 
 async function isInTransaction<Tx>(session: Session<Tx>): Promise<boolean> {
     const first = await session.transactionId();
     return first === (await session.transactionId());
-}
-
-/** Turns an adapter's transactions into savepoints of the test's. */
-class Savepoints<Tx> {
-    readonly adapter: Adapter<Tx>;
-    /** After a timeout, the rollback ends later than the request. */
-    settled: Promise<unknown> | undefined;
-
-    constructor(adapter: Adapter<Tx>, tx: Tx) {
-        this.adapter = {
-            query: adapter.query.bind(adapter),
-            guard: adapter.guard.bind(adapter),
-            transaction: (body) => {
-                const running = keepingTimeouts(new Session(adapter, tx), () => savepoint(adapter, tx, body));
-                this.settled = Promise.allSettled([running]);
-                return running;
-            },
-        };
-    }
-}
-
-async function savepoint<Tx, T>(adapter: Adapter<Tx>, tx: Tx, body: (tx: Tx) => Promise<T>): Promise<T> {
-    if (adapter.savepoint) return adapter.savepoint(tx, body);
-    await adapter.query(tx, "SAVEPOINT outbox_deliver", []);
-    try {
-        return await body(tx);
-    } catch (error) {
-        await adapter.query(tx, "ROLLBACK TO outbox_deliver", []);
-        throw error;
-    } finally {
-        await adapter.query(tx, "RELEASE outbox_deliver", []);
-    }
-}
-
-/** A rollback restores the settings, but a released savepoint leaves them to the test's transaction. */
-async function keepingTimeouts<Tx, T>(session: Session<Tx>, body: () => Promise<T>): Promise<T> {
-    const before = await session.row(
-        "SELECT current_setting('statement_timeout') AS busy, current_setting('idle_in_transaction_session_timeout') AS idle",
-    );
-    const result = await body();
-    await session.row(
-        `SELECT set_config('statement_timeout', $1::text, true) AS busy,
-       set_config('idle_in_transaction_session_timeout', $2::text, true) AS idle`,
-        ...before,
-    );
-    return result;
 }

@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from "node:async_hooks";
+import { shared } from "./copies.js";
 
 // Every 1.x copy of @opentelemetry/api shares its state under these symbols. Reading them needs no
 // optional import, which bundlers and CommonJS handle badly.
@@ -32,8 +33,8 @@ interface Call {
 
 // A callback can run in another request's async context, so `tx` decides where it is known. The
 // context covers a nested transaction, and an enqueue without one.
-const callByTx = new WeakMap<object, Call>();
-const currentCall = new AsyncLocalStorage<Call>();
+const callByTx = shared("callByTx", () => new WeakMap<object, Call>());
+const currentCall = shared("currentCall", () => new AsyncLocalStorage<Call>());
 
 /** Runs a handler, so that what it enqueues continues its event's trace. */
 export async function inTraceOf(trace: Trace, tx: object, handle: () => Promise<void>): Promise<void> {

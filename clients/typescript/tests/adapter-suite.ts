@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { inspect } from "node:util";
-import { type Handler, Inbox, InvalidMessageError, NoTransactionError, Outbox } from "ordered-outbox";
+import { defineEvent, type Handler, Inbox, InvalidMessageError, NoTransactionError, Outbox } from "ordered-outbox";
 import { deliver, enqueuedBy, withRollback } from "ordered-outbox/testing";
+import { z } from "zod";
 import type { Driver } from "../conformance/driver.js";
 import { type Database, migratedDatabase, newId, Paid, paidRequest, post, secrets, signal } from "./support.js";
 
@@ -39,6 +41,19 @@ export function describeAdapter<Tx>(name: string, connect: (url: string) => Prom
             assert.deepEqual(await enqueuedBy(outbox, action), [one, ...many]);
         });
 
+        test("keeps the order of calls that are awaited together", async () => {
+            const Big = defineEvent({
+                type: "Big",
+                aggregateType: "order",
+                payload: z.bigint().refine(() => nextTurn(true)),
+            });
+            const id = newId();
+            const [first = "", second = ""] = await driver.transaction((tx) =>
+                Promise.all([outbox.enqueue(tx, Big.message(id, 1n)), outbox.enqueue(tx, paid(id))]),
+            );
+            assert.ok(BigInt(first) < BigInt(second));
+        });
+
         test("refuses to enqueue on the pool", async () => {
             await assert.rejects(outbox.enqueue(driver.outside as Tx, paid()), NoTransactionError);
         });
@@ -62,6 +77,13 @@ export function describeAdapter<Tx>(name: string, connect: (url: string) => Prom
                 assert.equal(await count("ledger", id, tx), 1);
             });
             assert.equal(await count("ledger", id), 0);
+        });
+
+        test("the rollback check finds a write on the pool", async () => {
+            const inbox = inboxWith((event) => book(driver.outside as Tx, event.aggregateId));
+            await withRollback(driver.adapter, (tx) =>
+                assert.rejects(deliver(inbox, paid(), tx), /wrote to public.ledger outside its transaction/),
+            );
         });
 
         test("a failed delivery leaves the transaction usable", async () => {

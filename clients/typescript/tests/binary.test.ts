@@ -14,7 +14,7 @@ const outbox = new Outbox(adapter);
 async function received<Input, Output>(event: EventDefinition<Input, Output>, message: Message): Promise<Output[]> {
     const payloads: Output[] = [];
     const inbox = new Inbox(adapter, { secrets }).on(event, async ({ payload }) => payloads.push(payload));
-    await deliver(inbox, message);
+    await deliver(inbox, message, undefined, { rollbackCheck: false });
     return payloads;
 }
 

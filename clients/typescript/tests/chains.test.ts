@@ -21,7 +21,7 @@ const paid = (headers = {}) => Paid.message(newId(), { cents: 1 }, { headers });
 async function handle<T>(handler: (tx: ClientBase) => Promise<T>, traceparent = parent("a")): Promise<T> {
     const result = signal<T>();
     const inbox = new Inbox(adapter, { secrets }).on(Paid, async (_, tx) => result.resolve(await handler(tx)));
-    await deliver(inbox, paid({ traceparent }));
+    await deliver(inbox, paid({ traceparent }), undefined, { rollbackCheck: false });
     return result.promise;
 }
 

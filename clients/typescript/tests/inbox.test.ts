@@ -5,10 +5,13 @@ import { after, describe, type TestContext, test } from "node:test";
 import express, { type RequestHandler } from "express";
 import {
     DeferError,
+    enqueuedAggregateId,
     type Handler,
     Inbox,
     type InboxOptions,
+    InvalidPayloadError,
     NoTransactionError,
+    PermanentError,
     type ReceivedEvent,
 } from "ordered-outbox";
 import { expressHandler } from "ordered-outbox/express";
@@ -52,6 +55,17 @@ describe("setup", () => {
         assert.throws(() => inboxWith().ignore(Paid), /already handled/);
     });
 
+    test("lets a hot reload replace a handler", async (t) => {
+        const warn = t.mock.method(console, "warn", () => {});
+        const { env } = process;
+        process.env = { ...env, NODE_ENV: "development" };
+        t.after(() => Object.assign(process, { env }));
+        const stale = () => Promise.reject(new Error("stale"));
+        const inbox = inboxWith(stale).on(Paid, stale);
+        assert.equal(await statusOf(inbox.on(Paid, async () => {})), 204);
+        assert.equal(warn.mock.callCount(), 1);
+    });
+
     test("refuses a timeout of NaN", () => {
         assert.throws(() => inboxWith(undefined, { timeoutMs: Number.NaN }), RangeError);
     });
@@ -66,6 +80,8 @@ describe("a handler", () => {
         await deliver(
             inboxWith(async (event) => events.push(event)),
             message,
+            undefined,
+            { rollbackCheck: false },
         );
         assert.deepEqual(
             events.map((event) => ({ ...event, id: /^\d+$/.test(event.id), time: event.time.getFullYear() > 2000 })),
@@ -222,6 +238,22 @@ describe("deliver", () => {
                 paid(),
             ),
             (thrown) => thrown === error,
+        );
+    });
+
+    test("gives an unordered event its suffix", async () => {
+        const seen: string[][] = [];
+        const inbox = inboxWith(async (event) => seen.push([event.id, event.aggregateId, enqueuedAggregateId(event)]));
+        const headers = { note: ',"subject":"x' };
+        await deliver(inbox, Paid.message('a"\\#1', { cents: 1 }, { unordered: true, headers }));
+        const [id, ...aggregateIds] = seen[0] ?? [];
+        assert.deepEqual(aggregateIds, [`a"\\#1#${id}`, 'a"\\#1']);
+    });
+
+    test("throws an invalid payload as a PermanentError", async () => {
+        await assert.rejects(
+            deliver(inboxWith(), Paid.message(newId(), { cents: "1" as never })),
+            (error) => error instanceof PermanentError && error instanceof InvalidPayloadError,
         );
     });
 

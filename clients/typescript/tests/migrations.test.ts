@@ -6,12 +6,23 @@ import { afterEach, beforeEach, test } from "node:test";
 import { drizzle } from "drizzle-orm/node-postgres";
 import { migrate } from "drizzle-orm/node-postgres/migrator";
 import { Kysely, Migrator, PostgresDialect, sql } from "kysely";
-import { Outbox } from "ordered-outbox";
+import { Inbox, Outbox } from "ordered-outbox";
 import { drizzleAdapter } from "ordered-outbox/drizzle";
 import { inboxSql, outboxSql } from "ordered-outbox/migrations";
 import { pgAdapter } from "ordered-outbox/pg";
+import { deliver } from "ordered-outbox/testing";
 import { DataSource, type MigrationInterface, type QueryRunner } from "typeorm";
-import { type Database, emptyDatabase, installedSchemas, Paid } from "./support.js";
+import {
+    type Database,
+    emptyDatabase,
+    installedSchemas,
+    Paid,
+    post,
+    resigned,
+    Scanned,
+    secrets,
+    version,
+} from "./support.js";
 
 // A database has room for one outbox.
 let url: string;
@@ -27,7 +38,7 @@ const assertInstalled = async (schema: string) => assert.ok((await installedSche
 
 test("TypeORM runs the script", async () => {
     class Outbox1700000000000 implements MigrationInterface {
-        up = (runner: QueryRunner) => runner.query(outboxSql("typeorm"));
+        up = (runner: QueryRunner) => runner.query(outboxSql("typeorm", { version }));
         down = async () => {};
     }
     const dataSource = await new DataSource({ type: "postgres", url, migrations: [Outbox1700000000000] }).initialize();
@@ -36,7 +47,7 @@ test("TypeORM runs the script", async () => {
 });
 
 test("Kysely runs the script", async () => {
-    const up = async (db: Kysely<unknown>) => void (await sql.raw(inboxSql("kysely")).execute(db));
+    const up = async (db: Kysely<unknown>) => void (await sql.raw(inboxSql("kysely", { version })).execute(db));
     const db = new Kysely({ dialect: new PostgresDialect({ pool }) });
     const { error } = await new Migrator({
         db,
@@ -51,7 +62,7 @@ test("Drizzle runs the script", async (t) => {
     t.after(() => rmSync(migrationsFolder, { recursive: true }));
     mkdirSync(`${migrationsFolder}/meta`);
     writeFileSync(`${migrationsFolder}/meta/_journal.json`, JSON.stringify({ entries: [{ tag: "outbox", when: 1 }] }));
-    writeFileSync(`${migrationsFolder}/outbox.sql`, outboxSql("messages"));
+    writeFileSync(`${migrationsFolder}/outbox.sql`, outboxSql("messages", { version }));
     await migrate(drizzle(pool), { migrationsFolder });
     await assertInstalled("messages");
 });
@@ -80,10 +91,65 @@ test("a missing schema is named until it exists", async () => {
     await outbox.enqueueWithoutTransaction(message);
 });
 
-test("an old schema is named with both versions", async () => {
-    await pool.query("CREATE SCHEMA old CREATE TABLE outbox_migrations (version bigint DEFAULT 35)");
-    const outbox = new Outbox(pgAdapter(pool), { schema: "old" });
-    await assert.rejects(outbox.enqueueWithoutTransaction(message), /OutdatedSchemaError: .* version 35, .* needs 37/);
+const installedVersion = async () =>
+    (await pool.query("SELECT max(version)::int AS n FROM outbox_migrations")).rows[0].n;
+/** The package offers no version below 37. */
+const lowered = (script: string, to: number) => script.replace(/(?<=last_version CONSTANT integer := )37/, String(to));
+
+test("a migration installs its version, or else 37", async () => {
+    await pool.query(outboxSql());
+    assert.equal(await installedVersion(), 37);
+    await pool.query(outboxSql("public", { version: 38 }));
+    assert.equal(await installedVersion(), 38);
+    await pool.query(outboxSql());
+    assert.equal(await installedVersion(), 38);
+});
+
+test("an unknown version is refused", () => {
+    for (const options of [{ version: 36 }, { version: 1000 }, { version: "38" }, {}, 38]) {
+        assert.throws(() => inboxSql("inbox", options as never), RangeError);
+    }
+});
+
+test("the startup check names a migration that satisfies it", async () => {
+    const inbox = new Inbox(pgAdapter(pool), { secrets });
+    const error = await inbox.checkSchema().catch(String);
+    const named = /inboxSql\("inbox", { version: (\d+) }\)/.exec(error ?? "")?.[1];
+    await pool.query(inboxSql("inbox", { version: Number(named) }));
+    await assert.doesNotReject(inbox.checkSchema());
+});
+
+test("version 19 takes all but binary bodies", async () => {
+    await pool.query(lowered(outboxSql(), 19));
+    const outbox = new Outbox(pgAdapter(pool));
+    await outbox.enqueueWithoutTransaction([message, message]);
+    const outdated = /OutdatedSchemaError: .* version 19, .* needs 37/;
+    await assert.rejects(outbox.enqueueWithoutTransaction(Scanned.message("a", Uint8Array.of(1))), outdated);
+    await assert.rejects(outbox.checkSchema(Paid, Scanned), outdated);
+});
+
+test("version 30 handles events", async (t) => {
+    await pool.query(lowered(inboxSql(), 30));
+    // It has no outbox_test_request yet.
+    const { rows } = await pool.query(`
+        INSERT INTO inbox.outbox (aggregate_type, aggregate_id, event_type, payload, headers, status, done_at)
+        VALUES ('order', 'order-1', 'Paid', '{"cents": 1}', '{"outbox:source": "shop", "outbox:id": "1"}', 'done', now())
+        RETURNING '1.0' AS specversion, id::text, 'shop' AS source, event_type AS type, aggregate_id AS subject,
+            aggregate_type AS aggregatetype, created_at AS time, 'application/json' AS datacontenttype,
+            coalesce((SELECT source FROM inbox.outbox_identity), inbox.outbox_location()) || '-' || id AS idempotencykey,
+            payload AS data`);
+    const headers = { "webhook-id": "1", "webhook-timestamp": String(Math.floor(Date.now() / 1000)) };
+    const handler = t.mock.fn(async () => {});
+    const inbox = new Inbox(pgAdapter(pool), { secrets }).on(Paid, handler);
+    const { status } = await post(inbox, resigned({ headers, body: "" }, JSON.stringify(rows[0])));
+    assert.deepEqual([status, handler.mock.callCount()], [204, 1]);
+    await assert.rejects(deliver(inbox, message), /version 30, .* needs 36/);
+});
+
+test("version 36 delivers in a test", async () => {
+    await pool.query(lowered(inboxSql(), 36));
+    const inbox = new Inbox(pgAdapter(pool), { secrets }).on(Paid, async () => {});
+    await assert.doesNotReject(deliver(inbox, message));
 });
 
 test("CommonJS gets the same script", () => {

@@ -62,6 +62,16 @@ describe("enqueue", () => {
         await enqueuing;
     });
 
+    test("goes on after an earlier call was refused", () =>
+        withRollback(adapter, async (tx) => {
+            const calls = [paid({ delayMs: -1 }), paid()].map((message) => outbox.enqueue(tx, message));
+            const results = await Promise.allSettled(calls);
+            assert.deepEqual(
+                results.map(({ status }) => status),
+                ["rejected", "fulfilled"],
+            );
+        }));
+
     test("accepts an empty list", async () => {
         assert.deepEqual(await outbox.enqueueWithoutTransaction([]), []);
     });
@@ -131,6 +141,16 @@ describe("trace context", () => {
 describe("enqueuedBy", () => {
     test("omits what was rolled back", async () => {
         assert.deepEqual(await enqueuedBy(outbox, () => withRollback(adapter, (tx) => outbox.enqueue(tx, paid()))), []);
+    });
+
+    test("omits what was left uncommitted on a pooled connection", async (t) => {
+        t.after(() => pool.query("ROLLBACK"));
+        const forgetCommit = async () => {
+            const client = await pool.connect();
+            await client.query("BEGIN");
+            await outbox.enqueue(client, paid()).finally(client.release);
+        };
+        assert.deepEqual(await enqueuedBy(outbox, forgetCommit), []);
     });
 
     test("sees into the test's transaction", () =>

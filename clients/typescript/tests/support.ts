@@ -7,6 +7,8 @@ import { z } from "zod";
 
 export const secrets = `whsec_${Buffer.alloc(32, 1).toString("base64")}`;
 
+export const version = 39;
+
 export const Paid = defineEvent({ type: "Paid", aggregateType: "order", payload: z.object({ cents: z.number() }) });
 
 export const Scanned = defineEvent({
@@ -42,8 +44,8 @@ export async function emptyDatabase(): Promise<Database> {
 
 export async function migratedDatabase(): Promise<Database> {
     const database = await emptyDatabase();
-    await database.pool.query(outboxSql());
-    await database.pool.query(inboxSql());
+    await database.pool.query(outboxSql("public", { version }));
+    await database.pool.query(inboxSql("inbox", { version }));
     await database.pool.query("CREATE TABLE ledger (position bigserial, aggregate_id text, event_id text, value text)");
     return database;
 }
