@@ -18,6 +18,6 @@ def test_the_docs_quote_the_examples(page, example):
 
 
 def test_no_optional_library_is_needed():
-    optional = ["alembic", "asyncpg", "django", "opentelemetry", "psycopg", "pydantic", "sqlalchemy"]
+    optional = ["alembic", "asyncpg", "django", "opentelemetry", "psycopg", "sqlalchemy"]
     program = f"import sys; sys.modules.update(dict.fromkeys({optional})); import ordered_outbox.testing"
     assert subprocess.run([sys.executable, "-c", program]).returncode == 0

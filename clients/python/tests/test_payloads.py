@@ -1,12 +1,13 @@
 from dataclasses import dataclass, field, make_dataclass
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
-from typing import Any, Literal, NewType
+from typing import Annotated, Any, Literal, NewType
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import pytest
-from pydantic import BaseModel, ConfigDict, Field, create_model
+from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, SecretStr, create_model
 from support import PAID, Paid, decode
 
 from ordered_outbox import EventType, InvalidMessageError, PermanentError
@@ -27,6 +28,26 @@ class Part:
     def __post_init__(self):
         if self.name == "s3cret":
             raise ValueError(self.name)
+
+
+@dataclass
+class Charge:
+    cents: int
+
+
+@dataclass
+class Refund:
+    cents: int
+    reason: str = "none"
+
+
+@dataclass
+class Fee(Charge):
+    pass
+
+
+def message_of(payload):
+    return EventType("T", aggregate_type="t", payload=type(payload))("t-1", payload)
 
 
 def dataclass_of(hint):
@@ -62,6 +83,8 @@ def received(inbox, tx, payload):
         (tuple[int | None, ...], (1, None)),
         (dict[str, Any], {"a": [1, "b"]}),
         (Part, Part("a", [Part("b")])),
+        (Charge | Refund, Refund(500, "damaged")),
+        (Charge | Refund | None, Charge(500)),
     ],
 )
 def test_a_value_survives_the_database(inbox, tx, box, hint, value):
@@ -95,10 +118,10 @@ def test_nan_cannot_be_enqueued(box, number):
         (UUID, '"s3cret"', "must be a UUID"),
         (Currency, '"s3cret"', "must be one of ['eur']"),
         (Literal[1], "true", "must be one of [1]"),
-        (list[int], '"s3cret"', "must be an array"),
+        (list[int], '"s3cret"', "payload.value: list_type"),
         (dict[str, list[int]], '{"s3cret": [1, null]}', "payload.value.*[1] must be an integer"),
-        (Part, "{}", "payload.value.name is missing"),
-        (Part, '{"name": "s3cret"}', "rejected by Part with ValueError"),
+        (Part, "{}", "payload.value.name: missing"),
+        (Part, '{"name": "s3cret"}', "payload.value: value_error"),
         pytest.param(Any, "[" * 20_000 + "]" * 20_000, "nesting", id="deep"),
         pytest.param(int, "9" * 5000, "digits", id="long"),
     ],
@@ -111,7 +134,7 @@ def test_a_wrong_value_is_located_not_quoted(hint, written, problem):
 
 
 def test_a_pydantic_error_has_no_values():
-    with pytest.raises(PermanentError, match=r"^invalid T: payload.value: int_parsing$"):
+    with pytest.raises(PermanentError, match=r"^invalid T: payload.value.\*: int_parsing$"):
         decode(model_of(dict[str, int]), '{"value": {"s3cret": "s3cret"}}')
 
 
@@ -135,7 +158,83 @@ def test_a_wrong_payload_cannot_be_enqueued(payload):
         PAID("order-1", payload)
 
 
-@pytest.mark.parametrize("payload_type", [dict, Paid(1), dataclass_of(bytes), dataclass_of(dict[int, int])])
+@pytest.mark.parametrize("payload_type", [dict, Paid(1), dataclass_of(Exception), dataclass_of("Undefined")])
 def test_an_unsupported_type_fails_at_definition(payload_type):
-    with pytest.raises(TypeError, match="Pydantic model"):
+    with pytest.raises(TypeError, match=r"Pydantic model|unsupported"):
         EventType("T", aggregate_type="t", payload=payload_type)
+
+
+@pytest.mark.parametrize("box", [dataclass_of, model_of])
+def test_an_untyped_fraction_is_a_float_if_it_fits(box):
+    value = decode(box(dict[str, Any]), f'{{"value": {{"a": [0.1, 19.90, 0.0000001, {AMOUNT}]}}}}').value
+    assert [(number, type(number)) for number in value["a"]] == [
+        (0.1, float),
+        (19.9, float),
+        (1e-7, float),
+        (AMOUNT, Decimal),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("box", "hint", "value"),
+    [
+        (dataclass_of, Charge | Fee, Fee(1999)),
+        (model_of, Charge | Fee, Fee(1999)),
+        (dataclass_of, list[Charge] | list[Refund], [Refund(1999)]),
+        (dataclass_of, dict[str, Charge], {"1999": Fee(1)}),
+        (lambda hint: create_model("Box", value=(hint, Field(0, serialization_alias="cents"))), int, 1999),
+        (model_of, SecretStr, "1999"),
+        (model_of, dict[str, Any], {"card": SecretStr("1999")}),
+        (model_of, Annotated[Decimal, PlainSerializer(round)], Decimal("1999.5")),
+    ],
+)
+def test_a_value_that_would_change_is_refused(box, hint, value):
+    with pytest.raises(InvalidMessageError, match=r"payload\.value\S* would reach") as raised:
+        message_of(box(hint)(value=value))
+    assert "1999" not in str(raised.value)
+
+
+@pytest.mark.parametrize("box", [dataclass_of, model_of])
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (list[int], (1, 2)),
+        (Decimal, 0.1),
+        (Decimal, "1.10"),
+        (Currency, "eur"),
+        (Refund, {"cents": 1}),
+        (datetime, datetime(2026, 10, 25, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Berlin"))),
+        (dict[str, Any], {"a": [Decimal("0.10"), UUID(int=7), Currency.EUR, Charge(1), datetime.now(UTC)]}),
+    ],
+)
+def test_a_value_with_the_same_meaning_is_accepted(box, hint, value):
+    assert message_of(box(hint)(value=value)).aggregate_id == "t-1"
+
+
+def test_a_models_other_types_are_accepted():
+    class Job(BaseModel):
+        tags: set[str]
+        wait: timedelta
+        data: dict[str, Any]
+        cache: int = Field(0, exclude=True)
+
+    job = Job(tags=set("abcdef"), wait=timedelta(1), data={"a": {1: {2}, "b": timedelta(1)}}, cache=1)
+    assert message_of(job).aggregate_id == "t-1"
+
+
+def test_a_dataclass_keeps_its_json_form():
+    payload = dataclass_of(list[Any])([Decimal("19.90"), datetime(2026, 1, 2, tzinfo=UTC), Currency.EUR, Charge(1)])
+    assert message_of(payload)._json == '{"value":[19.90,"2026-01-02T00:00:00+00:00","eur",{"cents":1}]}'
+
+
+@pytest.mark.parametrize(
+    ("hint", "written", "expected"),
+    [
+        (Currency | str, '"eur"', Currency.EUR),
+        (Literal[Currency.EUR], '"eur"', Currency.EUR),
+        (Charge | dict[str, Any], '{"cents": 1}', Charge(1)),
+        (date, '"20260131"', date(2026, 1, 31)),
+    ],
+)
+def test_a_dataclass_reads_the_first_type_that_fits(hint, written, expected):
+    assert decode(dataclass_of(hint), f'{{"value": {written}}}').value == expected

@@ -7,6 +7,7 @@ Define an `EventType`, enqueue its messages with an `Outbox`, and handle them wi
 from ._errors import (
     Deferral,
     InvalidMessageError,
+    InvalidPayloadError,
     LockTimeoutError,
     NoTransactionError,
     OutboxError,
@@ -30,6 +31,7 @@ __all__ = [
     "EventType",
     "Inbox",
     "InvalidMessageError",
+    "InvalidPayloadError",
     "LockTimeoutError",
     "Message",
     "NoTransactionError",

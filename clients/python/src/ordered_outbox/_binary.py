@@ -38,7 +38,9 @@ class BinaryCodec:
             raise PayloadError(f"encode raised {type(error).__name__}") from None
         if not isinstance(data, bytes):
             raise PayloadError(f"encode must return bytes, not {type(data).__name__}")
-        return BinaryBody(self._content_type, data)
+        body = BinaryBody(self._content_type, data)
+        self.decode(body)
+        return body
 
     def decode(self, body: BinaryBody) -> Any:
         if _media_type(body.content_type) != _media_type(self._content_type):

@@ -1,22 +1,25 @@
 """Converts between a payload and the message's body, for each kind of payload type."""
 
 import dataclasses
-import json
-from collections.abc import Callable
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Mapping
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
+
+from pydantic import BaseModel, PydanticUndefinedAnnotation, PydanticUserError, TypeAdapter, ValidationError
+from pydantic_core import ErrorDetails
 
 from . import _json
 from ._binary import BinaryCodec
-from ._dataclasses import reader_for
+from ._dataclasses import OWN_ERROR, UNION_LABEL, validator_for
+from ._equality import changed_field
 from ._json import PayloadError
 
-if TYPE_CHECKING:
-    from pydantic import BaseModel
+_MAX_PROBLEMS = 5
 
 
 class Codec(Protocol):
-    """Both methods raise PayloadError."""
+    """Both methods raise PayloadError. `encode` also refuses what a handler would reject, or read differently."""
 
     def encode(self, payload: Any) -> str: ...
 
@@ -54,25 +57,58 @@ class TextCodec:
         return body
 
 
-class DataclassCodec:
+class JsonCodec(ABC):
     def __init__(self, cls: type) -> None:
-        self._read = reader_for(cls, {})
+        self._cls = cls
+
+    @abstractmethod
+    def _dump(self, payload: Any) -> str: ...
+
+    @abstractmethod
+    def _validate(self, body: str) -> Any: ...
 
     def encode(self, payload: object) -> str:
-        return _json.dumps(payload)
+        body = self._dump(payload)
+        if path := changed_field(payload, self.decode(body)):
+            raise PayloadError(
+                f"{path} would reach the handler with another value: use a type that is read as it is written. "
+                "Give a union's classes a Literal field, a field one alias for both directions, and a secret as str"
+            )
+        return body
 
     def decode(self, body: str) -> Any:
         try:
-            return self._read(_json.loads(body), "payload")
+            return self._validate(body)
         except RecursionError:
             raise PayloadError("the payload is nested too deeply") from None
+        except ValidationError as error:
+            # Pydantic's own text has values, and a location can have the keys of a dict.
+            names = set(_field_names(TypeAdapter(self._cls).core_schema))
+            problems = dict.fromkeys(_describe(problem, names) for problem in error.errors())
+            raise PayloadError("; ".join(list(problems)[:_MAX_PROBLEMS])) from None
 
 
-class PydanticCodec:
-    def __init__(self, model: "type[BaseModel]") -> None:
-        self._model = model
+class DataclassCodec(JsonCodec):
+    def __init__(self, cls: type) -> None:
+        super().__init__(cls)
+        try:
+            self._validator = validator_for(dict(TypeAdapter(cls).core_schema))
+        except (PydanticUserError, PydanticUndefinedAnnotation) as error:
+            raise TypeError(f"{cls.__name__} has a field whose type is unsupported, or not defined yet") from error
 
-    def encode(self, payload: "BaseModel") -> str:
+    def _dump(self, payload: object) -> str:
+        # Pydantic would write a Decimal as a string, which consumers of earlier messages may not expect.
+        return _json.dumps(payload)
+
+    def _validate(self, body: str) -> Any:
+        exact = _json.loads(body, _json.exact_number)
+        return _json.without_digits(self._validator.validate_python(exact, strict=False))
+
+
+class PydanticCodec(JsonCodec):
+    _cls: type[BaseModel]
+
+    def _dump(self, payload: BaseModel) -> str:
         try:
             # Pydantic would write NaN as null.
             _json.require_finite(payload.model_dump(warnings=False))
@@ -80,31 +116,34 @@ class PydanticCodec:
         except ValueError as error:
             raise PayloadError(f"Pydantic cannot serialize the payload: {type(error).__name__}") from None
 
-    def decode(self, body: str) -> Any:
-        from pydantic import ValidationError
+    def _validate(self, body: str) -> Any:
+        numbers: list[float | Decimal] = []
 
-        has_decimals = False
+        def parse_number(text: str) -> float | Decimal:
+            numbers.append(_json.exact_number(text))
+            return numbers[-1]
 
-        def parse_number(digits: str) -> float | Decimal:
-            nonlocal has_decimals
-            if repr(float(digits)) == digits:
-                return float(digits)
-            has_decimals = True
-            return Decimal(digits)
+        payload = self._cls.model_validate_json(body)
+        exact = _json.loads(body, parse_number)
+        if all(type(number) is float for number in numbers):
+            return payload
+        # Pydantic reads a fraction as a float, even for a Decimal field. That changes its digits, so
+        # build the model again. Strictness has been checked, and would now reject dates as strings.
+        return _json.without_digits(self._cls.model_validate(exact, strict=False))
 
-        try:
-            payload = self._model.model_validate_json(body)
-            # Pydantic reads a fraction as a float, even for a Decimal field. If that changes its digits,
-            # build the model again. Strictness has been checked, and would now reject dates as strings.
-            exact = json.loads(body, parse_float=parse_number)
-            return self._model.model_validate(exact, strict=False) if has_decimals else payload
-        except ValidationError as error:
-            # Pydantic's own text has values, and deeper parts of a location can be the keys of a dict.
-            names = {field.alias or name for name, field in self._model.model_fields.items()}
-            problems = [
-                f"payload.{problem['loc'][0]}: {problem['type']}"
-                if problem["loc"] and problem["loc"][0] in names
-                else f"payload: {problem['type']}"
-                for problem in error.errors()
-            ]
-            raise PayloadError("; ".join(problems)) from None
+
+def _describe(problem: ErrorDetails, names: set[str]) -> str:
+    parts = (part for part in problem["loc"] if part != UNION_LABEL)
+    path = "".join(f"[{part}]" if isinstance(part, int) else f".{part if part in names else '*'}" for part in parts)
+    return f"payload{path} {problem['msg']}" if problem["type"] == OWN_ERROR else f"payload{path}: {problem['type']}"
+
+
+def _field_names(schema: object) -> Iterator[str]:
+    if isinstance(schema, Mapping):
+        fields = schema.get("fields")
+        names = [schema.get("name"), schema.get("validation_alias"), *(fields if isinstance(fields, dict) else ())]
+        yield from (name for name in names if isinstance(name, str))
+        schema = list(schema.values())
+    if isinstance(schema, list | tuple):
+        for child in schema:
+            yield from _field_names(child)

@@ -1,126 +1,114 @@
-"""Builds dataclasses from parsed JSON, and checks each value against its annotation."""
+"""Pydantic's validator for a dataclass, with strict rules for single values.
 
-import dataclasses
-import typing
-from collections.abc import Callable, Mapping, Sequence
+Pydantic's strict mode needs JSON text, from which it reads every fraction as a float. Its lax mode
+takes exact numbers, but reads `true` as 1 and "20260131" as a Unix time. So this uses the lax mode,
+and converts each single value before Pydantic sees it.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
 from datetime import date, datetime
 from decimal import Decimal
 from enum import Enum
 from functools import partial
-from types import NoneType, UnionType
-from typing import Any, Literal, NewType, Union
+from typing import Any
 from uuid import UUID
 
-from ._json import PayloadError
+from pydantic_core import PydanticCustomError, SchemaValidator, core_schema
 
-# Takes a value and its path, such as `payload.lines[0]`.
-Reader = Callable[[Any, str], Any]
+from ._json import Digits, fits_float
 
+UNION_LABEL = "|"
+"""Stands for a union's member in the location of an error."""
 
-def reader_for(hint: Any, known: dict[type, Reader]) -> Reader:
-    """Raises TypeError for an unsupported annotation. `known` lets a dataclass refer to itself."""
-    origin, arguments = typing.get_origin(hint), typing.get_args(hint)
-    if hint is Any:
-        return lambda value, _: value
-    if isinstance(hint, NewType):
-        return reader_for(hint.__supertype__, known)
-    if origin in (Union, UnionType):
-        return partial(_read_union, [reader_for(argument, known) for argument in arguments])
-    if origin is Literal:
-        return partial(_read_choice, arguments)
-    if origin in (list, Sequence) or (origin is tuple and arguments[1:] == (...,)):
-        return partial(_read_array, tuple if origin is tuple else list, reader_for(arguments[0], known))
-    if origin in (dict, Mapping) and arguments[0] is str:
-        return partial(_read_object, reader_for(arguments[1], known))
-    if hint in _SCALARS:
-        return partial(_read_scalar, *_SCALARS[hint])
-    if isinstance(hint, type) and issubclass(hint, Enum):
-        return partial(_read_choice, tuple(hint))
-    if isinstance(hint, type) and dataclasses.is_dataclass(hint):
-        if hint not in known:
-            readers: dict[str, Reader] = {}
-            known[hint] = partial(_read_dataclass, hint, readers)
-            hints = typing.get_type_hints(hint, localns={hint.__name__: hint})
-            readers.update({f.name: reader_for(hints[f.name], known) for f in dataclasses.fields(hint) if f.init})
-        return known[hint]
-    raise TypeError(f"a dataclass payload cannot contain {hint!r}: use a supported type, or a Pydantic model")
+OWN_ERROR = "ordered_outbox"
+"""The type of the errors whose message has no value of the payload."""
+
+# The keys under which a schema has other schemas.
+_CHILDREN = {"choices", "definitions", "fields", "items_schema", "schema", "steps", "values_schema"}
+_CHILDREN |= {"json_schema", "python_schema", "lax_schema", "strict_schema"}
 
 
-def _exact_float(number: int | Decimal) -> float:
-    if Decimal(repr(float(number))) != number:
+def validator_for(schema: core_schema.CoreSchema) -> SchemaValidator:
+    return SchemaValidator(_adapted(schema))
+
+
+def _exact_float(number: int | float | Decimal) -> float:
+    if not fits_float(Decimal(str(number))):
         raise ValueError
     return float(number)
 
 
-def _finite_decimal(number: int | Decimal | str) -> Decimal:
-    if not Decimal(number).is_finite():
+def _finite_decimal(number: int | float | Decimal | str) -> Decimal:
+    if not Decimal(str(number)).is_finite():
         raise ValueError
-    return Decimal(number)
+    return Decimal(str(number))
 
 
-# For each annotation: its description, the types of JSON values that it accepts, and the conversion.
-_SCALARS: dict[object, tuple[str, tuple[type, ...], Callable[[Any], object]]] = {
-    NoneType: ("null", (NoneType,), lambda _: None),
-    bool: ("a boolean", (bool,), bool),
-    int: ("an integer", (int,), int),
-    str: ("a string", (str,), str),
-    float: ("a number that fits a float without losing digits (else use Decimal)", (int, Decimal), _exact_float),
-    Decimal: ("a decimal number", (int, Decimal, str), _finite_decimal),
-    UUID: ("a UUID", (str,), UUID),
-    date: ("an ISO 8601 date", (str,), date.fromisoformat),
-    datetime: ("an ISO 8601 date and time", (str,), datetime.fromisoformat),
+_NUMBERS = (int, float, Digits, Decimal)
+
+# For each type of schema: its description, the types of JSON values that it accepts, and the conversion.
+_SCALARS: dict[str, tuple[str, tuple[type, ...], Callable[[Any], object]]] = {
+    "bool": ("a boolean", (bool,), bool),
+    "int": ("an integer", (int,), int),
+    "str": ("a string", (str,), str),
+    "float": ("a number that fits a float without losing digits (else use Decimal)", _NUMBERS, _exact_float),
+    "decimal": ("a decimal number", (*_NUMBERS, str), _finite_decimal),
+    "uuid": ("a UUID", (str,), UUID),
+    "date": ("an ISO 8601 date", (str,), date.fromisoformat),
+    "datetime": ("an ISO 8601 date and time", (str,), datetime.fromisoformat),
 }
 
 
-def _read_scalar(name: str, accepted: tuple[type, ...], convert: Callable[[Any], object], value: Any, path: str) -> Any:
-    try:
+def _read_scalar(name: str, accepted: tuple[type, ...], convert: Callable[[Any], object], value: object) -> object:
+    with suppress(ValueError, ArithmeticError):
         if type(value) in accepted:
             return convert(value)
-    except (ValueError, ArithmeticError):
-        pass
-    raise PayloadError(f"{path} must be {name}")
+    raise PydanticCustomError(OWN_ERROR, "must be {name}", {"name": name})
 
 
-def _read_choice(choices: tuple[object, ...], value: Any, path: str) -> Any:
+def _read_choice(choices: list[object], value: object) -> object:
     written = [choice.value if isinstance(choice, Enum) else choice for choice in choices]
     for choice, form in zip(choices, written, strict=True):
         if type(form) is type(value) and form == value:
             return choice
-    raise PayloadError(f"{path} must be one of {written}")
+    raise PydanticCustomError(OWN_ERROR, "must be one of {written}", {"written": str(written)})
 
 
-def _read_union(readers: list[Reader], value: Any, path: str) -> Any:
-    problems = []
-    for read in readers:
-        try:
-            return read(value, path)
-        except PayloadError as problem:
-            problems.append(str(problem))
-    raise PayloadError(", or ".join(problems))
+def _adapted(node: Any) -> Any:
+    """A copy, because Pydantic shares schemas between types."""
+    if isinstance(node, list | tuple):
+        return type(node)(map(_adapted, node))
+    if not isinstance(node, dict):
+        return node
+    kind = node.get("type")
+    if not isinstance(kind, str):
+        return {name: _adapted(child) for name, child in node.items()}
+    node = {
+        key: _adapted(child) if key in _CHILDREN else child
+        for key, child in node.items()
+        # A dataclass is written with the names of its fields.
+        if key != "validation_alias"
+    }
+    if kind == "union":
+        return node | {"choices": _with_best_dataclass(node["choices"]), "mode": "left_to_right"}
+    if kind in _SCALARS:
+        read = partial(_read_scalar, *_SCALARS[kind])
+    elif kind in ("enum", "literal"):
+        read = partial(_read_choice, node["members" if kind == "enum" else "expected"])
+    else:
+        return node
+    reference = node.pop("ref", None)
+    return core_schema.no_info_before_validator_function(read, node, ref=reference)
 
 
-def _read_array(collect: Callable[[Any], object], read: Reader, value: Any, path: str) -> Any:
-    if not isinstance(value, list):
-        raise PayloadError(f"{path} must be an array")
-    return collect(read(item, f"{path}[{index}]") for index, item in enumerate(value))
-
-
-def _read_object(read: Reader, value: Any, path: str) -> Any:
-    if not isinstance(value, dict):
-        raise PayloadError(f"{path} must be an object")
-    # The keys are data, so the path omits them.
-    return {key: read(item, f"{path}.*") for key, item in value.items()}
-
-
-def _read_dataclass(cls: Any, readers: dict[str, Reader], value: Any, path: str) -> Any:
-    if not isinstance(value, dict):
-        raise PayloadError(f"{path} must be an object")
-    for field in dataclasses.fields(cls):
-        has_default = field.default is not dataclasses.MISSING or field.default_factory is not dataclasses.MISSING
-        if field.init and not has_default and field.name not in value:
-            raise PayloadError(f"{path}.{field.name} is missing")
-    arguments = {name: read(value[name], f"{path}.{name}") for name, read in readers.items() if name in value}
-    try:
-        return cls(**arguments)
-    except ValueError as error:
-        raise PayloadError(f"{path} was rejected by {cls.__name__} with {type(error).__name__}") from None
+def _with_best_dataclass(choices: list[Any]) -> list[Any]:
+    """The first member that fits is chosen, but among dataclasses the one that takes the most of the JSON."""
+    members = [(choice[0] if isinstance(choice, tuple) else choice, UNION_LABEL) for choice in choices]
+    classes = [member for member in members if member[0]["type"] in ("dataclass", "definition-ref")]
+    if len(classes) < 2:
+        return members
+    best = (core_schema.union_schema(list(classes), mode="smart"), UNION_LABEL)
+    others = [member for member in members if not any(member is other for other in classes)]
+    others.insert(members.index(classes[0]), best)
+    return others

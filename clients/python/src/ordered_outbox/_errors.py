@@ -42,6 +42,10 @@ class PermanentError(Exception):
         super().__init__(reason)
 
 
+class InvalidPayloadError(PermanentError):
+    """The event's payload does not fit its type. It is retried, because the next release may understand it."""
+
+
 class Deferral(Exception):  # noqa: N818
     """Raise this to get the event again after `delay` (1 s to 5 minutes), without spending an attempt."""
 

@@ -2,6 +2,7 @@
 
 import copy
 import json
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime, timedelta
@@ -9,7 +10,7 @@ from typing import Any, Generic, TypeVar, cast
 
 from ._binary import BINARY_HEADER, BinaryBody, BinaryCodec
 from ._codecs import codec_for
-from ._errors import InvalidMessageError, PermanentError
+from ._errors import InvalidMessageError, InvalidPayloadError
 from ._json import PayloadError
 
 P = TypeVar("P")
@@ -58,7 +59,7 @@ class EventType(Generic[P]):
         available_at: datetime | None = None,
         ordered: bool = True,
     ) -> "Message":
-        """Validates the payload, and returns a message for `Outbox.enqueue`.
+        """Returns a message for `Outbox.enqueue`, unless the payload is invalid or would arrive changed.
 
         With `delay` or `available_at`, later messages of the aggregate wait too. With `ordered=False`,
         the message waits for no other.
@@ -67,8 +68,6 @@ class EventType(Generic[P]):
         try:
             _check_options(aggregate_id, headers, delay, available_at)
             body = self._write(payload)
-            # What a handler would reject is cheaper to reject now.
-            self._read(body)
         except PayloadError as problem:
             raise InvalidMessageError(f"invalid {self.name}: {problem}") from None
         stored, markers = self._stored(body)
@@ -100,7 +99,7 @@ class EventType(Generic[P]):
         try:
             payload: P = self._read(body)
         except PayloadError as problem:
-            raise PermanentError(f"invalid {self.name}: {problem}") from None
+            raise InvalidPayloadError(f"invalid {self.name}: {problem}") from None
         return payload
 
     def _write(self, payload: P) -> Body:
@@ -165,6 +164,10 @@ class Message:
     _ordered: bool = field(repr=False)
     _is_tombstone: bool = field(repr=False)
 
+    @property
+    def _is_binary(self) -> bool:
+        return BINARY_HEADER in self._headers
+
 
 @dataclass(frozen=True, kw_only=True)
 class Cause:
@@ -184,6 +187,7 @@ class Event(Generic[P]):
     type: str
     aggregate_type: str
     aggregate_id: str
+    """For an unordered event, it ends in `#` and a number. See `enqueued_aggregate_id`."""
     time: datetime
     """When the producer's transaction began."""
     headers: Mapping[str, str] = field(repr=False)
@@ -192,3 +196,9 @@ class Event(Generic[P]):
     payload: P = field(repr=False)
     cause: Cause | None = None
     """None unless a handler enqueued this event."""
+
+    @property
+    def enqueued_aggregate_id(self) -> str:
+        """The aggregate id as the producer passed it, without the suffix of an unordered event."""
+        digits = re.match(r"[0-9]+", self.id)
+        return self.aggregate_id.removesuffix(f"#{digits[0]}") if digits else self.aggregate_id

@@ -2,21 +2,67 @@
 
 import dataclasses
 import json
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import date
 from decimal import Decimal
 from enum import Enum
 from typing import Any
 from uuid import UUID
 
+from pydantic import BaseModel
+
 
 class PayloadError(Exception):
     """The payload does not fit its type. The text never contains one of its values."""
 
 
-def loads(text: str) -> Any:
+class Digits(float):
+    """A float that was written in another way than Python's, as 19.90. Pydantic makes a Decimal from its `str`."""
+
+    text: str
+
+    def __str__(self) -> str:
+        return self.text
+
+
+def fits_float(number: Decimal) -> bool:
+    return number.is_finite() and Decimal(repr(float(number))) == number
+
+
+def exact_number(text: str) -> float | Decimal:
+    """A float if that loses no digit. After validation, `without_digits` makes it a plain one."""
+    if repr(float(text)) == text:
+        return float(text)
+    if not fits_float(Decimal(text)):
+        return Decimal(text)
+    number = Digits(text)
+    number.text = text
+    return number
+
+
+def without_digits(value: Any) -> Any:
+    """Replaces each `Digits` that an untyped field has kept, in place where possible."""
+    if isinstance(value, Digits):
+        return float(value)
+    if type(value) in (tuple, set, frozenset):
+        return type(value)(map(without_digits, value))
+    if isinstance(value, list):
+        value[:] = map(without_digits, value)
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            value[key] = without_digits(item)
+    elif isinstance(value, BaseModel):
+        without_digits([vars(value), value.model_extra])
+    elif dataclasses.is_dataclass(value):
+        for field in dataclasses.fields(value):
+            if field.init:
+                object.__setattr__(value, field.name, without_digits(getattr(value, field.name)))
+    return value
+
+
+def loads(text: str, parse_float: Callable[[str], object] = Decimal) -> Any:
     try:
-        return json.loads(text, parse_float=Decimal)
+        return json.loads(text, parse_float=parse_float)
     except (ValueError, ArithmeticError, RecursionError):
         raise PayloadError("the payload is not JSON, or exceeds Python's limits on digits or nesting") from None
 

@@ -1,0 +1,120 @@
+"""Finds where a decoded payload differs in meaning from the one that was encoded."""
+
+import dataclasses
+from collections import deque
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import date, datetime
+from decimal import Decimal
+from enum import Enum
+from typing import Any
+
+from pydantic import BaseModel, RootModel
+from pydantic_core import to_jsonable_python
+
+_Number = int | float | Decimal
+_COLLECTIONS = (list, tuple, set, frozenset, deque)
+
+
+def changed_field(sent: object, received: object) -> str | None:
+    """The path of the first difference, such as `payload.lines[0].cents`. It has no key of a dict."""
+    # The event's type says which class it is, so here only the fields count.
+    return _in_members(sent, received, "payload")
+
+
+def _difference(sent: Any, received: Any, path: str) -> str | None:
+    if isinstance(sent, RootModel) != isinstance(received, RootModel):
+        sent, received = (side.root if isinstance(side, RootModel) else side for side in (sent, received))
+    if _members(sent) is not None and _members(received) is not None:
+        is_untyped = isinstance(sent, Mapping) or isinstance(received, Mapping)
+        return _in_members(sent, received, path) if is_untyped or isinstance(received, type(sent)) else path
+    if isinstance(sent, set | frozenset) and sent == received:
+        return None
+    if isinstance(sent, _COLLECTIONS) and isinstance(received, _COLLECTIONS):
+        if len(sent) != len(received):
+            return path
+        pairs = enumerate(zip(sent, received, strict=True))
+        return next(filter(None, (_difference(*pair, f"{path}[{index}]") for index, pair in pairs)), None)
+    if isinstance(sent, Enum) != isinstance(received, Enum):
+        return _difference(_enum_value(sent), _enum_value(received), path)
+    return None if _is_same(sent, received) else path
+
+
+def _in_members(sent: Any, received: Any, path: str) -> str | None:
+    """What only `received` has is a default."""
+    members = _members(received) or {}
+    for key, value in (_members(sent) or {}).items():
+        place = f"{path}.{key if key in _field_names(sent) else '*'}"
+        name = key if key in members else _stored_key(sent, key)
+        if name not in members:
+            return place
+        if difference := _difference(value, members[name], place):
+            return difference
+    return None
+
+
+def _members(value: object) -> Mapping[Any, Any] | None:
+    if isinstance(value, Mapping):
+        return value
+    if isinstance(value, BaseModel) or dataclasses.is_dataclass(value):
+        extra = getattr(value, "__pydantic_extra__", None) or {}
+        return {name: getattr(value, name, None) for name in _field_names(value)} | extra
+    return None
+
+
+def _field_names(value: object) -> list[str]:
+    """Without those that the class itself excludes."""
+    if isinstance(value, BaseModel):
+        return [name for name, field in type(value).model_fields.items() if not field.exclude]
+    return (
+        [field.name for field in dataclasses.fields(value) if field.compare] if dataclasses.is_dataclass(value) else []
+    )
+
+
+def _stored_key(owner: object, key: object) -> object:
+    if isinstance(owner, BaseModel) and isinstance(key, str) and (field := type(owner).model_fields.get(key)):
+        return field.serialization_alias
+    return next(iter(to_jsonable_python({key: None}, serialize_unknown=True)))
+
+
+def _enum_value(value: object) -> object:
+    return value.value if isinstance(value, Enum) else value
+
+
+def _is_same(sent: Any, received: Any) -> bool:
+    if isinstance(sent, _Number) and isinstance(received, _Number):
+        # The float 0.1 is not equal to the Decimal, but has its digits.
+        return sent == received or _digits(sent) == _digits(received)
+    if isinstance(sent, datetime) and isinstance(received, datetime):
+        # Unlike ==, a subtraction also works in the hour that the end of summer time repeats.
+        return (sent.utcoffset() is None) == (received.utcoffset() is None) and not sent - received
+    if isinstance(sent, str) != isinstance(received, str):
+        return _is_text_of(*((sent, received) if isinstance(sent, str) else (received, sent)))
+    if type(sent) is type(received) and not _has_equality(sent):
+        return True
+    try:
+        return bool(sent == received)
+    except (TypeError, ValueError):
+        # An array's == has no truth value.
+        return True
+
+
+def _has_equality(value: object) -> bool:
+    return isinstance(value, Enum) or any("__eq__" in vars(cls) for cls in type(value).__mro__[:-1])
+
+
+def _digits(number: _Number) -> Decimal:
+    return Decimal(float.__repr__(number) if isinstance(number, float) else number)
+
+
+def _is_text_of(text: str, value: object) -> bool:
+    """A UUID or a date in an untyped field arrives as its text, and text in a typed field is parsed."""
+    if hasattr(value, "get_secret_value"):
+        return bool(value.get_secret_value() == text)
+    with suppress(ValueError, ArithmeticError):
+        if isinstance(value, date):
+            return _is_same(value, (datetime if isinstance(value, datetime) else date).fromisoformat(text))
+        if isinstance(value, _Number):
+            return _digits(value) == Decimal(text)
+        return text == to_jsonable_python(value) or text.lower() == str(value)
+    return False
