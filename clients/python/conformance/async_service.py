@@ -63,6 +63,13 @@ async def scanned(event, tx):
     await book(event, tx, common.describe_scan(event.payload))
 
 
+def booking(describe):
+    async def function(event, tx):
+        await book(event, tx, describe(event.payload))
+
+    return function
+
+
 async def scripted(event, tx):
     action = event.payload.action
     await book(event, tx, action)
@@ -73,8 +80,12 @@ async def scripted(event, tx):
         await outbox.aenqueue(tx, common.forwarded(event))
     if action == "cause":
         await book(event, tx, common.describe_cause(event))
+    if action == "key":
+        await book(event, tx, event.enqueued_aggregate_id)
     with suppress(Exception):
         match action:
+            case "lose":
+                await outbox.aenqueue(tx, common.too_large(event))
             case "sleep":
                 # The worst case: a function that ignores its cancellation.
                 with suppress(asyncio.CancelledError):
@@ -88,16 +99,24 @@ async def scripted(event, tx):
                 await execute(tx, "COMMIT")
 
 
+async def enqueue(tx, messages, mode):
+    if mode == "separately":
+        return await asyncio.gather(*(outbox.aenqueue(tx, message) for message in messages))
+    with suppress(Exception) if mode == "ignoring" else nullcontext():
+        return await outbox.aenqueue_many(tx, messages, allow_no_transaction=mode == "allowed")
+    return []
+
+
 async def produce(connect, request):
     mode = request["mode"]
-    is_inside = mode in ("commit", "rollback")
+    is_inside = mode not in ("outside", "allowed")
     with common.producing(request) as result:
         async with connect() as tx, begin(tx) if is_inside else nullcontext():
             if is_inside:
                 await execute(tx, "SET LOCAL lock_timeout = '1s'")
             async with nullcontext() if is_inside else begin(tx):
                 await execute(tx, "INSERT INTO orders (id) VALUES (%s)", request["order"])
-            ids = await outbox.aenqueue_many(tx, common.messages_of(request), allow_no_transaction=mode == "allowed")
+            ids = await enqueue(tx, common.messages_of(request), mode)
             result["ids"] = [str(message_id) for message_id in ids]
             if mode == "rollback":
                 raise common.RollBack
@@ -110,6 +129,8 @@ async def main():
     inbox.ignore("Ignored", "Noted")
     for event_type, function in [(BOOKED, booked), (NOTED, noted), (SCRIPTED, scripted)]:
         inbox.on(event_type)(function)
+    for event_type, describe in common.DESCRIBED.items():
+        inbox.on(event_type)(booking(describe))
     inbox.on(SCANNED.or_tombstone())(scanned)
     await serve(inbox, lambda request: produce(connect, request))
 

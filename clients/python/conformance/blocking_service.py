@@ -93,6 +93,10 @@ def scanned(event, tx):
     book(event, tx, common.describe_scan(event.payload))
 
 
+for event_type, describe in common.DESCRIBED.items():
+    inbox.on(event_type)(lambda event, tx, describe=describe: book(event, tx, describe(event.payload)))
+
+
 @inbox.on(SCRIPTED)
 def scripted(event, tx):
     action = event.payload.action
@@ -104,8 +108,12 @@ def scripted(event, tx):
         outbox.enqueue(tx, common.forwarded(event))
     if action == "cause":
         book(event, tx, common.describe_cause(event))
+    if action == "key":
+        book(event, tx, event.enqueued_aggregate_id)
     with suppress(Exception):
         match action:
+            case "lose":
+                outbox.enqueue(tx, common.too_large(event))
             case "sleep":
                 time.sleep(2.5)
                 book(event, tx, "late")
@@ -117,15 +125,23 @@ def scripted(event, tx):
                 execute(tx, "COMMIT")
 
 
+def enqueue(tx, messages, mode):
+    if mode == "separately":
+        return [outbox.enqueue(tx, message) for message in messages]
+    with suppress(Exception) if mode == "ignoring" else nullcontext():
+        return outbox.enqueue_many(tx, messages, allow_no_transaction=mode == "allowed")
+    return []
+
+
 def produce(request):
     mode = request["mode"]
-    is_inside = mode in ("commit", "rollback")
+    is_inside = mode not in ("outside", "allowed")
     with common.producing(request) as result, connect() as tx, begin(tx) if is_inside else nullcontext():
         if is_inside:
             execute(tx, "SET LOCAL lock_timeout = '1s'")
         with nullcontext() if is_inside else begin(tx):
             execute(tx, "INSERT INTO orders (id) VALUES (%s)", request["order"])
-        ids = outbox.enqueue_many(tx, common.messages_of(request), allow_no_transaction=mode == "allowed")
+        ids = enqueue(tx, common.messages_of(request), mode)
         result["ids"] = [str(message_id) for message_id in ids]
         if mode == "rollback":
             raise common.RollBack

@@ -4,7 +4,10 @@ import os
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
+from decimal import Decimal
+from enum import Enum
 
+import vectors
 from opentelemetry import context, propagate
 from pydantic import BaseModel
 
@@ -38,12 +41,46 @@ class Scripted(BaseModel):
     action: str
 
 
+@dataclass
+class Priced:
+    cents: int
+
+
+@dataclass
+class PricedV2:
+    amount: Decimal
+    currency: str = "EUR"
+
+
+Carrier = Enum("Carrier", {name: name for name in ["POST", "DRONE"][: 2 if os.getenv("RELEASE") == "next" else 1]})
+
+
+@dataclass
+class Shipped:
+    carrier: Carrier
+
+
 BOOKED = EventType("Booked", aggregate_type="order", payload=Booked)
 NOTED = EventType("Noted", aggregate_type="order", payload=str)
 SCANNED = EventType("Scanned", aggregate_type="order", payload=bytes, content_type="application/x-scan")
 SCRIPTED = EventType("Scripted", aggregate_type="order", payload=Scripted)
 
 outbox = Outbox("messages")
+
+
+def describe_price(price: PricedV2) -> str:
+    return f"{price.amount} {price.currency}"
+
+
+# The events whose function only books a text, and how it gets that from the payload.
+DESCRIBED = {
+    EventType("Priced", aggregate_type="order", payload=Priced): lambda old: describe_price(
+        PricedV2(Decimal(old.cents).scaleb(-2))
+    ),
+    EventType("Priced.v2", aggregate_type="order", payload=PricedV2): describe_price,
+    EventType("Shipped", aggregate_type="order", payload=Shipped): lambda shipped: shipped.carrier.name,
+    **vectors.MEANINGS,
+}
 
 
 class Boom(Exception):  # noqa: N818
@@ -76,7 +113,13 @@ def forwarded(event) -> Message:
     return SCRIPTED(event.aggregate_id, Scripted(action="cause"), headers=event.headers)
 
 
+def too_large(event) -> Message:
+    return NOTED(event.aggregate_id, "a" * 2**20)
+
+
 def message_of(event: dict[str, str]) -> Message:
+    if "kind" in event:
+        return vectors.message_of(event["aggregate_id"], event["kind"], event["meaning"])
     if "text" in event:
         return NOTED(event["aggregate_id"], event["text"])
     if "hex" in event:
@@ -99,6 +142,7 @@ def producing(request):
         pass
     except tuple(ERRORS) as error:
         result["error"] = ERRORS[type(error)]
+        result["text"] = str(error)
     finally:
         context.detach(token)
 

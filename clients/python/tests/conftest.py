@@ -3,7 +3,7 @@ from contextlib import AsyncExitStack
 import psycopg
 import pytest
 from libraries import LIBRARIES, open_library
-from support import SECRET, new_database
+from support import NEWEST, SECRET, new_database
 
 from ordered_outbox import Inbox, inbox_sql, outbox_sql
 
@@ -17,8 +17,21 @@ def anyio_backend():
 def url():
     with new_database() as url:
         with psycopg.connect(url) as connection:
-            for statement in (outbox_sql(), inbox_sql(), "CREATE TABLE ledger (cents bigint)"):
+            for statement in (
+                outbox_sql(version=NEWEST),
+                inbox_sql(version=NEWEST),
+                "CREATE TABLE ledger (cents bigint)",
+            ):
                 connection.execute(statement)
+        yield url
+
+
+@pytest.fixture(scope="session")
+def other_url():
+    """A second database, which has only a ledger."""
+    with new_database() as url:
+        with psycopg.connect(url) as connection:
+            connection.execute("CREATE TABLE ledger (cents bigint)")
         yield url
 
 

@@ -85,8 +85,8 @@ class Library:
         method = self.outbox.aenqueue if self.is_async else self.outbox.enqueue
         return await resolved(method(self.tx, message, **options))
 
-    async def deliver(self, message):
-        await resolved((adeliver if self.is_async else deliver)(self.inbox, self.tx, message))
+    async def deliver(self, message, **options):
+        await resolved((adeliver if self.is_async else deliver)(self.inbox, self.tx, message, **options))
 
     async def respond(self, body, headers):
         return await resolved(self.inbox.respond(body, headers))

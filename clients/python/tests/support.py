@@ -9,8 +9,10 @@ from urllib.parse import urlsplit
 import psycopg
 
 from ordered_outbox import EventType
+from ordered_outbox._schema import newest_version
 
 SECRET = "whsec_" + "B" * 43 + "="
+NEWEST = newest_version()
 BOOK = "INSERT INTO ledger VALUES (1)"
 
 

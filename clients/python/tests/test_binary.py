@@ -28,7 +28,7 @@ def received(inbox, tx):
         payloads = []
         inbox.on(event_type)(lambda event, tx: payloads.append(event.payload))
         for message in messages:
-            deliver(inbox, tx, message)
+            deliver(inbox, tx, message, rollback_check=False)
         return payloads
 
     return receive
@@ -55,7 +55,7 @@ def test_encode_and_decode_convert_the_payload(received):
     assert received(TAGGED, TAGGED("order-1", UUID(int=7))) == [UUID(int=7)]
 
 
-def test_a_decoding_error_is_permanent_without_values(received):
+def test_a_decoding_error_is_invalid_without_values(received):
     with pytest.raises(PermanentError, match=r"^invalid Scanned: decode raised ValueError$"):
         received(define(payload=bytes, content_type="image/png", decode=reject), SCANNED("order-1", b"s3cret"))
 

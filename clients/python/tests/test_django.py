@@ -1,3 +1,4 @@
+import importlib
 from contextlib import contextmanager
 from urllib.parse import urlsplit
 
@@ -5,32 +6,36 @@ import django
 import pytest
 from django.apps import apps
 from django.conf import settings
-from django.db import connection, models, transaction
-from django.test import Client, TestCase
+from django.core import checks
+from django.db import connection, connections, models, transaction
+from django.test import Client, TestCase, override_settings
 from django.urls import clear_url_caches, path
-from support import BOOK, PAID, SECRET, Paid, count, is_untouched, signed_request
+from support import BOOK, NEWEST, PAID, SECRET, Paid, count, is_untouched, signed_request
 
-from ordered_outbox import NoTransactionError, Outbox
+from ordered_outbox import NoTransactionError, Outbox, outbox_sql
 from ordered_outbox.django import DjangoInbox
-from ordered_outbox.testing import deliver
+from ordered_outbox.testing import assert_enqueued, deliver
 
 MESSAGE = PAID("order-1", Paid(1))
 urlpatterns = []
 
 
 @pytest.fixture(scope="module", autouse=True)
-def configured(url):
+def configured(url, other_url):
     parts = urlsplit(url)
     database = {"HOST": parts.hostname, "PORT": parts.port, "USER": parts.username, "PASSWORD": parts.password}
     database |= {"NAME": parts.path[1:], "ENGINE": "django.db.backends.postgresql", "ATOMIC_REQUESTS": True}
     settings.configure(
-        DATABASES={"default": database},
-        INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes"],
+        DATABASES={
+            "default": database,
+            "other": database | {"NAME": urlsplit(other_url).path[1:], "ATOMIC_REQUESTS": False},
+        },
+        INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "ordered_outbox"],
         MIDDLEWARE=[
             "django.contrib.sessions.middleware.SessionMiddleware",
             "django.middleware.csrf.CsrfViewMiddleware",
             "django.contrib.auth.middleware.AuthenticationMiddleware",
-            "django.contrib.auth.middleware.LoginRequiredMiddleware",
+            *["django.contrib.auth.middleware.LoginRequiredMiddleware"] * (django.VERSION >= (5, 1)),
         ],
         SESSION_ENGINE="django.contrib.sessions.backends.signed_cookies",
         SECRET_KEY="test",
@@ -40,7 +45,7 @@ def configured(url):
     )
     django.setup()
     yield
-    connection.close()
+    connections.close_all()
 
 
 @pytest.fixture
@@ -126,3 +131,112 @@ def test_a_model_enqueues_through_the_view(database, monkeypatch):
 
     row = OutboxMessage.objects.create(aggregate_type="order", aggregate_id="o-1", event_type="Paid", payload=[1])
     assert database.execute("SELECT id, aggregate_id, payload FROM outbox").fetchall() == [(row.id, "o-1", [1])]
+
+
+@pytest.fixture(scope="module")
+def entries(configured):
+    class Entry(models.Model):
+        cents = models.BigIntegerField(primary_key=True)
+
+        class Meta:
+            app_label = "auth"
+            db_table = "ledger"
+
+    return Entry.objects
+
+
+@pytest.fixture
+def routed():
+    class Router:
+        def db_for_write(self, model, **hints):
+            return "other"
+
+    with override_settings(DATABASE_ROUTERS=[Router()]):
+        yield
+
+
+def test_a_routed_write_fails_the_rollback_check(inbox, entries, routed, database):
+    inbox.on(PAID)(lambda event, tx: entries.create(cents=1) and None)
+    with in_a_test_case(), pytest.raises(AssertionError, match=r"to ledger \(in the database 'other'\)"):
+        deliver(inbox, connection, MESSAGE)
+
+
+def test_a_message_on_another_alias_fails_the_check(inbox, database):
+    inbox.on(PAID)(lambda event, tx: Outbox().enqueue(connections["other"], MESSAGE) and None)
+    with transaction.atomic("other"):
+        connections["other"].cursor().execute(outbox_sql())
+        with pytest.raises(AssertionError, match=r"to the outbox \(in the database 'other'\)"), in_a_test_case():
+            deliver(inbox, connection, MESSAGE)
+        transaction.set_rollback(True, "other")
+
+
+def test_a_read_of_another_database_passes(inbox, entries, database):
+    inbox.on(PAID)(lambda event, tx: entries.create(cents=entries.using("other").count()) and None)
+    with in_a_test_case():
+        deliver(inbox, connection, MESSAGE)
+        assert entries.count() == 1
+
+
+def test_a_routed_change_fails_the_test(entries, routed, database):
+    @transaction.atomic
+    def pay():
+        entries.create(cents=1)
+        Outbox().enqueue(connection, MESSAGE)
+
+    with (
+        in_a_test_case(),
+        pytest.raises(AssertionError, match="'other'"),
+        assert_enqueued(Outbox(), connection, MESSAGE),
+    ):
+        pay()
+
+
+def test_a_change_in_two_databases_warns(entries, database):
+    @transaction.atomic
+    def pay():
+        entries.create(cents=1)
+        entries.using("other").create(cents=1)
+        Outbox().enqueue(connection, MESSAGE)
+
+    with in_a_test_case(), pytest.warns(UserWarning, match="'other'"), assert_enqueued(Outbox(), connection, MESSAGE):
+        pay()
+
+
+def test_a_change_before_atomic_fails_the_test(entries, database):
+    def pay():
+        entries.create(cents=1)
+        with transaction.atomic():
+            Outbox().enqueue(connection, MESSAGE)
+
+    with (
+        in_a_test_case(),
+        pytest.raises(AssertionError, match="commits alone"),
+        assert_enqueued(Outbox(), connection, MESSAGE),
+    ):
+        pay()
+
+
+def test_a_message_can_do_without_a_change(entries, database):
+    with in_a_test_case(), assert_enqueued(Outbox(), connection, MESSAGE):
+        entries.create(cents=1)
+        with transaction.atomic():
+            Outbox().enqueue(connection, MESSAGE, allow_no_transaction=True)
+
+
+def test_the_system_check_names_the_missing_migration(tmp_path, monkeypatch):
+    (tmp_path / "shop_migrations").mkdir()
+    (tmp_path / "shop_migrations/__init__.py").touch()
+    monkeypatch.syspath_prepend(tmp_path)
+
+    def check_after(name, operation):
+        (tmp_path / f"shop_migrations/{name}.py").write_text(
+            "from django.db import migrations\nfrom ordered_outbox import outbox_sql\n"
+            f"class Migration(migrations.Migration): operations = [{operation}]"
+        )
+        importlib.invalidate_caches()
+        with override_settings(MIGRATION_MODULES={"auth": "shop_migrations"}):
+            return checks.run_checks(tags=["ordered_outbox"])
+
+    [warning] = check_after("first", "migrations.RunSQL(outbox_sql('my shop'))")
+    assert f"outbox_sql('my shop', version={NEWEST})" in warning.hint
+    assert check_after("second", warning.hint.partition("operation ")[2]) == []

@@ -115,7 +115,7 @@ def test_no_connection_is_an_outage(url, database):
 
 def test_a_missing_schema_is_an_outage(url, database):
     response = Inbox(lambda: psycopg.connect(url), secrets=SECRET, schema="other").respond(*signed_request(database))
-    assert (response.status, b"inbox_sql('other')" in response.body) == (503, True)
+    assert (response.status, b"inbox_sql('other', version=" in response.body) == (503, True)
 
 
 def test_a_failure_after_the_commit_is_success(url, database):

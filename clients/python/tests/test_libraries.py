@@ -1,10 +1,11 @@
 """What must hold for every database library."""
 
+import asyncio
 import traceback
 from contextlib import AsyncExitStack
 
 import pytest
-from libraries import enter, resolved
+from libraries import LIBRARIES, enter, resolved
 from support import BOOK, PAID, Paid, count, is_untouched, signed_request
 
 from ordered_outbox import InvalidMessageError, NoTransactionError, Outbox, TransactionError
@@ -145,3 +146,23 @@ async def test_a_database_error_omits_statement_and_row(library, database):
     library.handle_with(lambda: library.execute(create), lambda: library.execute("INSERT INTO t VALUES ('s3cret')"))
     response = await library.respond(*signed_request(database))
     assert response.body.endswith(b': new row for relation "t" violates check constraint "short"')
+
+
+@pytest.mark.parametrize("library", [name for name in LIBRARIES if name.startswith("async")], indirect=True)
+async def test_concurrent_calls_keep_their_order(begun):
+    ids = await asyncio.gather(*(begun.outbox.aenqueue(begun.tx, MESSAGE) for _ in range(5)))
+    assert ids == sorted(ids)
+
+
+async def test_the_rollback_check_leaves_no_lock(begun):
+    begun.handle_with()
+    await begun.deliver(MESSAGE)
+    assert await begun.value("SELECT count(*) FROM pg_locks WHERE relation = 'ledger'::regclass") == 0
+
+
+async def test_the_startup_checks_leave_no_transaction(library, caplog):
+    await resolved((library.outbox.acheck if library.is_async else library.outbox.check)(library.tx))
+    await resolved(library.inbox.check())
+    assert caplog.messages == []
+    with pytest.raises(NoTransactionError):
+        await library.enqueue(MESSAGE)

@@ -1,13 +1,16 @@
+import gc
 from contextlib import suppress
 
 import pytest
 from libraries import engine_for
-from sqlalchemy import text
+from sqlalchemy import NullPool, Update, text
+from sqlalchemy.event import listen
 from sqlalchemy.exc import DataError
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
 from support import BOOK, PAID, SECRET, Paid, count, is_untouched, signed_request
 
 from ordered_outbox import Inbox, NoTransactionError, Outbox
+from ordered_outbox.testing import assert_enqueued, deliver
 
 MESSAGE = PAID("order-1", Paid(1))
 
@@ -98,3 +101,143 @@ def test_a_function_can_use_savepoints(engine, database, kind):
 def test_ending_the_session_is_no_success(engine, database, method):
     response = respond(sessionmaker(engine), database, lambda event, tx: getattr(tx, method)())
     assert (response.status, response.body.partition(b":")[0]) == (500, b"TransactionError")
+
+
+@pytest.mark.parametrize("autoflush", [True, False])
+def test_enqueue_flushes_as_a_query_does(engine, database, autoflush):
+    with Session(engine, autoflush=autoflush) as session, session.begin():
+        session.add(entry := Entry(cents=1))
+        Outbox().enqueue(session, MESSAGE)
+        assert (entry not in session.new) == autoflush
+
+
+def test_a_flush_listener_can_enqueue(engine, database):
+    with Session(engine) as session, session.begin():
+        listen(session, "after_flush", lambda session, _: Outbox().enqueue(session, MESSAGE))
+        session.add(Entry(cents=1))
+    assert count(database, "outbox") == 1
+
+
+def enqueue_after_the_commit(session):
+    session.add(entry := Entry(cents=1))
+    session.commit()
+    Outbox().enqueue(session, PAID("order-1", Paid(entry.cents)))
+
+
+@pytest.fixture(params=["none", "create_savepoint", "rollback_only"])
+def session(request, engine, database):
+    """A test's session: one that commits, or one that joins an outer transaction."""
+    with engine.connect() as connection:
+        connection.begin()
+        is_joined = request.param != "none"
+        with Session(connection, join_transaction_mode=request.param) if is_joined else Session(engine) as session:
+            yield session
+
+
+def test_a_message_that_is_closed_away_is_logged(engine, database, caplog):
+    with Session(engine) as session:
+        enqueue_after_the_commit(session)
+    assert ["Paid is lost" in message for message in caplog.messages] == [True]
+
+
+def test_a_message_in_an_abandoned_session_is_logged(engine, database, caplog):
+    enqueue_after_the_commit(Session(engine))
+    gc.collect()
+    assert "Paid is lost" in caplog.text
+
+
+@pytest.mark.parametrize("end", [Session.commit, Session.rollback])
+def test_an_ended_transaction_is_not_logged(engine, database, caplog, end):
+    with Session(engine) as session:
+        enqueue_after_the_commit(session)
+        end(session)
+    assert caplog.messages == []
+
+
+def test_a_message_lost_with_its_change_is_not_logged(engine, database, caplog):
+    with Session(engine) as session:
+        session.add(Entry(cents=1))
+        Outbox().enqueue(session, MESSAGE)
+    assert caplog.messages == []
+
+
+def test_a_message_after_the_commit_fails_the_test(session):
+    with pytest.raises(AssertionError, match="did not commit"), assert_enqueued(Outbox(), session, MESSAGE):
+        enqueue_after_the_commit(session)
+
+
+def test_a_second_commit_fails_the_test(session):
+    def pay():
+        enqueue_after_the_commit(session)
+        session.commit()
+
+    with pytest.raises(AssertionError, match="commits alone"), assert_enqueued(Outbox(), session, MESSAGE):
+        pay()
+
+
+@pytest.mark.filterwarnings("error")
+def test_a_change_after_its_message_passes(session):
+    with assert_enqueued(Outbox(), session, MESSAGE), session.begin():
+        with session.begin_nested():
+            Outbox().enqueue(session, MESSAGE)
+        session.add(Entry(cents=1))
+
+
+def test_a_commit_that_is_left_to_the_caller_warns(session):
+    def pay():
+        session.connection()
+        Outbox().enqueue(session, MESSAGE)
+        session.add(Entry(cents=1))
+
+    with pytest.warns(UserWarning, match="did not commit"), assert_enqueued(Outbox(), session, MESSAGE):
+        pay()
+
+
+@pytest.fixture(params=["flush", "statement"])
+def routing(request, engine, url):
+    """Sessions that send only writes to `engine`."""
+    reader = engine_for(url)
+
+    class Routing(Session):
+        def get_bind(self, mapper=None, clause=None, **options):
+            is_write = self._flushing if request.param == "flush" else mapper or isinstance(clause, Update)
+            return engine if is_write else reader
+
+    yield Routing
+    reader.dispose()
+
+
+SAME_TRANSACTION = "SELECT ledger.xmin = other.xmin FROM ledger, {} AS other"
+
+
+def test_a_routing_session_enqueues_where_it_writes(routing, database):
+    with routing() as session, session.begin():
+        session.add(Entry(cents=1))
+        Outbox().enqueue(session, MESSAGE)
+    assert database.execute(SAME_TRANSACTION.format("outbox")).fetchall() == [(True,)]
+
+
+def test_a_routing_session_records_where_it_writes(routing, database):
+    respond(routing, database, lambda event, tx: tx.add(Entry(cents=1)))
+    assert database.execute(SAME_TRANSACTION.format("inbox.outbox_applied")).fetchall() == [(True,)]
+
+
+def test_a_write_on_the_sessions_reader_fails_the_check(routing, database):
+    inbox = Inbox(routing, secrets=SECRET)
+    inbox.on(PAID)(lambda event, tx: tx.execute(text(BOOK)) and None)
+    with routing() as session, pytest.raises(AssertionError, match="outside its transaction, to ledger"):
+        deliver(inbox, session, MESSAGE)
+
+
+def test_a_model_of_another_database_fails_the_test(engine, other_url, database):
+    def pay():
+        session.add(Entry(cents=1))
+        Outbox().enqueue(session, MESSAGE)
+        session.commit()
+
+    with (
+        Session(engine, binds={Entry: engine_for(other_url, poolclass=NullPool)}) as session,
+        pytest.raises(AssertionError, match="commits alone"),
+        assert_enqueued(Outbox(), session, MESSAGE),
+    ):
+        pay()

@@ -8,9 +8,16 @@ from enum import Enum, auto
 
 from ._drivers import Driver
 from ._drivers.errors import sqlstate, summary
-from ._errors import Deferral, NoTransactionError, OutdatedSchemaError, PermanentError, TransactionError
+from ._errors import (
+    Deferral,
+    InvalidPayloadError,
+    NoTransactionError,
+    OutdatedSchemaError,
+    PermanentError,
+    TransactionError,
+)
 from ._http import Response, failure
-from ._schema import Schema
+from ._schema import HANDLE, Schema
 
 log = logging.getLogger("ordered_outbox")
 
@@ -56,7 +63,7 @@ class Attempt:
                 if not await driver.in_transaction():
                     raise TransactionError("the inbox needs transactions: give it an engine without AUTOCOMMIT")
                 self._enter(Stage.RECORDING)
-                await self._schema.check(driver)
+                await self._schema.check(driver, HANDLE)
                 is_new, transaction_id = await self._record(driver, key)
                 self._enter(Stage.HANDLING)
                 if is_new:
@@ -91,7 +98,8 @@ class Attempt:
                 log.error("the event was applied, but its connection could not be released", exc_info=error)
             return Response(b"", 204, {})
         if isinstance(error, PermanentError):
-            return failure(422, str(error), {"Outbox-Failure": "permanent"})
+            kind = "invalid" if isinstance(error, InvalidPayloadError) else "permanent"
+            return failure(422, str(error), {"Outbox-Failure": kind})
         if isinstance(error, Deferral):
             seconds = max(1, math.ceil(error.delay.total_seconds()))
             return failure(409, str(error), {"Outbox-Failure": "deferred", "Retry-After": str(seconds)})

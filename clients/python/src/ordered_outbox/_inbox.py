@@ -16,7 +16,7 @@ from ._envelope import Envelope, RequestError, Verifier
 from ._errors import TransactionError, UnknownEventTypeError
 from ._events import Event, EventType
 from ._http import AsgiApp, Response, WsgiApp, failure
-from ._schema import Schema
+from ._schema import HANDLE, Schema
 from ._tracing import in_trace_of
 
 P = TypeVar("P")
@@ -84,6 +84,10 @@ class BaseInbox(ABC, Generic[Tx, Result]):
 
     def _driver(self, tx: object) -> Driver:
         return driver_for(tx, is_async=self._is_async, remedy=f"use {'Inbox' if self._is_async else 'AsyncInbox'}")
+
+    async def _check(self) -> None:
+        async with self._connection() as tx:
+            await self._schema.check_at_startup(self._driver(tx), HANDLE)
 
     async def _respond(self, attempt: Attempt, body: bytes, headers: Mapping[str, str]) -> Response:
         try:
@@ -158,6 +162,10 @@ class Inbox(BaseInbox[Tx, None]):
         self.asgi = AsgiApp(self._respond_in_thread, self._timeout)
         """The ASGI application. It runs each request in a thread of the loop's default executor."""
 
+    def check(self) -> None:
+        """For startup: raises `OutdatedSchemaError` if no event could be handled, and logs a missing migration."""
+        _sync.run(self._check())
+
     def respond(self, body: bytes, headers: Mapping[str, str]) -> Response:
         """Handles a request in any framework. `body` must be the raw bytes."""
         return _sync.run(self._respond(Attempt(self._schema, self._timeout), body, headers))
@@ -194,6 +202,10 @@ class AsyncInbox(BaseInbox[Tx, Awaitable[None]]):
         self._connect = connect
         self.asgi = AsgiApp(self.respond, self._timeout)
         """The ASGI application."""
+
+    async def check(self) -> None:
+        """For startup: raises `OutdatedSchemaError` if no event could be handled, and logs a missing migration."""
+        await self._check()
 
     async def respond(self, body: bytes, headers: Mapping[str, str]) -> Response:
         """Handles a request in any framework. `body` must be the raw bytes."""

@@ -1,22 +1,26 @@
 """Writes messages in the caller's transaction."""
 
+import asyncio
 import json
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import nullcontext
 from datetime import timedelta
 from typing import Any
+from weakref import WeakValueDictionary
 
 from . import _sync
 from ._drivers import Driver, driver_for
 from ._drivers.errors import sqlstate, summary
 from ._errors import InvalidMessageError, LockTimeoutError, NoTransactionError
 from ._events import Message
-from ._schema import Schema
-from ._tracing import headers_with_trace
+from ._schema import BINARY, ENQUEUE, Schema
+from ._tracing import handled_event, headers_with_trace
+from ._writes import Enqueued, recordings
 
-# The sort locks aggregates in one order, so that two batches cannot deadlock.
+# The sort locks aggregates in one order, so that two batches cannot deadlock. The subquery runs once,
+# before the first message is written.
 _ENQUEUE = """
-SELECT m.place, CAST({schema}.outbox_enqueue_text(
+SELECT m.place, (SELECT pg_current_xact_id_if_assigned() IS NULL), CAST({schema}.outbox_enqueue_text(
          m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers,
          coalesce(m.available_at, now() + m.delay), m.ordered) AS text)
 FROM ROWS FROM (json_to_recordset(CAST(CAST($1 AS text) AS json)) AS (
@@ -28,6 +32,14 @@ ORDER BY m.aggregate_id COLLATE "C", m.place
 """
 
 _NOT_AWAITED = "aenqueue or aenqueue_many was not awaited, so its messages are missing from the commit: add `await`"
+
+_NOT_COMMITTED = (
+    "a message of the type {} is lost: it was the first write of a transaction that the session began by itself, "
+    "and nothing committed that. If its change was committed earlier, enqueue before that commit, after flush()"
+)
+
+# By the id of a `tx`, while calls on it are running. A lock is fair, so they are written in their order.
+_turns: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()
 
 
 class Outbox:
@@ -41,6 +53,14 @@ class Outbox:
     def __init__(self, schema: str = "public") -> None:
         self._schema = Schema(schema, "outbox")
         self._statement = _ENQUEUE.format(schema=self._schema.identifier)
+
+    def check(self, tx: object) -> None:
+        """For startup: raises `OutdatedSchemaError` if `enqueue` would, and logs a missing migration."""
+        _sync.run(self._schema.check_at_startup(driver_for(tx, is_async=False, remedy="use acheck"), ENQUEUE))
+
+    async def acheck(self, tx: object) -> None:
+        """`check` for an async connection or session."""
+        await self._schema.check_at_startup(driver_for(tx, is_async=True, remedy="use check"), ENQUEUE)
 
     def enqueue(self, tx: object, message: Message, *, allow_no_transaction: bool = False) -> int:
         """Writes a message, and returns its id. Its aggregate stays locked until the transaction ends."""
@@ -76,13 +96,15 @@ class Outbox:
         # Python's "never awaited" warning shows this name.
         async def aenqueue_many() -> list[int]:
             allow_commit()
-            return await self._write(tx, driver, messages, allow_no_transaction)
+            async with _turns.setdefault(id(tx), asyncio.Lock()):
+                return await self._write(tx, driver, messages, allow_no_transaction)
 
         return aenqueue_many
 
     async def _write(
         self, tx: object, driver: Driver, messages: Iterable[Message], allow_no_transaction: bool
     ) -> list[int]:
+        messages = list(messages)
         records = json.dumps([_record(message, tx) for message in messages])
         is_open = await driver.in_transaction()
         if not is_open and not allow_no_transaction:
@@ -91,9 +113,9 @@ class Outbox:
                 "If there is no such change, pass allow_no_transaction=True"
             )
         async with nullcontext() if is_open else driver.transaction():
-            await self._schema.check(driver)
-            # As a commit would: the change's row locks come before the aggregate's, and its errors are its own.
-            await driver.flush()
+            await self._schema.check(driver, BINARY if any(message._is_binary for message in messages) else ENQUEUE)
+            # The change's row locks come before the aggregate's, or two transactions could deadlock.
+            await driver.autoflush()
             try:
                 rows = await driver.fetch(self._statement, records)
             except Exception as error:
@@ -104,7 +126,13 @@ class Outbox:
                 if state == "55P03":
                     raise LockTimeoutError(summary(error)) from None
                 raise
-        return [int(message_id) for _, message_id in sorted(map(tuple, rows))]
+            ids = [int(message_id) for _, _, message_id in sorted(map(tuple, rows))]
+            if any(is_first_write for _, is_first_write, _ in rows):
+                driver.expect_commit(_NOT_COMMITTED.format(messages[0].type.name))
+            for writes in list(recordings):
+                note = Enqueued(await driver.unit(), handled_event(tx) is not None, allow_no_transaction)
+                writes.messages.update({(self._schema.identifier, message_id): note for message_id in ids})
+        return ids
 
 
 def _record(message: Message, tx: object) -> dict[str, object]:

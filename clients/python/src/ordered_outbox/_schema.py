@@ -1,12 +1,25 @@
 """The schema's name in SQL, its migration, and the check of its version."""
 
+import logging
 import re
+from collections.abc import Iterable, Iterator
+from functools import cache
 from importlib import resources
+from typing import NamedTuple
 
 from ._drivers import Driver
 from ._errors import OutdatedSchemaError
 
-REQUIRED_VERSION = 37
+log = logging.getLogger("ordered_outbox")
+
+FIRST_VERSION = 37
+"""The oldest version that a migration can install, and the one that it installs if it names none."""
+
+# The oldest version that has what each use needs.
+ENQUEUE, HANDLE, DELIVER, BINARY = 19, 30, 36, 37
+
+_LAST_VERSION = re.compile(r"(?<=last_version CONSTANT integer := )\d+")
+_TITLE = re.compile(r"^-- ordered_outbox: (outbox|inbox) (\d+) in (.+)$", re.MULTILINE)
 
 # Unlike the rows of outbox_migrations, this default is readable by every role, and survives a schema-only dump.
 _VERSION = """
@@ -19,14 +32,47 @@ WHERE n.nspname = CAST($1 AS text) AND c.relname = 'outbox_migrations'
 """
 
 
-def outbox_sql(schema: str = "public") -> str:
-    """One statement that installs or upgrades an outbox. It is safe to repeat. Run it without parameters."""
-    return Schema(schema, "outbox").migration()
+def outbox_sql(schema: str = "public", *, version: int = FIRST_VERSION) -> str:
+    """One statement that installs or upgrades an outbox. It is safe to repeat. Run it without parameters.
+
+    It stops at `version`, so a migration means the same after you upgrade this package. Omitting
+    `version` is deprecated, and always means 37.
+    """
+    return Schema(schema, "outbox").migration(version)
 
 
-def inbox_sql(schema: str = "inbox") -> str:
-    """One statement that installs or upgrades an inbox. It is safe to repeat. Run it without parameters."""
-    return Schema(schema, "inbox").migration()
+def inbox_sql(schema: str = "inbox", *, version: int = FIRST_VERSION) -> str:
+    """`outbox_sql` for an inbox."""
+    return Schema(schema, "inbox").migration(version)
+
+
+@cache
+def sql_file(name: str) -> str:
+    return resources.files("ordered_outbox").joinpath("sql", f"{name}.sql").read_text(encoding="utf-8")
+
+
+@cache
+def newest_version() -> int:
+    [version] = _LAST_VERSION.findall(sql_file("outbox"))
+    return int(version)
+
+
+class Installation(NamedTuple):
+    kind: str
+    schema: str
+    version: int
+
+
+def installed_by(script: str) -> Iterator[Installation]:
+    """Recognizes the results of `outbox_sql` and `inbox_sql`, also in a squashed migration."""
+    for kind, version, escaped in _TITLE.findall(script):
+        yield Installation(kind, re.sub(r"\\(\w{4})", lambda code: chr(int(code[1], 16)), escaped), int(version))
+
+
+def outdated(installations: Iterable[Installation]) -> list[Installation]:
+    """The latest installation of each schema, if this package has a newer version."""
+    latest = {installation[:2]: installation for installation in sorted(installations)}
+    return [installation for installation in latest.values() if installation.version < newest_version()]
 
 
 class Schema:
@@ -34,27 +80,49 @@ class Schema:
         if not 0 < len(name.encode()) < 64 or "\0" in name:
             raise ValueError("a schema's name must have 1 to 63 bytes, and no NUL")
         self._name, self._kind = name, kind
-        self._is_current = False
+        self._version = 0
         self.identifier = 'U&"' + self._escaped("\\") + '"'
 
     def _escaped(self, prefix: str) -> str:
         """Unicode escapes hide quotes from PostgreSQL, and `%`, `:` and `$` from the drivers."""
         return re.sub(r"(?a)(?!\w)[\x01-\x7f]", lambda match: f"{prefix}{ord(match[0]):04x}", self._name)
 
-    def migration(self) -> str:
-        script = resources.files("ordered_outbox").joinpath("sql", f"{self._kind}.sql").read_text(encoding="utf-8")
-        return script.replace("'OUTBOX_SCHEMA'", "E'" + self._escaped("\\u") + "'", 1)
+    def migration(self, version: int) -> str:
+        if type(version) is not int or not FIRST_VERSION <= version <= newest_version():
+            raise ValueError(
+                f"version must be an integer from {FIRST_VERSION} to {newest_version()}: "
+                "for a later one, upgrade ordered-outbox"
+            )
+        script = _LAST_VERSION.sub(str(version), sql_file(self._kind), count=1)
+        title = f"-- ordered_outbox: {self._kind} {version} in " + self._escaped("\\")
+        return title + "\n" + script.replace("'OUTBOX_SCHEMA'", "E'" + self._escaped("\\u") + "'", 1)
 
-    async def check(self, driver: Driver) -> None:
-        if self._is_current:
+    async def check(self, driver: Driver, needed: int) -> None:
+        if self._version >= needed:
             return
         rows = await driver.fetch(_VERSION, self._name)
-        remedy = f"add a migration that runs {self._kind}_sql({self._name!r}), or run `outbox migrate`"
         if not rows:
-            raise OutdatedSchemaError(f"schema {self._name!r} has no {self._kind}: correct the name, {remedy}")
-        if (version := int(rows[0][0])) < REQUIRED_VERSION:
+            raise OutdatedSchemaError(f"schema {self._name!r} has no {self._kind}: correct the name, {self._remedy()}")
+        if (version := int(rows[0][0])) < needed:
             found = f"version {version}" if version else "an old version"
             raise OutdatedSchemaError(
-                f"schema {self._name!r} has {found}, but this package needs {REQUIRED_VERSION}: {remedy}"
+                f"schema {self._name!r} has {found}, but this call needs {needed}: {self._remedy()}"
             )
-        self._is_current = True
+        self._version = version
+
+    async def check_at_startup(self, driver: Driver, needed: int) -> None:
+        self._version = 0
+        # In a block of its own, so that it leaves no transaction open.
+        async with driver.transaction():
+            await self.check(driver, needed)
+        if self._version < newest_version():
+            log.warning(
+                "schema %r has version %d, which is not the newest: %s", self._name, self._version, self._remedy()
+            )
+
+    def _remedy(self) -> str:
+        arguments = f"({self._name!r}, version={newest_version()})"
+        return (
+            f"add a migration that runs {self._kind}_sql{arguments}, with Alembic migrate_{self._kind}{arguments}, "
+            "or run `outbox migrate`"
+        )

@@ -48,11 +48,15 @@ def in_trace_of(event: Event[Any], tx: object) -> Iterator[None]:
         _current_call.reset(token)
 
 
+def handled_event(tx: object) -> Event[Any] | None:
+    call = _call_by_tx.get(id(tx)) or _current_call.get()
+    return call.event if call else None
+
+
 def headers_with_trace(message: Message, tx: object) -> Mapping[str, str]:
     """Adds the trace context, unless the caller has set one or there is no room."""
     headers = message._headers
-    call = _call_by_tx.get(id(tx)) or _current_call.get()
-    event = call.event if call else None
+    event = handled_event(tx)
     context = _context(event)
     if not context or any(name.lower() in TRACE_HEADERS for name in headers) or _may_be_near_limit(message):
         return headers

@@ -1,20 +1,25 @@
-"""Call these in the `upgrade()` of an Alembic revision. To upgrade the schema, call them in a new one."""
+"""Call these in the `upgrade()` of an Alembic revision. To upgrade the schema, call them in a new one.
+
+If this package has a newer version of a schema than your revisions install, `alembic check` fails, and
+`alembic revision --autogenerate` writes the missing call.
+"""
 
 from alembic import op
 
-from ._schema import inbox_sql, outbox_sql
+from . import _alembic_check  # noqa: F401
+from ._schema import FIRST_VERSION, inbox_sql, outbox_sql
 
 __all__ = ["migrate_inbox", "migrate_outbox"]
 
 
-def migrate_outbox(schema: str = "public") -> None:
-    """Installs or upgrades an outbox."""
-    _execute(outbox_sql(schema))
+def migrate_outbox(schema: str = "public", *, version: int = FIRST_VERSION) -> None:
+    """Installs or upgrades an outbox. Omitting `version` is deprecated, and always means 37."""
+    _execute(outbox_sql(schema, version=version))
 
 
-def migrate_inbox(schema: str = "inbox") -> None:
-    """Installs or upgrades an inbox."""
-    _execute(inbox_sql(schema))
+def migrate_inbox(schema: str = "inbox", *, version: int = FIRST_VERSION) -> None:
+    """Installs or upgrades an inbox. Omitting `version` is deprecated, and always means 37."""
+    _execute(inbox_sql(schema, version=version))
 
 
 def _execute(sql: str) -> None:

@@ -1,6 +1,7 @@
 """An inbox that uses Django's connection, and its view.
 
-To migrate, pass `ordered_outbox.outbox_sql()` or `ordered_outbox.inbox_sql()` to `RunSQL`.
+To migrate, pass the result of `ordered_outbox.outbox_sql` or `ordered_outbox.inbox_sql` to `RunSQL`. With
+`"ordered_outbox"` in `INSTALLED_APPS`, the system check reports a missing migration.
 """
 
 from collections.abc import Callable, Iterable

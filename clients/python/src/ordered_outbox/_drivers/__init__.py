@@ -3,11 +3,12 @@
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 from importlib import import_module
 from typing import Any
 
 from .._errors import NoTransactionError
+from .._writes import Unit, Writes
 
 LIBRARIES = ("asyncpg", "django", "psycopg", "sqlalchemy")
 
@@ -24,7 +25,7 @@ class Driver(ABC):
 
     @abstractmethod
     async def fetch(self, sql: str, *parameters: str) -> Rows:
-        """Runs a query with the placeholders `$1`, `$2` and so on."""
+        """Runs a query with the placeholders `$1`, `$2` and so on. Without parameters, it is sent unchanged."""
 
     @abstractmethod
     async def in_transaction(self) -> bool:
@@ -45,9 +46,23 @@ class Driver(ABC):
     async def flush(self) -> None:  # noqa: B027
         """Sends the changes that an ORM has buffered."""
 
+    async def autoflush(self) -> None:  # noqa: B027
+        """`flush`, if the ORM would do that before a query."""
+
     def forbid_commit(self, reason: str) -> Callable[[], None]:
         """Makes the open transaction's commit fail until the result is called, if the library has a commit hook."""
         return lambda: None
+
+    def expect_commit(self, problem: str) -> None:  # noqa: B027
+        """Logs the problem if an implicit transaction is dropped without a commit or rollback, where that shows."""
+
+    def record(self, writes: Writes) -> AbstractContextManager[object]:
+        """For tests: notes the statements on all of the library's connections, if it has a hook for them."""
+        return nullcontext()
+
+    async def unit(self) -> Unit | None:
+        """The current transaction, as `record` identifies it."""
+        return None
 
 
 def driver_for(tx: object, *, is_async: bool, remedy: str) -> Driver:
@@ -69,7 +84,9 @@ def library_of(cls: type) -> str:
     return cls.__module__.partition(".")[0]
 
 
-def with_names(sql: str, parameters: Sequence[str], placeholder: str) -> tuple[str, dict[str, str]]:
+def with_names(sql: str, parameters: Sequence[str], placeholder: str) -> tuple[str, dict[str, str] | None]:
     """Rewrites `$1` for a library with named parameters. `placeholder` has `{}` in place of the name."""
+    if not parameters:
+        return sql, None
     named = re.sub(r"\$(\d)", lambda match: placeholder.format(f"p{match[1]}"), sql)
     return named, {f"p{number}": value for number, value in enumerate(parameters, 1)}

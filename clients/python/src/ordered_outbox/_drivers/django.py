@@ -1,12 +1,13 @@
 import logging
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from typing import Any
 
 from django.db import connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.utils.connection import ConnectionProxy
 
+from .._writes import Unit, Writes
 from . import Driver, Rows, with_names
 
 log = logging.getLogger("ordered_outbox")
@@ -32,9 +33,8 @@ class Django(Driver):
         return rows
 
     async def in_transaction(self) -> bool:
-        if blocks := self.connection.atomic_blocks:
-            # TestCase's own blocks do not count, or a missing atomic() would fail only in production.
-            return not getattr(blocks[-1], "_from_testcase", False)
+        if self.connection.atomic_blocks:
+            return _outermost_block(self.connection) is not None
         return not self.connection.get_autocommit()
 
     async def can_commit(self) -> bool:
@@ -62,3 +62,32 @@ class Django(Driver):
 
     def is_lost(self) -> bool:
         return self._raw is not None and bool(self._raw.closed)
+
+    @contextmanager
+    def record(self, writes: Writes) -> Iterator[None]:
+        def note(execute: Callable[..., Any], sql: str, parameters: Any, many: bool, context: dict[str, Any]) -> Any:
+            writes.note_statement(_unit(context["connection"]), str(sql))
+            return execute(sql, parameters, many, context)
+
+        with ExitStack() as stack:
+            # This connects to none of them.
+            for connection in connections.all():
+                stack.enter_context(connection.execute_wrapper(note))
+            yield
+
+    async def unit(self) -> Unit:
+        return _unit(self.connection)
+
+
+def _unit(connection: BaseDatabaseWrapper) -> Unit:
+    return Unit(f"the database {connection.alias!r}", connection, _outermost_block(connection))
+
+
+def _outermost_block(connection: BaseDatabaseWrapper) -> object:
+    """TestCase's own blocks do not count, or a missing atomic() would fail only in production."""
+    block = None
+    for outer in reversed(connection.atomic_blocks):
+        if getattr(outer, "_from_testcase", False):
+            break
+        block = outer
+    return block

@@ -1,14 +1,26 @@
+import logging
+import weakref
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from typing import Any, TypeVar
 
-from sqlalchemy import Connection, event, text
-from sqlalchemy.orm import Session, scoped_session
+from sqlalchemy import Connection, Engine, MetaData, Table, event, text
+from sqlalchemy.orm import Session, SessionTransaction, SessionTransactionOrigin, scoped_session
 
 from .._errors import TransactionError
+from .._writes import Unit, Writes
 from . import Driver, Rows, with_names
 
 T = TypeVar("T")
+
+log = logging.getLogger("ordered_outbox")
+
+_A_WRITE = Table("outbox", MetaData()).update()
+_PENDING = "ordered_outbox.pending"
+
+# While a test records writes: the sessions' transactions on each connection. With a test's outer
+# transaction they are only savepoints, but in production each commits by itself.
+_session_transactions: weakref.WeakKeyDictionary[Connection, list[SessionTransaction]] = weakref.WeakKeyDictionary()
 
 _NO_COMMIT = "the handler function must not commit: the inbox commits when it returns. To get an id, use flush()"
 
@@ -39,18 +51,26 @@ class SqlAlchemy(Driver):
 
     async def fetch(self, sql: str, *parameters: str) -> Rows:
         named, values = with_names(sql, parameters, ":{}")
-        return await self._call(lambda: self.tx.execute(text(named), values).all())
+        if values is None:
+            options = {"no_parameters": True}
+            return await self._call(lambda: self._connection().exec_driver_sql(sql, execution_options=options).all())
+        return await self._call(lambda: self._connection().execute(text(named), values).all())
 
     async def in_transaction(self) -> bool:
         return self.tx.in_transaction() and not await self._call(self._is_autocommit)
 
     async def can_commit(self) -> bool:
-        bind = self.tx.get_bind() if isinstance(self.tx, Session) else None
+        bind = _writer(self.tx) if isinstance(self.tx, Session) else None
         return not self.tx.in_transaction() and not (isinstance(bind, Connection) and bind.in_transaction())
 
     async def flush(self) -> None:
         if isinstance(self.tx, Session):
             await self._call(self.tx.flush)
+
+    async def autoflush(self) -> None:
+        # A listener of the flush can enqueue too.
+        if isinstance(self.tx, Session) and self.tx.autoflush and not self.tx._flushing:
+            await self.flush()
 
     def forbid_commit(self, reason: str) -> Callable[[], None]:
         transaction = self.tx.get_transaction()
@@ -63,6 +83,53 @@ class SqlAlchemy(Driver):
         name = "before_commit" if isinstance(self.tx, Session) else "commit"
         event.listen(self.tx, name, refuse)
         return lambda: event.remove(self.tx, name, refuse)
+
+    def expect_commit(self, problem: str) -> None:
+        # A session on a connection may leave the commit to the connection's owner.
+        if not isinstance(self.tx, Session) or isinstance(_writer(self.tx), Connection):
+            return
+        transaction = self.tx.get_transaction()
+        if transaction and transaction.origin is SessionTransactionOrigin.AUTOBEGIN:
+            if _PENDING not in self.tx.info:
+                event.listen(self.tx, "after_commit", _settle)
+                event.listen(self.tx, "after_rollback", _settle)
+                event.listen(self.tx, "after_transaction_end", _report_pending)
+            # This also runs if the session is never closed: when it is collected, or the process ends.
+            self.tx.info[_PENDING] = weakref.finalize(self.tx, log.error, "%s", problem)
+
+    @contextmanager
+    def record(self, writes: Writes) -> Iterator[None]:
+        def begun(session: Session, transaction: SessionTransaction, connection: Connection) -> None:
+            if transaction.parent is None:
+                _session_transactions.setdefault(connection, []).append(transaction)
+                writes.uncommitted.add(transaction)
+
+        def committed(session: Session) -> None:
+            if not session.in_nested_transaction():
+                writes.uncommitted.discard(session.get_transaction())
+
+        def ended(session: Session, transaction: SessionTransaction) -> None:
+            for transactions in list(_session_transactions.values()):
+                transactions[:] = [other for other in transactions if other is not transaction]
+
+        def executed(connection: Connection, cursor: object, sql: str, *_: object) -> None:
+            writes.note_statement(_unit(connection), sql)
+
+        with (
+            _listening(Session, "after_begin", begun),
+            _listening(Session, "after_commit", committed),
+            _listening(Session, "after_transaction_end", ended),
+            _listening(Engine, "after_cursor_execute", executed),
+        ):
+            try:
+                yield
+            finally:
+                # Nothing will report the end of those that are still open.
+                for transactions in list(_session_transactions.values()):
+                    transactions[:] = [other for other in transactions if other not in writes.uncommitted]
+
+    async def unit(self) -> Unit:
+        return await self._call(lambda: _unit(self._connection()))
 
     @asynccontextmanager
     async def transaction(self) -> AsyncIterator[None]:
@@ -80,7 +147,9 @@ class SqlAlchemy(Driver):
         return self._is_lost
 
     def _connection(self) -> Connection:
-        return self.tx.connection() if isinstance(self.tx, Session) else self.tx
+        return (
+            self.tx.connection(bind_arguments={"bind": _writer(self.tx)}) if isinstance(self.tx, Session) else self.tx
+        )
 
     def _is_autocommit(self) -> bool:
         return bool(getattr(self._connection().connection.dbapi_connection, "autocommit", False))
@@ -93,7 +162,8 @@ class SqlAlchemy(Driver):
             elif not self._is_autocommit():
                 stack.enter_context(self.tx.begin_nested())
             connection = self._connection()
-            stack.enter_context(_listening(connection, "commit", _refuse_commit))
+            # A function of its own, since SQLAlchemy would merge the listeners of nested blocks.
+            stack.enter_context(_listening(connection, "commit", lambda tx: _refuse_commit(tx)))
             if isinstance(self.tx, Session):
                 stack.enter_context(_listening(self.tx, "before_commit", _commit_guard(self.tx)))
             try:
@@ -102,8 +172,34 @@ class SqlAlchemy(Driver):
                 self._is_lost = connection.invalidated
 
 
+def _writer(session: Session) -> Engine | Connection:
+    """Where the session writes. A `get_bind` that routes looks at the statement, or at `_flushing`."""
+    # The flag is private, but SQLAlchemy's documentation recommends it for this purpose.
+    was_flushing, session._flushing = session._flushing, True
+    try:
+        return session.get_bind(clause=_A_WRITE)
+    finally:
+        session._flushing = was_flushing
+
+
+def _unit(connection: Connection) -> Unit:
+    transactions = _session_transactions.get(connection)
+    transaction = transactions[-1] if transactions else connection.get_transaction()
+    return Unit(f"the database {connection.engine.url.database!r}", connection, transaction)
+
+
+def _settle(session: Session) -> None:
+    if not session.in_nested_transaction():
+        session.info[_PENDING].detach()
+
+
+def _report_pending(session: Session, transaction: SessionTransaction) -> None:
+    if transaction.parent is None:
+        session.info[_PENDING]()
+
+
 @contextmanager
-def _listening(target: object, name: str, listener: Callable[[Any], None]) -> Iterator[None]:
+def _listening(target: object, name: str, listener: Callable[..., None]) -> Iterator[None]:
     event.listen(target, name, listener)
     try:
         yield

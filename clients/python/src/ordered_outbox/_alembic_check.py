@@ -1,0 +1,79 @@
+"""Makes Alembic's autogeneration, and so `alembic check`, find a missing revision.
+
+It reads the revisions, since the database may have other services' schemas, and `outbox dev` upgrades it.
+"""
+
+import ast
+import inspect
+from collections.abc import Iterator
+from dataclasses import dataclass
+from types import ModuleType
+from typing import Any
+
+from alembic.autogenerate import comparators, renderers
+from alembic.autogenerate.api import AutogenContext
+from alembic.operations import MigrateOperation
+from alembic.operations.ops import UpgradeOps
+
+from ._schema import FIRST_VERSION, Installation, newest_version, outdated
+
+_DEFAULT_SCHEMAS = {"migrate_outbox": "public", "migrate_inbox": "inbox"}
+
+
+@dataclass
+class _Upgrade(MigrateOperation):
+    function: str
+    call: str
+
+    def reverse(self) -> "_Downgrade":
+        return _Downgrade()
+
+    def to_diff_tuple(self) -> tuple[str, str]:
+        return "add_revision", self.call
+
+
+class _Downgrade(MigrateOperation):
+    pass
+
+
+@renderers.dispatch_for(_Upgrade)
+def _render_upgrade(context: AutogenContext, operation: _Upgrade) -> str:
+    context.imports.add(f"from ordered_outbox.alembic import {operation.function}")
+    return operation.call
+
+
+@renderers.dispatch_for(_Downgrade)
+def _render_downgrade(context: AutogenContext, operation: _Downgrade) -> str:
+    return "pass  # The schema stays, and works with earlier releases."
+
+
+@comparators.dispatch_for("schema")
+def _compare(context: AutogenContext, operations: UpgradeOps, schemas: object) -> Any:
+    if scripts := context.migration_context.script:
+        installed = (found for revision in scripts.walk_revisions() for found in _installed_by(revision.module))
+        for kind, name, _ in outdated(installed):
+            function = f"migrate_{kind}"
+            operations.ops.append(_Upgrade(function, f"{function}({name!r}, version={newest_version()})"))
+
+
+def _installed_by(revision: ModuleType) -> Iterator[Installation]:
+    """Finds the calls whose arguments are literals or the module's constants."""
+
+    def value_of(node: ast.expr) -> object:
+        if isinstance(node, ast.Name):
+            return getattr(revision, node.id, None)
+        return node.value if isinstance(node, ast.Constant) else None
+
+    try:
+        source = inspect.getsource(revision)
+    except OSError:
+        # Alembic's `sourceless` mode.
+        return
+    for call in ast.walk(ast.parse(source)):
+        match call:
+            case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name)) if name in _DEFAULT_SCHEMAS:
+                keywords = {keyword.arg: value_of(keyword.value) for keyword in call.keywords}
+                schema = value_of(call.args[0]) if call.args else keywords.get("schema", _DEFAULT_SCHEMAS[name])
+                version = keywords.get("version", FIRST_VERSION)
+                if isinstance(schema, str) and isinstance(version, int) and None not in keywords:
+                    yield Installation(name.removeprefix("migrate_"), schema, version)
