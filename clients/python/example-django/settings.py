@@ -13,7 +13,7 @@ DATABASES = {
         "ATOMIC_REQUESTS": True,
     }
 }
-INSTALLED_APPS = ["shop"]
+INSTALLED_APPS = ["ordered_outbox", "shop"]
 ROOT_URLCONF = "shop.views"
 ALLOWED_HOSTS = ["127.0.0.1"]
 SECRET_KEY = "for this example only"

@@ -5,5 +5,5 @@ down_revision = "0001"
 
 
 def upgrade():
-    migrate_outbox("messages")
-    migrate_inbox()
+    migrate_outbox("messages", version=39)
+    migrate_inbox(version=39)
