@@ -128,7 +128,7 @@ chaos: ## Inject random faults, then verify [SECONDS=180 SEED=7 DESTINATION=topi
 		cargo test --all-features --test chaos -- --ignored --nocapture
 
 .PHONY: chaos-inbox
-chaos-inbox: up ## Inject faults from the producers to a consumer's ledger [SECONDS=180 SEED=7 DESTINATION=inbox|kafka]
+chaos-inbox: up ## Inject faults from the producers to a consumer's ledger [SECONDS=180 SEED=7 DESTINATION=inbox|kafka PROGRAM=]
 	@$(WITH_SERVICES) CHAOS_SECONDS=$(SECONDS) CHAOS_SEED=$(SEED) \
 		cargo test --all-features --test ledger -- --ignored --nocapture the_ledger_survives_chaos
 

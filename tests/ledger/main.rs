@@ -79,7 +79,7 @@ async fn the_ledger_survives_chaos() {
 
     let (produced, applied) = (system.outbox.ledger().await, system.inbox.ledger().await);
     let findings = checks::compare(&produced, &applied);
-    let dead_letters = system::depth(&system.dead_letters).await;
+    let dead_letters = system.sqs.kept(system::DEAD_LETTERS).len();
     let mut violations = findings.violations();
     violations.extend(checks::gates_on_arrival(gates.values().flatten().map(|(_, cause)| cause)));
     let at_handler = gates.iter().filter(|(id, _)| id.starts_with(system.inbox.schema)).flat_map(|(_, seen)| seen);
@@ -110,15 +110,13 @@ async fn the_ledger_survives_chaos() {
             println!("  {id}, mistake {:?}: {cause}", system.tap.mistake_with(*entry));
         }
     }
-    let [received, fenced, withheld] =
-        [Point::Received, Point::Fenced, Point::Withheld].map(|point| system.tap.counts(point));
+    let [received, fenced] = [Point::Received, Point::Fenced].map(|point| system.tap.counts(point));
     println!(
         "{} redeliveries (highest receive count {}), {} repeats fenced by outbox_apply",
         received.iter().sum::<usize>() - received.len(),
         received.iter().max().unwrap_or(&0),
         fenced.iter().sum::<usize>(),
     );
-    println!("{} messages withheld because LocalStack broke a group's lock", withheld.len());
     println!("{} committed, {} applied: {findings}, {dead_letters} dead letters", produced.len(), applied.len());
     run.assert_none(&violations);
 }

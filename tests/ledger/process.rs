@@ -8,8 +8,9 @@ use std::process::{Child, Command, Stdio};
 
 const SIGKILL: i32 = 9;
 
+/// A run with a given seed has a folder of its own, so that several can run side by side.
 pub(crate) fn logs() -> PathBuf {
-    Path::new(env!("CARGO_TARGET_TMPDIR")).join("ledger")
+    Path::new(env!("CARGO_TARGET_TMPDIR")).join("ledger").join(std::env::var("CHAOS_SEED").unwrap_or_default())
 }
 
 /// Runs an ignored test of this binary, which saves linking another program.

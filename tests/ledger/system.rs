@@ -7,8 +7,8 @@ use std::time::Duration;
 use aws_sdk_sqs::types::QueueAttributeName;
 use serde_json::json;
 use test_support::link::Link;
-use test_support::queue::Queue;
 use test_support::server::free_port;
+use test_support::sqs::Sqs;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep};
 
@@ -20,6 +20,8 @@ use crate::process::{self, Process, entry_point};
 use crate::proxy::Proxy;
 use crate::tap::Tap;
 
+const QUEUE: &str = "ledger.fifo";
+pub(crate) const DEAD_LETTERS: &str = "dead-letters.fifo";
 const RECEIVERS: usize = 3;
 /// The minimum that docs/guides/sqs.md advises for three receivers.
 const MAX_RECEIVE_COUNT: u32 = 10;
@@ -49,8 +51,8 @@ pub(crate) struct System {
     pub(crate) outbox: Database,
     pub(crate) inbox: Database,
     pub(crate) cluster: Option<Cluster>,
-    queue: Queue,
-    pub(crate) dead_letters: Queue,
+    /// Not LocalStack, which can give a group to two polls at once when a visibility timeout expires.
+    pub(crate) sqs: Sqs,
     /// Faults that can take a handler's response share it; see `Mistake::loses_effect`.
     pub(crate) responses: RwLock<()>,
 }
@@ -67,12 +69,13 @@ impl System {
             sqlx::query(statement).execute(&inbox.pool).await.unwrap();
         }
 
-        let (queue, dead_letters) = (Queue::fifo().await, Queue::fifo().await);
-        let [arn] = attributes(&dead_letters, ["QueueArn"]).await;
+        let sqs = Sqs::start();
+        sqs.create(DEAD_LETTERS, &[]);
+        let arn = format!("arn:aws:sqs:us-east-1:000000000000:{DEAD_LETTERS}");
         let policy = json!({ "deadLetterTargetArn": arn, "maxReceiveCount": MAX_RECEIVE_COUNT });
-        queue.set("RedrivePolicy", &policy.to_string()).await;
+        let queue = sqs.create(QUEUE, &[(QueueAttributeName::RedrivePolicy, &policy.to_string())]);
         let tap = Arc::new(Tap::default());
-        let proxy = Proxy::new(queue.endpoint(), Arc::clone(&tap));
+        let proxy = Proxy::new(&sqs.endpoint(), Arc::clone(&tap));
 
         let address = format!("127.0.0.1:{}", free_port());
         let mut command = entry_point("handler::process", &inbox.url);
@@ -81,7 +84,7 @@ impl System {
 
         let (mut receivers, webhook) = (Vec::new(), format!("--webhook=http://{address}/"));
         for n in 0..RECEIVERS {
-            let receive = ["receive", "--queue-url", queue.url(), &webhook, "--visibility-timeout=3s"];
+            let receive = ["receive", "--queue-url", &queue, &webhook, "--visibility-timeout=3s"];
             let mut command = match &cluster {
                 Some(it) => {
                     inbox.command(&["receive", "--kafka-brokers", &it.brokers, "--kafka-topic", TOPIC, &webhook])
@@ -109,7 +112,7 @@ impl System {
                 senders.push(Process::start(name, command));
             }
         } else {
-            let mut command = outbox.command(&["run", "--queue-url", queue.url()]);
+            let mut command = outbox.command(&["run", "--queue-url", &queue]);
             command.args(SETTINGS).env("AWS_ENDPOINT_URL", proxy.listen(None).await);
             senders.push(Process::start("sender", command));
         }
@@ -129,8 +132,7 @@ impl System {
             outbox,
             inbox,
             cluster,
-            queue,
-            dead_letters,
+            sqs,
             responses: RwLock::default(),
         }
     }
@@ -147,10 +149,10 @@ impl System {
             let unsent = self.outbox.unfinished().await.unwrap();
             let queued = match self.cluster {
                 Some(_) => self.unstored(i64::MAX).await.unwrap(),
-                None => depth(&self.queue).await,
+                None => self.sqs.kept(QUEUE).len(),
             };
             let unapplied = self.inbox.unfinished().await.unwrap();
-            // The queue's counts are approximate, so one empty round proves nothing.
+            // A killed process may have left a request on its way, so one empty round proves nothing.
             empty_rounds = if unsent.len() + queued + unapplied.len() == 0 { empty_rounds + 1 } else { 0 };
             if empty_rounds == 4 {
                 return None;
@@ -196,16 +198,4 @@ impl System {
         let processes = self.producers.iter().chain(&self.receivers).chain(&self.senders).chain([&self.handler]);
         processes.filter_map(Process::finish).collect()
     }
-}
-
-/// Messages that are visible or in flight.
-pub(crate) async fn depth(queue: &Queue) -> usize {
-    let counts = attributes(queue, ["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"]).await;
-    counts.iter().map(|count| count.parse::<usize>().unwrap()).sum()
-}
-
-async fn attributes<const N: usize>(queue: &Queue, names: [&str; N]) -> [String; N] {
-    let request = queue.client().get_queue_attributes().queue_url(queue.url());
-    let all = Box::pin(request.attribute_names(QueueAttributeName::All).send()).await.unwrap().attributes.unwrap();
-    names.map(|name| all[&QueueAttributeName::from(name)].clone())
 }

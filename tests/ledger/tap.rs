@@ -26,8 +26,6 @@ pub(crate) enum Point {
     Sent,
     /// The queue has delivered it, and the receiver does not have it yet.
     Received,
-    /// The queue has delivered it although its group was locked.
-    Withheld,
     /// The receiver has stored it, and the queue has not seen the delete yet.
     Deleting,
     /// The handler has not called `outbox_apply` yet.

@@ -4,6 +4,7 @@ mod checking;
 mod connecting;
 mod contract;
 mod durability;
+mod fake;
 mod faults;
 mod filters;
 mod preflight;

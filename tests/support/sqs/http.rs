@@ -17,6 +17,7 @@ use hyper_util::rt::TokioIo;
 use socket2::{Domain, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::latency::Latency;
 use super::protocol::Request;
@@ -25,6 +26,9 @@ use super::topic;
 
 /// Between two bytes of a reply that trickles.
 const TRICKLE: Duration = Duration::from_millis(20);
+
+/// How often a long poll looks for messages.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
@@ -97,7 +101,7 @@ async fn answer(request: HttpRequest<Incoming>, state: Arc<Mutex<State>>) -> io:
         Request::parse(&operation, &access_key, &invocation, serde_json::from_slice(&body)?)
     };
     let door = if request.offers() { state.lock().unwrap().doors.pop_front() } else { None };
-    let Some(door) = door else { return Ok(state.lock().unwrap().answer(&request)) };
+    let Some(door) = door else { return Ok(answer_or_wait(&request, &state).await) };
     // in a task of its own: what was sent arrives, whether the sender still waits for a reply or not
     let held = tokio::spawn(async move {
         // nobody looks, or the door was thrown away: it is open
@@ -108,6 +112,16 @@ async fn answer(request: HttpRequest<Incoming>, state: Arc<Mutex<State>>) -> io:
         answer
     });
     held.await.map_err(io::Error::other)
+}
+
+async fn answer_or_wait(request: &Request, state: &Mutex<State>) -> Answer {
+    let deadline = Instant::now() + request.wait();
+    let mut answer = state.lock().unwrap().answer(request);
+    while matches!(answer, Answer::Empty) && Instant::now() < deadline {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        answer = state.lock().unwrap().poll(request);
+    }
+    answer
 }
 
 async fn reply(answer: Answer) -> io::Result<Response<Body>> {
@@ -133,6 +147,7 @@ async fn reply(answer: Answer) -> io::Result<Response<Body>> {
             });
             (response, StreamBody::new(slowly.chain(futures::stream::pending())).boxed_unsync())
         }
+        Answer::Empty => (Response::builder(), Full::new(Bytes::from("{}")).boxed_unsync()),
         Answer::Hang => std::future::pending().await,
         // an error of the service ends the connection
         Answer::Reset | Answer::Close => return Err(io::ErrorKind::ConnectionAborted.into()),

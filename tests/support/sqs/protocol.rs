@@ -1,5 +1,7 @@
 //! The JSON protocol of SQS: operations in, replies out, refusals as AWS words them.
 
+use std::time::Duration;
+
 use aws_sdk_sqs::types::QueueAttributeName;
 use serde_json::{Map, Value, json};
 
@@ -56,6 +58,11 @@ impl Request {
         ["SendMessageBatch", "PublishBatch"].contains(&self.operation.as_str())
     }
 
+    /// How long a `ReceiveMessage` waits for a message.
+    pub(super) fn wait(&self) -> Duration {
+        Duration::from_secs(self.body["WaitTimeSeconds"].as_u64().unwrap_or(0))
+    }
+
     /// Whether it holds what can be taken: a check of permissions does not.
     pub fn offers(&self) -> bool {
         self.sends() && self.entries.iter().any(|entry| !entry.group.is_empty())
@@ -96,14 +103,25 @@ impl State {
             "DeleteQueue" => self.queues.remove(&request.queue).map(|_| json!({})).ok_or_else(no_queue),
             "GetQueueUrl" => queue.map(|_| json!({"QueueUrl": url(port, &request.queue)})).ok_or_else(no_queue),
             "GetQueueAttributes" => {
-                let mut attributes = queue.ok_or_else(no_queue)?.attributes.clone();
-                let size = QueueAttributeName::MaximumMessageSize.as_str().to_owned();
-                attributes.entry(size).or_insert_with(|| (1 << 20).to_string());
+                let queue = queue.ok_or_else(no_queue)?;
+                let (mut attributes, (visible, in_flight)) = (queue.attributes.clone(), queue.counts(now));
+                for (name, value) in [
+                    (QueueAttributeName::MaximumMessageSize, 1 << 20),
+                    (QueueAttributeName::ApproximateNumberOfMessages, visible),
+                    (QueueAttributeName::ApproximateNumberOfMessagesNotVisible, in_flight),
+                ] {
+                    attributes.entry(name.as_str().to_owned()).or_insert_with(|| value.to_string());
+                }
                 Ok(json!({"Attributes": attributes}))
             }
-            "ReceiveMessage" => {
-                let most = request.body["MaxNumberOfMessages"].as_u64().unwrap_or(1) as usize;
-                Ok(json!({"Messages": queue.ok_or_else(no_queue)?.receive(most, now)}))
+            "ReceiveMessage" => self.receive(request),
+            "DeleteMessageBatch" => {
+                let queue = queue.ok_or_else(no_queue)?;
+                let deleted = request.body["Entries"].as_array().into_iter().flatten().map(|entry| {
+                    queue.delete(entry["ReceiptHandle"].as_str().unwrap_or_default());
+                    json!({"Id": entry["Id"]})
+                });
+                Ok(json!({"Successful": deleted.collect::<Vec<_>>(), "Failed": []}))
             }
             "DeleteMessage" => {
                 let handle = request.body["ReceiptHandle"].as_str().unwrap_or_default();
@@ -117,6 +135,20 @@ impl State {
             "ListSubscriptionsByTopic" => Ok(json!({"Subscriptions": []})),
             other => Err(refusal("InvalidAction", format!("{other} is not known here."))),
         }
+    }
+
+    fn receive(&mut self, request: &Request) -> Result<Value, Refusal> {
+        let now = self.now();
+        let queue = self.queues.get_mut(&request.queue).ok_or_else(no_queue)?;
+        let dead_letters = queue.take_dead_letters(now);
+        let most = request.body["MaxNumberOfMessages"].as_u64().unwrap_or(1) as usize;
+        let messages = queue.receive(most, request.body["VisibilityTimeout"].as_u64(), now);
+        if let Some((target, entries)) = dead_letters {
+            for entry in entries {
+                self.queues.get_mut(&target).expect("the dead-letter queue exists").accept(&entry, now);
+            }
+        }
+        Ok(json!({"Messages": messages}))
     }
 
     fn send(&mut self, request: &Request, faults: &[Option<EntryFault>]) -> Result<Value, Refusal> {

@@ -1,6 +1,6 @@
-//! A FIFO queue: order by sequence number, copies dropped for five minutes, groups locked while one of them is received.
+//! A FIFO queue with the rules of the SQS developer guide, "FIFO queue delivery logic".
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use aws_sdk_sqs::types::{MessageSystemAttributeName, QueueAttributeName};
@@ -10,8 +10,8 @@ use super::md5;
 
 /// For how long a copy is recognized. Source: the SQS developer guide, "Using the message deduplication ID".
 const DEDUPLICATION_WINDOW: Duration = Duration::from_mins(5);
-/// After which a message that was received and not deleted can be received again.
-const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(30);
+/// In seconds, unless the request or the queue has one.
+const VISIBILITY_TIMEOUT: u64 = 30;
 
 /// An entry of a request, as far as a queue cares.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,7 +61,33 @@ pub(super) type Keeper = Box<dyn FnMut(&Entry) -> Receipt + Send>;
 struct Stored {
     entry: Entry,
     receipt: Receipt,
+    /// The latest receipt handle, and the end of its visibility timeout.
     received: Option<(String, Duration)>,
+    receive_count: u64,
+}
+
+impl Stored {
+    fn is_in_flight(&self, now: Duration) -> bool {
+        self.received.as_ref().is_some_and(|(_, until)| now < *until)
+    }
+
+    fn to_json(&self) -> Value {
+        let Self { entry, receipt, received, receive_count } = self;
+        json!({
+            "MessageId": receipt.message_id,
+            "ReceiptHandle": received.as_ref().map(|(handle, _)| handle),
+            "MD5OfBody": md5::of_body(&entry.body),
+            "MD5OfMessageAttributes": md5::of_attributes(&entry.attributes),
+            "Body": entry.body,
+            "MessageAttributes": entry.attributes,
+            "Attributes": {
+                MessageSystemAttributeName::MessageGroupId.as_str(): entry.group,
+                MessageSystemAttributeName::MessageDeduplicationId.as_str(): entry.deduplication_id,
+                MessageSystemAttributeName::SequenceNumber.as_str(): receipt.sequence,
+                MessageSystemAttributeName::ApproximateReceiveCount.as_str(): receive_count.to_string(),
+            },
+        })
+    }
 }
 
 #[derive(Default)]
@@ -107,7 +133,7 @@ impl FifoQueue {
         let message_id = format!("{:08x}-0000-4000-8000-{:012x}", rand::random::<u32>(), self.sequence);
         let receipt = Receipt { message_id, sequence: sequence_number(self.sequence), is_copy: false };
         self.known.insert(key, (now, receipt.clone()));
-        self.messages.push(Stored { entry: entry.clone(), receipt: receipt.clone(), received: None });
+        self.messages.push(Stored { entry: entry.clone(), receipt: receipt.clone(), received: None, receive_count: 0 });
         receipt
     }
 
@@ -115,34 +141,49 @@ impl FifoQueue {
         self.messages.iter().map(|stored| stored.entry.clone()).collect()
     }
 
-    /// Up to `most` messages from the front, none of a group of which an earlier one is out.
-    pub(super) fn receive(&mut self, most: usize, now: Duration) -> Vec<Value> {
-        let is_out = |stored: &Stored| stored.received.as_ref().is_some_and(|(_, until)| now < *until);
-        let locked: Vec<_> =
-            self.messages.iter().filter(|stored| is_out(stored)).map(|stored| stored.entry.group.clone()).collect();
+    /// The numbers of visible messages and of those in flight.
+    pub(super) fn counts(&self, now: Duration) -> (usize, usize) {
+        let in_flight = self.messages.iter().filter(|stored| stored.is_in_flight(now)).count();
+        (self.messages.len() - in_flight, in_flight)
+    }
+
+    /// Removes the visible messages that have reached `maxReceiveCount`. Returns them, and the name of
+    /// the dead-letter queue.
+    pub(super) fn take_dead_letters(&mut self, now: Duration) -> Option<(String, Vec<Entry>)> {
+        let policy: Value = serde_json::from_str(self.attribute(&QueueAttributeName::RedrivePolicy)?).ok()?;
+        let count = &policy["maxReceiveCount"];
+        let most = count.as_u64().or_else(|| count.as_str()?.parse().ok())?;
+        let target = policy["deadLetterTargetArn"].as_str()?.rsplit(':').next()?.to_owned();
+        let dead = self.messages.extract_if(.., |stored| stored.receive_count >= most && !stored.is_in_flight(now));
+        let entries = dead.map(|stored| Entry { deduplication_id: stored.receipt.message_id, ..stored.entry });
+        Some((target, entries.collect()))
+    }
+
+    /// Returns up to `most` messages, as many as possible of one group, and none of a group that has a
+    /// message in flight. Each group starts at its oldest undeleted message.
+    pub(super) fn receive(&mut self, most: usize, visibility_timeout: Option<u64>, now: Duration) -> Vec<Value> {
+        let of_queue = || self.attribute(&QueueAttributeName::VisibilityTimeout)?.parse().ok();
+        let until = now + Duration::from_secs(visibility_timeout.or_else(of_queue).unwrap_or(VISIBILITY_TIMEOUT));
+        let in_flight = self.messages.iter().filter(|stored| stored.is_in_flight(now));
+        let mut taken: HashSet<_> = in_flight.map(|stored| &stored.entry.group).collect();
+        let groups = self.messages.iter().map(|stored| &stored.entry.group).filter(|group| taken.insert(group));
+        let indexes = groups.flat_map(|group| {
+            let of_group = self.messages.iter().enumerate().filter(move |(_, stored)| stored.entry.group == *group);
+            of_group.map(|(index, _)| index)
+        });
+        let indexes: Vec<_> = indexes.take(most).collect();
         let mut received = Vec::new();
-        for stored in self.messages.iter_mut().filter(|stored| !locked.contains(&stored.entry.group)).take(most) {
+        for index in indexes {
             self.receipts += 1;
-            let handle = format!("receipt-{}", self.receipts);
-            stored.received = Some((handle.clone(), now + VISIBILITY_TIMEOUT));
-            let Stored { entry, receipt, .. } = stored;
-            received.push(json!({
-                "MessageId": receipt.message_id,
-                "ReceiptHandle": handle,
-                "MD5OfBody": md5::of_body(&entry.body),
-                "MD5OfMessageAttributes": md5::of_attributes(&entry.attributes),
-                "Body": entry.body,
-                "MessageAttributes": entry.attributes,
-                "Attributes": {
-                    MessageSystemAttributeName::MessageGroupId.as_str(): entry.group,
-                    MessageSystemAttributeName::MessageDeduplicationId.as_str(): entry.deduplication_id,
-                    MessageSystemAttributeName::SequenceNumber.as_str(): receipt.sequence,
-                },
-            }));
+            let stored = &mut self.messages[index];
+            stored.received = Some((format!("receipt-{}", self.receipts), until));
+            stored.receive_count += 1;
+            received.push(stored.to_json());
         }
         received
     }
 
+    /// An outdated receipt handle deletes nothing.
     pub(super) fn delete(&mut self, handle: &str) {
         self.messages.retain(|stored| stored.received.as_ref().is_none_or(|(receipt, _)| receipt != handle));
     }

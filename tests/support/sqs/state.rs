@@ -17,11 +17,20 @@ pub(super) type Script = Box<dyn FnMut(&Request) -> Option<Fault> + Send>;
 
 /// What goes back.
 pub(super) enum Answer {
-    Reply { status: u16, code: Option<&'static str>, retry_after: Option<u32>, body: String },
+    Reply {
+        status: u16,
+        code: Option<&'static str>,
+        retry_after: Option<u32>,
+        body: String,
+    },
     Reset,
     Close,
     Hang,
-    Trickle { body: String },
+    /// A poll has found no message.
+    Empty,
+    Trickle {
+        body: String,
+    },
 }
 
 /// The server's side of a door that a request waits at.
@@ -113,6 +122,15 @@ impl State {
         self.started.elapsed() + self.moved
     }
 
+    /// Looks for the messages of a poll, without asking the script.
+    pub(super) fn poll(&mut self, request: &Request) -> Answer {
+        match self.operate(request, &[]) {
+            Ok(body) if body["Messages"] == json!([]) => Answer::Empty,
+            Ok(body) => Answer::ok(body.to_string()),
+            Err(refusal) => Answer::refused(request, &refusal),
+        }
+    }
+
     pub(super) fn answer(&mut self, request: &Request) -> Answer {
         if request.sends() {
             self.arrivals.push(Arrival {
@@ -156,6 +174,7 @@ impl State {
                 let body = answer.map_or_else(|| body.clone(), |answer| topic::result(&request.operation, &answer));
                 return Answer::Reply { status: *status, code: None, retry_after: None, body };
             }
+            None if request.operation == "ReceiveMessage" => return self.poll(request),
             Some(Fault::LosesReply(_) | Fault::Entries(_)) | None => {}
         }
         let body = match self.operate(request, fault.as_ref().map_or(&[], Fault::of_entries)) {
