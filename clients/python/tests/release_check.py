@@ -1,4 +1,7 @@
-"""Installs the built wheel into each example, outside the checkout, and runs it with `outbox dev`."""
+"""Installs the built wheel into each example, outside the checkout, and runs it with `outbox dev`.
+
+It also runs the tests against the wheel, with the oldest and the newest supported libraries.
+"""
 
 import http.client
 import json
@@ -9,6 +12,7 @@ import socket
 import subprocess
 import sys
 import time
+import tomllib
 import zipfile
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
@@ -18,6 +22,10 @@ import pytest
 from support import new_database
 
 [WHEEL] = Path(os.environ["OUTBOX_DIST"]).glob("*.whl")
+
+ROOT = Path(__file__).parents[1]
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+EXTRAS = [requirement for extra in PROJECT["optional-dependencies"].values() for requirement in extra]
 
 EXAMPLES = {
     "django": {
@@ -53,20 +61,45 @@ def free_port():
         return probe.getsockname()[1]
 
 
+def install(folder, *requirements):
+    """Makes a virtual environment with the wheel, and returns the folder of its programs."""
+    subprocess.run([sys.executable, "-m", "venv", folder / "venv"], check=True)
+    subprocess.run([folder / "venv/bin/pip", "install", "-q", "--no-compile", WHEEL, *requirements], check=True)
+    return folder / "venv/bin"
+
+
+def oldest(requirements):
+    return [requirement.replace(">=", "==") for requirement in requirements]
+
+
+@pytest.mark.parametrize(
+    ("requirements", "selection"),
+    [
+        pytest.param(EXTRAS, [], id="newest"),
+        pytest.param(oldest(EXTRAS), [], id="oldest"),
+        # Dataclasses work with an older Pydantic than models need.
+        pytest.param(
+            [*oldest(PROJECT["dependencies"]), "asyncpg", "sqlalchemy"],
+            ["tests/test_payloads.py", "tests/test_inbox.py", "-k", "not model_of"],
+            id="oldest-dependencies",
+        ),
+    ],
+)
+def test_the_supported_versions_work(requirements, selection, tmp_path):
+    scripts = install(tmp_path, *requirements, "anyio", "greenlet", "psycopg[binary,pool]", "pytest")
+    subprocess.run([scripts / "pytest", "-q", *selection], cwd=ROOT, check=True)
+
+
 def test_the_wheel_has_its_data_files():
     names = {Path(name).name for name in zipfile.ZipFile(WHEEL).namelist()}
-    assert names >= {"py.typed", "outbox.sql", "inbox.sql", "LICENSE-MIT", "LICENSE-APACHE"}
+    assert names >= {"py.typed", "outbox.sql", "inbox.sql", "table_states.sql", "LICENSE-MIT", "LICENSE-APACHE"}
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_an_example_applies_its_message(name, tmp_path):
     example, port = EXAMPLES[name], free_port()
-    folder = shutil.copytree(Path(__file__).parents[1] / f"example-{name}", tmp_path / name)
-    scripts = tmp_path / "venv/bin"
-    subprocess.run([sys.executable, "-m", "venv", scripts.parent], check=True)
-    subprocess.run(
-        [scripts / "pip", "install", "-q", "--no-compile", WHEEL, "-r", folder / "requirements.txt"], check=True
-    )
+    folder = shutil.copytree(ROOT / f"example-{name}", tmp_path / name)
+    scripts = install(tmp_path, "-r", folder / "requirements.txt")
 
     with ExitStack() as cleanup:
         url = cleanup.enter_context(new_database())

@@ -74,7 +74,9 @@ def test_an_empty_batch_has_no_ids(tx):
 
 
 def test_the_connections_factories_do_not_matter(url, database):
-    with psycopg.connect(url, row_factory=dict_row, cursor_factory=psycopg.RawCursor) as tx, tx.transaction():
+    # RawCursor exists from psycopg 3.2.
+    factory = getattr(psycopg, "RawCursor", psycopg.ClientCursor)
+    with psycopg.connect(url, row_factory=dict_row, cursor_factory=factory) as tx, tx.transaction():
         assert Outbox().enqueue(tx, PAID("order-1", Paid(1))) > 0
 
 

@@ -122,7 +122,7 @@ def test_nan_cannot_be_enqueued(box, number):
         (dict[str, list[int]], '{"s3cret": [1, null]}', "payload.value.*[1] must be an integer"),
         (Part, "{}", "payload.value.name: missing"),
         (Part, '{"name": "s3cret"}', "payload.value: value_error"),
-        pytest.param(Any, "[" * 20_000 + "]" * 20_000, "nesting", id="deep"),
+        pytest.param(Any, "[" * 20_000 + "]" * 20_000, "nest", id="deep"),
         pytest.param(int, "9" * 5000, "digits", id="long"),
     ],
 )
