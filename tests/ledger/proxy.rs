@@ -62,9 +62,9 @@ impl Proxy {
         let with_handle =
             |message: &Value| Some((message["ReceiptHandle"].as_str()?.to_owned(), entry(&message["Body"])?));
         let messages: Vec<_> = response["Messages"].as_array().into_iter().flatten().filter_map(with_handle).collect();
-        let received: Vec<_> = messages.iter().map(|(_, entry)| *entry).collect();
+        let entries: Vec<_> = messages.iter().map(|(_, entry)| *entry).collect();
         self.delivered.lock().unwrap().extend(messages);
-        self.tap.pass(Point::Received, receiver, &received).await;
+        self.tap.pass(Point::Received, receiver, &entries).await;
         Ok((status, response))
     }
 }
