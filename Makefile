@@ -289,7 +289,7 @@ release-check: export CI := true
 release-check: ## Run all recipes and the targets below (as root on Debian 12)
 release-check: release-tools features check-workflows check-manual check-semver check-upgrade check-resend
 release-check: check-package check-registries check-install check-clients recipes
-release-check: check-direct check-kafka check-chain check-containers check-image check-chart check-shards check-terraform check-emulators fuzz
+release-check: check-direct check-kafka check-debezium check-chain check-containers check-image check-chart check-shards check-terraform check-emulators fuzz
 
 .PHONY: release-tools
 release-tools: ## Install missing tools for release-check
@@ -326,6 +326,11 @@ check-direct: ## Inject faults between an outbox and an inbox without a queue
 .PHONY: check-kafka
 check-kafka: ## Inject faults from the producers to a ledger through three Kafka brokers
 	@$(MAKE) --no-print-directory chaos-inbox DESTINATION=kafka SECONDS=300
+
+.PHONY: check-debezium
+check-debezium: up ## Cut over from Debezium and back, in front of an inbox (Linux) [PROGRAM=]
+	@$(BUILD_PROGRAM)
+	@$(WITH_SERVICES) exec python3 -B benches/kafka/cutover.py "$(DEBUG_PROGRAM)"
 
 .PHONY: check-chain
 check-chain: ## Let a service in a chain lose commits, with each route behind it

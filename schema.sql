@@ -159,7 +159,7 @@ ALTER SEQUENCE outbox_audit_id_seq SET LOGGED;
 
 --- constraint outbox_audit_action_known on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_action_known
-    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text, 'reschedule'::text, 'repartition'::text]));
+    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text, 'reschedule'::text, 'repartition'::text, 'acknowledge'::text]));
 
 --- constraint outbox_audit_by_not_empty on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_by_not_empty
@@ -253,6 +253,24 @@ CREATE INDEX outbox_failure_age ON outbox_failure USING btree (failed_at);
 CREATE INDEX outbox_failure_open ON outbox_failure USING btree (message_id)
     WHERE is_open;
 
+--- table outbox_gap
+CREATE TABLE outbox_gap (
+    source text COLLATE "C" NOT NULL,
+    partition integer NOT NULL,
+    cause text COLLATE "C" NOT NULL,
+    from_offset bigint NOT NULL,
+    offsets bigint,
+    found_at timestamp with time zone NOT NULL DEFAULT now()
+);
+
+--- constraint outbox_gap_cause_known on outbox_gap
+ALTER TABLE outbox_gap ADD CONSTRAINT outbox_gap_cause_known
+    CHECK (cause = ANY (ARRAY['expired'::text, 'replaced'::text]));
+
+--- constraint outbox_gap_pkey on outbox_gap
+ALTER TABLE outbox_gap ADD CONSTRAINT outbox_gap_pkey
+    PRIMARY KEY (source, partition, cause);
+
 --- table outbox_guard
 CREATE UNLOGGED TABLE outbox_guard (
     aggregate_id text COLLATE "C" NOT NULL
@@ -315,6 +333,23 @@ ALTER TABLE outbox_identity ADD CONSTRAINT outbox_identity_pkey
 ALTER TABLE outbox_identity ADD CONSTRAINT outbox_identity_source_valid
     CHECK (source ~ '^[!-~]{1,107}$'::text);
 
+--- table outbox_position
+CREATE TABLE outbox_position (
+    source text COLLATE "C" NOT NULL,
+    partition integer NOT NULL,
+    next_offset bigint NOT NULL,
+    first_offset bigint,
+    unread_from bigint NOT NULL,
+    last_offset bigint,
+    last_checksum bigint
+) WITH (
+    fillfactor=20
+);
+
+--- constraint outbox_position_pkey on outbox_position
+ALTER TABLE outbox_position ADD CONSTRAINT outbox_position_pkey
+    PRIMARY KEY (source, partition);
+
 --- table outbox_received
 CREATE TABLE outbox_received (
     message_id bigint NOT NULL,
@@ -338,6 +373,20 @@ CREATE INDEX outbox_received_identity ON outbox_received USING btree (producer_i
 
 --- index outbox_received_order on outbox_received
 CREATE INDEX outbox_received_order ON outbox_received USING btree (aggregate_id, source, outbox_id);
+
+--- table outbox_received_alias
+CREATE TABLE outbox_received_alias (
+    message_id bigint NOT NULL,
+    source text COLLATE "C" NOT NULL,
+    producer_id text COLLATE "C" NOT NULL
+);
+
+--- constraint outbox_received_alias_pkey on outbox_received_alias
+ALTER TABLE outbox_received_alias ADD CONSTRAINT outbox_received_alias_pkey
+    PRIMARY KEY (message_id);
+
+--- index outbox_received_alias_identity on outbox_received_alias
+CREATE INDEX outbox_received_alias_identity ON outbox_received_alias USING btree (producer_id, source);
 
 --- table outbox_received_cause
 CREATE TABLE outbox_received_cause (
@@ -804,6 +853,52 @@ BEGIN
     EXCEPTION WHEN SQLSTATE 'OBOX1' THEN
     END;
     RETURN reached + 1;
+END
+$function$;
+
+--- function outbox_advance_positions(jsonb)
+CREATE OR REPLACE FUNCTION outbox_advance_positions(changes jsonb)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    c record;
+    after outbox_position;
+BEGIN
+    FOR c IN
+        SELECT * FROM jsonb_to_recordset(changes)
+            AS e (source text, partition integer, before jsonb, after jsonb, gap jsonb)
+        ORDER BY e.source COLLATE "C", e.partition
+    LOOP
+        after := jsonb_populate_record(NULL::outbox_position, c.after);
+        IF c.before IS NULL THEN
+            INSERT INTO outbox_position (source, partition, next_offset, first_offset, unread_from)
+            VALUES (c.source, c.partition, after.next_offset, after.first_offset, after.unread_from)
+            ON CONFLICT DO NOTHING;
+        ELSE
+            UPDATE outbox_position AS p
+            SET next_offset = after.next_offset, first_offset = after.first_offset,
+                unread_from = after.unread_from, last_offset = after.last_offset,
+                last_checksum = after.last_checksum
+            WHERE p.source = c.source AND p.partition = c.partition
+              AND p.next_offset = (c.before ->> 'next_offset')::bigint
+              AND p.last_checksum IS NOT DISTINCT FROM (c.before ->> 'last_checksum')::bigint;
+        END IF;
+        IF NOT FOUND THEN
+            RAISE no_data_found;
+        END IF;
+        IF c.gap IS NOT NULL THEN
+            INSERT INTO outbox_gap AS g (source, partition, cause, from_offset, offsets)
+            VALUES (c.source, c.partition, c.gap ->> 'cause', (c.gap ->> 'from_offset')::bigint,
+                    (c.gap ->> 'offsets')::bigint)
+            ON CONFLICT (source, partition, cause) DO UPDATE SET offsets = g.offsets + excluded.offsets;
+        END IF;
+    END LOOP;
+    RETURN true;
+EXCEPTION WHEN no_data_found THEN
+    RETURN false;
 END
 $function$;
 
@@ -1494,6 +1589,7 @@ BEGIN
     IF TG_OP = 'DELETE' THEN
         DELETE FROM outbox_received_traits WHERE message_id = OLD.message_id;
         DELETE FROM outbox_received_cause WHERE message_id = OLD.message_id;
+        DELETE FROM outbox_received_alias WHERE message_id = OLD.message_id;
     ELSIF NEW.digest IS NULL THEN
         UPDATE outbox_received_traits SET body_hash = NULL WHERE message_id = OLD.message_id;
         UPDATE outbox_received_cause SET digest = NULL WHERE message_id = OLD.message_id;
@@ -1937,6 +2033,7 @@ CREATE OR REPLACE FUNCTION outbox_receive(records text, OUT stored integer, OUT 
 AS $function$
 DECLARE
     ids CONSTANT regclass := pg_get_serial_sequence('outbox', 'id');
+    has_kafka CONSTANT boolean := strpos(records, '"kafkaTopic"') > 0;
     m record;
     next_row outbox;
     new_rows outbox[];
@@ -1966,11 +2063,13 @@ BEGIN
     -- A query that writes runs to its end before the first iteration, so all locks come first.
     FOR m IN
         WITH parsed AS MATERIALIZED (
-            SELECT e.place, p.*,
-                   CASE WHEN p.is_escaped OR octet_length(e.value::text) > 500000
+            SELECT e.place, p.*, k.kafka,
+                   CASE WHEN p.is_escaped OR octet_length(e.value::text) > 500000 OR k.kafka ? 'omitted'
                         THEN e.value::text END AS original
             FROM json_array_elements(records::json) WITH ORDINALITY AS e (value, place)
             CROSS JOIN LATERAL outbox_receive_parse(e.value::text) AS p
+            LEFT JOIN LATERAL (SELECT j.value -> 'kafka' AS kafka FROM outbox_receive_json(e.value::text) AS j
+                               WHERE has_kafka OFFSET 0) AS k ON true
         ), locked AS (
             INSERT INTO outbox_guard (aggregate_id)
             SELECT DISTINCT p.aggregate_id COLLATE "C" FROM parsed AS p
@@ -1982,7 +2081,11 @@ BEGIN
         )
         SELECT * FROM parsed AS p ORDER BY p.place
     LOOP
-        verdict := outbox_receive_verdict(m);
+        IF m.kafka IS NULL OR m.source = 'outbox:unknown' THEN
+            verdict := outbox_receive_verdict(m);
+        ELSE
+            verdict := outbox_receive_kafka(m);
+        END IF;
         IF verdict = 'duplicate' THEN
             duplicates := duplicates + 1;
             CONTINUE;
@@ -2008,8 +2111,13 @@ BEGIN
                     'outbox:id', m.producer_id || '-conflict-' || next_row.id);
             END IF;
         END IF;
+        IF m.kafka ? 'alias' THEN
+            PERFORM outbox_receive_alias(m, next_row.id);
+        END IF;
         -- A message with a conflicting id is not the one that its header describes.
         IF m.headers ? 'outbox-cause' AND next_row.headers -> 'outbox:id' = m.headers -> 'outbox:id' THEN
+            -- What a tracer or a replicator has added differs in every replay.
+            m.headers := m.headers - ARRAY(SELECT jsonb_array_elements_text(m.kafka -> 'added'));
             replay := outbox_receive_replay(m, next_row.id);
             IF replay = 'duplicate' THEN
                 -- The record shows `outbox reconcile` that it arrived, and drops its next delivery.
@@ -2025,15 +2133,15 @@ BEGIN
                 'database cannot store, so they were kept as JSON escapes or Base64');
         END IF;
         next_row.last_error := verdict || ': retry admits it, skip dismisses it';
-        IF m.original IS NOT NULL
+        IF m.kafka ? 'omitted' OR m.original IS NOT NULL
             AND octet_length(m.payload::text) + octet_length(m.headers::text) > 4194304
         THEN
             next_row.payload := 'null';
             next_row.headers := jsonb_build_object(
                 'outbox:body', 'invalid', 'outbox:source', m.source,
                 'outbox:id', next_row.headers -> 'outbox:id');
-            next_row.last_error := concat_ws('. ',
-                'InvalidContent: it exceeds 4 MiB as JSON: replace or skip it', verdict);
+            next_row.last_error := concat_ws('. ', format('InvalidContent: %s: replace or skip it',
+                coalesce(m.kafka ->> 'omitted', 'it exceeds 4 MiB as JSON')), verdict);
         END IF;
         IF m.is_escaped OR next_row.payload = 'null' THEN
             INSERT INTO outbox_replaced (message_id, audit_id, original_payload, original_fields)
@@ -2069,6 +2177,19 @@ BEGIN
 END
 $function$;
 
+--- function outbox_receive_alias(record, bigint)
+CREATE OR REPLACE FUNCTION outbox_receive_alias(m record, id bigint)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    INSERT INTO outbox_received_alias (message_id, source, producer_id)
+    VALUES (id, m.kafka ->> 'source', m.kafka ->> 'alias')
+    -- A test cleaner may have restarted the ids without emptying this table.
+    ON CONFLICT (message_id) DO UPDATE SET source = excluded.source, producer_id = excluded.producer_id;
+END
+$function$;
+
 --- function outbox_receive_body(jsonb)
 CREATE OR REPLACE FUNCTION outbox_receive_body(payload jsonb, OUT hash bigint, OUT envelope_id text)
  RETURNS record
@@ -2100,8 +2221,13 @@ CREATE OR REPLACE FUNCTION outbox_receive_by_body(m record, hash bigint)
 AS $function$
 DECLARE
     written CONSTANT timestamptz := m.headers ->> 'outbox:time';
+    -- The id of a Kafka record that has none of its own: its partition, offset and timestamp.
+    by_position CONSTANT text := '^[0-9]+-[0-9]+-[0-9]+$';
     alike bigint;
 BEGIN
+    IF starts_with(m.source, 'kafka:') AND m.outbox_id IS NULL AND m.producer_id !~ by_position THEN
+        RETURN NULL;
+    END IF;
     SELECT t.message_id INTO alike
     FROM (SELECT * FROM outbox_received_traits AS t
           -- With `=`, the planner could read the primary key backward instead.
@@ -2110,6 +2236,7 @@ BEGIN
     CROSS JOIN LATERAL (
         SELECT * FROM outbox_received AS r WHERE r.message_id = t.message_id LIMIT 1) AS r
     WHERE coalesce(t.type_hash = hashtext(nullif(m.event_type, 'unknown')), true)
+      AND NOT (starts_with(r.source, 'kafka:') AND t.is_foreign AND r.producer_id !~ by_position)
       -- A copy must not stop every later message with a common body such as {}. It arrived after
       -- its original was written, and in another group it is taken for a copy of only one.
       AND (NOT t.is_foreign
@@ -2240,6 +2367,73 @@ BEGIN
                                        '\\(u(?:0000|00[89a-f]|0[1-9a-f]|[1-9a-f]))', '\\\\\1', 'gi');
         END;
     END LOOP;
+END
+$function$;
+
+--- function outbox_receive_kafka(record)
+CREATE OR REPLACE FUNCTION outbox_receive_kafka(m record)
+ RETURNS text
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    hash CONSTANT bigint := (outbox_receive_body(m.payload)).hash;
+    event CONSTANT integer := hashtext(nullif(m.event_type, 'unknown'));
+    written CONSTANT timestamptz := m.headers ->> 'outbox:time';
+    alias CONSTANT text COLLATE "C" := m.kafka ->> 'alias';
+    known_id bigint;
+    is_same boolean;
+BEGIN
+    -- Two records of one identity are the same if their key, value and event type are.
+    SELECT r.message_id,
+           r.aggregate_id = m.aggregate_id
+           AND (coalesce(r.digest = m.digest, true) OR EXISTS (
+               SELECT FROM outbox_received_traits AS t
+               WHERE t.message_id = r.message_id AND t.body_hash + 0 = hash
+                 AND t.type_hash IS NOT DISTINCT FROM event
+                 -- Two outboxes may have one source by mistake.
+                 AND (m.outbox_id IS NULL OR t.written_at IS NOT DISTINCT FROM written)))
+           AND NOT EXISTS (SELECT FROM outbox_received_alias AS a
+                           WHERE a.message_id = r.message_id AND a.producer_id <> alias)
+    INTO known_id, is_same
+    FROM (SELECT * FROM outbox_received AS r WHERE r.producer_id = m.producer_id OFFSET 0) AS r
+    WHERE r.source = m.source ORDER BY 2 DESC LIMIT 1;
+
+    -- Two relays encode a row differently, so between them only the key is compared.
+    IF known_id IS NULL AND m.outbox_id IS NULL THEN
+        SELECT r.message_id, r.aggregate_id = m.aggregate_id INTO known_id, is_same
+        FROM outbox_received_alias AS a CROSS JOIN LATERAL (
+            SELECT * FROM outbox_received AS r WHERE r.message_id = a.message_id LIMIT 1) AS r
+        WHERE a.producer_id = m.producer_id AND a.source = m.source ORDER BY 2 DESC LIMIT 1;
+    ELSIF known_id IS NULL AND alias IS NOT NULL THEN
+        SELECT r.message_id, r.aggregate_id = m.aggregate_id INTO known_id, is_same
+        FROM (SELECT * FROM outbox_received AS r WHERE r.producer_id = alias OFFSET 0) AS r
+        WHERE r.source = m.kafka ->> 'source' ORDER BY 2 DESC, 1 LIMIT 1;
+        IF is_same THEN
+            -- The other relay's copy becomes this message, so that `outbox reconcile` finds it.
+            PERFORM outbox_receive_alias(m, known_id);
+            UPDATE outbox_received AS r
+            SET source = m.source, producer_id = m.producer_id, outbox_id = m.outbox_id,
+                digest = CASE WHEN r.digest IS NOT NULL THEN m.digest END
+            WHERE r.message_id = known_id;
+            UPDATE outbox_received_traits AS t
+            SET is_foreign = false, written_at = written, type_hash = event,
+                body_hash = CASE WHEN t.body_hash IS NOT NULL THEN hash END
+            WHERE t.message_id = known_id;
+        END IF;
+    END IF;
+
+    IF is_same THEN
+        RETURN 'duplicate';
+    ELSIF known_id IS NOT NULL THEN
+        RETURN format('ConflictingId: message %s has the same producer''s id, but another key, value '
+                      'or type; compare the two', known_id);
+    ELSIF m.outbox_id IS NOT NULL THEN
+        RETURN outbox_receive_verdict(m);
+    END IF;
+    RETURN coalesce(outbox_receive_by_body(m, hash), (
+        SELECT 'PossibleDuplicate: the record of messages this old has expired, so it may have been applied'
+        FROM outbox_received_horizon AS h
+        WHERE h.source = m.source AND h.written_at >= written AND NOT m.kafka @> '{"isUnread": true}'));
 END
 $function$;
 
@@ -3527,6 +3721,9 @@ REVOKE EXECUTE ON FUNCTION outbox_adopt_row(regclass, text, text[]) FROM PUBLIC;
 --- revoke EXECUTE on outbox_advance_ids(boolean, bigint)
 REVOKE EXECUTE ON FUNCTION outbox_advance_ids(boolean, bigint) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_advance_positions(jsonb)
+REVOKE EXECUTE ON FUNCTION outbox_advance_positions(jsonb) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_apply(text)
 REVOKE EXECUTE ON FUNCTION outbox_apply(text) FROM PUBLIC;
 
@@ -3623,6 +3820,9 @@ REVOKE EXECUTE ON FUNCTION outbox_raise_ids(bigint) FROM PUBLIC;
 --- revoke EXECUTE on outbox_receive(text)
 REVOKE EXECUTE ON FUNCTION outbox_receive(text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_receive_alias(record, bigint)
+REVOKE EXECUTE ON FUNCTION outbox_receive_alias(record, bigint) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_receive_body(jsonb)
 REVOKE EXECUTE ON FUNCTION outbox_receive_body(jsonb) FROM PUBLIC;
 
@@ -3637,6 +3837,9 @@ REVOKE EXECUTE ON FUNCTION outbox_receive_is_behind_move(record) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_receive_json(text)
 REVOKE EXECUTE ON FUNCTION outbox_receive_json(text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_receive_kafka(record)
+REVOKE EXECUTE ON FUNCTION outbox_receive_kafka(record) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_receive_lock(boolean, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_receive_lock(boolean, boolean) FROM PUBLIC;

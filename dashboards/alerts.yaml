@@ -411,7 +411,25 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxreceiverlagging
           console_url: *overview
 
-      # Kafka only. A loss, so the first one pages. A receiver usually finds it when it starts after
+      # Kafka only. A loss, so the first one pages. The inbox stores it, so a restart does not clear it.
+      - alert: OutboxReceiveGap
+        expr: |
+          max by (namespace, outbox) (
+            outbox_receive_gaps{job="outbox"}
+            and on (namespace, outbox, instance)
+            topk by (namespace, outbox) (1, outbox_sample_timestamp_seconds{job="outbox"})
+          ) > 0
+        labels:
+          severity: page
+        annotations:
+          summary: >-
+            {{ with $labels.outbox }}{{ . }}: {{ end }}Records left Kafka before the inbox had read
+            them. Gaps: {{ $value }}.
+          description: Run `outbox status`, resend what is missing, and run `outbox acknowledge`.
+          runbook_url: docs/operations/runbook.md#outboxreceivegap
+          console_url: *overview
+
+      # The same for receivers of 0.4.0, which store no gap. One usually finds it when it starts after
       # an outage, before its first scrape. `increase` misses that, so a series that is less than an
       # hour old counts in full. "Up to", because not every offset holds a record.
       - alert: OutboxRecordsExpired
@@ -423,6 +441,7 @@ groups:
             ) > 0
             or increase(outbox_receive_expired_total{job="outbox"}[1h])
           ) > 0
+          unless on (namespace, outbox) last_over_time(outbox_receive_gaps{job="outbox"}[1h])
         labels:
           severity: page
         annotations:

@@ -1449,6 +1449,26 @@ tests:
               runbook_url: docs/operations/runbook.md#outboxreceiverlagging
               console_url: http://127.0.0.1:9470/
 
+  - name: a gap pages once, until it is acknowledged
+    interval: 1m
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '0+60x130'}
+      - {series: 'outbox_receive_gaps{job="outbox", instance="a"}', values: '0 2x120 0x9'}
+      - {series: 'outbox_receive_expired_total{job="outbox", instance="a", queue="kafka:orders"}', values: '0 40x130'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: OutboxReceiveGap}
+      - {eval_time: 2m, alertname: OutboxRecordsExpired}
+      - eval_time: 120m
+        alertname: OutboxReceiveGap
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations:
+              summary: "Records left Kafka before the inbox had read them. Gaps: 2."
+              description: Run `outbox status`, resend what is missing, and run `outbox acknowledge`.
+              runbook_url: docs/operations/runbook.md#outboxreceivegap
+              console_url: http://127.0.0.1:9470/
+      - {eval_time: 125m, alertname: OutboxReceiveGap}
+
   - name: expired records page for an hour
     interval: 1m
     input_series:

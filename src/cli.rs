@@ -7,9 +7,9 @@ use std::process::ExitCode;
 
 use self::args::{Cli, Command};
 use self::commands::{
-    adopt, audit, blocked, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves, purge,
-    receive, reconcile, recover, repartition, replace, resend, restore, retry, run, show, skip, source, status, unhold,
-    verify,
+    acknowledge, adopt, audit, blocked, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves,
+    purge, receive, reconcile, recover, repartition, replace, resend, restore, retry, run, show, skip, source, status,
+    unhold, verify,
 };
 use self::output::Output;
 
@@ -81,6 +81,7 @@ async fn execute(cli: Cli, output: Output) -> anyhow::Result<()> {
         Command::Verify(args) => verify::execute(args, database, output).await,
         Command::Reconcile(args) => Box::pin(reconcile::execute(args, database, output)).await,
         Command::Resend(args) => Box::pin(resend::execute(args, database, output)).await,
+        Command::Acknowledge(args) => acknowledge::execute(args, database, output).await,
         Command::Restore(args) => Box::pin(restore::execute(args, database, output)).await,
         Command::Move(args) => Box::pin(moves::execute(args, database, output)).await,
         Command::Repartition(args) => repartition::execute(args, database, output).await,

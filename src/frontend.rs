@@ -2,6 +2,7 @@
 
 pub(crate) mod contradictions;
 pub(crate) mod encoding;
+pub(crate) mod gaps;
 pub(crate) mod inbox;
 pub(crate) mod message_ref;
 pub(crate) mod name;

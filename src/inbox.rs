@@ -13,6 +13,7 @@ use crate::schema;
 use crate::store::{Store, StoreError, failed};
 
 pub(crate) mod effects;
+pub(crate) mod gaps;
 pub mod handler;
 #[cfg(feature = "cli")]
 pub(crate) mod publisher;
@@ -123,14 +124,17 @@ pub struct Received {
 
 /// `records` is the argument of `outbox_receive`. The messages are committed when this returns.
 async fn receive(store: &Store, records: &str) -> Result<Received, StoreError> {
-    let result = match store_records(store, records).await {
-        // The database's encoding lacks a character. As an escape, it reaches the function.
-        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(UNTRANSLATABLE_CHARACTER) => {
-            store_records(store, &as_ascii(records)).await
-        }
-        result => result,
-    };
+    let mut result = store_records(store, records).await;
+    if let Some(records) = result.as_ref().err().and_then(|error| escaped(error, records)) {
+        result = store_records(store, &records).await;
+    }
     result.map_err(failed("store received messages"))
+}
+
+/// The records to try instead, if the database's encoding lacks a character. As an escape, it
+/// reaches the function.
+pub(crate) fn escaped(error: &sqlx::Error, records: &str) -> Option<String> {
+    (error.as_database_error()?.code()? == UNTRANSLATABLE_CHARACTER).then(|| as_ascii(records))
 }
 
 async fn store_records(store: &Store, records: &str) -> Result<Received, sqlx::Error> {

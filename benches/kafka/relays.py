@@ -106,7 +106,7 @@ class Debezium:
         self._postgres.query(name, sql)
 
     @contextlib.contextmanager
-    def run(self, name: str, scenario: Scenario) -> Iterator[Process]:
+    def run(self, name: str, scenario: Scenario, topic: str = "") -> Iterator[Process]:
         config = DEBEZIUM_TUNING[scenario] | {
             "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
             "database.hostname": "127.0.0.1",
@@ -125,7 +125,7 @@ class Debezium:
             "statistics.metrics.enabled": "false",
             "transforms": "outbox",
             "transforms.outbox.type": "io.debezium.transforms.outbox.EventRouter",
-            "transforms.outbox.route.topic.replacement": name,
+            "transforms.outbox.route.topic.replacement": topic or name,
             "producer.override.acks": "all",
             "producer.override.enable.idempotence": "true",
         }

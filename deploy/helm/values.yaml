@@ -39,7 +39,9 @@ inboxes: {}
 #    kafka: # instead of queueUrl; also the keys of defaults.kafka
 #      topics: [orders]
 #      group: billing # default: `outbox-` and the inbox's source
+#      startAt: "2027-01-31T08:00:00Z" # for a topic that the inbox has never read
 #      idHeader: id # identifies the records of other producers
+#      typeHeader: kind # has their event type
 #      contentType: application/avro # of their records that have no content-type header
 #      # For console.resend: one of the topics, as kafka:TOPIC, or `inbox` to bypass Kafka.
 #      resendTo: inbox # default: the only topic

@@ -9,8 +9,9 @@ use clap::parser::ValueSource;
 use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use super::commands::{
-    adopt, audit, blocked, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves, purge,
-    receive, reconcile, recover, repartition, replace, resend, restore, retry, run, show, skip, source, unhold, verify,
+    acknowledge, adopt, audit, blocked, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves,
+    purge, receive, reconcile, recover, repartition, replace, resend, restore, retry, run, show, skip, source, unhold,
+    verify,
 };
 use super::options::database::DatabaseArgs;
 use super::output::LogFormat;
@@ -29,7 +30,7 @@ pub(crate) const TASKS: [(&str, &[&str]); 7] = [
     ("Deliver", &["run", "receive", "enqueue"]),
     ("Inspect", &["status", "console", "blocked", "gates", "show", "history", "holds", "audit", "verify"]),
     ("Unblock and pause", &["retry", "replace", "skip", "hold", "unhold"]),
-    ("Repair", &["restore", "reconcile", "resend", "consumer"]),
+    ("Repair", &["restore", "reconcile", "resend", "acknowledge", "consumer"]),
     ("Maintain", &["purge", "erase", "recover", "source"]),
     ("Scale", &["move", "repartition"]),
 ];
@@ -133,6 +134,8 @@ pub(crate) enum Command {
     /// Deliver sent messages that a consumer is missing, or have them processed again; audited
     #[command(arg_required_else_help = false)]
     Resend(resend::ResendArgs),
+    /// Close the gaps that `status` shows for a Kafka topic, once they are dealt with; audited
+    Acknowledge(acknowledge::AcknowledgeArgs),
     /// Repair a database that lost commits in a restore or a failover; audited, and safe to repeat
     Restore(restore::RestoreArgs),
     /// Move aggregates to another shard, in order; audited

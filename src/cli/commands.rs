@@ -1,5 +1,6 @@
 //! One module per subcommand.
 
+pub(super) mod acknowledge;
 pub(super) mod adopt;
 pub(super) mod audit;
 pub(super) mod blocked;

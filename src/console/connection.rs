@@ -263,6 +263,7 @@ pub(crate) struct Status {
     pub(crate) conflicts: Vec<RouteConflict>,
     pub(crate) shared_inbox: Vec<String>,
     pub(crate) broken_adoptions: Vec<String>,
+    pub(crate) gaps: Vec<inbox::gaps::Gap>,
     pub(crate) late: Vec<Check>,
     pub(crate) contradictions: Contradictions,
     pub(crate) unfinished_resends: Vec<Resend>,
@@ -283,6 +284,7 @@ impl Status {
             conflicts: routes::route_conflicts(store).await?,
             shared_inbox: routes::shared_inbox(store).await?,
             broken_adoptions: inspect::broken_adoptions(store).await?,
+            gaps: inbox::gaps::gaps(store).await?,
             late: consumer::late_checks(store).await,
             contradictions: inbox::contradictions(store, OLDEST_LISTED as usize, false).await?,
             unfinished_resends: resend::resends(store)

@@ -26,7 +26,7 @@ mod queue;
 mod wait;
 
 #[cfg(feature = "kafka")]
-pub(crate) use {pipeline::commit, queue::InboundError};
+pub(crate) use {pipeline::count, queue::InboundError};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::receiver";

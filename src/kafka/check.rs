@@ -210,9 +210,8 @@ fn check_group(
     group: &Group,
 ) -> Result<(), Fault> {
     let explain = |error| context.explain(&error);
-    let committed = || consumer.committed_offsets(partitions.clone(), TIMEOUT).map_err(explain);
-    group.check_offsets(&context.polling(consumer, committed)?)?;
-    group.check_members(consumer, TIMEOUT)?;
+    let committed = || Group::offsets(consumer, &partitions, TIMEOUT).map_err(explain);
+    group.check(consumer, &context.polling(consumer, committed)?, TIMEOUT)?;
     // A fetch at the end of a partition shows the permission to read.
     partitions.set_all_offsets(Offset::End).and_then(|()| consumer.assign(&partitions)).map_err(explain)?;
     consumer.poll(Duration::from_secs(1)).transpose().map(drop).map_err(explain)

@@ -6,7 +6,6 @@ use std::error::Error;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
@@ -81,7 +80,7 @@ pub(super) struct Context {
     runtime: Handle,
     /// A request that fails for lack of a connection does not say why there is none.
     connection_error: Arc<Mutex<Option<(Instant, Fault)>>>,
-    has_joined: Arc<AtomicBool>,
+    rebalance: Arc<Mutex<Option<bool>>>,
 }
 
 impl Context {
@@ -90,13 +89,13 @@ impl Context {
             cluster: Arc::new(cluster.clone()),
             runtime: Handle::current(),
             connection_error: Arc::default(),
-            has_joined: Arc::default(),
+            rebalance: Arc::default(),
         }
     }
 
-    /// Whether a consumer has become a member of its group.
-    pub(super) fn has_joined(&self) -> bool {
-        self.has_joined.load(Ordering::Relaxed)
+    /// If a consumer's partitions have changed since the last call: whether it has its new ones.
+    pub(super) fn take_rebalance(&self) -> Option<bool> {
+        self.rebalance.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Makes a client with these properties, beside those of the connection.
@@ -236,7 +235,8 @@ impl ClientContext for Context {
 }
 
 impl ConsumerContext for Context {
-    fn post_rebalance(&self, _consumer: &BaseConsumer<Self>, _rebalance: &Rebalance<'_>) {
-        self.has_joined.store(true, Ordering::Relaxed);
+    fn post_rebalance(&self, _consumer: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
+        let is_assigned = matches!(rebalance, Rebalance::Assign(_));
+        *self.rebalance.lock().unwrap_or_else(PoisonError::into_inner) = Some(is_assigned);
     }
 }

@@ -2,6 +2,10 @@
 //!
 //! A record has what a queue's message has, after the same validation. So an inbox recognizes a
 //! message by whichever path it arrives.
+//!
+//! A record's identity is its outbox's source and id, or else its id header, or else its position.
+//! Headers travel with whatever is derived from a record, so a checksum ties an outbox's headers to
+//! the key and value that it wrote.
 
 use std::collections::BTreeMap;
 
@@ -16,16 +20,21 @@ use crate::binary::{self, BINARY_HEADER};
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::publisher::aws::entry::entry;
+use crate::publisher::names::KAFKA_PREFIX;
 use crate::publisher::rejection::Rejection;
 use crate::sendable::{AGGREGATE_TYPE, EVENT_TYPE, MAX_BYTES, OUTBOX_ID};
 
 const SOURCE: &str = "outbox-source";
+const CHECKSUM: &str = "outbox-checksum";
 const CONTENT_TYPE: &str = "content-type";
 const DEBEZIUM_ID: &str = "id";
 const TOMBSTONE: &str = "kafka-tombstone";
 
 /// Where other producers put the event type: ours, that of `CloudEvents`, and Debezium's examples.
 const EVENT_TYPES: [&str; 4] = [EVENT_TYPE, "ce_type", "eventType", "type"];
+
+/// They describe a message of an outbox, and mean nothing on a record that was derived from it.
+const COPIED: [&str; 6] = [SOURCE, OUTBOX_ID, BINARY_HEADER, "created-at", "outbox-cause", "outbox-moved-to"];
 
 /// The longest id that `outbox_receive` takes.
 const MAX_ID_CHARS: usize = 128;
@@ -39,12 +48,37 @@ pub(super) struct Record {
 
 /// Where a record was read.
 #[derive(Clone, Debug)]
-pub(super) struct Position {
+pub(super) struct Location {
     pub(super) topic: String,
     pub(super) partition: i32,
     pub(super) offset: i64,
     /// In milliseconds since the epoch.
     pub(super) timestamp: Option<i64>,
+    /// The [`checksum`] of the key and value that are there.
+    pub(super) checksum: u128,
+    /// The size of a record that was too large to copy.
+    pub(super) omitted_bytes: Option<usize>,
+}
+
+/// Who wrote a record.
+enum Writer {
+    /// With the deduplication id, and the names of the headers that were added on the way.
+    Outbox {
+        id: String,
+        added: Vec<String>,
+    },
+    /// A processor that copies headers, such as Kafka Streams.
+    Processor,
+    Other,
+}
+
+pub(super) fn checksum(key: Option<&[u8]>, value: Option<&[u8]>) -> u128 {
+    let mut hash = Sha256::new();
+    for part in [key, value] {
+        hash.update(part.map_or(-1, |part| part.len() as i64).to_be_bytes());
+        hash.update(part.unwrap_or_default());
+    }
+    hash.finalize()[..16].iter().fold(0, |sum, byte| sum << 8 | u128::from(*byte))
 }
 
 /// The partition that Java's producer chooses.
@@ -77,19 +111,50 @@ impl Record {
         // What follows the source is not the message's own, and an inbox leaves it out.
         headers.push((SOURCE.to_owned(), source.into()));
         headers.extend(added.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
-        Ok(Self { key: Some(entry.group.into_bytes()), value: Some(value), headers })
+        Ok(Self { key: Some(entry.group.into_bytes()), value: Some(value), headers }.with_checksum())
+    }
+
+    fn with_checksum(mut self) -> Self {
+        let checksum = checksum(self.key.as_deref(), self.value.as_deref());
+        self.headers.push((CHECKSUM.to_owned(), format!("{checksum:032x}").into_bytes()));
+        self
     }
 
     /// An element of the argument of `outbox_receive`. It accepts any record.
-    pub(super) fn into_stored(mut self, at: &Position, subscription: &Subscription) -> Value {
-        let own_id = self.take_own_id();
+    pub(super) fn into_stored(mut self, at: &Location, is_unread: bool, subscription: &Subscription) -> Value {
+        let writer = self.take_writer(at);
         // Kafka's rule for a repeated name is that the last one counts. Debezium's own headers
         // change when it restarts, which would make its duplicates look like new contents.
         let mut headers: BTreeMap<_, _> = (self.headers.iter())
             .filter(|(name, _)| !name.starts_with("__debezium."))
             .map(|(name, value)| (name.clone(), text_or_base64(value)))
             .collect();
-        let id = own_id.clone().unwrap_or_else(|| foreign_id(&headers, at, subscription));
+        let header_id = header_id(&headers, at, subscription);
+        // Its time tells it from the record at the same position of a recreated topic.
+        let position = format!("{}-{}-{}", at.partition, at.offset, at.timestamp.unwrap_or(0));
+        let mut kafka = json!({ "source": format!("{KAFKA_PREFIX}{}", at.topic), "isUnread": is_unread });
+        let (id, own_id) = match writer {
+            Writer::Outbox { id, added } => {
+                kafka["added"] = added.into();
+                if let Some(alias) = header_id {
+                    kafka["alias"] = alias.into();
+                }
+                (id.clone(), Some(id))
+            }
+            Writer::Processor => {
+                headers.retain(|name, _| !COPIED.contains(&name.as_str()));
+                // Debezium's header may have been copied too.
+                let id = header_id.filter(|_| subscription.id_header.is_some());
+                (id.unwrap_or_else(|| format!("derived-{position}")), None)
+            }
+            Writer::Other => (header_id.unwrap_or(position), None),
+        };
+        if let Some(bytes) = at.omitted_bytes {
+            let Location { topic, partition, offset, .. } = at;
+            kafka["omitted"] =
+                format!("it has {bytes} bytes, and is only at offset {offset} of partition {partition} of {topic}")
+                    .into();
+        }
         let content_type = match (headers.remove(BINARY_HEADER), &self.value) {
             (Some(marked), _) => Some(marked),
             (None, Some(value)) if own_id.is_none() => foreign_content_type(value, &headers, subscription),
@@ -108,7 +173,8 @@ impl Record {
                 }
             },
         };
-        let event_type = EVENT_TYPES.iter().find_map(|name| headers.get(*name).cloned());
+        let named = subscription.type_header.as_deref().filter(|_| own_id.is_none());
+        let event_type = named.into_iter().chain(EVENT_TYPES).find_map(|name| headers.get(name).cloned());
         let event_type = event_type.or_else(|| self.value.is_none().then(|| "tombstone".to_owned()));
         headers.extend(event_type.map(|name| (EVENT_TYPE.to_owned(), name)));
         let aggregate_type = at.topic.strip_prefix(DEBEZIUM_TOPIC).unwrap_or(&at.topic);
@@ -117,6 +183,7 @@ impl Record {
         let attributes = headers.into_iter().map(|(name, value)| (name, json!({ "stringValue": value })));
         json!({
             "kafkaTopic": at.topic,
+            "kafka": kafka,
             "messageId": id,
             "body": body,
             "attributes": {
@@ -128,30 +195,37 @@ impl Record {
         })
     }
 
-    /// The deduplication id, if an outbox wrote this record. Removes what [`Self::of`] has added.
-    fn take_own_id(&mut self) -> Option<String> {
+    /// Removes what [`Self::of`] has added.
+    fn take_writer(&mut self, at: &Location) -> Writer {
+        let Some((source, id)) = self.own_id() else { return Writer::Other };
+        let mut added = self.headers.split_off(source);
+        // Released dispatchers send none.
+        let checksum = added.iter().rfind(|(name, _)| name == CHECKSUM);
+        let is_derived = checksum.is_some_and(|(_, value)| *value != format!("{:032x}", at.checksum).as_bytes());
+        // A processor may have set a content type or an id of its own, behind the checksum.
+        let ours = if is_derived { added.iter().rposition(|(name, _)| name == CHECKSUM) } else { None };
+        let theirs = added.split_off(ours.map_or(added.len(), |place| place + 1));
+        added.retain(|(name, _)| ![SOURCE, CHECKSUM, CONTENT_TYPE, DEBEZIUM_ID].contains(&name.as_str()));
+        let names = added.iter().map(|(name, _)| name.clone()).filter(|name| !name.starts_with("outbox")).collect();
+        self.headers.extend(added.into_iter().chain(theirs));
+        if is_derived { Writer::Processor } else { Writer::Outbox { id, added: names } }
+    }
+
+    /// The place of the source among the headers, and the deduplication id.
+    fn own_id(&self) -> Option<(usize, String)> {
         let last = |wanted: &str| self.headers.iter().rposition(|(name, _)| name == wanted);
         let (source, id) = (last(SOURCE)?, last(OUTBOX_ID)?);
         let text = |place: usize| str::from_utf8(&self.headers[place].1).ok();
-        let own_id = format!("{}-{}", text(source)?, text(id)?.parse::<u64>().ok()?);
-        if own_id.len() > MAX_ID_CHARS {
-            return None;
-        }
-        let added = self.headers.split_off(source).into_iter();
-        self.headers.extend(added.filter(|(name, _)| ![SOURCE, CONTENT_TYPE, DEBEZIUM_ID].contains(&name.as_str())));
-        Some(own_id)
+        let id = format!("{}-{}", text(source)?, text(id)?.parse::<u64>().ok()?);
+        (id.len() <= MAX_ID_CHARS).then_some((source, id))
     }
 }
 
-/// Without an id of the producer's, a record is known by its position. Its time tells it from the
-/// record at the same position of a recreated topic.
-fn foreign_id(headers: &BTreeMap<String, String>, at: &Position, subscription: &Subscription) -> String {
+/// The id that a producer has given the record.
+fn header_id(headers: &BTreeMap<String, String>, at: &Location, subscription: &Subscription) -> Option<String> {
     let name = subscription.id_header.as_deref().or(at.topic.starts_with(DEBEZIUM_TOPIC).then_some(DEBEZIUM_ID));
-    match name.and_then(|name| headers.get(name)).filter(|id| !id.is_empty()) {
-        Some(id) if id.len() <= MAX_ID_CHARS => id.clone(),
-        Some(id) => STANDARD.encode(Sha256::digest(id)),
-        None => format!("{}-{}-{}", at.partition, at.offset, at.timestamp.unwrap_or(0)),
-    }
+    let id = headers.get(name?).filter(|id| !id.is_empty())?;
+    Some(if id.len() <= MAX_ID_CHARS { id.clone() } else { STANDARD.encode(Sha256::digest(id)) })
 }
 
 /// The content type of another producer's value, if that is not text.
@@ -185,9 +259,10 @@ mod tests {
     use super::*;
 
     fn stored(record: Record) -> Value {
-        let at = Position { topic: "orders".to_owned(), partition: 2, offset: 7, timestamp: Some(1_700_000_000_000) };
-        let subscription = Subscription { topics: [].into(), group: None, id_header: None, content_type: None };
-        record.into_stored(&at, &subscription)
+        let (timestamp, checksum) = (Some(1_700_000_000_000), checksum(record.key.as_deref(), record.value.as_deref()));
+        let at =
+            Location { topic: "orders".to_owned(), partition: 2, offset: 7, timestamp, checksum, omitted_bytes: None };
+        record.into_stored(&at, true, &Subscription::default())
     }
 
     proptest! {
@@ -195,7 +270,7 @@ mod tests {
         fn any_record_has_an_id_and_keeps_its_value(
             key in option::of(vec(any::<u8>(), 0..9)),
             value in prop_oneof![vec(any::<u8>(), 0..9), ".{0,9}".prop_map(String::into_bytes)],
-            headers in vec(("outbox-source|outbox-id|outbox-binary|content-type|.{0,3}",
+            headers in vec(("outbox-source|outbox-id|outbox-checksum|outbox-binary|content-type|.{0,3}",
                 prop_oneof![vec(any::<u8>(), 0..3), "[0-9]{1,200}".prop_map(String::into_bytes)]), 0..5),
         ) {
             let stored = stored(Record { key, value: Some(value.clone()), headers });

@@ -42,13 +42,17 @@ pub(crate) struct KafkaRoutes {
 }
 
 /// The topics that fill an inbox.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Subscription {
     pub(crate) topics: BTreeSet<String>,
     /// `None`: one that only this inbox has.
     pub(crate) group: Option<String>,
     /// The header that identifies another producer's record.
     pub(crate) id_header: Option<String>,
+    /// The header with the event type of another producer's record.
+    pub(crate) type_header: Option<String>,
+    /// Where a topic that the inbox has never read begins, in milliseconds since the epoch.
+    pub(crate) start_at: Option<i64>,
     /// Other producers' values are bytes of this type.
     pub(crate) content_type: Option<String>,
 }

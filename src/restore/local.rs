@@ -31,6 +31,8 @@ pub(super) struct Sender {
     pub(super) source: String,
     /// If not, it is the queue or topic of another kind of producer.
     pub(super) is_outbox: bool,
+    /// It is a Kafka topic, which the receivers read again from the restored position.
+    pub(super) has_position: bool,
 }
 
 pub(super) struct Schema {

@@ -184,15 +184,15 @@ async fn open_consumer(peer: &Peer, subject: &str) -> Result<Store, RestoreError
 pub(super) fn uncovered<'a>(request: &Request, inbox: &Local, links: impl Iterator<Item = &'a Link>) -> Vec<Decision> {
     let covered: BTreeSet<_> = links.map(|link| &link.source).collect();
     let is_open = |source| !covered.contains(source) && !request.ignored_sources.contains(source);
-    let decisions = inbox.senders.iter().filter(|sender| is_open(&sender.source)).map(|sender| {
+    let decisions = inbox.senders.iter().filter(|sender| !sender.has_position && is_open(&sender.source)).map(|sender| {
         let source = &sender.source;
         let kind = if sender.is_outbox { Topic::NoProducer } else { Topic::ForeignSource };
         let remedy = if sender.is_outbox {
             "name its outbox with --producer (`outbox source` there prints this name). If it has sent nothing since \
              the backup"
         } else if source.starts_with(KAFKA_PREFIX) {
-            "no outbox sent them, so stop the receivers, and rewind their group with `kafka-consumer-groups.sh \
-             --reset-offsets --to-earliest`. After that"
+            "the backup is from before this inbox stored its positions, so rewind the stopped receivers' group to \
+             that time with `kafka-consumer-groups.sh --reset-offsets`. After that"
         } else {
             "no outbox sent them, so ask their producer to repeat what it has sent since the backup. After that"
         };

@@ -11,14 +11,14 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 39 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 40 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
                       outbox_received_expired, outbox_resend, outbox_resend_item, outbox_source_period,
                       outbox_sample_history, outbox_response, outbox_received_traits, outbox_failure,
                       outbox_reconciliation, outbox_topic, outbox_received_horizon, outbox_cause,
-                      outbox_received_cause
+                      outbox_received_cause, outbox_position, outbox_gap, outbox_received_alias
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
@@ -46,6 +46,7 @@ REVOKE ALL ON FUNCTION outbox_apply_again, outbox_apply_lock, outbox_compare, ou
     outbox_statement_sees_record FROM PUBLIC;
 REVOKE ALL ON FUNCTION outbox_percent_decode, outbox_receive_replay, outbox_record_cause, outbox_with_cause
     FROM PUBLIC;
+REVOKE ALL ON FUNCTION outbox_advance_positions, outbox_receive_alias, outbox_receive_kafka FROM PUBLIC;
 
 -- Every insert reads these, whoever writes it. A dump that was restored without rights has lost that.
 GRANT SELECT ON SEQUENCE outbox_horizon, outbox_server, outbox_sleep TO PUBLIC;
@@ -150,6 +151,12 @@ GRANT SELECT ON outbox_cause TO outbox_dispatcher, outbox_operator, outbox_reade
 GRANT SELECT (message_id, original_id, handling, key, place, is_dropped, sender, source, producer_id)
     ON outbox_received_cause TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT EXECUTE ON FUNCTION outbox_with_cause TO outbox_operator;
+
+-- An inbox's positions in Kafka, and its gaps, which `outbox acknowledge` deletes
+GRANT SELECT (source, partition, next_offset, first_offset, unread_from, last_offset) ON outbox_position
+    TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT SELECT ON outbox_gap TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT DELETE ON outbox_gap TO outbox_operator;
 
 -- Where everybody may use the schema this changes nothing, and whoever migrates may not own it.
 DO $$

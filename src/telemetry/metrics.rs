@@ -307,7 +307,7 @@ const RECEIVER_LAG: Metric = own(
     "outbox_receiver_lag_messages",
     Kind::Gauge,
     &[TOPIC],
-    "Records of a Kafka topic that the consumer group has not stored yet; equal in all of its receivers",
+    "Records of a Kafka topic that the inbox has not stored yet, also behind an open transaction; equal in all of its receivers",
 );
 const RECORDS_EXPIRED: Metric = own(
     "outbox_receive_expired_total",
@@ -375,6 +375,8 @@ pub(crate) const UNROUTED_TYPES: Metric =
     of_table("outbox_unrouted_aggregate_types", &[], "Aggregate types of messages for which a dispatcher has no route");
 pub(crate) const BROKEN_ADOPTIONS: Metric =
     of_table("outbox_broken_adoptions", &[], "Adopted tables whose new rows are not all forwarded");
+pub(crate) const GAPS: Metric =
+    of_table("outbox_receive_gaps", &[], "Gaps in an inbox's Kafka partitions that no operator has acknowledged");
 pub(crate) const WAITING_MOVES: Metric =
     of_table("outbox_waiting_moves", &[], "Aggregates whose messages wait under a hold of `outbox move`");
 pub(crate) const GUARD_WAITERS: Metric =
@@ -515,6 +517,7 @@ pub const CATALOG: &[Metric] = &[
     PURGED,
     UNROUTED_TYPES,
     BROKEN_ADOPTIONS,
+    GAPS,
     WAITING_MOVES,
     GUARD_WAITERS,
     LONGEST_GUARD_WAIT,

@@ -161,7 +161,11 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
     outbox_migrations.installed_on
     outbox_migrations.checksum
     outbox_migrations.execution_time
+    outbox_position.last_checksum
     outbox_received.digest
+    outbox_received_alias.message_id
+    outbox_received_alias.source
+    outbox_received_alias.producer_id
     outbox_received_cause.digest
     outbox_received_horizon.source
     outbox_received_horizon.written_at

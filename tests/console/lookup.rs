@@ -125,6 +125,13 @@ async fn search_suggests_an_aggregate_in_another_case() {
 }
 
 #[tokio::test]
+async fn the_overview_shows_a_gap() {
+    let (it, inbox) = Fixture::with_inbox().await;
+    sql(&inbox, "INSERT INTO outbox_gap VALUES ('kafka:orders', 2, 'expired', 7, 3)").await;
+    it.client.until("/", "Gap:").await.has("kafka:orders, partition 2").has("acknowledge kafka:orders");
+}
+
+#[tokio::test]
 async fn the_overview_warns_of_a_shared_inbox() {
     let (it, inbox) = Fixture::with_inbox().await;
     let leases = "INSERT INTO outbox_destination (kind, name, reported_by, routes, routes_until, source_queue, webhooks) \

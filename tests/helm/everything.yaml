@@ -94,6 +94,8 @@ inboxes:
       topics: [orders, outbox.event.customer]
       group: shipping
       idHeader: id
+      typeHeader: kind
+      startAt: "2027-01-31T08:00:00Z"
       contentType: application/avro
       resendTo: kafka:orders
 

@@ -155,10 +155,12 @@ async fn a_forgotten_producer_is_reported() {
 }
 
 #[tokio::test]
-async fn a_foreign_topic_must_be_rewound() {
+async fn a_topic_with_a_position_needs_no_decision() {
     let chain = having_lost(2).await;
     sql(&chain.billing, "UPDATE ledger.outbox_received SET source = 'kafka:cdc', outbox_id = NULL").await;
     assert_eq!(chain.restore("").await.verdict(), (1, vec!["foreign_source"]));
+    sql(&chain.billing, "INSERT INTO ledger.outbox_position VALUES ('kafka:cdc', 0, 2, 0, 0)").await;
+    assert_eq!(chain.restore("").await.verdict(), (0, vec![]));
 }
 
 #[tokio::test]

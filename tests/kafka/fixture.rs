@@ -8,7 +8,7 @@ use rdkafka::admin::{AdminClient, AdminOptions, NewPartitions, NewTopic, TopicRe
 use rdkafka::client::DefaultClientContext;
 use rdkafka::config::FromClientConfig;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
-use rdkafka::message::{Header, OwnedHeaders};
+use rdkafka::message::{Header, Headers as _, Message as _, OwnedHeaders};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use serde_json::Value;
@@ -20,6 +20,12 @@ use crate::inbox::{Inbox, assert_has};
 use crate::outbox::{Outbox, Ran};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) const DRAIN: &str = "receive --drain RECEIVE";
+
+pub(crate) fn signal(running: &Running, name: &str) {
+    assert!(Command::new("kill").args([name, &running.id().to_string()]).status().unwrap().success());
+}
 
 pub(crate) fn variable(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set: run the tests with `make test`"))
@@ -37,6 +43,8 @@ fn admin() -> AdminClient<DefaultClientContext> {
 pub(crate) fn unique(prefix: &str) -> String {
     format!("{prefix}{:016x}", rand::random::<u64>())
 }
+
+pub(crate) type TextRecord = (String, String, Vec<(String, String)>);
 
 pub(crate) struct Topic(pub(crate) String);
 
@@ -87,14 +95,45 @@ impl Topic {
 
     /// The offset of the group that is named like the topic, in the first partition.
     pub(crate) fn committed(&self) -> Offset {
+        self.committed_with_metadata().0
+    }
+
+    pub(crate) fn committed_with_metadata(&self) -> (Offset, String) {
         let consumer: BaseConsumer = client(&[("group.id", &self.0)]);
-        consumer.committed_offsets(self.at(Offset::Invalid), TIMEOUT).unwrap().elements()[0].offset()
+        let list = consumer.committed_offsets(self.at(Offset::Invalid), TIMEOUT).unwrap();
+        let element = list.elements().remove(0);
+        (element.offset(), element.metadata().to_owned())
     }
 
     /// Commits as another consumer of that group.
-    pub(crate) fn commit(&self, offset: i64) {
+    pub(crate) fn commit(&self, offset: i64, metadata: &str) {
+        let (consumer, list): (BaseConsumer, _) = (client(&[("group.id", &self.0)]), self.at(Offset::Offset(offset)));
+        list.elements()[0].set_metadata(metadata);
+        consumer.commit(&list, CommitMode::Sync).unwrap();
+    }
+
+    /// As brokers do once that group has been empty for a week.
+    pub(crate) async fn forget_group(&self) {
+        admin().delete_groups(&[&self.0], &AdminOptions::new()).await.unwrap().remove(0).unwrap();
+    }
+
+    /// With a timestamp of the producer's choice, in milliseconds.
+    pub(crate) async fn write_at(&self, timestamp: i64, value: &str) {
+        let record = FutureRecord::to(&self.0).key("a").payload(value).timestamp(timestamp);
+        client::<FutureProducer>(&[]).send(record, TIMEOUT).await.unwrap();
+    }
+
+    /// The key, value and ordered headers of each record in the first partition, all of them text.
+    pub(crate) fn read(&self) -> Vec<TextRecord> {
         let consumer: BaseConsumer = client(&[("group.id", &self.0)]);
-        consumer.commit(&self.at(Offset::Offset(offset)), CommitMode::Sync).unwrap();
+        consumer.assign(&self.at(Offset::Beginning)).unwrap();
+        let text = |bytes: Option<&[u8]>| str::from_utf8(bytes.unwrap()).unwrap().to_owned();
+        let records = (0..self.end(0).unwrap()).map(|_| {
+            let record = consumer.poll(TIMEOUT).unwrap().unwrap();
+            let headers = record.headers().unwrap().iter().map(|header| (header.key.to_owned(), text(header.value)));
+            (text(record.key()), text(record.payload()), headers.collect())
+        });
+        records.collect()
     }
 
     /// Writes as another producer.
@@ -161,6 +200,7 @@ impl Pipeline {
             self.handler.url()
         );
         let command = command.replace("SEND", &format!("--kafka-brokers={brokers} --queue-url=kafka:{topic}"));
+        let command = command.replace("=BROKERS", &format!("={brokers}"));
         command.replace("RECEIVE", &receive).replace("TOPIC", topic).split(' ').map(str::to_owned).collect()
     }
 
@@ -183,6 +223,13 @@ impl Pipeline {
     pub(crate) async fn start(&self, command: &str) -> Running {
         Running::command(&self.inbox.database, &self.words(command).iter().map(String::as_str).collect::<Vec<_>>())
             .await
+    }
+
+    /// The cause and size of each gap that `status` shows.
+    pub(crate) fn gaps(&self) -> Vec<String> {
+        let status = self.ok("--json status --schema=ledger").json();
+        let gaps = status["gaps"].as_array().into_iter().flatten();
+        gaps.map(|gap| format!("{} {}", gap["cause"].as_str().unwrap(), gap["offsets"])).collect()
     }
 
     /// One attribute of each event that the handler got.

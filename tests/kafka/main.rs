@@ -2,12 +2,15 @@
 
 mod checking;
 mod fixture;
+mod identity;
 #[path = "../inbox/fixture.rs"]
 #[expect(dead_code, reason = "shared with the tests of the inbox")]
 mod inbox;
 #[path = "../cli/outbox.rs"]
 #[expect(dead_code, reason = "shared with the tests of the command line")]
 mod outbox;
+mod positions;
 mod receiving;
 mod security;
 mod sending;
+mod stalls;

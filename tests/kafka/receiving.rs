@@ -1,6 +1,5 @@
 //! Topics as the source of an inbox.
 
-use std::process::Command;
 use std::time::Duration;
 
 use ordered_outbox::NewMessage;
@@ -8,14 +7,12 @@ use rdkafka::Offset;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
 use serde_json::{Value, json};
 use test_support::handler::Reply;
-use test_support::{eventually, eventually_within, execute, seed};
+use test_support::{eventually, execute, seed};
 
-use crate::fixture::{Pipeline, client, unique};
+use crate::fixture::{DRAIN, Pipeline, client, unique};
 use crate::inbox::assert_has;
 use crate::inbox::service::{INVOICE, Service};
 use crate::outbox::Outbox;
-
-const DRAIN: &str = "receive --drain RECEIVE";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_reach_the_handler_in_order_with_their_ids() {
@@ -103,95 +100,6 @@ async fn debeziums_repetition_after_a_restart_is_a_duplicate() {
     assert_has(&it.ok(DRAIN), "2 stored, 1 duplicate, 0 gated");
     assert_eq!(it.handled("id"), ["e1", "e2"]);
     assert_eq!(it.handled("aggregatetype")[0], it.topic.0["outbox.event.".len()..]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rewound_offset_doubles_nothing() {
-    let it = Pipeline::new(1).await;
-    it.topic.write_all(&["same", "same"]).await;
-    assert_has(&it.ok(DRAIN), "2 stored, 0 duplicate");
-    it.topic.commit(0);
-    assert_has(&it.ok(DRAIN), "0 stored, 2 duplicate, 0 gated");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_group_of_a_plain_consumer_is_taken_over() {
-    let it = Pipeline::new(1).await;
-    it.topic.write_all(&["1", "2"]).await;
-    it.topic.commit(1);
-    it.ok(DRAIN);
-    assert_eq!(it.inbox.bodies().await, ["2"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rewind_past_the_inboxs_memory_is_a_gate() {
-    let it = Pipeline::new(1).await;
-    it.topic.write_all(&["old"]).await;
-    it.ok(DRAIN);
-    it.inbox.sql("DELETE FROM outbox; UPDATE outbox_received SET received_at = now() - interval '31 days'").await;
-    it.inbox.sql("SELECT outbox_purge_records('1 day', 10)").await;
-    // The same record, had it been written 31 days ago too.
-    it.inbox.sql("UPDATE outbox_received_horizon SET written_at = now()").await;
-
-    it.topic.commit(0);
-    it.topic.write(Some(b"b"), Some(b"new"), &[]).await;
-    it.ok(DRAIN);
-    assert_eq!(it.inbox.error_codes().await, ["PossibleDuplicate", ""]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_recreated_topic_is_read_from_its_beginning() {
-    let it = Pipeline::new(1).await;
-    it.topic.write_all(&["1", "2"]).await;
-    let running = it.start("receive RECEIVE").await;
-    eventually("the offset is committed", || async { it.topic.committed() == Offset::Offset(2) }).await;
-
-    // It wakes at offset 2 of a topic that has more records than that.
-    let signal =
-        |name: &str| assert!(Command::new("kill").args([name, &running.id().to_string()]).status().unwrap().success());
-    signal("-STOP");
-    it.topic.delete().await;
-    it.topic.create(1, &[]).await;
-    it.topic.write_all(&["1", "4", "5"]).await;
-    signal("-CONT");
-
-    eventually_within(Duration::from_mins(1), "all are stored", || async { it.inbox.bodies().await.len() >= 5 }).await;
-    assert_eq!(it.inbox.bodies().await, ["1", "2", "1", "4", "5"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn no_offset_is_committed_before_its_record_is_stored() {
-    let it = Pipeline::new(1).await;
-    it.topic.write_all(&["1"]).await;
-    it.ok(DRAIN);
-    it.inbox.sql("ALTER TABLE outbox_received ADD CONSTRAINT broken CHECK (false) NOT VALID").await;
-    it.topic.write_all(&["2"]).await;
-
-    let running = it.start("receive RECEIVE").await;
-    let has_failed = |metrics: String| metrics.contains("outbox_receiver_paused 1");
-    eventually("storing fails", || async { has_failed(running.metrics().await) }).await;
-    Command::new("kill").args(["-TERM", &running.id().to_string()]).status().unwrap();
-    eventually("it has stopped", || async { tokio::net::TcpStream::connect(&running.address).await.is_err() }).await;
-    assert_eq!(it.topic.committed(), Offset::Offset(1));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn expired_records_are_counted() {
-    let it = Pipeline::new(1).await;
-    it.topic.write_all(&["1"]).await;
-    it.ok(DRAIN);
-    it.topic.write_all(&["2", "3", "4"]).await;
-    it.topic.expire_below(3).await;
-
-    let running = it.start("receive RECEIVE").await;
-    let series = |name: &str, value: u8| format!("{name}{{queue=\"kafka:{}\"}} {value}\n", it.topic.0);
-    let expected = [series("outbox_receive_expired_total", 2), series("outbox_receiver_lag_messages", 0)];
-    eventually("two are counted", || async {
-        let metrics = running.metrics().await;
-        expected.iter().all(|series| metrics.contains(series))
-    })
-    .await;
-    assert_eq!(it.inbox.bodies().await, ["1", "4"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -51,6 +51,7 @@ async fn a_record_has_the_bytes_and_the_headers() {
     let headers = json!({
         "outbox-source": "shop", "outbox-id": "1", "event-type": "Scanned", "aggregate-type": "order", "tenant": "7",
         "created-at": "2026-01-02T03:04:05.000000Z", "outbox-binary": "application/avro", "content-type": "application/avro",
+        "outbox-checksum": "b7e0f19ea68d99e3ba489fcead543523",
     });
     assert_eq!(record["headers"], headers);
 }

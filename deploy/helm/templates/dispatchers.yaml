@@ -48,6 +48,8 @@
     "OUTBOX_RECEIVE_KAFKA_TOPICS" (join "," .kafka.topics)
     "OUTBOX_KAFKA_GROUP" .kafka.group
     "OUTBOX_KAFKA_ID_HEADER" .kafka.idHeader
+    "OUTBOX_KAFKA_TYPE_HEADER" .kafka.typeHeader
+    "OUTBOX_KAFKA_START_AT" .kafka.startAt
     "OUTBOX_KAFKA_CONTENT_TYPE" .kafka.contentType
   )) }}
 {{- end }}

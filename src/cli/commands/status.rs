@@ -10,6 +10,7 @@ use crate::frontend;
 use crate::frontend::text::{self, age, exact_name, one_line};
 use crate::inbox;
 use crate::inbox::effects::{Blocker, Contradictions};
+use crate::inbox::gaps::Gap;
 use crate::inspect;
 use crate::inspect::gates::GateFilter;
 use crate::inspect::guard_waits::GuardWait;
@@ -48,6 +49,9 @@ struct Document {
     /// Of an inbox; the ten newest are listed.
     #[serde(skip_serializing_if = "Contradictions::is_empty")]
     contradictions: Contradictions,
+    /// Of an inbox, until `outbox acknowledge`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    gaps: Vec<Gap>,
     /// Who waits for a route that is missing.
     waiting_for_route: Vec<WaitsForRoute>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -85,6 +89,7 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
         guard_waits: inspect::guard_waits(&store).await?,
         require_apply: if inbox::is_inbox(&store).await? { Some(inbox::requires_apply(&store).await?) } else { None },
         contradictions: inbox::contradictions(&store, 10, true).await?,
+        gaps: inbox::gaps::gaps(&store).await?,
         waiting_for_route,
         route_conflicts,
         shared_inbox: routes::shared_inbox(&store).await?,
@@ -112,6 +117,7 @@ fn text(
         guard_waits,
         require_apply,
         contradictions,
+        gaps,
         waiting_for_route,
         route_conflicts,
         shared_inbox,
@@ -149,6 +155,7 @@ fn text(
     parts.extend(blocking_sessions.iter().map(frontend::contradictions::blocker));
     parts.extend(guard_waits.iter().map(|wait| one_line(&wait.to_string())));
     parts.extend(frontend::contradictions::text(contradictions));
+    parts.extend(gaps.iter().map(|gap| format!("gap: {}", one_line(&frontend::gaps::explanation(gap)))));
     parts.extend(waiting_for_route.iter().map(without_route));
     parts.extend(route_conflicts.iter().map(|RouteConflict { dispatcher, reason, .. }| {
         one_line(&format!("route conflict, {dispatcher} waits: {reason}"))

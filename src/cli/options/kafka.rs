@@ -146,6 +146,16 @@ pub(crate) struct SubscriptionArgs {
     #[arg(long = "kafka-id-header", value_name = "NAME", env = "OUTBOX_KAFKA_ID_HEADER", hide_env_values = true)]
     #[arg(value_parser = name)]
     id_header: Option<String>,
+    /// Header with the event type of another producer's record [default: event-type, `ce_type`,
+    /// `eventType` or type]
+    #[arg(long = "kafka-type-header", value_name = "NAME", env = "OUTBOX_KAFKA_TYPE_HEADER", hide_env_values = true)]
+    #[arg(value_parser = name)]
+    type_header: Option<String>,
+    /// Begin a topic that this inbox has never read at this time, such as 2027-01-31T08:00:00Z
+    /// [default: at the group's offsets, or else at its beginning]
+    #[arg(long = "kafka-start-at", value_name = "TIME", env = "OUTBOX_KAFKA_START_AT", hide_env_values = true)]
+    #[arg(value_parser = crate::frontend::time::time)]
+    start_at: Option<chrono::DateTime<chrono::Utc>>,
     /// Content type of other producers' records that have no header content-type, such as application/avro
     #[arg(long = "kafka-content-type", value_name = "TYPE", env = "OUTBOX_KAFKA_CONTENT_TYPE", hide_env_values = true)]
     #[arg(value_parser = name)]
@@ -155,11 +165,13 @@ pub(crate) struct SubscriptionArgs {
 impl SubscriptionArgs {
     /// `None` without a topic.
     pub(crate) fn subscription(self) -> Option<Subscription> {
-        let Self { topics, group, id_header, content_type } = self;
+        let Self { topics, group, id_header, type_header, start_at, content_type } = self;
         (!topics.is_empty()).then(|| Subscription {
             topics: topics.into_iter().collect(),
             group,
             id_header,
+            type_header,
+            start_at: start_at.map(|time| time.timestamp_millis()),
             content_type,
         })
     }

@@ -92,6 +92,10 @@ async fn card(connection: &Connection) -> Finding {
     });
     findings.extend(reconciliation_findings(status));
     findings.extend(contradiction_finding(&live, &status.contradictions));
+    findings.extend(status.gaps.iter().map(|gap| {
+        let text = with_schema(&live, &frontend::gaps::explanation(gap));
+        (Tone::Bad, html! { span { strong { "Gap: " } (prose(&text)) "." } })
+    }));
     findings.extend(guard_findings(&live, &status.guard_waits));
     findings.extend(other_findings(&live, status));
     let tone = findings.iter().map(|finding| finding.0).max().unwrap_or(Tone::Good);

@@ -134,6 +134,8 @@ async fn sample(store: &Store, interval: Duration) -> Result<Sample, StoreError>
         metrics::set_of(&metrics::BEHIND_BLOCKED, state.as_str(), waiting as f64);
     }
     if inbox::is_inbox(store).await? {
+        let gaps = inbox::gaps::gaps(store).await?;
+        metrics::set(&metrics::GAPS, gaps.iter().map(|gap| gap.partitions.len()).sum::<usize>() as f64);
         count_contradictions(store, interval).await?;
     }
     Ok(sample)

@@ -37,6 +37,13 @@ impl Pause {
 
     /// Waits after a failure. Returns whether to retry, which a stopping receiver does not.
     pub(crate) async fn after(&mut self, step: &'static str, error: InboundError) -> Result<bool, ReceiverError> {
+        let retries = self.report(step, error)?;
+        let wait = tokio::time::sleep(BACKOFF.full_jitter(retries));
+        Ok(self.stop.run_until_cancelled(wait).await.is_some())
+    }
+
+    /// Reports a failure without waiting. Returns how often it was retried.
+    pub(crate) fn report(&mut self, step: &'static str, error: InboundError) -> Result<u32, ReceiverError> {
         metrics::receive_failed(step);
         if self.is_drain && !error.is_transient {
             return Err(ReceiverError::Blocked(error.text));
@@ -47,11 +54,10 @@ impl Pause {
         }
         repeated!(target: LOG, self.logged, warn, step, error = error.text, "receiving is paused; retrying");
         self.pulse.report(Some(if error.is_transient { Obstacle::Outage } else { Obstacle::Rejected(error.text) }));
-        let wait = tokio::time::sleep(BACKOFF.full_jitter(retries));
-        Ok(self.stop.run_until_cancelled(wait).await.is_some())
+        Ok(retries)
     }
 
-    pub(super) async fn after_store(&mut self, error: StoreError) -> Result<bool, ReceiverError> {
+    pub(crate) async fn after_store(&mut self, error: StoreError) -> Result<bool, ReceiverError> {
         let is_transient = matches!(Obstacle::from(&error), Obstacle::Outage);
         self.after("store", InboundError { text: error.to_string(), is_transient }).await
     }

@@ -256,14 +256,8 @@ impl Pipeline {
 }
 
 /// Retries until the records are committed. Returns false if the receiver stops first.
-pub(crate) async fn commit(
-    store: &Store,
-    records: &str,
-    pause: &mut Pause,
-    total: &mut Received,
-) -> Result<bool, ReceiverError> {
-    static GATED: Repeated = Repeated::new();
-    let Received { stored, duplicates, gated, .. } = loop {
+async fn commit(store: &Store, records: &str, pause: &mut Pause, total: &mut Received) -> Result<bool, ReceiverError> {
+    let received = loop {
         let error = match receive(store, records).await {
             Ok(received) => break received,
             Err(error) => error,
@@ -273,6 +267,13 @@ pub(crate) async fn commit(
         }
     };
     pause.succeeded("store");
+    count(total, received);
+    Ok(true)
+}
+
+/// Adds what one statement has stored to the total and the metrics.
+pub(crate) fn count(total: &mut Received, Received { stored, duplicates, gated, .. }: Received) {
+    static GATED: Repeated = Repeated::new();
     total.stored += stored;
     total.duplicates += duplicates;
     total.gated += gated;
@@ -280,7 +281,6 @@ pub(crate) async fn commit(
     if gated > 0 {
         repeated!(target: LOG, GATED, error, messages = gated, "received messages were stored as gates");
     }
-    Ok(true)
 }
 
 pub(super) const MAX_POLLS: usize = 32;

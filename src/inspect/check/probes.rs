@@ -63,7 +63,9 @@ pub(super) fn of(work: &str, is_inbox: bool) -> Vec<(&'static str, Vec<Probe>)> 
         "housekeeper" => vec![("purge", purge())],
         "producer" => vec![("enqueue", enqueue())],
         "receiver" if is_inbox => {
-            vec![("outbox_receive", vec![run("receive", query_file!("src/inbox/sql/receive.sql", "[]"))])]
+            let receive = run("receive", query_file!("src/inbox/sql/receive.sql", "[]"));
+            let store = run("store positions", query_file!("src/kafka/sql/store.sql", "[]", json!([])));
+            vec![("outbox_receive", vec![receive, store])]
         }
         "handler" if is_inbox => vec![("outbox_apply", vec![run("apply", sqlx::query(APPLY))])],
         _ => Vec::new(),
@@ -184,6 +186,7 @@ fn operator() -> Vec<Probe> {
         run("repair", query_file!("src/operator/sql/repair.sql", 0, 0, json!({}), "", "", false)),
         run("apply again", query_file!("src/operator/sql/apply_again.sql", UNUSED_ID, UNUSED_ID, "", "")),
         run("audit a view", query_file!("src/operator/sql/view.sql", 0, "")),
+        run("acknowledge gaps", query_file!("src/inbox/sql/acknowledge.sql", "", "", "")),
         run("repartition", query_file!("src/kafka/sql/repartition.sql", "", "", "")),
     ]
 }

@@ -1,28 +1,28 @@
-//! One membership of a consumer group, and its offsets.
+//! One membership of a consumer group. It reads its partitions from the inbox's positions.
 //!
-//! The client keeps its position when a topic is recreated, and would skip the new topic's first
-//! records. But brokers delete a topic's committed offsets with it. So nothing is stored or
-//! committed once an offset has vanished, and a new member starts at the beginning.
+//! A member that may be at a wrong offset is *stale*. It is replaced, and never corrected.
+//!
+//! The client keeps its offsets when a topic is recreated under it. But brokers delete the group's
+//! offsets with a topic, so a member is also stale once one of those has vanished.
 
-use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
-use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
-use rdkafka::message::{BorrowedMessage, Headers as _};
-use rdkafka::{Message as _, Offset, TopicPartitionList};
-use serde_json::Value;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
+use rdkafka::{Offset, TopicPartitionList};
 use tokio::time::Instant;
 
+use super::cursor::{Cursor, Siblings, first_position};
+use super::fetched::Fetched;
+use super::positions::{Batch, Change, Partition, Positions};
+use super::topics::{Logs, Offsets, Partitions, TIMEOUT, Topics, list, look_up, offsets};
 use crate::kafka::client::{Context, Secrets};
 use crate::kafka::fault::Fault;
-use crate::kafka::group::Group;
-use crate::kafka::record::{Position, Record};
+use crate::kafka::group::{COORDINATOR_TIMEOUT, Committed, Group};
 use crate::kafka::settings::{Cluster, Subscription};
 use crate::model::outcome::Trouble;
-use crate::publisher::names::KAFKA_PREFIX;
-use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
 
 /// The limits of one statement. No further record joins one of this size.
 const MAX_RECORDS: usize = 500;
@@ -30,32 +30,38 @@ const MAX_BYTES: usize = 1 << 20;
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Long enough for the group's coordinator to fail over.
-const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
+/// A partition that has records, and delivers none for this long, is examined.
+const STALL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// A topic, and one of its partitions.
-type Partition = (String, i32);
-pub(super) type Offsets = BTreeMap<Partition, i64>;
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// It waits for its partitions.
+    Joining,
+    /// It has them, and must [`seek`](Member::seek) before it polls.
+    Assigned,
+    Reading,
+    Stale,
+}
 
 pub(super) struct Member {
     consumer: BaseConsumer<Context>,
     context: Context,
+    pub(super) topics: Topics,
     group: Group,
     secrets: Secrets,
-    is_subscribed: bool,
-    /// The group's offsets, as last seen.
-    committed: Offsets,
-    /// The offset after the last record that was polled.
-    polled: Offsets,
+    state: State,
+    subscribed: BTreeSet<String>,
+    cursors: BTreeMap<Partition, Cursor>,
+    /// The group's offsets in the partitions of `cursors`.
+    committed: BTreeMap<Partition, Committed>,
     commit_at: Instant,
-    /// Why its position can no longer be trusted.
-    stale: Option<Fault>,
+    /// The positions that were behind their partition's end, and when.
+    behind: (Offsets, Instant),
 }
 
 impl Member {
-    /// It subscribes in its first [`progress`](Self::progress).
-    pub(super) fn join(
+    /// It joins in [`subscribe`](Self::subscribe).
+    pub(super) fn new(
         cluster: &Cluster,
         secrets: Secrets,
         subscription: &Subscription,
@@ -64,6 +70,9 @@ impl Member {
         let (context, group) = (Context::new(cluster), Group::new(subscription, source));
         let properties = [
             ("group.id", group.name.as_str()),
+            // `seek` replaces the whole assignment, which only an eager protocol allows.
+            ("group.protocol", "classic"),
+            ("partition.assignment.strategy", "range,roundrobin"),
             ("enable.auto.commit", "false"),
             ("enable.auto.offset.store", "false"),
             ("auto.offset.reset", "earliest"),
@@ -77,18 +86,18 @@ impl Member {
             ("queued.min.messages", "10000"),
             ("fetch.queue.backoff.ms", "20"),
         ];
-        let consumer = context.create(&secrets, source, &properties)?;
-        let (committed, polled, is_subscribed, stale) = Default::default();
         Ok(Self {
-            consumer,
+            consumer: context.create(&secrets, source, &properties)?,
+            topics: Topics::new(&context, &secrets, source)?,
             context,
             group,
             secrets,
-            is_subscribed,
-            committed,
-            polled,
+            state: State::Joining,
+            subscribed: BTreeSet::new(),
+            cursors: BTreeMap::new(),
+            committed: BTreeMap::new(),
             commit_at: Instant::now(),
-            stale,
+            behind: (Offsets::new(), Instant::now()),
         })
     }
 
@@ -96,193 +105,249 @@ impl Member {
         self.secrets == *secrets
     }
 
-    pub(super) const fn is_stale(&self) -> bool {
-        self.stale.is_some()
+    pub(super) fn is_stale(&self) -> bool {
+        self.state == State::Stale || self.cursors.values().any(|cursor| cursor.is_lost() && !cursor.has_change())
     }
 
-    pub(super) fn has_joined(&self) -> bool {
-        self.context.has_joined()
+    pub(super) fn must_seek(&self) -> bool {
+        self.state == State::Assigned
     }
 
-    /// For every partition of the topics: the offset below which nothing is left to store, and its end.
-    pub(super) fn progress(&mut self, subscription: &Subscription) -> Result<(Offsets, Offsets), Fault> {
-        let partitions =
-            if self.is_subscribed { self.partitions(subscription)? } else { self.subscribe(subscription)? };
-        self.read_committed(&partitions, PROBE_TIMEOUT)?;
-        let at = |offset| self.offsets(self.consumer.offsets_for_times(list(&partitions, |_| offset), PROBE_TIMEOUT));
-        let (mut stored, ends) = (at(Offset::Beginning)?, at(Offset::End)?);
-        let position = self.offsets(self.consumer.position())?;
-        for (partition, offset) in &mut stored {
-            *offset =
-                [&self.committed, &position].iter().filter_map(|it| it.get(partition)).fold(*offset, |a, b| a.max(*b));
-        }
-        Ok((stored, ends))
+    pub(super) fn is_reading(&self) -> bool {
+        self.state == State::Reading
     }
 
-    fn partitions(&self, subscription: &Subscription) -> Result<Offsets, Fault> {
-        let mut partitions = Offsets::new();
-        for topic in &subscription.topics {
-            let found = self.context.describe(self.consumer.client(), topic, PROBE_TIMEOUT);
-            let count = found.map_err(|fault| fault.at(&format!("{KAFKA_PREFIX}{topic}")))?.layout.partitions;
-            partitions.extend((0..count).map(|partition| ((topic.clone(), partition), 0)));
-        }
-        Ok(partitions)
+    /// Whether the inbox is where this member has left it. A failover can take commits back.
+    pub(super) fn is_at(&self, positions: &Positions) -> bool {
+        self.cursors.iter().all(|(partition, cursor)| positions.get(partition) == Some(cursor.stored()))
     }
 
-    /// Returns the topics' partitions. It reads their offsets first, so that it sees one vanish.
-    fn subscribe(&mut self, subscription: &Subscription) -> Result<Offsets, Fault> {
-        let partitions = self.context.polling(&self.consumer, || self.partitions(subscription))?;
-        let committed = self.context.polling(&self.consumer, || self.fetch_committed(&partitions, PROBE_TIMEOUT))?;
-        self.group.check_offsets(&committed)?;
-        self.group.check_members(&self.consumer, PROBE_TIMEOUT)?;
-        self.committed = self.offsets(Ok(committed))?;
-        let topics: Vec<_> = subscription.topics.iter().map(String::as_str).collect();
-        self.consumer.subscribe(&topics).map_err(|error| self.context.explain(&error))?;
-        self.is_subscribed = true;
-        Ok(partitions)
+    /// Checks the group, unless it has joined. Returns a position for each partition that has none.
+    pub(super) fn prepare(
+        &self,
+        partitions: &Partitions,
+        positions: &Positions,
+        subscription: &Subscription,
+    ) -> Result<Vec<Change>, Fault> {
+        let new: Partitions = partitions.iter().filter(|it| !positions.contains_key(it)).cloned().collect();
+        let committed = if partitions.is_empty() || new.is_empty() && !self.subscribed.is_empty() {
+            return Ok(Vec::new());
+        } else if self.subscribed.is_empty() {
+            let committed = self.context.polling(&self.consumer, || self.fetch_committed(partitions))?;
+            self.group.check(&self.consumer, &committed, TIMEOUT)?;
+            committed
+        } else {
+            self.fetch_committed(partitions)?
+        };
+        let (committed, wanted) = (self.read_committed(&committed), self.offsets_at(&new, subscription.start_at)?);
+        let changes = self.topics.logs(&new)?.into_iter().map(|(partition, log)| {
+            let stored = || positions.iter().filter(|((topic, _), _)| *topic == partition.0);
+            let mut offsets = committed.iter().filter(|((topic, _), _)| *topic == partition.0);
+            let siblings = Siblings {
+                have_positions: stored().next().is_some(),
+                are_inherited: stored().any(|(_, position)| position.first_offset.is_none())
+                    || offsets.any(|(_, offset)| matches!(offset, Committed::Inherited(_))),
+            };
+            let after =
+                first_position(&log, committed.get(&partition).copied(), wanted.get(&partition).copied(), siblings);
+            Change { partition, before: None, after, gap: None }
+        });
+        Ok(changes.collect())
     }
 
-    /// The next records, as `outbox_receive` takes them. The caller must store them before any other
-    /// call, and must drop the member after an error.
-    pub(super) fn poll(&mut self, subscription: &Subscription) -> Result<Vec<Value>, Fault> {
-        let (mut positions, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);
-        while records.len() < MAX_RECORDS && bytes < MAX_BYTES {
-            let (position, record) =
-                match self.consumer.poll(if records.is_empty() { POLL_TIMEOUT } else { Duration::ZERO }) {
-                    Some(Ok(message)) => copy(&message),
-                    Some(Err(error)) if !heals(&error) => {
-                        return Err(self.context.explain(&error).at(&subscription.name()));
-                    }
-                    Some(Err(_)) | None => break,
-                };
-            let parts = record.key.iter().chain(&record.value).chain(record.headers.iter().map(|(_, value)| value));
-            bytes += parts.map(Vec::len).sum::<usize>();
-            records.push(record.into_stored(&position, subscription));
-            positions.push(((position.topic, position.partition), position.offset));
-        }
-        if !records.is_empty() {
-            self.read_committed(&positions.iter().cloned().collect(), COORDINATOR_TIMEOUT)?;
-            self.advance(positions)?;
-        }
-        Ok(records)
+    /// The first record since `time` in each partition, or else its end.
+    fn offsets_at(&self, partitions: &Partitions, time: Option<i64>) -> Result<Offsets, Fault> {
+        let Some(time) = time else { return Ok(Offsets::new()) };
+        let at = |offset| look_up(&self.consumer, partitions, offset).map_err(|error| self.context.explain(&error));
+        // The end is read first, so that a record that arrives between the two is not skipped.
+        let mut offsets = at(Offset::End)?;
+        offsets.extend(at(Offset::Offset(time.max(0)))?);
+        Ok(offsets)
     }
 
-    /// Reports records that the topic's retention has deleted unread, which the client skips.
-    fn advance(&mut self, positions: Vec<(Partition, i64)>) -> Result<(), Fault> {
-        let mut starts = Offsets::new();
-        for (partition, offset) in positions {
-            let committed = self.committed.get(&partition).copied();
-            // Compaction and transactions leave gaps too, but not below the start of the log.
-            if let Some(next) = committed.max(self.polled.get(&partition).copied()).filter(|next| offset > *next) {
-                let (topic, number) = &partition;
-                if !starts.contains_key(&partition) {
-                    let watermarks = self.consumer.fetch_watermarks(topic, *number, PROBE_TIMEOUT);
-                    starts.insert(partition.clone(), watermarks.map_err(|error| self.context.explain(&error))?.0);
-                }
-                let offsets = starts[&partition].min(offset) - next;
-                if offsets > 0 {
-                    metrics::records_expired(topic, offsets as u64);
-                    tracing::error!(topic, partition = number, offsets, "records expired before they were read");
-                }
-            }
-            if committed.is_none() {
-                // Only a committed offset can vanish.
-                self.commit_at = Instant::now();
-            }
-            self.polled.insert(partition, offset + 1);
+    /// Joins the group for the topics of these partitions. If it has joined for others, it is stale.
+    pub(super) fn subscribe(&mut self, partitions: &Partitions) -> Result<(), Fault> {
+        let topics: BTreeSet<_> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
+        if self.subscribed.is_empty() && !topics.is_empty() {
+            let names: Vec<_> = topics.iter().map(String::as_str).collect();
+            self.consumer.subscribe(&names).map_err(|error| self.context.explain(&error))?;
+            self.subscribed = topics;
+        } else if self.subscribed != topics {
+            self.state = State::Stale;
         }
         Ok(())
     }
 
-    pub(super) fn is_commit_due(&self) -> bool {
-        Instant::now() >= self.commit_at && self.has_joined()
+    /// Starts each assigned partition at the inbox's position.
+    pub(super) fn seek(&mut self, positions: &Positions) -> Result<(), Fault> {
+        // Whoever joins causes a rebalance.
+        self.group.check_members(&self.consumer, TIMEOUT, || true)?;
+        let assigned = self.consumer.assignment().map_err(|error| self.context.explain(&error))?;
+        let assigned: Partitions =
+            assigned.elements().iter().map(|it| (it.topic().to_owned(), it.partition())).collect();
+        if !assigned.is_empty() {
+            self.committed = self.read_committed(&self.fetch_committed(&assigned)?);
+            for partition in assigned {
+                let new = || Fault::new(Trouble::Internal, "a partition has no position yet: rejoining the group");
+                let cursor =
+                    Cursor::new(*positions.get(&partition).ok_or_else(new)?, self.committed.get(&partition).copied());
+                self.cursors.insert(partition, cursor);
+            }
+            let starts = self.cursors.iter().map(|(partition, cursor)| (partition, Offset::Offset(cursor.start())));
+            self.consumer.assign(&list(starts)).map_err(|error| self.context.explain(&error))?;
+        }
+        self.state = State::Reading;
+        Ok(())
     }
 
-    /// Commits the position in each assigned partition, which also passes transaction markers.
+    /// Compares its positions with the logs. Returns whether the inbox has them all, and they are
+    /// positions in these logs.
+    pub(super) fn survey(&mut self, logs: &Logs) -> Result<bool, Fault> {
+        self.watch_offsets()?;
+        let (mut is_settled, mut behind) = (self.is_reading(), Offsets::new());
+        for (partition, cursor) in &mut self.cursors {
+            let Some(log) = logs.get(partition) else { continue };
+            cursor.survey(log);
+            let next = cursor.stored().next_offset;
+            is_settled &= cursor.is_trusted() && !cursor.has_change() && next <= log.end;
+            behind.extend((next < log.end).then(|| (partition.clone(), next)));
+        }
+        if self.behind.1.elapsed() >= STALL_INTERVAL {
+            self.report_transactions(&behind)?;
+            self.behind = (behind, Instant::now());
+        }
+        Ok(is_settled)
+    }
+
+    fn report_transactions(&self, behind: &Offsets) -> Result<(), Fault> {
+        static OPEN: Repeated = Repeated::new();
+        let stalled = behind.iter().filter(|(partition, next)| self.behind.0.get(partition) == Some(next));
+        let stalled = stalled.map(|(partition, _)| partition.clone()).collect();
+        let stable = look_up(&self.consumer, &stalled, Offset::End).map_err(|error| self.context.explain(&error))?;
+        if let Some(((topic, partition), &offset)) = stable.iter().find(|(it, end)| behind.get(it) >= Some(end)) {
+            let (topic, partition) = (topic.as_str(), *partition);
+            repeated!(OPEN, warn, topic, partition, offset, "records wait behind another producer's open transaction");
+        }
+        Ok(())
+    }
+
+    /// The caller must store the batch before any other call, and must drop the member if it cannot,
+    /// or after an error.
+    pub(super) fn poll(&mut self, subscription: &Subscription) -> Result<Batch, Fault> {
+        let fetched = self.fetch().map_err(|error| self.context.explain(&error).at(&subscription.name()))?;
+        if let Some(is_assigned) = self.context.take_rebalance() {
+            // The partitions' next owner reads these records again.
+            (self.cursors, self.committed) = Default::default();
+            self.state = if is_assigned { State::Assigned } else { State::Joining };
+        }
+        if !self.is_reading() {
+            return Ok(Batch::default());
+        }
+        let (mut batch, mut logs) = (Batch::default(), Logs::new());
+        let mut log_of = |partition: &Partition| -> Result<_, Fault> {
+            if !logs.contains_key(partition) {
+                logs.insert(partition.clone(), self.topics.log(partition)?);
+            }
+            Ok(logs[partition].clone())
+        };
+        for fetched in fetched {
+            let partition = (fetched.at.topic.clone(), fetched.at.partition);
+            let Some(cursor) = self.cursors.get_mut(&partition) else { continue };
+            if cursor.read(fetched.at.offset, fetched.checksum(), &mut || log_of(&partition))? {
+                let is_unread = cursor.is_unread(fetched.at.offset);
+                batch.records.push(fetched.record.into_stored(&fetched.at, is_unread, subscription));
+            }
+        }
+        // The client has also passed the markers of transactions.
+        let reached = self.consumer.position().and_then(|list| offsets(&list));
+        for (partition, offset) in reached.map_err(|error| self.context.explain(&error))? {
+            if let Some(cursor) = self.cursors.get_mut(&partition) {
+                cursor.reach(offset, &mut || log_of(&partition))?;
+            }
+        }
+        if self.cursors.values().any(Cursor::has_change) && self.watch_offsets()? {
+            batch
+                .changes
+                .extend(self.cursors.iter_mut().filter_map(|(partition, cursor)| cursor.take_change(partition)));
+            return Ok(batch);
+        }
+        Ok(Batch::default())
+    }
+
+    /// It ends at a rebalance, so that it takes no record before [`seek`](Self::seek).
+    fn fetch(&self) -> Result<Vec<Fetched>, KafkaError> {
+        let (mut fetched, mut bytes) = (Vec::new(), 0);
+        while fetched.len() < MAX_RECORDS && bytes < MAX_BYTES {
+            let next = match self.consumer.poll(if fetched.is_empty() { POLL_TIMEOUT } else { Duration::ZERO }) {
+                Some(Ok(message)) => Fetched::of(&message),
+                Some(Err(error)) if !heals(&error) => return Err(error),
+                Some(Err(_)) | None => break,
+            };
+            bytes += next.bytes;
+            fetched.push(next);
+        }
+        Ok(fetched)
+    }
+
+    /// The stored positions that the group does not have yet.
+    fn uncommitted(&self) -> impl Iterator<Item = (&Partition, Committed)> {
+        let trusted = self.cursors.iter().filter(|(_, cursor)| cursor.is_trusted());
+        let offsets =
+            trusted.map(|(partition, cursor)| match (cursor.stored().next_offset, cursor.stored().first_offset) {
+                (offset, Some(first_offset)) => (partition, Committed::Own { offset, first_offset }),
+                (offset, None) => (partition, Committed::Inherited(offset)),
+            });
+        offsets.filter(|(partition, offset)| self.committed.get(partition) != Some(offset))
+    }
+
+    /// At once for a partition that has no offset, since only a committed one can vanish.
+    pub(super) fn is_commit_due(&self) -> bool {
+        let is_time = Instant::now() >= self.commit_at;
+        self.is_reading() && self.uncommitted().any(|(it, _)| is_time || !self.committed.contains_key(it))
+    }
+
     pub(super) fn commit(&mut self) -> Result<(), Fault> {
         self.commit_at = Instant::now() + COMMIT_INTERVAL;
-        let mut offsets = self.offsets(self.consumer.position())?;
-        offsets.retain(|partition, offset| self.committed.get(partition) != Some(offset));
-        if offsets.is_empty() {
+        let offsets: BTreeMap<_, _> =
+            self.uncommitted().map(|(partition, offset)| (partition.clone(), offset)).collect();
+        if offsets.is_empty() || !self.watch_offsets()? {
             return Ok(());
         }
-        self.read_committed(&offsets, PROBE_TIMEOUT)?;
-        let list = list(&offsets, Offset::Offset);
-        list.elements().iter_mut().for_each(|element| element.set_metadata(&self.group.mark));
+        let list = list(offsets.iter().map(|(partition, it)| (partition, Offset::Offset(it.offset()))));
+        for (mut element, offset) in list.elements().into_iter().zip(offsets.values()) {
+            element.set_metadata(self.group.mark(*offset));
+        }
         match self.consumer.commit(&list, CommitMode::Sync) {
             Ok(()) => self.committed.extend(offsets),
-            // The partitions' next owner reads these records again.
             Err(error) if is_rebalance(&error) => {}
             Err(error) => return Err(self.context.explain(&error)),
         }
         Ok(())
     }
 
-    fn fetch_committed(&self, partitions: &Offsets, timeout: Duration) -> Result<TopicPartitionList, Fault> {
-        let committed = self.consumer.committed_offsets(list(partitions, |_| Offset::Invalid), timeout);
-        committed.map_err(|error| self.context.explain(&error))
-    }
-
-    /// Fails from the moment that one of them has vanished, or another consumer has advanced it.
-    fn read_committed(&mut self, partitions: &Offsets, timeout: Duration) -> Result<(), Fault> {
-        self.stale.clone().map_or(Ok(()), Err)?;
-        let list = self.fetch_committed(partitions, timeout)?;
-        let found = self.offsets(Ok(list.clone()))?;
-        for element in list.elements() {
-            let (topic, partition) = (element.topic(), (element.topic().to_owned(), element.partition()));
-            let (before, now) = (self.committed.get(&partition), found.get(&partition));
-            let fault = if before.is_some() && now.is_none() {
-                tracing::warn!(topic, "the group's offsets were deleted; reading the topic from its beginning");
-                Fault::new(Trouble::Internal, "a topic was deleted: rejoining the group")
-            } else if now > before && element.metadata() != self.group.mark {
-                tracing::error!(topic, group = self.group.name, "another consumer has taken records of this inbox");
-                self.group.shared("has another consumer")
-            } else {
-                continue;
-            };
-            return Err(self.stale.insert(fault).clone());
+    /// Returns whether the member may go on.
+    fn watch_offsets(&mut self) -> Result<bool, Fault> {
+        if self.committed.is_empty() {
+            return Ok(self.state != State::Stale);
         }
-        self.committed.extend(found);
-        Ok(())
+        let partitions = list(self.committed.keys().map(|partition| (partition, Offset::Invalid)));
+        let found = Group::offsets(&self.consumer, &partitions, COORDINATOR_TIMEOUT);
+        if self.read_committed(&found.map_err(|error| self.context.explain(&error))?).len() < self.committed.len() {
+            tracing::warn!(group = self.group.name, "the group's offsets were deleted; rejoining");
+            self.state = State::Stale;
+        }
+        Ok(self.state != State::Stale)
     }
 
-    /// Leaves out the partitions that have no offset.
-    fn offsets(&self, list: KafkaResult<TopicPartitionList>) -> Result<Offsets, Fault> {
-        let read = |list: TopicPartitionList| {
-            let mut offsets = Offsets::new();
-            for element in list.elements() {
-                element.error()?;
-                if let Offset::Offset(offset) = element.offset() {
-                    offsets.insert((element.topic().to_owned(), element.partition()), offset);
-                }
-            }
-            Ok(offsets)
-        };
-        list.and_then(read).map_err(|error| self.context.explain(&error))
+    fn fetch_committed(&self, partitions: &Partitions) -> Result<TopicPartitionList, Fault> {
+        let partitions = list(partitions.iter().map(|partition| (partition, Offset::Invalid)));
+        Group::offsets(&self.consumer, &partitions, TIMEOUT).map_err(|error| self.context.explain(&error))
     }
-}
 
-fn list(offsets: &Offsets, as_offset: impl Fn(i64) -> Offset) -> TopicPartitionList {
-    let mut list = TopicPartitionList::new();
-    for ((topic, partition), offset) in offsets {
-        list.add_partition(topic, *partition).set_offset(as_offset(*offset)).expect("no offset is negative");
+    fn read_committed(&self, list: &TopicPartitionList) -> BTreeMap<Partition, Committed> {
+        let elements = list.elements();
+        elements.iter().filter_map(|it| Some(((it.topic().to_owned(), it.partition()), self.group.read(it)?))).collect()
     }
-    list
-}
-
-fn copy(message: &BorrowedMessage<'_>) -> (Position, Record) {
-    let position = Position {
-        topic: message.topic().to_owned(),
-        partition: message.partition(),
-        offset: message.offset(),
-        timestamp: message.timestamp().to_millis(),
-    };
-    let headers = message.headers().into_iter().flat_map(|headers| {
-        // The client panics at a name that is not UTF-8, which the protocol forbids.
-        (0..headers.count()).filter_map(|place| catch_unwind(AssertUnwindSafe(|| headers.try_get(place))).ok()?)
-    });
-    let headers = headers.map(|header| (header.key.to_owned(), header.value.unwrap_or_default().to_vec())).collect();
-    (position, Record { key: message.key().map(Vec::from), value: message.payload().map(Vec::from), headers })
 }
 
 /// Whether the client recovers by itself, and skips nothing. A probe reports a lasting outage.
