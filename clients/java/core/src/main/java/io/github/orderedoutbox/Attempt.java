@@ -98,7 +98,8 @@ final class Attempt implements TransactionRunner.Work {
     }
 
     private static Response permanent(PermanentFailureException failure) {
-        return Response.failure(422, Map.of("Outbox-Failure", "permanent"), failure.getMessage());
+        String kind = failure instanceof InvalidPayloadException ? "invalid" : "permanent";
+        return Response.failure(422, Map.of("Outbox-Failure", kind), failure.getMessage());
     }
 
     private static Response deferred(DeferralException deferral) {

@@ -14,6 +14,7 @@ final class BinaryCodec<T> implements Codec<T> {
 
     private static final Pattern CONTENT_TYPE = Pattern.compile("([\\w.+-]+/[\\w.+-]+) *(?:;[ -~]*)?");
 
+    private final PayloadFields fields = new PayloadFields(JsonCodec.DEFAULT_MAPPER);
     private final String contentType;
     private final EventType.Converter<T, byte[]> encoder;
     private final EventType.Converter<byte[], T> decoder;
@@ -32,14 +33,16 @@ final class BinaryCodec<T> implements Codec<T> {
     @Override
     public String encode(T payload) {
         String text;
+        T copy;
         try {
             byte[] bytes = encoder.convert(payload);
             text = Base64.getEncoder().encodeToString(bytes);
-            read(bytes);
+            copy = read(bytes);
         } catch (Exception error) {
             throw new InvalidMessageException("the payload cannot be encoded and decoded again ("
                     + error.getClass().getSimpleName() + "): correct it, or the event's converters");
         }
+        RoundTrip.requireSame(payload, copy, fields, "correct the event's converters, or mark the field transient");
         // A body cannot be empty.
         return JsonMapper.shared().writeValueAsString(text.isEmpty() ? "\n" : text);
     }
@@ -48,14 +51,14 @@ final class BinaryCodec<T> implements Codec<T> {
     public T decode(Body body) {
         Body.Binary binary = body.requireBinary();
         if (!mediaType(binary.contentType()).equals(mediaType(contentType))) {
-            throw new PermanentFailureException(
+            throw new InvalidPayloadException(
                     "the content type is not " + contentType + ": define the event as its producer does");
         }
         try {
             return read(binary.bytes());
         } catch (Exception error) {
-            throw new PermanentFailureException("the payload cannot be decoded ("
-                    + error.getClass().getSimpleName() + "): fix the decoder and retry the message, or replace it");
+            throw InvalidPayloadException.unlessPermanent(
+                    error, "the payload cannot be decoded (" + error.getClass().getSimpleName() + ")");
         }
     }
 

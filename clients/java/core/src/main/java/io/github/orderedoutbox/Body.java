@@ -1,6 +1,6 @@
 package io.github.orderedoutbox;
 
-/** The body of a received message, not decoded yet. A codec that asks for another kind fails permanently. */
+/** The body of a received message, not decoded yet. A codec that asks for another kind finds it invalid. */
 sealed interface Body {
     /** JSON or any other text, verbatim. */
     record Text(String text) implements Body {}
@@ -26,8 +26,8 @@ sealed interface Body {
         throw mismatch("the body is not binary: define the event as its producer does");
     }
 
-    private PermanentFailureException mismatch(String problem) {
-        return new PermanentFailureException(
+    private InvalidPayloadException mismatch(String problem) {
+        return new InvalidPayloadException(
                 this instanceof Tombstone ? "the event is a Kafka tombstone: handle it with orTombstone()" : problem);
     }
 }

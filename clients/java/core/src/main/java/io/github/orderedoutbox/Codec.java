@@ -7,7 +7,7 @@ interface Codec<T> {
     /** Returns the JSON for the column {@code payload}. */
     String encode(T payload);
 
-    /** Throws {@link PermanentFailureException} if the body is invalid. */
+    /** Throws {@link InvalidPayloadException} if the body is invalid. */
     T decode(Body body);
 
     /** Returns the headers that tell the dispatcher how the body is stored. */

@@ -37,7 +37,8 @@ public final class EventType<T> {
 
     /**
      * Defines an event with a JSON payload. Every component of a record is required unless it is an
-     * {@link Optional}. Unknown members are ignored, and no value is coerced to another type.
+     * {@link Optional}. Unknown members are ignored, and no value is coerced to another type, except that a
+     * {@code BigDecimal} may be a string. A payload that would arrive changed cannot be enqueued.
      */
     public static <T> EventType<T> json(String name, String aggregateType, Class<T> payloadType) {
         return new EventType<>(name, aggregateType, new JsonCodec<>(payloadType, JsonCodec.DEFAULT_MAPPER));

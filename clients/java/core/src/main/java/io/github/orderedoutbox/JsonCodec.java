@@ -29,12 +29,17 @@ import tools.jackson.databind.type.LogicalType;
 final class JsonCodec<T> implements Codec<T> {
     static final JsonMapper DEFAULT_MAPPER = strict(JsonMapper.shared());
 
+    private static final String REMEDY =
+            "use records, give subtypes @JsonTypeInfo, and round before enqueueing; or mark the field @JsonIgnore";
+
     private final Class<T> type;
     private final JsonMapper mapper;
+    private final PayloadFields fields;
 
     JsonCodec(Class<T> type, JsonMapper mapper) {
         this.type = type;
         this.mapper = mapper;
+        this.fields = new PayloadFields(mapper);
     }
 
     static JsonMapper strict(JsonMapper mapper) {
@@ -57,6 +62,11 @@ final class JsonCodec<T> implements Codec<T> {
                         text -> text.setCoercion(CoercionInputShape.Integer, CoercionAction.Fail)
                                 .setCoercion(CoercionInputShape.Float, CoercionAction.Fail)
                                 .setCoercion(CoercionInputShape.Boolean, CoercionAction.Fail))
+                // Languages without exact JSON numbers write a decimal as a string.
+                .withCoercionConfig(
+                        BigDecimal.class,
+                        decimal -> decimal.setCoercion(CoercionInputShape.String, CoercionAction.TryConvert)
+                                .setCoercion(CoercionInputShape.EmptyString, CoercionAction.Fail))
                 .build();
     }
 
@@ -65,7 +75,7 @@ final class JsonCodec<T> implements Codec<T> {
     public String encode(T payload) {
         try {
             String json = mapper.writeValueAsString(payload);
-            read(json);
+            RoundTrip.requireSame(payload, read(json), fields, REMEDY);
             return json;
         } catch (JacksonException error) {
             throw new InvalidMessageException("a handler could not read this " + type.getSimpleName() + place(error)
@@ -78,8 +88,8 @@ final class JsonCodec<T> implements Codec<T> {
         try {
             return read(body.requireText());
         } catch (JacksonException error) {
-            throw new PermanentFailureException("the payload is no valid " + type.getSimpleName() + place(error)
-                    + ": fix the type and retry the message, or replace it");
+            throw InvalidPayloadException.unlessPermanent(
+                    error, "the payload is no valid " + type.getSimpleName() + place(error));
         }
     }
 

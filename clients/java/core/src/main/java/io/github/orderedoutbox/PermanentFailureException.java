@@ -3,7 +3,7 @@ package io.github.orderedoutbox;
 import java.util.Objects;
 
 /** Thrown by a handler if no retry can help. The message becomes a gate, and waits for an operator. */
-public final class PermanentFailureException extends RuntimeException {
+public sealed class PermanentFailureException extends RuntimeException permits InvalidPayloadException {
     private static final long serialVersionUID = 1;
 
     /** Creates it with the reason that the operator sees. */
