@@ -17,13 +17,17 @@ import io.opentelemetry.api.trace.TraceState;
 import io.opentelemetry.context.Context;
 import io.opentelemetry.context.Scope;
 import java.io.InputStream;
+import java.math.BigDecimal;
 import java.net.URI;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.function.Function;
 import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.json.JsonMapper;
 
@@ -32,6 +36,23 @@ abstract class Contract {
     record Booked(long cents) {}
 
     record Scripted(String action) {}
+
+    record Priced(long cents) {}
+
+    record PricedV2(BigDecimal amount, Optional<String> currency) {}
+
+    record Shipped(Carrier carrier) {
+        enum Carrier {
+            POST
+        }
+    }
+
+    record NextShipped(Carrier carrier) {
+        enum Carrier {
+            POST,
+            DRONE
+        }
+    }
 
     /** Checked, because Spring's default would commit after it. */
     static final class Boom extends Exception {
@@ -68,17 +89,49 @@ abstract class Contract {
         return pool;
     }
 
-    Handler booked() {
+    List<Handler> handlers() {
+        var handlers = new ArrayList<>(List.of(booked(), noted(), scanned(), scripted(), shipped()));
+        handlers.add(Handler.ignoring("Ignored"));
+        handlers.add(Handler.ignoring("Noted"));
+        Function<PricedV2, String> price =
+                priced -> priced.amount() + " " + priced.currency().orElse("EUR");
+        handlers.add(booking(EventType.json("Priced.v2", "order", PricedV2.class), price));
+        handlers.add(booking(
+                EventType.json("Priced", "order", Priced.class),
+                old -> price.apply(new PricedV2(BigDecimal.valueOf(old.cents(), 2), Optional.empty()))));
+        Vector.ALL.forEach(vector -> handlers.add(booking(vector)));
+        return handlers;
+    }
+
+    private <T> Handler booking(Vector<T> vector) {
+        return booking(vector.type(), vector.meaning());
+    }
+
+    private <T> Handler booking(EventType<T> type, Function<T, String> text) {
+        return Handler.of(type, (event, tx) -> book(tx, event, text.apply(event.payload())));
+    }
+
+    private Handler shipped() {
+        return "next".equals(System.getenv("RELEASE"))
+                ? booking(
+                        EventType.json("Shipped", "order", NextShipped.class),
+                        shipped -> shipped.carrier().name())
+                : booking(
+                        EventType.json("Shipped", "order", Shipped.class),
+                        shipped -> shipped.carrier().name());
+    }
+
+    private Handler booked() {
         return Handler.of(
                 BOOKED,
                 (event, tx) -> book(tx, event, Long.toString(event.payload().cents())));
     }
 
-    Handler noted() {
+    private Handler noted() {
         return Handler.of(NOTED, (event, tx) -> book(tx, event, event.payload()));
     }
 
-    Handler scanned() {
+    private Handler scanned() {
         return Handler.of(
                 SCANNED.orTombstone(),
                 (event, tx) -> book(
@@ -87,7 +140,7 @@ abstract class Contract {
                         event.payload().map(HexFormat.of()::formatHex).orElse("tombstone")));
     }
 
-    Handler scripted() {
+    private Handler scripted() {
         return Handler.of(SCRIPTED, (event, tx) -> {
             String action = event.payload().action();
             book(tx, event, action);
@@ -110,6 +163,8 @@ abstract class Contract {
                     }
                     enqueue(tx, message);
                 }
+                case "lose" -> swallow(() -> enqueue(tx, NOTED.message(event.aggregateId(), "a".repeat(1 << 20))));
+                case "key" -> book(tx, event, event.enqueuedAggregateId());
                 case "cause" ->
                     book(
                             tx,
@@ -122,12 +177,19 @@ abstract class Contract {
         });
     }
 
-    private static void swallow(AutoCloseable mistake) {
+    static void swallow(AutoCloseable mistake) {
         try {
             mistake.close();
         } catch (Exception error) {
             System.err.println("swallowed " + error);
         }
+    }
+
+    /** JDBC blocks, so separate calls cannot overlap. */
+    static List<List<Message<?>>> calls(String mode, List<Message<?>> messages) {
+        return mode.equals("separately")
+                ? messages.stream().map(List::<Message<?>>of).toList()
+                : List.of(messages);
     }
 
     /** Answers {@code POST /produce}. */
@@ -141,18 +203,24 @@ abstract class Contract {
         try (trace) {
             List<Long> ids =
                     produce(request.get("order").asString(), request.get("mode").asString(), messages);
-            return json("ids", ids.stream().map(String::valueOf).toList());
+            return JsonMapper.shared()
+                    .writeValueAsString(
+                            Map.of("ids", ids.stream().map(String::valueOf).toList()));
         } catch (NoTransactionException error) {
-            return json("error", "no_transaction");
+            return json("no_transaction", error);
         } catch (InvalidMessageException error) {
-            return json("error", "invalid_message");
+            return json("invalid_message", error);
         } catch (LockTimeoutException error) {
-            return json("error", "lock_timeout");
+            return json("lock_timeout", error);
         }
     }
 
     private static Message<?> message(JsonNode event) {
         String id = event.get("aggregate_id").asString();
+        if (event.has("kind")) {
+            return Vector.of(event.get("kind").asString())
+                    .message(id, event.get("meaning").asString());
+        }
         if (event.has("hex")) {
             return SCANNED.message(id, HexFormat.of().parseHex(event.get("hex").asString()));
         }
@@ -162,8 +230,8 @@ abstract class Contract {
                         id, new Booked(Long.parseLong(event.get("cents").asString())));
     }
 
-    private static String json(String name, Object value) {
-        return JsonMapper.shared().writeValueAsString(Map.of(name, value));
+    private static String json(String name, Exception error) {
+        return JsonMapper.shared().writeValueAsString(Map.of("error", name, "text", error.getMessage()));
     }
 
     private static Context traceOf(JsonNode request) {

@@ -3,7 +3,6 @@ package conformance;
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import io.github.orderedoutbox.Event;
-import io.github.orderedoutbox.Handler;
 import io.github.orderedoutbox.Inbox;
 import io.github.orderedoutbox.Message;
 import io.github.orderedoutbox.Outbox;
@@ -14,6 +13,7 @@ import java.nio.charset.StandardCharsets;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Executors;
 import javax.sql.DataSource;
@@ -29,17 +29,12 @@ final class JdbcService extends Contract {
 
     private void serve() throws IOException, SQLException {
         pool.getConnection().close();
-        Inbox inbox = Inbox.builder(pool)
+        var builder = Inbox.builder(pool)
                 .schema("billing")
                 .secrets(System.getenv("WEBHOOK_SECRETS").split(" "))
-                .timeout(Duration.ofMillis(1500))
-                .handler(booked())
-                .handler(noted())
-                .handler(scanned())
-                .handler(scripted())
-                .handler(Handler.ignoring("Ignored"))
-                .handler(Handler.ignoring("Noted"))
-                .build();
+                .timeout(Duration.ofMillis(1500));
+        handlers().forEach(builder::handler);
+        Inbox inbox = builder.build();
         var server = HttpServer.create(new InetSocketAddress("127.0.0.1", Integer.parseInt(System.getenv("PORT"))), 0);
         server.createContext("/health", exchange -> send(exchange, 200, "ok"));
         server.createContext("/events", exchange -> {
@@ -92,13 +87,23 @@ final class JdbcService extends Contract {
     List<Long> produce(String order, String mode, List<Message<?>> messages) throws SQLException {
         // The pool rolls back what is not committed.
         try (Connection connection = pool.getConnection()) {
-            if (mode.equals("commit") || mode.equals("rollback")) {
-                connection.setAutoCommit(false);
-                execute(connection, LOCK_TIMEOUT);
+            if (mode.equals("outside") || mode.equals("allowed")) {
+                execute(connection, INSERT_ORDER, order);
+                return (mode.equals("allowed") ? outbox.withoutTransaction() : outbox).enqueueAll(connection, messages);
             }
+            connection.setAutoCommit(false);
+            execute(connection, LOCK_TIMEOUT);
             execute(connection, INSERT_ORDER, order);
-            var ids = (mode.equals("allowed") ? outbox.withoutTransaction() : outbox).enqueueAll(connection, messages);
-            if (mode.equals("commit")) {
+            if (mode.equals("ignoring")) {
+                swallow(() -> outbox.enqueueAll(connection, messages));
+                swallow(connection::commit);
+                return List.of();
+            }
+            var ids = new ArrayList<Long>();
+            for (List<Message<?>> call : calls(mode, messages)) {
+                ids.addAll(outbox.enqueueAll(connection, call));
+            }
+            if (!mode.equals("rollback")) {
                 connection.commit();
             }
             return ids;

@@ -10,8 +10,10 @@ import java.util.List;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.SpringApplication;
-import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.ApplicationContextInitializer;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.transaction.support.TransactionTemplate;
 import org.springframework.web.servlet.function.RouterFunction;
@@ -19,8 +21,10 @@ import org.springframework.web.servlet.function.RouterFunctions;
 import org.springframework.web.servlet.function.ServerResponse;
 
 /** Spring MVC: with JPA under open-session-in-view, or with JdbcTemplate alone in the profile spring-jdbc. */
-@SpringBootApplication(proxyBeanMethods = false)
 class SpringService extends Contract {
+    @EnableAutoConfiguration
+    static class Boot {}
+
     @Autowired
     private OutboxTemplate outbox;
 
@@ -34,42 +38,21 @@ class SpringService extends Contract {
     private EntityManager entities;
 
     public static void main(String[] arguments) {
-        SpringApplication.run(SpringService.class, arguments);
+        var service = new SpringService();
+        var application = new SpringApplication(Boot.class);
+        ApplicationContextInitializer<GenericApplicationContext> beans = context -> {
+            context.registerBean("springService", SpringService.class, () -> service);
+            List<Handler> handlers = service.handlers();
+            handlers.forEach(handler ->
+                    context.registerBean("handler" + handlers.indexOf(handler), Handler.class, () -> handler));
+        };
+        application.addInitializers(beans);
+        application.run(arguments);
     }
 
     @Bean
     static DataSource dataSource() {
         return pool();
-    }
-
-    @Bean
-    Handler onBooked() {
-        return booked();
-    }
-
-    @Bean
-    Handler onNoted() {
-        return noted();
-    }
-
-    @Bean
-    Handler onScanned() {
-        return scanned();
-    }
-
-    @Bean
-    Handler onScripted() {
-        return scripted();
-    }
-
-    @Bean
-    Handler onIgnored() {
-        return Handler.ignoring("Ignored");
-    }
-
-    @Bean
-    Handler onOtherNotes() {
-        return Handler.ignoring("Noted");
     }
 
     @Bean
@@ -108,13 +91,22 @@ class SpringService extends Contract {
             jdbc.update(INSERT_ORDER, order);
             return (mode.equals("allowed") ? outbox.withoutTransaction() : outbox).enqueueAll(messages);
         }
+        if (mode.equals("ignoring")) {
+            swallow(() -> transactions.executeWithoutResult(status -> {
+                jdbc.update(INSERT_ORDER, order);
+                swallow(() -> outbox.enqueueAll(messages));
+            }));
+            return List.of();
+        }
         return transactions.execute(status -> {
             jdbc.execute(LOCK_TIMEOUT);
             jdbc.update(INSERT_ORDER, order);
             if (mode.equals("rollback")) {
                 status.setRollbackOnly();
             }
-            return outbox.enqueueAll(messages);
+            return calls(mode, messages).stream()
+                    .flatMap(call -> outbox.enqueueAll(call).stream())
+                    .toList();
         });
     }
 }

@@ -2,6 +2,7 @@ package tests;
 
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.orderedoutbox.Migrations;
+import java.io.File;
 import java.net.URI;
 import java.util.List;
 import java.util.Objects;
@@ -16,10 +17,15 @@ final class Database {
             URI.create(Objects.requireNonNull(System.getenv("DATABASE_URL"), "set DATABASE_URL to a superuser's URL"));
     private static final String NAME = "java_" + UUID.randomUUID().toString().replace("-", "");
 
+    static final int NEWEST = newestVersion();
     static final DataSource POOL = create();
     static final JdbcTemplate JDBC = new JdbcTemplate(POOL);
 
     private Database() {}
+
+    private static int newestVersion() {
+        return new File("../../../migrations").list((folder, name) -> name.matches("\\d{4}_.*\\.sql")).length;
+    }
 
     private static DataSource create() {
         var admin = new JdbcTemplate(connectTo(SERVER.getPath().substring(1)));
@@ -27,8 +33,8 @@ final class Database {
         Runtime.getRuntime()
                 .addShutdownHook(new Thread(() -> admin.execute("DROP DATABASE " + NAME + " WITH (FORCE)")));
         var owner = new JdbcTemplate(connectTo(NAME));
-        owner.execute(Migrations.outboxSql("public"));
-        owner.execute(Migrations.inboxSql("inbox"));
+        owner.execute(Migrations.outboxSql("public", NEWEST));
+        owner.execute(Migrations.inboxSql("inbox", NEWEST));
         owner.execute("CREATE TABLE ledger (account text PRIMARY KEY, cents bigint CHECK (cents > 0))");
         return newPool();
     }

@@ -41,9 +41,9 @@ class MigrationTest extends Fixture {
         var flyway = Flyway.configure()
                 .dataSource(database)
                 .javaMigrations(
-                        FlywayMigration.inbox("1", ODD + "in"),
-                        FlywayMigration.outbox("2", ODD),
-                        FlywayMigration.outbox("3", ODD))
+                        FlywayMigration.inbox("1", ODD + "in", Database.NEWEST),
+                        FlywayMigration.outbox("2", ODD, 37),
+                        FlywayMigration.outbox("3", ODD, Database.NEWEST))
                 .load();
         assertThat(flyway.migrate().migrationsExecuted).isEqualTo(3);
         flyway.validate();
@@ -60,7 +60,7 @@ class MigrationTest extends Fixture {
 
     @Test
     void flywayRunsTheScriptAsAFile(@TempDir Path folder) throws Exception {
-        Files.writeString(folder.resolve("V1__outbox.sql"), Migrations.outboxSql(ODD));
+        Files.writeString(folder.resolve("V1__outbox.sql"), Migrations.outboxSql(ODD, Database.NEWEST));
         Flyway.configure()
                 .dataSource(database)
                 .locations("filesystem:" + folder)
@@ -74,10 +74,10 @@ class MigrationTest extends Fixture {
         try (var tx = database.getConnection();
                 var statement = tx.createStatement()) {
             tx.setAutoCommit(false);
-            statement.execute("CREATE TABLE outbox_migrations (version bigint DEFAULT 35)");
+            statement.execute("CREATE TABLE outbox_migrations (version bigint DEFAULT 18)");
             assertThatThrownBy(() -> new Outbox().enqueue(tx, paid))
                     .isInstanceOf(OutdatedSchemaException.class)
-                    .hasMessageContaining("older than version 37");
+                    .hasMessageContaining("older than version 19");
         }
     }
 }

@@ -20,7 +20,7 @@ final class Delivery implements TransactionRunner.Work {
 
     @Override
     public void apply(Connection connection) throws Exception {
-        schema.requireCurrent(connection);
+        schema.require(connection, Schema.HANDLE);
         if (!record(connection)) {
             return;
         }
@@ -71,6 +71,13 @@ final class Delivery implements TransactionRunner.Work {
     /** Covers more than {@link #apply}, because a flush or a before-commit listener can enqueue too. */
     Tracing.Scope enterTrace() {
         return Tracing.enter(envelope.event());
+    }
+
+    Delivery asUnordered() {
+        return new Delivery(
+                schema,
+                handlers,
+                new Envelope(envelope.idempotencyKey(), envelope.event().asUnordered()));
     }
 
     boolean isBehindEarlierRequest() {

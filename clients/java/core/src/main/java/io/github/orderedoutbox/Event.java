@@ -12,7 +12,7 @@ import java.util.Optional;
  * @param source the name of the producer's outbox
  * @param type the event type
  * @param aggregateType the aggregate's type
- * @param aggregateId the aggregate, whose events arrive in order
+ * @param aggregateId the aggregate, whose events arrive in order; see {@link #enqueuedAggregateId}
  * @param time when the producer's transaction began
  * @param headers the message's headers, without the trace context
  * @param traceparent the producer's W3C trace context
@@ -42,6 +42,29 @@ public record Event<T>(
     /** {@return the event whose handler enqueued this one, or nothing if it was enqueued outside a handler} */
     public Optional<Cause> cause() {
         return headers instanceof CausedHeaders caused ? Optional.of(caused.cause()) : Optional.empty();
+    }
+
+    /** {@return the aggregate id without the suffix {@code #ID} that the outbox gives to an unordered message} */
+    public String enqueuedAggregateId() {
+        String suffix = "#" + id.replaceFirst("(?s)\\D.*", "");
+        return suffix.length() > 1 && aggregateId.endsWith(suffix)
+                ? aggregateId.substring(0, aggregateId.length() - suffix.length())
+                : aggregateId;
+    }
+
+    /** Returns it as it arrives if it was enqueued unordered. */
+    Event<T> asUnordered() {
+        return new Event<>(
+                id,
+                source,
+                type,
+                aggregateType,
+                aggregateId + "#" + id,
+                time,
+                headers,
+                traceparent,
+                tracestate,
+                payload);
     }
 
     <U> Event<U> withPayload(U other) {

@@ -7,27 +7,54 @@ import org.flywaydb.core.api.migration.JavaMigration;
 
 /**
  * Installs or upgrades a schema with Flyway. Declare it as a bean in Spring Boot, or pass it to
- * {@code javaMigrations}. To upgrade, keep it and add another with a new version.
+ * {@code javaMigrations}. To upgrade, keep it and add another with a higher schema version.
  */
 public final class FlywayMigration implements JavaMigration {
     private final MigrationVersion version;
     private final String description;
+    private final int schemaVersion;
     private final String sql;
 
-    private FlywayMigration(String version, String description, String sql) {
+    private FlywayMigration(String version, String description, int schemaVersion, String sql) {
         this.version = MigrationVersion.fromVersion(version);
         this.description = description;
+        this.schemaVersion = schemaVersion;
         this.sql = sql;
     }
 
-    /** Returns the migration of an outbox. The version is its place among your own migrations. */
-    public static FlywayMigration outbox(String version, String schema) {
-        return new FlywayMigration(version, "outbox", Migrations.outboxSql(schema));
+    /**
+     * Returns the migration of an outbox.
+     *
+     * @param version its place among your own migrations
+     * @param schemaVersion what it installs, in every later release too: 37 or above
+     */
+    public static FlywayMigration outbox(String version, String schema, int schemaVersion) {
+        return new FlywayMigration(version, "outbox", schemaVersion, Migrations.outboxSql(schema, schemaVersion));
     }
 
-    /** Returns the migration of an inbox. The version is its place among your own migrations. */
+    /** Like {@link #outbox(String, String, int)}, for an inbox. */
+    public static FlywayMigration inbox(String version, String schema, int schemaVersion) {
+        return new FlywayMigration(version, "inbox", schemaVersion, Migrations.inboxSql(schema, schemaVersion));
+    }
+
+    /**
+     * Returns the migration of an outbox of schema version 37.
+     *
+     * @deprecated It installs version 37 for good. Pass 37 to {@link #outbox(String, String, int)} instead.
+     */
+    @Deprecated
+    public static FlywayMigration outbox(String version, String schema) {
+        return outbox(version, schema, Migrations.FIRST_VERSION);
+    }
+
+    /**
+     * Returns the migration of an inbox of schema version 37.
+     *
+     * @deprecated It installs version 37 for good. Pass 37 to {@link #inbox(String, String, int)} instead.
+     */
+    @Deprecated
     public static FlywayMigration inbox(String version, String schema) {
-        return new FlywayMigration(version, "inbox", Migrations.inboxSql(schema));
+        return inbox(version, schema, Migrations.FIRST_VERSION);
     }
 
     @Override
@@ -40,10 +67,10 @@ public final class FlywayMigration implements JavaMigration {
         return description;
     }
 
-    /** Has none: the script changes with each release, and verifies its own history. */
+    /** Is the schema version, so that Flyway rejects an edit of it. Version 37 has none, as in release 0.4.0. */
     @Override
     public Integer getChecksum() {
-        return null;
+        return schemaVersion == Migrations.FIRST_VERSION ? null : schemaVersion;
     }
 
     @Override

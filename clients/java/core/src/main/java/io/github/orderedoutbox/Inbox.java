@@ -3,6 +3,8 @@ package io.github.orderedoutbox;
 import java.io.IOException;
 import java.io.InputStream;
 import java.nio.charset.StandardCharsets;
+import java.sql.Connection;
+import java.sql.SQLException;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.HashMap;
@@ -26,7 +28,7 @@ public final class Inbox {
 
     private Inbox(Builder builder) {
         transactions = builder.transactions;
-        schema = new Schema(builder.schema);
+        schema = new Schema("inbox", builder.schema);
         secrets = new Secrets(builder.secrets);
         timeout = builder.timeout;
         handlers = Map.copyOf(builder.handlers);
@@ -60,6 +62,16 @@ public final class Inbox {
         } catch (BadRequestException error) {
             return Response.failure(error.status(), error.getMessage());
         }
+    }
+
+    /**
+     * Checks now what the first request would check. Call it at startup, after your migrations. It logs a
+     * warning if the schema suffices, but this package has a newer one.
+     *
+     * @throws OutdatedSchemaException if the schema needs a migration, which the message names
+     */
+    public void checkSchema(Connection connection) throws SQLException {
+        schema.check(connection, Schema.HANDLE);
     }
 
     Delivery accept(String body, UnaryOperator<String> header) {

@@ -1,9 +1,7 @@
 package io.github.orderedoutbox;
 
-import java.io.IOException;
-import java.io.InputStream;
-import java.io.UncheckedIOException;
-import java.nio.charset.StandardCharsets;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 
 /**
  * The SQL that installs or upgrades a schema, for any migration tool. Each script is one atomic statement that is
@@ -12,24 +10,68 @@ import java.nio.charset.StandardCharsets;
  * @see FlywayMigration
  */
 public final class Migrations {
+    /** What release 0.4.0 installed, whose migrations name no version. */
+    static final int FIRST_VERSION = 37;
+
+    private static final Pattern LAST_VERSION = Pattern.compile("(?<=last_version CONSTANT integer := )\\d+");
+
     private Migrations() {}
 
-    /** Returns the script for an outbox in this schema. */
+    /**
+     * Returns the script that brings an outbox to this schema version, in every later release too.
+     *
+     * @throws IllegalArgumentException if the version is below 37, or newer than this package
+     */
+    public static String outboxSql(String schema, int schemaVersion) {
+        return script("outbox", schema, schemaVersion);
+    }
+
+    /** Like {@link #outboxSql(String, int)}, for an inbox. */
+    public static String inboxSql(String schema, int schemaVersion) {
+        return script("inbox", schema, schemaVersion);
+    }
+
+    /**
+     * Returns the script for an outbox of schema version 37.
+     *
+     * @deprecated It installs version 37 for good. Name the version with {@link #outboxSql(String, int)}.
+     */
+    @Deprecated
     public static String outboxSql(String schema) {
-        return script("outbox.sql", schema);
+        return outboxSql(schema, FIRST_VERSION);
     }
 
-    /** Returns the script for an inbox in this schema. */
+    /**
+     * Returns the script for an inbox of schema version 37.
+     *
+     * @deprecated It installs version 37 for good. Name the version with {@link #inboxSql(String, int)}.
+     */
+    @Deprecated
     public static String inboxSql(String schema) {
-        return script("inbox.sql", schema);
+        return inboxSql(schema, FIRST_VERSION);
     }
 
-    private static String script(String file, String schema) {
-        try (InputStream script = Migrations.class.getResourceAsStream(file)) {
-            return new String(script.readAllBytes(), StandardCharsets.UTF_8)
-                    .replace("'OUTBOX_SCHEMA'", new Schema(schema).literal());
-        } catch (IOException error) {
-            throw new UncheckedIOException(error);
+    static int newestVersion() {
+        return Newest.VERSION;
+    }
+
+    private static String script(String kind, String schema, int version) {
+        if (version < FIRST_VERSION || version > newestVersion()) {
+            throw new IllegalArgumentException("this package cannot install the schema version " + version + ": name "
+                    + FIRST_VERSION + " to " + newestVersion() + ", or upgrade the package");
         }
+        return lastVersion(kind)
+                .replaceFirst(Integer.toString(version))
+                .replace("'OUTBOX_SCHEMA'", new Schema(kind, schema).literal());
+    }
+
+    private static Matcher lastVersion(String kind) {
+        return LAST_VERSION.matcher(Sql.resource(kind + ".sql"));
+    }
+
+    /** A class of its own, so that the script is searched once, and only if needed. */
+    private static final class Newest {
+        static final int VERSION = Integer.parseInt(
+                lastVersion("outbox").results().findFirst().orElseThrow().group());
     }
 }

@@ -27,7 +27,7 @@ public final class Outbox {
 
     /** Uses the outbox in this schema. */
     public Outbox(String schema) {
-        this(new Schema(schema), true);
+        this(new Schema("outbox", schema), true);
     }
 
     private Outbox(Schema schema, boolean needsTransaction) {
@@ -45,7 +45,7 @@ public final class Outbox {
      * commit soon. After any exception, roll back.
      *
      * @throws NoTransactionException if the connection is in auto-commit mode or read-only
-     * @throws InvalidMessageException if the message could never be delivered
+     * @throws InvalidMessageException if the message could never be delivered, or its payload would arrive changed
      * @throws LockTimeoutException if {@code lock_timeout} expires
      * @throws OutdatedSchemaException if the schema needs a migration
      */
@@ -61,13 +61,23 @@ public final class Outbox {
         }
         List<Row> rows =
                 messages.stream().map(message -> Row.toEnqueue(message, tx)).toList();
-        schema.requireCurrent(tx);
+        schema.require(tx, messages.stream().anyMatch(Message::isBinary) ? Schema.BINARY : Schema.ENQUEUE);
         try {
             return rows.size() == 1 ? List.of(insertOne(tx, rows.get(0))) : insertMany(tx, rows);
         } catch (SQLException error) {
             throwIfTyped(error);
             throw error;
         }
+    }
+
+    /**
+     * Checks now what the first {@link #enqueue} would check. Call it at startup, after your migrations. It logs a
+     * warning if the schema suffices, but this package has a newer one.
+     *
+     * @throws OutdatedSchemaException if the schema needs a migration, which the message names
+     */
+    public void checkSchema(Connection connection) throws SQLException {
+        schema.check(connection, Schema.ENQUEUE);
     }
 
     Schema schema() {

@@ -5,6 +5,9 @@ import java.sql.SQLException;
 import java.sql.Savepoint;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Set;
+import java.util.concurrent.Callable;
+import java.util.function.Supplier;
 import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.json.JsonMapper;
 
@@ -16,12 +19,17 @@ public final class OutboxTesting {
                              CASE WHEN NOT ordered THEN 'unordered' END)
             FROM %s ORDER BY aggregate_id COLLATE "C", place""";
 
-    // An unordered message has its id appended to the aggregate's. now() identifies the transaction.
+    // An unordered message has its id appended to the aggregate's. A transaction is known by its now().
     private static final String WRITTEN = """
             (SELECT aggregate_type, event_type, payload, headers, ordered, id AS place,
                     CASE WHEN ordered THEN aggregate_id ELSE regexp_replace(aggregate_id, '#[0-9]+$', '') END
                         AS aggregate_id
-             FROM %s.outbox WHERE id > ? AND (? OR created_at = now())) AS m""";
+             FROM %s.outbox WHERE id > ? AND %s) AS m""";
+
+    private static final String IN_TESTS_TRANSACTION = "created_at = CAST(? AS timestamptz)";
+    private static final String COMMITTED = "created_at <> now()";
+
+    private static final String OPT_OUT = ". If that is intended, set rollbackCheck(false)";
 
     /** Code under test. */
     @FunctionalInterface
@@ -36,20 +44,62 @@ public final class OutboxTesting {
      * Asserts that the action enqueues exactly these messages, in this order within each aggregate. Times, the
      * trace context and the cause are not compared.
      *
-     * @param connection if it is in a transaction, only the messages of that transaction count; in auto-commit mode,
-     *     all that are committed during the action
+     * @param connection if it is in a transaction, only the messages of that transaction count, and none of one that
+     *     the action begins afterwards; in auto-commit mode, all that are committed during the action
      */
     public static void assertEnqueues(Connection connection, Outbox outbox, Action action, Message<?>... expected)
             throws Exception {
-        outbox.schema().requireCurrent(connection);
+        assertEnqueues(connection, outbox, new TestOptions(), action, expected);
+    }
+
+    /**
+     * Like {@link #assertEnqueues(Connection, Outbox, Action, Message...)}. In a transaction, it also fails if the
+     * action's only change was committed through one of {@link TestOptions#otherDatabases}.
+     */
+    public static void assertEnqueues(
+            Connection connection, Outbox outbox, TestOptions options, Action action, Message<?>... expected)
+            throws Exception {
+        outbox.schema().require(connection, Schema.ENQUEUE);
         String schema = outbox.schema().identifier();
-        long lastId = Long.parseLong(Sql.value(connection, "SELECT coalesce(max(id), 0) FROM " + schema + ".outbox"));
-        action.run();
+        boolean hasTransaction = !connection.getAutoCommit();
+        String[] start = Sql.rows(connection, "SELECT coalesce(max(id), 0), now()::text FROM " + schema + ".outbox")
+                .get(0);
+        long lastId = Long.parseLong(start[0]);
+        Action flushed = () -> {
+            action.run();
+            options.flush.run();
+        };
+        if (hasTransaction && expected.length > 0 && options.rollbackCheck && !options.others.isEmpty()) {
+            checkChangeIsInside(connection, options, flushed);
+        } else {
+            flushed.run();
+        }
         List<Row> rows = Arrays.stream(expected).map(Row::of).toList();
         List<String> wanted = describe(connection, Row.TABLE, Row.toJson(rows));
-        List<String> actual = describe(connection, WRITTEN.formatted(schema), lastId, connection.getAutoCommit());
+        List<String> actual = hasTransaction
+                ? describe(connection, WRITTEN.formatted(schema, IN_TESTS_TRANSACTION), lastId, start[1])
+                : describe(connection, WRITTEN.formatted(schema, COMMITTED), lastId);
         if (!actual.equals(wanted)) {
-            throw new AssertionError("expected the messages\n  " + wanted + "\nbut found\n  " + actual);
+            throw new AssertionError("expected the messages\n  " + wanted + "\nbut found\n  " + actual
+                    + (hasTransaction ? "\nin the test's transaction" : "\namong those that were committed"));
+        }
+    }
+
+    /** A write elsewhere, such as an audit log, is fine if the message's transaction has a change of its own. */
+    private static void checkChangeIsInside(Connection tx, TestOptions options, Action action) throws Exception {
+        Callable<TableStates> outside = () -> TableStates.outside(tx, options.others);
+        TableStates insideBefore = TableStates.of(tx, List.of());
+        TableStates before = outside.call();
+        action.run();
+        TableStates after = outside.call();
+        Set<String> tables = after.changedSince(before);
+        if (!tables.isEmpty()
+                && TableStates.of(tx, List.of()).changedSince(insideBefore).stream()
+                        .allMatch(table -> table.endsWith(".outbox") || tables.contains(table))) {
+            after.failIfQuiet(
+                    outside,
+                    "the change to " + tables + " was committed without the message: write both in one transaction"
+                            + OPT_OUT);
         }
     }
 
@@ -63,17 +113,57 @@ public final class OutboxTesting {
     /**
      * Delivers a signed request to the inbox twice, inside the test's transaction. If the handler throws, this undoes
      * its writes and throws the same exception. No timeout applies, so a debugger can stop there.
+     *
+     * <p>The rollback check comes first: one more delivery is rolled back, and no table may have kept a write.
      */
     public static void deliver(Connection tx, Inbox inbox, Message<?> message) throws Exception {
-        deliver(tx, inbox, message, () -> {});
+        deliver(tx, inbox, message, new TestOptions());
     }
 
-    /** Like {@link #deliver(Connection, Inbox, Message)}, and calls {@code flush} after each delivery, for an ORM. */
+    /**
+     * Like {@link #deliver(Connection, Inbox, Message)}, and calls {@code flush} after each delivery, for an ORM.
+     *
+     * @deprecated It has no rollback check, because it cannot clear the ORM. Pass {@link TestOptions#orm}.
+     */
+    @Deprecated
     public static void deliver(Connection tx, Inbox inbox, Message<?> message, Action flush) throws Exception {
+        deliver(tx, inbox, message, new TestOptions().rollbackCheck(false).orm(flush, () -> {}));
+    }
+
+    /** Like {@link #deliver(Connection, Inbox, Message)}, with options. */
+    public static void deliver(Connection tx, Inbox inbox, Message<?> message, TestOptions options) throws Exception {
         if (tx.getAutoCommit()) {
             throw new NoTransactionException("the test's connection is in auto-commit mode: call setAutoCommit(false)");
         }
-        inbox.schema().requireCurrent(tx);
+        inbox.schema().require(tx, message.isBinary() ? Schema.BINARY : Schema.TEST_DELIVERY);
+        Supplier<Delivery> request = request(tx, inbox, message);
+        if (options.rollbackCheck) {
+            checkRollback(tx, request.get(), options);
+        }
+        for (int copy = 0; copy < 2; copy++) {
+            tx.releaseSavepoint(applyInSavepoint(tx, request.get(), options.flush));
+        }
+    }
+
+    private static void checkRollback(Connection tx, Delivery delivery, TestOptions options) throws Exception {
+        Callable<TableStates> reader = () -> TableStates.of(tx, options.others);
+        TableStates before = reader.call();
+        Savepoint savepoint = applyInSavepoint(tx, delivery, options.flush);
+        tx.rollback(savepoint);
+        tx.releaseSavepoint(savepoint);
+        options.clear.run();
+        TableStates after = reader.call();
+        Set<String> tables = after.changedSince(before);
+        if (!tables.isEmpty()) {
+            after.failIfQuiet(
+                    reader,
+                    "the handler wrote to " + tables
+                            + " outside its transaction, so a retry would write again: use no other connection, DataSource or transaction"
+                            + OPT_OUT);
+        }
+    }
+
+    private static Supplier<Delivery> request(Connection tx, Inbox inbox, Message<?> message) throws SQLException {
         Row row = Row.of(message);
         String[] request = Sql.rows(
                         tx,
@@ -87,13 +177,15 @@ public final class OutboxTesting {
                         inbox.secrets().first())
                 .get(0);
         JsonNode headers = JsonMapper.shared().readTree(request[1]);
-        for (int copy = 0; copy < 2; copy++) {
-            applyInSavepoint(
-                    tx, inbox.accept(request[0], name -> headers.get(name).asString()), flush);
-        }
+        return () -> {
+            Delivery delivery =
+                    inbox.accept(request[0], name -> headers.get(name).asString());
+            return message.ordered() ? delivery : delivery.asUnordered();
+        };
     }
 
-    private static void applyInSavepoint(Connection tx, Delivery delivery, Action flush) throws Exception {
+    /** Returns the savepoint, which is still open. */
+    private static Savepoint applyInSavepoint(Connection tx, Delivery delivery, Action flush) throws Exception {
         Savepoint savepoint = tx.setSavepoint();
         Tracing.Scope trace = delivery.enterTrace();
         try (trace) {
@@ -108,6 +200,6 @@ public final class OutboxTesting {
             }
             throw error;
         }
-        tx.releaseSavepoint(savepoint);
+        return savepoint;
     }
 }

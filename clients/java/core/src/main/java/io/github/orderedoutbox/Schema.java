@@ -1,12 +1,18 @@
 package io.github.orderedoutbox;
 
+import java.lang.System.Logger.Level;
 import java.nio.charset.StandardCharsets;
 import java.sql.Connection;
 import java.sql.SQLException;
+import tools.jackson.databind.json.JsonMapper;
 
 /** The PostgreSQL schema of an outbox or an inbox. */
 final class Schema {
-    private static final int NEEDED_VERSION = 37;
+    // The oldest version that each use needs.
+    static final int ENQUEUE = 19;
+    static final int HANDLE = 30;
+    static final int TEST_DELIVERY = 36;
+    static final int BINARY = 37;
 
     // The catalog works for every role, and after a schema-only dump.
     private static final String VERSION = """
@@ -17,13 +23,16 @@ final class Schema {
             LEFT JOIN pg_attrdef AS d ON (d.adrelid, d.adnum) = (a.attrelid, a.attnum)
             WHERE n.nspname = ? AND c.relname = 'outbox_migrations'""";
 
+    private final String kind;
     private final String name;
-    private volatile boolean isCurrent;
+    private volatile int knownVersion;
 
-    Schema(String name) {
+    /** The kind is {@code outbox} or {@code inbox}. */
+    Schema(String kind, String name) {
         if (name.isEmpty() || name.contains("\0") || name.getBytes(StandardCharsets.UTF_8).length > 63) {
             throw new IllegalArgumentException("the schema's name is invalid: use 1 to 63 bytes, without NUL");
         }
+        this.kind = kind;
         this.name = name;
     }
 
@@ -36,21 +45,36 @@ final class Schema {
         return "E'" + name.replace("\\", "\\\\").replace("'", "''").replace("$", "\\044") + "'";
     }
 
-    void requireCurrent(Connection connection) throws SQLException {
-        if (isCurrent) {
+    void require(Connection connection, int needed) throws SQLException {
+        if (knownVersion >= needed) {
             return;
         }
         var rows = Sql.rows(connection, VERSION, name);
         if (rows.isEmpty()) {
-            throw new OutdatedSchemaException("nothing is installed in the schema " + identifier()
-                    + ": check the name, and add a migration with FlywayMigration or Migrations");
+            throw new OutdatedSchemaException(
+                    "nothing is installed in the schema " + identifier() + ": check the name, and " + remedy());
         }
-        int version = Integer.parseInt(rows.get(0)[0]);
-        if (version < NEEDED_VERSION) {
-            throw new OutdatedSchemaException("the schema " + identifier() + " is older than version " + NEEDED_VERSION
-                    + ", which this package needs: add a new migration with FlywayMigration or Migrations,"
-                    + " or run `outbox migrate`");
+        knownVersion = Integer.parseInt(rows.get(0)[0]);
+        if (knownVersion < needed) {
+            throw new OutdatedSchemaException("the schema " + identifier() + " is older than version " + needed
+                    + ", which this call needs: " + remedy());
         }
-        isCurrent = true;
+    }
+
+    /** For the start of an application, where a newer migration is worth a warning. */
+    void check(Connection connection, int needed) throws SQLException {
+        require(connection, needed);
+        if (knownVersion < Migrations.newestVersion()) {
+            Inbox.LOG.log(
+                    Level.WARNING,
+                    "the schema " + identifier() + " has version " + knownVersion
+                            + ", and this package has a newer one: " + remedy());
+        }
+    }
+
+    private String remedy() {
+        return ("add the migration FlywayMigration.%1$s(\"NEXT\", %2$s, %3$s) with your next Flyway version as NEXT,"
+                        + " or run Migrations.%1$sSql(%2$s, %3$s) or `outbox migrate`")
+                .formatted(kind, JsonMapper.shared().writeValueAsString(name), Migrations.newestVersion());
     }
 }

@@ -1,5 +1,9 @@
 package io.github.orderedoutbox;
 
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.UncheckedIOException;
+import java.nio.charset.StandardCharsets;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
@@ -26,6 +30,15 @@ final class Sql {
                 }
                 return rows;
             }
+        }
+    }
+
+    /** Returns a file of {@code clients/go/sql}, which the build copies. */
+    static String resource(String file) {
+        try (InputStream text = Sql.class.getResourceAsStream(file)) {
+            return new String(text.readAllBytes(), StandardCharsets.UTF_8);
+        } catch (IOException error) {
+            throw new UncheckedIOException(error);
         }
     }
 

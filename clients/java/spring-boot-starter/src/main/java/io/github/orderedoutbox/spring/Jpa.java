@@ -1,16 +1,19 @@
 package io.github.orderedoutbox.spring;
 
+import jakarta.persistence.EntityManager;
 import javax.sql.DataSource;
+import org.hibernate.FlushMode;
+import org.hibernate.Session;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.util.ClassUtils;
 
-/** Everything that needs the optional dependency on JPA. */
+/** Everything that needs the optional dependencies on JPA and Hibernate. */
 final class Jpa {
-    private static final boolean IS_PRESENT =
-            ClassUtils.isPresent("org.springframework.orm.jpa.JpaTransactionManager", Jpa.class.getClassLoader());
+    private static final boolean IS_PRESENT = isPresent("org.springframework.orm.jpa.JpaTransactionManager");
+    private static final boolean HAS_HIBERNATE = isPresent("org.hibernate.Session");
 
     private Jpa() {}
 
@@ -21,11 +24,90 @@ final class Jpa {
 
     /** Forgets the changes that are not flushed yet, which a rollback to a savepoint does not. */
     static void clear(PlatformTransactionManager manager) {
-        if (IS_PRESENT
+        if (hasContext(manager)) {
+            Context.of(manager).entities().clear();
+        }
+    }
+
+    /** Returns whether the commit would flush, and a flush is possible now. In an entity listener, it is not. */
+    static boolean canFlushEarly(PlatformTransactionManager manager) {
+        return hasContext(manager) && Context.of(manager).canFlushEarly();
+    }
+
+    /**
+     * Gives the transaction an empty persistence context, and returns what discards it again. The test's own entities
+     * thus stay managed and unchanged. Without Hibernate, they are detached instead.
+     */
+    static Runnable useScratchContext(PlatformTransactionManager manager) {
+        return hasContext(manager) && Context.of(manager).isHibernate()
+                ? Hibernate.useChildSession(Context.of(manager))
+                : () -> clear(manager);
+    }
+
+    private static boolean hasContext(PlatformTransactionManager manager) {
+        return IS_PRESENT
                 && manager instanceof JpaTransactionManager jpa
-                && TransactionSynchronizationManager.getResource(jpa.getResourceFactory())
-                        instanceof EntityManagerHolder holder) {
-            holder.getEntityManager().clear();
+                && TransactionSynchronizationManager.hasResource(jpa.getResourceFactory());
+    }
+
+    private static boolean isPresent(String name) {
+        return ClassUtils.isPresent(name, Jpa.class.getClassLoader());
+    }
+
+    /** The persistence context of this thread. */
+    private record Context(Object factory, EntityManagerHolder holder) {
+        static Context of(PlatformTransactionManager manager) {
+            Object factory = ((JpaTransactionManager) manager).getResourceFactory();
+            return new Context(factory, (EntityManagerHolder) TransactionSynchronizationManager.getResource(factory));
+        }
+
+        EntityManager entities() {
+            return holder.getEntityManager();
+        }
+
+        boolean isHibernate() {
+            return HAS_HIBERNATE && entities().getDelegate() instanceof Session;
+        }
+
+        boolean canFlushEarly() {
+            boolean isInCallback = StackWalker.getInstance()
+                    .walk(frames -> frames.map(StackWalker.StackFrame::getClassName)
+                            .anyMatch(name ->
+                                    name.startsWith("org.hibernate.") || name.startsWith("org.eclipse.persistence.")));
+            return !isInCallback && !(isHibernate() && Hibernate.flushesManually(this));
+        }
+
+        void bind(EntityManagerHolder other) {
+            TransactionSynchronizationManager.unbindResource(factory);
+            TransactionSynchronizationManager.bindResource(factory, other);
+        }
+    }
+
+    private static final class Hibernate {
+        static boolean flushesManually(Context context) {
+            return context.entities().unwrap(Session.class).getHibernateFlushMode() == FlushMode.MANUAL;
+        }
+
+        static Runnable useChildSession(Context context) {
+            Session child = context.entities()
+                    .unwrap(Session.class)
+                    .sessionWithOptions()
+                    .connection()
+                    .openSession();
+            context.bind(new ActiveHolder(child));
+            return () -> {
+                context.bind(context.holder());
+                child.clear();
+                child.close();
+            };
+        }
+    }
+
+    private static final class ActiveHolder extends EntityManagerHolder {
+        ActiveHolder(EntityManager entities) {
+            super(entities);
+            setTransactionActive(true);
+            setSynchronizedWithTransaction(true);
         }
     }
 }

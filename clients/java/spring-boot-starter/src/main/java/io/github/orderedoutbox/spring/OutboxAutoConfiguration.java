@@ -9,7 +9,7 @@ import java.util.List;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.BeanFactoryUtils;
 import org.springframework.beans.factory.ListableBeanFactory;
-import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
@@ -73,8 +73,14 @@ public final class OutboxAutoConfiguration {
     @Bean
     @ConditionalOnClass(name = "org.springframework.test.context.TestContext")
     OutboxTester orderedOutboxTester(
-            OutboxProperties properties, SpringTransactions transactions, ObjectProvider<Inbox> inbox) {
-        return new OutboxTester(new Outbox(properties.schema()), inbox, transactions);
+            OutboxProperties properties, SpringTransactions transactions, ListableBeanFactory beans) {
+        return new OutboxTester(new Outbox(properties.schema()), beans, transactions, true);
+    }
+
+    @Bean
+    SchemaCheck orderedOutboxSchemaCheck(
+            OutboxProperties properties, SpringTransactions transactions, ConfigurableListableBeanFactory beans) {
+        return new SchemaCheck(beans, transactions.dataSource(), new Outbox(properties.schema()));
     }
 
     @Configuration(proxyBeanMethods = false)

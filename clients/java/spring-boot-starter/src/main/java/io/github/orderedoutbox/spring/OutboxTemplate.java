@@ -3,6 +3,7 @@ package io.github.orderedoutbox.spring;
 import io.github.orderedoutbox.Message;
 import io.github.orderedoutbox.NoTransactionException;
 import io.github.orderedoutbox.Outbox;
+import java.lang.System.Logger.Level;
 import java.sql.SQLException;
 import java.util.List;
 import java.util.Objects;
@@ -14,9 +15,12 @@ import org.springframework.transaction.support.TransactionTemplate;
 
 /** Writes messages in the current Spring transaction, whether of JPA or of JDBC. */
 public final class OutboxTemplate {
+    private static final System.Logger LOG = System.getLogger(OutboxTemplate.class.getName());
+
     private final Outbox outbox;
     private final SpringTransactions transactions;
     private final boolean needsTransaction;
+    private volatile boolean hasWarned;
 
     OutboxTemplate(Outbox outbox, SpringTransactions transactions, boolean needsTransaction) {
         this.outbox = outbox;
@@ -32,7 +36,9 @@ public final class OutboxTemplate {
     /**
      * Writes a message, and returns its id. It throws the errors of {@link Outbox#enqueue}, or a
      * {@code DataAccessException}. A failed write marks the transaction rollback-only, so that the change cannot
-     * commit without its message.
+     * commit without its message. JPA is flushed first, so that the changed rows are locked before the aggregate.
+     *
+     * @throws IllegalStateException if a transaction that this thread has suspended has locked the aggregate
      */
     public long enqueue(Message<?> message) {
         return enqueueAll(List.of(message)).get(0);
@@ -57,8 +63,20 @@ public final class OutboxTemplate {
         if (TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
             throw new NoTransactionException("the transaction is read-only: remove readOnly from @Transactional");
         }
+        // JPA would lock the changed rows at the commit, after the aggregate, and deadlock with SQL that does the
+        // reverse.
+        if (Jpa.canFlushEarly(transactions.manager())) {
+            transactions.flush();
+        }
+        if (needsTransaction && !hasWarned && transactions.hasSecondTransaction()) {
+            hasWarned = true;
+            LOG.log(
+                    Level.WARNING,
+                    "enqueue was called while a transaction of another DataSource is open. Its changes do not commit with the message: write them through the outbox's DataSource, or make that transaction read-only",
+                    new Throwable("the first such call"));
+        }
         try {
-            return outbox.enqueueAll(transactions.connection(), messages);
+            return transactions.enqueue(outbox, messages);
         } catch (SQLException error) {
             throw Objects.requireNonNullElseGet(
                     new SQLExceptionSubclassTranslator().translate("enqueue", null, error),

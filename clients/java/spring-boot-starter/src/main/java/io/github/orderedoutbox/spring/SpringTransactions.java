@@ -1,10 +1,13 @@
 package io.github.orderedoutbox.spring;
 
+import io.github.orderedoutbox.Message;
+import io.github.orderedoutbox.Outbox;
 import io.github.orderedoutbox.TransactionRunner;
 import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.util.Collections;
+import java.util.List;
 import java.util.Set;
 import java.util.WeakHashMap;
 import javax.sql.DataSource;
@@ -31,6 +34,8 @@ final class SpringTransactions implements TransactionRunner {
 
     // In an after-commit callback, Spring still reports the transaction as active, and lets code join it.
     private final Set<Object> ended = Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
+
+    private final OrderGuards guards = new OrderGuards();
 
     SpringTransactions(PlatformTransactionManager manager) {
         this.manager = manager;
@@ -71,6 +76,38 @@ final class SpringTransactions implements TransactionRunner {
             return holder.getConnection();
         }
         throw new IllegalStateException("the JpaDialect does not expose its JDBC connection: use HibernateJpaDialect");
+    }
+
+    List<Long> enqueue(Outbox outbox, List<? extends Message<?>> messages) throws SQLException {
+        return guards.enqueue(
+                TransactionSynchronizationManager.getResource(dataSource), connection(), outbox, messages);
+    }
+
+    /** Returns whether this thread also has a transaction that can write on another data source. */
+    boolean hasSecondTransaction() {
+        Object own = TransactionSynchronizationManager.getResource(dataSource);
+        return TransactionSynchronizationManager.getResourceMap().values().stream()
+                .anyMatch(
+                        resource -> resource != own && resource instanceof ConnectionHolder holder && canWrite(holder));
+    }
+
+    private static boolean canWrite(ConnectionHolder holder) {
+        try {
+            return holder.getConnectionHandle() != null
+                    && !holder.getConnection().getAutoCommit()
+                    && !holder.getConnection().isReadOnly();
+        } catch (SQLException closed) {
+            return false;
+        }
+    }
+
+    // A status that only joins a transaction needs no commit.
+    boolean isRollbackOnly() {
+        return begin(TransactionDefinition.PROPAGATION_MANDATORY).isRollbackOnly();
+    }
+
+    void flush() {
+        begin(TransactionDefinition.PROPAGATION_MANDATORY).flush();
     }
 
     TransactionStatus begin(int propagation) {
@@ -156,7 +193,9 @@ final class SpringTransactions implements TransactionRunner {
         @Override
         public void beforeCommit(TransactionExecution transaction) {
             if (transaction.isNewTransaction()) {
-                ended.add(TransactionSynchronizationManager.getResource(dataSource));
+                Object holder = TransactionSynchronizationManager.getResource(dataSource);
+                ended.add(holder);
+                guards.release(holder);
             }
         }
 
