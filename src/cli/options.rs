@@ -8,6 +8,7 @@ pub(super) mod dispatch;
 pub(super) mod filter;
 pub(super) mod held;
 pub(super) mod kafka;
+mod mistakes;
 mod named;
 pub(super) mod peer;
 mod rds_iam;

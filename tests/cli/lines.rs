@@ -112,3 +112,15 @@ async fn a_full_disk_costs_no_message_and_no_attempt() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_destination_in_to_sends_nothing() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    seed(&store, &[("order-1", "a")]).await;
+    for destination in ["kafka:orders", "inbox:billing", "webhook:http://127.0.0.1/s3cret"] {
+        let ran = Outbox::on(&database).run(&["run", "--drain", "--to", destination]);
+        assert!(ran.code == 2 && ran.stderr.contains("use --queue-url") && !ran.stderr.contains("s3cret"), "{ran}");
+    }
+    assert_eq!(rows(&store).await[0].1, "pending");
+}

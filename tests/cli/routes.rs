@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::outbox::{Outbox, filtered};
+use test_support::handler::Handler;
 use test_support::queue::{Queue, Received};
 use test_support::running::Running;
 use test_support::sqs::Sqs;
@@ -142,4 +143,15 @@ async fn a_drain_fails_when_its_claims_keep_being_rejected() {
     execute(&store, "UPDATE outbox SET lease_version = 9223372036854775807").await;
     let ran = Outbox::on(&database).run(&[&SHORT_DRAIN[..], &["--to=stdout"]].concat());
     assert!(ran.code == 1 && ran.stderr.contains("the drain cannot finish: claim: bigint out of range"), "{ran}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pattern_in_a_route_is_a_warning() {
+    let (database, handler) = (Database::new().await, Handler::start());
+    execute(&database.store().await, "SELECT outbox_enqueue('sales order', 'a', 'Placed', '{}')").await;
+    let names = ["*", "order|payment", "order payment", "order.*", "sales order", "refund"];
+    let routes = names.map(|name| format!("{name}=webhook:{}", handler.url())).join(",");
+    let ran = Outbox::on(&database).run(&["check", "--json", "--route", &routes]);
+    let is_named = names.map(|name| ran.stdout.contains(&format!("the route for `{name}` matches only")));
+    assert_eq!((ran.code, is_named), (0, [true, true, true, true, false, false]), "{ran}");
 }

@@ -6,7 +6,8 @@ use clap::Args;
 
 use super::database::DatabaseArgs;
 use super::kafka::KafkaArgs;
-use super::routing::{RoutingArgs, Way};
+use super::mistakes::{check_file_name, check_route_names};
+use super::routing::{RoutingArgs, To, Way};
 use super::settings::SettingsArgs;
 use super::webhook::WebhookArgs;
 use crate::cli::failure::BadUsage;
@@ -251,6 +252,9 @@ impl Setup {
         if let Some(webhooks) = &self.webhooks {
             checks.extend(webhooks.checks().await);
         }
+        if let Some(Way::Lines(To::File(path))) = &self.way {
+            checks.extend(check_file_name(path));
+        }
         for check in checks.iter_mut().filter(|check| self.sns_safe_attributes && check.name == "unsafe attributes") {
             check.state = State::Ok;
             check.finding = "sent in a form that a FilterPolicy on other attributes does not drop".into();
@@ -304,6 +308,7 @@ impl Setup {
         {
             let aggregate_types: Vec<_> = routes.keys().cloned().collect();
             checks.push(inspect::check_routes(&store, &aggregate_types).await);
+            checks.extend(check_route_names(&store, &aggregate_types).await);
         }
         if is_well(&checks) {
             checks.push(schema::check_identity(&store, self.source.as_deref()).await);

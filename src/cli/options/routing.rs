@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::mistakes::reject_destination_as_file;
 use crate::cli::failure::BadUsage;
 use crate::frontend::values::{bare, unquoted};
 use crate::kafka::settings::{DEBEZIUM_TOPIC, check_topic};
@@ -143,6 +144,9 @@ impl RoutingArgs {
 
     /// The way, if exactly one was chosen, and the webhooks on it.
     pub(crate) fn way(self) -> Result<(Way, Option<WebhookConfig>), BadUsage> {
+        if let Some(To::File(path)) = &self.to {
+            reject_destination_as_file(path)?;
+        }
         match self.to {
             Some(_) if self.queue_url.is_some() || !self.route.is_empty() => {
                 Err(BadUsage::new("--to replaces queues and topics: remove either --to, or --queue-url and --route"))
