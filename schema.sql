@@ -927,6 +927,7 @@ DECLARE
     revisions text[];
     applied record;
     is_earlier_statement boolean;
+    callers text;
     problem text;
 BEGIN
     IF (starts_with(key, own_source || '-') AND suffix ~ '^[0-9]{1,18}(?:-r[0-9]{1,9})?$') IS NOT TRUE
@@ -1018,7 +1019,7 @@ BEGIN
             RETURN true;
         END IF;
     ELSE
-        SELECT a.revision, a.transaction_id INTO applied
+        SELECT a.revision, a.transaction_id, a.applied_at INTO applied
         FROM outbox_applied AS a WHERE a.message_id = wanted;
         IF NOT FOUND THEN
             problem := 'was not applied, but a later message of its aggregate was: roll back, and '
@@ -1026,6 +1027,22 @@ BEGIN
         ELSIF applied.transaction_id = pg_current_xact_id_if_assigned() THEN
             -- A statement calls this once for each row, and again after it has waited for a row.
             is_earlier_statement := outbox_statement_sees_record(wanted);
+            -- A wrapper function runs a statement of its own for each row, so all rows but the first
+            -- would get false. That looks like a function that is given one message twice, as in a
+            -- test. So it is an error only while a statement that writes is calling the wrapper.
+            GET DIAGNOSTICS callers = PG_CONTEXT;
+            IF is_earlier_statement AND applied.applied_at >= statement_timestamp() AND strpos(callers, E'\n') > 0 THEN
+                problem := format('message %s was passed to outbox_apply again through a function, where only '
+                                  'the first call is true: call that function once, not for each row', wanted);
+                -- Each statement of the call stack is quoted after "SQL", from the innermost outward.
+                IF concat(current_query(), regexp_replace(callers, '^.*\moutbox_apply\M', '')) ~*
+                    ('(^|\nSQL[^"\n]*")(\s|/\*([^*]|\*+[^*/])*\*+/|--[^\n]*\n|(begin|start|set)\M[^;]*;)*'
+                     || '(with|insert|update|delete|merge)\M')
+                THEN
+                    RAISE EXCEPTION '%', problem USING ERRCODE = 'object_not_in_prerequisite_state';
+                END IF;
+                RAISE WARNING 'outbox: %', problem;
+            END IF;
             RETURN NOT is_earlier_statement;
         ELSIF 'replace' = ANY (revisions[applied.revision + 1:]) THEN
             problem := 'was applied before an operator replaced it, so the new contents cannot be '
@@ -3143,7 +3160,8 @@ BEGIN
         message.aggregate_type := coalesce(changes ->> 'aggregate_type', message.aggregate_type);
         message.event_type := coalesce(changes ->> 'event_type', message.event_type);
         message.payload := coalesce(to_jsonb(changes ->> 'payload'), message.payload);
-        message.headers := (coalesce((changes ->> 'headers')::jsonb, message.headers)
+        message.headers := ((jsonb_strip_nulls(jsonb_build_object('outbox-binary', message.headers -> 'outbox-binary'))
+                             || coalesce((changes ->> 'headers')::jsonb, message.headers))
                             - ARRAY(SELECT jsonb_array_elements_text(changes -> 'without_headers')))
                            || '{"outbox:body": "text"}';
         message.headers := outbox_with_cause(message.headers, cause);
@@ -3179,6 +3197,15 @@ BEGIN
     message.aggregate_id := coalesce(
         changes ->> 'aggregate_id' || CASE WHEN message.ordered THEN '' ELSE '#' || message.id END,
         message.aggregate_id);
+    IF is_text AND changes ->> 'headers' IS NOT NULL THEN
+        -- The headers of an invalid message need not be JSON.
+        parsed := outbox_parse('', '', '', '', raw_headers, '{}', true, true);
+        IF parsed.headers ->> 'outbox-binary' IS NOT NULL THEN
+            changes := changes || jsonb_build_object('headers',
+                (jsonb_build_object('outbox-binary', parsed.headers -> 'outbox-binary')
+                 || (changes ->> 'headers')::jsonb)::text);
+        END IF;
+    END IF;
     parsed := outbox_parse(
         message.aggregate_type, message.aggregate_id, message.event_type,
         coalesce(changes ->> 'payload', body), coalesce(changes ->> 'headers', raw_headers),

@@ -26,3 +26,12 @@ pub(crate) fn decode(body: &str) -> Result<Vec<u8>, NotBase64> {
     let symbols: Vec<_> = body.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
     STANDARD.decode(symbols).map_err(|_| NotBase64)
 }
+
+/// The bytes of a body that has the header. `None` for JSON that is not Base64: producers were free to use
+/// the header's name before binary bodies existed.
+pub(crate) fn decode_unless_json(body: &str) -> Result<Option<Vec<u8>>, NotBase64> {
+    match decode(body) {
+        Err(NotBase64) if serde_json::from_str::<serde::de::IgnoredAny>(body).is_ok() => Ok(None),
+        bytes => bytes.map(Some),
+    }
+}

@@ -63,12 +63,9 @@ impl Delivery {
     /// The decoded [binary body](crate::NewMessage::from_bytes), or else the bytes of the payload.
     ///
     /// # Errors
-    /// The message is marked as binary, and is not Base64.
+    /// The message is marked as binary, and is neither Base64 nor JSON.
     pub fn bytes(&self) -> Result<Vec<u8>, NotBase64> {
-        if self.attributes.contains_key(BINARY_HEADER) {
-            binary::decode(&self.payload)
-        } else {
-            Ok(self.payload.clone().into())
-        }
+        let bytes = self.attributes.contains_key(BINARY_HEADER).then(|| binary::decode_unless_json(&self.payload));
+        Ok(bytes.transpose()?.flatten().unwrap_or_else(|| self.payload.clone().into()))
     }
 }

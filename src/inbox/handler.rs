@@ -238,7 +238,7 @@ impl Event {
     pub(super) fn new(message: &Message, own_source: &str) -> Result<Self, HandlerError> {
         let headers = message.headers().map_err(HandlerError::of("the headers are invalid"))?;
         let mut headers = BTreeMap::from_iter(headers);
-        let bytes = headers.contains_key(BINARY_HEADER).then(|| binary::decode(&message.payload));
+        let bytes = headers.contains_key(BINARY_HEADER).then(|| binary::decode_unless_json(&message.payload));
         let received = headers.remove("outbox:source").zip(headers.remove("outbox:id"));
         let (source, id) = received.unwrap_or_else(|| (own_source.to_owned(), message.id.to_string()));
         headers.retain(|name, _| !name.starts_with("outbox:"));
@@ -250,7 +250,7 @@ impl Event {
             aggregate_id: message.aggregate_id.clone(),
             event_type: message.event_type.clone(),
             body: message.payload.clone(),
-            bytes: bytes.transpose().map_err(HandlerError::permanent)?,
+            bytes: bytes.transpose().map_err(HandlerError::permanent)?.flatten(),
             headers,
         })
     }

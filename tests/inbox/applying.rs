@@ -168,3 +168,37 @@ async fn the_handlers_commit_is_synchronous() {
     let settings = sqlx::query_as("SELECT current_setting('synchronous_commit'), current_setting('lock_timeout')");
     assert_eq!(settings.fetch_one(&mut *tx).await.ok(), Some(("on".to_owned(), "7s".to_owned())));
 }
+
+const WRAPPERS: &str = "
+    CREATE TABLE account AS SELECT id, 0 AS balance FROM generate_series(1, 5) AS id;
+    CREATE FUNCTION is_new(key text) RETURNS boolean LANGUAGE plpgsql AS 'BEGIN RETURN outbox_apply(key); END';
+    CREATE FUNCTION is_new_sql(key text) RETURNS boolean LANGUAGE sql SECURITY DEFINER AS 'SELECT outbox_apply(key)';
+    CREATE FUNCTION credit(key text) RETURNS void LANGUAGE plpgsql AS
+        'BEGIN UPDATE account SET balance = balance + 1 WHERE outbox_apply(key); END'";
+
+#[tokio::test]
+async fn a_wrapper_cannot_change_only_one_row() {
+    for (postgres, _) in Postgres::all() {
+        let inbox = two_messages(postgres).await;
+        inbox.sql(WRAPPERS).await;
+        for write in [
+            "UPDATE account SET balance = 1 WHERE is_new('in-101')",
+            "SET LOCAL jit = off; UPDATE account SET balance = 1 WHERE is_new('in-101')",
+            "/* app */ DELETE FROM account WHERE is_new_sql('in-101')",
+            "DO $$ BEGIN INSERT INTO account SELECT * FROM account WHERE is_new('in-101'); END $$",
+        ] {
+            let error = sqlx::raw_sql(write).execute(inbox.store.pool()).await.unwrap_err();
+            assert_has(&error.to_string(), "call that function once");
+        }
+        assert_eq!(inbox.apply("in-101").await, Ok(true));
+    }
+}
+
+#[tokio::test]
+async fn a_function_may_get_a_message_twice() {
+    let inbox = two_messages(Postgres::Latest).await;
+    inbox.sql(WRAPPERS).await;
+    inbox.sql(r#"SELECT credit('in-101'), credit('in-101'), '{"action": "update"}'"#).await;
+    assert_eq!(inbox.each("(SELECT sum(balance) FROM account)").await[0], "5");
+    assert_eq!(applied(&inbox, "SELECT is_new('in-102'); SELECT is_new('in-102')").await, [true, false]);
+}

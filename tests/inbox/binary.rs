@@ -1,13 +1,14 @@
 //! Binary bodies, from the producer through a queue to a handler.
 
-use ordered_outbox::{NewMessage, enqueue};
+use ordered_outbox::consumer::Delivery;
+use ordered_outbox::{NewMessage, Store, enqueue};
 use serde_json::{Value, json};
 use test_support::handler::Handler;
 use test_support::queue::Queue;
 use test_support::{Database, execute};
 
 use crate::fixture::{Inbox, assert_has};
-use crate::outbox::Outbox;
+use crate::outbox::{Outbox, die};
 
 const TYPE: &str = "application/x-protobuf";
 
@@ -61,7 +62,8 @@ async fn a_marked_body_that_is_not_base64_is_a_gate() {
     let (database, handler) = (Database::new().await, Handler::start());
     execute(
         &database.store().await,
-        r#"SELECT outbox_enqueue('order', 'a', 'Scanned', '{}', '{"outbox-binary": "application/avro"}')"#,
+        r#"SELECT outbox_enqueue('order', 'a', 'Scanned', '"<a/>"',
+                                 '{"outbox:body": "text", "outbox-binary": "application/avro"}')"#,
     )
     .await;
     Outbox::on(&database).run(&["run", "--drain", "--webhook", &handler.url()]);
@@ -76,4 +78,73 @@ async fn a_test_request_has_the_bytes() {
                      '{"outbox:body": "text", "outbox-binary": "application/x-protobuf"}')"#;
     let event: Value = sqlx::query_scalar(request).fetch_one(inbox.store.pool()).await.unwrap();
     assert_eq!([&event["datacontenttype"], &event["data_base64"], &event["headers"]], [TYPE, "AP8=", "{}"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_json_body_keeps_a_header_of_that_name() {
+    let (database, handler) = (Database::new().await, Handler::start());
+    let enqueue = r#"SELECT outbox_enqueue('order', 'a', 'Paid', '{"n": 1}', '{"outbox-binary": "no"}')"#;
+    execute(&database.store().await, enqueue).await;
+    Outbox::on(&database).run(&["run", "--drain", "--webhook", &handler.url()]);
+    let event = handler.requests().remove(0).json();
+    assert_eq!([&event["data"], &event["headers"]], [&json!({"n": 1}), &json!(r#"{"outbox-binary":"no"}"#)]);
+}
+
+const SCAN: &str = r"SELECT outbox_enqueue_bytes('order', 'a', 'Scanned', '\x00ff', 'application/x-protobuf')";
+
+/// The only message's `outbox-binary`, after a replacement of its headers.
+async fn content_type_after(outbox: Outbox, store: &Store, headers: &str, options: &str) -> Option<String> {
+    die(store, "boom").await;
+    let command = format!("replace --aggregate-type order --yes --reason x --headers-file - {options}");
+    let ran = outbox.stdin(headers).run(&command.split_whitespace().collect::<Vec<_>>());
+    assert_eq!(ran.code, 0, "{ran}");
+    sqlx::query_scalar("SELECT headers ->> 'outbox-binary' FROM outbox").fetch_one(store.pool()).await.unwrap()
+}
+
+#[tokio::test]
+async fn new_headers_keep_a_body_binary() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    // With a new event type, the database validates the whole message.
+    for repair in ["", "--set-event-type Read"] {
+        execute(&store, "DELETE FROM outbox").await;
+        execute(&store, SCAN).await;
+        for (headers, options, expected) in [
+            (r#"{"a": "b"}"#, "", Some(TYPE)),
+            (r#"{"outbox-binary": "image/png"}"#, "", Some("image/png")),
+            ("{}", "--remove-header outbox-binary", None),
+        ] {
+            let kept = content_type_after(Outbox::on(&database), &store, headers, &format!("{repair} {options}")).await;
+            assert_eq!(kept.as_deref(), expected, "{repair} {headers}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn new_headers_keep_a_received_body_binary() {
+    let inbox = Inbox::new().await;
+    execute(&inbox.database.store().await, SCAN).await;
+    let sent = Outbox::on(&inbox.database).run(&["run", "--drain", "--queue-url", "inbox:ledger"]);
+    assert_eq!(sent.code, 0, "{sent}");
+    for repair in ["", "--set-event-type Read"] {
+        let outbox = Outbox::on(&inbox.database).env("OUTBOX_SCHEMA", "ledger");
+        assert_eq!(content_type_after(outbox, &inbox.store, "{}", repair).await.as_deref(), Some(TYPE));
+    }
+}
+
+#[tokio::test]
+async fn new_headers_keep_an_invalid_message_binary() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    let enqueue = r#"SELECT outbox_enqueue_or_gate('order', 'a', 'Scanned', 'AP8=',
+                     '{"outbox-binary": "application/x-protobuf", "bad name": "x"}', NULL, true, true)"#;
+    execute(&store, enqueue).await;
+    assert_eq!(content_type_after(Outbox::on(&database), &store, "{}", "").await.as_deref(), Some(TYPE));
+}
+
+#[test]
+fn a_delivery_decodes_only_base64() {
+    let attributes = [("outbox-id", "1"), ("aggregate-type", "order"), ("outbox-binary", TYPE)];
+    let bytes = |body| Delivery::new("a", "shop-1", attributes, body).unwrap().bytes().ok();
+    assert_eq!(["AP8=", "{}", "<a/>"].map(bytes), [Some(vec![0, 255]), Some(b"{}".to_vec()), None]);
 }

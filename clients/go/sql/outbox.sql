@@ -146,7 +146,7 @@ BEGIN
         (35, 'cheaper checks', 'c6057d74eb1caf10a7f2ab40e9568d8fd4db1a6da1e1cd6bc3299e4d242218807b86ceffab9d00898d33eb666b4bcb44'),
         (36, 'test request', 'e7ba16c2215d8f9be3a706c9dc93bc8eca18f8c253ccdbecb8a5ed7c5d9b40b1c88fa7e583ead522661feef18f77e275'),
         (37, 'kafka', 'ca72cc275a36f8aa63af31b86acb6daf472ecbf7f54146edb906db1fef0d5043af7554e306e5c67aeb690f65af5dbc44'),
-        (38, 'causes', 'e4027478227685f762aa250beaf69d2492db812378336cbaa6e73e86a6081418f289c1b08063fb81fcda3c15ca567d3a'),
+        (38, 'causes', '5d221375b9e288168c78f1da87c2a93a82331a7cf798f994164466ff9ba6ff61a3999bd2b0312de37da43fc362057b3b'),
         (39, 'waits', '54097707c4457fdf3be7b0b46f8105656e06418743fbe8865a3ea920d19fa382f5b79b30b1ad67763251bfef783bf8a7'),
         (40, 'positions', '8b7bdd15d6fd94b554823594aae8b99e6f21cee3b3fe4fec0359a403c3ea4666ebdb47f8b042b175633267f48c670252')
     ) AS known (version, description, checksum)
@@ -5727,7 +5727,7 @@ END
 $$;
 $outbox_sql$),
 
-(38, 'causes', 'e4027478227685f762aa250beaf69d2492db812378336cbaa6e73e86a6081418f289c1b08063fb81fcda3c15ca567d3a',
+(38, 'causes', '5d221375b9e288168c78f1da87c2a93a82331a7cf798f994164466ff9ba6ff61a3999bd2b0312de37da43fc362057b3b',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 38;',
 $outbox_sql$-- A message knows its cause, and an inbox recognizes a replay (P11). See docs/guides/chains.md.
 -- Neither scans nor rewrites a table.
@@ -6187,6 +6187,7 @@ DECLARE
     revisions text[];
     applied record;
     is_earlier_statement boolean;
+    callers text;
     problem text;
 BEGIN
     IF (starts_with(key, own_source || '-') AND suffix ~ '^[0-9]{1,18}(?:-r[0-9]{1,9})?$') IS NOT TRUE
@@ -6278,7 +6279,7 @@ BEGIN
             RETURN true;
         END IF;
     ELSE
-        SELECT a.revision, a.transaction_id INTO applied
+        SELECT a.revision, a.transaction_id, a.applied_at INTO applied
         FROM outbox_applied AS a WHERE a.message_id = wanted;
         IF NOT FOUND THEN
             problem := 'was not applied, but a later message of its aggregate was: roll back, and '
@@ -6286,6 +6287,22 @@ BEGIN
         ELSIF applied.transaction_id = pg_current_xact_id_if_assigned() THEN
             -- A statement calls this once for each row, and again after it has waited for a row.
             is_earlier_statement := outbox_statement_sees_record(wanted);
+            -- A wrapper function runs a statement of its own for each row, so all rows but the first
+            -- would get false. That looks like a function that is given one message twice, as in a
+            -- test. So it is an error only while a statement that writes is calling the wrapper.
+            GET DIAGNOSTICS callers = PG_CONTEXT;
+            IF is_earlier_statement AND applied.applied_at >= statement_timestamp() AND strpos(callers, E'\n') > 0 THEN
+                problem := format('message %s was passed to outbox_apply again through a function, where only '
+                                  'the first call is true: call that function once, not for each row', wanted);
+                -- Each statement of the call stack is quoted after "SQL", from the innermost outward.
+                IF concat(current_query(), regexp_replace(callers, '^.*\moutbox_apply\M', '')) ~*
+                    ('(^|\nSQL[^"\n]*")(\s|/\*([^*]|\*+[^*/])*\*+/|--[^\n]*\n|(begin|start|set)\M[^;]*;)*'
+                     || '(with|insert|update|delete|merge)\M')
+                THEN
+                    RAISE EXCEPTION '%', problem USING ERRCODE = 'object_not_in_prerequisite_state';
+                END IF;
+                RAISE WARNING 'outbox: %', problem;
+            END IF;
             RETURN NOT is_earlier_statement;
         ELSIF 'replace' = ANY (revisions[applied.revision + 1:]) THEN
             problem := 'was applied before an operator replaced it, so the new contents cannot be '
@@ -6303,7 +6320,8 @@ BEGIN
 END
 $$;
 
--- 4. A replacement keeps the cause. A copy is a deliberate repeat, so it has none.
+-- 4. A replacement keeps the cause, and a binary body stays one. A copy is a deliberate repeat, so it
+-- has no cause.
 CREATE OR REPLACE FUNCTION outbox_repaired(INOUT stored anyelement, changes jsonb, OUT problem text)
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -6322,7 +6340,8 @@ BEGIN
         message.aggregate_type := coalesce(changes ->> 'aggregate_type', message.aggregate_type);
         message.event_type := coalesce(changes ->> 'event_type', message.event_type);
         message.payload := coalesce(to_jsonb(changes ->> 'payload'), message.payload);
-        message.headers := (coalesce((changes ->> 'headers')::jsonb, message.headers)
+        message.headers := ((jsonb_strip_nulls(jsonb_build_object('outbox-binary', message.headers -> 'outbox-binary'))
+                             || coalesce((changes ->> 'headers')::jsonb, message.headers))
                             - ARRAY(SELECT jsonb_array_elements_text(changes -> 'without_headers')))
                            || '{"outbox:body": "text"}';
         message.headers := outbox_with_cause(message.headers, cause);
@@ -6358,6 +6377,15 @@ BEGIN
     message.aggregate_id := coalesce(
         changes ->> 'aggregate_id' || CASE WHEN message.ordered THEN '' ELSE '#' || message.id END,
         message.aggregate_id);
+    IF is_text AND changes ->> 'headers' IS NOT NULL THEN
+        -- The headers of an invalid message need not be JSON.
+        parsed := outbox_parse('', '', '', '', raw_headers, '{}', true, true);
+        IF parsed.headers ->> 'outbox-binary' IS NOT NULL THEN
+            changes := changes || jsonb_build_object('headers',
+                (jsonb_build_object('outbox-binary', parsed.headers -> 'outbox-binary')
+                 || (changes ->> 'headers')::jsonb)::text);
+        END IF;
+    END IF;
     parsed := outbox_parse(
         message.aggregate_type, message.aggregate_id, message.event_type,
         coalesce(changes ->> 'payload', body), coalesce(changes ->> 'headers', raw_headers),

@@ -28,11 +28,11 @@ pub(crate) struct ReplaceArgs {
     #[arg(long, value_name = "PATH", group = "contents")]
     payload_file: Option<PathBuf>,
     /// File with the complete new headers, a JSON object of strings; `-` is standard input. The
-    /// originals are archived
+    /// originals are archived. A binary body keeps its header outbox-binary
     #[arg(long, value_name = "PATH", group = "contents")]
     headers_file: Option<PathBuf>,
     /// Remove this header and keep the others; repeatable
-    #[arg(long, value_name = "NAME", group = "contents", conflicts_with = "headers_file")]
+    #[arg(long, value_name = "NAME", group = "contents")]
     remove_header: Vec<String>,
     /// Send the payload byte for byte, even if it is not JSON: that of --payload-file, or else the
     /// one that was written

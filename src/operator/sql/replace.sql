@@ -21,8 +21,12 @@ WITH seen AS MATERIALIZED (
         -- A text body stays one, and the reserved header is never removed.
         payload = coalesce(CASE WHEN o.headers ? 'outbox:body' THEN to_jsonb($5::text) ELSE $5::text::jsonb END,
                            o.payload),
-        -- New headers do not change what caused the message, unless $7 removes that one.
-        headers = (outbox_with_cause(coalesce($6::text::jsonb, o.headers), o.headers ->> 'outbox-cause')
+        -- New headers change neither that the body is binary nor what caused the message, unless $7 removes those.
+        headers = (outbox_with_cause(
+                       jsonb_strip_nulls(jsonb_build_object(
+                           'outbox-binary', CASE WHEN o.headers ? 'outbox:body' THEN o.headers -> 'outbox-binary' END))
+                           || coalesce($6::text::jsonb, o.headers),
+                       o.headers ->> 'outbox-cause')
                    - $7::text[])
             || jsonb_strip_nulls(jsonb_build_object('outbox:body', o.headers -> 'outbox:body')),
         -- it was parked only if a person declared it dead by hand

@@ -70,11 +70,11 @@ impl<'m> Event<'m> {
             attributes.insert("traceparent", parent);
             attributes.extend(take(&mut headers, "tracestate", is_tracestate).map(|state| ("tracestate", state)));
         }
-        let (content_type, data) = match (headers.remove(BINARY_HEADER), serde_json::from_str(&message.payload)) {
-            (Some(content_type), _) => {
-                let bytes = binary::decode(&message.payload).map_err(|error| error.to_string())?;
-                (content_type, Data::Binary { bytes })
-            }
+        let bytes = headers.contains_key(BINARY_HEADER).then(|| binary::decode_unless_json(&message.payload));
+        let bytes = bytes.transpose().map_err(|error| error.to_string())?.flatten();
+        let binary = bytes.and_then(|bytes| Some((headers.remove(BINARY_HEADER)?, bytes)));
+        let (content_type, data) = match (binary, serde_json::from_str(&message.payload)) {
+            (Some((content_type, bytes)), _) => (content_type, Data::Binary { bytes }),
             (None, Ok(data)) => ("application/json".to_owned(), Data::Json { data }),
             (None, Err(_)) => ("text/plain; charset=utf-8".to_owned(), Data::Text { data: &message.payload }),
         };
