@@ -1,5 +1,6 @@
 //! The terminal front end of `retry`, `replace` and `skip`: confirms an action and prints its result.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
@@ -18,7 +19,7 @@ use crate::frontend::values::Rate;
 use crate::inspect::blocked;
 use crate::message::MessageId;
 use crate::operator::resolution::Answer;
-use crate::operator::{Action, Applied, OperatorError, Plan, Progress, Risk, Stopped, wait_until_sent};
+use crate::operator::{Action, Applied, Obstacle, OperatorError, Plan, Progress, Risk, Stopped, wait_until_sent};
 use crate::store::Store;
 
 mod confirm;
@@ -48,9 +49,9 @@ pub(crate) async fn execute(
     match id {
         Some(id) if bulk.dry_run => {
             let moved = action.dry_run(&store, id).await?;
-            write(output, json!({ "id": id, "dry_run": true }), &moved, || {
-                format!("message {id} would be {}", past(action.resolution()))
-            })
+            let text = format!("message {id} would be {}", past(action.resolution()));
+            let caveats = Caveats { obstacle: None, risk: action.replacement_risk(&store, id).await? };
+            write(output, json!({ "id": id, "dry_run": true }), text, &caveats, &moved)
         }
         Some(id) => one(action, &store, id, wait, output).await,
         None => many(action, &store, &filter, &bulk, output).await,
@@ -75,41 +76,54 @@ async fn one(
         if action.resolution() == Answer::Skip {
             document["skip_reason"] = json!(action.reason());
         }
-        return write(output, document, &moved, || match (obstacle, risk) {
-            (Some(obstacle), _) => one_line(&format!("{done}, but {obstacle}")),
-            (None, Some(risk)) => format!("{done}, but {risk}"),
+        let text = match (&obstacle, risk) {
             (None, None) if copy.is_some() => format!("{done}, behind any later messages of its aggregate"),
             (None, None) => format!("message {id} {}", outcome(action.resolution())),
-        });
+            _ => done,
+        };
+        return write(output, document, text, &Caveats { obstacle, risk }, &moved);
     };
-    let waited = wait_until_sent(store, copy.unwrap_or(id), timeout).await?;
-    document["status"] = json!(waited.status);
-    write(output, document, &moved, || match (&waited.sent, risk) {
-        (Err(_), _) => done.clone(),
-        (Ok(()), None | Some(Risk::RejectedAgain)) => format!("{done} and sent"),
-        (Ok(()), Some(risk)) => format!("{done} and sent, but {risk}"),
-    })?;
-    waited.sent.map_err(|cause| anyhow!("{done}, but {cause}"))
+    // The wait shows what an obstacle or another rejection comes to, but not what a consumer drops.
+    let caveats = Caveats { obstacle: None, risk: risk.filter(|risk| *risk != Risk::RejectedAgain) };
+    let waited = wait_until_sent(store, copy.unwrap_or(id), timeout).await;
+    document["status"] = json!(waited.as_ref().map_or(status, |waited| waited.status));
+    let is_sent = waited.as_ref().is_ok_and(|waited| waited.sent.is_ok());
+    write(output, document, if is_sent { format!("{done} and sent") } else { done.clone() }, &caveats, &moved)?;
+    waited?.sent.map_err(|cause| anyhow!("{done}, but {cause}"))
 }
 
-/// Prints the result for one message, and the messages that move with it.
+/// What may keep a resolved message from its consumer.
+struct Caveats {
+    obstacle: Option<Obstacle>,
+    risk: Option<Risk>,
+}
+
+/// Prints the result for one message, and the messages that move with it. Every form of the output has
+/// every caveat.
 fn write(
     output: Output,
     mut document: Value,
+    mut text: String,
+    Caveats { obstacle, risk }: &Caveats,
     moved: &[MessageId],
-    text: impl FnOnce() -> String,
 ) -> anyhow::Result<()> {
-    if moved.is_empty() {
-        return output.write(&document, text);
+    let obstacle = obstacle.iter().map(|obstacle| one_line(&obstacle.to_string()));
+    let warnings: Vec<_> = obstacle.chain(risk.iter().map(Risk::to_string)).collect();
+    if !warnings.is_empty() {
+        text = format!("{text}, but {}", warnings.join("\nalso, "));
+        document["warnings"] = json!(warnings);
     }
-    document["moved"] = json!(moved);
-    output.write(&document, || {
+    if *risk == Some(Risk::Deduplicated) {
+        document["may_have_arrived"] = json!([document["id"]]);
+    }
+    if !moved.is_empty() {
+        document["moved"] = json!(moved);
         let moved = messages(moved.len() as u64) + &listed(moved);
-        format!(
-            "{}\nthe new aggregate id also applies to {moved} behind it; any with another problem stay dead",
-            text()
-        )
-    })
+        text = format!(
+            "{text}\nthe new aggregate id also applies to {moved} behind it; any with another problem stay dead"
+        );
+    }
+    output.write(&document, || text)
 }
 
 async fn many(
@@ -188,17 +202,21 @@ async fn carry_out(
     rejected.extend(unsendable.map(|(id, reason)| Rejection { id: *id, reason: format!("message {id}: {reason}") }));
     let accepted = plan.accepted().len();
     let matched = accepted + rejected.len();
+    let mut may_have_arrived = plan.may_have_arrived().to_vec();
     let Progress { resolved, changed, delivered } = if bulk.dry_run || accepted == 0 {
         Progress { resolved: plan.accepted().collect(), ..Progress::default() }
     } else {
         if !bulk.yes {
-            confirm(question, accepted, verb)?;
+            let risk = deduplicated(&may_have_arrived).map(|risk| format!("; {risk}")).unwrap_or_default();
+            confirm(&format!("{question}{risk}"), accepted, verb)?;
         }
         execute_plan(plan, store, bulk.rate, verb).await?
     };
     // That is what a retry is for. But the operator who skips or replaces must learn of it.
     let as_wished = if resolution == Answer::Retry { delivered.len() } else { 0 };
-    let report = Report { matched, resolved, changed, delivered, rejected, dry_run: bulk.dry_run };
+    let replaced: HashSet<_> = resolved.iter().collect();
+    may_have_arrived.retain(|id| replaced.contains(id));
+    let report = Report { matched, resolved, may_have_arrived, changed, delivered, rejected, dry_run: bulk.dry_run };
     output.write(&report, || report.text(resolution))?;
     match matched - report.resolved.len() - as_wished {
         0 => Ok(()),
@@ -240,6 +258,9 @@ pub(crate) struct Report {
     /// Resolved or, with `dry_run`, resolvable.
     #[serde(rename = "answered")]
     pub(crate) resolved: Vec<MessageId>,
+    /// Those of them whose new contents a consumer may drop as a duplicate.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) may_have_arrived: Vec<MessageId>,
     /// Resolved by another operator, or dead again, since planning.
     pub(crate) changed: Vec<MessageId>,
     /// Failing when they were selected, and sent since.
@@ -270,6 +291,7 @@ impl Report {
             messages(self.resolved.len() as u64),
             listed(&self.resolved)
         )];
+        lines.extend(deduplicated(&self.may_have_arrived));
         if !self.changed.is_empty() {
             let changed = &self.changed;
             lines.push(format!(
@@ -290,6 +312,11 @@ impl Report {
         }
         lines.join("\n")
     }
+}
+
+/// The warning for these replacements, if there are any.
+fn deduplicated(ids: &[MessageId]) -> Option<String> {
+    (!ids.is_empty()).then(|| format!("{}{} {}", messages(ids.len() as u64), listed(ids), Risk::MAY_HAVE_ARRIVED))
 }
 
 /// The first ids, in parentheses.

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::error::OperatorError;
 use super::json;
-use super::obstacle::{Obstacle, Risk};
+use super::obstacle::{Obstacle, Risk, may_have_arrived};
 use super::repair;
 use super::repair::{Repair, Repaired};
 use super::resolution;
@@ -51,8 +51,8 @@ enum Seen<'a> {
 
 /// The result of an action on one message.
 ///
-/// `obstacle` and `risk` are best effort. The action is already committed when they are queried,
-/// so a failed query leaves them empty.
+/// `obstacle`, and the `risk` of a retry, are best effort. The action is already committed when they
+/// are queried, so a failed query leaves them empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Applied {
@@ -232,6 +232,7 @@ impl<'a> Action<'a> {
             let obstacle = Obstacle::find(store, copy).await.ok().flatten();
             return Ok(Applied { status: Status::Pending, obstacle, risk: None, moved: Vec::new(), copy: Some(copy) });
         }
+        let risk = self.replacement_risk(store, id).await?;
         let moved = self.repair_if_needed(store, (&death, status), false).await?;
         if moved.is_none() && self.resolve(store, &[death], status).await?.is_empty() {
             return Err(AnswerError::Changed(id).into());
@@ -240,14 +241,24 @@ impl<'a> Action<'a> {
             let obstacle = Obstacle::after_skip(store, id).await.ok().flatten();
             return Ok(Applied { status: Status::Done, obstacle, risk: None, moved: Vec::new(), copy: None });
         }
-        let risk = if self.resolution == Answer::Retry {
-            Risk::after_retry(store, id).await
-        } else {
-            Risk::after_replace(store, id).await
-        };
+        let risk =
+            if self.resolution == Answer::Retry { Risk::after_retry(store, id).await.ok().flatten() } else { risk };
         let obstacle = Obstacle::find(store, id).await.ok().flatten();
-        let (risk, moved) = (risk.ok().flatten(), moved.unwrap_or_default());
-        Ok(Applied { status: Status::Pending, obstacle, risk, moved, copy: None })
+        Ok(Applied { status: Status::Pending, obstacle, risk, moved: moved.unwrap_or_default(), copy: None })
+    }
+
+    /// The risk of replacing this blocked message. `None` for a retry or a skip.
+    pub(crate) async fn replacement_risk(&self, store: &Store, id: MessageId) -> Result<Option<Risk>, StoreError> {
+        Ok(self.may_be_deduplicated(store, &[id]).await?.first().map(|_| Risk::Deduplicated))
+    }
+
+    /// Those of these blocked messages whose new contents a consumer may drop, by ascending id.
+    pub(super) async fn may_be_deduplicated(
+        &self,
+        store: &Store,
+        ids: &[MessageId],
+    ) -> Result<Vec<MessageId>, StoreError> {
+        if self.resolution.new_contents().is_some() { may_have_arrived(store, ids).await } else { Ok(Vec::new()) }
     }
 
     /// Writes the plain resolution, and returns the messages that took it.

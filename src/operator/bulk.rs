@@ -42,6 +42,7 @@ pub struct Plan<'a> {
     rejected: Vec<Overtaken>,
     unsendable: Vec<(MessageId, String)>,
     needs_repair: HashSet<MessageId>,
+    may_have_arrived: Vec<MessageId>,
     warning: Option<String>,
 }
 
@@ -123,8 +124,9 @@ impl<'a> Plan<'a> {
             return Err(OperatorError::NoMatch);
         }
         let accepted = accepted.into_iter().map(|seen| Target::fixed(seen, Status::Done)).collect();
-        let (rejected, unsendable, needs_repair) = Default::default();
-        Ok(Self { action: Action::skip(by, reason), accepted, rejected, unsendable, needs_repair, warning: None })
+        let (action, (rejected, unsendable, needs_repair, may_have_arrived)) =
+            (Action::skip(by, reason), Default::default());
+        Ok(Self { action, accepted, rejected, unsendable, needs_repair, may_have_arrived, warning: None })
     }
 
     /// Selects blocked heads in any state. The filter's fingerprint names their cause, as
@@ -198,7 +200,9 @@ impl<'a> Plan<'a> {
             }
         }
         accepted.retain(|target| !rejected_ids.contains(&target.seen.id));
-        Ok(Self { action, accepted, rejected, unsendable, needs_repair, warning: None })
+        let ids: Vec<_> = accepted.iter().map(|target| target.seen.id).collect();
+        let may_have_arrived = action.may_be_deduplicated(store, &ids).await?;
+        Ok(Self { action, accepted, rejected, unsendable, needs_repair, may_have_arrived, warning: None })
     }
 
     /// The messages to resolve.
@@ -211,6 +215,12 @@ impl<'a> Plan<'a> {
     #[must_use]
     pub fn warning(&self) -> Option<&str> {
         self.warning.as_deref()
+    }
+
+    /// The messages to replace that have [`Risk::Deduplicated`](super::Risk::Deduplicated), by ascending id.
+    #[must_use]
+    pub fn may_have_arrived(&self) -> &[MessageId] {
+        &self.may_have_arrived
     }
 
     /// Matching messages that are excluded because they would be sent out of order.

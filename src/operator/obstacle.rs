@@ -1,9 +1,11 @@
 //! What can keep a resolved message from its consumer.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::inbox;
 use crate::inspect;
+use crate::inspect::audit::Answered;
 use crate::inspect::blocked;
 use crate::inspect::show::{Head, HeldBy};
 use crate::message::{MessageId, Status};
@@ -14,6 +16,9 @@ use crate::store::{Store, StoreError};
 /// Errors of messages that were never sent, and whose contents no destination has rejected: those
 /// of `outbox_enqueue_or_gate`, and that of an older dispatcher for a text body.
 const HARMLESS: [&str; 3] = ["InvalidContent:", "InvalidTime:", r#"PreflightRejected: header name "outbox:body""#];
+
+/// Messages per statement.
+const PAGE: usize = 1_000;
 
 /// Why no dispatcher can claim a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,43 +87,70 @@ pub enum Risk {
 }
 
 impl Risk {
-    pub(super) async fn after_retry(store: &Store, id: MessageId) -> Result<Option<Self>, StoreError> {
-        Ok((rejections(store, id).await?.first() == Some(&true)).then_some(Self::RejectedAgain))
-    }
+    /// [`Deduplicated`](Self::Deduplicated), as a sentence without its subject.
+    pub(crate) const MAY_HAVE_ARRIVED: &str = "may have arrived before, in which case the new contents are dropped as \
+        a duplicate: check the consumer, and enqueue them as a new message if they are missing";
 
-    pub(super) async fn after_replace(store: &Store, id: MessageId) -> Result<Option<Self>, StoreError> {
-        // `outbox_apply` raises an error instead of dropping a replacement.
-        if inbox::is_inbox(store).await? {
-            return Ok(None);
-        }
-        Ok(rejections(store, id).await?.contains(&false).then_some(Self::Deduplicated))
+    pub(super) async fn after_retry(store: &Store, id: MessageId) -> Result<Option<Self>, StoreError> {
+        let last = inspect::resolutions(store, &[id]).await?.iter().rev().find_map(Failure::before);
+        Ok((last == Some(Failure::Rejected)).then_some(Self::RejectedAgain))
     }
 }
 
-/// For each resolved failure, newest first: whether it was a definite rejection of the contents.
-async fn rejections(store: &Store, id: MessageId) -> Result<Vec<bool>, StoreError> {
-    let entries = inspect::resolutions(store, &[id]).await?;
-    let states = entries.iter().rev().filter(|entry| entry.action != "reapply").map(|entry| &entry.before);
-    let verdicts = states.filter_map(|before| {
-        let (is_pending, error) = (before["status"] == "pending", before["last_error"].as_str().unwrap_or_default());
+/// Those of these blocked messages whose replacement has [`Risk::Deduplicated`], by ascending id. Call it
+/// before replacing them: it judges their current failure, and those that operators have resolved.
+pub(crate) async fn may_have_arrived(store: &Store, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
+    // `outbox_apply` raises an error instead of dropping a replacement.
+    if inbox::is_inbox(store).await? {
+        return Ok(Vec::new());
+    }
+    let mut found = BTreeSet::new();
+    for ids in ids.chunks(PAGE) {
+        for row in inspect::rows(store, ids).await? {
+            let failure = Failure::of(row.status == Status::Pending, row.last_error.as_deref());
+            found.extend((failure == Some(Failure::Unconfirmed)).then_some(row.id));
+        }
+        let entries = inspect::resolutions(store, ids).await?;
+        let unconfirmed = entries.iter().filter(|entry| Failure::before(entry) == Some(Failure::Unconfirmed));
+        found.extend(unconfirmed.filter_map(|entry| entry.name.parse::<MessageId>().ok()));
+    }
+    Ok(found.into_iter().collect())
+}
+
+/// How an attempt to send a message ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Failure {
+    /// Its contents were definitely rejected.
+    Rejected,
+    /// It may have been delivered.
+    Unconfirmed,
+}
+
+impl Failure {
+    /// `None` if the message was never sent.
+    fn of(is_pending: bool, error: Option<&str>) -> Option<Self> {
+        let error = error.unwrap_or_default();
         // A pending message without an error was only held or scheduled.
-        let was_never_sent = is_pending && error.is_empty() || HARMLESS.iter().any(|start| error.starts_with(start));
-        (!was_never_sent).then(|| !is_pending && Rejection::parse(error).is_some())
-    });
-    Ok(verdicts.collect())
+        if is_pending && error.is_empty() || HARMLESS.iter().any(|start| error.starts_with(start)) {
+            return None;
+        }
+        Some(if !is_pending && Rejection::parse(error).is_some() { Self::Rejected } else { Self::Unconfirmed })
+    }
+
+    /// The failure that this audit entry resolved.
+    fn before(Answered { action, before, .. }: &Answered) -> Option<Self> {
+        Self::of(before["status"] == "pending", before["last_error"].as_str()).filter(|_| action != "reapply")
+    }
 }
 
 impl fmt::Display for Risk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::RejectedAgain => {
+        match self {
+            Self::RejectedAgain => f.write_str(
                 "its contents were rejected, and will be again unless the destination has changed: \
-                 correct them with `outbox replace`"
-            }
-            Self::Deduplicated => {
-                "it may have arrived before, in which case the new contents are dropped as a duplicate: \
-                 check the consumer, and enqueue them as a new message if they are missing"
-            }
-        })
+                 correct them with `outbox replace`",
+            ),
+            Self::Deduplicated => write!(f, "it {}", Self::MAY_HAVE_ARRIVED),
+        }
     }
 }

@@ -333,7 +333,7 @@ async fn an_answer_says_what_still_keeps_its_message_from_being_sent() {
     exit 0
     aggregate order-2 is held by ann: only messages already claimed will still be sent
     exit 0
-    {"id":4,"status":"pending"}
+    {"id":4,"may_have_arrived":[4],"status":"pending","warnings":["its aggregate is held by ann: see `outbox holds`","it may have arrived before, in which case the new contents are dropped as a duplicate: check the consumer, and enqueue them as a new message if they are missing"]}
     exit 0
     held           its aggregate, by ann: look first
     aggregate order-20 is held by ann; it has no unsent messages

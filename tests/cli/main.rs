@@ -37,6 +37,7 @@ mod purge;
 mod queues;
 mod recover;
 mod recovery;
+mod risks;
 mod roles;
 mod routes;
 mod run;

@@ -147,3 +147,19 @@ async fn a_syntax_error_in_headers_has_a_position() {
     let it = gated(JSON, false).await;
     it.client.post(&it.editor(MESSAGE).await.with("headers", r#"{"a":"b",}"#)).await.is(422).has("line 1 column 10");
 }
+
+#[tokio::test]
+async fn the_review_warns_that_the_original_may_have_arrived() {
+    let it = gated(JSON, false).await;
+    it.client.post(&it.editor(MESSAGE).await.edit("payload", "EUR", "USD")).await.has("may have arrived before");
+}
+
+#[tokio::test]
+async fn the_editor_can_remove_the_binary_header() {
+    let it = Fixture::new(0).await;
+    test_support::execute(&it.store, "SELECT outbox_enqueue_bytes('order', 'order-1', 'Scanned', 'x')").await;
+    stop(&it.store).await;
+    let review = it.client.post(&it.editor(MESSAGE).await.with("headers", "{}").with("reason", "x")).await;
+    it.client.post(&review.form("/message/replace")).await;
+    assert_eq!(texts(&it.store, "SELECT (headers - 'outbox:body')::text FROM outbox").await, ["{}"]);
+}

@@ -13,7 +13,7 @@ use crate::inspect::blocked::{LATE_ARRIVAL, Reader};
 use crate::inspect::gates::GateFilter;
 use crate::message::{MessageId, Status};
 use crate::operator::resolution::NewContents;
-use crate::operator::{Action, OperatorError, Plan, Progress};
+use crate::operator::{Action, OperatorError, Plan, Progress, Risk};
 use crate::store::{Store, StoreError};
 
 const CHANGED: &str = "it changed after it was selected: it was resolved, or failed again";
@@ -62,6 +62,9 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
     job.update(|state| {
         state.example = example;
         state.notes.extend(plan.warning().map(|warning| format!("Warning: {warning}.")));
+        if let count @ 1.. = plan.may_have_arrived().len() {
+            state.notes.push(format!("Warning: {count} of them {}.", Risk::MAY_HAVE_ARRIVED));
+        }
         if selection.include_blocked {
             state.notes.push("This includes dead messages behind a gate.".to_owned());
         }

@@ -14,6 +14,7 @@ use serde::de::IgnoredAny;
 use sha2::{Digest as _, Sha256};
 
 use super::resolve::{self, Seen};
+use crate::binary::BINARY_HEADER;
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::command::Command;
@@ -36,12 +37,15 @@ use crate::operator::{self, Action, OperatorError, Viewed};
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "the fields of an HTML form")]
 pub(crate) struct Form {
     payload: String,
     headers: String,
     text: bool,
     /// Whether the payload is text whose line breaks are all CRLF.
     crlf: bool,
+    /// Whether the editor started with the header that marks a binary body.
+    binary: bool,
     aggregate_type: String,
     aggregate_id: String,
     event_type: String,
@@ -63,6 +67,10 @@ fn digest(text: &str) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(with_lf(text)))
 }
 
+fn has_binary_header(headers: &str) -> bool {
+    serde_json::from_str(headers).is_ok_and(|headers: serde_json::Value| headers.get(BINARY_HEADER).is_some())
+}
+
 impl Form {
     fn of(contents: &Viewed) -> Self {
         let payload = contents.payload.as_deref().unwrap_or_default();
@@ -71,6 +79,7 @@ impl Form {
         Self {
             text: contents.is_text && serde_json::from_str::<IgnoredAny>(&payload).is_err(),
             crlf: payload.contains("\r\n") && with_lf(&payload).replace('\n', "\r\n") == payload,
+            binary: has_binary_header(&headers),
             old_payload: digest(&payload),
             old_headers: digest(&headers),
             payload,
@@ -89,6 +98,11 @@ impl Form {
         let payload = edited(&self.payload, &self.old_payload);
         let payload = if self.crlf { payload.map(|payload| payload.replace('\n', "\r\n")) } else { payload };
         (payload, edited(&self.headers, &self.old_headers))
+    }
+
+    /// New headers alone keep a body binary, but here the operator saw that header and deleted it.
+    fn removed_headers(&self) -> Vec<String> {
+        Vec::from_iter((self.binary && !has_binary_header(&self.headers)).then(|| BINARY_HEADER.to_owned()))
     }
 
     fn repair(&self) -> Repair<'_> {
@@ -115,6 +129,7 @@ impl Form {
                 input type="hidden" name="old_payload" value=(self.old_payload);
                 input type="hidden" name="old_headers" value=(self.old_headers);
                 input type="hidden" name="crlf" value=(self.crlf);
+                input type="hidden" name="binary" value=(self.binary);
                 // HTML drops a line break right after the start tag.
                 label.wide { span { "Payload" } textarea name="payload" rows="12" spellcheck="false" { "\n" (self.payload) } }
                 label.wide { span { "Headers" } textarea name="headers" rows="4" spellcheck="false" { "\n" (self.headers) } }
@@ -154,7 +169,8 @@ pub(crate) async fn submit(
 ) -> Result<Response, Failure> {
     let live = app.writable(&seen.outbox)?;
     let (payload, headers) = form.edited();
-    let contents = NewContents { payload: payload.as_deref(), headers: headers.as_deref(), without_headers: &[] };
+    let removed = form.removed_headers();
+    let contents = NewContents { payload: payload.as_deref(), headers: headers.as_deref(), without_headers: &removed };
     let is_refused = inbox::receipts(&live.store, &[seen.id]).await?.values().any(|it| it.effect == Effect::Refused);
     if form.copy {
         return Ok(command(&live, &seen, &form, contents).flag("apply-again", is_refused).into_response());
@@ -172,8 +188,10 @@ pub(crate) async fn submit(
     }
     // The diff discloses the old contents, so it is audited like any view.
     let old = Form::of(&operator::view(&live.store, seen.id, &user.name).await?);
+    let risk = action.replacement_risk(&live.store, seen.id).await?;
     let review = html! {
         (notice(Tone::Good, &html! { "The new contents are valid. Nothing has changed yet." }))
+        @if let Some(risk) = risk { (notice(Tone::Warning, &html! { span { "Note that " (prose(&risk.to_string())) "." } })) }
         section.card {
             h2 { "Changes" }
             @if let Some(payload) = &payload {
@@ -219,6 +237,7 @@ fn command(live: &Live, seen: &Seen, form: &Form, contents: NewContents<'_>) -> 
     let command = Command::for_message(live, "replace", seen.id)
         .option("payload-file", contents.payload.map_or("", |_| "payload.json"))
         .option("headers-file", contents.headers.map_or("", |_| "headers.json"))
+        .option("remove-header", contents.without_headers.first().map_or("", String::as_str))
         .flag("text", form.text);
     let names = form.names().into_iter();
     names.fold(command, |command, (option, value)| command.option(&format!("set-{option}"), value)).reason(&form.reason)
