@@ -29,6 +29,19 @@ impl Output {
         self.write_verbatim(document, || inbox::with_schema(text()))
     }
 
+    /// Like [`write`](Self::write). A warning replaces the text, and is added to the document as `warnings`.
+    pub(crate) fn write_or_warn(
+        self,
+        document: &impl Serialize,
+        warning: Option<String>,
+        text: impl FnOnce() -> String,
+    ) -> anyhow::Result<()> {
+        let Some(warning) = warning else { return self.write(document, text) };
+        let mut document = serde_json::to_value(document)?;
+        document["warnings"] = serde_json::json!([warning]);
+        self.write(&document, || warning)
+    }
+
     /// Like [`write`](Self::write), for text that may contain a payload.
     pub(crate) fn write_verbatim(self, document: &impl Serialize, text: impl FnOnce() -> String) -> anyhow::Result<()> {
         let mut result = if self.json { serde_json::to_string(document)? } else { text() };

@@ -126,15 +126,9 @@ fn write(
     output.write(&document, || text)
 }
 
-async fn many(
-    action: Action<'_>,
-    store: &Store,
-    filter: &FilterArgs,
-    bulk: &Bulk,
-    output: Output,
-) -> anyhow::Result<()> {
+async fn many(action: Action<'_>, store: &Store, args: &FilterArgs, bulk: &Bulk, output: Output) -> anyhow::Result<()> {
     let verb = past(action.resolution());
-    let (by_cause, filter) = (filter.has_cause(), &filter.filter(store).await?);
+    let (by_cause, filter) = (args.has_cause(), &args.filter(store).await?);
     let plan = if by_cause {
         Plan::by_cause(store, action, filter, bulk.include_blocked).await
     } else if bulk.include_blocked {
@@ -143,17 +137,22 @@ async fn many(
         Plan::new(store, action, filter).await
     };
     let plan = match plan {
-        Err(OperatorError::NoMatch) if by_cause => {
-            bail!("no blocked aggregate matches, nothing was {verb}: see `outbox blocked --by-cause`")
+        Err(OperatorError::NoMatch) => {
+            if !by_cause && let Some(head) = blocked::select(store, filter, false).await?.first() {
+                bail!(
+                    "no gate matches, nothing was {verb}: blocked heads are selected by their cause, such as --cause {}; \
+                     see `outbox blocked`",
+                    head.cause.key()
+                );
+            }
+            match args.unknown_cause(store).await? {
+                Some(problem) => bail!("nothing was {verb}, because {problem}"),
+                None if by_cause => {
+                    bail!("no blocked aggregate matches, nothing was {verb}: see `outbox blocked --by-cause`")
+                }
+                None => bail!("no gate matches, nothing was {verb}: see `outbox gates`"),
+            }
         }
-        Err(OperatorError::NoMatch) => match blocked::select(store, filter, false).await?.first() {
-            Some(head) => bail!(
-                "no gate matches, nothing was {verb}: blocked heads are selected by their cause, such as --cause {}; \
-                 see `outbox blocked`",
-                head.cause.key()
-            ),
-            None => bail!("no gate matches, nothing was {verb}: see `outbox gates`"),
-        },
         plan => plan?,
     };
     if let Some(warning) = plan.warning() {

@@ -121,6 +121,11 @@ impl Blocked {
         self.cause.text().starts_with("ChangedReplay:")
     }
 
+    /// Its fingerprint in `outbox gates`, if it is dead.
+    pub(crate) fn fingerprint(&self) -> Option<&Fingerprint> {
+        (self.state == State::Dead).then(|| &**self.gate_fingerprint.as_ref().unwrap_or(&self.cause))
+    }
+
     /// The filter's fingerprint may name the cause, or a gate's fingerprint.
     pub(crate) fn matches(&self, filter: &GateFilter) -> bool {
         let allows = |wanted: &Option<String>, name: &str| wanted.as_ref().is_none_or(|wanted| wanted == name);

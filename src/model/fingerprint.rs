@@ -38,6 +38,13 @@ impl Fingerprint {
         self.0 == key_or_text || self.key().eq_ignore_ascii_case(key_or_text)
     }
 
+    /// Whether this text may be an error with this fingerprint, or a part of one.
+    pub(crate) fn resembles(&self, text: &str) -> bool {
+        let own = words(&self.0);
+        let overlaps = |other: &String| !other.is_empty() && (own.contains(other) || other.contains(&own));
+        !own.is_empty() && [words(text), words(&Self::of(text).0)].iter().any(overlaps)
+    }
+
     /// The normalized error message.
     #[must_use]
     pub fn text(&self) -> &str {
@@ -50,6 +57,13 @@ impl Fingerprint {
         let digest = Sha256::digest(self.0.as_bytes());
         format!("{:08x}", u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]))
     }
+}
+
+/// In lower case, without punctuation and without words that contain a digit.
+fn words(text: &str) -> String {
+    let words = text.split(|c: char| !c.is_alphanumeric());
+    let words: Vec<_> = words.filter(|word| !word.is_empty() && !word.contains(char::is_numeric)).collect();
+    words.join(" ").to_lowercase()
 }
 
 fn normalized(text: &str) -> String {

@@ -329,3 +329,42 @@ async fn a_held_head_gets_no_advice_to_retry() {
         assert!(ran.stdout.contains("`outbox holds`") && !ran.stdout.contains("outbox retry"), "{ran}");
     }
 }
+
+async fn gated_by(error: &str) -> Shop {
+    let shop = Shop::new().await;
+    kill(&shop.store, |_| error.to_owned()).await;
+    shop
+}
+
+#[tokio::test]
+async fn an_error_in_place_of_its_cause_names_the_key() {
+    let error = "retries exhausted after 3 attempts: customer 'ann' of shop 17 is unknown";
+    let shop = gated_by(error).await;
+    let key = shop.largest_cause();
+    for typed in [error, "customer 'bob' of shop 18 is unknown", "Shop 17 is unkn…", "unknown"] {
+        for (command, code) in
+            [(&["blocked"][..], 0), (&["blocked", "--json"], 0), (&["skip", "--reason=x", "--yes"], 1)]
+        {
+            let ran = Outbox::on(&shop.database).run(&[command, &["--cause", typed]].concat());
+            assert!(ran.code == code && ran.to_string().contains(&format!("--cause {key}")), "{typed}: {ran}");
+        }
+    }
+    assert_eq!(shop.blocked().len(), 3);
+}
+
+#[tokio::test]
+async fn a_part_of_a_fingerprint_names_the_key() {
+    let shop = gated_by("retries exhausted after 3 attempts: timeout").await;
+    let key = shop.ok("gates")["gates"][0]["fingerprint"].as_str().unwrap().to_owned();
+    let ran = shop.run("gates --fingerprint timeout", "");
+    assert!(ran.code == 0 && ran.stdout.contains(&format!("--fingerprint {key}")), "{ran}");
+}
+
+#[tokio::test]
+async fn an_unknown_cause_is_named() {
+    let shop = gated_by("customer 17 is unknown").await;
+    for typed in ["timeout", "17", "0123abcd"] {
+        let ran = shop.run(&format!("blocked --cause {typed}"), "");
+        assert!(ran.code == 0 && ran.stdout.starts_with("no such cause exists"), "{ran}");
+    }
+}

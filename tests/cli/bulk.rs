@@ -181,7 +181,7 @@ async fn filters_that_match_no_gate_are_an_error() {
     insta::assert_snapshot!(told.join("\n"), @r#"
     stderr: outbox: no gate matches, nothing was retried: see `outbox gates`
     exit 1
-    stderr: {"error":"no gate matches, nothing was skipped: see `outbox gates`"}
+    stderr: {"error":"nothing was skipped, because no such fingerprint exists: `outbox gates --by-fingerprint` lists all"}
     exit 1
     stderr: outbox: no gate matches, nothing was retried: see `outbox gates`
     exit 1

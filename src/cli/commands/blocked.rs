@@ -98,7 +98,8 @@ pub(crate) async fn execute(args: BlockedArgs, database: &DatabaseArgs, output: 
     if args.by_cause {
         let causes = causes(&store, &filter).await?;
         let text = || if causes.is_empty() { none } else { causes_text(&causes) };
-        return output.write(&serde_json::json!({ "causes": causes }), text);
+        let warning = if causes.is_empty() { args.filter.unknown_cause(&store).await? } else { None };
+        return output.write_or_warn(&serde_json::json!({ "causes": causes }), warning, text);
     }
     let mut found = blocked::select(&store, &filter, false).await?;
     found.retain(|head| head.seen.id > args.after);
@@ -109,7 +110,8 @@ pub(crate) async fn execute(args: BlockedArgs, database: &DatabaseArgs, output: 
     let receipts = inbox::receipts(&store, &heads.iter().map(|head| head.id).collect::<Vec<_>>()).await?;
     let next_after = heads.last().filter(|_| has_more).map(|last| last.id);
     let blocked = heads.iter().map(|head| WithReceipt { message: head, received: receipts.get(&head.id) }).collect();
-    output.write(&Page { blocked, next_after }, || {
+    let warning = if heads.is_empty() { args.filter.unknown_cause(&store).await? } else { None };
+    output.write_or_warn(&Page { blocked, next_after }, warning, || {
         if heads.is_empty() { none } else { heads_text(&heads, &receipts, next_after) }
     })
 }

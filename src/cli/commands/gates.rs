@@ -68,12 +68,15 @@ pub(crate) async fn execute(args: GatesArgs, database: &DatabaseArgs, output: Ou
     let unrouted = if is_all { others(&store).await? } else { String::new() };
     if args.by_fingerprint {
         let groups = Groups { groups: inspect::gate_groups(&store, &filter).await? };
-        return output.write(&groups, || groups_text(&groups.groups, is_all, &unrouted));
+        let warning = if groups.groups.is_empty() { args.filter.unknown_cause(&store).await? } else { None };
+        return output.write_or_warn(&groups, warning, || groups_text(&groups.groups, is_all, &unrouted));
     }
     let page = read(&store, &filter, order, args.limit).await?;
     let receipts = inbox::receipts(&store, &page.gates.iter().map(|gate| gate.id).collect::<Vec<_>>()).await?;
     let gates = page.gates.iter().map(|gate| WithReceipt { message: gate, received: receipts.get(&gate.id) }).collect();
-    output.write(&Page { gates, next_after: page.next_after.clone() }, || text(&page, &receipts, is_all, &unrouted))
+    let warning = if page.gates.is_empty() { args.filter.unknown_cause(&store).await? } else { None };
+    let document = Page { gates, next_after: page.next_after.clone() };
+    output.write_or_warn(&document, warning, || text(&page, &receipts, is_all, &unrouted))
 }
 
 /// What else may need an operator, so that an empty list is not taken for good health.

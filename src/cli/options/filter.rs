@@ -1,15 +1,21 @@
 //! Which gates, by what they have in common.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 
 use crate::frontend::name::Name;
+use crate::frontend::text::{one_line, shortened};
 use crate::frontend::values::{Span, bare, name};
 use crate::inspect;
+use crate::inspect::blocked;
 use crate::inspect::gates::{GateFilter, GateOrder};
+use crate::model::outcome::without_response;
 use crate::model::target::HoldKind;
 use crate::store::{Store, StoreError};
 
 const FILTERS: &str = "Filters";
+const MAX_SUGGESTIONS: usize = 5;
 
 /// Which gates.
 #[derive(Args, Debug, Default)]
@@ -62,6 +68,35 @@ impl FilterArgs {
         let by_names = GateFilter { fingerprint: None, older_than: None, ..typed.clone() };
         let is_gated = typed != filter && !inspect::gates(store, &by_names, GateOrder::OLDEST, 1).await?.is_empty();
         Ok(if is_gated { typed } else { filter })
+    }
+
+    /// Explains an empty selection, if `--cause` or `--fingerprint` names one that nothing has.
+    ///
+    /// It gives the keys of similar ones, and never selects them: a command with the error of one message
+    /// would otherwise resolve all others with that cause.
+    pub(crate) async fn unknown_cause(&self, store: &Store) -> Result<Option<String>, StoreError> {
+        let Some(typed) = self.cause.as_ref().or(self.fingerprint.as_ref()) else { return Ok(None) };
+        let heads = blocked::select(store, &GateFilter::default(), true).await?;
+        let known =
+            heads.iter().filter_map(|head| if self.has_cause() { Some(&*head.cause) } else { head.fingerprint() });
+        let known: BTreeSet<_> = known.collect();
+        if known.iter().any(|cause| cause.is(typed)) {
+            return Ok(None);
+        }
+        let (option, command) = if self.has_cause() { ("cause", "blocked") } else { ("fingerprint", "gates") };
+        // A key consists of hex digits, which can also be letters of a word.
+        let is_key = typed.len() == 8 && typed.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let similar =
+            known.iter().filter(|cause| !is_key && cause.resembles(typed)).take(MAX_SUGGESTIONS).map(|cause| {
+                // A response may quote a payload.
+                format!("--{option} {} ({})", cause.key(), shortened(&one_line(without_response(cause.text())), 100))
+            });
+        let similar: Vec<_> = similar.collect();
+        Ok(Some(if similar.is_empty() {
+            format!("no such {option} exists: `outbox {command} --by-{option}` lists all")
+        } else {
+            format!("no {option} has exactly this text: use its key, such as {}", similar.join(" or "))
+        }))
     }
 
     fn read(&self, spelling: fn(&str) -> &str) -> GateFilter {
