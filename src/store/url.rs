@@ -63,6 +63,15 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Option<String>), Stor
             if !is_valid(&name, &value) {
                 return Err(StoreError::UrlProtection(name.into_owned()));
             }
+            if is_tls
+                && !name.ends_with("mode")
+                && let Some(line) = skipped_pem_line(&value)
+            {
+                tracing::warn!(
+                    target: LOG, parameter = &*name, line,
+                    "ignoring a certificate or key whose BEGIN does not start a line"
+                );
+            }
             parameters.push(before_hash(parameter).to_owned());
             is_in_fragment = parameter.contains('#');
         } else if is_tls && !is_known {
@@ -112,6 +121,15 @@ fn is_too_large(path: &str) -> io::Result<bool> {
     // Fails for a pipe, whose contents must be left to the driver.
     file.seek(io::SeekFrom::Start(MAX_PEM_BYTES))?;
     Ok(file.read(&mut [0])? > 0)
+}
+
+/// The number of a line whose PEM section the driver skips, as in files that were joined without a newline.
+/// The file is not repaired in memory, because the driver rereads it for every connection.
+fn skipped_pem_line(path: &str) -> Option<usize> {
+    // A pipe can be read only once.
+    let bytes = Path::new(path).is_file().then(|| std::fs::read(path))?.ok()?;
+    let is_skipped = |line: &str| !line.starts_with('#') && line.rfind("-----BEGIN ").is_some_and(|at| at > 0);
+    String::from_utf8_lossy(&bytes).lines().position(is_skipped).map(|index| index + 1)
 }
 
 /// `user@host:port/database` or `user@[socket]/database`, without the password.

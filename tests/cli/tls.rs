@@ -127,3 +127,15 @@ async fn a_token_of_rds_is_sent_through_tls_or_not_at_all() {
         );
     });
 }
+
+#[tokio::test]
+async fn a_bundle_without_a_newline_is_a_warning() {
+    let database = test_support::Database::new().await;
+    let pem = Authority::new().pem;
+    for (between, warns) in [("", true), ("\n", false)] {
+        let bundle = TempFile::new(format!("{}{between}{pem}", pem.trim_end()));
+        let url = format!("{}?sslrootcert={}", database.url(), bundle.path());
+        let ran = Outbox::new().env("DATABASE_URL", &url).run(&["holds"]);
+        assert_eq!((ran.code, ran.stderr.contains("BEGIN does not start a line")), (0, warns), "{ran}");
+    }
+}

@@ -65,9 +65,7 @@ impl<T: Entries> WatchedFile<T> {
     }
 
     fn warning_of(&self, text: &str) -> Option<String> {
-        let number = sections::trailing_comment(text)?;
-        let problem = format!("line {number} has a #, which is sent with the value: give a comment its own line");
-        Some(invalid(T::FILE, &self.path, &problem).to_string())
+        Some(invalid(T::FILE, &self.path, &sections::misreading(text)?).to_string())
     }
 
     fn reload(&self) {

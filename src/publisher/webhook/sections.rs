@@ -41,12 +41,27 @@ pub(super) fn parse<T: Entries>(text: &str, origins: &BTreeSet<String>) -> Resul
     Ok(entries.into_iter().map(|(origin, entries)| (origin.clone(), Arc::new(entries))).collect())
 }
 
-/// The first line whose value seems to end in a comment. It is not removed: a header may have a `#`.
-pub(super) fn trailing_comment(text: &str) -> Option<usize> {
-    let has_comment = |value: &str| {
-        value.split_whitespace().enumerate().any(|(place, word)| word == "#" || place > 0 && word.starts_with('#'))
+/// Describes the first line whose value has syntax of a shell or an env file. That is not removed, since a
+/// header may really contain it.
+pub(super) fn misreading(text: &str) -> Option<String> {
+    lines(text).find_map(|(number, line)| Some(format!("line {number} {}", stray_syntax(line.split_once(':')?.1)?)))
+}
+
+fn stray_syntax(value: &str) -> Option<&'static str> {
+    let words = || value.split_whitespace();
+    let is_variable = |word: &str| {
+        word.strip_prefix('$')
+            .is_some_and(|name| name.starts_with(|c: char| c.is_ascii_uppercase() || "{(".contains(c)))
     };
-    lines(text).find(|(_, line)| line.split_once(':').is_some_and(|(_, value)| has_comment(value))).map(|line| line.0)
+    if words().enumerate().any(|(place, word)| word == "#" || place > 0 && word.starts_with('#')) {
+        Some("has a #, which is sent with the value: give a comment its own line")
+    } else if words().take(2).any(|word| word.starts_with(['"', '\''])) {
+        Some("has quotes, which are sent with the value: remove them, unless the handler expects them")
+    } else if words().any(is_variable) {
+        Some("has a variable, which is not expanded: write its value")
+    } else {
+        None
+    }
 }
 
 /// Numbered and trimmed, without blank lines and comments.

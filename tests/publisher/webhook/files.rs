@@ -67,6 +67,22 @@ async fn invalid_secrets_are_rejected_without_quoting_them() {
 }
 
 #[tokio::test]
+async fn quotes_and_variables_are_a_warning() {
+    let handler = Handler::start();
+    for (value, warns) in [
+        (r#""Bearer s3cret""#, true),
+        ("Bearer 's3cret'", true),
+        ("Bearer ${TOKEN}", true),
+        (r#"Token key="s3cret", realm="a b""#, false),
+        ("$2b$s3cret", false),
+    ] {
+        let config = config(&handler).with_headers_file(file(&format!("# token\nX-Key: {value}"))).unwrap();
+        let checks = format!("{:?}", config.checks().await);
+        assert!(checks.contains("line 2 has") == warns && !checks.contains("s3cret"), "{checks}");
+    }
+}
+
+#[tokio::test]
 async fn a_trailing_comment_is_a_warning() {
     let handler = Handler::start();
     for (value, warns) in

@@ -106,3 +106,17 @@ fn invalid_files_are_rejected_without_quoting_them() {
         assert!(error.contains(expected) && !error.contains(key.lines().nth(2).unwrap()), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_bundle_needs_no_newline_between_certificates() {
+    let (other, authority) = (Authority::new(), Authority::new());
+    let (handler, trusting) = mutual(&authority);
+    let (certificate, key) = authority.sign("ann");
+    let pair = file(&format!("{}{key}", certificate.trim_end()));
+    for between in ["", " ", "\n  "] {
+        let bundle = file(&format!("{}{between}{}", other.pem.trim_end(), authority.pem));
+        let config = trusting.clone().with_ca_file(bundle).unwrap().with_client_certificate(&pair, &pair).unwrap();
+        publish(&publisher(config), message()).await;
+    }
+    assert_eq!(handler.requests().len(), 3);
+}
