@@ -1,5 +1,8 @@
 //! A file of aggregate ids: one per line, or a table with the column `aggregate_id`.
 
+use std::collections::HashSet;
+use std::io::{Cursor, SeekFrom};
+
 use crate::frontend::encoding::decoded;
 use crate::frontend::name::Name;
 use crate::frontend::values::{bare, not_blank, unquoted};
@@ -28,39 +31,47 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Name>, String> {
     // Excel's "Macintosh" formats end lines with CR alone.
     let text = if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") };
     let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()).peekable();
-    let header = lines.peek().and_then(|(_, line)| Header::of(line));
-    let mut ids = Vec::new();
+    let mut parser = RowParser::new();
+    let header = lines.peek().and_then(|(_, line)| Header::of(line, &mut parser));
+    let (mut ids, mut distinct) = (Vec::new(), HashSet::new());
     for (number, line) in lines {
         let id = match &header {
-            Some(header) => header.id_in(line),
-            None if Header::of(line).is_some() => Err("it is a header, so remove the lines above it".to_owned()),
+            Some(header) => header.id_in(line, &mut parser),
+            None if Header::of(line, &mut parser).is_some() => {
+                Err("it is a header, so remove the lines above it".to_owned())
+            }
             None => aggregate_id(line).map(Some),
         };
-        ids.extend(id.map_err(|reason| format!("is invalid in line {number}: {reason}"))?);
+        let Some(id) = id.map_err(|reason| format!("is invalid in line {number}: {reason}"))? else { continue };
+        if distinct.insert(id.stripped().to_owned()) && distinct.len() > MAX_AGGREGATES {
+            return Err(format!("has too many aggregates in line {number}: pass at most {MAX_AGGREGATES} at a time"));
+        }
+        ids.push(id);
     }
     if ids.is_empty() { Err("is empty: write one aggregate id per line".to_owned()) } else { Ok(ids) }
 }
 
 struct Header {
-    delimiter: u8,
+    /// An index into [`DELIMITERS`].
+    delimiter: usize,
     column: usize,
     width: usize,
 }
 
 impl Header {
-    fn of(line: &str) -> Option<Self> {
+    fn of(line: &str, parser: &mut RowParser) -> Option<Self> {
         // Spares most lines of a list the CSV parser.
         if !line.to_ascii_lowercase().contains("aggregate") {
             return None;
         }
-        DELIMITERS.into_iter().find_map(|delimiter| {
-            let cells = cells(line, delimiter)?;
+        (0..DELIMITERS.len()).find_map(|delimiter| {
+            let cells = parser.cells(line, delimiter)?;
             Some(Self { delimiter, column: cells.iter().position(|cell| is_heading(cell))?, width: cells.len() })
         })
     }
 
     /// `None` for a line that is no row.
-    fn id_in(&self, line: &str) -> Result<Option<Name>, String> {
+    fn id_in(&self, line: &str, parser: &mut RowParser) -> Result<Option<Name>, String> {
         const REMEDY: &str = "export only the column aggregate_id";
         if is_decoration(line) {
             return Ok(None);
@@ -68,7 +79,8 @@ impl Header {
         let id = if self.width == 1 {
             line.to_owned()
         } else {
-            let mut cells = cells(line, self.delimiter).ok_or_else(|| format!("a quote is not closed: {REMEDY}"))?;
+            let mut cells =
+                parser.cells(line, self.delimiter).ok_or_else(|| format!("a quote is not closed: {REMEDY}"))?;
             if cells.len() != self.width {
                 return Err(format!("the header has {} columns, and this row {}: {REMEDY}", self.width, cells.len()));
             }
@@ -91,14 +103,26 @@ fn is_decoration(line: &str) -> bool {
         || line.bytes().all(|byte| b"-+ \"".contains(&byte) || DELIMITERS.contains(&byte))
 }
 
-/// `None` unless the line is exactly one row.
-fn cells(line: &str, delimiter: u8) -> Option<Vec<String>> {
-    let line = format!("{line}\n");
-    let mut builder = csv::ReaderBuilder::new();
-    let mut rows = builder.has_headers(false).delimiter(delimiter).from_reader(line.as_bytes()).into_records();
-    let row = rows.next()?.ok()?;
-    let is_whole = rows.next().is_none() && !row.as_slice().contains('\n');
-    is_whole.then(|| row.iter().map(str::to_owned).collect())
+/// A CSV reader for each delimiter. Building one takes far longer than reading a row, so they are reused.
+struct RowParser([csv::Reader<Cursor<Vec<u8>>>; DELIMITERS.len()]);
+
+impl RowParser {
+    fn new() -> Self {
+        let mut builder = csv::ReaderBuilder::new();
+        builder.has_headers(false).flexible(true);
+        Self(DELIMITERS.map(|delimiter| builder.delimiter(delimiter).from_reader(Cursor::default())))
+    }
+
+    /// `None` unless the line is exactly one row.
+    fn cells(&mut self, line: &str, delimiter: usize) -> Option<Vec<String>> {
+        let reader = &mut self.0[delimiter];
+        *reader.get_mut() = Cursor::new(format!("{line}\n").into_bytes());
+        reader.seek_raw(SeekFrom::Start(0), csv::Position::new()).ok()?;
+        let mut rows = reader.records();
+        let row = rows.next()?.ok()?;
+        let is_whole = rows.next().is_none() && !row.as_slice().contains('\n');
+        is_whole.then(|| row.iter().map(str::to_owned).collect())
+    }
 }
 
 #[cfg(test)]
@@ -129,6 +153,16 @@ mod tests {
     #[test]
     fn an_id_in_a_list_may_contain_delimiters() {
         assert_eq!(stripped("a,1\nb|2;3\n--").unwrap(), ["a,1", "b|2;3", "--"]);
+    }
+
+    #[test]
+    fn reading_stops_at_the_limit() {
+        let table = |ids: usize| {
+            let rows: Vec<_> = (0..2 * ids).map(|row| format!("{},x", row % ids)).collect();
+            stripped(&format!("aggregate_id,n\n{}", rows.join("\n")))
+        };
+        assert!(table(MAX_AGGREGATES).is_ok(), "repeated ids count once");
+        assert!(table(2 * MAX_AGGREGATES).unwrap_err().contains("line 10002: pass at most 10000"));
     }
 
     #[test]
