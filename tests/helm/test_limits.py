@@ -51,6 +51,21 @@ class Limits(unittest.TestCase):
         self.check("image.repository", ["example.com/outbox:0.3.0"], [], {"image.digest": DIGEST})
         self.check(f"{SHARD}.image.tag", [f"0.3.0@{DIGEST}"], [":0.3.0", "0.3.0+build"])
 
+    def test_a_placeholder_is_left_to_a_later_tool(self) -> None:
+        for placeholder in ["<path:secret#repo>", "${NAME}", "$(NAME)", "#{name}#", "__NAME__", "@NAME@"]:
+            flat: Object = {
+                "image.repository": placeholder,
+                f"{SHARD}.image.tag": placeholder,
+                f"{SHARD}.queueUrl": f"https://{placeholder}",
+                "inboxes.billing.webhook.url": f"https://{placeholder}/events",
+                "reconcile.billing.since": placeholder,
+                "console.publicUrl": f"https://{placeholder}",
+                "console.userHeader": placeholder,
+            }
+            with self.subTest(placeholder):
+                self.assertIn(f"{placeholder}:{placeholder}", str(render(PRODUCTION, values(flat))))
+        self.check("image.repository", ["OUTBOX_IMAGE", "example.com/NAME", "ref+vault://secret#/repo"], [])
+
     def test_the_timeout_is_at_most_half_the_lease(self) -> None:
         self.check(f"{SHARD}.settings.publishTimeout", ["30s", "0.5m"], ["45s", "30s 1ms"])
         self.check("defaults.settings.publishTimeout", ["45s"], ["46s"], {"defaults.settings.lease": "1m30s"})

@@ -22,12 +22,21 @@
 {{- $sum -}}
 {{- end -}}
 
+{{/*
+TEXT: "true" if it has a placeholder that a later tool fills in, such as <path:secret#key>, ${NAME}, $(NAME),
+{{ name }}, ((name)), #{name}#, __NAME__, @NAME@, %NAME% or ref+vault://. What it will become cannot be checked.
+*/}}
+{{- define "outbox.hasPlaceholder" -}}
+{{- if regexMatch `<.+>|\$[{(A-Za-z_]|\{\{|\(\(|#\{|__[A-Z_]+__|@[A-Z_]+@|%[A-Z_]{3,}%|ref\+\w+://` . }}true{{ end -}}
+{{- end -}}
+
 {{/* (list KEY URL ROLE): rejects what cannot be a `webhook`, a `destination`, or the `source` queue of an inbox. */}}
 {{- define "outbox.checkUrl" -}}
 {{- $key := first . -}}
 {{- $url := index . 1 -}}
 {{- /* No message shows the URL, which may contain a token. */ -}}
-{{- if eq (last .) "webhook" -}}
+{{- if include "outbox.hasPlaceholder" $url -}}
+{{- else if eq (last .) "webhook" -}}
   {{- if regexMatch `^https?://:?[^/?:@][^/?]*@` $url -}}
     {{- fail (printf "%s contains credentials: put an Authorization header into webhook.headers instead" $key) -}}
   {{- else if regexMatch `^https?:///|[#\\]` $url -}}
@@ -62,7 +71,9 @@
 {{- $tag := `\w[\w.-]{0,127}` -}}
 {{- $part := `[a-z0-9]+(([._]|__|-+)[a-z0-9]+)*` -}}
 {{- $pattern := printf `^(([A-Za-z0-9.-]+|\[[0-9A-Fa-f:]+\])(:[0-9]+)?/)?%s(/%s)*(:%s)?(@\w+:[0-9a-f]{32,})?$` $part $part $tag -}}
-{{- if and $image.repository (not (regexMatch $pattern $reference)) -}}
+{{- /* Kustomize and sed replace a plain name such as OUTBOX_IMAGE. */ -}}
+{{- $isPlaceholder := or (include "outbox.hasPlaceholder" $reference) (regexMatch `(^|/)[A-Z][A-Z0-9_-]+(/|$)` (toString $image.repository)) -}}
+{{- if and $image.repository (not $isPlaceholder) (not (regexMatch $pattern $reference)) -}}
   {{- $key := include "outbox.image" (dict "root" (first .) "image" (merge (dict "repository" "a") $image)) | regexMatch $pattern | ternary "repository" "tag" -}}
   {{- $path := hasKey (last .) $key | ternary (print (index . 2) ".") "" -}}
   {{- fail (printf "%simage.%s gives the invalid image %s: put REGISTRY/NAME in lower case into `repository`, and the rest into `tag` or `digest`" $path $key $reference) -}}

@@ -50,3 +50,8 @@ helm.sh/hook: pre-install,pre-upgrade
 helm.sh/hook-weight: "-1"
 helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end -}}
+
+{{/* URL: its path, without a final slash. `urlParse` would fail on a placeholder in the host. */}}
+{{- define "outbox.urlPath" -}}
+{{- regexReplaceAll `^https?://(<[^>]+>|[^/])*` . "" | trimSuffix "/" -}}
+{{- end -}}

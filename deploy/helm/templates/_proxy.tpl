@@ -8,7 +8,7 @@ args:
   - --http-address=:4180
   - --upstream=http://127.0.0.1:9470/
   - {{ printf "--redirect-url=%s/oauth2/callback" (trimSuffix "/" .publicUrl) | quote }}
-  {{- with (urlParse .publicUrl).path | trimSuffix "/" }}
+  {{- with include "outbox.urlPath" .publicUrl }}
   - --proxy-prefix={{ . }}/oauth2
   - --cookie-path={{ . }}
   {{- end }}

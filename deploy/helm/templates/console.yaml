@@ -61,7 +61,8 @@ spec:
   ports:
     - { name: http, port: 80, targetPort: http }
 {{- if .ingress.enabled }}
-{{- $host := (urlParse $url).hostname }}
+{{- $path := include "outbox.urlPath" $url }}
+{{- $host := regexReplaceAll `^https?://|:[0-9]+$` (trimSuffix $path $url) "" }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
@@ -78,7 +79,7 @@ spec:
     - host: {{ quote $host }}
       http:
         paths:
-          - path: {{ (urlParse $url).path | default "/" | quote }}
+          - path: {{ $path | default "/" | quote }}
             pathType: Prefix
             backend:
               service: { name: {{ quote $name }}, port: { name: http } }

@@ -68,7 +68,8 @@ tests/helm/test_limits.py compares the limits and defaults with the program's he
     {{- $since := trimAll `"' ` . }}
     {{- /* The program reads several forms of a time. All have a date, a time of day and an offset. */}}
     {{- $date := regexFind `^[0-9]+-[0-9]+-[0-9]+` $since }}
-    {{- if $date }}
+    {{- if include "outbox.hasPlaceholder" $since }}
+    {{- else if $date }}
       {{- $isDate := not (toDate "2006-1-2" $date).IsZero }}
       {{- if not (and $isDate (regexMatch `(?i)[T ]([01]?[0-9]|2[0-3]):[0-5]?[0-9](:[0-9.]+)? *(Z|UTC|GMT|[+−-][0-9:]+)$` $since)) }}
         {{- fail (printf "%s.since is %s: write a time with its offset, such as 2027-01-31T08:00:00Z, or a duration such as 7d" $path .) }}
