@@ -28,8 +28,9 @@ COMMENT ON TABLE outbox_consumed IS 'The highest outbox id applied of each aggre
 CREATE TABLE IF NOT EXISTS outbox_consumer_marks (
     mark           bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
     last_id        bigint NOT NULL DEFAULT 0,
-    -- Only for consumer '': outbox_consumed.last_id as these functions left it. If that is higher
-    -- now, is_new has applied messages and recorded no ids.
+    -- For consumer '': outbox_consumed.last_id as these functions left it. If that is higher
+    -- now, is_new has applied messages and recorded no ids. For a source: the last redriven id
+    -- that has made one of its messages late.
     synced_id      bigint,
     consumer       text COLLATE "C" NOT NULL,
     source         text COLLATE "C" NOT NULL,
@@ -295,6 +296,7 @@ CREATE OR REPLACE FUNCTION outbox_consumer_lookup_redriven(
 RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
     results text[];
+    own     outbox_consumer_marks;
 BEGIN
     results := ARRAY(
         SELECT outbox_consumer_lookup(m, message_id) FROM outbox_consumer_marks AS m
@@ -303,6 +305,27 @@ BEGIN
           AND m.source NOT IN ('', source_name));
     IF source_name = '' OR results = '{}' THEN
         results := results || outbox_consumer_lookup(sourceless, message_id);
+        -- A redriven id from an outbox that is ahead would make every message of this source late. So
+        -- only the first is, unless the id can be this source's own: the source has been seen to reach
+        -- it, or the consumer has legacy marks, which are those of one outbox.
+        IF source_name <> '' AND results = '{late}' THEN
+            SELECT * INTO own FROM outbox_consumer_marks AS m
+            WHERE (m.aggregate_id, m.consumer, m.aggregate_type, m.source)
+                  = (sourceless.aggregate_id, sourceless.consumer, sourceless.aggregate_type, source_name)
+              AND m.last_id < message_id;
+            IF own.synced_id IS DISTINCT FROM sourceless.last_id THEN
+                UPDATE outbox_consumer_marks SET synced_id = sourceless.last_id WHERE mark = own.mark;
+            ELSIF NOT EXISTS (SELECT FROM outbox_consumer_assignments AS a
+                              WHERE a.consumer = own.consumer AND a.has_marks)
+                AND NOT EXISTS (
+                    SELECT FROM (SELECT i.mark, i.id FROM outbox_consumer_ids AS i
+                                 ORDER BY i.applied_at DESC LIMIT 1000) AS recent
+                    WHERE recent.id >= sourceless.last_id AND source_name
+                          = (SELECT m.source FROM outbox_consumer_marks AS m WHERE m.mark = recent.mark))
+            THEN
+                RETURN NULL;
+            END IF;
+        END IF;
     ELSE
         -- With several sources, a higher id without a source proves nothing about order.
         results := ARRAY[nullif(outbox_consumer_lookup(sourceless, message_id), 'late')];

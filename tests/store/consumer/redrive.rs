@@ -34,6 +34,25 @@ async fn a_redrive_of_one_source_does_not_delay_another() {
 }
 
 #[tokio::test]
+async fn a_redrive_from_an_unseen_source_makes_one_message_late() {
+    let messages = [order(1), redriven(delivery("other", "order", "42", 1000)), order(2), order(3), order(2), order(4)];
+    assert_eq!(Fixture::new().await.receive(messages).await, "new new late new late new");
+}
+
+#[tokio::test]
+async fn each_redrive_that_overtakes_is_reported() {
+    let messages = [order(2), order(1), redriven(order(4)), order(2), order(3), redriven(order(6)), order(5)];
+    assert_eq!(Fixture::new().await.receive(messages).await, "new late new duplicate late new late");
+}
+
+/// Another aggregate shows that the redriven id can be this source's own.
+#[tokio::test]
+async fn every_message_resent_behind_a_redrive_is_late() {
+    let messages = [order(1), redriven(order(4)), delivery("shop-1", "order", "43", 5), order(2), order(3)];
+    assert_eq!(Fixture::new().await.receive(messages).await, "new new new late late");
+}
+
+#[tokio::test]
 async fn of_two_admitted_copies_only_one_is_applied() {
     let db = Fixture::new().await;
     db.receive([order(2), order(1), redriven(order(1))]).await;
