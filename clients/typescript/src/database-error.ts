@@ -4,7 +4,7 @@ export interface DatabaseError {
     readonly message: string;
 }
 
-type Fields = Record<string, unknown> & { meta?: { driverAdapterError?: unknown } };
+type Fields = Record<string, unknown> & { meta?: Record<string, unknown> };
 
 /** Finds PostgreSQL's error inside the wrappers of any driver or ORM. */
 export function databaseError(error: unknown, depth = 0): DatabaseError | undefined {
@@ -12,6 +12,10 @@ export function databaseError(error: unknown, depth = 0): DatabaseError | undefi
     const { code, severity, message, originalCode, originalMessage, meta, cause } = error as Fields;
     if (typeof code === "string" && typeof severity === "string") return { sqlstate: code, message: String(message) };
     if (typeof originalCode === "string") return { sqlstate: originalCode, message: String(originalMessage) };
+    // Prisma 6 has only the printed error, whose further lines can quote a row.
+    if (code === "P2010" && /^[0-9A-Z]{5}$/.test(String(meta?.code))) {
+        return { sqlstate: String(meta?.code), message: String(meta?.message).replace(/^[A-Z]+: |\n.*/gs, "") };
+    }
     return databaseError(meta?.driverAdapterError ?? cause, depth + 1);
 }
 
