@@ -41,6 +41,7 @@ release-check: dist test-extras
 	$(EXTRAS)/publint --strict $(DIST)/*.tgz
 	$(EXTRAS)/attw --format ascii $(DIST)/*.tgz
 	scripts/release-check $(PROGRAM) $(DIST)/*.tgz
+	scripts/check-versions $(DIST)/*.tgz
 
 node_modules/.installed: package-lock.json
 	npm ci --ignore-scripts

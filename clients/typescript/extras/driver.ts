@@ -3,8 +3,12 @@ import { type Driver, POOL_SIZE } from "../conformance/driver.js";
 import { prismaAdapter } from "../dist/esm/adapters/prisma.js";
 import { type Prisma, PrismaClient } from "./generated/client.js";
 
+export function newClient(connectionString: string) {
+    return new PrismaClient({ adapter: new PrismaPg({ connectionString, max: POOL_SIZE }) });
+}
+
 export function connect(connectionString: string): Driver<Prisma.TransactionClient> {
-    const prisma = new PrismaClient({ adapter: new PrismaPg({ connectionString, max: POOL_SIZE }) });
+    const prisma = newClient(connectionString);
     return {
         adapter: prismaAdapter(prisma),
         outside: prisma,

@@ -3,15 +3,14 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { test } from "node:test";
-import { PrismaPg } from "@prisma/adapter-pg";
 import { prismaAdapter } from "../dist/esm/adapters/prisma.js";
 import { Inbox } from "../dist/esm/index.js";
 import { inboxSql, outboxSql } from "../dist/esm/migrations.js";
 import { deliver } from "../dist/esm/testing.js";
 import { describeAdapter } from "../tests/adapter-suite.js";
 import { emptyDatabase, installedSchemas, migratedDatabase, Paid, secrets, version } from "../tests/support.js";
-import { connect } from "./driver.js";
-import { PrismaClient } from "./generated/client.js";
+import { connect, newClient } from "./driver.js";
+import { Prisma } from "./generated/client.js";
 
 describeAdapter("prisma", async (url) => connect(url));
 
@@ -23,7 +22,8 @@ test("Prisma reports a write without await", async (t) => {
     await assert.rejects(deliver(inbox, Paid.message("order-1", { cents: 1 })), /never ran/);
 });
 
-test("a batch stays in the handler's transaction", async (t) => {
+const skip = Prisma.prismaVersion.client.startsWith("6.") && "Prisma 6 has no tx.$transaction";
+test("a batch stays in the handler's transaction", { skip }, async (t) => {
     const database = await migratedDatabase();
     const { adapter, close } = connect(database.url);
     t.after(() => close().then(database.drop));
@@ -38,7 +38,7 @@ test("a batch stays in the handler's transaction", async (t) => {
 
 test("tx keeps a client's extensions", async (t) => {
     const database = await migratedDatabase();
-    const prisma = new PrismaClient({ adapter: new PrismaPg(database.url) }).$extends({
+    const prisma = newClient(database.url).$extends({
         model: { ledger: { currency: () => "EUR" } },
     });
     t.after(() => prisma.$disconnect().then(database.drop));

@@ -1,9 +1,12 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import { drizzle as drizzleOnPg } from "drizzle-orm/node-postgres";
 import { type Adapter, Inbox } from "ordered-outbox";
+import { drizzleAdapter } from "ordered-outbox/drizzle";
 import { postgresAdapter } from "ordered-outbox/postgres";
 import { deliver } from "ordered-outbox/testing";
 import postgres3 from "postgres3";
+import { newPool } from "../conformance/driver.js";
 import { connect as connectDrizzle, ledger } from "../conformance/drivers/drizzle.js";
 import { connect as connectKysely } from "../conformance/drivers/kysely.js";
 import { connect as connectPostgres } from "../conformance/drivers/postgres.js";
@@ -45,13 +48,25 @@ test("Drizzle reports a write without await", () =>
         /never ran/,
     ));
 
-test("Drizzle accepts subqueries, relations and savepoints", () =>
+test("Drizzle accepts subqueries and savepoints", () =>
     run(drizzle.adapter, async (tx) => {
         const added = tx.$with("added").as(tx.insert(ledger).values(entry).returning());
         assert.deepEqual(await tx.with(added).select().from(added), [entry]);
         await tx.transaction((nested) => nested.delete(ledger));
-        assert.equal(await tx.query.ledger.findFirst(), undefined);
+        assert.deepEqual(await tx.select().from(ledger), []);
     }));
+
+test("Drizzle's relational queries run in tx", async (t) => {
+    // Drizzle 1 takes relations in place of a schema.
+    const defineRelations = Reflect.get(await import("drizzle-orm"), "defineRelations");
+    const config = { client: newPool(url), schema: { ledger }, relations: defineRelations?.({ ledger }) };
+    t.after(() => config.client.end());
+    await run(drizzleAdapter(drizzleOnPg(config)), async (tx) => {
+        await tx.insert(ledger).values(entry);
+        assert.deepEqual(await tx.query.ledger.findMany(), [entry]);
+        await tx.delete(ledger);
+    });
+});
 
 test("Kysely reports a write without execute", () =>
     assert.rejects(
@@ -62,12 +77,12 @@ test("Kysely reports a write without execute", () =>
 test("Kysely reports a builder that is only awaited", () =>
     assert.rejects(
         run(kysely.adapter, async (tx) => void (await tx.insertInto("ledger").values(entry))),
-        /never ran/,
+        /never ran|don't await/, // Kysely 0.27 notices it first.
     ));
 
 test("Kysely reports a write after withSchema", () =>
     assert.rejects(
-        run(kysely.adapter, async (tx) => tx.withSchema("public").deleteFrom("ledger")),
+        run(kysely.adapter, async (tx) => void tx.withSchema("public").deleteFrom("ledger")),
         /never ran/,
     ));
 

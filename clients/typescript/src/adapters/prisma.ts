@@ -19,7 +19,9 @@ export type PrismaTransaction<Client> = Omit<Client, "$connect" | "$disconnect" 
 /** `tx` is the client of an interactive transaction. */
 export function prismaAdapter<Client extends PrismaLike>(prisma: Client): Adapter<PrismaTransaction<Client>> {
     if (typeof prisma?.$connect !== "function") {
-        throw new TypeError("prismaAdapter needs the PrismaClient, not a transaction");
+        throw new TypeError(
+            "prismaAdapter needs the PrismaClient of Prisma 6 or 7, not a transaction or a client of Prisma 8",
+        );
     }
     return {
         query: async (tx, text, parameters) =>
