@@ -7,7 +7,10 @@ import { z } from "zod";
 
 export const secrets = `whsec_${Buffer.alloc(32, 1).toString("base64")}`;
 
-export const version = 39;
+/** The newest schema version. The package does not export it, so that no migration can follow it. */
+export const version: number = (
+    await import(new URL("version.generated.js", import.meta.resolve("ordered-outbox")).href)
+).NEWEST_VERSION;
 
 export const Paid = defineEvent({ type: "Paid", aggregateType: "order", payload: z.object({ cents: z.number() }) });
 
