@@ -10,7 +10,7 @@
     <description>The tests of both artifacts, which share one JVM and one database</description>
 
     <properties>
-        <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Djava.util.logging.config.file=src/test/resources/logging.properties</argLine>
+        <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Djava.util.logging.config.file=src/test/resources/logging.properties -Dliquibase.analytics.enabled=false</argLine>
     </properties>
 
     <dependencies>
@@ -46,6 +46,10 @@
         <dependency>
             <groupId>org.flywaydb</groupId>
             <artifactId>flyway-database-postgresql</artifactId>
+        </dependency>
+        <dependency>
+            <groupId>org.liquibase</groupId>
+            <artifactId>liquibase-core</artifactId>
         </dependency>
         <dependency>
             <groupId>io.opentelemetry</groupId>

@@ -8,6 +8,7 @@ import javax.sql.DataSource;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
 import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
 import org.springframework.transaction.support.DefaultTransactionDefinition;
 
@@ -19,6 +20,11 @@ class Application {
     static class Service {
         @Transactional
         public void run(OutboxTesting.Action action) throws Exception {
+            action.run();
+        }
+
+        @Transactional(propagation = Propagation.REQUIRES_NEW)
+        public void runSeparately(OutboxTesting.Action action) throws Exception {
             action.run();
         }
 

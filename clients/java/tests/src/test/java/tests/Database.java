@@ -2,10 +2,11 @@ package tests;
 
 import com.zaxxer.hikari.HikariDataSource;
 import io.github.orderedoutbox.Migrations;
-import java.io.File;
 import java.net.URI;
+import java.nio.charset.StandardCharsets;
 import java.util.List;
 import java.util.Objects;
+import java.util.Scanner;
 import java.util.UUID;
 import javax.sql.DataSource;
 import org.springframework.jdbc.core.JdbcTemplate;
@@ -24,7 +25,10 @@ final class Database {
     private Database() {}
 
     private static int newestVersion() {
-        return new File("../../../migrations").list((folder, name) -> name.matches("\\d{4}_.*\\.sql")).length;
+        try (var script = new Scanner(Migrations.class.getResourceAsStream("outbox.sql"), StandardCharsets.UTF_8)) {
+            script.findWithinHorizon("last_version CONSTANT integer := (\\d+)", 0);
+            return Integer.parseInt(script.match().group(1));
+        }
     }
 
     private static DataSource create() {

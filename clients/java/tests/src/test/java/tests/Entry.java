@@ -2,6 +2,7 @@ package tests;
 
 import jakarta.persistence.Entity;
 import jakarta.persistence.Id;
+import jakarta.persistence.PostPersist;
 import jakarta.persistence.Table;
 
 /** Its id is assigned, so Hibernate defers the INSERT until it flushes. */
@@ -13,10 +14,30 @@ class Entry {
 
     private long cents;
 
+    private transient Runnable listener = () -> {};
+
     Entry() {}
 
     Entry(String account, long cents) {
         this.account = account;
         this.cents = cents;
+    }
+
+    long getCents() {
+        return cents;
+    }
+
+    void setCents(long cents) {
+        this.cents = cents;
+    }
+
+    Entry afterInsert(Runnable action) {
+        listener = action;
+        return this;
+    }
+
+    @PostPersist
+    void inserted() {
+        listener.run();
     }
 }

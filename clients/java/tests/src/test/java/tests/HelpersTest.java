@@ -5,17 +5,24 @@ import static io.github.orderedoutbox.OutboxTesting.deliver;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.github.orderedoutbox.Event;
 import io.github.orderedoutbox.EventType;
 import io.github.orderedoutbox.Inbox;
+import io.github.orderedoutbox.InvalidPayloadException;
 import io.github.orderedoutbox.Outbox;
 import io.github.orderedoutbox.OutboxTesting;
+import io.github.orderedoutbox.PermanentFailureException;
+import io.github.orderedoutbox.TestOptions;
 import java.io.IOException;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.ArrayList;
 import java.util.List;
+import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
+import org.springframework.jdbc.core.JdbcTemplate;
 
 class HelpersTest extends Fixture {
     private final Outbox outbox = new Outbox();
@@ -82,5 +89,76 @@ class HelpersTest extends Fixture {
         assertThatThrownBy(() -> assertEnqueues(tx, outbox, () -> outbox.enqueue(tx, paid), other))
                 .isInstanceOf(AssertionError.class)
                 .hasMessageContainingAll("{\"cents\": 5}", "{\"cents\": 6}");
+    }
+
+    @Test
+    void aMessageAfterTheCommitDoesNotCount() {
+        OutboxTesting.Action action = () -> {
+            tx.commit();
+            outbox.enqueue(tx, paid);
+        };
+        assertThatThrownBy(() -> assertEnqueues(tx, outbox, action, paid)).hasMessageContaining("but found\n  []");
+    }
+
+    @Test
+    void anUncommittedMessageDoesNotCount() throws SQLException {
+        tx.setAutoCommit(true);
+        OutboxTesting.Action action = () -> {
+            tx.setAutoCommit(false);
+            outbox.enqueue(tx, paid);
+        };
+        assertThatThrownBy(() -> assertEnqueues(tx, outbox, action, paid)).hasMessageContaining("but found\n  []");
+    }
+
+    @Test
+    void anUnorderedDeliveryHasItsSuffix() throws Exception {
+        var events = new ArrayList<Event<Paid>>();
+        deliver(tx, inbox((event, connection) -> events.add(event)), paid.unordered());
+        assertThat(events).hasSize(2).allSatisfy(event -> {
+            assertThat(event.aggregateId()).matches(account + "#\\d+");
+            assertThat(event.enqueuedAggregateId()).isEqualTo(account);
+        });
+    }
+
+    @Test
+    void anInvalidPayloadThrowsThePermanentType() {
+        var other = EventType.json("Paid", "account", String.class).message(account, "five");
+        assertThatThrownBy(() -> deliver(tx, inbox(Fixture::book), other))
+                .isInstanceOf(PermanentFailureException.class)
+                .isInstanceOf(InvalidPayloadException.class);
+    }
+
+    @Test
+    void aMessageThroughThePoolIsFound() {
+        Inbox inbox = inbox((event, connection) -> {
+            try (var other = Database.POOL.getConnection()) {
+                outbox.withoutTransaction().enqueue(other, paid);
+            }
+        });
+        assertThatThrownBy(() -> deliver(tx, inbox, paid))
+                .hasMessageContainingAll("public.outbox", "rollbackCheck(false)");
+    }
+
+    @Test
+    void aWriteToAnotherDatabaseIsFound() {
+        DataSource reports = Database.createEmpty("_reports");
+        try {
+            var jdbc = new JdbcTemplate(reports);
+            jdbc.execute("CREATE TABLE totals (cents bigint)");
+            Inbox inbox = inbox((event, connection) -> jdbc.execute("INSERT INTO totals VALUES (5)"));
+            var options = new TestOptions().otherDatabases(List.of(reports));
+            assertThatThrownBy(() -> deliver(tx, inbox, paid, options)).hasMessageContaining("_reports.public.totals");
+        } finally {
+            Database.drop("_reports");
+        }
+    }
+
+    @Test
+    void theRollbackCheckLeavesNoLock() throws Exception {
+        deliver(tx, inbox((event, connection) -> {}), paid);
+        assertThat(value(
+                        tx,
+                        "SELECT count(*) FROM pg_locks WHERE pid = pg_backend_pid() AND relation = 'ledger'::regclass"))
+                .isEqualTo("0");
     }
 }

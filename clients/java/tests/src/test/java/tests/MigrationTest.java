@@ -14,10 +14,15 @@ import java.nio.file.Path;
 import java.sql.SQLException;
 import java.util.List;
 import javax.sql.DataSource;
+import liquibase.Liquibase;
+import liquibase.UpdateSummaryOutputEnum;
+import liquibase.database.jvm.JdbcConnection;
+import liquibase.resource.DirectoryResourceAccessor;
 import org.flywaydb.core.Flyway;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
+import org.springframework.jdbc.core.JdbcTemplate;
 
 class MigrationTest extends Fixture {
     private static final String ODD = "A \"b\" 'c' \\ ? %s ${d} $outbox_script$";
@@ -79,5 +84,56 @@ class MigrationTest extends Fixture {
                     .isInstanceOf(OutdatedSchemaException.class)
                     .hasMessageContaining("older than version 19");
         }
+    }
+
+    private Flyway flyway(FlywayMigration... migrations) {
+        return Flyway.configure()
+                .dataSource(database)
+                .javaMigrations(migrations)
+                .load();
+    }
+
+    private int installedVersion() {
+        return new JdbcTemplate(database).queryForObject("SELECT max(version) FROM outbox_migrations", Integer.class);
+    }
+
+    @Test
+    @SuppressWarnings("deprecation")
+    void anUnversionedMigrationStaysAt37() {
+        flyway(FlywayMigration.outbox("1", "public")).migrate();
+        assertThat(installedVersion()).isEqualTo(37);
+        flyway(FlywayMigration.outbox("1", "public", 37), FlywayMigration.outbox("2", "public", Database.NEWEST))
+                .migrate();
+        assertThat(installedVersion()).isEqualTo(Database.NEWEST);
+    }
+
+    @Test
+    void flywayRejectsAnEditedVersion() {
+        flyway(FlywayMigration.outbox("1", "public", 38)).migrate();
+        assertThatThrownBy(flyway(FlywayMigration.outbox("1", "public", Database.NEWEST))::migrate)
+                .hasMessageContaining("checksum mismatch");
+    }
+
+    @Test
+    void anUnknownVersionIsRefused() {
+        for (int version : List.of(36, Database.NEWEST + 1)) {
+            assertThatThrownBy(() -> Migrations.inboxSql("inbox", version))
+                    .hasMessageContaining("37 to " + Database.NEWEST);
+        }
+    }
+
+    @Test
+    void liquibaseRunsTheScriptAsAFile(@TempDir Path folder) throws Exception {
+        Files.writeString(folder.resolve("outbox.sql"), Migrations.outboxSql("public", Database.NEWEST));
+        Files.copy(Path.of("src/test/resources/changelog.yaml"), folder.resolve("changelog.yaml"));
+        try (var liquibase = new Liquibase(
+                "changelog.yaml",
+                new DirectoryResourceAccessor(folder),
+                new JdbcConnection(database.getConnection()))) {
+            liquibase.setShowSummaryOutput(UpdateSummaryOutputEnum.LOG);
+            liquibase.update("");
+        }
+        assertThat(installedVersion()).isEqualTo(Database.NEWEST);
+        assertWorks("public");
     }
 }

@@ -15,8 +15,10 @@ import jakarta.servlet.Filter;
 import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
@@ -234,5 +236,90 @@ abstract class SpringContract extends Fixture {
         afterBooking(() -> outbox.enqueue(paid));
         tester.assertEnqueues(() -> tester.deliver(paid), paid);
         assertThat(Database.ledger(account)).containsExactly(5L);
+    }
+
+    @Test
+    @Timeout(value = 30, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
+    void requiresNewFailsInsteadOfHanging() {
+        assertThatThrownBy(() -> service.run(() -> {
+                    outbox.enqueue(paid);
+                    service.runSeparately(() -> outbox.enqueue(paid));
+                }))
+                .hasMessageContaining("would wait forever");
+        assertThat(Database.written("id", account)).isEmpty();
+    }
+
+    @Test
+    void requiresNewCanEnqueueWithoutThatLock() throws Exception {
+        service.run(() -> {
+            outbox.enqueue(paid);
+            service.runSeparately(
+                    () -> outbox.enqueueAll(List.of(paid.unordered(), PAID.message(account + "-other", new Paid(1)))));
+        });
+        assertThat(Database.written("id", account)).hasSize(3);
+    }
+
+    @Test
+    void aSecondOpenTransactionIsReported() throws Exception {
+        var other = new TransactionTemplate(new JdbcTransactionManager(Database.POOL));
+        var lines = Logs.of(() -> service.run(() -> other.execute(status -> outbox.enqueue(paid))));
+        assertThat(lines).singleElement().asString().contains("transaction of another DataSource");
+    }
+
+    @Test
+    @Transactional
+    void theTesterFindsAWriteOutside() {
+        Application.FUNCTION.set((event, tx) -> service.runSeparately(() -> book(5)));
+        assertThatThrownBy(() -> tester.deliver(paid))
+                .isInstanceOf(AssertionError.class)
+                .hasMessageContainingAll("public.ledger", "outside its transaction");
+    }
+
+    @Test
+    void theTesterCanAllowAWriteOutside() throws Exception {
+        Application.FUNCTION.set((event, tx) -> service.runSeparately(() -> book(5)));
+        tester.rollbackCheck(false).deliver(paid);
+        assertThat(Database.ledger(account)).containsExactly(5L);
+    }
+
+    @Test
+    void theTesterRunsCommitCallbacksOnce() throws Exception {
+        var commits = new AtomicInteger();
+        afterBooking(() -> registerSynchronization(new TransactionSynchronization() {
+            @Override
+            public void afterCommit() {
+                commits.incrementAndGet();
+            }
+        }));
+        tester.deliver(paid);
+        assertThat(commits).hasValue(1);
+    }
+
+    @Test
+    @Transactional
+    void aMessageOfAnotherTransactionDoesNotCount() {
+        assertThatThrownBy(() -> tester.assertEnqueues(() -> service.runSeparately(() -> outbox.enqueue(paid)), paid))
+                .hasMessageContaining("but found\n  []");
+    }
+
+    @Test
+    @Transactional
+    void aChangeOfAnotherTransactionIsFound() {
+        OutboxTesting.Action action = () -> {
+            service.runSeparately(() -> book(5));
+            outbox.enqueue(paid);
+        };
+        assertThatThrownBy(() -> tester.assertEnqueues(action, paid))
+                .hasMessageContainingAll("public.ledger", "committed without the message");
+    }
+
+    @Test
+    @Transactional
+    void aMessageThatCannotCommitDoesNotCount() {
+        OutboxTesting.Action action = () -> {
+            outbox.enqueue(paid);
+            swallowFailureOfService();
+        };
+        assertThatThrownBy(() -> tester.assertEnqueues(action, paid)).hasMessageContaining("no message would commit");
     }
 }

@@ -1,16 +1,73 @@
 package tests;
 
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.github.orderedoutbox.Outbox;
 import jakarta.persistence.EntityManager;
+import java.sql.Connection;
+import java.util.concurrent.FutureTask;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.test.context.SpringBootTest;
+import org.springframework.transaction.annotation.Transactional;
 
 @SpringBootTest(properties = "spring.jpa.open-in-view=true")
 class SpringJpaTest extends SpringContract {
+    private static final String IS_BLOCKING =
+            "SELECT 1 FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))";
+
     @Autowired
     private EntityManager entities;
 
     @Override
     void book(long cents) {
         entities.persist(new Entry(account, cents));
+    }
+
+    @Test
+    @Timeout(30)
+    void changeThenEnqueueDoesNotDeadlock() throws Exception {
+        service.run(() -> book(1));
+        var jpa = new FutureTask<Void>(() -> {
+            service.run(() -> {
+                entities.find(Entry.class, account).setCents(3);
+                outbox.enqueue(PAID.message(account, new Paid(3)));
+            });
+            return null;
+        });
+        try (Connection tx = begin()) {
+            value(tx, "UPDATE ledger SET cents = 2 WHERE account = '" + account + "' RETURNING 1");
+            new Thread(jpa).start();
+            while (value(tx, IS_BLOCKING) == null && !jpa.isDone()) {
+                Thread.sleep(10);
+            }
+            new Outbox().enqueue(tx, PAID.message(account, new Paid(2)));
+            tx.commit();
+        }
+        jpa.get();
+        assertThat(Database.written("payload ->> 'cents'", account)).containsExactly("2", "3");
+    }
+
+    @Test
+    void aListenerCanEnqueueDuringAFlush() throws Exception {
+        service.run(() -> {
+            entities.persist(new Entry(account, 5).afterInsert(() -> outbox.enqueue(paid)));
+            entities.flush();
+        });
+        assertThat(Database.written("id", account)).hasSize(1);
+    }
+
+    @Test
+    @Transactional
+    void theTestsEntitiesSeeOneDelivery() throws Exception {
+        var entry = new Entry(account, 1);
+        entities.persist(entry);
+        Application.FUNCTION.set((event, tx) -> {
+            Entry found = entities.find(Entry.class, account);
+            found.setCents(found.getCents() + event.payload().cents());
+        });
+        tester.deliver(paid);
+        assertThat(entry.getCents()).isEqualTo(6);
     }
 }

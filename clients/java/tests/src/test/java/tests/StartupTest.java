@@ -4,8 +4,10 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import io.github.orderedoutbox.Handler;
 import io.github.orderedoutbox.Inbox;
+import io.github.orderedoutbox.Migrations;
 import io.github.orderedoutbox.spring.OutboxAutoConfiguration;
 import io.github.orderedoutbox.spring.OutboxTemplate;
+import java.util.List;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
@@ -19,6 +21,9 @@ class StartupTest extends Fixture {
     private final ApplicationContextRunner producer = new ApplicationContextRunner()
             .withConfiguration(AutoConfigurations.of(OutboxAutoConfiguration.class))
             .withBean("shop", PlatformTransactionManager.class, () -> new JdbcTransactionManager(Database.POOL));
+
+    private final ApplicationContextRunner consumer = producer.withBean(Handler.class, () -> Handler.ignoring("Paid"))
+            .withPropertyValues("ordered-outbox.inbox.secrets=" + SECRET);
 
     private final ApplicationContextRunner withTwoDatabases = producer.withBean(
                     "first", DataSource.class, DriverManagerDataSource::new, bean -> bean.setPrimary(true))
@@ -68,5 +73,48 @@ class StartupTest extends Fixture {
                 .run(context -> new TransactionTemplate(context.getBean("shop", PlatformTransactionManager.class))
                         .execute(status -> context.getBean(OutboxTemplate.class).enqueue(paid)));
         assertThat(Database.written("id", account)).hasSize(1);
+    }
+
+    record Shop(OutboxTemplate outbox) {}
+
+    private static List<String> logsOf(ApplicationContextRunner runner) throws Exception {
+        return Logs.of(() -> runner.run(context -> assertThat(context).hasNotFailed()));
+    }
+
+    private static String migration(String kind, String schema) {
+        return "FlywayMigration.%s(\"NEXT\", \"%s\", %d)".formatted(kind, schema, Database.NEWEST);
+    }
+
+    @Test
+    void aCurrentSchemaLogsNothing() throws Exception {
+        assertThat(logsOf(producer.withBean(Shop.class))).isEmpty();
+    }
+
+    @Test
+    void aMissingOutboxNamesItsMigration() throws Exception {
+        assertThat(logsOf(producer.withBean(Shop.class).withPropertyValues("ordered-outbox.schema=none")))
+                .singleElement()
+                .asString()
+                .startsWith("SEVERE")
+                .contains(migration("outbox", "none"));
+    }
+
+    @Test
+    void aConsumerNeedsOnlyItsInbox() throws Exception {
+        assertThat(logsOf(
+                        consumer.withPropertyValues("ordered-outbox.schema=none", "ordered-outbox.inbox.schema=none")))
+                .singleElement()
+                .asString()
+                .contains(migration("inbox", "none"));
+    }
+
+    @Test
+    void aNewerMigrationIsAWarning() throws Exception {
+        Database.JDBC.execute(Migrations.inboxSql(account, 37));
+        assertThat(logsOf(consumer.withPropertyValues("ordered-outbox.inbox.schema=" + account)))
+                .singleElement()
+                .asString()
+                .startsWith("WARNING")
+                .contains(migration("inbox", account));
     }
 }

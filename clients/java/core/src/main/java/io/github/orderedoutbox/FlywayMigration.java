@@ -67,7 +67,7 @@ public final class FlywayMigration implements JavaMigration {
         return description;
     }
 
-    /** Is the schema version, so that Flyway rejects an edit of it. Version 37 has none, as in release 0.4.0. */
+    /** Is the schema version, so that Flyway rejects an edit of one above 37. That one has none, as in 0.4.0. */
     @Override
     public Integer getChecksum() {
         return schemaVersion == Migrations.FIRST_VERSION ? null : schemaVersion;

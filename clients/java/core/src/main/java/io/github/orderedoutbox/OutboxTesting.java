@@ -93,6 +93,7 @@ public final class OutboxTesting {
         action.run();
         TableStates after = outside.call();
         Set<String> tables = after.changedSince(before);
+        tables.removeIf(table -> table.endsWith(".outbox"));
         if (!tables.isEmpty()
                 && TableStates.of(tx, List.of()).changedSince(insideBefore).stream()
                         .allMatch(table -> table.endsWith(".outbox") || tables.contains(table))) {
@@ -157,9 +158,8 @@ public final class OutboxTesting {
         if (!tables.isEmpty()) {
             after.failIfQuiet(
                     reader,
-                    "the handler wrote to " + tables
-                            + " outside its transaction, so a retry would write again: use no other connection, DataSource or transaction"
-                            + OPT_OUT);
+                    "the handler wrote to " + tables + " outside its transaction, so a retry would write again:"
+                            + " use no other connection, DataSource or transaction" + OPT_OUT);
         }
     }
 

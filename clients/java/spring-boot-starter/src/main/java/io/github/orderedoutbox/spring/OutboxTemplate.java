@@ -63,8 +63,7 @@ public final class OutboxTemplate {
         if (TransactionSynchronizationManager.isCurrentTransactionReadOnly()) {
             throw new NoTransactionException("the transaction is read-only: remove readOnly from @Transactional");
         }
-        // JPA would lock the changed rows at the commit, after the aggregate, and deadlock with SQL that does the
-        // reverse.
+        // Otherwise JPA locks the changed rows after the aggregate, and deadlocks with SQL that does the reverse.
         if (Jpa.canFlushEarly(transactions.manager())) {
             transactions.flush();
         }
@@ -72,7 +71,9 @@ public final class OutboxTemplate {
             hasWarned = true;
             LOG.log(
                     Level.WARNING,
-                    "enqueue was called while a transaction of another DataSource is open. Its changes do not commit with the message: write them through the outbox's DataSource, or make that transaction read-only",
+                    "enqueue was called while a transaction of another DataSource is open. Its changes do not"
+                            + " commit with the message: write them through the outbox's DataSource,"
+                            + " or make that transaction read-only",
                     new Throwable("the first such call"));
         }
         try {
