@@ -41,3 +41,4 @@ docs:
 
 release-check: dist
 	./release-check "$(or $(PROGRAM),$(error set PROGRAM to the path of outbox))" $(DIST)
+	./versions $(DIST)

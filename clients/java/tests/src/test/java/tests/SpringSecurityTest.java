@@ -26,7 +26,7 @@ class SpringSecurityTest extends Fixture {
     @EnableWebSecurity
     static class Secured {
         @Bean
-        SecurityFilterChain others(HttpSecurity http) {
+        SecurityFilterChain others(HttpSecurity http) throws Exception {
             return http.authorizeHttpRequests(requests -> requests.anyRequest().authenticated())
                     .build();
         }
@@ -35,7 +35,7 @@ class SpringSecurityTest extends Fixture {
     static class EventsChain {
         @Order(0)
         @Bean
-        SecurityFilterChain events(HttpSecurity http) {
+        SecurityFilterChain events(HttpSecurity http) throws Exception {
             return http.securityMatcher("/events")
                     .csrf(csrf -> csrf.disable())
                     .authorizeHttpRequests(requests -> requests.anyRequest().permitAll())
