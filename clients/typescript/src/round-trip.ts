@@ -77,11 +77,20 @@ async function isKeptByLaterAlternative(schema: StandardSchemaV1, input: unknown
     const parentPath = path.slice(0, -1);
     const parent = valueAt(input, parentPath);
     if (path.length === 0 || !isObject(parent) || Array.isArray(parent)) return false;
-    const isSibling = (key: PropertyKey) => key !== path.at(-1) && Object.hasOwn(parent, key);
+    // An absent member counts too, since an alternative may have only optional ones.
+    const isSibling = (key: PropertyKey) =>
+        typeof key === "string" && key !== path.at(-1) && (Object.hasOwn(parent, key) || !(key in parent));
     for (let spoiled = 0; spoiled < MAX_SPOILED_READS; spoiled++) {
         let reads = 0;
+        let spoiledKey: PropertyKey | undefined;
         const view = new Proxy(parent, {
-            get: (object, key) => (isSibling(key) && reads++ === spoiled ? Symbol() : object[key]),
+            get(object, key) {
+                if (!isSibling(key) || reads++ !== spoiled) return object[key];
+                spoiledKey = key;
+                return Symbol();
+            },
+            // Valibot asks before it reads a member, and Zod afterwards.
+            has: (object, key) => key in object || key === spoiledKey || (isSibling(key) && reads === spoiled),
         });
         const result = await probe(schema, withValueAt(input, parentPath, view));
         if (!result || reads <= spoiled) return false;

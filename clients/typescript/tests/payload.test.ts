@@ -139,6 +139,8 @@ const refund = { cents: 1999, reason: "damaged" };
 const [fee, charge] = [z.object({ cents: z.int(), rate: z.number() }), z.object({ cents: z.int() })];
 const movement = z.union([fee, charge, charge.extend({ reason: z.string() })]);
 const valibotMovement = v.union([v.object({ cents: v.number() }), v.object({ cents: v.number(), reason: v.string() })]);
+const method = z.union([z.object({ card: z.string().optional() }), z.object({ iban: z.string().optional() })]);
+const valibotMethod = v.union([v.object({ card: v.optional(v.string()) }), v.object({ iban: v.string() })]);
 
 const changing: Record<string, [StandardSchemaV1, unknown, string]> = {
     "a getter": [price, Object.assign(new Price(), { currency: "EUR" }), "at payload.cents:"],
@@ -147,6 +149,8 @@ const changing: Record<string, [StandardSchemaV1, unknown, string]> = {
     "a masking toJSON": [z.coerce.string(), { toString: () => "1999", toJSON: () => "***" }, "at payload:"],
     "an ambiguous Zod union": [z.array(movement), [{ cents: 1 }, refund], "lose payload.1.reason"],
     "an ambiguous Valibot union": [valibotMovement, refund, "lose payload.reason"],
+    "a Zod union of optional members": [method, { iban: "1999" }, "lose payload.iban"],
+    "a Valibot union of optional members": [valibotMethod, { iban: "1999" }, "lose payload.iban"],
 };
 for (const [name, [schema, payload, member]] of Object.entries(changing)) {
     test(`enqueue rejects ${name}`, () =>
@@ -161,6 +165,7 @@ const at = new Date(0);
 const unchanged: Record<string, [StandardSchemaV1, unknown]> = {
     "a member that the schema strips": [charge, refund],
     "a member that no alternative has": [movement, { cents: 1, note: "" }],
+    "an unknown member beside optional ones": [method, { note: "" }],
     "a member of an alternative that does not match": [movement, { cents: 1, reason: null }],
     "a random default": [z.object({ at: z.coerce.date(), id: z.number().default(Math.random) }), { at }],
     "a random transform": [z.object({ at: z.coerce.date(), n: z.int().transform(Math.random) }), { at, n: 1 }],
