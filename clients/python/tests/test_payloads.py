@@ -20,6 +20,12 @@ class Currency(Enum):
     EUR = "eur"
 
 
+class Rate(Enum):
+    NONE = Decimal(0)
+    FULL = Decimal("0.19")
+    TINY = 1e-7
+
+
 @dataclass
 class Part:
     name: str
@@ -90,6 +96,11 @@ def received(inbox, tx, payload):
 def test_a_value_survives_the_database(inbox, tx, box, hint, value):
     result = received(inbox, tx, box(hint)(value=value)).value
     assert (result, type(result)) == (value, type(value))
+
+
+@pytest.mark.parametrize("rate", Rate)
+def test_an_enum_of_fractions_survives(inbox, tx, rate):
+    assert received(inbox, tx, dataclass_of(Rate)(rate)).value is rate
 
 
 @pytest.mark.parametrize("box", [dataclass_of, model_of])

@@ -70,9 +70,16 @@ def _read_scalar(name: str, accepted: tuple[type, ...], convert: Callable[[Any],
 def _read_choice(choices: list[object], value: object) -> object:
     written = [choice.value if isinstance(choice, Enum) else choice for choice in choices]
     for choice, form in zip(choices, written, strict=True):
-        if type(form) is type(value) and form == value:
+        if _is_form_of(form, value):
             return choice
     raise PydanticCustomError(OWN_ERROR, "must be one of {written}", {"written": str(written)})
+
+
+def _is_form_of(form: object, value: object) -> bool:
+    # JSON does not say whether a number was a float or a Decimal, and PostgreSQL changes its notation.
+    if isinstance(form, float | Decimal) and type(value) in _NUMBERS:
+        return Decimal(str(form)) == Decimal(str(value))
+    return type(form) is type(value) and form == value
 
 
 def _adapted(node: Any) -> Any:
