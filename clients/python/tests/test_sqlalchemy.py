@@ -3,14 +3,15 @@ from contextlib import suppress
 
 import pytest
 from libraries import engine_for
-from sqlalchemy import NullPool, Update, text
+from sqlalchemy import NullPool, Update, text, update
 from sqlalchemy.event import listen
 from sqlalchemy.exc import DataError
+from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
 from support import BOOK, PAID, SECRET, Paid, count, is_untouched, signed_request
 
-from ordered_outbox import Inbox, NoTransactionError, Outbox
-from ordered_outbox.testing import assert_enqueued, deliver
+from ordered_outbox import AsyncInbox, Inbox, NoTransactionError, Outbox
+from ordered_outbox.testing import adeliver, assert_enqueued, deliver
 
 MESSAGE = PAID("order-1", Paid(1))
 
@@ -22,6 +23,12 @@ class Base(DeclarativeBase):
 class Entry(Base):
     __tablename__ = "ledger"
     cents: Mapped[int] = mapped_column(primary_key=True, autoincrement=False)
+
+
+class Account(Base):
+    __tablename__ = "account"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    cents: Mapped[int]
 
 
 @pytest.fixture
@@ -227,6 +234,22 @@ def test_a_write_on_the_sessions_reader_fails_the_check(routing, database):
     inbox.on(PAID)(lambda event, tx: tx.execute(text(BOOK)) and None)
     with routing() as session, pytest.raises(AssertionError, match="outside its transaction, to ledger"):
         deliver(inbox, session, MESSAGE)
+
+
+@pytest.mark.anyio
+async def test_the_check_leaves_objects_loaded(url, database):
+    engine = create_async_engine(engine_for(url).url, poolclass=NullPool)
+    inbox = AsyncInbox(async_sessionmaker(engine), secrets=SECRET)
+
+    @inbox.on(PAID)
+    async def book(event, tx):
+        await tx.execute(update(Account).values(cents=Account.cents + event.payload.cents))
+
+    async with AsyncSession(engine) as session:
+        await session.execute(text("CREATE TEMPORARY TABLE account (id int, cents int)"))
+        session.add(account := Account(id=1, cents=10))
+        await adeliver(inbox, session, MESSAGE)
+        assert (account.id, account.cents) == (1, 11)
 
 
 def test_a_model_of_another_database_fails_the_test(engine, other_url, database):

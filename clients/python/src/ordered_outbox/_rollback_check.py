@@ -31,7 +31,7 @@ async def rollback_check(driver: Driver) -> AsyncIterator[None]:
     """Rolls the block back, and raises AssertionError if one of its writes is not covered by that."""
     before = await _table_states(driver)
     with recording() as writes, driver.record(writes):
-        async with _rolled_back(driver):
+        async with driver.keep_loaded(), _rolled_back(driver):
             own = await driver.unit()
             yield
     # The states show only this database, so the library's other connections are watched as well.

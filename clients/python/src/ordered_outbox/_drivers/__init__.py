@@ -60,6 +60,10 @@ class Driver(ABC):
         """For tests: notes the statements on all of the library's connections, if it has a hook for them."""
         return nullcontext()
 
+    def keep_loaded(self) -> AbstractAsyncContextManager[object]:
+        """For tests: loads the attributes of an ORM's objects again that a rollback in the block has expired."""
+        return nullcontext()
+
     async def unit(self) -> Unit | None:
         """The current transaction, as `record` identifies it."""
         return None

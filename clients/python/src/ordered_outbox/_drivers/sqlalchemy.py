@@ -2,6 +2,7 @@ import logging
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, asynccontextmanager, contextmanager
+from functools import partial
 from typing import Any, TypeVar
 
 from sqlalchemy import Connection, Engine, MetaData, Table, event, text
@@ -127,6 +128,19 @@ class SqlAlchemy(Driver):
                 # Nothing will report the end of those that are still open.
                 for transactions in list(_session_transactions.values()):
                     transactions[:] = [other for other in transactions if other not in writes.uncommitted]
+
+    @asynccontextmanager
+    async def keep_loaded(self) -> AsyncIterator[None]:
+        session = self.tx
+        if not isinstance(session, Session):
+            yield
+            return
+        loaded = {state: set(state.dict) for state in session.identity_map.all_states()}
+        yield
+        # An async test cannot load them by reading them.
+        for state, names in loaded.items():
+            if state.persistent and (expired := names & state.unloaded):
+                await self._call(partial(session.refresh, state.obj(), expired))
 
     async def unit(self) -> Unit:
         return await self._call(lambda: _unit(self._connection()))
