@@ -29,6 +29,8 @@ const SETTINGS: &str = "topic settings";
 const GROUP: &str = "consumer group";
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// Less does not cover an outage that begins in the evening.
+const MIN_RETENTION: Duration = Duration::from_hours(24);
 
 type Settings = BTreeMap<String, String>;
 
@@ -52,8 +54,11 @@ pub(crate) async fn check_destinations(kafka: &KafkaRoutes, store: Option<&Store
         let mut checks = vec![check_layout(name, &found, store).await];
         checks.push(check_permission(&context, &producer, name).await);
         match settings(&context, &kafka.cluster, &secrets, topic_of(name)).await {
-            Ok(settings) => checks.extend([durability(&found, &settings), size(&settings), compaction(&settings)]),
-            Err(cause) => checks.push(unread_settings(&cause)),
+            Ok(settings) => checks.extend([durability(&found, &settings), size(&settings), compaction(&settings), retention(&settings)]),
+            Err(cause) => checks.push(unread_settings(
+                &cause,
+                "min.insync.replicas is at least 2, unclean.leader.election.enable is false, cleanup.policy is delete, and ",
+            )),
         }
         checks.into_iter().map(|check| check.of(name)).collect()
     };
@@ -100,11 +105,10 @@ async fn settings(context: &Context, cluster: &Cluster, secrets: &Secrets, topic
     if settings.is_empty() { Err("this user lacks DescribeConfigs on the topic".to_owned()) } else { Ok(settings) }
 }
 
-fn unread_settings(cause: &str) -> Check {
-    let finding = format!(
-        "{cause}: check with kafka-configs that min.insync.replicas is at least 2, unclean.leader.election.enable is \
-         false, and cleanup.policy is delete"
-    );
+/// `others` are the settings that matter beside the retention.
+fn unread_settings(cause: &str, others: &str) -> Check {
+    let finding =
+        format!("{cause}: check with kafka-configs that {others}retention.ms covers a consumer's longest outage");
     Check::new(SETTINGS, State::Warning, finding)
 }
 
@@ -145,12 +149,48 @@ fn size(settings: &Settings) -> Check {
 }
 
 fn compaction(settings: &Settings) -> Check {
-    if settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact")) {
+    if has_policy(settings, "compact") {
         let finding = "the topic is compacted, so an aggregate's messages can be deleted before they are read, and a \
                        late duplicate can remain as its last: set cleanup.policy=delete";
         return Check::new(COMPACTION, State::Warning, finding);
     }
     Check::ok(COMPACTION, "the topic is not compacted")
+}
+
+/// A consumer may want only each key's latest record, so this is never a problem.
+fn skipped_records(settings: &Settings) -> Check {
+    const NAME: &str = "skipped records";
+    if has_policy(settings, "compact") {
+        let finding = "the topic is compacted, so an inbox that lags can miss all but the last record of a key, and \
+                       shows no gap: if the handler needs every record, set cleanup.policy=delete";
+        return Check::new(NAME, State::Warning, finding);
+    }
+    Check::ok(NAME, "the topic is not compacted")
+}
+
+fn has_policy(settings: &Settings, policy: &str) -> bool {
+    settings.get("cleanup.policy").is_some_and(|policies| policies.contains(policy))
+}
+
+fn retention(settings: &Settings) -> Check {
+    const NAME: &str = "topic retention";
+    // -1 is no limit.
+    let limit = |name| number(settings, name).filter(|_| has_policy(settings, "delete"));
+    let time = limit("retention.ms").map(|millis| Duration::from_millis(millis as u64));
+    let limits = [
+        time.map(|time| format!("after {}", humantime::format_duration(time))),
+        limit("retention.bytes").map(|bytes| format!("when a partition exceeds {bytes} bytes")),
+    ];
+    let limits = limits.into_iter().flatten().collect::<Vec<_>>().join(", or ");
+    if limits.is_empty() {
+        Check::ok(NAME, "records do not expire")
+    } else if time.is_some_and(|time| time < MIN_RETENTION) {
+        let finding =
+            format!("records expire {limits}, so a longer outage of a consumer loses them: raise retention.ms");
+        Check::new(NAME, State::Warning, finding)
+    } else {
+        Check::ok(NAME, format!("records expire {limits}"))
+    }
 }
 
 fn encryption(cluster: &Cluster) -> Option<Check> {
@@ -160,19 +200,33 @@ fn encryption(cluster: &Cluster) -> Option<Check> {
 
 /// It does not join the group, and reads no record. `source` is the inbox's own.
 pub(crate) async fn check_subscription(cluster: &Cluster, subscription: &Subscription, source: &str) -> Vec<Check> {
-    let (cluster, subscription, source) = (cluster.clone(), subscription.clone(), source.to_owned());
-    blocking(move || {
-        let (context, group) = (Context::new(&cluster), subscription.group(&source));
-        let properties = [("group.id", group.as_str()), ("enable.auto.commit", "false")];
-        let consumer = Secrets::read(&cluster).and_then(|secrets| context.create(&secrets, &source, &properties));
-        let mut checks = match consumer {
+    let context = Context::new(cluster);
+    let secrets = match Secrets::read(cluster) {
+        Ok(secrets) => secrets,
+        Err(fault) => return vec![Check::problem(CONNECTION, &fault.text)],
+    };
+    let owned = (context.clone(), secrets.clone(), subscription.clone(), source.to_owned());
+    let mut checks = blocking(move || {
+        let (context, secrets, subscription, source) = owned;
+        let group = subscription.group(&source);
+        match context.create(&secrets, &source, &[("group.id", &group), ("enable.auto.commit", "false")]) {
             Ok(consumer) => check_consumer(&context, &consumer, &subscription, &source),
             Err(fault) => vec![Check::problem(CONNECTION, &fault.text)],
-        };
-        checks.extend(encryption(&cluster));
-        checks
+        }
     })
-    .await
+    .await;
+    let check_settings = async |name: &str| {
+        let checks = match settings(&context, cluster, &secrets, topic_of(name)).await {
+            Ok(settings) => vec![skipped_records(&settings), retention(&settings)],
+            Err(cause) => vec![unread_settings(&cause, "cleanup.policy is delete, and ")],
+        };
+        checks.into_iter().map(|check| check.of(name)).collect::<Vec<_>>()
+    };
+    let found = checks.iter().filter(|check| check.name == TOPIC && check.state == State::Ok);
+    let found: Vec<_> = found.filter_map(|check| check.subject.as_deref()).collect();
+    let settings = join_all(found.into_iter().map(check_settings)).await.concat();
+    checks.extend(settings.into_iter().chain(encryption(cluster)));
+    checks
 }
 
 fn check_consumer(
@@ -234,5 +288,17 @@ mod tests {
         assert_eq!(state(1, 1, "2", "false"), State::Warning);
         assert_eq!(state(3, 3, "2", "true"), State::Warning);
         assert_eq!(state(3, 1, "2", "false"), State::Problem);
+    }
+
+    #[test]
+    fn retention_counts_only_if_records_are_deleted() {
+        let state = |policy: &str, millis: &str| {
+            let settings = [("cleanup.policy", policy), ("retention.ms", millis), ("retention.bytes", "-1")];
+            retention(&settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into()).state
+        };
+        assert_eq!(state("delete", "86399999"), State::Warning);
+        assert_eq!(state("delete", "86400000"), State::Ok);
+        assert_eq!(state("delete", "-1"), State::Ok);
+        assert_eq!(state("compact", "60000"), State::Ok);
     }
 }

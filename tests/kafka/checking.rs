@@ -36,6 +36,23 @@ async fn risky_settings_are_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_short_retention_is_a_warning_at_both_ends() {
+    let it = Pipeline::with(1, &[("retention.ms", "60000")]).await;
+    for end in ["SEND", "RECEIVE"] {
+        assert_has(
+            &found(&it.ok(&format!("--json check {end}")), "topic retention"),
+            "warning: records expire after 1m",
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compaction_is_a_warning_at_the_receiver() {
+    let it = Pipeline::with(1, &[("cleanup.policy", "compact")]).await;
+    assert_has(&found(&it.ok("--json check RECEIVE"), "skipped records"), "warning: the topic is compacted");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_missing_topic_is_a_problem_at_both_ends() {
     let it = Pipeline::without_topic(unique("test-")).await;
     for end in ["SEND", "RECEIVE"] {
