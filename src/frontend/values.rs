@@ -156,6 +156,16 @@ pub(crate) fn name(text: &str) -> Result<String, String> {
     not_blank(bare(text))
 }
 
+/// The entries of a comma-separated list. The list, or each entry, may be in quotes.
+pub(crate) fn entries(text: &str) -> impl Iterator<Item = &str> {
+    bare(text).split(',').map(bare).filter(|entry| !entry.is_empty())
+}
+
+/// The names in an entry whose author has not separated them by commas.
+pub(crate) fn words(entry: &str) -> impl Iterator<Item = &str> {
+    entry.split(|c: char| c.is_whitespace() || c == ';').map(bare).filter(|word| !word.is_empty())
+}
+
 /// A boolean in any common spelling.
 pub(crate) fn boolean(text: &str) -> Result<bool, String> {
     match bare(text).to_ascii_lowercase().as_str() {

@@ -71,6 +71,33 @@ async fn debeziums_topic_and_id_are_used() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn debeziums_types_are_read_as_typed() {
+    let it = Pipeline::new(1).await;
+    for (list, types) in [
+        ("\"order,payment\"", ["order", "payment"]),
+        ("order payment", ["order", "payment"]),
+        ("'order line', 'payment'", ["order line", "payment"]),
+    ] {
+        it.enqueue(&types.map(|name| NewMessage::from_json(name, "a", "Paid", "{}"))).await;
+        let program = Outbox::on(&it.inbox.database).env("OUTBOX_KAFKA_DEBEZIUM", list);
+        assert_has(&it.run_as(program, "run --drain SEND"), "exit 0");
+    }
+    let has_id = it.topic.read().into_iter().map(|(.., headers)| headers.iter().any(|(name, _)| name == "id"));
+    assert_eq!(has_id.collect::<Vec<_>>(), [true; 6]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_of_debeziums_types_gets_a_route() {
+    let it = Pipeline::without_topic(unique("test-")).await;
+    let program = Outbox::on(&it.inbox.database).env("OUTBOX_KAFKA_DEBEZIUM", "no-a no-b,order line");
+    let program = program.env("OUTBOX_ROUTES", "order line=kafka:no-c");
+    let report = it.run_as(program, "--json check --kafka-brokers=BROKERS").json();
+    let topics = report["checks"].as_array().unwrap().iter().filter(|check| check["name"] == "topic");
+    let topics: BTreeSet<_> = topics.map(|check| check["subject"].as_str().unwrap()).collect();
+    assert_eq!(topics, ["kafka:no-c", "kafka:outbox.event.no-a", "kafka:outbox.event.no-b"].into());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_the_oversized_record_of_a_batch_is_a_gate() {
     let it = Pipeline::with(1, &[("max.message.bytes", "2000")]).await;
     let sized = |aggregate: &str, bytes| NewMessage::from_text("order", aggregate, "Noted", "x".repeat(bytes));

@@ -145,7 +145,7 @@ impl DispatchArgs {
     /// Checks the command line and the environment alone.
     pub(crate) fn read(mut self, database: &DatabaseArgs) -> Setup {
         let mut config = self.settings.config();
-        let routed = self.routing.add_debezium_routes(&self.kafka.debezium).and_then(|()| self.routing.way());
+        let routed = self.routing.add_debezium_routes(self.kafka.debezium()).and_then(|()| self.routing.way());
         let has_only_webhooks = matches!(&routed, Ok((way, Some(_))) if !way.forwards());
         let mut checks = if has_only_webhooks { config.checks_for_handlers() } else { config.checks() };
         let (way, webhooks) = routed.map_err(|error| checks.push(problem("routes", error))).ok().unzip();

@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 
 use super::webhook::unquoted;
 use crate::cli::failure::BadUsage;
-use crate::frontend::values::{Bare, bare, boolean, name};
+use crate::frontend::values::{Bare, bare, boolean, entries, name, words};
 use crate::kafka::settings::{Cluster, Sasl, Subscription, Tls, check_topic, topic_of};
 
 /// How to reach a cluster. They are ignored unless a route or a subscription needs them.
@@ -46,8 +46,26 @@ pub(crate) struct KafkaArgs {
     /// Send these aggregate types as Debezium's outbox router does: with a UUID in the header `id`, and to
     /// the topic outbox.event.TYPE unless they have a route; comma-separated
     #[arg(long = "kafka-debezium", value_name = "TYPE", env = "OUTBOX_KAFKA_DEBEZIUM", hide_env_values = true)]
-    #[arg(value_delimiter = ',', value_parser = name)]
-    pub(super) debezium: Vec<String>,
+    #[arg(value_parser = aggregate_types)]
+    debezium: Vec<Names>,
+}
+
+/// One value of an option that takes a list. Clap's own delimiter would split a pair of quotes.
+#[derive(Clone, Debug)]
+struct Names(Vec<String>);
+
+impl Names {
+    fn new(names: Vec<String>) -> Result<Self, &'static str> {
+        if names.is_empty() { Err("must not be empty") } else { Ok(Self(names)) }
+    }
+}
+
+fn aggregate_types(text: &str) -> Result<Names, &'static str> {
+    Names::new(entries(text).map(str::to_owned).collect())
+}
+
+fn topics(text: &str) -> Result<Names, &'static str> {
+    Names::new(entries(text).flat_map(words).map(topic).collect::<Result<_, _>>()?)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -61,6 +79,11 @@ enum Mechanism {
 }
 
 impl KafkaArgs {
+    /// An entry with a space can be one aggregate type, or several.
+    pub(super) fn debezium(&self) -> impl Iterator<Item = &str> {
+        self.debezium.iter().flat_map(|names| &names.0).map(String::as_str)
+    }
+
     pub(crate) fn cluster(&self) -> Result<Cluster, BadUsage> {
         if !cfg!(feature = "kafka") {
             return Err(BadUsage::new(
@@ -82,7 +105,7 @@ impl KafkaArgs {
             brokers: brokers(self.brokers.as_deref().unwrap_or_default()).map_err(BadUsage::new)?,
             tls: has_tls.then_some(Tls { ca_file, identity }),
             sasl,
-            debezium: self.debezium.iter().cloned().collect(),
+            debezium: self.debezium().flat_map(|entry| words(entry).chain([entry])).map(str::to_owned).collect(),
         })
     }
 }
@@ -109,7 +132,7 @@ fn sasl(
 }
 
 fn brokers(text: &str) -> Result<String, &'static str> {
-    let brokers: Vec<_> = bare(text).split(',').map(bare).filter(|broker| !broker.is_empty()).collect();
+    let brokers: Vec<_> = entries(text).collect();
     let is_host = |host: &str| {
         let name = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         name.is_some_and(|address| address.parse::<std::net::Ipv6Addr>().is_ok())
@@ -135,8 +158,8 @@ fn brokers(text: &str) -> Result<String, &'static str> {
 pub(crate) struct SubscriptionArgs {
     /// Receive from these Kafka topics instead of a queue; repeatable or comma-separated
     #[arg(long = "kafka-topic", value_name = "TOPIC", env = "OUTBOX_RECEIVE_KAFKA_TOPICS", hide_env_values = true)]
-    #[arg(value_delimiter = ',', value_parser = topic)]
-    topics: Vec<String>,
+    #[arg(value_parser = topics)]
+    topics: Vec<Names>,
     /// Consumer group, which only this inbox may use [default: `outbox-` and the inbox's source]
     #[arg(long = "kafka-group", value_name = "NAME", env = "OUTBOX_KAFKA_GROUP", hide_env_values = true)]
     #[arg(value_parser = name)]
@@ -167,7 +190,7 @@ impl SubscriptionArgs {
     pub(crate) fn subscription(self) -> Option<Subscription> {
         let Self { topics, group, id_header, type_header, start_at, content_type } = self;
         (!topics.is_empty()).then(|| Subscription {
-            topics: topics.into_iter().collect(),
+            topics: topics.into_iter().flat_map(|names| names.0).collect(),
             group,
             id_header,
             type_header,
@@ -186,6 +209,14 @@ pub(crate) fn topic(text: &str) -> Result<String, &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_list_of_topics_is_read_as_typed() {
+        for text in ["a,b", "\"a, b\"", "'a','b'", "a b", "kafka:a;kafka:b", "a,b,"] {
+            assert_eq!(topics(text).unwrap().0, ["a", "b"], "{text}");
+        }
+        assert!(["\"\"", ",", "\"a,b"].iter().all(|text| topics(text).is_err()));
+    }
 
     #[test]
     fn brokers_are_hosts_with_ports() {

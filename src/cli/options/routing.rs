@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::mistakes::reject_destination_as_file;
 use crate::cli::failure::BadUsage;
-use crate::frontend::values::{bare, unquoted};
+use crate::frontend::values::{bare, unquoted, words};
 use crate::kafka::settings::{DEBEZIUM_TOPIC, check_topic};
 use crate::publisher::aws::routes::Routes;
 use crate::publisher::names::{INBOX_PREFIX, InboxName, KAFKA_PREFIX};
@@ -115,16 +115,18 @@ impl RoutingArgs {
     }
 
     /// Routes these aggregate types to Debezium's topics, unless they have a destination.
-    pub(crate) fn add_debezium_routes(&mut self, aggregate_types: &[String]) -> Result<(), BadUsage> {
+    pub(crate) fn add_debezium_routes<'a>(&mut self, entries: impl Iterator<Item = &'a str>) -> Result<(), BadUsage> {
         if self.is_receiving || self.to.is_some() {
             return Ok(());
         }
         let routes = || self.route.iter().filter_map(|list| list.0.as_ref().ok()).flatten();
         let for_all = self.queue_url.as_ref().or(self.webhook.as_ref()).filter(|place| !place.is_empty());
         let mut added = BTreeMap::new();
-        for name in aggregate_types {
-            match routes().find(|(routed, _)| bare(routed) == name).map(|(_, place)| place).or(for_all) {
-                None => drop(added.insert(name.clone(), format!("{KAFKA_PREFIX}{DEBEZIUM_TOPIC}{name}"))),
+        let route = |name: &str| routes().find(|(routed, _)| bare(routed) == name).map(|(_, place)| place);
+        for name in entries.flat_map(|entry| if route(entry).is_some() { vec![entry] } else { words(entry).collect() })
+        {
+            match route(name).or(for_all) {
+                None => drop(added.insert(name.to_owned(), format!("{KAFKA_PREFIX}{DEBEZIUM_TOPIC}{name}"))),
                 Some(place) if is_kafka(place) => {}
                 Some(_) => {
                     return Err(BadUsage::new(format!(
