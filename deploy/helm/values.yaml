@@ -19,7 +19,8 @@ outboxes: {}
 #    queueUrl: https://sqs.eu-west-1.amazonaws.com/123456789012/orders.fifo
 #    routes: { order: QUEUE_URL, refund: "webhook:URL", invoice: "inbox:NAME", parcel: "kafka:TOPIC" }
 #    # These types get Debezium's `id` header. Without a topic, they go to outbox.event.TYPE.
-#    kafka: { debezium: [customer] }
+#    # typeHeader repeats the event type under another name.
+#    kafka: { debezium: [customer], typeHeader: eventType }
 #    webhook: { url: "https://billing.example/events" }
 #    source: shop # overrides the stored source; rarely needed
 #    image: { tag: 0.4.0 } # pins this outbox, or tries a version on it first

@@ -258,7 +258,7 @@ impl KafkaPublisher {
         let producers = lock(producers).clone();
         let mut outcomes = Vec::with_capacity(messages.len());
         for message in messages {
-            let record = Record::of(message, source, cluster.debezium.contains(&message.aggregate_type));
+            let record = Record::of(message, source, cluster);
             let outcome = match (record, &producers) {
                 (Err(unsendable), _) => unsendable,
                 (Ok(_), None) => Fault::new(Trouble::Network, "the publisher is closed").outcome(),

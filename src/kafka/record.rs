@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use super::settings::{DEBEZIUM_TOPIC, Subscription};
+use super::settings::{Cluster, DEBEZIUM_TOPIC, Subscription};
 use crate::binary::{self, BINARY_HEADER};
 use crate::message::Message;
 use crate::model::outcome::Outcome;
@@ -93,25 +93,30 @@ fn debezium_id(deduplication_id: &str) -> String {
 
 impl Record {
     /// The error is the outcome of a message that can never be sent.
-    pub(super) fn of(message: &Message, source: &str, is_debezium: bool) -> Result<Self, Outcome> {
+    pub(super) fn of(message: &Message, source: &str, cluster: &Cluster) -> Result<Self, Outcome> {
         let entry = entry(source, 0, message, MAX_BYTES, "outbox").map_err(|unsendable| unsendable.outcome())?;
         let mut headers: Vec<_> = entry.attributes.into_iter().map(|it| (it.name, it.value.into_bytes())).collect();
         let find = |wanted: &str| headers.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone());
         let content_type = find(BINARY_HEADER);
-        let value = match &content_type {
-            None => entry.body.into_bytes(),
-            Some(_) => binary::decode(&entry.body)
-                .map_err(|error| Outcome::Permanent { error: format!("{}: {error}", Rejection::Preflight.code()) })?,
-        };
+        let value =
+            match &content_type {
+                None if entry.body == "null" && find(TOMBSTONE).is_some_and(|value| value == b"true") => None,
+                None => Some(entry.body.into_bytes()),
+                Some(_) => Some(binary::decode(&entry.body).map_err(|error| Outcome::Permanent {
+                    error: format!("{}: {error}", Rejection::Preflight.code()),
+                })?),
+            };
+        let is_debezium = cluster.debezium.contains(&message.aggregate_type);
         let added = [
-            (CONTENT_TYPE, content_type),
-            (DEBEZIUM_ID, is_debezium.then(|| debezium_id(&entry.deduplication_id).into_bytes())),
+            content_type.map(|value| (CONTENT_TYPE, value)),
+            is_debezium.then(|| (DEBEZIUM_ID, debezium_id(&entry.deduplication_id).into_bytes())),
+            cluster.type_header.as_deref().zip(find(EVENT_TYPE)),
         ];
-        let added: Vec<_> = added.into_iter().filter(|(name, _)| find(name).is_none()).collect();
+        let added: Vec<_> = added.into_iter().flatten().filter(|(name, _)| find(name).is_none()).collect();
         // What follows the source is not the message's own, and an inbox leaves it out.
         headers.push((SOURCE.to_owned(), source.into()));
-        headers.extend(added.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))));
-        Ok(Self { key: Some(entry.group.into_bytes()), value: Some(value), headers }.with_checksum())
+        headers.extend(added.into_iter().map(|(name, value)| (name.to_owned(), value)));
+        Ok(Self { key: Some(entry.group.into_bytes()), value, headers }.with_checksum())
     }
 
     fn with_checksum(mut self) -> Self {
@@ -205,6 +210,11 @@ impl Record {
         // A processor may have set a content type or an id of its own, behind the checksum.
         let ours = if is_derived { added.iter().rposition(|(name, _)| name == CHECKSUM) } else { None };
         let theirs = added.split_off(ours.map_or(added.len(), |place| place + 1));
+        // The copy of the event type for `--kafka-type-header` is right before the checksum.
+        let event_type = self.headers.iter().find(|(name, _)| name == EVENT_TYPE).map(|(_, value)| value);
+        if let Some(place) = added.windows(2).position(|it| it[1].0 == CHECKSUM && Some(&it[0].1) == event_type) {
+            added.remove(place);
+        }
         added.retain(|(name, _)| ![SOURCE, CHECKSUM, CONTENT_TYPE, DEBEZIUM_ID].contains(&name.as_str()));
         let names = added.iter().map(|(name, _)| name.clone()).filter(|name| !name.starts_with("outbox")).collect();
         self.headers.extend(added.into_iter().chain(theirs));

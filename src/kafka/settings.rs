@@ -18,6 +18,8 @@ pub(crate) struct Cluster {
     pub(crate) sasl: Option<Sasl>,
     /// The aggregate types whose records get the `id` header of Debezium's outbox router.
     pub(crate) debezium: BTreeSet<String>,
+    /// The header in which other producers and consumers have the event type.
+    pub(crate) type_header: Option<String>,
 }
 
 #[derive(Clone, Debug)]

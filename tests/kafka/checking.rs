@@ -96,6 +96,7 @@ async fn mistakes_name_their_remedy_and_no_secret() {
         ("run --queue-url=kafka:orders --kafka-brokers=user:s3cret@127.0.0.1:9", "without a scheme or login"),
         ("run --kafka-debezium=order --webhook=http://127.0.0.1:9/", "is not Kafka"),
         ("repartition kafka:orders --reason=growth", "--caught-up"),
+        ("run --kafka-type-header=outbox-source SEND", "has another meaning"),
         ("run --kafka-username=shop SEND", "add --kafka-sasl"),
         ("run --kafka-sasl=plain SEND", "add --kafka-username"),
         ("receive --queue-url=http://127.0.0.1:9/1/q.fifo RECEIVE", "keep one of them"),

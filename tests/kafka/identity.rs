@@ -127,3 +127,13 @@ async fn the_named_header_has_the_event_type() {
     it.ok("receive --drain --kafka-type-header=kind RECEIVE");
     assert_eq!(it.handled("type"), ["Paid", "Shipped"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_named_header_is_sent_but_not_stored() {
+    let it = Pipeline::new(1).await;
+    seed(&it.outbox, &[("a", "Placed")]).await;
+    it.ok("run --drain --kafka-type-header=kind SEND");
+    it.ok(DRAIN);
+    assert!(it.topic.read()[0].2.contains(&("kind".to_owned(), "Placed".to_owned())));
+    assert_eq!(it.inbox.each("headers ? 'kind'").await, ["f"]);
+}

@@ -60,12 +60,27 @@ async fn a_message_is_the_same_by_every_path() {
     let bytes = |body: &[u8]| NewMessage::from_bytes("order", "a", "Scanned", body, "application/avro");
     it.enqueue(&[bytes(&[0, 255]), bytes(&[]), NewMessage::from_json("order", "a", "Paid", "{}").header("n", "1")])
         .await;
-    for route in ["--queue-url=inbox:ledger", "SEND", "--kafka-debezium=order SEND"] {
+    for route in ["--queue-url=inbox:ledger", "SEND", "--kafka-debezium=order --kafka-type-header=kind SEND"] {
         execute(&it.outbox, "UPDATE outbox SET status = 'pending', done_at = NULL").await;
         it.ok(&format!("run --drain {route}"));
     }
     assert_has(&it.ok(DRAIN), "0 stored, 6 duplicate, 0 gated");
     assert_eq!(it.handled("data_base64"), [json!("AP8="), json!(""), Value::Null]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tombstone_is_sent_and_received() {
+    let it = Pipeline::new(1).await;
+    execute(&it.outbox, r#"SELECT outbox_enqueue('order', 'a', 'Erased', 'null', '{"kafka-tombstone": "true"}')"#)
+        .await;
+    execute(&it.outbox, "SELECT outbox_enqueue('order', 'a', 'Noted', 'null')").await;
+    it.ok("run --drain SEND");
+    let values: Vec<_> = it.topic.read_with_java().iter().map(|record| record["value_base64"].clone()).collect();
+    assert_eq!(values, [Value::Null, json!("bnVsbA==")]);
+
+    it.ok(DRAIN);
+    assert_eq!(it.inbox.each("event_type, ' ', headers ? 'kafka-tombstone'").await, ["Erased t", "Noted f"]);
+    assert_eq!(it.handled("source"), ["shop"; 2]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -173,7 +173,10 @@ impl DispatchArgs {
         let cluster =
             cluster.transpose().map_err(|error| checks.push(problem("Kafka connection", error))).ok().flatten();
         let kafka = cluster.clone().zip(kafka_routes).map(|(cluster, routes)| KafkaRoutes { cluster, routes });
-        let subscription = cluster.zip(self.subscription);
+        let subscription = cluster.zip(self.subscription).map(|(cluster, mut subscription)| {
+            subscription.type_header.clone_from(&cluster.type_header);
+            (cluster, subscription)
+        });
         let Self { source, source_queue, database_connections, expected_rate, sns_safe_attributes, .. } = self;
         Setup {
             checks,

@@ -48,6 +48,11 @@ pub(crate) struct KafkaArgs {
     #[arg(long = "kafka-debezium", value_name = "TYPE", env = "OUTBOX_KAFKA_DEBEZIUM", hide_env_values = true)]
     #[arg(value_parser = aggregate_types)]
     debezium: Vec<Names>,
+    /// Header with the event type, for other consumers and producers: it is written beside event-type, and
+    /// read before event-type, `ce_type`, `eventType` and type
+    #[arg(long = "kafka-type-header", value_name = "NAME", env = "OUTBOX_KAFKA_TYPE_HEADER", hide_env_values = true)]
+    #[arg(value_parser = type_header)]
+    type_header: Option<String>,
 }
 
 /// One value of an option that takes a list. Clap's own delimiter would split a pair of quotes.
@@ -62,6 +67,15 @@ impl Names {
 
 fn aggregate_types(text: &str) -> Result<Names, &'static str> {
     Names::new(entries(text).map(str::to_owned).collect())
+}
+
+fn type_header(text: &str) -> Result<String, String> {
+    match name(text)? {
+        name if name.starts_with("outbox") || ["id", "content-type", "kafka-tombstone"].contains(&&*name) => {
+            Err("this header has another meaning: choose a name such as eventType".to_owned())
+        }
+        name => Ok(name),
+    }
 }
 
 fn topics(text: &str) -> Result<Names, &'static str> {
@@ -106,6 +120,7 @@ impl KafkaArgs {
             tls: has_tls.then_some(Tls { ca_file, identity }),
             sasl,
             debezium: self.debezium().flat_map(|entry| words(entry).chain([entry])).map(str::to_owned).collect(),
+            type_header: self.type_header.clone(),
         })
     }
 }
@@ -169,11 +184,6 @@ pub(crate) struct SubscriptionArgs {
     #[arg(long = "kafka-id-header", value_name = "NAME", env = "OUTBOX_KAFKA_ID_HEADER", hide_env_values = true)]
     #[arg(value_parser = name)]
     id_header: Option<String>,
-    /// Header with the event type of another producer's record [default: event-type, `ce_type`,
-    /// `eventType` or type]
-    #[arg(long = "kafka-type-header", value_name = "NAME", env = "OUTBOX_KAFKA_TYPE_HEADER", hide_env_values = true)]
-    #[arg(value_parser = name)]
-    type_header: Option<String>,
     /// Begin a topic that this inbox has never read at this time, such as 2027-01-31T08:00:00Z
     /// [default: at the group's offsets, or else at its beginning]
     #[arg(long = "kafka-start-at", value_name = "TIME", env = "OUTBOX_KAFKA_START_AT", hide_env_values = true)]
@@ -188,12 +198,12 @@ pub(crate) struct SubscriptionArgs {
 impl SubscriptionArgs {
     /// `None` without a topic.
     pub(crate) fn subscription(self) -> Option<Subscription> {
-        let Self { topics, group, id_header, type_header, start_at, content_type } = self;
+        let Self { topics, group, id_header, start_at, content_type } = self;
         (!topics.is_empty()).then(|| Subscription {
             topics: topics.into_iter().flat_map(|names| names.0).collect(),
             group,
             id_header,
-            type_header,
+            type_header: None,
             start_at: start_at.map(|time| time.timestamp_millis()),
             content_type,
         })
