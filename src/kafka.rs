@@ -16,11 +16,15 @@ mod msk;
 #[cfg(not(feature = "kafka"))]
 mod off;
 #[cfg(feature = "kafka")]
+mod properties;
+#[cfg(feature = "kafka")]
 mod publisher;
 #[cfg(feature = "kafka")]
 mod receiver;
 #[cfg(feature = "kafka")]
 mod record;
+#[cfg(feature = "kafka")]
+mod secrets;
 #[cfg_attr(not(feature = "kafka"), expect(dead_code, reason = "only the client reads them"))]
 pub(crate) mod settings;
 

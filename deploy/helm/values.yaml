@@ -100,6 +100,7 @@ defaults:
     sasl: ""
     username: ""
     password: { secret: "", key: password }
+    clientProperties: { secret: "", key: client.properties } # of librdkafka, such as compression.type
 
   # A Job runs `outbox migrate` before each install and upgrade.
   migration:

@@ -10,12 +10,13 @@ use rdkafka::error::RDKafkaErrorCode as Code;
 use rdkafka::producer::{FutureProducer, Producer as _};
 use rdkafka::{Offset, TopicPartitionList};
 
-use super::client::{Context, Secrets, Topic, blocking};
+use super::client::{Context, Topic, blocking};
 use super::fault::Fault;
 use super::group::Group;
 use super::layout;
 use super::publisher::send;
 use super::record::Record;
+use super::secrets::Secrets;
 use super::settings::{Cluster, KafkaRoutes, Sasl, Subscription, topic_of};
 use crate::model::check::{COMPACTION, Check, State};
 use crate::publisher::names::KAFKA_PREFIX;

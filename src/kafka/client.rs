@@ -1,11 +1,8 @@
-//! What producers and consumers share: configuration, secrets, errors and metadata.
+//! What producers and consumers share: configuration, errors and metadata.
 //!
 //! Everything here blocks. Call it through [`blocking`].
 
 use std::error::Error;
-use std::fs::File;
-use std::io::Read as _;
-use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
@@ -20,11 +17,10 @@ use tokio::time::Instant;
 use super::fault::Fault;
 use super::layout::Layout;
 use super::msk;
+use super::secrets::Secrets;
 use super::settings::{Cluster, Sasl, client_id};
 use crate::model::check::CHECK_TIMEOUT;
 use crate::model::outcome::Trouble;
-
-const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// How long a connection error explains a timeout.
 const EXPLAINS_FOR: Duration = Duration::from_secs(35);
@@ -38,46 +34,13 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
     }
 }
 
-/// The client properties that come from files. A change needs a new client.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Secrets(Vec<(&'static str, String)>);
-
-impl Secrets {
-    pub(super) fn read(cluster: &Cluster) -> Result<Self, Fault> {
-        let mut secrets = Vec::new();
-        if let Some(tls) = &cluster.tls {
-            if let Some(file) = &tls.ca_file {
-                secrets.push(("ssl.ca.pem", read("--kafka-ca-file", file)?));
-            }
-            if let Some((certificate, key)) = &tls.identity {
-                secrets.push(("ssl.certificate.pem", read("--kafka-cert-file", certificate)?));
-                secrets.push(("ssl.key.pem", read("--kafka-key-file", key)?));
-            }
-        }
-        if let Some(Sasl::Password { file, .. }) = &cluster.sasl {
-            secrets.push(("sasl.password", read("--kafka-password-file", file)?));
-        }
-        Ok(Self(secrets))
-    }
-}
-
-/// Without the line break at its end.
-fn read(option: &str, path: &Path) -> Result<String, Fault> {
-    let mut text = String::new();
-    let problem = match File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text)) {
-        Err(error) => format!("cannot be read ({error})"),
-        Ok(bytes) if bytes as u64 > MAX_FILE_BYTES => "exceeds 1 MiB".to_owned(),
-        Ok(_) if text.trim().is_empty() || text.contains('\0') => "is empty or binary".to_owned(),
-        Ok(_) => return Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned()),
-    };
-    Err(Fault::new(Trouble::Credentials, format!("{option} {problem}: correct the file, or its path")))
-}
-
 /// Receives the callbacks of one or more clients.
 #[derive(Clone)]
 pub(super) struct Context {
     cluster: Arc<Cluster>,
     runtime: Handle,
+    /// In the copy that a client has: what it was made with.
+    secrets: Secrets,
     /// A request that fails for lack of a connection does not say why there is none.
     connection_error: Arc<Mutex<Option<(Instant, Fault)>>>,
     rebalance: Arc<Mutex<Option<bool>>>,
@@ -88,6 +51,7 @@ impl Context {
         Self {
             cluster: Arc::new(cluster.clone()),
             runtime: Handle::current(),
+            secrets: Secrets::default(),
             connection_error: Arc::default(),
             rebalance: Arc::default(),
         }
@@ -128,17 +92,18 @@ impl Context {
             Some(Sasl::MskIam) => config.set("sasl.mechanism", "OAUTHBEARER"),
             None => &mut config,
         };
-        let secrets = secrets.0.iter().map(|(name, value)| (*name, value.as_str()));
-        for (name, value) in secrets.chain(properties.iter().copied()) {
+        for (name, value) in properties.iter().copied().chain(secrets.properties()) {
             config.set(name, value);
         }
-        config.create_with_context(self.clone()).map_err(|error| {
+        config.create_with_context(Self { secrets: secrets.clone(), ..self.clone() }).map_err(|error| {
             // This variant's own text has the property's value.
             let cause = if let KafkaError::ClientConfig(_, cause, ..) = error { cause } else { error.to_string() };
-            Fault::new(
-                Trouble::Credentials,
-                format!("{cause}: check the --kafka-* files, which must be unencrypted PEM"),
-            )
+            let hint = if cause.contains("ssl.key.pem") {
+                "; an encrypted key needs the property ssl.key.password"
+            } else {
+                ""
+            };
+            Fault::new(Trouble::Credentials, format!("{cause}: check the --kafka-* files{hint}"))
         })
     }
 
@@ -221,7 +186,10 @@ impl ClientContext for Context {
         ];
         if let Some(code) = error.rdkafka_error_code().filter(|code| causes.contains(code)) {
             // The time in a state would make each repetition a new error.
-            let fault = Fault::of(code, reason.split(" (after ").next().unwrap_or(reason));
+            let mut fault = Fault::of(code, reason.split(" (after ").next().unwrap_or(reason));
+            if let Some(mistake) = self.secrets.password_mistake().filter(|_| code == Code::Authentication) {
+                fault = fault.at(&format!("--kafka-password-file {mistake}, but must have only the password"));
+            }
             *self.connection_error.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), fault));
         }
     }

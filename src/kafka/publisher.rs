@@ -14,10 +14,11 @@ use rdkafka::producer::future_producer::Delivery;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::client::{Context, Secrets, blocking};
+use super::client::{Context, blocking};
 use super::fault::{Fault, is_rejection};
 use super::layout::{self, Layout, MAX_AGE};
 use super::record::{Record, partition};
+use super::secrets::Secrets;
 use super::settings::{Cluster, KafkaRoutes, topic_of};
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};

@@ -16,6 +16,8 @@ pub(crate) struct Cluster {
     pub(crate) brokers: String,
     pub(crate) tls: Option<Tls>,
     pub(crate) sasl: Option<Sasl>,
+    /// A file of further client properties.
+    pub(crate) properties: Option<PathBuf>,
     /// The aggregate types whose records get the `id` header of Debezium's outbox router.
     pub(crate) debezium: BTreeSet<String>,
     /// The header in which other producers and consumers have the event type.

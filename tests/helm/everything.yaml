@@ -95,6 +95,7 @@ inboxes:
       group: shipping
       idHeader: id
       typeHeader: kind
+      clientProperties: { secret: kafka-tuning }
       startAt: "2027-01-31T08:00:00Z"
       contentType: application/avro
       resendTo: kafka:orders

@@ -1,5 +1,6 @@
 //! TLS, SASL and permissions. A broker in Docker has none of them.
 
+use ordered_outbox::NewMessage;
 use test_support::{eventually, rows, seed};
 
 use crate::checking::found;
@@ -91,4 +92,52 @@ async fn an_untrusted_broker_is_refused() {
     let Some(it) = secure().await else { return };
     let ran = it.run(&format!("--json check {SEND} --kafka-tls --kafka-brokers={}", variable("KAFKA_SSL_BROKERS")));
     assert_has(&found(&ran, "topic"), "--kafka-ca-file");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mistake_in_a_rejected_password_is_named() {
+    let Some(it) = secure().await else { return };
+    let password = TempFile::new("\"outbox-secret\"\n");
+    let ran = it.run(&format!("--json check {SEND} {}", login("plain", "outbox", &password)));
+    assert_has(&found(&ran, "topic"), "--kafka-password-file has quotes");
+    assert!(!ran.to_string().contains("outbox-secret"), "{ran}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_binary_ca_file_names_its_conversion() {
+    let it = Pipeline::without_topic("orders".to_owned()).await;
+    let file = TempFile::new(rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap().cert.der());
+    let ran = it.run(&format!("--json check SEND --kafka-ca-file={}", file.path()));
+    assert_has(&found(&ran, "Kafka connection"), "--kafka-ca-file is not PEM: convert DER with");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn certificates_joined_without_a_newline_are_trusted() {
+    let Some(it) = secure().await else { return };
+    let other = rcgen::generate_simple_self_signed(["ca".to_owned()]).unwrap().cert.pem();
+    let ca = format!("{}/ca.pem", variable("KAFKA_FILES"));
+    let bundle = TempFile::new(other.trim_end().to_owned() + &std::fs::read_to_string(&ca).unwrap());
+    let password = TempFile::new("outbox-secret");
+    it.ok(&format!("run --drain {SEND} {}", login("plain", "outbox", &password).replace(&ca, bundle.path())));
+    assert_eq!(it.topic.end(0), Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn properties_reach_the_client() {
+    let it = Pipeline::with(1, &[("max.message.bytes", "2000")]).await;
+    it.enqueue(&[NewMessage::from_text("order", "a", "Noted", "x".repeat(100_000))]).await;
+    let file = TempFile::new("compression.type=zstd\nclient.rack=a\nsession.timeout.ms=6000\n");
+    for command in ["run --drain SEND", "receive --drain RECEIVE"] {
+        it.ok(&format!("{command} --kafka-properties-file={}", file.path()));
+    }
+    assert_eq!(it.handler.requests().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_property_that_could_lose_records_is_refused() {
+    let (it, file) = (Pipeline::new(1).await, TempFile::new("acks=1\n"));
+    for command in ["run --drain SEND", "receive --drain RECEIVE"] {
+        let ran = it.run(&format!("--json {command} --kafka-properties-file={}", file.path()));
+        assert_has(&ran.json_error(), "--kafka-properties-file line 1 sets acks");
+    }
 }

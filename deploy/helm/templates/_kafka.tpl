@@ -23,6 +23,7 @@
   "ca" (dict "secret" ($kafka.ca).secret "key" (($kafka.ca).key | default "ca.crt"))
   "cert" (dict "secret" $client "key" "tls.crt")
   "key" (dict "secret" $client "key" "tls.key")
+  "properties" (dict "secret" ($kafka.clientProperties).secret "key" (($kafka.clientProperties).key | default "client.properties"))
 -}}
 {{- if include "outbox.kafkaNeedsPassword" $kafka -}}
   {{- $_ := set $env "OUTBOX_KAFKA_USERNAME" $kafka.username -}}
@@ -69,8 +70,10 @@
 {{- if not $kafka.brokers -}}
   {{- fail (printf "%s.brokers is missing: list HOST:PORT there, or in defaults.kafka.brokers" $path) -}}
 {{- end -}}
-{{- if and ($own.ca).key (not ($kafka.ca).secret) -}}
-  {{- fail (printf "%s.ca.secret is missing: name the Secret that has the key" $path) -}}
+{{- range $file := list "ca" "clientProperties" -}}
+  {{- if and (index $own $file | default dict).key (not (index $kafka $file | default dict).secret) -}}
+    {{- fail (printf "%s.%s.secret is missing: name the Secret that has the key" $path $file) -}}
+  {{- end -}}
 {{- end -}}
 {{- $isIam := eq ($kafka.sasl | default "") "aws-msk-iam" -}}
 {{- $impliesTls := or ($kafka.ca).secret ($kafka.clientCertificate).secret $isIam -}}

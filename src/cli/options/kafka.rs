@@ -43,6 +43,11 @@ pub(crate) struct KafkaArgs {
     #[arg(long = "kafka-password-file", value_name = "PATH")]
     #[arg(env = "OUTBOX_KAFKA_PASSWORD_FILE", hide_env_values = true)]
     password: Option<PathBuf>,
+    /// File with NAME=VALUE lines of librdkafka, such as compression.type or client.rack; those that could
+    /// lose or reorder records are refused; reloaded when it changes
+    #[arg(long = "kafka-properties-file", value_name = "PATH")]
+    #[arg(env = "OUTBOX_KAFKA_PROPERTIES_FILE", hide_env_values = true)]
+    properties: Option<PathBuf>,
     /// Send these aggregate types as Debezium's outbox router does: with a UUID in the header `id`, and to
     /// the topic outbox.event.TYPE unless they have a route; comma-separated
     #[arg(long = "kafka-debezium", value_name = "TYPE", env = "OUTBOX_KAFKA_DEBEZIUM", hide_env_values = true)]
@@ -104,8 +109,8 @@ impl KafkaArgs {
                 "this program was built without Kafka: install a release package, or build with `--features kafka`",
             ));
         }
-        let [ca_file, certificate, key, password] =
-            [&self.authorities, &self.certificate, &self.private_key, &self.password]
+        let [ca_file, certificate, key, password, properties] =
+            [&self.authorities, &self.certificate, &self.private_key, &self.password, &self.properties]
                 .map(|path| path.as_deref().map(|path| unquoted(path).to_owned()));
         let identity = match (certificate, key) {
             (None, Some(_)) => {
@@ -119,6 +124,7 @@ impl KafkaArgs {
             brokers: brokers(self.brokers.as_deref().unwrap_or_default()).map_err(BadUsage::new)?,
             tls: has_tls.then_some(Tls { ca_file, identity }),
             sasl,
+            properties,
             debezium: self.debezium().flat_map(|entry| words(entry).chain([entry])).map(str::to_owned).collect(),
             type_header: self.type_header.clone(),
         })

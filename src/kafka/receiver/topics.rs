@@ -12,8 +12,9 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use super::cursor::Log;
 use super::positions::Partition;
-use crate::kafka::client::{Context, Secrets};
+use crate::kafka::client::Context;
 use crate::kafka::fault::Fault;
+use crate::kafka::secrets::Secrets;
 use crate::kafka::settings::Subscription;
 use crate::publisher::names::KAFKA_PREFIX;
 

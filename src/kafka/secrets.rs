@@ -1,0 +1,125 @@
+//! The files that the options name: certificates, a password, and further client properties.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+
+use super::fault::Fault;
+use super::properties;
+use super::settings::{Cluster, Sasl};
+use crate::model::outcome::Trouble;
+
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+const CA: &str = "ssl.ca.pem";
+const PASSWORD: &str = "sasl.password";
+
+/// The client properties that come from files. A change needs a new client.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Secrets(BTreeMap<String, String>);
+
+impl Secrets {
+    pub(super) fn read(cluster: &Cluster) -> Result<Self, Fault> {
+        let mut secrets = BTreeMap::new();
+        if let Some(file) = &cluster.properties {
+            let parse = |bytes: &[u8]| properties::parse(text(bytes)?, cluster.tls.is_some());
+            secrets = read("--kafka-properties-file", file, parse)?;
+        }
+        if let Some(tls) = &cluster.tls {
+            if let Some(file) = &tls.ca_file {
+                secrets.insert(CA.to_owned(), read("--kafka-ca-file", file, pem)?);
+            }
+            if let Some((certificate, key)) = &tls.identity {
+                secrets.insert("ssl.certificate.pem".to_owned(), read("--kafka-cert-file", certificate, pem)?);
+                secrets.insert("ssl.key.pem".to_owned(), read("--kafka-key-file", key, pem)?);
+            }
+        }
+        if let Some(Sasl::Password { file, .. }) = &cluster.sasl {
+            secrets.insert(PASSWORD.to_owned(), read("--kafka-password-file", file, password)?);
+        }
+        Ok(Self(secrets))
+    }
+
+    pub(super) fn properties(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    pub(super) fn password(&self) -> Option<&str> {
+        self.0.get(PASSWORD).map(String::as_str)
+    }
+
+    /// What may be wrong with a password that was rejected. Any of this can also be part of a right one.
+    pub(super) fn password_mistake(&self) -> Option<&'static str> {
+        let password = self.password()?;
+        let is_quoted = |quote| password.trim().starts_with(quote) && password.trim().ends_with(quote);
+        if ["password=", "password:", "password =", "sasl."].iter().any(|it| password.to_lowercase().contains(it)) {
+            Some("looks like a file of properties")
+        } else if password.contains('\n') {
+            Some("has several lines")
+        } else if is_quoted('"') || is_quoted('\'') {
+            Some("has quotes")
+        } else {
+            (password.trim() != password).then_some("begins or ends with whitespace")
+        }
+    }
+}
+
+/// `parse` says what is wrong with the content, and the remedy.
+fn read<T>(option: &str, path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T, Fault> {
+    let mut bytes = Vec::new();
+    let parsed = match File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)) {
+        Err(error) => Err(format!("cannot be read ({error}): correct its path, or its permissions")),
+        Ok(count) if count as u64 > MAX_FILE_BYTES => Err("exceeds 1 MiB: correct its path".to_owned()),
+        Ok(_) => parse(&bytes),
+    };
+    parsed.map_err(|problem| Fault::new(Trouble::Credentials, format!("{option} {problem}")))
+}
+
+fn text(bytes: &[u8]) -> Result<&str, String> {
+    let text = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
+    Ok(text.ok_or("is not UTF-8 text: save it as UTF-8, or correct its path")?.trim_start_matches('\u{feff}'))
+}
+
+/// Without the line break at its end.
+fn password(bytes: &[u8]) -> Result<String, String> {
+    match text(bytes)? {
+        text if text.trim().is_empty() => Err("is empty: write the password into it".to_owned()),
+        text => Ok(text.trim_end_matches(['\r', '\n']).to_owned()),
+    }
+}
+
+fn pem(bytes: &[u8]) -> Result<String, String> {
+    const BEGIN: &str = "-----BEGIN ";
+    let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "");
+    if !text.contains(BEGIN) || text.contains('\0') {
+        return Err("is not PEM: convert DER with `openssl x509 -inform der` or `openssl pkey -inform der`, PKCS#12 \
+                    with `openssl pkcs12 -nodes`, or a Java truststore with `keytool -list -rfc`"
+            .to_owned());
+    }
+    // OpenSSL sees only a BEGIN at the start of a line, and files are joined without a newline.
+    let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
+    Ok(lines.map(|line| line.replace(BEGIN, &format!("\n{BEGIN}")) + "\n").collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_is_kept_and_its_likely_mistake_is_named() {
+        for (file, mistake) in [
+            ("s3cret", None),
+            ("s3cret ", Some("begins or ends with whitespace")),
+            ("\"s3cret\"", Some("has quotes")),
+            ("shop\ns3cret", Some("has several lines")),
+            (
+                "sasl.jaas.config=a.PlainLoginModule required password=\"s3cret\";",
+                Some("looks like a file of properties"),
+            ),
+        ] {
+            let secrets = Secrets([(PASSWORD.to_owned(), password(format!("{file}\r\n").as_bytes()).unwrap())].into());
+            assert_eq!((secrets.password(), secrets.password_mistake()), (Some(file), mistake));
+        }
+    }
+}
