@@ -30,6 +30,8 @@ pub(crate) mod failure;
 #[cfg(feature = "cli")]
 pub(crate) mod presign;
 pub(crate) mod renewing;
+#[cfg(feature = "kafka")]
+pub(crate) mod session;
 
 /// Tries of one request, the first included. The second is for a connection that went stale; the dispatcher paces
 /// the others.

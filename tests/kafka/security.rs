@@ -1,6 +1,7 @@
 //! TLS, SASL and permissions. A broker in Docker has none of them.
 
 use ordered_outbox::NewMessage;
+use test_support::handler::{Handler, Reply};
 use test_support::{eventually, rows, seed};
 
 use crate::checking::found;
@@ -140,4 +141,27 @@ async fn a_property_that_could_lose_records_is_refused() {
         let ran = it.run(&format!("--json {command} --kafka-properties-file={}", file.path()));
         assert_has(&ran.json_error(), "--kafka-properties-file line 1 sets acks");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_session_of_a_web_identity_has_one_name() {
+    let Some(it) = secure().await else { return };
+    let (sts, token) = (Handler::start(), TempFile::new("token"));
+    sts.script(|_| {
+        Reply::status(200).body(
+            "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
+             <AccessKeyId>test</AccessKeyId><SecretAccessKey>test</SecretAccessKey><SessionToken>t</SessionToken>\
+             <Expiration>2100-01-01T00:00:00Z</Expiration>\
+             </Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>",
+        )
+    });
+    let program = Outbox::on(&it.inbox.database)
+        .env("AWS_ENDPOINT_URL", sts.origin())
+        .env("AWS_EC2_METADATA_DISABLED", "true")
+        .env("AWS_REGION", "eu-west-1")
+        .env("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/shop")
+        .env("AWS_WEB_IDENTITY_TOKEN_FILE", token.path());
+    assert_has(&it.run_as(program, &format!("run --drain {SEND} {}", sasl("aws-msk-iam"))), "exit 0");
+    let requests = sts.requests();
+    assert!(requests.len() > 1 && requests.iter().all(|it| it.body.contains("RoleSessionName=ordered-outbox&")));
 }
