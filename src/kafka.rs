@@ -13,6 +13,8 @@ mod group;
 pub(crate) mod layout;
 #[cfg(feature = "kafka")]
 mod msk;
+#[cfg(feature = "kafka")]
+mod oauth;
 #[cfg(not(feature = "kafka"))]
 mod off;
 #[cfg(feature = "kafka")]

@@ -97,7 +97,10 @@ defaults:
     clientCertificate: { secret: "" } # a Secret with tls.crt and tls.key
     # plain, scram-sha-256 or scram-sha-512, with a username and password.
     # Or aws-msk-iam, with the IAM role of the pod's service account.
+    # Or oauthbearer, with the client's id and secret as username and password, and oauthUrl.
     sasl: ""
+    oauthUrl: "" # the token endpoint
+    oauthScope: ""
     username: ""
     password: { secret: "", key: password }
     clientProperties: { secret: "", key: client.properties } # of librdkafka, such as compression.type

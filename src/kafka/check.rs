@@ -93,8 +93,8 @@ async fn check_permission(context: &Context, producer: &FutureProducer<Context>,
 
 /// The error says why they cannot be read.
 async fn settings(context: &Context, cluster: &Cluster, secrets: &Secrets, topic: &str) -> Result<Settings, String> {
-    if matches!(cluster.sasl, Some(Sasl::MskIam)) {
-        return Err("the client's admin API does not support aws-msk-iam".to_owned());
+    if matches!(cluster.sasl, Some(Sasl::MskIam | Sasl::OAuth(_))) {
+        return Err("the client's admin API does not support this --kafka-sasl".to_owned());
     }
     let admin: AdminClient<_> = context.create(secrets, "check", &[]).map_err(|fault| fault.text)?;
     let options = AdminOptions::new().request_timeout(Some(TIMEOUT));

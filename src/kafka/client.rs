@@ -16,9 +16,9 @@ use tokio::time::Instant;
 
 use super::fault::Fault;
 use super::layout::Layout;
-use super::msk;
 use super::secrets::Secrets;
 use super::settings::{Cluster, Sasl, client_id};
+use super::{msk, oauth};
 use crate::model::check::CHECK_TIMEOUT;
 use crate::model::outcome::Trouble;
 
@@ -89,7 +89,7 @@ impl Context {
             Some(Sasl::Password { mechanism, username, .. }) => {
                 config.set("sasl.mechanism", *mechanism).set("sasl.username", username)
             }
-            Some(Sasl::MskIam) => config.set("sasl.mechanism", "OAUTHBEARER"),
+            Some(Sasl::MskIam | Sasl::OAuth(_)) => config.set("sasl.mechanism", "OAUTHBEARER"),
             None => &mut config,
         };
         for (name, value) in properties.iter().copied().chain(secrets.properties()) {
@@ -196,8 +196,14 @@ impl ClientContext for Context {
 
     fn generate_oauth_token(&self, _config: Option<&str>) -> Result<OAuthToken, Box<dyn Error>> {
         // This may be a thread of the runtime, where `block_on` would panic.
-        let ((sender, token), cluster) = (mpsc::channel(), Arc::clone(&self.cluster));
-        self.runtime.spawn(async move { sender.send(msk::token(&cluster.brokers).await).ok() });
+        let ((sender, token), Self { cluster, secrets, .. }) = (mpsc::channel(), self.clone());
+        self.runtime.spawn(async move {
+            let token = match &cluster.sasl {
+                Some(Sasl::OAuth(login)) => oauth::token(login, &secrets).await,
+                _ => msk::token(&cluster.brokers).await,
+            };
+            sender.send(token).ok()
+        });
         Ok(token.recv_timeout(CHECK_TIMEOUT)?.map_err(|error| error.to_string())?)
     }
 }

@@ -35,7 +35,7 @@ impl Secrets {
                 secrets.insert("ssl.key.pem".to_owned(), read("--kafka-key-file", key, pem)?);
             }
         }
-        if let Some(Sasl::Password { file, .. }) = &cluster.sasl {
+        if let Some(file) = cluster.sasl.as_ref().and_then(Sasl::password_file) {
             secrets.insert(PASSWORD.to_owned(), read("--kafka-password-file", file, password)?);
         }
         Ok(Self(secrets))
@@ -43,6 +43,10 @@ impl Secrets {
 
     pub(super) fn properties(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    pub(super) fn authorities(&self) -> Option<&str> {
+        self.0.get(CA).map(String::as_str)
     }
 
     pub(super) fn password(&self) -> Option<&str> {

@@ -1,7 +1,7 @@
 //! What the options say about Kafka.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::publisher::aws::routes::Routes;
 use crate::publisher::names::KAFKA_PREFIX;
@@ -36,6 +36,28 @@ pub(crate) struct Tls {
 pub(crate) enum Sasl {
     Password { mechanism: &'static str, username: String, file: PathBuf },
     MskIam,
+    OAuth(Box<OAuth>),
+}
+
+impl Sasl {
+    pub(crate) fn password_file(&self) -> Option<&Path> {
+        match self {
+            Self::Password { file, .. } => Some(file),
+            Self::OAuth(login) => Some(&login.file),
+            Self::MskIam => None,
+        }
+    }
+}
+
+/// A login by OAuth's client credentials.
+#[derive(Clone, Debug)]
+pub(crate) struct OAuth {
+    /// The token endpoint.
+    pub(crate) url: url::Url,
+    pub(crate) scope: Option<String>,
+    pub(crate) client_id: String,
+    /// It has the client secret.
+    pub(crate) file: PathBuf,
 }
 
 /// Routes whose destinations are all `kafka:TOPIC`.

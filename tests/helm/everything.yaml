@@ -96,6 +96,9 @@ inboxes:
       idHeader: id
       typeHeader: kind
       clientProperties: { secret: kafka-tuning }
+      sasl: oauthbearer
+      oauthUrl: https://login.example.com/token
+      oauthScope: kafka
       startAt: "2027-01-31T08:00:00Z"
       contentType: application/avro
       resendTo: kafka:orders

@@ -63,6 +63,13 @@ class Connecting(unittest.TestCase):
             },
         )
 
+    def test_oauth_and_properties_reach_the_program(self) -> None:
+        found = kafka(render(EVERYTHING)["Deployment/outbox-receiver-shipping"])
+        self.assertEqual(
+            [found[name] for name in ("OAUTH_URL", "OAUTH_SCOPE", "PASSWORD_FILE", "PROPERTIES_FILE")],
+            ["https://login.example.com/token", "kafka", "kafka-login/password", "kafka-tuning/client.properties"],
+        )
+
     def test_each_side_mounts_only_its_own_password(self) -> None:
         mounted = {
             name: [secret for secret in secrets(workload).values() if secret.endswith("/password")]
@@ -255,3 +262,9 @@ class Mistakes(unittest.TestCase):
 
     def test_a_console_login_without_resend(self) -> None:
         self.rejects(RESEND | {"console.resend": False}, "console.kafka has no effect")
+
+    def test_oauth_without_its_endpoint(self) -> None:
+        self.rejects({"outboxes.shop.kafka.sasl": "oauthbearer"}, "outboxes.shop.kafka.oauthUrl is missing")
+
+    def test_an_endpoint_without_oauth(self) -> None:
+        self.rejects({"outboxes.shop.kafka.oauthUrl": "https://a.example/token"}, "oauthScope without effect")

@@ -9,9 +9,9 @@ use crate::fixture::{Pipeline, variable};
 use crate::inbox::assert_has;
 use crate::outbox::{Outbox, TempFile};
 
-const SEND: &str = "--queue-url=kafka:TOPIC";
+pub(crate) const SEND: &str = "--queue-url=kafka:TOPIC";
 
-async fn secure() -> Option<Pipeline> {
+pub(crate) async fn secure() -> Option<Pipeline> {
     if std::env::var_os("KAFKA_FILES").is_none() && std::env::var_os("CI").is_none() {
         eprintln!("NOT TESTED: this broker has no TLS or SASL");
         return None;
@@ -26,11 +26,11 @@ fn sasl(mechanism: &str) -> String {
     format!("--kafka-brokers={brokers} --kafka-ca-file={files}/ca.pem --kafka-sasl={mechanism}")
 }
 
-fn login(mechanism: &str, user: &str, password: &TempFile) -> String {
+pub(crate) fn login(mechanism: &str, user: &str, password: &TempFile) -> String {
     format!("{} --kafka-username={user} --kafka-password-file={}", sasl(mechanism), password.path())
 }
 
-fn receive(it: &Pipeline) -> String {
+pub(crate) fn receive(it: &Pipeline) -> String {
     format!("--schema=ledger --kafka-topic=TOPIC --kafka-group=TOPIC --webhook={}", it.handler.url())
 }
 

@@ -17,6 +17,10 @@
 {{- $_ := set $env "OUTBOX_KAFKA_BROKERS" (join "," $kafka.brokers) -}}
 {{- if $kafka.tls }}{{ $_ := set $env "OUTBOX_KAFKA_TLS" true }}{{ end -}}
 {{- $_ := set $env "OUTBOX_KAFKA_SASL" $kafka.sasl -}}
+{{- if eq ($kafka.sasl | default "") "oauthbearer" -}}
+  {{- $_ := set $env "OUTBOX_KAFKA_OAUTH_URL" $kafka.oauthUrl -}}
+  {{- $_ := set $env "OUTBOX_KAFKA_OAUTH_SCOPE" $kafka.oauthScope -}}
+{{- end -}}
 {{- $client := ($kafka.clientCertificate).secret -}}
 {{- /* `helm upgrade --reuse-values` keeps the defaults of an older chart, which lack these keys. */ -}}
 {{- $files := dict
@@ -75,6 +79,13 @@
     {{- fail (printf "%s.%s.secret is missing: name the Secret that has the key" $path $file) -}}
   {{- end -}}
 {{- end -}}
+{{- if eq ($kafka.sasl | default "") "oauthbearer" -}}
+  {{- if not $kafka.oauthUrl -}}
+    {{- fail (printf "%s.oauthUrl is missing: set the token endpoint, since sasl is oauthbearer" $path) -}}
+  {{- end -}}
+{{- else if or $own.oauthUrl $own.oauthScope -}}
+  {{- fail (printf "%s has an oauthUrl or oauthScope without effect: remove them, or set sasl to oauthbearer" $path) -}}
+{{- end -}}
 {{- $isIam := eq ($kafka.sasl | default "") "aws-msk-iam" -}}
 {{- $impliesTls := or ($kafka.ca).secret ($kafka.clientCertificate).secret $isIam -}}
 {{- if and $impliesTls (kindIs "bool" $own.tls) (not $own.tls) -}}
@@ -90,7 +101,7 @@
   {{- /* An entry may opt out of the default login with its own `sasl`. */ -}}
   {{- $login := hasKey $own "sasl" | ternary $own $kafka -}}
   {{- if or $login.username ($login.password).secret -}}
-    {{- fail (printf "%s has a username or password without effect: remove them, or set sasl to plain, scram-sha-256 or scram-sha-512" $path) -}}
+    {{- fail (printf "%s has a username or password without effect: remove them, or set sasl to plain, scram-sha-256, scram-sha-512 or oauthbearer" $path) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}

@@ -1,14 +1,15 @@
 //! The options that say how to reach Kafka, and what to read from it.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::builder::EnumValueParser;
 use clap::{Args, ValueEnum};
+use url::Url;
 
 use super::webhook::unquoted;
 use crate::cli::failure::BadUsage;
 use crate::frontend::values::{Bare, bare, boolean, entries, name, words};
-use crate::kafka::settings::{Cluster, Sasl, Subscription, Tls, check_topic, topic_of};
+use crate::kafka::settings::{Cluster, OAuth, Sasl, Subscription, Tls, check_topic, topic_of};
 
 /// How to reach a cluster. They are ignored unless a route or a subscription needs them.
 #[derive(Args, Clone, Debug)]
@@ -35,14 +36,22 @@ pub(crate) struct KafkaArgs {
     #[arg(long = "kafka-sasl", value_name = "MECHANISM", env = "OUTBOX_KAFKA_SASL", hide_env_values = true)]
     #[arg(value_parser = Bare(EnumValueParser::<Mechanism>::new()), ignore_case = true)]
     sasl: Option<Mechanism>,
-    /// SASL user name
+    /// SASL user name, or OAuth client id
     #[arg(long = "kafka-username", value_name = "NAME", env = "OUTBOX_KAFKA_USERNAME", hide_env_values = true)]
     #[arg(value_parser = name)]
     username: Option<String>,
-    /// File with the SASL password; reloaded when it changes
+    /// File with the SASL password, or the OAuth client secret; reloaded when it changes
     #[arg(long = "kafka-password-file", value_name = "PATH")]
     #[arg(env = "OUTBOX_KAFKA_PASSWORD_FILE", hide_env_values = true)]
     password: Option<PathBuf>,
+    /// Token endpoint for --kafka-sasl oauthbearer, which logs in with client credentials
+    // Validated later, because clap's error would echo a password in it.
+    #[arg(long = "kafka-oauth-url", value_name = "URL", env = "OUTBOX_KAFKA_OAUTH_URL", hide_env_values = true)]
+    oauth_url: Option<String>,
+    /// Scopes to request from the token endpoint, separated by spaces
+    #[arg(long = "kafka-oauth-scope", value_name = "SCOPE", env = "OUTBOX_KAFKA_OAUTH_SCOPE", hide_env_values = true)]
+    #[arg(value_parser = name)]
+    oauth_scope: Option<String>,
     /// File with NAME=VALUE lines of librdkafka, such as compression.type or client.rack; those that could
     /// lose or reorder records are refused; reloaded when it changes
     #[arg(long = "kafka-properties-file", value_name = "PATH")]
@@ -95,6 +104,7 @@ enum Mechanism {
     #[value(name = "scram-sha-512")]
     ScramSha512,
     AwsMskIam,
+    Oauthbearer,
 }
 
 impl KafkaArgs {
@@ -118,7 +128,7 @@ impl KafkaArgs {
             }
             (certificate, key) => certificate.map(|certificate| (certificate.clone(), key.unwrap_or(certificate))),
         };
-        let sasl = sasl(self.sasl, self.username.clone(), password)?;
+        let sasl = self.sasl(password.as_deref())?;
         let has_tls = self.tls || ca_file.is_some() || identity.is_some() || matches!(sasl, Some(Sasl::MskIam));
         Ok(Cluster {
             brokers: brokers(self.brokers.as_deref().unwrap_or_default()).map_err(BadUsage::new)?,
@@ -129,27 +139,50 @@ impl KafkaArgs {
             type_header: self.type_header.clone(),
         })
     }
-}
 
-fn sasl(
-    mechanism: Option<Mechanism>,
-    username: Option<String>,
-    file: Option<PathBuf>,
-) -> Result<Option<Sasl>, BadUsage> {
-    let mechanism = match mechanism {
-        Some(Mechanism::Plain) => "PLAIN",
-        Some(Mechanism::ScramSha256) => "SCRAM-SHA-256",
-        Some(Mechanism::ScramSha512) => "SCRAM-SHA-512",
-        _ if username.is_some() || file.is_some() => {
-            return Err(BadUsage::new(
-                "a Kafka user name or password is set: add --kafka-sasl plain, scram-sha-256 or scram-sha-512",
-            ));
+    fn sasl(&self, file: Option<&Path>) -> Result<Option<Sasl>, BadUsage> {
+        if self.sasl != Some(Mechanism::Oauthbearer) && (self.oauth_url.is_some() || self.oauth_scope.is_some()) {
+            return Err(BadUsage::new("a --kafka-oauth-* option is set: add --kafka-sasl oauthbearer"));
         }
-        other => return Ok(other.map(|_| Sasl::MskIam)),
-    };
-    let missing = || BadUsage::new("this --kafka-sasl needs a login: add --kafka-username and --kafka-password-file");
-    let (username, file) = username.zip(file).ok_or_else(missing)?;
-    Ok(Some(Sasl::Password { mechanism, username, file }))
+        let login = || {
+            let missing = "this --kafka-sasl needs a login: add --kafka-username and --kafka-password-file";
+            self.username.clone().zip(file.map(Path::to_owned)).ok_or_else(|| BadUsage::new(missing))
+        };
+        let mechanism = match self.sasl {
+            Some(Mechanism::Plain) => "PLAIN",
+            Some(Mechanism::ScramSha256) => "SCRAM-SHA-256",
+            Some(Mechanism::ScramSha512) => "SCRAM-SHA-512",
+            Some(Mechanism::Oauthbearer) => {
+                let (url, (client_id, file)) = (self.token_endpoint()?, login()?);
+                return Ok(Some(Sasl::OAuth(Box::new(OAuth {
+                    url,
+                    scope: self.oauth_scope.clone(),
+                    client_id,
+                    file,
+                }))));
+            }
+            _ if self.username.is_some() || file.is_some() => {
+                return Err(BadUsage::new(
+                    "a Kafka user name or password is set: add --kafka-sasl plain, scram-sha-256, scram-sha-512 or \
+                     oauthbearer",
+                ));
+            }
+            other => return Ok(other.map(|_| Sasl::MskIam)),
+        };
+        let (username, file) = login()?;
+        Ok(Some(Sasl::Password { mechanism, username, file }))
+    }
+
+    fn token_endpoint(&self) -> Result<Url, BadUsage> {
+        let url = self.oauth_url.as_deref().and_then(|text| Url::parse(bare(text)).ok());
+        url.filter(|url| url.scheme() == "https" && url.username().is_empty() && url.password().is_none()).ok_or_else(
+            || {
+                BadUsage::new(
+                    "oauthbearer needs a token endpoint: set --kafka-oauth-url to an https:// URL without a login",
+                )
+            },
+        )
+    }
 }
 
 fn brokers(text: &str) -> Result<String, &'static str> {
