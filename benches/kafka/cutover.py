@@ -56,6 +56,7 @@ def check(program: Path, folder: Path, stack: contextlib.ExitStack) -> None:
     environment = {
         "DATABASE_URL": database.url(DATABASE, f"{postgres.RELAY_ROLE}:{database.password}"),
         "OUTBOX_KAFKA_BROKERS": kafka.address,
+        "OUTBOX_LISTEN": "off",
         "AWS_EC2_METADATA_DISABLED": "true",
     }
     steps = itertools.count(0, MESSAGES_PER_STEP)
