@@ -265,7 +265,7 @@ CREATE TABLE outbox_gap (
 
 --- constraint outbox_gap_cause_known on outbox_gap
 ALTER TABLE outbox_gap ADD CONSTRAINT outbox_gap_cause_known
-    CHECK (cause = ANY (ARRAY['expired'::text, 'replaced'::text]));
+    CHECK (cause = ANY (ARRAY['expired'::text, 'replaced'::text, 'unconfirmed'::text]));
 
 --- constraint outbox_gap_pkey on outbox_gap
 ALTER TABLE outbox_gap ADD CONSTRAINT outbox_gap_pkey
@@ -341,7 +341,8 @@ CREATE TABLE outbox_position (
     first_offset bigint,
     unread_from bigint NOT NULL,
     last_offset bigint,
-    last_checksum bigint
+    last_checksum bigint,
+    is_committed boolean NOT NULL DEFAULT false
 ) WITH (
     fillfactor=20
 );
@@ -881,7 +882,7 @@ BEGIN
             UPDATE outbox_position AS p
             SET next_offset = after.next_offset, first_offset = after.first_offset,
                 unread_from = after.unread_from, last_offset = after.last_offset,
-                last_checksum = after.last_checksum
+                last_checksum = after.last_checksum, is_committed = after.is_committed
             WHERE p.source = c.source AND p.partition = c.partition
               AND p.next_offset = (c.before ->> 'next_offset')::bigint
               AND p.last_checksum IS NOT DISTINCT FROM (c.before ->> 'last_checksum')::bigint;

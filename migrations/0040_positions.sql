@@ -10,6 +10,7 @@ CREATE TABLE outbox_position (
     unread_from   bigint NOT NULL,
     last_offset   bigint,
     last_checksum bigint,
+    is_committed  boolean NOT NULL DEFAULT false,
     PRIMARY KEY (source, partition)
 ) WITH (fillfactor = 20);
 COMMENT ON TABLE outbox_position IS 'How far this inbox has stored each partition of a Kafka topic';
@@ -17,13 +18,15 @@ COMMENT ON COLUMN outbox_position.first_offset IS
     'Where the inbox began to read; NULL if a receiver without positions did';
 COMMENT ON COLUMN outbox_position.unread_from IS 'Records below it may have been received before';
 COMMENT ON COLUMN outbox_position.last_checksum IS
-    'Of the record at last_offset. Another record there shows that the log was replaced';
+    'Of the record at last_offset; NULL if it was deleted. Another record there shows that the log was replaced';
+COMMENT ON COLUMN outbox_position.is_committed IS
+    'The consumer group has had an offset for it, which brokers delete with the topic';
 
 CREATE TABLE outbox_gap (
     source      text COLLATE "C" NOT NULL,
     partition   integer NOT NULL,
     cause       text COLLATE "C" NOT NULL CONSTRAINT outbox_gap_cause_known
-                CHECK (cause IN ('expired', 'replaced')),
+                CHECK (cause IN ('expired', 'replaced', 'unconfirmed')),
     from_offset bigint NOT NULL,
     offsets     bigint,
     found_at    timestamptz NOT NULL DEFAULT now(),
@@ -61,7 +64,7 @@ BEGIN
             UPDATE outbox_position AS p
             SET next_offset = after.next_offset, first_offset = after.first_offset,
                 unread_from = after.unread_from, last_offset = after.last_offset,
-                last_checksum = after.last_checksum
+                last_checksum = after.last_checksum, is_committed = after.is_committed
             WHERE p.source = c.source AND p.partition = c.partition
               AND p.next_offset = (c.before ->> 'next_offset')::bigint
               AND p.last_checksum IS NOT DISTINCT FROM (c.before ->> 'last_checksum')::bigint;

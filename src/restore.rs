@@ -70,7 +70,7 @@ impl Restore {
                 restore.drafts(inbox, None, stop).await?;
             }
         }
-        let mut report = restore.report(decisions::of_plan).await;
+        let mut report = restore.report(decisions::of_plan).await?;
         report.decisions.extend(doubts);
         report.notes.extend(notes);
         Ok((restore, report))
@@ -163,7 +163,7 @@ impl Restore {
         for backfill in &mut self.backfills {
             backfill.compare(stop).await?;
         }
-        let mut report = self.report(decisions::of_inbox).await;
+        let mut report = self.report(decisions::of_inbox).await?;
         for (inbox, _) in report.schemas.iter().enumerate().filter(|(_, it)| it.is_backfilled == Some(true)) {
             for backfill in self.of(inbox) {
                 let held = backfill.held_destinations().await?;
@@ -189,7 +189,7 @@ impl Restore {
     }
 
     /// The state of the restored database. `judge` adds what is left of a backfill.
-    async fn report(&mut self, judge: fn(&Backfill) -> Vec<Decision>) -> Report {
+    async fn report(&mut self, judge: fn(&Backfill) -> Vec<Decision>) -> Result<Report, RestoreError> {
         for backfill in &mut self.backfills {
             backfill.report.is_blocked = backfill.awaited_shards.is_some() || backfill.has_blocking_question();
         }
@@ -201,7 +201,7 @@ impl Restore {
             ..Report::default()
         };
         for (index, local) in self.locals.iter().enumerate() {
-            let mut open = local.decisions().await;
+            let mut open = local.decisions().await?;
             if local.is_inbox() {
                 open.extend(peers::uncovered(&self.request, local, self.of(index).map(|backfill| &backfill.link)));
             } else if self.consumers.iter().all(|(link, _)| link.local != index) {
@@ -220,6 +220,6 @@ impl Restore {
             report.schemas.push(SchemaReport { is_backfilled, ..local.report.clone() });
             report.decisions.extend(open);
         }
-        report
+        Ok(report)
     }
 }

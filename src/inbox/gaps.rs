@@ -10,7 +10,7 @@ use crate::store::{Store, StoreError, failed};
 pub(crate) struct Gap {
     /// `kafka:TOPIC`.
     pub(crate) source: String,
-    /// `expired` or `replaced`.
+    /// `expired`, `replaced` or `unconfirmed`.
     pub(crate) cause: String,
     pub(crate) partitions: Vec<i32>,
     /// How many offsets were passed, if that is known. Not every offset holds a record.

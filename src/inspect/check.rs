@@ -43,6 +43,7 @@ const RETENTION: &str = "retention";
 const ROUTES: &str = "routes";
 const GUARD: &str = "order guard";
 const APPLYING: &str = "outbox_apply";
+const GAPS: &str = "gaps";
 
 /// How far apart clocks may be before somebody reading logs is misled.
 const CLOCKS_APART: TimeDelta = TimeDelta::seconds(1);
@@ -108,12 +109,20 @@ async fn check_objects(store: &Store, deadline: Instant, version: i64, checks: &
     checks.extend(risks::check_causes(store, deadline).await);
     checks.extend(risks::check_wal(store, deadline).await);
     checks.extend(check_guard_waits(store, deadline).await);
+    checks.extend(check_gaps(store, deadline).await);
     // Producers and handlers may not read the leases.
     let shared = timeout_at(deadline, routes::shared_inbox(store)).await.ok().and_then(Result::ok);
     checks.extend(shared.into_iter().flatten().map(shared_inbox::as_check));
     if is_writable {
         checks.extend(statements::check_statements(store, deadline, may_dispatch).await);
     }
+}
+
+/// Only a warning, since a receiver must start to read on. A role that may not read them gets no finding.
+async fn check_gaps(store: &Store, deadline: Instant) -> Option<Check> {
+    let gaps = timeout_at(deadline, inbox::gaps::gaps(store)).await.ok()?.ok()?;
+    let finding = format!("records may have left {} unread: see `outbox status`", gaps.first()?.source);
+    Some(Check::new(GAPS, State::Warning, finding))
 }
 
 /// The ten longest. Never worse than a warning: a dispatcher must start, to export the metrics.

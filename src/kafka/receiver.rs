@@ -187,7 +187,7 @@ impl Receiving {
             let lag = logs.map(|(partition, log)| (log.end - next(partition).max(log.start)).max(0));
             metrics::receiver_lag(topic, lag.sum());
         }
-        let is_settled = member.survey(&logs)?;
+        let is_settled = member.survey(&logs, &positions)?;
         missing.map_or(Ok(()), Err)?;
         if member.is_reading() {
             self.pause.succeeded("receive");
@@ -226,7 +226,7 @@ impl Receiving {
             return Ok(false);
         };
         count(&mut self.total, received);
-        batch.changes.iter().for_each(report_gap);
+        batch.changes.iter().for_each(report);
         Ok(true)
     }
 
@@ -251,7 +251,10 @@ impl Receiving {
     }
 }
 
-fn report_gap(Change { partition: (topic, partition), gap, .. }: &Change) {
+fn report(Change { partition: (topic, partition), before, after, gap }: &Change) {
+    if before.is_none() {
+        tracing::info!(topic, partition, offset = after.next_offset, "the inbox begins to read a partition");
+    }
     match gap {
         Some(Gap::Expired { offsets, .. }) => {
             metrics::records_expired(topic, *offsets as u64);
@@ -259,6 +262,9 @@ fn report_gap(Change { partition: (topic, partition), gap, .. }: &Change) {
         }
         Some(Gap::Replaced { .. }) => {
             tracing::error!(topic, partition, "the partition's log was replaced; reading it from its beginning");
+        }
+        Some(Gap::Unconfirmed { .. }) => {
+            tracing::error!(topic, partition, "the group's offset is gone, so the topic may have been recreated");
         }
         None => {}
     }

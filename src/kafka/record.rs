@@ -23,6 +23,7 @@ use crate::publisher::aws::entry::entry;
 use crate::publisher::names::KAFKA_PREFIX;
 use crate::publisher::rejection::Rejection;
 use crate::sendable::{AGGREGATE_TYPE, EVENT_TYPE, MAX_BYTES, OUTBOX_ID};
+use crate::telemetry::repeated::{Repeated, repeated};
 
 const SOURCE: &str = "outbox-source";
 const CHECKSUM: &str = "outbox-checksum";
@@ -152,7 +153,20 @@ impl Record {
                 let id = header_id.filter(|_| subscription.id_header.is_some());
                 (id.unwrap_or_else(|| format!("derived-{position}")), None)
             }
-            Writer::Other => (header_id.unwrap_or(position), None),
+            Writer::Other => {
+                if let Some(header) = subscription.id_header.as_deref().filter(|_| header_id.is_none()) {
+                    static NO_ID: Repeated = Repeated::new();
+                    let topic = at.topic.as_str();
+                    repeated!(
+                        NO_ID,
+                        warn,
+                        topic,
+                        header,
+                        "a record lacks its id header, so a duplicate would be applied"
+                    );
+                }
+                (header_id.unwrap_or(position), None)
+            }
         };
         if let Some(bytes) = at.omitted_bytes {
             let Location { topic, partition, offset, .. } = at;

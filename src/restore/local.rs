@@ -6,7 +6,7 @@ use super::request::{Mandate, Request};
 use crate::schema::SchemaError;
 use crate::schema::source::NewSource;
 use crate::store::{Login, Store, StoreError, failed};
-use crate::{inspect, operator, schema};
+use crate::{inbox, inspect, operator, schema};
 
 /// More than the shards that one command can name.
 const MAX_SENDERS: i64 = 10_000;
@@ -156,7 +156,7 @@ impl Local {
     }
 
     /// What [`recover`](Self::recover) cannot settle.
-    pub(super) async fn decisions(&self) -> Vec<Decision> {
+    pub(super) async fn decisions(&self) -> Result<Vec<Decision>, RestoreError> {
         let ids = inspect::check_ids(&self.store, self.report.next_id.unwrap_or(0)).await;
         let ids = ids.map(|check| Decision::new(Topic::Ids, &self.subject, check.finding));
         let source = self.lacks_owner.then(|| {
@@ -167,7 +167,12 @@ impl Local {
             );
             Decision::new(Topic::Source, &self.subject, text)
         });
-        ids.into_iter().chain(source).collect()
+        let gaps = inbox::gaps::gaps(&self.store).await.map_err(at(&self.subject))?.into_iter().map(|gap| {
+            let schema = &self.report.schema;
+            let text = format!("records may have left {} unread: see `outbox status --schema {schema}`", gap.source);
+            Decision::new(Topic::Gap, &self.subject, text)
+        });
+        Ok(ids.into_iter().chain(source).chain(gaps).collect())
     }
 
     /// Whether a message is still to be handled or sent.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use rdkafka::Offset;
 use test_support::{eventually, eventually_within};
 
+use crate::checking::found;
 use crate::fixture::{DRAIN, Pipeline, signal};
 use crate::inbox::assert_has;
 
@@ -33,7 +34,8 @@ async fn the_groups_offset_moves_no_position() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_group_continues_without_a_gap() {
-    let it = Pipeline::new(1).await;
+    // One partition stays empty.
+    let it = Pipeline::new(2).await;
     it.topic.write_all(&["1"]).await;
     it.ok(DRAIN);
     it.topic.forget_group().await;
@@ -61,6 +63,9 @@ async fn a_gap_is_shown_until_it_is_acknowledged() {
     .await;
     stores(&it, &["1", "4"]).await;
     assert_has(&it.inbox.ok("status"), "partition 0: records expired before they were read, at most 2");
+
+    assert_has(&found(&it.ok("--json check RECEIVE"), "gaps"), "warning: records may have left kafka:");
+    assert_has(&it.run("restore --yes --reason=test"), "unread: see `outbox status --schema ledger`");
 
     it.ok("acknowledge kafka:TOPIC --schema=ledger --reason=resent");
     assert_has(&it.inbox.ok("audit"), "acknowledge");
@@ -176,6 +181,35 @@ async fn a_topic_recreated_between_two_runs_is_read_again() {
     }
     assert_eq!(it.inbox.bodies().await, ["1", "2", "1", "2", "3"]);
     assert_eq!(it.gaps(), ["replaced null"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recreation_is_noticed_before_the_first_record() {
+    for has_expired in [false, true] {
+        let it = Pipeline::new(1).await;
+        it.topic.write_all(&["old", "old"]).await;
+        if has_expired {
+            it.topic.expire_below(2).await;
+        }
+        assert_has(&it.ok("receive --drain --kafka-start-at=2100-01-01T00:00Z RECEIVE").stderr, "is in the future");
+        it.topic.delete().await;
+        it.topic.create(1, &[]).await;
+        it.topic.write_all(&["1", "2", "3"]).await;
+        it.ok(DRAIN);
+        assert_eq!(it.inbox.bodies().await, ["1", "2", "3"]);
+        assert_eq!(it.gaps(), ["replaced null"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recreation_that_nothing_can_prove_is_a_gap() {
+    let it = Pipeline::new(1).await;
+    it.ok(DRAIN);
+    it.topic.write_all(&["lost"]).await;
+    it.topic.delete().await;
+    it.topic.create(1, &[]).await;
+    it.ok(DRAIN);
+    assert_eq!(it.gaps(), ["unconfirmed null"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

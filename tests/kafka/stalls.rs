@@ -39,6 +39,23 @@ async fn records_behind_an_open_transaction_are_waited_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_open_transaction_does_not_move_the_start_time() {
+    let it = Pipeline::with(1, &[("retention.ms", "-1")]).await;
+    let producer: FutureProducer = client(&[("transactional.id", &it.topic.0)]);
+    producer.init_transactions(TIMEOUT).unwrap();
+    producer.begin_transaction().unwrap();
+    let open = FutureRecord::to(&it.topic.0).key("a").payload("open").timestamp(1_500_000_000_000);
+    producer.send(open, TIMEOUT).await.unwrap();
+    it.topic.write_at(1_500_000_000_000, "earlier").await;
+    it.topic.write_at(1_600_000_000_000, "later").await;
+
+    let _running = it.start("receive --kafka-start-at=2020-01-01T00:00Z RECEIVE").await;
+    eventually("it has a position", || async { it.topic.committed() == rdkafka::Offset::Offset(2) }).await;
+    producer.abort_transaction(TIMEOUT).unwrap();
+    eventually("it is handled", || async { it.handled("data") == ["later"] }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_missing_topic_stops_no_other() {
     let (it, other) = (Pipeline::new(1).await, Topic(unique("test-")));
     it.topic.write_all(&["1"]).await;

@@ -148,7 +148,7 @@ BEGIN
         (37, 'kafka', 'ca72cc275a36f8aa63af31b86acb6daf472ecbf7f54146edb906db1fef0d5043af7554e306e5c67aeb690f65af5dbc44'),
         (38, 'causes', '5d221375b9e288168c78f1da87c2a93a82331a7cf798f994164466ff9ba6ff61a3999bd2b0312de37da43fc362057b3b'),
         (39, 'waits', '54097707c4457fdf3be7b0b46f8105656e06418743fbe8865a3ea920d19fa382f5b79b30b1ad67763251bfef783bf8a7'),
-        (40, 'positions', '8b7bdd15d6fd94b554823594aae8b99e6f21cee3b3fe4fec0359a403c3ea4666ebdb47f8b042b175633267f48c670252')
+        (40, 'positions', 'ded03846b62dcaea61c5bfe678f0fae8e20215f0d2035cc3f1448aec3f247bfb244584768a8d3a2dcf8f41be900d7836')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -6820,7 +6820,7 @@ END
 $$;
 $outbox_sql$),
 
-(40, 'positions', '8b7bdd15d6fd94b554823594aae8b99e6f21cee3b3fe4fec0359a403c3ea4666ebdb47f8b042b175633267f48c670252',
+(40, 'positions', 'ded03846b62dcaea61c5bfe678f0fae8e20215f0d2035cc3f1448aec3f247bfb244584768a8d3a2dcf8f41be900d7836',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 40;',
 $outbox_sql$-- An inbox keeps its position in each Kafka partition, and one rule identifies a record.
 -- Neither scans nor rewrites a table.
@@ -6834,6 +6834,7 @@ CREATE TABLE outbox_position (
     unread_from   bigint NOT NULL,
     last_offset   bigint,
     last_checksum bigint,
+    is_committed  boolean NOT NULL DEFAULT false,
     PRIMARY KEY (source, partition)
 ) WITH (fillfactor = 20);
 COMMENT ON TABLE outbox_position IS 'How far this inbox has stored each partition of a Kafka topic';
@@ -6841,13 +6842,15 @@ COMMENT ON COLUMN outbox_position.first_offset IS
     'Where the inbox began to read; NULL if a receiver without positions did';
 COMMENT ON COLUMN outbox_position.unread_from IS 'Records below it may have been received before';
 COMMENT ON COLUMN outbox_position.last_checksum IS
-    'Of the record at last_offset. Another record there shows that the log was replaced';
+    'Of the record at last_offset; NULL if it was deleted. Another record there shows that the log was replaced';
+COMMENT ON COLUMN outbox_position.is_committed IS
+    'The consumer group has had an offset for it, which brokers delete with the topic';
 
 CREATE TABLE outbox_gap (
     source      text COLLATE "C" NOT NULL,
     partition   integer NOT NULL,
     cause       text COLLATE "C" NOT NULL CONSTRAINT outbox_gap_cause_known
-                CHECK (cause IN ('expired', 'replaced')),
+                CHECK (cause IN ('expired', 'replaced', 'unconfirmed')),
     from_offset bigint NOT NULL,
     offsets     bigint,
     found_at    timestamptz NOT NULL DEFAULT now(),
@@ -6885,7 +6888,7 @@ BEGIN
             UPDATE outbox_position AS p
             SET next_offset = after.next_offset, first_offset = after.first_offset,
                 unread_from = after.unread_from, last_offset = after.last_offset,
-                last_checksum = after.last_checksum
+                last_checksum = after.last_checksum, is_committed = after.is_committed
             WHERE p.source = c.source AND p.partition = c.partition
               AND p.next_offset = (c.before ->> 'next_offset')::bigint
               AND p.last_checksum IS NOT DISTINCT FROM (c.before ->> 'last_checksum')::bigint;

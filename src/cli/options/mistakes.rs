@@ -28,12 +28,12 @@ pub(super) fn reject_destination_as_file(path: &Path) -> Result<(), BadUsage> {
     Ok(())
 }
 
-/// Warns of a file whose name could also be a queue, a broker's address or a kind of destination.
+/// Warns of a file whose name could also be a queue, a broker's address, a stream or a kind of destination.
 pub(super) fn check_file_name(path: &Path) -> Option<Check> {
     let name = path.to_str().filter(|name| !name.contains('/'))?;
     let is_address = name.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
     let is_queue = path.extension().is_some_and(|extension| extension == "fifo");
-    (is_scheme(name) || is_address || is_queue).then(|| {
+    (is_scheme(name) || name == "stderr" || is_address || is_queue).then(|| {
         let finding =
             format!("--to writes messages to the file `{}`, and marks them as sent: {SEND_WITH}", one_line(name));
         Check::new("output file", State::Warning, finding)

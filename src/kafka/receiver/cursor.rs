@@ -2,7 +2,8 @@
 //!
 //! An offset is valid only in the log that it came from, and the client knows no topic id. So a
 //! cursor first reads the last stored record again. If that has changed, the log was replaced: the
-//! topic was recreated, lost its end in an unclean election, or is in another cluster.
+//! topic was recreated, lost its end in an unclean election, or is in another cluster. If a topic has
+//! no such record, and the group has lost its offsets too, nothing can tell, and that is a gap as well.
 
 use std::ops::Range;
 
@@ -67,7 +68,7 @@ pub(super) struct Cursor {
 
 impl Cursor {
     pub(super) fn new(stored: Position, committed: Option<Committed>) -> Self {
-        let mut position = stored;
+        let mut position = Position { is_committed: stored.is_committed || committed.is_some(), ..stored };
         if let Some(Committed::Inherited(offset)) = committed.filter(|it| it.offset() > stored.next_offset) {
             // After a rollback, a receiver without positions may have stored these long ago.
             position.unread_from = position.unread_from.max(offset);
@@ -94,6 +95,16 @@ impl Cursor {
     /// Whether the stored position can be taken for one in this log.
     pub(super) const fn is_trusted(&self) -> bool {
         matches!(self.trust, Trust::Verified | Trust::Likely)
+    }
+
+    /// Whether it still looks for a record before its position, to compare later.
+    pub(super) const fn lacks_last_record(&self) -> bool {
+        self.position.last_offset.is_none() && self.position.next_offset > 0
+    }
+
+    /// The group has accepted the stored position as its offset.
+    pub(super) const fn set_committed(&mut self) {
+        self.position.is_committed = true;
     }
 
     /// Whether no record at this offset can have been received before.
@@ -136,7 +147,7 @@ impl Cursor {
         // Compaction can delete the last record, but leaves the group's offset.
         if self.trust == Trust::Doubtful && self.position.last_offset.is_some_and(|last| last < offset) {
             let log = log()?;
-            if self.position.last_offset >= Some(log.start) {
+            if self.position.can_be_compared(&log) {
                 self.replace(&log);
             }
         }
@@ -148,18 +159,27 @@ impl Cursor {
         Ok(())
     }
 
-    /// Concludes what no record will show.
-    pub(super) fn survey(&mut self, log: &Log) {
+    /// Concludes what no record will show. `is_topic_compared` says that some partition of the topic has
+    /// a record to compare, and so would report a recreation.
+    pub(super) fn survey(&mut self, log: &Log, is_topic_compared: bool) {
+        let from_offset = self.position.next_offset;
         if self.trust == Trust::Doubtful {
-            if log.end < self.position.next_offset {
+            if log.end < from_offset {
                 self.replace(log);
-            } else if self.position.last_offset < Some(log.start) {
-                // There is no record to compare.
+            } else if !self.position.can_be_compared(log) {
                 self.trust = Trust::Likely;
+                // Records that have expired are a gap anyway.
+                if std::mem::take(&mut self.position.is_committed) && !is_topic_compared && log.start <= from_offset {
+                    self.gap = Some(Gap::Unconfirmed { from_offset });
+                }
             }
         }
         if log.is_empty() && !self.is_lost() {
             self.expire(log.start);
+        }
+        if self.lacks_last_record() && self.position.next_offset <= log.start && !self.is_lost() {
+            // A deleted record never returns, so one at its offset would be in another log.
+            self.position.last_offset = Some(self.position.next_offset - 1);
         }
     }
 
@@ -210,7 +230,7 @@ mod tests {
         let stored =
             Position { next_offset: 5, last_offset: Some(4), last_checksum: Some(LAST), ..Position::default() };
         let mut cursor = Cursor::new(stored, has_offset.then_some(Committed::Other(5)));
-        cursor.survey(log);
+        cursor.survey(log, false);
         let mut log = || Ok::<_, ()>(log.clone());
         let new = records.iter().filter(|(offset, checksum)| cursor.read(*offset, *checksum, &mut log).unwrap());
         (new.map(|(offset, _)| *offset).collect(), cursor.position.next_offset, cursor.gap)
@@ -248,6 +268,18 @@ mod tests {
         let gap = Some(Gap::Expired { from_offset: 5, offsets: 2 });
         assert_eq!(read(false, &(7..10), &[(9, 0)]), (vec![9], 10, gap));
         assert_eq!(read(true, &(7..7), &[]), (vec![], 7, gap));
+    }
+
+    #[test]
+    fn a_lost_offset_is_a_gap_only_if_nothing_can_be_compared() {
+        let gap = |is_committed, is_topic_compared| {
+            let mut cursor = Cursor::new(Position { is_committed, ..Position::default() }, None);
+            cursor.survey(&(0..0), is_topic_compared);
+            cursor.gap
+        };
+        assert_eq!(gap(true, false), Some(Gap::Unconfirmed { from_offset: 0 }));
+        assert_eq!(gap(true, true), None);
+        assert_eq!(gap(false, false), None);
     }
 
     #[test]

@@ -56,6 +56,7 @@ pub(super) struct Member {
     /// The group's offsets in the partitions of `cursors`.
     committed: BTreeMap<Partition, Committed>,
     commit_at: Instant,
+    reading_since: Instant,
     /// The positions that were behind their partition's end, and when.
     behind: (Offsets, Instant),
 }
@@ -98,6 +99,7 @@ impl Member {
             cursors: BTreeMap::new(),
             committed: BTreeMap::new(),
             commit_at: Instant::now(),
+            reading_since: Instant::now(),
             behind: (Offsets::new(), Instant::now()),
         })
     }
@@ -140,7 +142,8 @@ impl Member {
         } else {
             self.fetch_committed(partitions)?
         };
-        let (committed, wanted) = (self.read_committed(&committed), self.offsets_at(&new, subscription.start_at)?);
+        let committed = self.read_committed(&committed);
+        let wanted = subscription.start_at.map_or(Ok(Offsets::new()), |time| self.topics.offsets_at(&new, time))?;
         let changes = self.topics.logs(&new)?.into_iter().map(|(partition, log)| {
             let stored = || positions.iter().filter(|((topic, _), _)| *topic == partition.0);
             let mut offsets = committed.iter().filter(|((topic, _), _)| *topic == partition.0);
@@ -154,16 +157,6 @@ impl Member {
             Change { partition, before: None, after, gap: None }
         });
         Ok(changes.collect())
-    }
-
-    /// The first record since `time` in each partition, or else its end.
-    fn offsets_at(&self, partitions: &Partitions, time: Option<i64>) -> Result<Offsets, Fault> {
-        let Some(time) = time else { return Ok(Offsets::new()) };
-        let at = |offset| look_up(&self.consumer, partitions, offset).map_err(|error| self.context.explain(&error));
-        // The end is read first, so that a record that arrives between the two is not skipped.
-        let mut offsets = at(Offset::End)?;
-        offsets.extend(at(Offset::Offset(time.max(0)))?);
-        Ok(offsets)
     }
 
     /// Joins the group for the topics of these partitions. If it has joined for others, it is stale.
@@ -197,20 +190,25 @@ impl Member {
             let starts = self.cursors.iter().map(|(partition, cursor)| (partition, Offset::Offset(cursor.start())));
             self.consumer.assign(&list(starts)).map_err(|error| self.context.explain(&error))?;
         }
-        self.state = State::Reading;
+        (self.state, self.reading_since) = (State::Reading, Instant::now());
         Ok(())
     }
 
     /// Compares its positions with the logs. Returns whether the inbox has them all, and they are
-    /// positions in these logs.
-    pub(super) fn survey(&mut self, logs: &Logs) -> Result<bool, Fault> {
+    /// positions in these logs that a later member can recognize.
+    pub(super) fn survey(&mut self, logs: &Logs, positions: &Positions) -> Result<bool, Fault> {
         self.watch_offsets()?;
+        let compared = logs.iter().filter(|(it, log)| positions.get(it).is_some_and(|at| at.can_be_compared(log)));
+        let compared: BTreeSet<_> = compared.map(|((topic, _), _)| topic).collect();
+        // The offsets before a position may hold no record.
+        let has_looked = self.reading_since.elapsed() >= STALL_INTERVAL;
         let (mut is_settled, mut behind) = (self.is_reading(), Offsets::new());
         for (partition, cursor) in &mut self.cursors {
             let Some(log) = logs.get(partition) else { continue };
-            cursor.survey(log);
+            cursor.survey(log, compared.contains(&partition.0));
             let next = cursor.stored().next_offset;
             is_settled &= cursor.is_trusted() && !cursor.has_change() && next <= log.end;
+            is_settled &= cursor.stored().is_committed && (has_looked || !cursor.lacks_last_record());
             behind.extend((next < log.end).then(|| (partition.clone(), next)));
         }
         if self.behind.1.elapsed() >= STALL_INTERVAL {
@@ -319,7 +317,13 @@ impl Member {
             element.set_metadata(self.group.mark(*offset));
         }
         match self.consumer.commit(&list, CommitMode::Sync) {
-            Ok(()) => self.committed.extend(offsets),
+            Ok(()) => {
+                self.cursors
+                    .iter_mut()
+                    .filter(|(it, _)| offsets.contains_key(it))
+                    .for_each(|(_, it)| it.set_committed());
+                self.committed.extend(offsets);
+            }
             Err(error) if is_rebalance(&error) => {}
             Err(error) => return Err(self.context.explain(&error)),
         }

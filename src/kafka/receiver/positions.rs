@@ -1,6 +1,7 @@
 //! The inbox's position in each partition, which it stores in the transaction of the records.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -22,6 +23,14 @@ pub(super) struct Position {
     pub(super) unread_from: i64,
     pub(super) last_offset: Option<i64>,
     pub(super) last_checksum: Option<i64>,
+    pub(super) is_committed: bool,
+}
+
+impl Position {
+    /// Whether reading its last offset again shows if `log` is the one that it came from.
+    pub(super) fn can_be_compared(&self, log: &Range<i64>) -> bool {
+        self.last_offset >= Some(log.start)
+    }
 }
 
 /// Records that the inbox will never get.
@@ -32,6 +41,8 @@ pub(super) enum Gap {
     Expired { from_offset: i64, offsets: i64 },
     /// The log is no longer the one that was read.
     Replaced { from_offset: i64 },
+    /// The log may have been replaced, and there is no record to compare.
+    Unconfirmed { from_offset: i64 },
 }
 
 #[derive(Debug)]
@@ -60,6 +71,7 @@ pub(super) async fn read(store: &Store, subscription: &Subscription) -> Result<P
             unread_from: row.unread_from,
             last_offset: row.last_offset,
             last_checksum: row.last_checksum,
+            is_committed: row.is_committed,
         };
         ((topic_of(&row.source).to_owned(), row.partition), position)
     });

@@ -56,6 +56,19 @@ impl Topics {
         watermarks.map(|(start, end)| start..end).map_err(|error| self.context.explain(&error))
     }
 
+    /// The first record since `time` in each partition, or else its end.
+    #[expect(clippy::disallowed_methods, reason = "a record's timestamp is never compared in SQL")]
+    pub(super) fn offsets_at(&self, partitions: &Partitions, time: i64) -> Result<Offsets, Fault> {
+        if !partitions.is_empty() && time > chrono::Utc::now().timestamp_millis() {
+            tracing::warn!("--kafka-start-at is in the future; starting with the next record that is written");
+        }
+        let at = |offset| look_up(&self.client, partitions, offset).map_err(|error| self.context.explain(&error));
+        // The end is read first, so that a record that arrives between the two is not skipped.
+        let mut offsets = at(Offset::End)?;
+        offsets.extend(at(Offset::Offset(time.max(0)))?);
+        Ok(offsets)
+    }
+
     pub(super) fn logs(&self, partitions: &Partitions) -> Result<Logs, Fault> {
         let at = |offset| look_up(&self.client, partitions, offset).map_err(|error| self.context.explain(&error));
         let (starts, ends) = (at(Offset::Beginning)?, at(Offset::End)?);
