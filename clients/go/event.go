@@ -26,8 +26,8 @@ type Definition[T any] struct {
 // the handler's function. Unknown fields are ignored.
 //
 // Enqueue rejects a payload that would arrive changed, such as one with a value in an unexported
-// field, a struct in a field of the type any, or a MarshalJSON that drops something. The tag
-// json:"-" leaves a field out, and a type's Equal or Cmp method decides which values are the same.
+// field, or a MarshalJSON that drops something. The tag json:"-" leaves a field out, and a type's
+// Equal or Cmp method decides which values are the same.
 //
 // Define panics if a name is empty, or if T has only unexported fields.
 func Define[T any](aggregateType, eventType string) Definition[T] {

@@ -95,11 +95,14 @@ func (c *comparer) dynamic(sent, got reflect.Value, path string) error {
 	if sent.NumMethod() > 0 && !got.IsNil() {
 		return changed(path)
 	}
-	err := checkPlain(value, path)
-	if sent.NumMethod() == 0 && (err == nil || path != root) {
-		return cmp.Or(err, changedUnless(isSameJSON(sent, got), path))
+	if sent.NumMethod() == 0 && isPlain(value) {
+		return changedUnless(isSameJSON(sent, got), path)
 	}
-	// An interface with methods cannot be decoded, and Define[any] leaves the type to the handler.
+	// Inside an interface, a value is encoded without the methods of its pointer.
+	if !isSameJSON(sent, value) {
+		return changed(path)
+	}
+	// JSON does not name the type, so only a handler that does can get the value back.
 	data, err := marshal(value, path)
 	if err == nil {
 		err = c.roundTrip(value, data, path)
@@ -116,7 +119,7 @@ func (c *comparer) structure(sent, got reflect.Value, path string) error {
 		tag := f.Tag.Get("json")
 		name, options, _ := strings.Cut(tag, ",")
 		a, b, at := exposed(sent.Field(i)), exposed(got.Field(i)), path+"."+cmp.Or(name, f.Name)
-		if tag == "-" || f.Name == "_" || isGenerated && !f.IsExported() || isUnset(a) {
+		if tag == "-" || f.Name == "_" || isGenerated && !f.IsExported() || isLock(f.Type) || isUnset(a) {
 			continue
 		}
 		if f.Type.Kind() == reflect.Pointer && b.IsNil() {
@@ -207,29 +210,30 @@ func compareByMethod(sent, got reflect.Value) (isSame, isKnown bool) {
 	return false, false
 }
 
-// checkPlain rejects what an empty interface would get back as another kind of value.
-func checkPlain(v reflect.Value, path string) error {
+// isPlain reports whether an empty interface gets v back as the same kind of value.
+func isPlain(v reflect.Value) bool {
 	switch kind := v.Kind(); {
 	case kind == reflect.Pointer, kind == reflect.Interface:
-		if !v.IsNil() {
-			return checkPlain(v.Elem(), path)
-		}
+		return v.IsNil() || isPlain(v.Elem())
 	case isRawJSON(addressable(v)):
 	case kind == reflect.Struct, hasOwnFormat(v.Type()), isBytes(v.Type()):
-		return fmt.Errorf("%s holds a %s in an interface, and would arrive as plain JSON: "+
-			"give the field that type, or convert the value to a string, a map or a json.RawMessage", path, v.Type())
+		return false
 	case kind == reflect.Map, kind == reflect.Slice, kind == reflect.Array:
-		for key, item := range v.Seq2() {
-			at := path + ".*"
-			if kind != reflect.Map {
-				at = fmt.Sprintf("%s[%d]", path, key.Int())
-			}
-			if err := checkPlain(item, at); err != nil {
-				return err
+		for _, item := range v.Seq2() {
+			if !isPlain(item) {
+				return false
 			}
 		}
 	}
-	return nil
+	return true
+}
+
+// isLock reports a mutex or its like, whose state is no data.
+func isLock(t reflect.Type) bool {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t.PkgPath() == "sync" && t.Name() != "Map"
 }
 
 // isWriteOnly reports a value that encodes itself, and whose type cannot hold the result.

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -103,6 +104,10 @@ func TestHiddenFieldsAreNotLost(t *testing.T) {
 		Cents int64
 		cache string `json:"-"`
 	}
+	type guarded struct {
+		Cents int64
+		lock  *sync.Mutex
+	}
 	cases{
 		{encoded(private{"EUR", 1999}), "error: payload.cents is unexported"},
 		{encoded(map[string][]private{"s3cret": {{"EUR", 1}}}), "error: payload.*[0].cents is unexported"},
@@ -112,6 +117,7 @@ func TestHiddenFieldsAreNotLost(t *testing.T) {
 		{encoded(private{Currency: "EUR"}), `{"currency":"EUR"}`},
 		{encoded(skipping{1, "x"}), `{"Cents":1}`},
 		{encoded(generated{1, 2}), `{"Cents":1}`},
+		{encoded(guarded{1, &sync.Mutex{}}), `{"Cents":1}`},
 	}.check(t)
 }
 
@@ -132,12 +138,16 @@ func TestLossyMarshalersAreRejected(t *testing.T) {
 	}.check(t)
 }
 
-func TestAnyHoldsOnlyPlainJSON(t *testing.T) {
+func TestAnyWarnsOfALostTypeAndRejectsALostValue(t *testing.T) {
 	cents := int64(1<<53 + 1)
 	cases{
-		{encoded(one[any]{item{1}}), "error: payload.v holds a payload.item"},
-		{encoded(map[string]any{"s3cret": []any{noon}}), "error: payload.*[0] holds a time.Time"},
-		{encoded(one[any]{[]byte("s3cret")}), "error: payload.v holds a []uint8"},
+		{encoded(one[any]{item{1}}), `warning: payload.v {"v":{"cents":1}}`},
+		{encoded(map[string]any{"at": []any{noon}}), `warning: payload.*[0] {"at":["2026-01-31T12:00:00+01:00"]}`},
+		{encoded(one[any]{[]byte("a")}), `warning: payload.v {"v":"YQ=="}`},
+		{encoded(map[string]any{"lines": []item{{1}}}), `warning: payload.* {"lines":[{"cents":1}]}`},
+		{encoded(one[any]{[]any{private{"EUR", 1}}}), "error: payload.v[0].cents is unexported"},
+		{encoded(one[any]{masked("s3cret")}), "error: payload.v does not come back equal"},
+		{encoded(one[any]{*big.NewInt(1)}), "error: payload.v does not come back equal"},
 		{encoded([]any{0.1, &cents, "a", true, nil, (*item)(nil)}), `[0.1,9007199254740993,"a",true,null,null]`},
 		{encoded([]any{[]string{"a"}, []int(nil), map[string]int{"a": 1}}), `[["a"],null,{"a":1}]`},
 		{encoded(one[any]{json.RawMessage(`{"b": 1, "a": 2}`)}), `{"v":{"a":2,"b":1}}`},
