@@ -193,6 +193,7 @@ def test_an_untyped_fraction_is_a_float_if_it_fits(box):
         (model_of, Charge | Fee, Fee(1999)),
         (dataclass_of, list[Charge] | list[Refund], [Refund(1999)]),
         (dataclass_of, dict[str, Charge], {"1999": Fee(1)}),
+        (dataclass_of, Decimal | str, "001999"),
         (lambda hint: create_model("Box", value=(hint, Field(0, serialization_alias="cents"))), int, 1999),
         (model_of, SecretStr, "1999"),
         (model_of, dict[str, Any], {"card": SecretStr("1999")}),

@@ -88,6 +88,9 @@ def _is_same(sent: Any, received: Any) -> bool:
     if isinstance(sent, datetime) and isinstance(received, datetime):
         # Unlike ==, a subtraction also works in the hour that the end of summer time repeats.
         return (sent.utcoffset() is None) == (received.utcoffset() is None) and not sent - received
+    if isinstance(sent, str) and isinstance(received, _Number):
+        # Text such as "007" is more than the number that it spells.
+        return sent in (str(received), f"{_digits(received):f}")
     if isinstance(sent, str) != isinstance(received, str):
         return _is_text_of(*((sent, received) if isinstance(sent, str) else (received, sent)))
     if type(sent) is type(received) and not _has_equality(sent):
