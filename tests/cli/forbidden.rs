@@ -162,6 +162,7 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
     outbox_migrations.checksum
     outbox_migrations.execution_time
     outbox_position.last_checksum
+    outbox_position.is_committed
     outbox_received.digest
     outbox_received_alias.message_id
     outbox_received_alias.source
