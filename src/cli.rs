@@ -15,7 +15,6 @@ use self::output::Output;
 
 pub(crate) mod args;
 mod commands;
-mod destinations;
 mod failure;
 mod logging;
 mod options;

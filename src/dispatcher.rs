@@ -23,7 +23,7 @@ use self::capacity::Capacity;
 use self::claim::Claimer;
 use self::claim::request::QueueOf;
 use self::destination::Destinations;
-use self::destination::policy::{Expiry, Identity, Policy};
+use self::destination::policy::Expiry;
 use self::finalizer::Finalizer;
 use self::finalizer::gathering::Gathering;
 use self::publish::{Observer, PublishStage};
@@ -102,9 +102,8 @@ impl<P: Publisher> Dispatcher<P> {
     /// than 3 connections.
     pub fn new(store: Store, publisher: P, config: DispatcherConfig) -> Result<Self, ConfigError> {
         let destinations = publisher.destinations();
-        let is_recorded = |to| Policy::of(&publisher, to).identity == Identity::Recorded;
-        if !destinations.is_empty() && destinations.iter().all(is_recorded) {
-            config.validate_for_handlers()?;
+        if !destinations.is_empty() && !destinations.iter().any(|to| publisher.has_deduplication_window(to)) {
+            config.validate_without_window()?;
         } else {
             config.validate()?;
         }

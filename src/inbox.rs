@@ -15,10 +15,8 @@ use crate::store::{Store, StoreError, failed};
 pub(crate) mod effects;
 pub(crate) mod gaps;
 pub mod handler;
-#[cfg(feature = "cli")]
-pub(crate) mod publisher;
 #[cfg(feature = "sqs")]
-pub(crate) mod receiver;
+pub(crate) mod receiving;
 #[cfg(feature = "console")]
 pub(crate) mod rollback;
 
@@ -49,6 +47,12 @@ pub struct Receipt {
 /// Whether this installation is an inbox.
 pub(crate) async fn is_inbox(store: &Store) -> Result<bool, StoreError> {
     schema::inbox::is_marked(store.executor()).await.map_err(failed("search for the inbox"))
+}
+
+/// Whether any dispatcher has a route lease.
+pub(crate) async fn has_dispatcher(store: &Store) -> Result<bool, StoreError> {
+    let query = sqlx::query_file_scalar!("src/inbox/sql/has_dispatcher.sql");
+    query.fetch_one(store.executor()).await.map_err(failed("read route leases"))
 }
 
 /// The records of these messages. An outbox has none.
@@ -123,7 +127,7 @@ pub struct Received {
 }
 
 /// `records` is the argument of `outbox_receive`. The messages are committed when this returns.
-async fn receive(store: &Store, records: &str) -> Result<Received, StoreError> {
+pub(crate) async fn receive(store: &Store, records: &str) -> Result<Received, StoreError> {
     let mut result = store_records(store, records).await;
     if let Some(records) = result.as_ref().err().and_then(|error| escaped(error, records)) {
         result = store_records(store, &records).await;

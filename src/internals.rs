@@ -41,7 +41,7 @@ pub async fn stored_aggregates(store: &Store, ids: &[String]) -> Result<BTreeSet
 #[cfg(feature = "webhook")]
 #[must_use]
 pub fn source_warning(source: &str) -> Option<String> {
-    crate::publisher::webhook::source_warning(source)
+    crate::transport::webhook::source_warning(source)
 }
 
 /// The command line, and its subcommands by task.
@@ -55,7 +55,7 @@ pub fn command_line() -> (clap::Command, &'static [(&'static str, &'static [&'st
 #[cfg(feature = "sqs")]
 #[must_use]
 pub fn aws_error_class(code: &str) -> &'static str {
-    use crate::aws::classify::{Cause, cause};
+    use crate::transport::aws::classify::{Cause, cause};
     match cause(code) {
         Some(Cause::Content) => "content",
         Some(Cause::Internal) => "internal",
@@ -68,6 +68,6 @@ pub fn aws_error_class(code: &str) -> &'static str {
 #[cfg(feature = "kafka")]
 #[must_use]
 pub fn kafka_error_class(code: rdkafka::error::RDKafkaErrorCode) -> &'static str {
-    use crate::kafka::fault::{Fault, is_rejection};
+    use crate::transport::kafka::fault::{Fault, is_rejection};
     if is_rejection(code) { "content" } else { Fault::from(code).trouble.as_str() }
 }

@@ -152,8 +152,6 @@ mod sendable;
 
 #[cfg(feature = "dispatcher")]
 mod adopt;
-#[cfg(feature = "sqs")]
-mod aws;
 #[cfg(feature = "cli")]
 mod cli;
 #[cfg(feature = "dispatcher")]
@@ -171,8 +169,6 @@ mod inspect;
 #[cfg(feature = "internals")]
 #[doc(hidden)]
 pub mod internals;
-#[cfg(feature = "cli")]
-mod kafka;
 #[cfg(feature = "dispatcher")]
 mod model;
 #[cfg(feature = "monitoring")]
@@ -197,6 +193,8 @@ mod schema;
 pub mod store;
 #[cfg(feature = "dispatcher")]
 mod telemetry;
+#[cfg(feature = "dispatcher")]
+mod transport;
 
 pub use binary::NotBase64;
 #[doc(inline)]
@@ -208,9 +206,9 @@ pub use message::{Message, MessageId, NewMessage, Status};
 #[doc(hidden)]
 pub use cli::main as cli_main;
 #[cfg(feature = "sqs")]
-pub use inbox::{
-    Received,
-    receiver::{Receiver, ReceiverError},
+pub use {
+    inbox::{Received, receiving::ReceiverError},
+    transport::sqs::receiver::Receiver,
 };
 #[cfg(feature = "dispatcher")]
 #[doc(inline)]

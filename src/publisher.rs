@@ -1,4 +1,4 @@
-//! The [`Publisher`] trait and its implementations for SQS, SNS, webhooks and tests.
+//! The [`Publisher`] trait and its implementations for SQS, SNS, Kafka, webhooks and tests.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,42 +7,46 @@ use std::time::Duration;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 
-#[cfg(feature = "sqs")]
-pub(crate) mod aws;
+pub(crate) mod entry;
 mod limits;
-#[cfg(feature = "sqs")]
-pub mod lines;
-pub(crate) mod names;
-#[cfg(feature = "sqs")]
 pub(crate) mod preflight;
 pub mod recording;
 pub(crate) mod rejection;
-#[cfg(feature = "sns")]
-pub mod routed;
-#[cfg(feature = "sns")]
-pub mod sns;
-#[cfg(feature = "sqs")]
-pub mod sqs;
-#[cfg(feature = "webhook")]
-pub mod webhook;
+pub(crate) mod routes;
 
 pub use limits::Limits;
-#[cfg(feature = "sqs")]
-pub use lines::LinePublisher;
 pub use recording::RecordingPublisher;
-#[cfg(feature = "sns")]
-pub use routed::RoutedPublisher;
-#[cfg(feature = "sns")]
-pub use sns::SnsPublisher;
-#[cfg(feature = "sqs")]
-pub use sqs::SqsPublisher;
+pub use routes::Routes;
+
 #[cfg(feature = "webhook")]
-pub use webhook::WebhookPublisher;
+#[doc(inline)]
+pub use crate::transport::webhook::{self, WebhookPublisher};
+#[cfg(feature = "sqs")]
+#[doc(inline)]
+pub use crate::transport::{
+    lines::{self, LinePublisher},
+    sqs::{self, SqsPublisher},
+};
+#[cfg(feature = "sns")]
+#[doc(inline)]
+pub use crate::transport::{
+    routed::{self, RoutedPublisher},
+    sns::{self, SnsPublisher},
+};
+
+/// The publisher for Kafka topics, and its settings.
+#[cfg(feature = "kafka")]
+pub mod kafka {
+    pub use crate::transport::kafka::KafkaPublisher;
+    pub use crate::transport::kafka::settings::{Cluster, KafkaError, Mechanism};
+}
+#[cfg(feature = "kafka")]
+pub use kafka::KafkaPublisher;
 
 pub use crate::compat::publisher::*;
 
-/// An SQS queue URL, an SNS topic ARN, a webhook's name, or a name defined by a custom publisher.
-/// Each request goes to one destination.
+/// An SQS queue URL, an SNS topic ARN, `kafka:TOPIC`, a webhook's name, or a name defined by a custom
+/// publisher. Each request goes to one destination.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Destination(Arc<Names>);
 
@@ -56,7 +60,7 @@ impl Destination {
     /// Creates a destination with this name.
     #[must_use]
     pub fn new(name: &str) -> Self {
-        Self(Arc::new(Names { name: name.into(), label: names::label(name).into() }))
+        Self(Arc::new(Names { name: name.into(), label: label(name).into() }))
     }
 
     /// The name.
@@ -70,6 +74,15 @@ impl Destination {
     #[must_use]
     pub fn label(&self) -> &str {
         &self.0.label
+    }
+}
+
+/// See [`Destination::label`].
+fn label(name: &str) -> String {
+    match name.strip_prefix("arn:").and_then(|arn| arn.split(':').nth(1)) {
+        // A queue may have the same name.
+        Some("sns") => format!("sns:{}", name.rsplit(':').next().unwrap_or_default()),
+        _ => name.rsplit('/').next().unwrap_or(name).to_owned(),
     }
 }
 
@@ -129,6 +142,12 @@ pub trait Publisher: Send + Sync + 'static {
     /// It must be among [`destinations`](Self::destinations), or its messages get no revision.
     fn is_handler(&self, _destination: &Destination) -> bool {
         false
+    }
+
+    /// Whether order depends on the destination dropping duplicates for five minutes, as SQS does. The
+    /// lease is then limited to 150 s (P9). Return `false` if every consumer drops duplicates itself.
+    fn has_deduplication_window(&self, destination: &Destination) -> bool {
+        !self.is_handler(destination)
     }
 
     /// The rest of a pause that the destination has requested. No request starts meanwhile.

@@ -10,11 +10,10 @@ use crate::model::target::HoldKind;
 use crate::store::{Store, StoreError, failed};
 
 pub(crate) mod agreement;
+pub(crate) mod identity;
 pub(crate) mod lease;
 pub(crate) mod shared_inbox;
 
-#[cfg(feature = "cli")]
-pub(crate) use lease::has_dispatcher;
 #[cfg(feature = "console")]
 pub(crate) use lease::other_sessions;
 pub(crate) use lease::{release_route_lease, renew_route_lease, route_conflicts, route_leases, running_dispatchers};

@@ -9,7 +9,7 @@ mod payload;
 
 pub use headers::check_headers;
 pub use payload::check_payload;
-#[cfg(feature = "sqs")]
+#[cfg(feature = "dispatcher")]
 pub(crate) use payload::has_surrogate_escape;
 pub(crate) use payload::{payload_size, text_body_size};
 

@@ -25,7 +25,6 @@ pub(crate) mod url;
 pub use bounds::Position;
 pub use error::StoreError;
 pub(crate) use error::failed;
-#[cfg(feature = "cli")]
 pub(crate) use login::is_refused;
 pub use login::{Account, Login, Said};
 #[doc(hidden)]

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::model::config::DispatcherConfig;
 use crate::consumer::{self, Assignment, AuditRecord, LateMessage, Refusal, Resolution};
 use crate::message::MessageId;
 use crate::model::check::{Check, Repairs};
@@ -433,6 +434,14 @@ impl Store {
 
     pub async fn consumer_audit(&self, before: Option<i64>, limit: u32) -> Result<Vec<AuditRecord>, StoreError> {
         consumer::marks::consumer_audit(self, before, limit).await
+    }
+}
+
+#[doc(hidden)]
+impl DispatcherConfig {
+    #[must_use]
+    pub fn checks_for_handlers(&self) -> Vec<Check> {
+        self.checks_without_window()
     }
 }
 

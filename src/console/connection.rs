@@ -13,7 +13,7 @@ use super::access::User;
 use super::cache::{Cache, Reading};
 use super::failure::Failure;
 use crate::consumer;
-use crate::frontend::resend::Feed;
+use crate::transport::Transports;
 use crate::frontend::sentence::{safe, sentence};
 use crate::inbox;
 use crate::inbox::effects::Contradictions;
@@ -62,12 +62,12 @@ pub(crate) struct Target {
     pub(crate) name: String,
     pub(crate) login: Login,
     /// How missing messages reach it, if it is an inbox.
-    pub(crate) feed: Option<Feed>,
+    pub(crate) feed: Option<Transports>,
 }
 
 pub(crate) struct Connection {
     pub(super) name: String,
-    pub(super) feed: Option<Feed>,
+    pub(super) feed: Option<Transports>,
     /// The last probe's result; `None` before the first.
     state: watch::Sender<Option<Result<Arc<Live>, String>>>,
 }

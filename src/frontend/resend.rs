@@ -1,21 +1,13 @@
-//! How resends are started and described.
+//! How the commands and the console describe a resend.
 
-use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde::Serialize;
 
 use super::text::{self, age, messages, one_line, precise_time};
 use super::values::Rate;
-use crate::inbox::publisher::{InboxPublisher, InboxRoutes};
-use crate::kafka::KafkaPublisher;
-use crate::kafka::settings::{Cluster, KafkaRoutes};
-use crate::publisher::Destination;
-use crate::publisher::aws::routes::Routes;
-use crate::publisher::sqs::SqsPublisher;
 use crate::resend::records::{Resend, Resent};
-use crate::resend::{Period, Preview, Purpose, Report, ResendError, Run, Wait};
-use crate::store::{Login, Store};
+use crate::resend::{Period, Preview, Purpose, Report};
 
 const UNSENDABLE: &str = "unsendable, with no room for the header outbox-original-id";
 const UNMARKED: &str =
@@ -198,68 +190,4 @@ pub(crate) fn event(resent: &Resent) -> String {
         None => format!("resent to {}", one_line(resent.queue.as_deref().unwrap_or_default())),
     };
     format!("{action} (resend {})", resent.resend_id)
-}
-
-/// Shorter than the lease of a resend.
-const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Where `resend missing` sends, and what it takes to get there.
-#[derive(Clone)]
-pub(crate) enum Feed {
-    Queue(String),
-    /// Its name as a destination, and its login.
-    Inbox(String, Login),
-    /// Its name as a destination, and its cluster.
-    Topic(String, Cluster),
-}
-
-impl Feed {
-    pub(crate) fn queue_url(&self) -> &str {
-        let (Self::Queue(name) | Self::Inbox(name, _) | Self::Topic(name, _)) = self;
-        name
-    }
-
-    /// Fails unless the destination can be used. `store` is the outbox.
-    pub(crate) async fn connect(&self, store: &Store, source: &str) -> anyhow::Result<Recipient> {
-        let routes = Routes::All(self.queue_url().to_owned());
-        Ok(match self.clone() {
-            Self::Queue(_) => Recipient::Queue(Box::pin(SqsPublisher::connect(routes, source, PUBLISH_TIMEOUT)).await?),
-            Self::Inbox(name, login) => {
-                let logins = [(Destination::new(&name), login)].into();
-                let publisher = InboxPublisher::new(InboxRoutes { routes, logins, connections: 1 }, source);
-                publisher.reach().await.map_err(anyhow::Error::msg)?;
-                Recipient::Inbox(publisher)
-            }
-            Self::Topic(_, cluster) => {
-                let publisher =
-                    KafkaPublisher::new(KafkaRoutes { cluster, routes }, store.clone(), source, PUBLISH_TIMEOUT);
-                publisher.reach().await.map_err(anyhow::Error::msg)?;
-                Recipient::Topic(publisher)
-            }
-        })
-    }
-}
-
-/// A connected [`Feed`].
-pub(crate) enum Recipient {
-    Queue(SqsPublisher),
-    Inbox(InboxPublisher),
-    Topic(KafkaPublisher),
-}
-
-/// Sends the originals to the recipient, or else makes copies.
-pub(crate) async fn complete(
-    run: Run<impl FnMut(&Resend, Option<&Wait>)>,
-    recipient: Option<&Recipient>,
-) -> Result<Report, ResendError> {
-    match recipient {
-        Some(Recipient::Queue(queue)) => Box::pin(run.publish(queue)).await,
-        Some(Recipient::Inbox(inbox)) => {
-            let report = Box::pin(run.publish(inbox)).await;
-            inbox.close().await;
-            report
-        }
-        Some(Recipient::Topic(topic)) => Box::pin(run.publish(topic)).await,
-        None => run.copy().await,
-    }
 }

@@ -1,7 +1,7 @@
 //! Results of the checks that run before a dispatcher starts.
 //!
 //! The checks themselves are where what they check is: [`DispatcherConfig::checks`](crate::DispatcherConfig::checks),
-//! [`Store::checks`](crate::Store::checks), [`SqsPublisher::checks`](crate::publisher::SqsPublisher::checks).
+//! [`Store::checks`](crate::Store::checks), [`SqsPublisher::checks`](crate::transport::sqs::SqsPublisher::checks).
 
 use std::fmt;
 use std::time::Duration;

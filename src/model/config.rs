@@ -16,8 +16,8 @@ pub const DEDUPLICATION_WINDOW: Duration = Duration::from_mins(5);
 /// expires, and its successor's duplicate must still fall within the window (P9).
 pub const MAX_LEASE: Duration = Duration::from_secs(150);
 
-/// Maximum lease if every destination is a handler, which has no deduplication window.
-const MAX_HANDLER_LEASE: Duration = Duration::from_hours(1);
+/// Maximum lease if no destination has a deduplication window.
+const MAX_LONG_LEASE: Duration = Duration::from_hours(1);
 
 /// Minimum lease. Even with the maximum publish timeout, claimed rows can queue for 500 ms.
 pub const MIN_LEASE: Duration = Duration::from_secs(2);
@@ -63,8 +63,8 @@ pub struct DispatcherConfig {
     pub group_batching: u32,
     /// Maximum publish requests in flight per destination, at least 1. Default 64.
     pub concurrency: u32,
-    /// How long this dispatcher owns claimed rows, 2 s to 150 s, or up to 1 h if every destination
-    /// is a [handler](crate::Publisher::is_handler). Default 60 s.
+    /// How long this dispatcher owns claimed rows, 2 s to 1 h. Default 60 s. At most 150 s if a
+    /// destination has a [deduplication window](crate::Publisher::has_deduplication_window), as SQS does.
     pub lease: Duration,
     /// How long a publish request may take. Default 10 s; at most half the lease.
     pub publish_timeout: Duration,
@@ -145,11 +145,15 @@ pub enum ConfigError {
     /// No time would be left between the publish timeout and the end of the lease.
     #[error("lease {} is too short: choose 2s or more, for example 60s", humantime::format_duration(*.0))]
     LeaseTooShort(Duration),
-    /// The lease is so long that a duplicate could arrive after the deduplication window.
+    /// The lease exceeds an hour, or a duplicate could arrive after the deduplication window.
     #[error(
-        "lease {} exceeds half the 5-minute SQS deduplication window: choose 150s or less{}",
+        "lease {} {}",
         humantime::format_duration(*.0),
-        if *.0 > MAX_HANDLER_LEASE { ", or up to 1h if every destination is a handler" } else { "" }
+        if *.0 > MAX_LONG_LEASE {
+            "is too long: choose 1h or less, and 150s or less with SQS or SNS"
+        } else {
+            "exceeds half the 5-minute SQS deduplication window: choose 150s or less"
+        }
     )]
     Lease(Duration),
     /// The retention is below [`MIN_RETENTION`].
@@ -183,9 +187,9 @@ impl DispatcherConfig {
         self.problems().into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// Like [`validate`](Self::validate), if every destination is a handler.
-    pub(crate) fn validate_for_handlers(&self) -> Result<(), ConfigError> {
-        self.problems_with(MAX_HANDLER_LEASE).into_iter().next().map_or(Ok(()), Err)
+    /// Like [`validate`](Self::validate), if no destination has a deduplication window.
+    pub(crate) fn validate_without_window(&self) -> Result<(), ConfigError> {
+        self.problems_with(MAX_LONG_LEASE).into_iter().next().map_or(Ok(()), Err)
     }
 
     /// All invalid settings.
@@ -241,11 +245,9 @@ impl DispatcherConfig {
         self.checks_with(MAX_LEASE, &format!(", SQS drops duplicates for {window}"))
     }
 
-    /// Like [`checks`](Self::checks), if every destination is a handler.
-    #[must_use]
-    #[doc(hidden)]
-    pub fn checks_for_handlers(&self) -> Vec<Check> {
-        self.checks_with(MAX_HANDLER_LEASE, "")
+    /// Like [`checks`](Self::checks), if no destination has a deduplication window.
+    pub(crate) fn checks_without_window(&self) -> Vec<Check> {
+        self.checks_with(MAX_LONG_LEASE, "")
     }
 
     fn checks_with(&self, max_lease: Duration, note: &str) -> Vec<Check> {
@@ -297,11 +299,11 @@ mod tests {
     }
 
     #[test]
-    fn only_handlers_allow_a_lease_of_an_hour() {
+    fn only_a_deduplication_window_forbids_a_lease_of_an_hour() {
         let config = |minutes| DispatcherConfig { lease: Duration::from_mins(minutes), ..DispatcherConfig::default() };
         assert!(config(60).validate().is_err());
-        assert_eq!(config(60).validate_for_handlers(), Ok(()));
-        assert!(config(61).validate_for_handlers().unwrap_err().to_string().contains("up to 1h"));
+        assert_eq!(config(60).validate_without_window(), Ok(()));
+        assert!(config(61).validate_without_window().unwrap_err().to_string().contains("1h or less"));
     }
 
     // P2

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::batch::Limits;
+use super::Limits;
 use super::{Destination, Publisher};
 use crate::message::{Message, MessageId};
 use crate::model::outcome::Outcome;

@@ -126,7 +126,7 @@ impl Preview {
                 self.repeated += u64::from(message.is_repeated);
                 if let Some(queue) = queue {
                     self.redirected += u64::from(message.queue.as_ref().is_some_and(|first| first != queue));
-                    self.waits_until = self.waits_until.max(message.deduplicated_until());
+                    self.waits_until = self.waits_until.max(message.deduplicated_until(queue));
                     self.count_moves(message);
                 }
                 (&mut self.messages, true)

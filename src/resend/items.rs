@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::holds;
 use crate::message::{Message, MessageId};
-use crate::model::config::DEDUPLICATION_WINDOW;
+use crate::transport::Kind;
 use crate::store::{Store, StoreError, failed};
 
 /// For a request that arrived after its retry was recorded.
@@ -75,9 +75,10 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
-    /// Until when the queue might confirm the message and drop it.
-    pub(crate) fn deduplicated_until(&self) -> Option<DateTime<Utc>> {
-        Some(self.last_sent_at? + DEDUPLICATION_WINDOW + DEDUPLICATION_MARGIN).filter(|until| *until > self.now)
+    /// Until when the destination with this label might confirm the message and drop it.
+    pub(crate) fn deduplicated_until(&self, label: &str) -> Option<DateTime<Utc>> {
+        let window = Kind::of(label).unwrap_or(Kind::Sqs).traits().deduplication_window?;
+        Some(self.last_sent_at? + window + DEDUPLICATION_MARGIN).filter(|until| *until > self.now)
     }
 }
 

@@ -10,6 +10,7 @@ use chrono::{DateTime, Utc};
 use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 
+use crate::transport::client::Clients;
 use super::error::ResendError;
 use super::items;
 use super::items::Item;
@@ -75,6 +76,14 @@ impl Pass {
 }
 
 impl<F: FnMut(&Resend, Option<&Wait>)> Run<F> {
+    /// Sends the originals through `clients`, or else makes copies.
+    pub(crate) async fn complete(self, clients: Option<&Clients>) -> Result<Report, ResendError> {
+        let Some(clients) = clients else { return self.copy().await };
+        let report = Box::pin(self.publish(clients)).await;
+        clients.disconnect().await;
+        report
+    }
+
     /// Sends the remaining messages. `publisher` must have the resend's queue and source.
     ///
     /// A message that the queue rejects stops its aggregate, which stays held. The resend then
@@ -147,7 +156,7 @@ impl<F: FnMut(&Resend, Option<&Wait>)> Run<F> {
         let candidates = items::resend_candidates(&self.store, &ids, Some(queue.label())).await?;
         let (mut finished, mut sending, mut messages) = (Vec::new(), Vec::new(), Vec::new());
         for (lane, candidate) in lanes.into_iter().zip(candidates) {
-            match (contents.remove(&lane.head.id), candidate.deduplicated_until(), candidate.obstacle) {
+            match (contents.remove(&lane.head.id), candidate.deduplicated_until(queue.label()), candidate.obstacle) {
                 (Some(mut message), None, None) => {
                     // P10: an inbox compares ids within a source, unless it is told of a move.
                     if candidate.has_room {

@@ -5,17 +5,17 @@
 use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
 
+use crate::transport::client::Client as _;
 use super::error::{RestoreError, at};
 use super::link::{Comparison, Link};
 use super::local::Local;
 use super::report::BackfillReport;
 use super::request::Mandate;
 use super::survey::Question;
-use crate::inbox::publisher::{InboxPublisher, InboxRoutes};
+use crate::transport::inbox::{InboxPublisher, Logins};
 use crate::model::target::HoldKind;
-use crate::publisher::Destination;
-use crate::publisher::aws::routes::Routes;
-use crate::publisher::names::INBOX_PREFIX;
+use crate::publisher::routes::Routes;
+use crate::transport::INBOX_PREFIX;
 use crate::reconcile::{Observation, Parties, Standing};
 use crate::resend::records::Resend;
 use crate::resend::{Draft, Purpose, Run, Wait};
@@ -144,12 +144,11 @@ impl Backfill {
         observe: impl FnMut(&Resend, Option<&Wait>),
     ) -> Result<(), RestoreError> {
         let Link { producer, source, subject, .. } = &self.link;
-        let logins = [(Destination::new(&self.destination), self.login.clone())].into();
-        let routes = InboxRoutes { routes: Routes::All(self.destination.clone()), logins, connections: 1 };
-        let inbox = InboxPublisher::new(routes, source);
+        let logins = Logins::only(&self.destination, self.login.clone(), 1);
+        let inbox = InboxPublisher::new(&Routes::All(self.destination.clone()), logins, source);
         let run = Run::acquire(producer, id, Some(mandate.rate), stop.clone(), observe).await.map_err(at(subject))?;
         let result = Box::pin(run.publish(&inbox)).await;
-        inbox.close().await;
+        inbox.disconnect().await;
         let resend::Report { resend, problems } = result.map_err(at(subject))?;
         if stop.is_cancelled() {
             return Err(RestoreError::Interrupted);

@@ -7,7 +7,7 @@ use super::link::Link;
 use super::local::{self, Local};
 use super::report::{Decision, Kind, Topic, listed};
 use super::request::{Filter, Peer, Request};
-use crate::publisher::names::KAFKA_PREFIX;
+use crate::transport;
 use crate::schema::SchemaError;
 use crate::store::{Login, Store};
 use crate::{inbox, inspect, schema};
@@ -190,7 +190,7 @@ pub(super) fn uncovered<'a>(request: &Request, inbox: &Local, links: impl Iterat
         let remedy = if sender.is_outbox {
             "name its outbox with --producer (`outbox source` there prints this name). If it has sent nothing since \
              the backup"
-        } else if source.starts_with(KAFKA_PREFIX) {
+        } else if transport::Kind::Kafka.matches(source) {
             "the backup is from before this inbox stored its positions, so rewind the stopped receivers' group to \
              that time with `kafka-consumer-groups.sh --reset-offsets`. After that"
         } else {

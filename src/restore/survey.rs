@@ -10,7 +10,8 @@ use chrono::{DateTime, SecondsFormat, Utc};
 
 use super::report::listed;
 use super::request::Filter;
-use crate::publisher::names::{INBOX_PREFIX, InboxName, WEBHOOK_PREFIX};
+use crate::transport::Kind;
+use crate::transport::inbox::InboxName;
 use crate::reconcile::{Observation, Standing, Written};
 
 /// Stands for the destination of a message that an older version sent.
@@ -147,7 +148,7 @@ impl Survey {
         if !is_named && !self.heard.contains(&stream.destination) {
             let is_other_inbox =
                 InboxName::parse(&stream.destination).is_ok_and(|inbox| !self.own_schemas.contains(inbox.schema));
-            if is_other_inbox || stream.destination.starts_with(WEBHOOK_PREFIX) {
+            if is_other_inbox || Kind::Webhook.matches(&stream.destination) {
                 return Verdict::NotMeant;
             }
             // Routes go by aggregate type, so naming the type names its destination.
@@ -201,7 +202,7 @@ impl Survey {
     }
 
     pub(super) fn has_direct_route(&self) -> bool {
-        self.destinations().iter().any(|name| name.starts_with(INBOX_PREFIX))
+        self.destinations().iter().any(|name| Kind::Inbox.matches(name))
     }
 
     /// Messages that may have been delivered, although the producer has not recorded that.

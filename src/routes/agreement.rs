@@ -6,7 +6,7 @@ use super::lease;
 use super::lease::{RouteLease, RouteTable, destination};
 use crate::model::check::{Check, State};
 use crate::publisher::Destination;
-use crate::publisher::names;
+use super::identity::identity;
 use crate::store::Store;
 
 /// The key of the route for every aggregate type that has none of its own.
@@ -14,7 +14,7 @@ const DEFAULT: &str = "";
 
 /// `None` as the aggregate type: the default route.
 pub(crate) fn table(routes: impl IntoIterator<Item = (Option<String>, Destination)>) -> RouteTable {
-    routes.into_iter().map(|(name, to)| (name.unwrap_or_default(), Some(names::identity(&to)))).collect()
+    routes.into_iter().map(|(name, to)| (name.unwrap_or_default(), Some(identity(&to)))).collect()
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -118,10 +118,3 @@ pub(crate) async fn other_sessions(store: &Store, since: tokio::time::Instant) -
     let query = sqlx::query_file_scalar!("src/routes/sql/other_sessions.sql", since.elapsed().as_secs_f64());
     query.fetch_one(store.within(&mut tx)).await.map_err(failed)
 }
-
-/// Whether any dispatcher has a route lease.
-#[cfg(feature = "cli")]
-pub(crate) async fn has_dispatcher(store: &Store) -> Result<bool, StoreError> {
-    let query = sqlx::query_file_scalar!("src/routes/sql/has_dispatcher.sql");
-    query.fetch_one(store.executor()).await.map_err(failed("read route leases"))
-}

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use super::identity::identity;
 use super::lease;
 use super::lease::{Consumer, RouteLease, destination};
 use crate::model::check::{Check, State};
 use crate::publisher::Destination;
-use crate::publisher::names;
-use crate::publisher::names::WEBHOOK_PREFIX;
+use crate::transport::Kind;
 use crate::store::{Store, StoreError};
 
 const MAX_WARNINGS: usize = 10;
@@ -86,9 +86,9 @@ pub(crate) async fn check_shared_inbox(
 }
 
 pub(crate) fn consumer(queue: &Destination, routes: &[(Option<String>, Destination)]) -> Consumer {
-    let webhooks = routes.iter().filter(|(_, to)| to.label().starts_with(WEBHOOK_PREFIX));
+    let webhooks = routes.iter().filter(|(_, to)| Kind::Webhook.matches(to.label()));
     let webhooks = webhooks.map(|(name, to)| (name.clone().unwrap_or_default(), Some(to.label().to_owned())));
-    Consumer { queue: names::identity(queue), webhooks: webhooks.collect() }
+    Consumer { queue: identity(queue), webhooks: webhooks.collect() }
 }
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ fn depth(json: &str) -> usize {
 }
 
 /// Whether JSON text has an escaped UTF-16 surrogate, paired or not.
-#[cfg(feature = "sqs")]
+#[cfg(feature = "dispatcher")]
 pub(crate) fn has_surrogate_escape(json: &str) -> bool {
     escapes(json).any(|code| matches!(code, 0xD800..=0xDFFF))
 }

@@ -14,7 +14,7 @@ from account import Account, allow_topic
 
 Json = dict[str, Any]
 KIB, MIB = 1024, 1024 * 1024
-# Codes that blame the content, as in src/aws/classify.rs.
+# Codes that blame the content, as in src/transport/aws/classify.rs.
 CONTENT = re.compile(
     r"InvalidMessageContents|InvalidParameter(Value|Combination)?|ParameterValueInvalid|InvalidAttribute(Value|Name)"
     r"|Missing(Required)?Parameter|BatchRequestTooLong|RequestEntityTooLarge|Validation(Error)?"

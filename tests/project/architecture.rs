@@ -121,10 +121,10 @@ fn every_background_task_is_watched() {
         "src/dispatcher/tasks",
         // These await each request's task, and so notice its panic.
         "src/dispatcher/publish",
-        "src/inbox/receiver/pipeline",
+        "src/transport/sqs/receiver/pipeline",
         // One token, whose absence fails a connection; and the closing of a client.
-        "src/kafka/client",
-        "src/kafka/receiver",
+        "src/transport/kafka/client",
+        "src/transport/kafka/receiver",
         // One task for each connection, and the tests of `Health`.
         "src/monitor",
         "src/telemetry/health",

@@ -156,12 +156,12 @@ fn by_class(heading: &str, codes: impl Iterator<Item = (&'static str, String)>) 
 
 #[test]
 fn error_codes_are_current() {
-    let source = read_to_string("src/aws/classify.rs").unwrap();
+    let source = read_to_string("src/transport/aws/classify.rs").unwrap();
     let (_, arms) = source.split_once("Some(match code {").unwrap();
     let codes = arms.split_once("\n}\n").unwrap().0.split('"').skip(1).step_by(2);
     let aws = by_class("SQS and SNS", codes.map(|code| (aws_error_class(code), code.to_owned())));
 
-    let source = read_to_string("src/kafka/fault.rs").unwrap();
+    let source = read_to_string("src/transport/kafka/fault.rs").unwrap();
     let named: BTreeSet<_> =
         source.split("Code::").filter_map(|rest| rest.split(|c: char| !c.is_alphanumeric()).next()).collect();
     let codes = (-200..200).filter_map(|number| RDKafkaRespErr::try_from(number).ok()).map(RDKafkaErrorCode::from);

@@ -11,7 +11,7 @@ use crate::cli::output::Output;
 use crate::frontend::gaps::summary;
 use crate::frontend::values::not_blank;
 use crate::inbox::gaps::acknowledge;
-use crate::publisher::names::KAFKA_PREFIX;
+use crate::transport::KAFKA_PREFIX;
 
 /// The topic whose gaps were dealt with.
 #[derive(Args, Debug)]

@@ -12,7 +12,7 @@ use crate::cli::progress;
 use crate::frontend::text::{self, messages, one_line};
 use crate::frontend::values::{not_blank, pair};
 use crate::inspect;
-use crate::publisher::sqs::SqsPublisher;
+use crate::transport::sqs::SqsPublisher;
 use crate::store::Store;
 
 /// The table to adopt, and how.

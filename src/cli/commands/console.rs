@@ -26,9 +26,11 @@ use crate::console::app::App;
 use crate::console::connection::{Connection, Target};
 use crate::console::jobs::Jobs;
 use crate::console::server;
-use crate::frontend::resend::Feed;
 use crate::frontend::values::{bare, name};
-use crate::publisher::names::{InboxName, KAFKA_PREFIX};
+use crate::transport::inbox::InboxName;
+use crate::transport::Transports;
+use crate::transport::inbox::Logins;
+use crate::transport::routing::Routing;
 
 const PROXY: &str = "Behind an authenticating proxy";
 
@@ -89,11 +91,12 @@ impl ConsoleArgs {
                 return Err(BadUsage::new(format!("--connect {name} names two inboxes: {remedy}")).into());
             }
             let login = connect.login(database)?;
-            let feed = match queue_url.map(str::to_owned) {
-                Some(name) if inbox.is_some() => Some(Feed::Inbox(name, login.clone())),
-                Some(name) if name.starts_with(KAFKA_PREFIX) => Some(Feed::Topic(name, self.kafka.cluster()?)),
-                url => url.map(Feed::Queue),
-            };
+            let feed = queue_url.map(|queue_url| {
+                let routing = Routing::for_resend(queue_url).map_err(BadUsage::new)?;
+                let inboxes = inbox.map(|_| Logins::only(queue_url, login.clone(), 1));
+                anyhow::Ok(Transports { inboxes, kafka: self.kafka.cluster_for(&routing)?, ..Transports::new(routing) })
+            });
+            let feed = feed.transpose()?;
             targets.push(Target { name: name.clone(), login, feed });
         }
         Ok(targets)

@@ -25,9 +25,10 @@ use crate::cli::signals;
 use crate::console::access::{Policy, Token};
 use crate::frontend::values::{Span, bare};
 use crate::inbox::handler::{Event, Handler, HandlerError};
-use crate::publisher::WebhookPublisher;
-use crate::publisher::names::{INBOX_PREFIX, InboxName};
-use crate::publisher::webhook::{Format, WebhookConfig};
+use crate::transport::webhook::WebhookPublisher;
+use crate::transport::INBOX_PREFIX;
+use crate::transport::inbox::InboxName;
+use crate::transport::webhook::{Format, WebhookConfig};
 use crate::store::{Login, StoreError};
 
 mod binaries;

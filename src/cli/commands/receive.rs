@@ -7,7 +7,7 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::kafka::SubscriptionArgs;
 use crate::cli::output::Output;
 use crate::frontend::values::Span;
-use crate::inbox::receiver::Receiver;
+use crate::transport::sqs::receiver::Receiver;
 
 /// Not `OUTBOX_QUEUE_URL`: a service that also has an outbox would consume its own outgoing queue.
 pub(crate) const QUEUE_VARIABLE: &str = "OUTBOX_RECEIVE_QUEUE_URL";

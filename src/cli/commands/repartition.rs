@@ -9,8 +9,8 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::kafka::topic;
 use crate::cli::output::Output;
 use crate::frontend::values::not_blank;
-use crate::kafka::layout;
-use crate::publisher::names::KAFKA_PREFIX;
+use crate::transport::kafka::layout;
+use crate::transport::KAFKA_PREFIX;
 
 /// The topic that has changed.
 #[derive(Args, Debug)]

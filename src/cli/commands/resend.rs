@@ -2,23 +2,24 @@
 
 use std::io::{self, IsTerminal as _};
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use serde_json::json;
 
 use self::args::{Command, Common};
 use self::report::ReportFile;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::kafka::KafkaArgs;
-use crate::cli::options::routing::check_name;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::cli::resolve::confirm;
 use crate::frontend;
-use crate::frontend::resend::{self, Feed, Plan, Recipient};
+use crate::frontend::resend::{self, Plan};
 use crate::frontend::text::messages;
 use crate::frontend::values::Rate;
-use crate::publisher::aws::routes::Routes;
-use crate::publisher::names::{INBOX_PREFIX, KAFKA_PREFIX};
+use crate::cli::failure::BadUsage;
+use crate::transport::Transports;
+use crate::transport::client::Clients;
+use crate::transport::routing::Routing;
 use crate::resend::{Draft, Purpose, Selection};
 use crate::schema;
 use crate::store::Store;
@@ -47,7 +48,7 @@ pub(crate) async fn execute(args: ResendArgs, database: &DatabaseArgs, output: O
                 None => Input::Selection(filters.selection(&store).await?),
             };
             // Before anything is held.
-            let recipient = feed(&queue_url, database, &kafka)?.connect(&store, &source).await?;
+            let recipient = connect(&queue_url, database, &kafka, &store, &source).await?;
             let purpose = Purpose::Missing { queue_url: &queue_url, source: &source, hold: !no_hold };
             start(&store, purpose, input, common, Some(recipient), output).await
         }
@@ -62,7 +63,7 @@ pub(crate) async fn execute(args: ResendArgs, database: &DatabaseArgs, output: O
         Command::Resume { id, rate, kafka } => {
             let resend = crate::resend::unfinished(&store, id).await?;
             let recipient = match resend.queue_url.zip(resend.source) {
-                Some((queue_url, source)) => Some(feed(&queue_url, database, &kafka)?.connect(&store, &source).await?),
+                Some((queue_url, source)) => Some(connect(&queue_url, database, &kafka, &store, &source).await?),
                 None => None,
             };
             run::execute(&store, id, rate.map(Rate::per_second), recipient, None, output).await
@@ -74,17 +75,17 @@ pub(crate) async fn execute(args: ResendArgs, database: &DatabaseArgs, output: O
     }
 }
 
-fn feed(queue_url: &str, database: &DatabaseArgs, kafka: &KafkaArgs) -> anyhow::Result<Feed> {
-    check_name(queue_url)?;
-    let name = queue_url.to_owned();
-    Ok(if queue_url.starts_with(KAFKA_PREFIX) {
-        Feed::Topic(name, kafka.cluster()?)
-    } else if queue_url.starts_with(INBOX_PREFIX) {
-        let login = database.inboxes(Routes::All(name.clone()), 1)?.logins.into_values().next();
-        Feed::Inbox(name, login.context("the inbox has no login")?)
-    } else {
-        Feed::Queue(name)
-    })
+/// Fails unless the destination can be used.
+async fn connect(
+    queue_url: &str,
+    database: &DatabaseArgs,
+    kafka: &KafkaArgs,
+    store: &Store,
+    source: &str,
+) -> anyhow::Result<Clients> {
+    let routing = Routing::for_resend(queue_url).map_err(BadUsage::new)?;
+    let (inboxes, kafka) = (database.inboxes(&routing, 1)?, kafka.cluster_for(&routing)?);
+    Transports { inboxes, kafka, ..Transports::new(routing) }.connect(source, store).await.map_err(anyhow::Error::msg)
 }
 
 async fn start(
@@ -92,7 +93,7 @@ async fn start(
     purpose: Purpose<'_>,
     input: Input,
     common: Common,
-    recipient: Option<Recipient>,
+    recipient: Option<Clients>,
     output: Output,
 ) -> anyhow::Result<()> {
     let Common { reason, by, dry_run, yes, rate } = common;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
+use futures::future::OptionFuture;
 use humantime::format_duration;
 use serde::Serialize;
 use tracing::{info, warn};
@@ -11,10 +12,11 @@ use tracing::{info, warn};
 use self::listen::Listen;
 use self::receiving::Source;
 use self::start::{Started, Waiting};
-use crate::cli::destinations::Publishers;
+use crate::transport::client::Clients;
+use crate::transport::lines::LinePublisher;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::dispatch::{DispatchArgs, Setup};
-use crate::cli::options::routing::{To, Way};
+use crate::cli::options::routing::{Target, To};
 use crate::cli::output::Output;
 use crate::cli::signals;
 use crate::dispatcher::{Dispatcher, Summary};
@@ -24,7 +26,6 @@ use crate::inspect::stats::Left;
 use crate::model::config::DispatcherConfig;
 use crate::model::target::HoldKind;
 use crate::publisher::Publisher as _;
-use crate::publisher::aws::routes::Routes;
 use crate::routes;
 use crate::store::Store;
 use crate::telemetry::health::Health;
@@ -35,7 +36,7 @@ mod start;
 
 pub(crate) use receiving::QueueSettings;
 
-/// The target of its log lines, which filters name and JSON lines hold: it is the subcommand's, wherever this file is.
+/// The released log target.
 const LOG: &str = "outbox::run";
 
 /// How to run a dispatcher.
@@ -81,27 +82,28 @@ pub(crate) async fn execute(
         if should_retry {
             start::with_retries(&setup, &mut waiting).await
         } else {
-            Box::pin(start::without_retries(setup.clone())).await
+            Box::pin(start::without_retries(&setup)).await
         }
     };
     let started = tokio::select! {
         started = starting => started?,
         () = stop.cancelled() => return report(None, &Summary::default(), &setup, output),
     };
-    let Started { store, source, publisher, config } = started;
-    let queues = setup.way.as_ref().map(queues).unwrap_or_default();
+    let Started { store, source, publisher, lines, config } = started;
+    let queues = setup.target.as_ref().map(Target::to_string).unwrap_or_default();
     let outbox = inspect::surroundings(&store).await.map(|surroundings| surroundings.place()).unwrap_or_default();
     announce(&config, &outbox, &queues, &source, address);
-    if let Some(Way::Lines(_)) = setup.way {
+    if lines.is_some() {
         warn_of_queues(&store, &publisher).await;
     }
     let lease = config.lease;
     let dispatcher = Dispatcher::new(store.clone(), publisher.clone(), config)?;
     let (dispatcher, receiver) = match queue.zip(setup.source_queue.as_deref()) {
         Some((queue, name)) => {
-            let receiver = match setup.subscription.clone() {
-                Some((cluster, topics)) => Source::topics(cluster, topics, &store, &source),
-                None => Source::queue(name, queue, &store, args.fail_if_left).await?,
+            let receiver = match &setup.subscription {
+                #[cfg(feature = "kafka")]
+                Some((cluster, topics)) => Source::topics(cluster.clone(), topics.clone(), &store, &source),
+                _ => Source::queue(name, queue, &store, args.fail_if_left).await?,
             };
             (dispatcher.source_queue(name), Some(receiver))
         }
@@ -116,8 +118,9 @@ pub(crate) async fn execute(
     let mut obstacle = None;
     let giving_up = async {
         tokio::select! {
-            () = publisher.unread() => {}
+            Some(()) = OptionFuture::from(lines.as_ref().map(LinePublisher::unread)) => {}
             why = blocked(&health, lease), if drain => obstacle = Some(why),
+            else => std::future::pending().await,
         }
         ending.cancel();
         std::future::pending().await
@@ -134,13 +137,13 @@ pub(crate) async fn execute(
         never = giving_up => never,
     };
     let left = if args.fail_if_left && ended.is_ok() { inspect::left(&store).await } else { Ok(Left::default()) };
-    tokio::join!(store.close(), publisher.close());
+    tokio::join!(store.close(), publisher.disconnect());
     if let Some(obstacle) = obstacle {
         bail!("the drain cannot finish: {obstacle}");
     }
     let (counts, summary) = ended?;
     report(counts, &summary, &setup, output)?;
-    if publisher.is_unread() {
+    if lines.as_ref().is_some_and(LinePublisher::is_unread) {
         bail!("the reader closed {queues}: unwritten messages remain in the outbox, run again to get them");
     }
     let in_queue = counts.filter(|_| args.fail_if_left).and_then(|it| receiving::left(it, stop.is_cancelled()));
@@ -181,23 +184,11 @@ fn report(received: Option<Received>, summary: &Summary, setup: &Setup, output: 
         format!("received {}: {stored} stored, {duplicates} duplicate, {gated} gated; ", stored + duplicates + gated)
     });
     let text = counts.unwrap_or_default() + &text(summary);
-    if setup.way == Some(Way::Lines(To::Stdout)) {
+    if setup.target == Some(Target::Lines(To::Stdout)) {
         info!(target: LOG, summary = text, "finished");
         return Ok(());
     }
     output.write(&Document { summary, received }, || text)
-}
-
-fn queues(way: &Way) -> String {
-    match way {
-        Way::Lines(To::Stdout) => "stdout".to_owned(),
-        Way::Lines(To::File(path)) => path.display().to_string(),
-        Way::Routes(Routes::All(url)) => url.clone(),
-        Way::Routes(Routes::ByAggregateType(routes)) => {
-            let routes: Vec<_> = routes.iter().map(|(aggregate_type, url)| format!("{aggregate_type}={url}")).collect();
-            routes.join(",")
-        }
-    }
 }
 
 fn announce(config: &DispatcherConfig, outbox: &str, queues: &str, source: &str, listen: Listen) {
@@ -223,7 +214,7 @@ fn announce(config: &DispatcherConfig, outbox: &str, queues: &str, source: &str,
 }
 
 /// On a live outbox, `--to` diverts messages from its consumers.
-async fn warn_of_queues(store: &Store, publisher: &Publishers) {
+async fn warn_of_queues(store: &Store, publisher: &Clients) {
     let own = publisher.destinations();
     let mut queues = routes::known(store, HoldKind::Queue, "").await.unwrap_or_default();
     queues.retain(|queue| own.iter().all(|own| own.label() != queue));

@@ -7,7 +7,7 @@ use crate::cli::options::by::By;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::frontend::values::{name, not_blank};
-use crate::publisher::webhook::source_warning;
+use crate::transport::webhook::source_warning;
 use crate::schema;
 use crate::schema::source::NewSource;
 

@@ -7,8 +7,7 @@ use url::Url;
 
 use super::database::DatabaseArgs;
 use super::named;
-use crate::kafka::settings::check_topic;
-use crate::publisher::names::{InboxName, KAFKA_PREFIX};
+use crate::transport::Kind;
 use crate::store::Login;
 
 const KEYS: [&str; 4] = ["schema", "url-file", "url-env", "queue-url"];
@@ -32,9 +31,9 @@ impl Connect {
         }
         let mut keys = BTreeMap::new();
         for (key, value) in settings? {
-            let is_destination = match value.strip_prefix(KAFKA_PREFIX) {
-                Some(topic) => check_topic(topic).is_ok(),
-                None => Url::parse(value).is_ok_and(|url| url.has_host()) || InboxName::parse(value).is_ok(),
+            let is_destination = match Kind::of(value) {
+                Some(Kind::Sqs) | None => Url::parse(value).is_ok_and(|url| url.has_host()),
+                Some(kind) => kind.traits().accepts_resends && (kind.traits().check_name)(value).is_ok(),
             };
             if key == "queue-url" && !is_destination {
                 return Err("`queue-url` is not a URL: write it as https://sqs.REGION.amazonaws.com/ACCOUNT/NAME, as \

@@ -13,11 +13,12 @@ use crate::frontend::inbox;
 use crate::frontend::sentence::sentence;
 use crate::frontend::text::one_line;
 use crate::frontend::values::{bare, database_url};
-use crate::inbox::publisher::InboxRoutes;
+use crate::transport::inbox::Logins;
 use crate::inspect;
 use crate::publisher::Destination;
-use crate::publisher::aws::routes::Routes;
-use crate::publisher::names::InboxName;
+use crate::transport::Kind;
+use crate::transport::routing::Routing;
+use crate::transport::inbox::InboxName;
 use crate::schema;
 use crate::schema::SchemaError;
 use crate::store::{Login, Store, StoreError};
@@ -154,11 +155,12 @@ impl DatabaseArgs {
         database.login()
     }
 
-    /// The logins of the inboxes that these routes lead to.
-    pub(crate) fn inboxes(&self, routes: Routes, connections: u32) -> anyhow::Result<InboxRoutes> {
+    /// The logins of the inboxes that these routes lead to, if there are any.
+    pub(crate) fn inboxes(&self, routing: &Routing, connections: u32) -> anyhow::Result<Option<Logins>> {
+        let Some(routes) = routing.to(Kind::Inbox) else { return Ok(None) };
         let login = |place: &str| Ok((Destination::new(place), self.inbox_login(place).context(place.to_owned())?));
-        let logins = routes.places().into_iter().map(login).collect::<anyhow::Result<_>>()?;
-        Ok(InboxRoutes { routes, logins, connections })
+        let by_name = routes.places().into_iter().map(login).collect::<anyhow::Result<_>>()?;
+        Ok(Some(Logins { by_name, connections }))
     }
 
     fn inbox_login(&self, place: &str) -> anyhow::Result<Login> {

@@ -1,4 +1,4 @@
-//! What `run` and `check` are given: queues, settings, and how much of the database.
+//! The options that `run`, `receive` and `check` share, and their checks.
 
 use std::time::Duration;
 
@@ -7,32 +7,29 @@ use clap::Args;
 use super::database::DatabaseArgs;
 use super::kafka::KafkaArgs;
 use super::mistakes::{check_file_name, check_route_names};
-use super::routing::{RoutingArgs, To, Way};
+use super::routing::{RoutingArgs, Target, To};
 use super::settings::SettingsArgs;
 use super::webhook::WebhookArgs;
 use crate::cli::failure::BadUsage;
 use crate::frontend::inbox::detect;
 use crate::frontend::sentence::sentence;
 use crate::frontend::values::{boolean, name, number};
-use crate::inbox;
-use crate::inbox::publisher::{InboxPublisher, InboxRoutes};
-use crate::inbox::receiver::{Receiver, ReceiverError, check_storing};
-use crate::inspect;
-use crate::kafka;
-use crate::kafka::settings::{Cluster, KafkaRoutes, Subscription};
+use crate::inbox::receiving::{ReceiverError, check_storing};
 use crate::model::check::{Check, State};
 use crate::model::config::DispatcherConfig;
-use crate::publisher::aws::routes::Routes;
-use crate::publisher::names::KAFKA_PREFIX;
-use crate::publisher::webhook::{WebhookConfig, source_warning};
-use crate::publisher::{Destination, RoutedPublisher, SqsPublisher};
 use crate::routes::agreement::check_route_conflicts;
 use crate::routes::shared_inbox::check_shared_inbox;
-use crate::schema;
 use crate::schema::SchemaError;
 use crate::store::{Login, Store, StoreError};
+use crate::transport::kafka::settings::{Cluster, Subscription};
+use crate::transport::routing::Routing;
+use crate::transport::sqs::SqsPublisher;
+use crate::transport::sqs::receiver::Receiver;
+use crate::transport::webhook::source_warning;
+use crate::transport::{Kind, Transports};
+use crate::{inbox, inspect, schema};
 
-/// What a dispatcher needs to know.
+/// The options of a dispatcher.
 #[derive(Args, Debug)]
 pub(crate) struct DispatchArgs {
     /// Name of this outbox, the prefix of every deduplication id [default: the stored name, see `outbox
@@ -68,50 +65,40 @@ pub(crate) struct DispatchArgs {
     subscription: Option<Subscription>,
 }
 
-/// Everything that was checked, and what to start with if all is well.
+/// All findings, and what a dispatcher starts with if none is a problem.
 pub(crate) struct Checked {
-    /// In the order of settings, database, queues.
+    /// In the order of settings, database, destinations.
     pub(crate) checks: Vec<Check>,
-    /// How many problems the command line and the environment are to blame for.
+    /// How many of the problems are usage errors.
     pub(crate) bad_usage: usize,
-    /// The settings.
     pub(crate) config: DispatcherConfig,
-    /// Unless there is a problem with what it needs.
-    pub(crate) ready: Option<Ready>,
+    /// The outbox and its source.
+    pub(crate) opened: Option<(Store, String)>,
 }
 
-/// What a dispatcher starts with.
-pub(crate) struct Ready {
-    pub(crate) store: Store,
-    pub(crate) way: Way,
-    pub(crate) source: String,
-}
-
-/// What the command line and the environment say, before anybody is asked.
+/// The options, validated without contacting the database or a destination.
 #[derive(Clone)]
 pub(crate) struct Setup {
-    /// What is wrong with it.
+    /// The findings of that validation.
     checks: Vec<Check>,
     pub(crate) config: DispatcherConfig,
-    pub(crate) way: Option<Way>,
-    pub(crate) webhooks: Option<WebhookConfig>,
-    pub(crate) inboxes: Option<InboxRoutes>,
-    pub(crate) kafka: Option<KafkaRoutes>,
+    /// `None` if the routes are invalid.
+    pub(crate) target: Option<Target>,
+    /// Also `None` with `--to`.
+    pub(crate) transports: Option<Transports>,
     /// The name of the queue or topics to receive from.
     pub(crate) source_queue: Option<String>,
     pub(crate) subscription: Option<(Cluster, Subscription)>,
     login: Option<Login>,
     pub(crate) source: Option<String>,
     database_connections: u32,
-    expected_rate: Option<u32>,
-    pub(crate) sns_safe_attributes: bool,
 }
 
 impl DispatchArgs {
     /// Receives from `--queue-url`, `fallback` or the topics. Routes must then lead to webhooks.
     pub(crate) fn receive(&mut self, fallback: Option<String>, topics: Option<Subscription>) -> Result<(), BadUsage> {
         self.source_queue = Some(match (self.routing.take_queue_url().or(fallback), &topics) {
-            (Some(url), None) if !url.starts_with(KAFKA_PREFIX) => url,
+            (Some(url), None) if !Kind::Kafka.matches(&url) => url,
             (None, Some(topics)) => topics.name(),
             (Some(_), None) => return Err(BadUsage::new("--queue-url reads only SQS: use --kafka-topic TOPIC")),
             (Some(_), Some(_)) => {
@@ -145,54 +132,51 @@ impl DispatchArgs {
     /// Checks the command line and the environment alone.
     pub(crate) fn read(mut self, database: &DatabaseArgs) -> Setup {
         let mut config = self.settings.config();
-        let routed = self.routing.add_debezium_routes(self.kafka.debezium()).and_then(|()| self.routing.way());
-        let has_only_webhooks = matches!(&routed, Ok((way, Some(_))) if !way.forwards());
-        let mut checks = if has_only_webhooks { config.checks_for_handlers() } else { config.checks() };
-        let (way, webhooks) = routed.map_err(|error| checks.push(problem("routes", error))).ok().unzip();
-        let webhooks = match way {
-            Some(Way::Routes(_)) => self.webhooks.apply(webhooks.flatten()),
-            _ => Ok(None),
+        let routed = self.routing.add_debezium_routes(self.kafka.debezium()).and_then(|()| self.routing.target());
+        let has_window = |routing: &Routing| routing.has(|kind| kind.traits().deduplication_window.is_some());
+        let mut checks = match &routed {
+            Ok((target, _)) if !target.routing().is_some_and(has_window) => config.checks_without_window(),
+            _ => config.checks(),
         };
+        let (target, webhooks) = routed.map_err(|error| checks.push(problem("routes", error))).ok().unzip();
+        let routing = target.as_ref().and_then(Target::routing);
+        checks.extend(routing.filter(|_| config.group_batching > 1).map(Routing::check_group_batching));
+        let webhooks = if routing.is_some() { self.webhooks.apply(webhooks.flatten()) } else { Ok(None) };
         let webhooks = webhooks.map_err(|error| checks.push(problem("webhook files", error))).ok().flatten();
-        if let Some(Way::Lines(_)) = way {
-            // they are written one after the other anyway, and so come in the order of the claim
+        if let Some(Target::Lines(_)) = target {
+            // Lines are written one at a time anyway, and so keep the order of the claim.
             config.concurrency = 1;
         }
         let login = database.login().map_err(|error| checks.push(problem("database URL", error))).ok();
         let pooled = |login: Login| if self.pgbouncer { login.through_pooler() } else { login };
         let login = login.map(pooled);
         // Without the outbox's URL, that error would only be repeated.
-        let inboxes = way.as_ref().and_then(Way::inbox_routes).filter(|_| login.is_some());
-        let inboxes = inboxes.map(|routes| database.inboxes(routes, self.database_connections)).transpose();
-        let mut inboxes = inboxes.map_err(|error| checks.push(problem("routes", error))).ok().flatten();
-        for login in inboxes.iter_mut().flat_map(|inboxes| inboxes.logins.values_mut()) {
+        let inboxes = routing.filter(|_| login.is_some()).map(|it| database.inboxes(it, self.database_connections));
+        let mut inboxes = inboxes.and_then(|it| it.map_err(|error| checks.push(problem("routes", error))).ok()?);
+        for login in inboxes.iter_mut().flat_map(|inboxes| inboxes.by_name.values_mut()) {
             *login = pooled(login.clone());
         }
-        let kafka_routes = way.as_ref().and_then(Way::kafka_routes);
-        let cluster = (kafka_routes.is_some() || self.subscription.is_some()).then(|| self.kafka.cluster());
-        let cluster =
-            cluster.transpose().map_err(|error| checks.push(problem("Kafka connection", error))).ok().flatten();
-        let kafka = cluster.clone().zip(kafka_routes).map(|(cluster, routes)| KafkaRoutes { cluster, routes });
-        let subscription = cluster.zip(self.subscription).map(|(cluster, mut subscription)| {
+        let kafka = match routing {
+            _ if self.subscription.is_some() => self.kafka.cluster().map(Some),
+            Some(routing) => self.kafka.cluster_for(routing),
+            None => Ok(None),
+        };
+        let kafka = kafka.map_err(|error| checks.push(problem("Kafka connection", error))).ok().flatten();
+        let subscription = kafka.clone().zip(self.subscription).map(|(cluster, mut subscription)| {
             subscription.type_header.clone_from(&cluster.type_header);
             (cluster, subscription)
         });
         let Self { source, source_queue, database_connections, expected_rate, sns_safe_attributes, .. } = self;
-        Setup {
-            checks,
-            config,
-            way,
-            webhooks,
-            inboxes,
-            kafka,
-            source_queue,
-            subscription,
-            login,
-            source,
-            database_connections,
+        let transports = routing.cloned().map(|routing| Transports {
+            routing,
+            publish_timeout: config.publish_timeout,
             expected_rate,
             sns_safe_attributes,
-        }
+            inboxes,
+            webhooks,
+            kafka,
+        });
+        Setup { checks, config, target, transports, source_queue, subscription, login, source, database_connections }
     }
 }
 
@@ -202,76 +186,42 @@ impl Setup {
         self.checks.iter().filter(|check| check.state == State::Problem).count()
     }
 
-    /// Checks the settings, the database and the queues; all of them, whatever is wrong with one.
-    pub(crate) async fn check(self) -> Checked {
-        let bad_usage = self.problems();
-        let (outbox, queues) = tokio::join!(Box::pin(self.check_outbox()), Box::pin(self.check_destinations()));
+    /// Checks the settings, the database and the destinations, and continues after a problem.
+    pub(crate) async fn check(&self) -> Checked {
+        let outbox = Box::pin(self.check_outbox()).await;
         let opened = outbox.opened.as_ref().map(|(store, source)| (store, source.as_str()));
-        let topics = Box::pin(self.check_kafka(opened)).await;
-        let Self { mut checks, mut config, way, .. } = self;
-        config.wake_up &= !outbox.is_pooled;
-        checks.extend(outbox.checks);
-        checks.extend(queues);
-        if let (Some(url), Some((store, _))) = (&self.source_queue, opened) {
-            if url.starts_with(KAFKA_PREFIX) {
-                checks.push(check_storing(store).await);
-            } else {
-                checks.extend(Box::pin(Receiver::checks(store, url)).await);
-            }
+        let mut checks = [self.checks.clone(), outbox.checks, Box::pin(self.check_destinations(opened)).await].concat();
+        match (&self.source_queue, opened) {
+            (Some(name), Some((store, _))) if Kind::Kafka.matches(name) => checks.push(check_storing(store).await),
+            (Some(url), Some((store, _))) => checks.extend(Box::pin(Receiver::checks(store, url)).await),
+            _ => {}
         }
-        checks.extend(topics);
-        let ready = outbox.opened.zip(way).map(|((store, source), way)| Ready { store, way, source });
-        Checked { checks, bad_usage: bad_usage + usize::from(outbox.is_bad_usage), config, ready }
+        let config = DispatcherConfig { wake_up: self.config.wake_up && !outbox.is_pooled, ..self.config.clone() };
+        Checked { checks, bad_usage: self.problems() + usize::from(outbox.is_bad_usage), config, opened: outbox.opened }
     }
 
-    /// What the login is for, and whether all is well for that, if it is not for dispatchers.
+    /// The checks for a role that is not a dispatcher's. `None` if it is one.
     pub(crate) async fn check_work(&self) -> Option<Vec<Check>> {
         let store = Store::log_in_by(self.login.clone()?, 1).await.ok()?;
-        let checks = inspect::check_work(&store, self.way.is_some()).await;
+        let checks = inspect::check_work(&store, self.target.is_some()).await;
         store.close().await;
         checks
     }
 
-    /// `None` with `--to`, or if the routes are invalid.
-    const fn routes(&self) -> Option<&Routes> {
-        match &self.way {
-            Some(Way::Routes(routes)) => Some(routes),
-            _ => None,
+    /// Checks the destinations, and the topics that are read. `opened` is the database, and its source.
+    pub(crate) async fn check_destinations(&self, opened: Option<(&Store, &str)>) -> Vec<Check> {
+        let mut checks = Vec::new();
+        if let Some(transports) = &self.transports {
+            checks.extend(transports.checks(opened.map(|(store, _)| store)).await);
         }
-    }
-
-    /// Checks queues, topics, inboxes and webhooks. AWS credentials are looked up only for the first two.
-    pub(crate) async fn check_destinations(&self) -> Vec<Check> {
-        let mut checks = match self.way.as_ref().and_then(Way::aws_routes) {
-            Some(routes) => RoutedPublisher::checks(&routes, self.config.publish_timeout, self.expected_rate).await,
-            None => Vec::new(),
-        };
-        if let Some(inboxes) = &self.inboxes {
-            // It sends nothing, so the source does not matter.
-            let publisher = InboxPublisher::new(inboxes.clone(), "");
-            checks.extend(publisher.checks().await);
-            publisher.close().await;
-        }
-        if let Some(webhooks) = &self.webhooks {
-            checks.extend(webhooks.checks().await);
-        }
-        if let Some(Way::Lines(To::File(path))) = &self.way {
+        if let Some(Target::Lines(To::File(path))) = &self.target {
             checks.extend(check_file_name(path));
         }
-        for check in checks.iter_mut().filter(|check| self.sns_safe_attributes && check.name == "unsafe attributes") {
-            check.state = State::Ok;
-            check.finding = "sent in a form that a FilterPolicy on other attributes does not drop".into();
+        #[cfg(feature = "kafka")]
+        if let (Some((cluster, topics)), Some((_, source))) = (&self.subscription, opened) {
+            checks.extend(Box::pin(crate::transport::kafka::check_subscription(cluster, topics, source)).await);
         }
         checks
-    }
-
-    /// Checks the topics that are sent to or read. `opened` is the database, and its source.
-    pub(crate) async fn check_kafka(&self, opened: Option<(&Store, &str)>) -> Vec<Check> {
-        match (&self.kafka, &self.subscription, opened) {
-            (Some(routes), ..) => kafka::check_destinations(routes, opened.map(|(store, _)| store)).await,
-            (_, Some((cluster, topics)), Some((_, source))) => kafka::check_subscription(cluster, topics, source).await,
-            _ => Vec::new(),
-        }
     }
 
     /// Opens the database and checks it.
@@ -284,8 +234,9 @@ impl Setup {
                 return Outbox { checks: vec![problem("connection", error)], is_bad_usage, ..Outbox::default() };
             }
         };
-        let forwards = self.way.as_ref().is_some_and(Way::forwards);
-        let (receives, writes_lines) = (self.source_queue.is_some(), matches!(self.way, Some(Way::Lines(_))));
+        let routing = self.target.as_ref().and_then(Target::routing);
+        let forwards = routing.is_some_and(|routing| routing.has(|kind| kind != Kind::Webhook));
+        let (receives, writes_lines) = (self.source_queue.is_some(), matches!(self.target, Some(Target::Lines(_))));
         let intent = Intent { receives, forwards, writes_lines, source: self.source.as_deref() };
         if let Some((mismatch, is_bad_usage)) = intent.check(&store).await {
             store.close().await;
@@ -301,24 +252,24 @@ impl Setup {
         }
         checks.extend(inspect::checks(&store).await);
         let is_newer = matches!(schema::check_schema(&store).await, Err(SchemaError::Newer { .. }));
-        // of a schema that does not fit is reported already
-        let is_well = |checks: &[Check]| checks.iter().all(|check| check.state != State::Problem);
-        if self.config.retention.is_some() && is_well(&checks) {
+        // A schema that does not fit is reported already, and would fail the checks below.
+        let has_no_problem = |checks: &[Check]| checks.iter().all(|check| check.state != State::Problem);
+        if self.config.retention.is_some() && has_no_problem(&checks) {
             checks.push(inspect::check_retention(&store).await);
         }
-        if let Some(Routes::ByAggregateType(routes)) = self.routes()
-            && is_well(&checks)
-        {
-            let aggregate_types: Vec<_> = routes.keys().cloned().collect();
+        let routes = routing.map_or(&[][..], Routing::routes);
+        let aggregate_types: Vec<_> = routes.iter().filter_map(|route| route.aggregate_type.clone()).collect();
+        if !aggregate_types.is_empty() && has_no_problem(&checks) {
             checks.push(inspect::check_routes(&store, &aggregate_types).await);
             checks.extend(check_route_names(&store, &aggregate_types).await);
         }
-        if is_well(&checks) {
+        if has_no_problem(&checks) {
             checks.push(schema::check_identity(&store, self.source.as_deref()).await);
-            if let Some(routes) = self.routes() {
-                checks.push(check_route_conflicts(&store, destinations(routes)).await);
+            let routes: Vec<_> = routes.iter().map(|it| (it.aggregate_type.clone(), it.destination.clone())).collect();
+            if !routes.is_empty() {
+                checks.push(check_route_conflicts(&store, routes.clone()).await);
                 if let Some(queue) = &self.source_queue {
-                    checks.extend(check_shared_inbox(&store, queue, &destinations(routes)).await);
+                    checks.extend(check_shared_inbox(&store, queue, &routes).await);
                 }
             }
         }
@@ -329,13 +280,13 @@ impl Setup {
         let opened = match source {
             Ok(source) => {
                 checks.push(SqsPublisher::check_source(&source));
-                let warning = self.webhooks.as_ref().and_then(|_| source_warning(&source));
+                let warning = self.transports.as_ref().and_then(|it| it.webhooks.as_ref().and_then(|_| source_warning(&source)));
                 checks.extend(warning.map(|finding| Check::new("event source", State::Warning, finding)));
                 Some((store, source))
             }
-            // why it could not be read is among the problems already, unless it is one of its own
+            // An earlier problem is the likely cause.
             Err(error) => {
-                if is_well(&checks) {
+                if has_no_problem(&checks) {
                     checks.push(problem("source name", error));
                 }
                 None
@@ -345,26 +296,17 @@ impl Setup {
     }
 }
 
-/// What the database side came to.
+/// The result of checking the database.
 #[derive(Default)]
 pub(crate) struct Outbox {
     pub(crate) checks: Vec<Check>,
-    /// The outbox, and the name in front of its deduplication ids.
+    /// The outbox, and its source.
     pub(crate) opened: Option<(Store, String)>,
     /// Through a pooler in transaction mode.
     pub(crate) is_pooled: bool,
     /// A newer program has migrated it, which this one cannot use.
     pub(crate) is_newer: bool,
     pub(crate) is_bad_usage: bool,
-}
-
-fn destinations(routes: &Routes) -> Vec<(Option<String>, Destination)> {
-    match routes {
-        Routes::All(url) => vec![(None, Destination::new(url))],
-        Routes::ByAggregateType(routes) => {
-            routes.iter().map(|(name, url)| (Some(name.clone()), Destination::new(url))).collect()
-        }
-    }
 }
 
 fn problem(name: &'static str, error: impl Into<anyhow::Error>) -> Check {

@@ -4,12 +4,14 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::EnumValueParser;
 use clap::{Args, ValueEnum};
-use url::Url;
 
+use crate::transport::Kind;
+use crate::transport::kafka::NOT_BUILT;
+use crate::transport::routing::Routing;
 use super::webhook::unquoted;
 use crate::cli::failure::BadUsage;
 use crate::frontend::values::{Bare, bare, boolean, entries, name, words};
-use crate::kafka::settings::{Cluster, OAuth, Sasl, Subscription, Tls, check_topic, topic_of};
+use crate::transport::kafka::settings::{Cluster, Mechanism, Subscription, check_topic, topic_of};
 
 /// How to reach a cluster. They are ignored unless a route or a subscription needs them.
 #[derive(Args, Clone, Debug)]
@@ -34,8 +36,8 @@ pub(crate) struct KafkaArgs {
     private_key: Option<PathBuf>,
     /// SASL mechanism; aws-msk-iam uses the AWS default credentials chain
     #[arg(long = "kafka-sasl", value_name = "MECHANISM", env = "OUTBOX_KAFKA_SASL", hide_env_values = true)]
-    #[arg(value_parser = Bare(EnumValueParser::<Mechanism>::new()), ignore_case = true)]
-    sasl: Option<Mechanism>,
+    #[arg(value_parser = Bare(EnumValueParser::<Sasl>::new()), ignore_case = true)]
+    sasl: Option<Sasl>,
     /// SASL user name, or OAuth client id
     #[arg(long = "kafka-username", value_name = "NAME", env = "OUTBOX_KAFKA_USERNAME", hide_env_values = true)]
     #[arg(value_parser = name)]
@@ -97,7 +99,7 @@ fn topics(text: &str) -> Result<Names, &'static str> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Mechanism {
+enum Sasl {
     Plain,
     #[value(name = "scram-sha-256")]
     ScramSha256,
@@ -113,97 +115,67 @@ impl KafkaArgs {
         self.debezium.iter().flat_map(|names| &names.0).map(String::as_str)
     }
 
-    pub(crate) fn cluster(&self) -> Result<Cluster, BadUsage> {
+    /// The cluster, if a route leads to it.
+    pub(crate) fn cluster_for(&self, routing: &Routing) -> Result<Option<Cluster>, BadUsage> {
+        routing.has(|kind| kind == Kind::Kafka).then(|| self.cluster()).transpose()
+    }
+
+    pub(super) fn cluster(&self) -> Result<Cluster, BadUsage> {
         if !cfg!(feature = "kafka") {
-            return Err(BadUsage::new(
-                "this program was built without Kafka: install a release package, or build with `--features kafka`",
-            ));
+            return Err(BadUsage::new(NOT_BUILT));
         }
         let [ca_file, certificate, key, password, properties] =
             [&self.authorities, &self.certificate, &self.private_key, &self.password, &self.properties]
-                .map(|path| path.as_deref().map(|path| unquoted(path).to_owned()));
-        let identity = match (certificate, key) {
-            (None, Some(_)) => {
-                return Err(BadUsage::new("--kafka-key-file needs a certificate: add --kafka-cert-file"));
-            }
-            (certificate, key) => certificate.map(|certificate| (certificate.clone(), key.unwrap_or(certificate))),
-        };
-        let sasl = self.sasl(password.as_deref())?;
-        let has_tls = self.tls || ca_file.is_some() || identity.is_some() || matches!(sasl, Some(Sasl::MskIam));
-        Ok(Cluster {
-            brokers: brokers(self.brokers.as_deref().unwrap_or_default()).map_err(BadUsage::new)?,
-            tls: has_tls.then_some(Tls { ca_file, identity }),
-            sasl,
-            properties,
-            debezium: self.debezium().flat_map(|entry| words(entry).chain([entry])).map(str::to_owned).collect(),
-            type_header: self.type_header.clone(),
-        })
+                .map(|path| path.as_deref().map(unquoted));
+        let mut cluster = brokers(self.brokers.as_deref().unwrap_or_default()).map_err(BadUsage::new)?;
+        if let Some(certificate) = certificate {
+            cluster = cluster.with_client_certificate(certificate, key.unwrap_or(certificate));
+        } else if key.is_some() {
+            return Err(BadUsage::new("--kafka-key-file needs a certificate: add --kafka-cert-file"));
+        }
+        if self.tls {
+            cluster = cluster.with_tls();
+        }
+        cluster = ca_file.into_iter().fold(cluster, Cluster::with_ca_file);
+        cluster = properties.into_iter().fold(cluster, Cluster::with_properties_file);
+        cluster.debezium = self.debezium().flat_map(|entry| words(entry).chain([entry])).map(str::to_owned).collect();
+        cluster.type_header.clone_from(&self.type_header);
+        self.with_sasl(cluster, password).map_err(BadUsage::new)
     }
 
-    fn sasl(&self, file: Option<&Path>) -> Result<Option<Sasl>, BadUsage> {
-        if self.sasl != Some(Mechanism::Oauthbearer) && (self.oauth_url.is_some() || self.oauth_scope.is_some()) {
-            return Err(BadUsage::new("a --kafka-oauth-* option is set: add --kafka-sasl oauthbearer"));
+    fn with_sasl(&self, cluster: Cluster, file: Option<&Path>) -> Result<Cluster, &'static str> {
+        const ENDPOINT: &str =
+            "oauthbearer needs a token endpoint: set --kafka-oauth-url to an https:// URL without a login";
+        if self.sasl != Some(Sasl::Oauthbearer) && (self.oauth_url.is_some() || self.oauth_scope.is_some()) {
+            return Err("a --kafka-oauth-* option is set: add --kafka-sasl oauthbearer");
         }
-        let login = || {
-            let missing = "this --kafka-sasl needs a login: add --kafka-username and --kafka-password-file";
-            self.username.clone().zip(file.map(Path::to_owned)).ok_or_else(|| BadUsage::new(missing))
-        };
+        let missing = "this --kafka-sasl needs a login: add --kafka-username and --kafka-password-file";
+        let login = self.username.as_deref().zip(file).ok_or(missing);
         let mechanism = match self.sasl {
-            Some(Mechanism::Plain) => "PLAIN",
-            Some(Mechanism::ScramSha256) => "SCRAM-SHA-256",
-            Some(Mechanism::ScramSha512) => "SCRAM-SHA-512",
-            Some(Mechanism::Oauthbearer) => {
-                let (url, (client_id, file)) = (self.token_endpoint()?, login()?);
-                return Ok(Some(Sasl::OAuth(Box::new(OAuth {
-                    url,
-                    scope: self.oauth_scope.clone(),
-                    client_id,
-                    file,
-                }))));
+            Some(Sasl::Plain) => Mechanism::Plain,
+            Some(Sasl::ScramSha256) => Mechanism::ScramSha256,
+            Some(Sasl::ScramSha512) => Mechanism::ScramSha512,
+            Some(Sasl::Oauthbearer) => {
+                let (url, (client_id, file)) = (self.oauth_url.as_deref().ok_or(ENDPOINT)?, login?);
+                return cluster.with_oauth(bare(url), client_id, file, self.oauth_scope.as_deref()).or(Err(ENDPOINT));
             }
             _ if self.username.is_some() || file.is_some() => {
-                return Err(BadUsage::new(
-                    "a Kafka user name or password is set: add --kafka-sasl plain, scram-sha-256, scram-sha-512 or \
-                     oauthbearer",
-                ));
+                return Err("a Kafka user name or password is set: add --kafka-sasl plain, scram-sha-256, \
+                            scram-sha-512 or oauthbearer");
             }
-            other => return Ok(other.map(|_| Sasl::MskIam)),
+            Some(Sasl::AwsMskIam) => return Ok(cluster.with_msk_iam()),
+            None => return Ok(cluster),
         };
-        let (username, file) = login()?;
-        Ok(Some(Sasl::Password { mechanism, username, file }))
-    }
-
-    fn token_endpoint(&self) -> Result<Url, BadUsage> {
-        let url = self.oauth_url.as_deref().and_then(|text| Url::parse(bare(text)).ok());
-        url.filter(|url| url.scheme() == "https" && url.username().is_empty() && url.password().is_none()).ok_or_else(
-            || {
-                BadUsage::new(
-                    "oauthbearer needs a token endpoint: set --kafka-oauth-url to an https:// URL without a login",
-                )
-            },
-        )
+        login.map(|(username, file)| cluster.with_password(mechanism, username, file))
     }
 }
 
-fn brokers(text: &str) -> Result<String, &'static str> {
-    let brokers: Vec<_> = entries(text).collect();
-    let is_host = |host: &str| {
-        let name = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-        name.is_some_and(|address| address.parse::<std::net::Ipv6Addr>().is_ok())
-            || !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
-    };
-    let is_broker = |broker: &&str| {
-        broker
-            .rsplit_once(':')
-            .is_some_and(|(host, port)| is_host(host) && port.parse::<std::num::NonZeroU16>().is_ok())
-    };
-    if brokers.is_empty() {
-        Err("no Kafka brokers are set: pass --kafka-brokers HOST:PORT, or set OUTBOX_KAFKA_BROKERS")
-    } else if brokers.iter().all(is_broker) {
-        Ok(brokers.join(","))
-    } else {
-        Err("--kafka-brokers is invalid: write HOST:PORT without a scheme or login, separated by commas")
+fn brokers(text: &str) -> Result<Cluster, &'static str> {
+    if entries(text).next().is_none() {
+        return Err("no Kafka brokers are set: pass --kafka-brokers HOST:PORT, or set OUTBOX_KAFKA_BROKERS");
     }
+    Cluster::new(entries(text))
+        .or(Err("--kafka-brokers is invalid: write HOST:PORT without a scheme or login, separated by commas"))
 }
 
 /// What a receiver reads.
@@ -269,7 +241,7 @@ mod tests {
 
     #[test]
     fn brokers_are_hosts_with_ports() {
-        assert_eq!(brokers(" \"a.b:9092, [::1]:9093,\" ").as_deref(), Ok("a.b:9092,[::1]:9093"));
+        assert_eq!(brokers(" \"a.b:9092, [::1]:9093,\" ").unwrap().brokers, "a.b:9092,[::1]:9093");
         for text in ["", "a", "a:0", "a:x", ":9092", "a:1 b:2", "a:1;b:2", "SSL://a:1", "user:secret@a:1"] {
             assert!(brokers(text).is_err(), "{text}");
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use crate::transport::Kind;
 use crate::cli::failure::BadUsage;
 use crate::frontend::text::one_line;
 use crate::frontend::values::bare;
@@ -10,9 +11,6 @@ use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::model::target::HoldKind;
 use crate::operator;
 use crate::store::Store;
-
-/// What comes before the colon of a destination, or of a guess at one.
-const SCHEMES: [&str; 8] = ["arn", "http", "https", "inbox", "kafka", "sns", "sqs", "webhook"];
 
 const SEND_WITH: &str =
     "to send messages, use --queue-url, --route or --webhook; for a file of that name, start it with ./";
@@ -40,8 +38,10 @@ pub(super) fn check_file_name(path: &Path) -> Option<Check> {
     })
 }
 
+/// Whether it comes before the colon of a destination, or of a guess at one.
 fn is_scheme(word: &str) -> bool {
-    SCHEMES.iter().any(|scheme| scheme.eq_ignore_ascii_case(word.trim_matches([' ', '"', '\''])))
+    let word = word.trim_matches([' ', '"', '\'']).to_ascii_lowercase();
+    ["sns", "sqs"].contains(&&*word) || Kind::of(&format!("{word}://")).is_some()
 }
 
 /// Warns of routes whose aggregate type is written as a pattern or a list. Any name is a valid type, so

@@ -7,7 +7,7 @@ use super::named;
 use crate::frontend::time::moment;
 use crate::model::target::HoldKind;
 use crate::operator::HoldTarget;
-use crate::publisher::names::is_database_name;
+use crate::transport::inbox::is_database_name;
 use crate::restore::{Filter, Peer};
 
 const KEYS: [&str; 8] =

@@ -5,9 +5,9 @@ use std::time::SystemTime;
 use anyhow::{Context as _, anyhow, bail};
 use aws_credential_types::Credentials;
 
-use crate::aws::presign::{escaped, presign};
+use crate::transport::aws::presign::{escaped, presign};
 use crate::frontend::values::bare;
-use crate::publisher::sqs::identity;
+use crate::transport::sqs::identity;
 
 /// A password for `user` at this RDS endpoint, by the credentials of the AWS default chain.
 ///

@@ -1,23 +1,20 @@
-//! Where a message goes, as the command line says it.
+//! The options that choose destinations.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
 
 use clap::Args;
 
+use crate::transport::lines::LinePublisher;
 use super::mistakes::reject_destination_as_file;
 use crate::cli::failure::BadUsage;
 use crate::frontend::values::{bare, unquoted, words};
-use crate::kafka::settings::{DEBEZIUM_TOPIC, check_topic};
-use crate::publisher::aws::routes::Routes;
-use crate::publisher::names::{INBOX_PREFIX, InboxName, KAFKA_PREFIX};
-use crate::publisher::webhook::{self, WebhookConfig};
-
-/// The start of a route to a webhook, and of its name.
-const WEBHOOK: &str = "webhook:";
-
-/// How a queue URL, a topic ARN, an inbox or a Kafka topic starts.
-const PLACES: [&str; 5] = ["https://", "http://", "arn:", INBOX_PREFIX, KAFKA_PREFIX];
+use crate::transport::kafka::settings::DEBEZIUM_TOPIC;
+use crate::publisher::routes::Routes;
+use crate::transport::{KAFKA_PREFIX, Kind, WEBHOOK_PREFIX};
+use crate::transport::routing::{Route, Routing};
+use crate::transport::webhook::{self, WebhookConfig};
 
 const MALFORMED: &str = "write AGGREGATE_TYPE= followed by webhook:URL, inbox:SCHEMA, kafka:TOPIC, a queue URL \
                          or a topic ARN, and a comma in a URL as %2C";
@@ -59,50 +56,46 @@ pub(crate) enum To {
 
 /// Where messages go.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
-    /// A webhook appears by its name, so this is safe to log.
-    Routes(Routes),
+pub(crate) enum Target {
+    Routes(Routing),
     Lines(To),
+}
+
+impl Target {
+    /// `None` with `--to`.
+    pub(crate) const fn routing(&self) -> Option<&Routing> {
+        match self {
+            Self::Routes(routing) => Some(routing),
+            Self::Lines(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Routes(routing) => routing.fmt(f),
+            Self::Lines(To::Stdout) => f.write_str("stdout"),
+            Self::Lines(To::File(path)) => path.display().fmt(f),
+        }
+    }
+}
+
+impl To {
+    pub(crate) fn open(&self) -> Result<LinePublisher, BadUsage> {
+        match self {
+            Self::Stdout => LinePublisher::to_stdout().map_err(|error| BadUsage::new(format!("--to: {error}"))),
+            Self::File(path) => LinePublisher::to_file(path).map_err(|error| {
+                BadUsage::new(format!("--to: {} cannot be opened ({error}): choose a writable file", path.display()))
+            }),
+        }
+    }
 }
 
 /// Aggregate types, and the destination of each. The error of a list that names a webhook is
 /// reported later, because clap's error would echo a token in the URL.
 #[derive(Clone, Debug)]
 struct RouteList(Result<Vec<(String, String)>, &'static str>);
-
-impl Way {
-    /// The routes to queues and topics, if there are any.
-    pub(crate) fn aws_routes(&self) -> Option<Routes> {
-        self.routes_to(|place| !is_webhook(place) && !is_inbox(place) && !is_kafka(place))
-    }
-
-    /// The routes to Kafka topics, if there are any.
-    pub(crate) fn kafka_routes(&self) -> Option<Routes> {
-        self.routes_to(is_kafka)
-    }
-
-    /// The routes to inboxes, if there are any.
-    pub(crate) fn inbox_routes(&self) -> Option<Routes> {
-        self.routes_to(is_inbox)
-    }
-
-    /// Whether a route leads to a queue, a topic or an inbox.
-    pub(crate) fn forwards(&self) -> bool {
-        self.routes_to(|place| !is_webhook(place)).is_some()
-    }
-
-    fn routes_to(&self, is_wanted: impl Fn(&str) -> bool) -> Option<Routes> {
-        match self {
-            Self::Lines(_) => None,
-            Self::Routes(Routes::All(place)) => is_wanted(place).then(|| Routes::All(place.clone())),
-            Self::Routes(Routes::ByAggregateType(routes)) => {
-                let mut routes = routes.clone();
-                routes.retain(|_, place| is_wanted(place));
-                (!routes.is_empty()).then_some(Routes::ByAggregateType(routes))
-            }
-        }
-    }
-}
 
 impl RoutingArgs {
     pub(crate) const fn has_queue_and_handler(&self) -> bool {
@@ -127,7 +120,7 @@ impl RoutingArgs {
         {
             match route(name).or(for_all) {
                 None => drop(added.insert(name.to_owned(), format!("{KAFKA_PREFIX}{DEBEZIUM_TOPIC}{name}"))),
-                Some(place) if is_kafka(place) => {}
+                Some(place) if Kind::Kafka.matches(place) => {}
                 Some(_) => {
                     return Err(BadUsage::new(format!(
                         "--kafka-debezium names `{name}`, whose destination is not Kafka: remove one of them"
@@ -144,8 +137,8 @@ impl RoutingArgs {
         self.queue_url = None;
     }
 
-    /// The way, if exactly one was chosen, and the webhooks on it.
-    pub(crate) fn way(self) -> Result<(Way, Option<WebhookConfig>), BadUsage> {
+    /// The target, if exactly one was chosen, and the webhooks of its routes.
+    pub(crate) fn target(self) -> Result<(Target, Option<WebhookConfig>), BadUsage> {
         if let Some(To::File(path)) = &self.to {
             reject_destination_as_file(path)?;
         }
@@ -156,33 +149,31 @@ impl RoutingArgs {
             Some(_) if self.webhook.is_some() => {
                 Err(BadUsage::new("--to and --webhook are both given: keep one of them"))
             }
-            Some(to) => Ok((Way::Lines(to), None)),
+            Some(to) => Ok((Target::Lines(to), None)),
             None => {
                 let mut routes = self.routes()?;
                 let webhooks = extract_webhooks(&mut routes)?;
-                Ok((Way::Routes(routes), webhooks))
+                Ok((Target::Routes(Routing::parse(&routes).map_err(BadUsage::new)?), webhooks))
             }
         }
     }
 
     fn routes(self) -> Result<Routes, BadUsage> {
         let queue_url = self.queue_url.filter(|url| !url.is_empty());
-        queue_url.as_deref().map(check_name).transpose()?;
         let webhook = self.webhook.as_deref().map(bare).filter(|url| !url.is_empty());
-        let webhook = webhook.map(|url| format!("{WEBHOOK}{url}"));
+        let webhook = webhook.map(|url| format!("{WEBHOOK_PREFIX}{url}"));
         let lists = self.route.into_iter().map(|list| list.0).collect::<Result<Vec<_>, _>>();
         let lists = lists.map_err(|remedy| BadUsage::new(format!("a --route is invalid: {remedy}")))?;
         let mut routes = BTreeMap::new();
         for (aggregate_type, url) in lists.into_iter().flatten() {
-            check_name(&url)?;
             if let Some(first) = routes.insert(aggregate_type.clone(), url) {
-                let first = public_name(&first)?;
+                let first = Route::parse(None, &public_name(&first)?).map_err(BadUsage::new)?.destination;
                 return Err(BadUsage::new(format!(
                     "aggregate type `{aggregate_type}` has two routes, one to {first}: keep one of them"
                 )));
             }
         }
-        if self.is_receiving && (webhook.is_none() && routes.is_empty() || !routes.values().all(|to| is_webhook(to))) {
+        if self.is_receiving && (webhook.is_none() && routes.is_empty() || !routes.values().all(|to| Kind::Webhook.matches(to))) {
             return Err(BadUsage::new(
                 "received messages need a handler: use --webhook URL, or --route AGGREGATE_TYPE=webhook:URL",
             ));
@@ -209,42 +200,19 @@ impl RoutingArgs {
     }
 }
 
-fn is_webhook(place: &str) -> bool {
-    place.starts_with(WEBHOOK)
-}
-
-fn is_inbox(place: &str) -> bool {
-    place.starts_with(INBOX_PREFIX)
-}
-
-fn is_kafka(place: &str) -> bool {
-    place.starts_with(KAFKA_PREFIX)
-}
-
-/// Not in a value parser: clap's error would echo a database URL that was written by mistake.
-pub(crate) fn check_name(place: &str) -> Result<(), BadUsage> {
-    if let Some(topic) = place.strip_prefix(KAFKA_PREFIX) {
-        return check_topic(topic).map_err(|remedy| BadUsage::new(format!("the name of a topic is invalid: {remedy}")));
-    }
-    match InboxName::parse(place) {
-        Err(remedy) if is_inbox(place) => Err(BadUsage::new(format!("the name of an inbox is invalid: {remedy}"))),
-        _ => Ok(()),
-    }
-}
-
 /// Replaces a webhook's URL, which may contain a token, with its name.
 fn public_name(place: &str) -> Result<String, BadUsage> {
-    let Some(url) = place.strip_prefix(WEBHOOK) else { return Ok(place.to_owned()) };
+    let Some(url) = place.strip_prefix(WEBHOOK_PREFIX) else { return Ok(place.to_owned()) };
     webhook::destination(url).map(|name| name.to_string()).map_err(|error| BadUsage::new(error.to_string()))
 }
 
 /// Moves the URLs of webhooks out of the routes, and leaves their names.
 fn extract_webhooks(routes: &mut Routes) -> Result<Option<WebhookConfig>, BadUsage> {
     let (config, places) = match routes {
-        Routes::All(place) => (place.strip_prefix(WEBHOOK).map(WebhookConfig::new), vec![place]),
+        Routes::All(place) => (place.strip_prefix(WEBHOOK_PREFIX).map(WebhookConfig::new), vec![place]),
         Routes::ByAggregateType(routes) => {
             let urls: Vec<_> =
-                routes.iter().filter_map(|(name, to)| Some((name.as_str(), to.strip_prefix(WEBHOOK)?))).collect();
+                routes.iter().filter_map(|(name, to)| Some((name.as_str(), to.strip_prefix(WEBHOOK_PREFIX)?))).collect();
             ((!urls.is_empty()).then(|| WebhookConfig::by_aggregate_type(urls)), routes.values_mut().collect())
         }
     };
@@ -280,8 +248,8 @@ fn to(text: &str) -> Result<To, String> {
 fn place(text: &str) -> Result<String, String> {
     let text = bare(text);
     let place = text.trim_end_matches('/');
-    // scripts give an empty one where their variable is not set
-    let is_place = PLACES.iter().any(|begin| place.starts_with(begin));
+    let is_place = Kind::of(place).is_some_and(|kind| kind != Kind::Webhook);
+    // A script passes an empty one if its variable is unset.
     if text.is_empty() || is_place && !is_arn_of_queue(place) {
         return Ok(place.to_owned());
     }
@@ -290,9 +258,8 @@ fn place(text: &str) -> Result<String, String> {
         .to_owned())
 }
 
-/// Whether this is what a queue is called in policies.
 fn is_arn_of_queue(place: &str) -> bool {
-    place.starts_with("arn:") && place.split(':').nth(2) == Some("sqs")
+    Kind::Sns.matches(place) && place.split(':').nth(2) == Some("sqs")
 }
 
 fn routes(text: &str) -> Result<RouteList, String> {
@@ -317,17 +284,16 @@ fn has_second_route(route: &str) -> bool {
         let name = pair[0].trim().rsplit(['?', '&']).next().unwrap_or_default();
         let value = pair[1].trim_start().trim_start_matches(['"', '\'']);
         name.contains(|c: char| c.is_whitespace() || c == ';' || c == '|')
-            && PLACES.iter().chain([&WEBHOOK]).any(|begin| value.starts_with(begin))
+            && Kind::of(value).is_some()
     })
 }
 
 fn route(text: &str) -> Result<(String, String), String> {
     let (aggregate_type, url) = bare(text).split_once('=').unwrap_or_default();
-    if is_inbox(bare(text)) && url.is_empty() {
-        return Err("expected AGGREGATE_TYPE=inbox:SCHEMA; for all types, use --queue-url inbox:SCHEMA".to_owned());
-    }
-    if is_kafka(bare(text)) && url.is_empty() {
-        return Err("expected AGGREGATE_TYPE=kafka:TOPIC; for all types, use --queue-url kafka:TOPIC".to_owned());
+    for (kind, syntax) in [(Kind::Inbox, "inbox:SCHEMA"), (Kind::Kafka, "kafka:TOPIC")] {
+        if kind.matches(bare(text)) && url.is_empty() {
+            return Err(format!("expected AGGREGATE_TYPE={syntax}; for all types, use --queue-url {syntax}"));
+        }
     }
     if bare(aggregate_type).is_empty() || bare(url).is_empty() {
         return Err(
@@ -335,8 +301,8 @@ fn route(text: &str) -> Result<(String, String), String> {
                 .to_owned(),
         );
     }
-    let place = match bare(url).strip_prefix(WEBHOOK) {
-        Some(url) => format!("{WEBHOOK}{}", bare(url)),
+    let place = match bare(url).strip_prefix(WEBHOOK_PREFIX) {
+        Some(url) => format!("{WEBHOOK_PREFIX}{}", bare(url)),
         None => place(url)?,
     };
     Ok((aggregate_type.to_owned(), place))
@@ -436,7 +402,7 @@ mod properties {
             if let Ok(Routes::ByAggregateType(routes)) = try_read(&[format!("--route={list}")]) {
                 for (name, place) in routes {
                     prop_assert!(!name.trim().is_empty() && !place.contains(','));
-                    prop_assert!(is_webhook(&place) || PLACES.iter().any(|begin| place.starts_with(begin)));
+                    prop_assert!(Kind::of(&place).is_some());
                 }
             }
         }

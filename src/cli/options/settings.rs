@@ -19,8 +19,8 @@ pub(crate) struct SettingsArgs {
     /// Dispatcher name, stored in `lease_owner` for diagnosis [default: HOSTNAME-PID]
     #[arg(long, env = "OUTBOX_OWNER", hide_env_values = true, value_name = "NAME", value_parser = name)]
     owner: Option<String>,
-    /// How long a claim (a batch that this dispatcher takes to send) is reserved for it, 2s to 150s;
-    /// up to 1h if all destinations are webhooks
+    /// How long a claim (a batch that this dispatcher takes to send) is reserved for it, 2s to 1h;
+    /// at most 150s with SQS or SNS
     #[arg(long, env = "OUTBOX_LEASE", hide_env_values = true, value_name = "DURATION", allow_hyphen_values = true)]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.lease)))]
     lease: Span,

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use clap::Args;
 
 use crate::frontend::values::{bare, boolean};
-use crate::publisher::webhook::{Format, WebhookConfig};
+use crate::transport::webhook::{Format, WebhookConfig};
 
 /// How requests are signed, authorized and formatted.
 #[derive(Args, Debug)]

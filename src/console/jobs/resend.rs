@@ -4,24 +4,26 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 
+use crate::transport::Transports;
 use super::job::{Job, Request};
-use crate::frontend::resend::{Feed, Plan, complete, next_steps};
+use crate::frontend::resend::{Plan, next_steps};
 use crate::frontend::sentence::{safe, sentence};
 use crate::resend::records::Resend;
 use crate::resend::{self, Draft, Purpose, Report, Run, Selection, Wait};
 
 /// Sends the originals to `feed`, or else makes copies.
-pub(crate) async fn run(job: Arc<Job>, selection: Selection, feed: Option<Feed>) -> Result<(), String> {
+pub(crate) async fn run(job: Arc<Job>, selection: Selection, feed: Option<Transports>) -> Result<(), String> {
     Box::pin(execute(&job, &selection, feed.as_ref())).await.map_err(|error| safe(&sentence(&error)))
 }
 
-async fn execute(job: &Job, selection: &Selection, feed: Option<&Feed>) -> anyhow::Result<()> {
+async fn execute(job: &Job, selection: &Selection, feed: Option<&Transports>) -> anyhow::Result<()> {
     let Request { live, by, reason, rate, .. } = &job.request;
     let source = live.access.sources.first().map_or("", String::as_str);
+    let queue_url = feed.map(|feed| feed.routing.to_string()).unwrap_or_default();
     let (purpose, recipient) = match feed {
         Some(feed) => {
-            let recipient = feed.connect(&live.store, source).await?;
-            (Purpose::Missing { queue_url: feed.queue_url(), source, hold: true }, Some(recipient))
+            let recipient = feed.connect(source, &live.store).await.map_err(anyhow::Error::msg)?;
+            (Purpose::Missing { queue_url: &queue_url, source, hold: true }, Some(recipient))
         }
         None => (Purpose::Again { repeat: false }, None),
     };
@@ -43,7 +45,7 @@ async fn execute(job: &Job, selection: &Selection, feed: Option<&Feed>) -> anyho
     };
     let run = async {
         let run = Run::acquire(&live.store, id, None, job.stop.clone(), observe).await?;
-        complete(run, recipient.as_ref()).await
+        run.complete(recipient.as_ref()).await
     };
     let unfinished = || format!("resend {id} is unfinished, and keeps any holds: {}", next_steps(id));
     let Report { resend, problems, .. } = run.await.with_context(unfinished)?;

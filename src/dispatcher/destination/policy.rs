@@ -53,7 +53,7 @@ pub(crate) enum Prefetch {
 /// How the destination recognizes a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Identity {
-    /// By a stable id, within the deduplication window. That limits the lease (P9).
+    /// By a stable id, at the broker or at its consumers (P9).
     Windowed,
     /// By id and revision, in a durable record. In an inbox, responses are compared with it (P10).
     Recorded,

@@ -64,7 +64,7 @@ pub(super) fn of(work: &str, is_inbox: bool) -> Vec<(&'static str, Vec<Probe>)> 
         "producer" => vec![("enqueue", enqueue())],
         "receiver" if is_inbox => {
             let receive = run("receive", query_file!("src/inbox/sql/receive.sql", "[]"));
-            let store = run("store positions", query_file!("src/kafka/sql/store.sql", "[]", json!([])));
+            let store = run("store positions", query_file!("src/transport/kafka/sql/store.sql", "[]", json!([])));
             vec![("outbox_receive", vec![receive, store])]
         }
         "handler" if is_inbox => vec![("outbox_apply", vec![run("apply", sqlx::query(APPLY))])],
@@ -169,7 +169,7 @@ fn dispatcher() -> Vec<Probe> {
         explain("expire destinations", query_file!("src/routes/sql/destinations_forgotten.sql")),
         explain("record an outage", query_file!("src/routes/sql/trouble_found.sql", "", "", "", "", "", 0.0, 0.0)),
         run("end an outage", query_file!("src/routes/sql/trouble_over.sql", "", "", "")),
-        explain("record a topic", query_file!("src/kafka/sql/layout_record.sql", "", "", 0)),
+        explain("record a topic", query_file!("src/transport/kafka/sql/layout_record.sql", "", "", 0)),
     ]
 }
 
@@ -187,7 +187,7 @@ fn operator() -> Vec<Probe> {
         run("apply again", query_file!("src/operator/sql/apply_again.sql", UNUSED_ID, UNUSED_ID, "", "")),
         run("audit a view", query_file!("src/operator/sql/view.sql", 0, "")),
         run("acknowledge gaps", query_file!("src/inbox/sql/acknowledge.sql", "", "", "")),
-        run("repartition", query_file!("src/kafka/sql/repartition.sql", "", "", "")),
+        run("repartition", query_file!("src/transport/kafka/sql/repartition.sql", "", "", "")),
     ]
 }
 

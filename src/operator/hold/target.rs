@@ -10,7 +10,7 @@ use crate::model::target::HoldKind;
 use crate::operator::error::OperatorError;
 use crate::operator::moves::shard;
 use crate::publisher::Destination;
-use crate::publisher::names::{INBOX_PREFIX, KAFKA_PREFIX, WEBHOOK_PREFIX};
+use crate::transport::{Kind, WEBHOOK_PREFIX};
 use crate::routes;
 use crate::store::Store;
 
@@ -144,13 +144,13 @@ impl HoldTarget {
 /// name or as `webhook:URL`.
 fn destination_name(input: &str) -> String {
     #[cfg(feature = "webhook")]
-    if let Some(Ok(webhook)) = input.trim().strip_prefix(WEBHOOK_PREFIX).map(crate::publisher::webhook::destination) {
+    if let Some(Ok(webhook)) = input.trim().strip_prefix(WEBHOOK_PREFIX).map(crate::transport::webhook::destination) {
         return webhook.label().to_owned();
     }
     let destination = Destination::new(input.trim().trim_end_matches('/'));
     let label = destination.label();
-    let has_prefix =
-        ["sns:", INBOX_PREFIX, KAFKA_PREFIX, WEBHOOK_PREFIX].iter().any(|prefix| label.starts_with(prefix));
+    // A queue's ARN starts as a topic's does.
+    let has_prefix = label.starts_with("sns:") || Kind::of(label).is_some_and(|kind| kind != Kind::Sns);
     if has_prefix { label } else { label.rsplit(':').next().unwrap_or_default() }.to_owned()
 }
 

@@ -4,7 +4,8 @@ use serde::Serialize;
 
 use super::shard::Standing;
 use crate::message::MessageId;
-use crate::publisher::names::{ANY_WEBHOOK, InboxName};
+use crate::routes::identity::ANY_WEBHOOK;
+use crate::transport::inbox::InboxName;
 use crate::routes::lease::{RouteLease, destination};
 
 /// A phase of a move.

@@ -8,9 +8,7 @@ SELECT own.aggregate_id AS "aggregate_id?", own.queue AS "queue?",
        outbox_resend_obstacle(m.id, $2::text IS NULL) AS obstacle,
        earlier.is_resent IS TRUE AS "is_repeated!",
        -- A topic may have delivered it to this queue, and older versions recorded no destination.
-       -- An inbox has no deduplication window, and neither has Kafka.
-       CASE WHEN starts_with($2, 'inbox:') OR starts_with($2, 'kafka:') THEN NULL
-            WHEN (own.queue = $2 OR own.queue LIKE 'sns:%') IS FALSE THEN earlier.sent_at
+       CASE WHEN (own.queue = $2 OR own.queue LIKE 'sns:%') IS FALSE THEN earlier.sent_at
             ELSE greatest(earlier.sent_at, own.done_at) END AS last_sent_at,
        ARRAY(SELECT p.source FROM outbox_source_period AS p
              WHERE own.done_at BETWEEN p.started_at AND p.ends_at) AS "sources!",

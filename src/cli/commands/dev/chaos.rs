@@ -15,7 +15,8 @@ use super::report::{ROLLED_BACK, Report};
 use crate::inbox::rollback;
 use crate::message::{Message, MessageId};
 use crate::model::outcome::{Outcome, Trouble};
-use crate::publisher::{Destination, Limits, Publisher, WebhookPublisher};
+use crate::publisher::{Destination, Limits, Publisher};
+use crate::transport::webhook::WebhookPublisher;
 use crate::store::{Store, StoreError};
 
 /// Long enough for the aggregate's next message to be applied first.

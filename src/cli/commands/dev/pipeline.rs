@@ -11,8 +11,9 @@ use super::report::Report;
 use crate::cli::commands::migrate::check_place;
 use crate::console::connection::Target;
 use crate::dispatcher::{Dispatcher, DispatcherError};
-use crate::frontend::resend::Feed;
-use crate::inbox::publisher::{InboxPublisher, InboxRoutes};
+use crate::transport::Transports;
+use crate::transport::routing::Routing;
+use crate::transport::inbox::Logins;
 use crate::inspect::gates::{GateFilter, GateOrder};
 use crate::inspect::stats::Left;
 use crate::inspect::surroundings::Surroundings;
@@ -21,9 +22,8 @@ use crate::model::backoff::Backoff;
 use crate::model::config::{DispatcherConfig, MIN_LEASE};
 use crate::model::outcome::{Patience, Verdict};
 use crate::model::target::HoldKind;
-use crate::publisher::aws::routes::Routes;
-use crate::publisher::names::INBOX_PREFIX;
-use crate::publisher::{Destination, Publisher};
+use crate::transport::INBOX_PREFIX;
+use crate::publisher::Publisher;
 use crate::store::{Login, Store, StoreError};
 use crate::{inbox, inspect, routes, schema};
 
@@ -147,6 +147,11 @@ impl Pipeline {
         format!("{INBOX_PREFIX}{}", self.inbox_schema)
     }
 
+    fn transports(&self) -> Result<Transports, String> {
+        let inboxes = Some(Logins::only(&self.route(), self.inbox_login.clone(), CONNECTIONS));
+        Ok(Transports { inboxes, ..Transports::new(Routing::for_resend(&self.route())?) })
+    }
+
     /// What the console shows.
     pub(super) fn targets(&self) -> Vec<Target> {
         vec![
@@ -154,7 +159,7 @@ impl Pipeline {
             Target {
                 name: "inbox".to_owned(),
                 login: self.inbox_login.clone(),
-                feed: Some(Feed::Inbox(self.route(), self.inbox_login.clone())),
+                feed: self.transports().ok(),
             },
         ]
     }
@@ -166,9 +171,9 @@ impl Pipeline {
         shows_payload: bool,
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
-        let logins = [(Destination::new(&self.route()), self.inbox_login.clone())].into();
-        let routes = InboxRoutes { routes: Routes::All(self.route()), logins, connections: CONNECTIONS };
-        let publisher = InboxPublisher::new(routes, &schema::source(&self.outbox).await?);
+        let source = schema::source(&self.outbox).await?;
+        let publisher = async { self.transports()?.open(&source, &self.outbox).await };
+        let publisher = publisher.await.map_err(anyhow::Error::msg)?;
         let report = self.report.clone();
         let sender = Dispatcher::new(self.outbox.clone(), publisher.clone(), self.config(Duration::from_secs(10)))?;
         let sender = sender.observe(move |message: &Message, verdict: &Verdict| {
@@ -197,7 +202,7 @@ impl Pipeline {
             tokio::join!(watching, async { ended(Box::pin(sender.run(ending.clone())).await) }, async {
                 ended(Box::pin(deliverer.run(ending.clone())).await)
             });
-        publisher.close().await;
+        publisher.disconnect().await;
         watched.and(sent).and(applied)
     }
 

@@ -10,10 +10,11 @@ use serde::Serialize;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::transport::client::Clients;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::cli::signals::stop_token;
-use crate::frontend::resend::{self, Plan, Recipient, next_steps};
+use crate::frontend::resend::{self, Plan, next_steps};
 use crate::frontend::text::{messages, one_line};
 use crate::resend::records::Resend;
 use crate::resend::{Report, ResendError, Run, Wait};
@@ -37,14 +38,14 @@ pub(super) async fn execute(
     store: &Store,
     id: i64,
     rate: Option<NonZeroU32>,
-    recipient: Option<Recipient>,
+    recipient: Option<Clients>,
     plan: Option<Plan>,
     output: Output,
 ) -> anyhow::Result<()> {
     let (stop, bar) = (stop_token()?, progress::bar(0, "resent"));
     let result = Box::pin(async {
         let run = Run::acquire(store, id, rate, stop.clone(), observer(&bar)).await?;
-        resend::complete(run, recipient.as_ref()).await
+        run.complete(recipient.as_ref()).await
     });
     let result = result.await;
     bar.finish_and_clear();

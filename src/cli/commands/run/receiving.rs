@@ -11,9 +11,10 @@ use crate::cli::failure::BadUsage;
 use crate::dispatcher::{Dispatcher, Summary};
 use crate::frontend::text::messages;
 use crate::inbox::Received;
-use crate::inbox::receiver::{Receiver, ReceiverError};
-use crate::kafka::KafkaReceiver;
-use crate::kafka::settings::{Cluster, Subscription};
+use crate::transport::sqs::receiver::Receiver;
+use crate::inbox::receiving::ReceiverError;
+#[cfg(feature = "kafka")]
+use crate::transport::kafka::{KafkaReceiver, settings::{Cluster, Subscription}};
 use crate::publisher::Publisher;
 use crate::store::Store;
 use crate::telemetry::health::Health;
@@ -27,6 +28,7 @@ pub(crate) struct QueueSettings {
 /// What fills an inbox.
 pub(super) enum Source {
     Queue(Receiver),
+    #[cfg(feature = "kafka")]
     Topics(Box<KafkaReceiver>),
 }
 
@@ -44,6 +46,7 @@ impl Source {
         Ok(Self::Queue(if fail_if_left { receiver.confirm_empty(counter_lag) } else { receiver }))
     }
 
+    #[cfg(feature = "kafka")]
     pub(super) fn topics(cluster: Cluster, subscription: Subscription, store: &Store, source: &str) -> Self {
         info!(target: LOG, queue = subscription.name(), group = subscription.group(source), "receiving");
         Self::Topics(Box::new(KafkaReceiver::new(cluster, subscription, store, source)))
@@ -53,6 +56,7 @@ impl Source {
         match self {
             Self::Queue(receiver) if is_drain => receiver.health(health).drain(stop).await,
             Self::Queue(receiver) => receiver.health(health).run(stop).await,
+            #[cfg(feature = "kafka")]
             Self::Topics(receiver) => receiver.receive(health, stop, is_drain).await,
         }
     }

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::bail;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::LOG;
-use crate::cli::destinations::Publishers;
-use crate::cli::failure::StartupFailed;
-use crate::cli::options::dispatch::{Ready, Setup};
+use crate::cli::options::routing::Target;
+use crate::transport::client::Clients;
+use crate::transport::lines::LinePublisher;
+use crate::cli::failure::{BadUsage, StartupFailed};
+use crate::cli::options::dispatch::Setup;
 use crate::frontend::sentence::safe;
 use crate::model::backoff::Backoff;
 use crate::model::check::{Check, State};
@@ -17,44 +19,61 @@ use crate::model::config::DispatcherConfig;
 use crate::monitor::Monitor;
 use crate::store::Store;
 
-/// Between two checks of what is waited for.
+/// The pause between two attempts.
 const PAUSE: Backoff = Backoff { base: Duration::from_millis(500), cap: Duration::from_secs(5) };
 
-/// How often the log reports what is still waited for.
+/// How often the log repeats what the startup waits for.
 const REPORT_EVERY: Duration = Duration::from_mins(1);
 
-/// What a dispatcher is made of.
+/// The parts of a dispatcher.
 pub(super) struct Started {
     pub(super) store: Store,
     pub(super) source: String,
-    pub(super) publisher: Publishers,
+    pub(super) publisher: Clients,
+    /// With `--to`, the only client of `publisher`.
+    pub(super) lines: Option<LinePublisher>,
     pub(super) config: DispatcherConfig,
 }
 
+impl Started {
+    /// Contacts no destination.
+    async fn new(setup: &Setup, (store, source): (Store, String), config: DispatcherConfig) -> anyhow::Result<Self> {
+        let lines = open_lines(setup)?;
+        let publisher = match (&lines, &setup.transports) {
+            (Some(lines), _) => Clients::only(lines.clone()),
+            (_, Some(transports)) => transports.open(&source, &store).await.map_err(anyhow::Error::msg)?,
+            _ => bail!("no destination is set"),
+        };
+        Ok(Self { store, source, publisher, lines, config })
+    }
+}
+
+fn open_lines(setup: &Setup) -> Result<Option<LinePublisher>, BadUsage> {
+    if let Some(Target::Lines(to)) = &setup.target { to.open().map(Some) } else { Ok(None) }
+}
+
 /// Starts only if every check passes on the first attempt.
-pub(super) async fn without_retries(setup: Setup) -> anyhow::Result<Started> {
-    let checked = setup.clone().check().await;
+pub(super) async fn without_retries(setup: &Setup) -> anyhow::Result<Started> {
+    let checked = setup.check().await;
     let problems = problems(&checked.checks);
-    let config = checked.config;
-    let Some(Ready { store, way, source }) = checked.ready.filter(|_| problems.is_empty()) else {
+    let Some(opened) = checked.opened.filter(|_| problems.is_empty()) else {
         let is_bad_usage = problems.len() == checked.bad_usage;
         return Err(StartupFailed { problems, is_bad_usage }.into());
     };
     warn_of(&checked.checks);
-    // the check has asked every queue
-    let publisher = Publishers::open(way, &source, &setup, &store).await?;
-    Ok(Started { store, source, publisher, config })
+    Started::new(setup, opened, checked.config).await
 }
 
-/// As soon as the database can be used. Queues are left to [`reach`].
+/// Starts as soon as the database can be used. Destinations are left to [`reach`].
 pub(super) async fn with_retries(setup: &Setup, waiting: &mut Waiting<'_>) -> anyhow::Result<Started> {
-    let way = || setup.way.clone().context("no destination is set");
     let mut config = setup.config.clone();
-    // what no waiting heals is refused first; the name in front of deduplication ids may have to come from the database
-    let name = setup.source.as_deref().unwrap_or("outbox");
-    Publishers::validate(way()?, name, setup).await?;
+    // Permanent errors come first. The stored source is not known yet, so any valid name stands in.
+    open_lines(setup)?;
+    if let Some(transports) = &setup.transports {
+        transports.validate(setup.source.as_deref().unwrap_or("outbox")).await.map_err(anyhow::Error::msg)?;
+    }
     let mut tries = 0;
-    let (store, source) = loop {
+    let opened = loop {
         let outbox = setup.check_outbox().await;
         let problems = problems(&outbox.checks);
         match (outbox.opened, problems.first()) {
@@ -77,23 +96,20 @@ pub(super) async fn with_retries(setup: &Setup, waiting: &mut Waiting<'_>) -> an
         tries += 1;
     };
     waiting.on(None);
-    // until each was there once
     waiting.set_monitor(Some("the destinations have not responded yet".into()));
-    let publisher = Publishers::open(way()?, &source, setup, &store).await?;
-    Ok(Started { store, source, publisher, config })
+    Started::new(setup, opened, config).await
 }
 
-/// Asks for every queue until each was there once. Messages go to those that are, meanwhile.
-pub(super) async fn reach(setup: &Setup, publisher: &Publishers, opened: (&Store, &str), mut waiting: Waiting<'_>) {
+/// Retries until every destination has responded once. Those that have already get messages.
+pub(super) async fn reach(setup: &Setup, publisher: &Clients, opened: (&Store, &str), mut waiting: Waiting<'_>) {
     let mut tries = 0;
-    while let Some(error) = publisher.reach().await {
+    while let Err(error) = publisher.connect().await {
         waiting.on(Some(&error));
         tokio::time::sleep(PAUSE.full_jitter(tries)).await;
         tries += 1;
     }
     waiting.on(None);
-    warn_of(&setup.check_destinations().await);
-    warn_of(&Box::pin(setup.check_kafka(Some(opened))).await);
+    warn_of(&Box::pin(setup.check_destinations(Some(opened))).await);
 }
 
 fn problems(checks: &[Check]) -> Vec<String> {
@@ -107,7 +123,7 @@ fn warn_of(checks: &[Check]) {
     }
 }
 
-/// Reports what is waited for: the log, and whoever asks whether this process is ready.
+/// Reports what the startup waits for, to the log and to the readiness probe.
 pub(super) struct Waiting<'m> {
     monitor: Option<&'m Monitor>,
     logged: Option<(String, Instant)>,
@@ -124,7 +140,7 @@ impl<'m> Waiting<'m> {
         }
     }
 
-    /// `None`: nothing any more.
+    /// `None`: the wait has ended.
     fn on(&mut self, obstacle: Option<&str>) {
         let obstacle = obstacle.map(safe);
         self.set_monitor(obstacle.clone());

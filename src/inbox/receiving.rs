@@ -1,0 +1,132 @@
+//! What the receivers of all transports share: their errors, their counts, and the pause after a failure.
+
+use std::time::Duration;
+
+use tokio::task::JoinError;
+use tokio_util::sync::CancellationToken;
+
+use super::{Received, receive};
+use crate::model::check::Check;
+use crate::model::backoff::Backoff;
+use crate::store::{Store, StoreError};
+use crate::telemetry::health::{Obstacle, Pulse};
+use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
+
+/// The released log targets.
+const LOG: &str = "ordered_outbox::receiver::pause";
+const LOG_GATED: &str = "ordered_outbox::receiver::pipeline";
+
+const BACKOFF: Backoff = Backoff { base: Duration::from_millis(100), cap: Duration::from_secs(5) };
+
+/// A failed request.
+pub(crate) struct InboundError {
+    /// The cause and its remedy.
+    pub(crate) text: String,
+    /// It may end without an operator.
+    pub(crate) is_transient: bool,
+}
+
+/// Reports failures, and waits before the next attempt.
+pub(crate) struct Pause {
+    pulse: Pulse,
+    is_drain: bool,
+    stop: CancellationToken,
+    /// The step that fails, and how often it was retried.
+    failing: Option<(&'static str, u32)>,
+    logged: Repeated,
+}
+
+impl Pause {
+    pub(crate) const fn new(pulse: Pulse, is_drain: bool, stop: CancellationToken) -> Self {
+        Self { pulse, is_drain, stop, failing: None, logged: Repeated::new() }
+    }
+
+    pub(crate) const fn is_active(&self) -> bool {
+        self.failing.is_some()
+    }
+
+    /// Waits after a failure. Returns whether to retry, which a stopping receiver does not.
+    pub(crate) async fn after(&mut self, step: &'static str, error: InboundError) -> Result<bool, ReceiverError> {
+        let retries = self.report(step, error)?;
+        let wait = tokio::time::sleep(BACKOFF.full_jitter(retries));
+        Ok(self.stop.run_until_cancelled(wait).await.is_some())
+    }
+
+    /// Reports a failure without waiting. Returns how often it was retried.
+    pub(crate) fn report(&mut self, step: &'static str, error: InboundError) -> Result<u32, ReceiverError> {
+        metrics::receive_failed(step);
+        if self.is_drain && !error.is_transient {
+            return Err(ReceiverError::Blocked(error.text));
+        }
+        let retries = self.failing.map_or(0, |(_, retries)| retries.saturating_add(1));
+        if self.failing.replace((step, retries)).is_none() {
+            metrics::receivers_paused().increment(1);
+        }
+        repeated!(target: LOG, self.logged, warn, step, error = error.text, "receiving is paused; retrying");
+        self.pulse.report(Some(if error.is_transient { Obstacle::Outage } else { Obstacle::Rejected(error.text) }));
+        Ok(retries)
+    }
+
+    pub(crate) async fn after_store(&mut self, error: StoreError) -> Result<bool, ReceiverError> {
+        let is_transient = matches!(Obstacle::from(&error), Obstacle::Outage);
+        self.after("store", InboundError { text: error.to_string(), is_transient }).await
+    }
+
+    /// Ends the pause if this step caused it.
+    pub(crate) fn succeeded(&mut self, step: &'static str) {
+        if let Some((_, retries)) = self.failing.take_if(|(failing, _)| *failing == step) {
+            metrics::receivers_paused().decrement(1);
+            self.pulse.report(None);
+            if retries > 0 {
+                tracing::info!(target: LOG, step, "receiving has resumed");
+            }
+        }
+    }
+}
+
+impl Drop for Pause {
+    fn drop(&mut self) {
+        metrics::receivers_paused().decrement(u8::from(self.is_active()));
+    }
+}
+
+/// Adds what one statement has stored to the total and the metrics.
+pub(crate) fn count(total: &mut Received, Received { stored, duplicates, gated, .. }: Received) {
+    static GATED: Repeated = Repeated::new();
+    total.stored += stored;
+    total.duplicates += duplicates;
+    total.gated += gated;
+    metrics::received(stored, duplicates, gated);
+    if gated > 0 {
+        repeated!(target: LOG_GATED, GATED, error, messages = gated, "received messages were stored as gates");
+    }
+}
+
+pub(crate) async fn check_storing(store: &Store) -> Check {
+    match receive(&store.clone().with_query_timeout(), "[]").await {
+        Ok(_) => Check::ok("receiving", "the role can store messages in this inbox"),
+        Err(error) => Check::problem("receiving", &error),
+    }
+}
+
+/// A receiver failed. Messages that it has not stored remain in the queue.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReceiverError {
+    /// The store is an outbox, or is not migrated.
+    #[error(
+        "this schema is not an inbox, and an outbox would send received messages again: select the inbox with \
+         --schema, or create one with `outbox migrate --inbox --schema NAME`"
+    )]
+    NotAnInbox,
+    /// The visibility timeout is out of range.
+    #[error("the visibility timeout is invalid: use whole seconds from 1s to 12h")]
+    VisibilityTimeout,
+    /// A drain met a failure that needs an operator.
+    #[error("the drain cannot finish: {0}")]
+    Blocked(String),
+    /// A task panicked.
+    #[error("a task of the receiver failed, which is a bug: {0}")]
+    Panicked(#[from] JoinError),
+}

@@ -1,0 +1,203 @@
+//! The list of transports. Each is one module here, with both directions if it has two.
+//!
+//! `run`, `check`, `resend` and the console all reach a destination through this file. To add a
+//! transport, declare its module, add it to [`Kind`] and [`Kind::ALL`], and complete each `match` below.
+
+use std::time::Duration;
+
+use crate::model::config::DEDUPLICATION_WINDOW;
+use crate::publisher::Limits;
+use crate::sendable::MAX_BYTES;
+#[cfg(feature = "cli")]
+use {
+    self::client::AnyClient,
+    self::routing::Routing,
+    crate::model::check::Check,
+    crate::publisher::Routes,
+    crate::store::Store,
+};
+
+#[cfg(feature = "sqs")]
+pub(crate) mod aws;
+pub(crate) mod client;
+pub(crate) mod inbox;
+pub(crate) mod kafka;
+#[cfg(feature = "sqs")]
+pub mod lines;
+#[cfg(feature = "sns")]
+pub mod routed;
+#[cfg(feature = "cli")]
+pub(crate) mod routing;
+#[cfg(feature = "sns")]
+pub mod sns;
+#[cfg(feature = "sqs")]
+pub mod sqs;
+#[cfg(feature = "webhook")]
+pub mod webhook;
+
+pub(crate) const INBOX_PREFIX: &str = "inbox:";
+pub(crate) const KAFKA_PREFIX: &str = "kafka:";
+pub(crate) const WEBHOOK_PREFIX: &str = "webhook:";
+
+/// A kind of destination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
+    Sqs,
+    Sns,
+    Inbox,
+    Webhook,
+    Kafka,
+}
+
+/// What is true of every destination of one kind.
+#[derive(Clone, Copy)]
+pub(crate) struct Traits {
+    /// How its name starts.
+    pub(crate) prefixes: &'static [&'static str],
+    /// Validates a whole name. The error is a remedy, and never quotes the name: it may have a password.
+    pub(crate) check_name: fn(&str) -> Result<(), String>,
+    /// The limits of one request. A single destination may have lower ones.
+    pub(crate) limits: Limits,
+    /// How long the destination drops a duplicate by itself. If it does, the lease must end within that
+    /// time (P9), and a resend waits until it has passed.
+    pub(crate) deduplication_window: Option<Duration>,
+    pub(crate) batch: Batch,
+    /// Whether `resend missing` may send there.
+    pub(crate) accepts_resends: bool,
+}
+
+/// What a request that fails can leave behind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Batch {
+    /// All of its messages, or none.
+    Atomic,
+    /// The first messages of an aggregate.
+    Sequential,
+    /// Any of its messages, so group batching can reorder them (P2).
+    Independent,
+}
+
+impl Kind {
+    /// In the order of the findings of `outbox check`.
+    pub(crate) const ALL: &[Self] = &[Self::Sqs, Self::Sns, Self::Inbox, Self::Webhook, Self::Kafka];
+
+    /// The kind of the destination with this name. `None` for a custom publisher's, and for a queue's label.
+    pub(crate) fn of(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|kind| kind.matches(name))
+    }
+
+    pub(crate) fn matches(self, name: &str) -> bool {
+        self.traits().prefixes.iter().any(|prefix| name.starts_with(prefix))
+    }
+
+    pub(crate) const fn traits(self) -> Traits {
+        // Their publishers validate a URL or an ARN, together with the region.
+        let any_name = |_: &str| Ok(());
+        match self {
+            Self::Sqs => Traits {
+                prefixes: &["https://", "http://"],
+                check_name: any_name,
+                limits: Limits { entries: 10, bytes: MAX_BYTES },
+                deduplication_window: Some(DEDUPLICATION_WINDOW),
+                batch: Batch::Independent,
+                accepts_resends: true,
+            },
+            // A resend would reach every subscriber.
+            Self::Sns => Traits { prefixes: &["arn:"], accepts_resends: false, ..Self::Sqs.traits() },
+            Self::Inbox => Traits {
+                prefixes: &[INBOX_PREFIX],
+                check_name: inbox::check_name,
+                limits: Limits { entries: 100, bytes: MAX_BYTES },
+                deduplication_window: None,
+                batch: Batch::Atomic,
+                accepts_resends: true,
+            },
+            Self::Webhook => Traits {
+                prefixes: &[WEBHOOK_PREFIX],
+                check_name: any_name,
+                limits: Limits { entries: 1, bytes: usize::MAX },
+                deduplication_window: None,
+                batch: Batch::Atomic,
+                accepts_resends: false,
+            },
+            Self::Kafka => Traits {
+                prefixes: &[KAFKA_PREFIX],
+                check_name: kafka::settings::check_name,
+                limits: Limits { entries: 100, bytes: MAX_BYTES },
+                deduplication_window: None,
+                batch: Batch::Sequential,
+                accepts_resends: true,
+            },
+        }
+    }
+}
+
+/// Routes, and the options that their transports need.
+#[cfg(feature = "cli")]
+#[derive(Clone)]
+pub(crate) struct Transports {
+    pub(crate) routing: Routing,
+    pub(crate) publish_timeout: Duration,
+    /// Messages per second to the busiest destination, to compare with its quota.
+    pub(crate) expected_rate: Option<u32>,
+    pub(crate) sns_safe_attributes: bool,
+    /// This and the following are `None` if no route needs them, or if their options are invalid.
+    pub(crate) inboxes: Option<inbox::Logins>,
+    pub(crate) webhooks: Option<webhook::WebhookConfig>,
+    pub(crate) kafka: Option<kafka::settings::Cluster>,
+}
+
+#[cfg(feature = "cli")]
+impl Transports {
+    /// Makes the client for the routes of one kind, without contacting a destination. Without `store`,
+    /// which is the outbox, a kind that needs one has no client.
+    async fn open_kind(
+        &self,
+        kind: Kind,
+        routes: Routes,
+        source: &str,
+        store: Option<&Store>,
+    ) -> Result<Option<Box<dyn AnyClient>>, Box<dyn std::error::Error + Send + Sync>> {
+        const UNSET: &str = "the options of a destination are missing, which is a bug";
+        let timeout = self.publish_timeout;
+        Ok(Some(match kind {
+            Kind::Sqs => Box::new(sqs::SqsPublisher::connect_lazy(routes, source, timeout).await?),
+            Kind::Sns => {
+                let topics = sns::SnsPublisher::connect_lazy(routes, source, timeout).await?;
+                Box::new(if self.sns_safe_attributes { topics.with_safe_attributes() } else { topics })
+            }
+            Kind::Inbox => Box::new(inbox::InboxPublisher::new(&routes, self.inboxes.clone().ok_or(UNSET)?, source)),
+            Kind::Webhook => {
+                Box::new(webhook::WebhookPublisher::new(self.webhooks.clone().ok_or(UNSET)?, source, timeout)?)
+            }
+            Kind::Kafka => match (self.kafka.clone().ok_or(UNSET)?, store) {
+                (_, None) => return Ok(None),
+                #[cfg(feature = "kafka")]
+                (cluster, Some(store)) => {
+                    Box::new(kafka::KafkaPublisher::new(cluster, &routes, store.clone(), source, timeout)?)
+                }
+                #[cfg(not(feature = "kafka"))]
+                _ => return Err(kafka::NOT_BUILT.into()),
+            },
+        }))
+    }
+
+    /// The findings of `outbox check` for the routes of one kind. It sends no message.
+    #[cfg_attr(not(feature = "kafka"), expect(unused_variables, reason = "only Kafka's checks read the outbox"))]
+    async fn check_kind(&self, kind: Kind, routes: &Routes, store: Option<&Store>) -> Option<Vec<Check>> {
+        let (timeout, rate) = (self.publish_timeout, self.expected_rate);
+        Some(match kind {
+            Kind::Sqs => sqs::SqsPublisher::checks(routes, timeout, rate).await,
+            Kind::Sns => {
+                let checks = sns::SnsPublisher::checks(routes, timeout, rate).await;
+                if self.sns_safe_attributes { sns::with_safe_attributes(checks) } else { checks }
+            }
+            Kind::Inbox => inbox::checks(routes, self.inboxes.clone()?).await,
+            Kind::Webhook => self.webhooks.as_ref()?.checks().await,
+            #[cfg(feature = "kafka")]
+            Kind::Kafka => kafka::check_destinations(self.kafka.as_ref()?, routes, store).await,
+            #[cfg(not(feature = "kafka"))]
+            Kind::Kafka => return None,
+        })
+    }
+}

@@ -1,0 +1,276 @@
+//! An inbox as a destination.
+//!
+//! It gets the records that a queue would have delivered, after the same validation. So the inbox
+//! recognizes a message by either path, and a later change to a queue changes nothing for a handler.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use sqlx::error::DatabaseError;
+use tokio::sync::OnceCell;
+
+use crate::inbox::{Received, receive};
+use crate::message::Message;
+use crate::model::check::{Check, State};
+use crate::model::outcome::{Outcome, Trouble};
+use crate::publisher::entry::{Entry, entry};
+use crate::publisher::routes::{Routes, Targets};
+use super::client::Client;
+use super::{INBOX_PREFIX, Kind};
+use crate::inbox::has_dispatcher;
+use crate::publisher::{Destination, Limits, Publisher, preflight};
+use crate::sendable::MAX_BYTES;
+use crate::store::{Login, Store, StoreError, is_refused};
+use crate::telemetry::repeated::{Repeated, repeated};
+
+/// The released log target.
+const LOG: &str = "ordered_outbox::inbox::publisher";
+
+const UNDEFINED_FUNCTION: &str = "42883";
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
+const NOT_IN_PREREQUISITE_STATE: &str = "55000";
+
+static GATED: Repeated = Repeated::new();
+
+/// An inbox as a destination: `inbox:SCHEMA`, or `inbox:SCHEMA@DATABASE`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct InboxName<'a> {
+    pub(crate) schema: &'a str,
+    /// The name of its database's URL. `None`: the outbox's own database.
+    pub(crate) database: Option<&'a str>,
+}
+
+impl<'a> InboxName<'a> {
+    /// The error is a remedy. It does not quote `name`, which may be a URL with a password.
+    pub(crate) fn parse(name: &'a str) -> Result<Self, &'static str> {
+        const SYNTAX: &str = "write inbox:SCHEMA, or inbox:SCHEMA@NAME for the database whose URL is in \
+                              NAME_DATABASE_URL, with NAME in lower case";
+        let rest = name.strip_prefix(INBOX_PREFIX).ok_or(SYNTAX)?;
+        let (schema, database) = rest.split_once('@').map_or((rest, None), |(schema, name)| (schema, Some(name)));
+        let is_schema = (1..=63).contains(&schema.len())
+            && schema.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-$".contains(&byte));
+        if is_schema && database.is_none_or(is_database_name) { Ok(Self { schema, database }) } else { Err(SYNTAX) }
+    }
+}
+
+/// Whether this can be the NAME of `NAME_DATABASE_URL`, in lower case.
+pub(crate) fn is_database_name(name: &str) -> bool {
+    name.len() <= 40
+        && name.starts_with(|first: char| first.is_ascii_lowercase())
+        && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-'))
+}
+
+pub(super) fn check_name(name: &str) -> Result<(), String> {
+    InboxName::parse(name).map(drop).map_err(|remedy| format!("the name of an inbox is invalid: {remedy}"))
+}
+
+/// The login of each inbox that a route leads to.
+#[derive(Clone, Debug)]
+pub(crate) struct Logins {
+    pub(crate) by_name: BTreeMap<Destination, Login>,
+    /// The maximum for each inbox.
+    pub(crate) connections: u32,
+}
+
+impl Logins {
+    pub(crate) fn only(name: &str, login: Login, connections: u32) -> Self {
+        Self { by_name: [(Destination::new(name), login)].into(), connections }
+    }
+}
+
+/// Stores messages in inboxes. It connects on first use. Clones share their connections.
+#[derive(Clone, Debug)]
+pub(crate) struct InboxPublisher(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    source: String,
+    targets: Targets,
+    inboxes: BTreeMap<Destination, Inbox>,
+}
+
+#[derive(Debug)]
+struct Inbox {
+    login: Login,
+    connections: u32,
+    store: OnceCell<Store>,
+}
+
+impl Inbox {
+    async fn connect(&self) -> Result<&Store, StoreError> {
+        let open =
+            || async { Store::log_in_by(self.login.clone(), self.connections).await.map(Store::with_query_timeout) };
+        self.store.get_or_try_init(open).await
+    }
+
+    /// The records are committed when this returns.
+    async fn store(&self, records: &[Value]) -> Result<Received, StoreError> {
+        receive(self.connect().await?, &Value::from(records).to_string()).await
+    }
+
+    async fn check(&self, name: &Destination) -> Check {
+        if let Err(error) = self.store(&[]).await {
+            return Check::problem("inbox", &classify(name, &error).1);
+        }
+        let schema = schema_of(name);
+        let warning = match async { has_dispatcher(self.connect().await?).await }.await {
+            Ok(true) => return Check::ok("inbox", format!("{name} accepts messages, and has a dispatcher")),
+            Ok(false) => format!(
+                "{name} has no dispatcher, so messages wait there: start `outbox run --schema {schema} --webhook URL` \
+                 on its database"
+            ),
+            Err(_) => format!(
+                "this login cannot see whether {name} has a dispatcher: repeat `outbox migrate --inbox --schema \
+                 {schema} --roles PREFIX` on its database"
+            ),
+        };
+        Check::new("inbox", State::Warning, warning)
+    }
+}
+
+impl InboxPublisher {
+    pub(crate) fn new(routes: &Routes, Logins { by_name, connections }: Logins, source: &str) -> Self {
+        let inbox = |login| Inbox { login, connections, store: OnceCell::new() };
+        let inboxes = by_name.into_iter().map(|(name, login)| (name, inbox(login))).collect();
+        Self(Arc::new(Shared { source: source.to_owned(), targets: Targets::of(routes), inboxes }))
+    }
+}
+
+/// Checks that each inbox accepts messages, and that something dispatches it.
+pub(super) async fn checks(routes: &Routes, logins: Logins) -> Vec<Check> {
+    // It sends nothing, so the source does not matter.
+    let (publisher, mut checks) = (InboxPublisher::new(routes, logins, ""), Vec::new());
+    for (name, inbox) in &publisher.0.inboxes {
+        checks.push(inbox.check(name).await.of(name.as_str()));
+    }
+    publisher.disconnect().await;
+    checks
+}
+
+impl Client for InboxPublisher {
+    async fn connect(&self) -> Result<(), String> {
+        for (name, inbox) in &self.0.inboxes {
+            inbox.store(&[]).await.map_err(|error| classify(name, &error).1)?;
+        }
+        Ok(())
+    }
+
+    async fn disconnect(&self) {
+        for store in self.0.inboxes.values().filter_map(|inbox| inbox.store.get()) {
+            store.close().await;
+        }
+    }
+}
+
+impl Publisher for InboxPublisher {
+    fn destination(&self, message: &Message) -> Option<Destination> {
+        self.0.targets.destination(&message.aggregate_type)
+    }
+
+    fn destinations(&self) -> Vec<Destination> {
+        self.0.inboxes.keys().cloned().collect()
+    }
+
+    fn aggregate_types(&self, destination: &Destination) -> Option<Vec<String>> {
+        self.0.targets.aggregate_types(destination)
+    }
+
+    fn limits(&self, _destination: &Destination) -> Limits {
+        Kind::Inbox.traits().limits
+    }
+
+    fn size(&self, message: &Message) -> usize {
+        preflight::size(message)
+    }
+
+    fn source_name(&self) -> Option<&str> {
+        Some(&self.0.source)
+    }
+
+    fn system(&self) -> &'static str {
+        "inbox"
+    }
+
+    fn has_deduplication_window(&self, _destination: &Destination) -> bool {
+        Kind::Inbox.traits().deduplication_window.is_some()
+    }
+
+    async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
+        let Some(inbox) = self.0.inboxes.get(destination) else {
+            let error = format!("{destination} is not among the routes");
+            return vec![Outcome::Unclassified { error }; messages.len()];
+        };
+        let (mut records, mut outcomes, mut blocked) = (Vec::new(), Vec::new(), HashSet::new());
+        for (place, message) in messages.iter().enumerate() {
+            outcomes.push(match entry(&self.0.source, place, message, MAX_BYTES, "inbox") {
+                // P2
+                _ if blocked.contains(&message.aggregate_id) => Outcome::Untried,
+                Ok(entry) => {
+                    records.push(record(&entry));
+                    Outcome::published()
+                }
+                Err(unsendable) => {
+                    blocked.insert(&message.aggregate_id);
+                    unsendable.outcome()
+                }
+            });
+        }
+        if records.is_empty() {
+            return outcomes;
+        }
+        match inbox.store(&records).await {
+            Ok(Received { gated: 0, .. }) => {}
+            Ok(Received { gated, .. }) => {
+                repeated!(target: LOG, GATED, error, queue = %destination, messages = gated, "messages were stored as gates");
+            }
+            Err(error) => {
+                let (trouble, error) = classify(destination, &error);
+                for outcome in outcomes.iter_mut().filter(|outcome| outcome.is_published()) {
+                    *outcome = Outcome::Unavailable { trouble, error: error.clone() };
+                }
+            }
+        }
+        outcomes
+    }
+}
+
+fn schema_of(inbox: &Destination) -> &str {
+    InboxName::parse(inbox.as_str()).map_or("SCHEMA", |name| name.schema)
+}
+
+/// An element of the argument of `outbox_receive`.
+fn record(entry: &Entry) -> Value {
+    let attributes = entry.attributes.iter().map(|it| (&it.name, json!({ "stringValue": it.value })));
+    json!({
+        "messageId": entry.deduplication_id,
+        "body": entry.body,
+        "attributes": { "MessageGroupId": entry.group, "MessageDeduplicationId": entry.deduplication_id },
+        "messageAttributes": attributes.collect::<Value>(),
+    })
+}
+
+/// `outbox_receive` rejects no content, so every failure is the destination's (P7).
+fn classify(inbox: &Destination, error: &StoreError) -> (Trouble, String) {
+    const GRANT: &str = "grant the inbox's role PREFIX_receiver to this login";
+    let text = format!("{inbox}: {}", error.to_string().replace("DATABASE_URL", "its database URL"));
+    let (StoreError::Connect { source, .. } | StoreError::Query { source, .. }) = error else {
+        return (Trouble::Credentials, text);
+    };
+    match source.as_database_error().and_then(DatabaseError::code).as_deref() {
+        _ if is_refused(source) => (Trouble::Credentials, text),
+        // PostgreSQL also hides a schema that the role may not use.
+        Some(UNDEFINED_FUNCTION) => (
+            Trouble::Queue,
+            format!(
+                "{inbox} does not exist, or is not accessible: correct its name, {GRANT}, or create it with `outbox \
+                 migrate --inbox --schema {}`",
+                schema_of(inbox)
+            ),
+        ),
+        Some(INSUFFICIENT_PRIVILEGE) => (Trouble::Access, format!("{inbox} denied access: {GRANT}")),
+        Some(NOT_IN_PREREQUISITE_STATE) => (Trouble::Queue, text),
+        Some(_) => (Trouble::Internal, text),
+        None => (Trouble::Network, text),
+    }
+}

@@ -1,0 +1,146 @@
+//! Parsed routes, and what opens and checks their destinations.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use super::client::Clients;
+use super::{Batch, Kind, Transports};
+use crate::model::check::Check;
+use crate::publisher::{Destination, Routes};
+use crate::store::Store;
+
+/// Shorter than the lease of a resend.
+const RESEND_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Where the messages of one aggregate type go.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Route {
+    /// `None`: all types.
+    pub(crate) aggregate_type: Option<String>,
+    pub(crate) kind: Kind,
+    /// A webhook appears by its name, so this is safe to log.
+    pub(crate) destination: Destination,
+}
+
+impl Route {
+    /// The error is a remedy, and does not quote `name`.
+    pub(crate) fn parse(aggregate_type: Option<&str>, name: &str) -> Result<Self, String> {
+        Self::of_kind(aggregate_type, Kind::of(name), name)
+    }
+
+    /// A name of no kind is taken for a queue's URL, whose validation then says what is wrong with it.
+    fn of_kind(aggregate_type: Option<&str>, kind: Option<Kind>, name: &str) -> Result<Self, String> {
+        let kind = kind.unwrap_or(Kind::Sqs);
+        (kind.traits().check_name)(name)?;
+        Ok(Self { aggregate_type: aggregate_type.map(str::to_owned), kind, destination: Destination::new(name) })
+    }
+}
+
+/// One route for all aggregate types, or one for each of some. Never empty.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Routing(Vec<Route>);
+
+impl Routing {
+    pub(crate) fn parse(routes: &Routes) -> Result<Self, String> {
+        routes.pairs().into_iter().map(|(to, name)| Route::parse(to, name)).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// The destination of `resend missing`.
+    pub(crate) fn for_resend(name: &str) -> Result<Self, String> {
+        let kind = Kind::of(name).filter(|kind| kind.traits().accepts_resends);
+        Ok(Self(vec![Route::of_kind(None, kind, name)?]))
+    }
+
+    pub(crate) fn routes(&self) -> &[Route] {
+        &self.0
+    }
+
+    pub(crate) fn has(&self, is_wanted: impl Fn(Kind) -> bool) -> bool {
+        self.0.iter().any(|route| is_wanted(route.kind))
+    }
+
+    /// The routes to one kind of destination, if there are any.
+    pub(crate) fn to(&self, kind: Kind) -> Option<Routes> {
+        let mut by_type = BTreeMap::new();
+        for Route { aggregate_type, destination, .. } in self.0.iter().filter(|route| route.kind == kind) {
+            let Some(name) = aggregate_type else { return Some(Routes::All(destination.to_string())) };
+            by_type.insert(name.clone(), destination.to_string());
+        }
+        (!by_type.is_empty()).then_some(Routes::ByAggregateType(by_type))
+    }
+
+    /// Says where a request with several messages of one aggregate can reorder them.
+    pub(crate) fn check_group_batching(&self) -> Check {
+        let finding = match self.0.iter().find(|route| route.kind.traits().batch == Batch::Independent) {
+            Some(route) => format!("a request that partly fails can reorder messages at {}", route.destination.label()),
+            None => "these destinations keep the order within a request".to_owned(),
+        };
+        Check::ok("group batching", finding)
+    }
+}
+
+/// As the options take it.
+impl fmt::Display for Routing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let routes = self.0.iter().map(|Route { aggregate_type, destination, .. }| match aggregate_type {
+            Some(name) => format!("{name}={destination}"),
+            None => destination.to_string(),
+        });
+        f.write_str(&routes.collect::<Vec<_>>().join(","))
+    }
+}
+
+impl Transports {
+    /// With the settings of a resend, and no further options.
+    pub(crate) const fn new(routing: Routing) -> Self {
+        Self {
+            routing,
+            publish_timeout: RESEND_TIMEOUT,
+            expected_rate: None,
+            sns_safe_attributes: false,
+            inboxes: None,
+            webhooks: None,
+            kafka: None,
+        }
+    }
+
+    /// Contacts no destination. `store` is the outbox.
+    pub(crate) async fn open(&self, source: &str, store: &Store) -> Result<Clients, String> {
+        let mut clients = Vec::new();
+        for (kind, routes) in self.kinds() {
+            let opened = Box::pin(self.open_kind(kind, routes, source, Some(store))).await;
+            clients.extend(opened.map_err(|error| error.to_string())?);
+        }
+        Ok(Clients::new(clients))
+    }
+
+    /// Like [`open`](Self::open), but fails unless every destination can be used.
+    pub(crate) async fn connect(&self, source: &str, store: &Store) -> Result<Clients, String> {
+        let clients = self.open(source, store).await?;
+        clients.connect().await.map(|()| clients)
+    }
+
+    /// Rejects what can never work, without contacting a destination or the database.
+    pub(crate) async fn validate(&self, source: &str) -> Result<(), String> {
+        for (kind, routes) in self.kinds() {
+            Box::pin(self.open_kind(kind, routes, source, None)).await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Checks every destination. A finding that two kinds share, such as AWS's credentials, appears once.
+    pub(crate) async fn checks(&self, store: Option<&Store>) -> Vec<Check> {
+        let mut checks = Vec::new();
+        for (kind, routes) in self.kinds() {
+            let mut found = Box::pin(self.check_kind(kind, &routes, store)).await.unwrap_or_default();
+            found.retain(|check| !checks.contains(check));
+            checks.extend(found);
+        }
+        checks
+    }
+
+    fn kinds(&self) -> Vec<(Kind, Routes)> {
+        Kind::ALL.iter().filter_map(|kind| Some((*kind, self.routing.to(*kind)?))).collect()
+    }
+}

@@ -1,0 +1,145 @@
+//! The receiver: moves messages from an SQS queue into an inbox.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use self::drain::Drain;
+use crate::inbox::receiving::{Pause, ReceiverError, check_storing};
+use self::pipeline::Pipeline;
+use self::queue::{Inbound, SOURCE_QUEUE};
+use crate::inbox::Received;
+use crate::model::check::Check;
+use crate::transport::sqs::SqsError;
+use crate::store::Store;
+use crate::telemetry::health::Health;
+
+mod budget;
+mod drain;
+mod pipeline;
+mod queue;
+mod wait;
+
+/// The released log target.
+const LOG: &str = "ordered_outbox::receiver";
+
+/// Stores the messages of an SQS queue in an [inbox](Store::migrate_inbox), and deletes them from
+/// the queue after the commit. Any number can run concurrently.
+///
+/// A [`Dispatcher`](crate::Dispatcher) on the same inbox delivers the messages. The receiver uses
+/// one connection at a time, so add one to a pool that they share.
+pub struct Receiver {
+    store: Store,
+    queue: Arc<Inbound>,
+    visibility_timeout: Duration,
+    counter_lag: Duration,
+    health: Health,
+}
+
+impl fmt::Debug for Receiver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Receiver").field("queue", &self.queue.name()).finish_non_exhaustive()
+    }
+}
+
+impl Receiver {
+    /// The default [visibility timeout](Self::visibility_timeout).
+    pub const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(15);
+
+    /// Loads region, credentials and endpoint from the AWS default chain. Does not contact SQS.
+    ///
+    /// # Errors
+    /// The URL is malformed or in another region, or the region is missing.
+    pub async fn connect(store: Store, queue_url: &str) -> Result<Self, SqsError> {
+        Ok(Self::new(store, Box::pin(Inbound::open(None, queue_url)).await?))
+    }
+
+    /// Like [`connect`](Self::connect), with an explicit endpoint.
+    ///
+    /// # Errors
+    /// See [`connect`](Self::connect).
+    pub async fn connect_at(endpoint: &str, store: Store, queue_url: &str) -> Result<Self, SqsError> {
+        Ok(Self::new(store, Box::pin(Inbound::open(Some(endpoint), queue_url)).await?))
+    }
+
+    fn new(store: Store, queue: Inbound) -> Self {
+        let (store, queue) = (store.with_query_timeout(), Arc::new(queue));
+        Self {
+            store,
+            queue,
+            visibility_timeout: Self::VISIBILITY_TIMEOUT,
+            counter_lag: Duration::ZERO,
+            health: Health::default(),
+        }
+    }
+
+    /// Sets how long the messages of a crashed receiver, and their groups, stay hidden. It has to
+    /// cover storing a message, not handling it.
+    ///
+    /// # Errors
+    /// It is not a whole number of seconds from 1 s to 12 h.
+    pub fn visibility_timeout(self, timeout: Duration) -> Result<Self, ReceiverError> {
+        if timeout.subsec_nanos() > 0 || !(1..=43_200).contains(&timeout.as_secs()) {
+            return Err(ReceiverError::VisibilityTimeout);
+        }
+        Ok(Self { visibility_timeout: timeout, ..self })
+    }
+
+    /// Makes a [drain](Self::drain) keep receiving for `counter_lag` after the queue first looks
+    /// empty, because SQS's message counts can be that far behind.
+    ///
+    /// `None` means a minute if requests go to a host of AWS, and no wait otherwise.
+    #[must_use]
+    pub fn confirm_empty(self, counter_lag: Option<Duration>) -> Self {
+        Self { counter_lag: counter_lag.unwrap_or(self.queue.counter_lag), ..self }
+    }
+
+    /// Reports to a dispatcher's health, so that the process is not ready while receiving is paused.
+    #[must_use]
+    pub fn health(self, health: Health) -> Self {
+        Self { health, ..self }
+    }
+
+    /// Checks the inbox, the privilege to store, and the queue. Consumes no message.
+    pub async fn checks(store: &Store, queue_url: &str) -> Vec<Check> {
+        let mut checks = vec![check_storing(store).await];
+        match Box::pin(Inbound::open(None, queue_url)).await {
+            Ok(queue) => checks.extend(Box::pin(queue.checks()).await),
+            Err(error) => checks.push(Check::problem(SOURCE_QUEUE, &error)),
+        }
+        checks
+    }
+
+    /// Receives until `stop` is cancelled, then stores and deletes what it has, within 5 s.
+    ///
+    /// Failures are retried. Receiving pauses meanwhile, since each receive counts toward the
+    /// queue's `maxReceiveCount`.
+    ///
+    /// # Errors
+    /// The store is not an inbox, or a task panicked.
+    pub async fn run(self, stop: CancellationToken) -> Result<Received, ReceiverError> {
+        self.receive(stop, false).await
+    }
+
+    /// Like [`run`](Self::run), but also stops once SQS counts no message, visible or in flight.
+    /// See [`confirm_empty`](Self::confirm_empty), and [`Received::delayed`] for what remains.
+    ///
+    /// # Errors
+    /// As [`run`](Self::run), or a failure needs an operator. It waits for outages.
+    pub async fn drain(self, stop: CancellationToken) -> Result<Received, ReceiverError> {
+        self.receive(stop, true).await
+    }
+
+    async fn receive(self, stop: CancellationToken, is_drain: bool) -> Result<Received, ReceiverError> {
+        if !self.queue.is_fifo {
+            let queue = self.queue.name();
+            tracing::warn!(target: LOG, queue, "receiving from a standard queue: use a FIFO queue if order matters");
+        }
+        let pause = Pause::new(self.health.enter("receiver"), is_drain, stop.clone());
+        let drain = is_drain.then(|| Drain::new(self.counter_lag));
+        Box::pin(Pipeline::new(self.store, self.queue, self.visibility_timeout, pause, drain).run(&stop)).await
+    }
+}
+

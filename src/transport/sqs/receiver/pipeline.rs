@@ -1,0 +1,308 @@
+//! Receive, store, delete.
+//!
+//! Polls and deletes are tasks. One loop starts them, stores, and retries whatever fails, so no
+//! poll starts during a retry.
+//!
+//! Order needs no coordination. SQS hands out a group from its oldest undeleted message, and only
+//! stored messages are deleted.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use crate::inbox::receiving::count;
+use crate::inbox::receiving::ReceiverError;
+use super::budget::MAX_BYTES;
+use super::drain::Drain;
+use crate::inbox::receiving::Pause;
+use super::queue::{Batch, Inbound};
+use crate::inbox::receiving::InboundError;
+use super::wait::{self, Wait};
+use crate::inbox::Received;
+use crate::inbox::is_inbox;
+use crate::inbox::receive;
+use crate::store::Store;
+use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
+
+/// The released log target.
+const LOG: &str = "ordered_outbox::receiver::pipeline";
+
+/// No further message joins a statement of this size. Connections keep buffers for their largest.
+const STATEMENT_BYTES: usize = 1 << 20;
+/// How long a stop waits for polls. The messages of an abandoned one stay hidden for a while.
+const LAST_POLLS: Duration = Duration::from_millis(250);
+const GRACE: Duration = Duration::from_secs(5);
+
+static NOT_DELETED: Repeated = Repeated::new();
+
+/// The receipt handles, and the result of deleting them.
+type Deletion = (Vec<String>, Result<Vec<String>, InboundError>);
+
+struct Polled {
+    wait: Duration,
+    elapsed: Duration,
+    result: Result<Batch, InboundError>,
+}
+
+pub(super) struct Pipeline {
+    store: Store,
+    queue: Arc<Inbound>,
+    visibility_timeout: Duration,
+    pause: Pause,
+    drain: Option<Drain>,
+    wanted_polls: usize,
+    wait: Wait,
+    polls: JoinSet<Polled>,
+    unstored: VecDeque<Batch>,
+    deletes: JoinSet<Deletion>,
+    total: Received,
+}
+
+impl Pipeline {
+    pub(super) fn new(
+        store: Store,
+        queue: Arc<Inbound>,
+        visibility_timeout: Duration,
+        pause: Pause,
+        drain: Option<Drain>,
+    ) -> Self {
+        let (wait, polls, unstored, deletes, total) = Default::default();
+        Self { store, queue, visibility_timeout, pause, drain, wanted_polls: 1, wait, polls, unstored, deletes, total }
+    }
+
+    pub(super) async fn run(mut self, stop: &CancellationToken) -> Result<Received, ReceiverError> {
+        let working = async {
+            self.receive(stop).await?;
+            self.finish().await
+        };
+        let grace = async {
+            stop.cancelled().await;
+            sleep(GRACE).await;
+        };
+        tokio::select! {
+            result = working => result?,
+            () = grace => {}
+        }
+        Ok(self.total)
+    }
+
+    async fn receive(&mut self, stop: &CancellationToken) -> Result<(), ReceiverError> {
+        if matches!(is_inbox(&self.store).await, Ok(false)) {
+            return Err(ReceiverError::NotAnInbox);
+        }
+        // An empty call shows that storing works, before any message is received.
+        self.store(Vec::new()).await?;
+        while !stop.is_cancelled() {
+            self.start_polls();
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                Some(deletion) = self.deletes.join_next() => self.deleted(deletion?).await?,
+                Some(first) = self.polls.join_next() => {
+                    if self.polled(first?).await? {
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn start_polls(&mut self) {
+        let is_idle = self.wanted_polls == 1 && self.drain.is_none() && !self.pause.is_active();
+        let (wait, timeout) = (if is_idle { self.wait.when_idle() } else { wait::SHORT }, self.visibility_timeout);
+        while self.polls.len() < self.wanted_polls && self.deletes.len() < 2 * MAX_POLLS {
+            let queue = Arc::clone(&self.queue);
+            self.polls.spawn(async move {
+                let start = Instant::now();
+                let result = queue.receive(wait, timeout).await;
+                Polled { wait, elapsed: start.elapsed(), result }
+            });
+        }
+    }
+
+    /// Handles all responses that have arrived. Returns whether a drain is complete.
+    async fn polled(&mut self, first: Polled) -> Result<bool, ReceiverError> {
+        let (mut next, mut failure) = (Some(first), None);
+        while let Some(Polled { wait, elapsed, result }) = next {
+            match result {
+                Ok(batch) => self.accept(batch),
+                Err(_) if self.wait.excuses(wait, elapsed) => {}
+                Err(error) => failure = Some(error),
+            }
+            next = self.polls.try_join_next().transpose()?;
+        }
+        let is_idle = self.unstored.is_empty() && self.polls.is_empty();
+        if failure.is_none() && self.unstored.iter().any(Batch::is_full) {
+            // During a backlog, the next responses arrive while these are stored.
+            self.start_polls();
+        }
+        self.store_all().await?;
+        if failure.is_none() && is_idle {
+            // Notices a database outage before the next message does.
+            self.store(Vec::new()).await?;
+            if let Some(drain) = &mut self.drain {
+                match self.queue.counts().await {
+                    Ok(counts) if drain.is_complete(counts) => {
+                        self.total.delayed = counts.delayed;
+                        return Ok(true);
+                    }
+                    other => failure = other.err(),
+                }
+            }
+        }
+        if let Some(error) = failure {
+            self.wanted_polls = self.wanted_polls.div_ceil(2);
+            self.pause.after("receive", error).await?;
+        }
+        Ok(false)
+    }
+
+    fn accept(&mut self, batch: Batch) {
+        self.pause.succeeded("receive");
+        self.wait.succeeded();
+        self.wanted_polls = after(self.wanted_polls, &batch);
+        if !batch.records.is_empty() {
+            self.unstored.push_back(batch);
+        }
+    }
+
+    async fn store_all(&mut self) -> Result<(), ReceiverError> {
+        while !self.unstored.is_empty() {
+            let (mut batches, mut bytes) = (Vec::new(), 0);
+            while bytes < STATEMENT_BYTES
+                && let Some(batch) = self.unstored.pop_front()
+            {
+                bytes += batch.bytes();
+                batches.push(batch);
+            }
+            self.store(batches).await?;
+        }
+        Ok(())
+    }
+
+    /// Commits the messages in order, then starts to delete them. Without any, it tests storing.
+    async fn store(&mut self, batches: Vec<Batch>) -> Result<(), ReceiverError> {
+        let mut records: VecDeque<_> = batches.iter().flat_map(|batch| &batch.records).map(String::as_str).collect();
+        loop {
+            let (mut statement, mut bytes) = (Vec::new(), 0);
+            while bytes < STATEMENT_BYTES
+                && let Some(record) = records.pop_front()
+            {
+                bytes += record.len();
+                statement.push(record);
+            }
+            let statement = format!("[{}]", statement.join(","));
+            // P10: once a statement is given up, the rest would overtake its messages.
+            if !commit(&self.store, &statement, &mut self.pause, &mut self.total).await? {
+                return Ok(());
+            }
+            if records.is_empty() {
+                break;
+            }
+        }
+        for Batch { receipt_handles, .. } in batches {
+            let queue = Arc::clone(&self.queue);
+            self.deletes.spawn(async move {
+                let result = queue.delete(&receipt_handles).await;
+                (receipt_handles, result)
+            });
+        }
+        Ok(())
+    }
+
+    async fn deleted(&mut self, (receipt_handles, mut result): Deletion) -> Result<(), ReceiverError> {
+        let codes = loop {
+            let error = match result {
+                Ok(codes) => break codes,
+                Err(error) => error,
+            };
+            if !self.pause.after("delete", error).await? {
+                return Ok(());
+            }
+            result = self.queue.delete(&receipt_handles).await;
+        };
+        self.pause.succeeded("delete");
+        if let Some(code) = codes.first() {
+            metrics::receive_failed("delete");
+            repeated!(
+                target: LOG, NOT_DELETED,
+                warn,
+                messages = codes.len(),
+                code,
+                "stored messages were not deleted from the queue"
+            );
+        }
+        Ok(())
+    }
+
+    async fn finish(&mut self) -> Result<(), ReceiverError> {
+        let deadline = Instant::now() + LAST_POLLS;
+        while let Ok(Some(response)) = timeout_at(deadline, self.polls.join_next()).await {
+            if let Ok(batch) = response?.result {
+                self.accept(batch);
+            }
+        }
+        self.polls.abort_all();
+        self.store_all().await?;
+        while let Some(deletion) = self.deletes.join_next().await {
+            self.deleted(deletion?).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Retries until the records are committed. Returns false if the receiver stops first.
+async fn commit(store: &Store, records: &str, pause: &mut Pause, total: &mut Received) -> Result<bool, ReceiverError> {
+    let received = loop {
+        let error = match receive(store, records).await {
+            Ok(received) => break received,
+            Err(error) => error,
+        };
+        if !pause.after_store(error).await? {
+            return Ok(false);
+        }
+    };
+    pause.succeeded("store");
+    count(total, received);
+    Ok(true)
+}
+
+pub(super) const MAX_POLLS: usize = 32;
+
+/// The number of polls after this response. A backlog doubles it with each round trip.
+pub(super) fn after(polls: usize, batch: &Batch) -> usize {
+    let wanted = match batch.records.len() {
+        0 => polls / 2,
+        _ if batch.is_full() => polls + 1,
+        // The second waits for a message while the first returns one.
+        _ => polls.saturating_sub(1).max(2),
+    };
+    // Further responses of this size would only wait for memory.
+    wanted.min(MAX_BYTES / batch.bytes().max(1)).clamp(1, MAX_POLLS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settled(polls: usize, messages: usize, bytes: usize) -> usize {
+        let batch = Batch { records: vec!["x".repeat(bytes); messages], ..Batch::default() };
+        (0..MAX_POLLS).fold(polls, |polls, _| after(polls, &batch))
+    }
+
+    #[test]
+    fn polls_follow_the_backlog() {
+        assert_eq!([settled(1, 10, 1), settled(MAX_POLLS, 3, 1), settled(MAX_POLLS, 0, 1)], [MAX_POLLS, 2, 1]);
+    }
+
+    #[test]
+    fn large_messages_limit_the_polls() {
+        assert_eq!(settled(1, 10, 1 << 20), 2);
+    }
+}

@@ -1,0 +1,210 @@
+//! A publisher that posts each message to an HTTP handler.
+//!
+//! ```no_run
+//! # async fn dispatch(store: ordered_outbox::Store) -> Result<(), Box<dyn std::error::Error>> {
+//! use ordered_outbox::publisher::webhook::{WebhookConfig, WebhookPublisher};
+//! use ordered_outbox::{Dispatcher, DispatcherConfig};
+//!
+//! let config = DispatcherConfig::default();
+//! let webhook = WebhookConfig::new("https://billing.example/events")?.with_secret_file("secret")?;
+//! let publisher = WebhookPublisher::new(webhook, &store.source().await?, config.publish_timeout)?;
+//! let dispatcher = Dispatcher::new(store, publisher, config)?;
+//! # Ok(())
+//! # }
+//! ```
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use futures::future::try_join_all;
+use tokio::time::{Instant, timeout_at};
+
+use super::Kind;
+use super::client::Client;
+use self::client::Pool;
+use self::endpoint::Endpoint;
+use self::request::Request;
+use crate::publisher::Limits;
+use crate::publisher::{Destination, Publisher};
+use crate::message::Message;
+use crate::model::outcome::Outcome;
+
+mod client;
+mod config;
+mod endpoint;
+mod event;
+mod file;
+mod headers;
+mod request;
+mod response;
+mod sections;
+mod signature;
+mod tls;
+
+pub use config::WebhookConfig;
+pub(crate) use event::source_warning;
+pub use request::Format;
+
+/// A request ends this long before the dispatcher would drop it, so that its outcome is kept.
+const TIMEOUT_MARGIN: Duration = Duration::from_millis(20);
+
+/// The name of the webhook at this URL in logs, metrics and holds: `webhook:HOST:PORT:HASH`. The
+/// hash replaces the path and query, which may contain a token.
+///
+/// # Errors
+/// See [`WebhookConfig::new`].
+pub fn destination(url: &str) -> Result<Destination, WebhookError> {
+    Endpoint::parse(url).map(|endpoint| endpoint.destination)
+}
+
+/// Posts one message per request. Any 2xx status acknowledges it. Clones share their connections.
+#[derive(Clone, Debug)]
+pub struct WebhookPublisher(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    config: WebhookConfig,
+    source: String,
+    timeout: Duration,
+    webhooks: BTreeMap<Destination, Webhook>,
+}
+
+#[derive(Debug)]
+struct Webhook {
+    endpoint: Endpoint,
+    pool: Arc<Pool>,
+    paused_until: Mutex<Option<Instant>>,
+}
+
+impl WebhookPublisher {
+    /// Creates a publisher without connecting. `source` is the outbox's name, which starts every
+    /// idempotency key. `publish_timeout` should be the dispatcher's.
+    ///
+    /// # Errors
+    /// The source is invalid, or a URL uses https and there are no CA certificates.
+    pub fn new(config: WebhookConfig, source: &str, publish_timeout: Duration) -> Result<Self, WebhookError> {
+        if source.is_empty() || !source.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(WebhookError::new("the source name is invalid: use ASCII letters, digits and punctuation"));
+        }
+        let mut webhooks = BTreeMap::new();
+        for endpoint in config.endpoints() {
+            let pool = Arc::new(Pool::new(endpoint, &config.certificates, publish_timeout)?);
+            let webhook = Webhook { endpoint: endpoint.clone(), pool, paused_until: Mutex::default() };
+            webhooks.insert(endpoint.destination.clone(), webhook);
+        }
+        Ok(Self(Arc::new(Shared { config, source: source.to_owned(), timeout: publish_timeout, webhooks })))
+    }
+
+    /// Connects to every webhook, without sending a request.
+    ///
+    /// # Errors
+    /// Returns the first connection failure.
+    pub async fn reach(&self) -> Result<(), WebhookError> {
+        let config = &self.0.config;
+        try_join_all(config.endpoints().into_iter().map(|to| client::probe(to, &config.certificates))).await.map(drop)
+    }
+
+    async fn post(&self, webhook: &Webhook, message: &Message) -> Outcome {
+        let Shared { config, source, timeout, .. } = &*self.0;
+        let Webhook { endpoint, pool, paused_until } = webhook;
+        let deadline = Instant::now() + timeout.saturating_sub(TIMEOUT_MARGIN.min(*timeout / 10));
+        let (secrets, fixed) = config.credentials(endpoint).await;
+        let Request { mut headers, body } = match Request::new(message, source, config.format, &secrets, now()) {
+            Ok(request) => request,
+            Err(error) => return Outcome::Permanent { error },
+        };
+        if config.quotes_key {
+            request::quote_key(&mut headers);
+        }
+        headers.extend(fixed.to_map());
+        let sending = pool.client().await.post(endpoint.url.clone()).headers(headers).body(body).send();
+        let mut reply = match timeout_at(deadline, sending).await {
+            Ok(Ok(reply)) => reply,
+            Ok(Err(error)) => return client::outcome(endpoint, error),
+            Err(_) => {
+                let (timeout, via) = (humantime::format_duration(*timeout), endpoint.via());
+                let error =
+                    format!("no response within {timeout}{via}: check the handler, or raise the publish timeout");
+                return Outcome::TimedOut { error };
+            }
+        };
+        if let Some(pause) = response::pause(&reply, now()) {
+            let mut until = paused_until.lock().unwrap_or_else(PoisonError::into_inner);
+            *until = (*until).max(Some(Instant::now() + pause));
+        }
+        // Also after a success: only a connection whose response was read can be reused.
+        let body = response::read(&mut reply, deadline).await;
+        if reply.status().is_success() {
+            return Outcome::published();
+        }
+        let sensitive = [endpoint.sensitive(), secrets.sensitive(), fixed.sensitive()].concat();
+        response::failure(endpoint, &reply, &response::excerpt(&body, sensitive), now())
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "HTTP timestamps are never compared in SQL")]
+fn now() -> SystemTime {
+    SystemTime::now()
+}
+
+impl Publisher for WebhookPublisher {
+    fn destination(&self, message: &Message) -> Option<Destination> {
+        self.0.config.route(&message.aggregate_type).map(|endpoint| endpoint.destination.clone())
+    }
+
+    fn destinations(&self) -> Vec<Destination> {
+        self.0.webhooks.keys().cloned().collect()
+    }
+
+    fn aggregate_types(&self, destination: &Destination) -> Option<Vec<String>> {
+        self.0.config.aggregate_types(destination)
+    }
+
+    fn limits(&self, _destination: &Destination) -> Limits {
+        Kind::Webhook.traits().limits
+    }
+
+    fn size(&self, message: &Message) -> usize {
+        message.size_bytes()
+    }
+
+    fn system(&self) -> &'static str {
+        "webhook"
+    }
+
+    fn is_handler(&self, destination: &Destination) -> bool {
+        self.0.webhooks.contains_key(destination)
+    }
+
+    fn retry_after(&self, destination: &Destination) -> Option<Duration> {
+        let until = *self.0.webhooks.get(destination)?.paused_until.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(until?.saturating_duration_since(Instant::now())).filter(|rest| !rest.is_zero())
+    }
+
+    async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
+        let error = match (self.0.webhooks.get(destination), messages) {
+            (Some(webhook), [message]) => return vec![self.post(webhook, message).await],
+            (Some(_), _) => "a webhook takes one message per request".to_owned(),
+            (None, _) => format!("{destination} is not among the routes"),
+        };
+        vec![Outcome::Unclassified { error }; messages.len()]
+    }
+}
+
+impl Client for WebhookPublisher {
+    async fn connect(&self) -> Result<(), String> {
+        self.reach().await.map_err(|error| error.to_string())
+    }
+}
+
+/// A webhook is misconfigured or unreachable. The message names the remedy, and has no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct WebhookError(String);
+
+impl WebhookError {
+    pub(super) fn new(message: impl Into<String>) -> Self {
+        Self(message.into())
+    }
+}
