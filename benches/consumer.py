@@ -13,7 +13,7 @@ import subprocess
 import tempfile
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
-SCHEMA = (ROOT / "src/consumer/schema.sql").read_text()
+SCHEMA = (ROOT / "src/without_inbox/schema.sql").read_text()
 RELEASED = (ROOT / "tests/store/consumer/released/schema.sql").read_text()
 AGGREGATES = 5_000
 TRANSACTIONS = 40_000

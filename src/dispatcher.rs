@@ -219,7 +219,7 @@ impl<P: Publisher> Dispatcher<P> {
         let (shared, waking) = (Arc::clone(&destinations), Arc::clone(&wakeup));
         let publish =
             PublishStage::new(publisher, config.clone(), to_finalizer, shared, waking, records.clone(), observer);
-        let (is_unhurried, gathering) = Gathering::new(&config);
+        let (may_delay_results, gathering) = Gathering::new(&config);
         let claimer = |pulse| Claimer {
             session: store.session(),
             pulse,
@@ -229,7 +229,7 @@ impl<P: Publisher> Dispatcher<P> {
             load: publish.load(),
             wakeup: Arc::clone(&wakeup),
             saw_waiting,
-            is_unhurried,
+            may_delay_results,
             lost,
             destinations,
             lanes: to_publish,

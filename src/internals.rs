@@ -2,29 +2,130 @@
 #![allow(clippy::missing_errors_doc, reason = "documented where they lead")]
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use crate::dispatcher::claim::request::{Claim, ClaimRequest};
-use crate::dispatcher::claim::statements::{self, Special};
+use crate::dispatcher::claim::request::{Claim, ClaimRequest, Extension};
+use crate::dispatcher::claim::statements::{self, ClaimOptions};
 use crate::dispatcher::destination::policy::TypeSet;
-use crate::store::{Store, StoreError};
+pub use crate::dispatcher::finalizer::statements::Settlement;
+use crate::dispatcher::finalizer::statements::{self as results, Finalized};
+use crate::dispatcher::tasks::recovery;
+use crate::message::{Message, MessageId, Status};
+use crate::model::outcome::Verdict;
+use crate::model::target::Death;
+use crate::operator::resolution::{self, Answer};
+use crate::store::{Session, Store, StoreError};
 
 /// The statements that `build.rs` composes, with positional parameters.
 pub mod sql {
     include!(concat!(env!("OUT_DIR"), "/texts.rs"));
 }
 
+impl Settlement {
+    /// The verdict on the last message of a lane.
+    #[must_use]
+    pub fn tried(message: &Message, verdict: Verdict) -> Self {
+        Self::new(message, Some(verdict))
+    }
+
+    /// The release of a message.
+    #[must_use]
+    pub fn untried(message: &Message) -> Self {
+        Self::new(message, None)
+    }
+
+    /// The release of a first claim.
+    #[must_use]
+    pub fn first_try(id: MessageId, lease_version: i64) -> Self {
+        Self { id, lease_version, is_first_try: true, ..Self::default() }
+    }
+
+    /// `false` if the message's successor was claimed with it.
+    #[must_use]
+    pub fn ending_lane(self, ends_lane: bool) -> Self {
+        Self { ends_lane, ..self }
+    }
+
+    /// Whether to write it even if its successor is locked.
+    #[must_use]
+    pub fn forced(self, is_forced: bool) -> Self {
+        Self { is_forced, ..self }
+    }
+
+    /// Under another lease.
+    #[must_use]
+    pub fn with_lease_version(self, lease_version: i64) -> Self {
+        Self { lease_version, ..self }
+    }
+}
+
+/// Claims as for a broker.
+pub async fn claim(store: &Store, request: &ClaimRequest) -> Result<Claim, StoreError> {
+    claim_in(&mut store.session(), request).await
+}
+
+/// Like [`claim`], on the session's connection.
+pub async fn claim_in(session: &mut Session, request: &ClaimRequest) -> Result<Claim, StoreError> {
+    Ok(statements::claim(session, request, &ClaimOptions::default()).await?.0)
+}
+
+/// Claims the next messages of these lanes.
+pub async fn extend_in(
+    session: &mut Session,
+    request: &ClaimRequest,
+    lanes: &[Extension],
+) -> Result<Vec<Message>, StoreError> {
+    statements::extend(session, request, lanes, &ClaimOptions::default()).await
+}
+
+/// Writes verdicts.
+pub async fn finalize(store: &Store, tried: &[Settlement]) -> Result<Vec<Finalized>, StoreError> {
+    finalize_in(&mut store.session(), tried).await
+}
+
+/// Like [`finalize`], on the session's connection.
+pub async fn finalize_in(session: &mut Session, tried: &[Settlement]) -> Result<Vec<Finalized>, StoreError> {
+    results::finalize(session, tried).await
+}
+
+/// Returns messages that were not tried.
+pub async fn release(store: &Store, untried: &[Settlement]) -> Result<Vec<Finalized>, StoreError> {
+    results::release(&mut store.session(), untried).await
+}
+
+/// Marks messages dead whose last lease has expired.
+pub async fn reap(store: &Store, max_attempts: u32, limit: u32) -> Result<Vec<MessageId>, StoreError> {
+    recovery::reap(store, &TypeSet::default(), max_attempts, limit).await
+}
+
+/// Releases the claims of these owners, whose responses were lost.
+pub async fn release_lost(store: &Store, owners: &[String], lease: Duration) -> Result<Vec<MessageId>, StoreError> {
+    recovery::release_lost(store, owners, lease).await
+}
+
+/// The one statement behind a retry, replacement or skip of gates. Returns those that it has changed.
+pub async fn resolve(
+    store: &Store,
+    deaths: &[Death],
+    answer: Answer<'_>,
+    by: &str,
+    reason: Option<&str>,
+) -> Result<Vec<MessageId>, StoreError> {
+    resolution::resolve(store, deaths, Status::Dead, answer, by, reason, false).await
+}
+
 /// Claims as for a handler that is failing: expired leases are released, and untried messages go first.
 pub async fn claim_for_handler(store: &Store, request: &ClaimRequest) -> Result<Claim, StoreError> {
     let all = TypeSet::new(None);
-    let special = Special { refunded: all.clone(), recorded: all.clone(), untried_first: all, expects_lone: false };
-    Ok(statements::claim(&mut store.session(), request, &special).await?.0)
+    let options = ClaimOptions { refunded: all.clone(), recorded: all.clone(), untried_first: all, expects_lone: false };
+    Ok(statements::claim(&mut store.session(), request, &options).await?.0)
 }
 
 /// Claims as in live traffic. Also returns whether the cheaper statement sufficed.
 pub async fn claim_live(store: &Store, request: &ClaimRequest) -> Result<(Claim, bool), StoreError> {
-    let special = Special { expects_lone: true, ..Special::default() };
-    let (claim, successors) = statements::claim(&mut store.session(), request, &special).await?;
-    Ok((claim, successors.are_absent))
+    let options = ClaimOptions { expects_lone: true, ..ClaimOptions::default() };
+    let (claim, successors) = statements::claim(&mut store.session(), request, &options).await?;
+    Ok((claim, successors.all_lone))
 }
 
 /// How many sessions of a handler block a message.

@@ -21,24 +21,35 @@
 //! # }
 //! ```
 //!
-//! # Consuming
+//! # Handling
 //!
-//! [`consumer::deduplicate`] detects duplicates and stores late messages for an operator. See
-//! [`consumer`] for the setup.
+//! A consumer stores what it receives in an *inbox*, a schema in its own database. A dispatcher passes
+//! each message to your function, whose changes commit together with the record that it was applied.
 //!
 //! ```no_run
-//! use ordered_outbox::consumer::{self, Arrival, Delivery};
+//! # #[cfg(feature = "dispatcher")]
+//! # async fn consume(pool: sqlx::PgPool) -> Result<(), Box<dyn std::error::Error>> {
+//! use ordered_outbox::handler::{Event, Handler, HandlerError};
+//! use ordered_outbox::{Dispatcher, DispatcherConfig, Store};
 //!
-//! # async fn consume(pool: sqlx::PgPool, delivery: Delivery) -> Result<(), sqlx::Error> {
-//! let tx = pool.begin().await?;
-//! if let Arrival::New(tx) = consumer::deduplicate(tx, "billing", &delivery).await? {
-//!     // Apply the message in `tx`.
-//!     tx.commit().await?;
+//! async fn book(event: Event, tx: &mut sqlx::PgConnection) -> Result<(), HandlerError> {
+//!     sqlx::query("INSERT INTO ledger (account) VALUES ($1)").bind(&event.aggregate_id).execute(tx).await?;
+//!     Ok(())
 //! }
-//! // Now delete the message from the queue.
+//!
+//! let inbox = Store::connect("postgres://localhost/ledger?schema=billing", 4).await?;
+//! inbox.migrate_inbox().await?;
+//! inbox.require_apply(true).await?;
+//!
+//! let config = DispatcherConfig { concurrency: 8, ..DispatcherConfig::default() };
+//! let handler = Handler::new(pool, &inbox, config.publish_timeout, book).await?;
+//! # let stop = tokio_util::sync::CancellationToken::new();
+//! Dispatcher::new(inbox, handler, config)?.run(stop).await?;
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! A [`Receiver`] fills the inbox from a queue. Without a broker, the producer routes to `inbox:billing`.
 //!
 //! # Embedding a dispatcher
 //!
@@ -47,8 +58,7 @@
 //! ```no_run
 //! # #[cfg(feature = "sqs")]
 //! # async fn dispatch() -> Result<(), Box<dyn std::error::Error>> {
-//! use ordered_outbox::publisher::SqsPublisher;
-//! use ordered_outbox::publisher::sqs::Routes;
+//! use ordered_outbox::publisher::{Routes, SqsPublisher};
 //! use ordered_outbox::{Dispatcher, DispatcherConfig, Store};
 //! use tokio_util::sync::CancellationToken;
 //!
@@ -73,8 +83,8 @@
 //! | SNS topics | [`SnsPublisher`](publisher::SnsPublisher) |
 //! | Queues and topics together | [`RoutedPublisher`](publisher::RoutedPublisher) |
 //! | HTTP handlers | [`WebhookPublisher`](publisher::WebhookPublisher) |
-//! | Filling an inbox from a queue | [`Receiver`] |
-//! | Applying an inbox's messages in Rust | [`handler`] |
+//! | Kafka topics | `KafkaPublisher` in [`publisher`], with the feature `kafka` |
+//! | A consumer with its own receive loop | [`without_inbox`] |
 //! | Another broker | [`Publisher`] |
 //! | Metrics and health probes | [`Monitor`] |
 //! | Retry, replace, skip and hold | [`operator`] |
@@ -125,7 +135,7 @@
 //!
 //! # Features
 //!
-//! All of these except `kafka` and `opentelemetry` are enabled by default. Producers and consumers need none:
+//! All of these except `kafka` and `opentelemetry` are enabled by default. Producers need none, and neither does `without_inbox`:
 //! `default-features = false` omits the AWS SDK and the HTTP server. TLS to PostgreSQL then
 //! requires a `tls-` feature on your own `sqlx`. Without one, connections are unencrypted, or fail
 //! if the URL requires TLS.
@@ -137,18 +147,24 @@
 //! * `monitoring`: `Monitor` and `Exporter`, for metrics and health over HTTP
 //! * `cli`: the `outbox` binary and all of the above
 //! * `console`: `outbox console` in that binary
-//! * `kafka`: Kafka in that binary; the build needs `make` and the headers of OpenSSL
+//! * `kafka`: `KafkaPublisher`, and Kafka in that binary; the build needs `make` and the headers of OpenSSL
 //! * `opentelemetry`: a span for each attempt
 
 // Without the commands, some internals have no caller. The full build finds dead code.
 #![cfg_attr(not(feature = "console"), allow(dead_code, unused_imports))]
 
 mod binary;
-pub mod consumer;
 mod database_error;
 pub mod enqueue;
 pub mod message;
-mod sendable;
+mod validation;
+pub mod without_inbox;
+
+#[doc(hidden)]
+#[deprecated(since = "0.5.0", note = "use `without_inbox`")]
+pub mod consumer {
+    pub use crate::without_inbox::*;
+}
 
 #[cfg(feature = "dispatcher")]
 mod adopt;
@@ -161,9 +177,11 @@ mod console;
 #[cfg(feature = "dispatcher")]
 pub mod dispatcher;
 #[cfg(feature = "cli")]
-mod frontend;
+mod display;
 #[cfg(feature = "dispatcher")]
 mod inbox;
+#[cfg(feature = "cli")]
+mod input;
 #[cfg(feature = "dispatcher")]
 mod inspect;
 #[cfg(feature = "internals")]
@@ -182,11 +200,11 @@ pub mod publisher;
 #[cfg(feature = "dispatcher")]
 pub mod reconcile;
 #[cfg(feature = "dispatcher")]
+mod registry;
+#[cfg(feature = "dispatcher")]
 mod resend;
 #[cfg(feature = "cli")]
 mod restore;
-#[cfg(feature = "dispatcher")]
-mod routes;
 #[cfg(feature = "dispatcher")]
 mod schema;
 #[cfg(feature = "dispatcher")]
@@ -195,6 +213,23 @@ pub mod store;
 mod telemetry;
 #[cfg(feature = "dispatcher")]
 mod transport;
+
+/// Schema migrations, version checks and database roles.
+#[cfg(feature = "dispatcher")]
+pub mod migrate {
+    #[doc(hidden)]
+    pub use crate::schema::Script;
+    #[doc(inline)]
+    pub use crate::schema::{
+        InvalidRolePrefix, MigrateError, Migrated, POSTGRES_VERSIONS, RolePrefix, RolesError, SchemaError, check,
+        create_consumer, grant_roles, guard_inserts, known_version, run,
+    };
+
+    #[doc(hidden)]
+    pub mod adopt {
+        pub use crate::adopt::*;
+    }
+}
 
 pub use binary::NotBase64;
 #[doc(inline)]

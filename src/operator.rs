@@ -17,7 +17,6 @@ mod bulk;
 mod erase;
 mod error;
 pub(crate) mod hold;
-pub(crate) mod json;
 // For `outbox move`.
 #[doc(hidden)]
 pub mod moves;
@@ -42,3 +41,17 @@ pub use view::{Viewed, view};
 pub use wait::{Delay, NotSent, Waited, wait_until_sent};
 
 pub use crate::compat::operator::*;
+
+/// Sends done messages again: the code behind `outbox resend`.
+///
+/// 1. Fill a [`Draft`](resend::Draft), and show its [`Preview`](resend::Preview).
+/// 2. [`Draft::start`](resend::Draft::start) audits it and returns its id.
+/// 3. [`Run::acquire`](resend::Run::acquire) leases it, also after an interruption. Call
+///    [`Run::publish`](resend::Run::publish) or [`Run::copy`](resend::Run::copy),
+///    according to its [`Purpose`](resend::Purpose).
+///
+/// [`cancel`](resend::cancel) ends it from any process.
+pub mod resend {
+    #[doc(inline)]
+    pub use crate::resend::*;
+}

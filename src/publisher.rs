@@ -9,7 +9,6 @@ use crate::model::outcome::Outcome;
 
 pub(crate) mod entry;
 mod limits;
-pub(crate) mod preflight;
 pub mod recording;
 pub(crate) mod rejection;
 pub(crate) mod routes;

@@ -31,6 +31,18 @@ pub use login::{Account, Login, Said};
 pub use session::Session;
 
 pub use crate::compat::store::*;
+#[doc(inline)]
+pub use {
+    crate::inbox::Received,
+    crate::inspect::audit::{Answered, AuditFilter},
+    crate::inspect::gates::{Gate, GateFilter, GateGroup, GateOrder},
+    crate::inspect::show::{Head, HeldBy},
+    crate::model::target::{Death, HoldKind},
+    crate::operator::hold::{Hold, HoldError},
+    crate::operator::repair::Repair,
+    crate::operator::resolution::{Answer, AnswerError, NewContents, Overtaken, Replaced},
+    crate::resend::records::Resend,
+};
 
 // `statement!`, which runs a statement that `build.rs` has composed.
 include!(concat!(env!("OUT_DIR"), "/statements.rs"));

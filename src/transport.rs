@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::model::config::DEDUPLICATION_WINDOW;
 use crate::publisher::Limits;
-use crate::sendable::MAX_BYTES;
+use crate::validation::MAX_BYTES;
 #[cfg(feature = "cli")]
 use {
     self::client::AnyClient,

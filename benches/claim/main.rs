@@ -5,13 +5,13 @@
 //! waits has been parked. What the first claim of a new connection on such a table takes, which reads it into PostgreSQL's
 //! memory, is reported by itself. The naive loop's rows are finalized in bulk between its claims, untimed.
 
-mod looker;
+mod claimer;
 mod scenario;
 
 use bench_support::report::{RATIO_MARGIN, Report, TIME_MARGIN};
 use bench_support::samples::{Samples, ms};
 use bench_support::{naive, progress, quick_or};
-use looker::{Claims, Ours};
+use claimer::{Claims, Ours};
 use scenario::Scenario;
 
 use std::time::{Duration, Instant};
@@ -31,7 +31,7 @@ fn main() {
         for scenario in scenario::all() {
             let template = Database::load(&scenario.table).await;
             let _progress = progress::step(&format!("claiming from {}", scenario.name));
-            let ours = looker::measure(&template, &scenario).await;
+            let ours = claimer::measure(&template, &scenario).await;
             let (naive, naive_rows) = measure_naive(&template, &scenario).await;
             write(&mut report, &scenario.name, &ours, &naive, &naive_rows);
             found.push((scenario, Found { ours, naive }));

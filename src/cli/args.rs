@@ -15,7 +15,7 @@ use super::commands::{
 };
 use super::options::database::DatabaseArgs;
 use super::output::LogFormat;
-use crate::frontend::values::{Bare, bare};
+use crate::input::values::{Bare, bare};
 
 /// Below the help of every subcommand.
 const AFTER_HELP: &str = "\

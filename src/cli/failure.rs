@@ -8,8 +8,8 @@ use clap::ValueEnum as _;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::output::{self, LogFormat};
-use crate::frontend;
-use crate::frontend::sentence::{safe, sentence};
+use crate::display;
+use crate::display::sentence::{safe, sentence};
 use crate::model::config::ConfigError;
 use crate::store::StoreError;
 
@@ -90,7 +90,7 @@ fn wanted_format(arguments: &[String], variable: &str) -> LogFormat {
 }
 
 fn print(sentence: &str, format: LogFormat) {
-    let sentence = frontend::inbox::with_schema(safe(sentence));
+    let sentence = display::inbox::with_schema(safe(sentence));
     let line = match format {
         LogFormat::Json => serde_json::json!({ "error": sentence }).to_string(),
         LogFormat::Human => format!("outbox: {sentence}"),

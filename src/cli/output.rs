@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::ValueEnum;
 use serde::Serialize;
 
-use crate::frontend::inbox;
+use crate::display::inbox;
 
 /// How a result is written.
 #[derive(Clone, Copy, Debug)]

@@ -1,10 +1,13 @@
-//! Released methods and types that the crate has replaced. Each says by what.
+//! Released methods and types that the crate has replaced. Each names its successor.
 #![allow(clippy::missing_errors_doc, reason = "documented where they lead")]
 
 use std::time::Duration;
 
+use super::census::{CountedGate, census};
+use crate::model::check::Check;
+use crate::model::config::DispatcherConfig;
 use crate::dispatcher::claim::request::{Claim, ClaimRequest, Extension};
-use crate::dispatcher::claim::statements::{self as claims, Special};
+use crate::dispatcher::claim::statements::{self as claims, ClaimOptions};
 use crate::dispatcher::destination::policy::TypeSet;
 use crate::dispatcher::finalizer::statements::{self as results, Finalized, Settlement};
 use crate::dispatcher::tasks::recovery;
@@ -14,17 +17,19 @@ use crate::model::target::Death;
 use crate::operator::resolution::{self, Answer, AnswerError, NewContents};
 use crate::store::{Session, Store, StoreError};
 
-/// Superseded by [`Action`](crate::operator::Action), which also validates and repairs messages.
 #[doc(hidden)]
 impl Store {
+    #[deprecated(since = "0.5.0", note = "use `operator::Action::retry`")]
     pub async fn retry(&self, id: MessageId, by: &str, reason: Option<&str>) -> Result<(), AnswerError> {
         resolve_one(self, id, Answer::Retry, by, reason).await
     }
 
+    #[deprecated(since = "0.5.0", note = "use `operator::Action::replace`")]
     pub async fn replace(&self, id: MessageId, payload: &str, by: &str, reason: &str) -> Result<(), AnswerError> {
         self.replace_contents(id, NewContents { payload: Some(payload), ..NewContents::default() }, by, reason).await
     }
 
+    #[deprecated(since = "0.5.0", note = "use `operator::Action::replace`")]
     pub async fn replace_contents(
         &self,
         id: MessageId,
@@ -36,11 +41,12 @@ impl Store {
         resolve_one(self, id, Answer::ReplaceContents(contents), by, Some(reason)).await
     }
 
+    #[deprecated(since = "0.5.0", note = "use `operator::Action::skip`")]
     pub async fn skip(&self, id: MessageId, by: &str, reason: &str) -> Result<(), AnswerError> {
         resolve_one(self, id, Answer::Skip, by, Some(reason)).await
     }
 
-    /// Superseded by [`Plan`](crate::operator::Plan).
+    #[deprecated(since = "0.5.0", note = "use `operator::Plan`")]
     pub async fn answer(
         &self,
         deaths: &[Death],
@@ -51,15 +57,29 @@ impl Store {
         resolution::resolve(self, deaths, Status::Dead, answer, by, reason, false).await
     }
 
-    /// Superseded by [`Action::dry_run`](crate::operator::Action::dry_run).
+    #[deprecated(since = "0.5.0", note = "use `operator::Action::dry_run`")]
     pub async fn death(&self, id: MessageId, answer: Answer<'_>) -> Result<Death, AnswerError> {
         Ok(resolution::resolvable(self, id, answer).await?.0)
     }
 
-    /// Superseded by `replaced_contents`, which includes headers.
+    #[deprecated(since = "0.5.0", note = "use `operator::view`")]
     pub async fn replaced(&self, id: MessageId) -> Result<Vec<(i64, String)>, StoreError> {
         let replaced = resolution::replaced_contents(self, id).await?;
         Ok(replaced.into_iter().filter_map(|replaced| Some((replaced.audit_id, replaced.payload?))).collect())
+    }
+
+    #[deprecated(since = "0.5.0", note = "use `gates` or `gate_groups`")]
+    pub async fn census(&self, limit: usize) -> Result<Vec<CountedGate>, StoreError> {
+        census(self, limit).await
+    }
+}
+
+#[doc(hidden)]
+impl DispatcherConfig {
+    #[must_use]
+    #[deprecated(since = "0.5.0", note = "`Dispatcher::new` applies the limits of its destinations")]
+    pub fn checks_for_handlers(&self) -> Vec<Check> {
+        self.checks_without_window()
     }
 }
 
@@ -75,8 +95,9 @@ async fn resolve_one(
     if resolved.is_empty() { Err(AnswerError::Changed(id)) } else { Ok(()) }
 }
 
-/// Superseded by a [`Dispatcher`](crate::Dispatcher). These treat every destination as a broker.
+/// These treat every destination as a broker.
 #[doc(hidden)]
+#[deprecated(since = "0.5.0", note = "run a `Dispatcher`")]
 impl Store {
     pub async fn claim(&self, request: &ClaimRequest) -> Result<Claim, StoreError> {
         self.session().claim(request).await
@@ -99,15 +120,15 @@ impl Store {
     }
 }
 
-/// Superseded by a [`Dispatcher`](crate::Dispatcher). These treat every destination as a broker.
 #[doc(hidden)]
+#[deprecated(since = "0.5.0", note = "run a `Dispatcher`")]
 impl Session {
     pub async fn claim(&mut self, request: &ClaimRequest) -> Result<Claim, StoreError> {
-        Ok(claims::claim(self, request, &Special::default()).await?.0)
+        Ok(claims::claim(self, request, &ClaimOptions::default()).await?.0)
     }
 
     pub async fn extend(&mut self, request: &ClaimRequest, lanes: &[Extension]) -> Result<Vec<Message>, StoreError> {
-        claims::extend(self, request, lanes, &Special::default()).await
+        claims::extend(self, request, lanes, &ClaimOptions::default()).await
     }
 
     pub async fn finalize(&mut self, verdicts: &[Finalize]) -> Result<Vec<Finalized>, StoreError> {
@@ -133,8 +154,9 @@ impl Session {
     }
 }
 
-/// A verdict on one claimed message. Superseded by `Settlement`.
+/// A verdict on one claimed message.
 #[derive(Clone, Debug, PartialEq)]
+#[deprecated(since = "0.5.0", note = "run a `Dispatcher`")]
 pub struct Finalize {
     /// The message.
     pub id: MessageId,
@@ -156,8 +178,9 @@ impl Finalize {
     }
 }
 
-/// A claimed message that was not tried. Superseded by `Settlement`.
+/// A claimed message that was not tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[deprecated(since = "0.5.0", note = "run a `Dispatcher`")]
 pub struct Release {
     /// The message.
     pub id: MessageId,

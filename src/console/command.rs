@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::connection::Live;
 use super::extract::optional;
-use crate::frontend::text::one_line;
+use crate::display::text::one_line;
 use crate::message::MessageId;
 
 #[derive(Clone)]

@@ -12,9 +12,9 @@ use tracing::{info, warn};
 use super::access::User;
 use super::cache::{Cache, Reading};
 use super::failure::Failure;
-use crate::consumer;
+use crate::without_inbox;
 use crate::transport::Transports;
-use crate::frontend::sentence::{safe, sentence};
+use crate::display::sentence::{safe, sentence};
 use crate::inbox;
 use crate::inbox::effects::Contradictions;
 use crate::inspect;
@@ -30,9 +30,9 @@ use crate::operator::hold::Hold;
 use crate::reconcile::schedule::{self, Recorded};
 use crate::resend;
 use crate::resend::records::Resend;
-use crate::routes;
-use crate::routes::InTrouble;
-use crate::routes::lease::RouteConflict;
+use crate::registry;
+use crate::registry::InTrouble;
+use crate::registry::lease::RouteConflict;
 use crate::schema;
 use crate::store::{Login, Store, StoreError};
 
@@ -276,16 +276,16 @@ impl Status {
             read_at: now,
             reconciliations: schedule::recorded(store).await?,
             samples: inspect::sample_history(store).await?,
-            dispatchers: routes::running_dispatchers(store).await?,
+            dispatchers: registry::running_dispatchers(store).await?,
             oldest: inspect::oldest_waiting(store, OLDEST_LISTED).await?,
             guard_waits: inspect::guard_waits(store).await?,
             holds: operator::holds_from(store, None, MAX_HOLDS, 0).await?,
-            outages: routes::troubles(store).await?,
-            conflicts: routes::route_conflicts(store).await?,
-            shared_inbox: routes::shared_inbox(store).await?,
+            outages: registry::troubles(store).await?,
+            conflicts: registry::route_conflicts(store).await?,
+            shared_inbox: registry::shared_inbox(store).await?,
             broken_adoptions: inspect::broken_adoptions(store).await?,
             gaps: inbox::gaps::gaps(store).await?,
-            late: consumer::late_checks(store).await,
+            late: without_inbox::late_checks(store).await,
             contradictions: inbox::contradictions(store, OLDEST_LISTED as usize, false).await?,
             unfinished_resends: resend::resends(store)
                 .await?

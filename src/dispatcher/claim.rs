@@ -14,7 +14,7 @@ use self::extender::{Extender, Plan};
 use self::polling::{Next, Observed, Polling};
 use self::prefetch::{Budget, Limiter};
 use self::request::{Claim, ClaimRequest, Look, QueueOf};
-use self::statements::{Special, Successors};
+use self::statements::{ClaimOptions, Successors};
 use super::capacity::{Capacity, Load, Room};
 use super::destination::policy::{Expiry, Identity, TypeSet};
 use super::destination::{Admission, Destinations, PROBE_ROWS};
@@ -56,7 +56,7 @@ pub(super) struct Claimer {
     /// Wakes the parker.
     pub(super) saw_waiting: Arc<Notify>,
     /// Tells the finalizer that no claim waits for its results.
-    pub(super) is_unhurried: watch::Sender<bool>,
+    pub(super) may_delay_results: watch::Sender<bool>,
     pub(super) lost: LostClaims,
     pub(super) destinations: Arc<Destinations>,
     pub(super) lanes: mpsc::Sender<Vec<Lane>>,
@@ -89,7 +89,7 @@ struct State {
     other_cursors: HashMap<TypeSet, Cursor>,
     extender: Extender,
     limiter: Limiter,
-    special: Special,
+    options: ClaimOptions,
     /// Extensions and claims of new heads take turns.
     may_extend: bool,
     claimed: u64,
@@ -125,7 +125,7 @@ impl Claimer {
             other_cursors: HashMap::new(),
             extender: Extender::new(&self.config),
             limiter: Limiter::new(&self.destinations),
-            special: Special {
+            options: ClaimOptions {
                 refunded: self.destinations.types_where(|policy| policy.expiry == Expiry::Refunds),
                 recorded: self.destinations.types_where(|policy| policy.identity == Identity::Recorded),
                 untried_first: TypeSet::default(),
@@ -231,18 +231,18 @@ impl Claimer {
         let nothing_held = self.capacity.is_all_in(&room) && budget.full.is_empty();
         // Read first: the lease starts before the response arrives (P6).
         let sent = Instant::now();
-        state.special.untried_first.clone_from(&budget.untried_first);
-        let claim = statements::claim(&mut self.session, &request, &state.special);
+        state.options.untried_first.clone_from(&budget.untried_first);
+        let claim = statements::claim(&mut self.session, &request, &state.options);
         let claim = self.pulse.during(claim).await;
-        let (Claim { messages, window }, Successors { mut continued, are_absent }) =
+        let (Claim { messages, window }, Successors { mut continued, all_lone }) =
             claim.inspect_err(|_| self.lost.add(request.owner.clone()))?;
         state.claimed += messages.len() as u64;
         record_metrics(&messages, window.ended, sent);
         let is_filled = messages.len() == request.batch_size as usize;
         self.capacity.adapt(is_filled && request.batch_size < budget.rows, self.load());
         let at_end = state.cursor.saw(&window, is_filled, sent.elapsed(), Instant::now());
-        let (found, is_steady) = (!messages.is_empty(), are_absent && messages.len() > 1);
-        let seen = Observed { found, is_steady, at_end, from_front: request.look.from.is_none(), nothing_held };
+        let (found, is_live_traffic) = (!messages.is_empty(), all_lone && messages.len() > 1);
+        let seen = Observed { found, is_live_traffic, at_end, from_front: request.look.from.is_none(), nothing_held };
         if window.waiting > window.excepted {
             self.saw_waiting.notify_one();
         }
@@ -252,16 +252,16 @@ impl Claimer {
         }
         self.destinations.claimed(&messages, sent + self.config.lease);
         state.limiter.claimed(&messages, &request.except);
-        let is_plain = at_end && window.waiting == 0 && continued.is_empty() && budget.full.is_empty();
-        state.special.expects_lone = is_plain;
-        let is_unhurried = is_plain && !self.drain;
-        self.is_unhurried.send_if_modified(|was| std::mem::replace(was, is_unhurried) != is_unhurried);
+        let is_caught_up = at_end && window.waiting == 0 && continued.is_empty() && budget.full.is_empty();
+        state.options.expects_lone = is_caught_up;
+        let may_delay_results = is_caught_up && !self.drain;
+        self.may_delay_results.send_if_modified(|was| std::mem::replace(was, may_delay_results) != may_delay_results);
         for message in messages.iter().filter(|message| state.limiter.is_slow(message)) {
             continued.remove(&message.id);
         }
         let mut held = room.hold(messages);
         for held in &mut held {
-            held.permit.can_wait = are_absent;
+            held.permit.can_wait = all_lone;
         }
         let mut lanes = Lane::split(held, self.start_by(sent, permit));
         state.extender.claimed(&mut lanes, &continued, &request.owner);
@@ -279,7 +279,7 @@ impl Claimer {
     ) -> Result<Vec<Lane>, StoreError> {
         let request = ClaimRequest { owner: LostClaims::owner(""), ..request };
         let sent = Instant::now();
-        let extend = statements::extend(&mut self.session, &request, &plan.extensions, &state.special);
+        let extend = statements::extend(&mut self.session, &request, &plan.extensions, &state.options);
         let messages = self.pulse.during(extend).await.inspect_err(|_| {
             let owners: HashSet<_> = plan.extensions.iter().map(|lane| lane.owner.clone() + &request.owner).collect();
             for owner in owners {

@@ -17,8 +17,8 @@ use crate::message::{MessageId, Status, UnknownStatus};
 use crate::model::fingerprint::Fingerprint;
 use crate::model::outcome::{ErrorCode, without_verdict};
 use crate::model::target::{Death, HoldKind};
-use crate::routes;
-use crate::routes::lease::{RouteTable, destination};
+use crate::registry;
+use crate::registry::lease::{RouteTable, destination};
 use crate::store::executor::To;
 use crate::store::{Store, StoreError, failed};
 
@@ -194,8 +194,8 @@ pub(crate) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(crate) async fn open(store: &'a Store) -> Result<Self, StoreError> {
-        let labels = routes::lease::route_leases(store).await?.into_iter().flat_map(|lease| lease.labels).collect();
-        let troubles = routes::troubles(store).await?;
+        let labels = registry::lease::route_leases(store).await?.into_iter().flat_map(|lease| lease.labels).collect();
+        let troubles = registry::troubles(store).await?;
         let [unrouted, down] = [HoldKind::AggregateType, HoldKind::Queue]
             .map(|kind| troubles.iter().filter(|it| it.kind == kind).map(|it| it.name.clone()).collect());
         Ok(Self { store, labels, unrouted, down, fingerprints: BTreeSet::new() })

@@ -10,13 +10,13 @@ use tokio::time::{Instant, timeout_at};
 use super::guard_waits::guard_waits;
 use super::surroundings;
 use crate::adopt::Installed;
-use crate::consumer;
+use crate::without_inbox;
 use crate::inbox;
 use crate::inbox::effects::Contradictions;
 use crate::model::check::{ADOPTION, CHECK_TIMEOUT, Check, READ_ONLY, State};
 use crate::model::config::{ConfigError, MIN_CONNECTIONS};
-use crate::routes;
-use crate::routes::shared_inbox;
+use crate::registry;
+use crate::registry::shared_inbox;
 use crate::schema::drift::{INDEXES, REVIEW};
 use crate::schema::{self, POSTGRES_VERSIONS, SchemaError};
 use crate::store::error::{Unchecked, query_by};
@@ -66,7 +66,7 @@ pub(crate) async fn checks(store: &Store) -> Vec<Check> {
     if let Some(version) = version {
         checks.push(check_privileges(store, deadline).await);
         check_objects(store, deadline, version, &mut checks).await;
-        checks.extend(consumer::late_checks_until(store, deadline).await);
+        checks.extend(without_inbox::late_checks_until(store, deadline).await);
         checks.extend(check_applying(store, deadline).await);
     } else {
         let later = |name| Check::new(name, State::Unknown, "fix the schema version first, then check again");
@@ -111,7 +111,7 @@ async fn check_objects(store: &Store, deadline: Instant, version: i64, checks: &
     checks.extend(check_guard_waits(store, deadline).await);
     checks.extend(check_gaps(store, deadline).await);
     // Producers and handlers may not read the leases.
-    let shared = timeout_at(deadline, routes::shared_inbox(store)).await.ok().and_then(Result::ok);
+    let shared = timeout_at(deadline, registry::shared_inbox(store)).await.ok().and_then(Result::ok);
     checks.extend(shared.into_iter().flatten().map(shared_inbox::as_check));
     if is_writable {
         checks.extend(statements::check_statements(store, deadline, may_dispatch).await);
@@ -360,6 +360,29 @@ async fn check_adoptions(store: &Store, deadline: Instant) -> Vec<Check> {
     match query_by(deadline, Installed::all(store.executor())).await {
         Ok(all) => all.into_iter().map(check).collect(),
         Err(failed) => vec![Check::new(ADOPTION, State::Warning, failed.finding)],
+    }
+}
+
+impl Store {
+    /// Checks server, connections, clock, schema, privileges, indexes and statements. Read-only,
+    /// with a 15 s timeout.
+    ///
+    /// Do not start a dispatcher if a check reports a problem. Schema drift that does not prevent
+    /// dispatching is a warning.
+    pub async fn checks(&self) -> Vec<Check> {
+        checks(self).await
+    }
+
+    /// Checks the `DELETE` privileges needed for [retention](crate::DispatcherConfig::retention).
+    /// Read-only, with a 15 s timeout.
+    pub async fn check_retention(&self) -> Check {
+        check_retention(self).await
+    }
+
+    /// Checks for waiting messages of other aggregate types, which a dispatcher with only these
+    /// routes would never send. Read-only, with a 15 s timeout.
+    pub async fn check_routes(&self, aggregate_types: &[String]) -> Check {
+        check_routes(self, aggregate_types).await
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::error::OperatorError;
-use super::json;
+use crate::validation::json;
 use super::obstacle::{Obstacle, Risk, may_have_arrived};
 use super::repair;
 use super::repair::{Repair, Repaired};
@@ -17,7 +17,7 @@ use crate::inbox::effects::{Contradiction, Effect};
 use crate::inspect::blocked;
 use crate::message::{MessageId, Status};
 use crate::model::target::Death;
-use crate::sendable::text_body_size;
+use crate::validation::text_body_size;
 use crate::store::{Store, StoreError};
 
 /// Why a refused message is not simply retried.

@@ -19,7 +19,7 @@ use crate::inspect::gates::GateFilter;
 use crate::message::{MessageId, Status};
 use crate::model::fingerprint::Fingerprint;
 use crate::model::target::{Death, HoldKind};
-use crate::routes;
+use crate::registry;
 use crate::store::{Store, StoreError};
 
 /// Maximum messages per transaction.
@@ -145,7 +145,7 @@ impl<'a> Plan<'a> {
         let unsuited = heads.iter().filter(|head| !resolution::suits(action.resolution(), head));
         let unsuited = unsuited.map(|head| (head.seen.id, NOT_FAILED.to_owned())).collect();
         let is_harmful = action.resolution() != Answer::Retry && heads.iter().any(|head| head.status != Status::Dead);
-        let outage = routes::troubles(store).await?.into_iter().find(|it| is_harmful && it.kind == HoldKind::Queue);
+        let outage = registry::troubles(store).await?.into_iter().find(|it| is_harmful && it.kind == HoldKind::Queue);
         let warning = outage.map(|outage| {
             format!("{} has an outage, so these may be healthy messages that only wait for its end", outage.name)
         });

@@ -14,7 +14,7 @@ use self::shard::{MoveHold, MoveRelease};
 use crate::inbox;
 use crate::inspect;
 use crate::message::MessageId;
-use crate::routes;
+use crate::registry;
 use crate::schema;
 use crate::store::{Store, StoreError};
 
@@ -155,8 +155,8 @@ impl Move<'_> {
         // Before the aggregates are read, so that the messages of an ended transaction are seen.
         let writers = shard::writers(self.old).await.map_err(MoveError::Old)?;
         shards.writers.retain(|transaction| writers.contains(transaction));
-        shards.old_routes = routes::route_leases(self.old).await.map_err(MoveError::Old)?;
-        shards.new_routes = routes::route_leases(self.new).await.map_err(MoveError::New)?;
+        shards.old_routes = registry::route_leases(self.old).await.map_err(MoveError::Old)?;
+        shards.new_routes = registry::route_leases(self.new).await.map_err(MoveError::New)?;
         let old = shard::standings(self.old, self.aggregates).await.map_err(MoveError::Old)?;
         shards.old_last_id = shard::raise_ids(self.old, 0, self.by, self.reason).await.map_err(MoveError::Old)?;
         shards.unknown = old.iter().filter(|standing| standing.last_id.is_none()).count();

@@ -10,7 +10,7 @@ use crate::inspect::blocked;
 use crate::inspect::show::{Head, HeldBy};
 use crate::message::{MessageId, Status};
 use crate::publisher::rejection::Rejection;
-use crate::routes;
+use crate::registry;
 use crate::store::{Store, StoreError};
 
 /// Errors of messages that were never sent, and whose contents no destination has rejected: those
@@ -45,7 +45,7 @@ impl Obstacle {
         if let Some(available_at) = blocked::of(store, id).await?.and_then(|head| head.scheduled_for) {
             return Ok(Some(Self::Scheduled(Head { id, status: row.status, available_at })));
         }
-        Ok(routes::is_unrouted(store, &row.aggregate_type).await?.then_some(Self::NoRoute(row.aggregate_type)))
+        Ok(registry::is_unrouted(store, &row.aggregate_type).await?.then_some(Self::NoRoute(row.aggregate_type)))
     }
 
     pub(super) async fn after_skip(store: &Store, skipped: MessageId) -> Result<Option<Self>, StoreError> {

@@ -10,8 +10,8 @@ use crate::inspect::blocked::{self, Blocked};
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::model::target::Death;
-use crate::routes;
-use crate::sendable::{InvalidMessage, check_headers, check_payload};
+use crate::registry;
+use crate::validation::{InvalidMessage, check_headers, check_payload};
 use crate::store::{Store, StoreError, failed};
 
 /// An operator's resolution of a dead message.
@@ -259,7 +259,7 @@ async fn is_stuck(store: &Store, row: &Row) -> Result<bool, StoreError> {
         || blocked::of(store, row.id).await?.is_some()
         // It last failed before schema 34.
         || row.waits_behind.is_none() && !inspect::failing(store, Some(row.id)).await?.is_empty()
-        || routes::is_unrouted(store, &row.aggregate_type).await?)
+        || registry::is_unrouted(store, &row.aggregate_type).await?)
 }
 
 /// Whether this resolution makes sense for a blocked head.

@@ -6,8 +6,8 @@ use chrono::SecondsFormat;
 use tracing::warn;
 
 use crate::message::{MOVED_TO_HEADER, Message};
-use crate::publisher::preflight::{self, CREATED_AT, Unsendable};
-use crate::sendable::{AGGREGATE_TYPE, EVENT_TYPE, OUTBOX_ID};
+use crate::validation::preflight::{self, CREATED_AT, Unsendable};
+use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, OUTBOX_ID};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::publisher::aws::entry";

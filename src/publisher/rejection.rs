@@ -2,6 +2,9 @@
 //!
 //! The codes are a storage format: rows and the audit log outlive the version that wrote them.
 
+use crate::model::outcome::Outcome;
+use crate::validation::preflight::Unsendable;
+
 /// Which component rejected a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rejection {
@@ -41,6 +44,12 @@ impl Rejection {
         Self::ALL
             .into_iter()
             .find(|kind| code == kind.code() || kind.legacy_prefix().is_some_and(|it| last_error.starts_with(it)))
+    }
+}
+
+impl Unsendable {
+    pub(crate) fn outcome(&self) -> Outcome {
+        Outcome::Permanent { error: format!("{}: {self}", Rejection::Preflight.code()) }
     }
 }
 

@@ -40,7 +40,7 @@ impl Sides {
         let mut place = inspect::surroundings(&consumer).await.map_err(Consumer)?;
         let table = if inbox::is_inbox(&consumer).await.map_err(Consumer)? {
             Table::Inbox
-        } else if crate::consumer::has_consumer_schema(&consumer).await.map_err(Consumer)? {
+        } else if crate::without_inbox::has_consumer_schema(&consumer).await.map_err(Consumer)? {
             Table::Marks
         } else if theirs.has_legacy_marks {
             Table::Legacy

@@ -20,7 +20,7 @@ use crate::reconcile::{Observation, Parties, Standing};
 use crate::resend::records::Resend;
 use crate::resend::{Draft, Purpose, Run, Wait};
 use crate::store::Login;
-use crate::{operator, resend, routes};
+use crate::{operator, resend, registry};
 
 const MAX_HOLDS: u32 = 1_000;
 
@@ -113,7 +113,7 @@ impl Backfill {
     ) -> Result<Draft, RestoreError> {
         let (Link { producer, consumer, source, subject, .. }, survey) = (&self.link, &self.comparison.survey);
         // Holds delay the producer's other consumers too, so they are placed only against live messages.
-        let leases = routes::route_leases(consumer).await.map_err(at(subject))?;
+        let leases = registry::route_leases(consumer).await.map_err(at(subject))?;
         let hold = survey.has_direct_route() || leases.iter().any(|lease| lease.consumer.is_some());
         let purpose = Purpose::Missing { queue_url: &self.destination, source, hold };
         let draft = match mandate {

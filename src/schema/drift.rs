@@ -6,7 +6,7 @@ use tokio::time::Instant;
 use self::compare::{Catalog, Drift, Severity, Table};
 use self::object::Object;
 use super::history::RESTORE_SOURCE;
-use crate::consumer;
+use crate::without_inbox;
 use crate::model::check::{Check, DRIFT, State};
 use crate::store::Store;
 use crate::store::error::query_by;
@@ -42,7 +42,7 @@ pub(crate) async fn check_drift(store: &Store, deadline: Instant) -> Vec<Check> 
         Severity::Index => Check::problem(INDEXES, drift),
     };
     let mut checks: Vec<_> = drift.iter().map(check).collect();
-    match tokio::time::timeout_at(deadline, consumer::consumer_drift(store)).await {
+    match tokio::time::timeout_at(deadline, without_inbox::consumer_drift(store)).await {
         Ok(Ok(found)) => checks.extend(found),
         Ok(Err(error)) => checks.push(Check::new(DRIFT, State::Unknown, error.to_string())),
         Err(_) => checks.push(Check::new(DRIFT, State::Unknown, "the comparison timed out: check again")),

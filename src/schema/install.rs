@@ -4,7 +4,7 @@ use sqlx::{Executor as _, PgPool};
 
 use super::roles::{self, RolePrefix, RolesError};
 use super::{LET_PASS, LOCKED_OUT, MigrateError, Migrated, SchemaError, defaults, is_lock_timeout, limited};
-use crate::consumer::SCHEMA;
+use crate::without_inbox::SCHEMA;
 use crate::schema;
 use crate::store::Store;
 use crate::store::pool::needs_session;
@@ -143,4 +143,67 @@ pub(crate) async fn require_apply(store: &Store, is_required: bool) -> Result<()
         return Err(MigrateError::Failed(needs_session().into()));
     }
     schema::inbox::require_apply(&store.pool, is_required).await
+}
+
+impl Store {
+    /// Applies pending migrations; see [`migrate::run`](crate::migrate::run). Creates the configured schema if it is
+    /// missing.
+    ///
+    /// # Errors
+    /// As [`migrate::run`](crate::migrate::run), or a migration is pending and the connection goes through a pooler in
+    /// transaction mode.
+    pub async fn migrate(&self) -> Result<Migrated, MigrateError> {
+        migrate(self).await
+    }
+
+    /// Installs only a consumer's tables and functions; see [`migrate::create_consumer`](crate::migrate::create_consumer). Creates
+    /// the configured schema if it is missing.
+    ///
+    /// # Errors
+    /// As [`migrate::create_consumer`](crate::migrate::create_consumer).
+    pub async fn migrate_consumer(&self) -> Result<(), sqlx::Error> {
+        migrate_consumer(self).await
+    }
+
+    /// Serializes plain `INSERT`s per aggregate; see [`migrate::guard_inserts`](crate::migrate::guard_inserts).
+    ///
+    /// # Errors
+    /// As [`migrate::guard_inserts`](crate::migrate::guard_inserts).
+    pub async fn guard_inserts(&self) -> Result<(), sqlx::Error> {
+        install_guard(self).await
+    }
+
+    /// Creates the roles and grants their privileges; see [`migrate::grant_roles`](crate::migrate::grant_roles).
+    ///
+    /// # Errors
+    /// As [`migrate::grant_roles`](crate::migrate::grant_roles).
+    pub async fn grant_roles(&self, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
+        install_roles(self, prefix).await
+    }
+
+    /// Checks that the schema version is compatible; see [`migrate::check`](crate::migrate::check).
+    ///
+    /// # Errors
+    /// As [`migrate::check`](crate::migrate::check).
+    pub async fn check_schema(&self) -> Result<(), SchemaError> {
+        check_schema(self).await
+    }
+
+    /// Like [`migrate`](Self::migrate), but installs an inbox. Give it a schema of its own with
+    /// [`Login::in_schema`](crate::store::Login::in_schema).
+    ///
+    /// # Errors
+    /// As [`migrate`](Self::migrate), or the schema has an outbox that is in use.
+    pub async fn migrate_inbox(&self) -> Result<Migrated, MigrateError> {
+        migrate_inbox(self).await
+    }
+
+    /// Sets whether a message of this inbox is done only once its handler has committed
+    /// `outbox_apply`. The setting is stored, and running dispatchers obey it immediately.
+    ///
+    /// # Errors
+    /// This is not a migrated inbox, the role does not own it, or the database failed.
+    pub async fn require_apply(&self, is_required: bool) -> Result<(), MigrateError> {
+        require_apply(self, is_required).await
+    }
 }

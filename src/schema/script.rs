@@ -70,7 +70,7 @@ impl<'a> Script<'a> {
     /// Installs or upgrades a consumer's tables and functions.
     #[must_use]
     pub fn consumer(self) -> String {
-        self.frame(defaults::CONSUMER, &defaults::suspended(defaults::CONSUMER, &execute(crate::consumer::SCHEMA)))
+        self.frame(defaults::CONSUMER, &defaults::suspended(defaults::CONSUMER, &execute(crate::without_inbox::SCHEMA)))
     }
 
     /// `anchor` is the table by which an existing installation is found.

@@ -101,3 +101,17 @@ async fn identity(store: &Store) -> Result<Identity, StoreError> {
     let identity = sqlx::query_file_as!(Identity, "src/schema/sql/source.sql").fetch_one(store.executor()).await;
     identity.map_err(failed("read the source name"))
 }
+
+impl Store {
+    /// The name of this outbox, 12 characters by default.
+    ///
+    /// SQS and consumers use it to tell the messages of two outboxes apart. It is stored in the
+    /// database, so it survives failovers, restores and `pg_upgrade`. A copy of the database needs
+    /// its own: run `outbox source --renew`.
+    ///
+    /// # Errors
+    /// The statement failed.
+    pub async fn source(&self) -> Result<String, StoreError> {
+        source(self).await
+    }
+}

@@ -21,7 +21,7 @@ use aws_smithy_runtime_api::client::retries::classifiers::RetryClassifierPriorit
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 
 use super::Kind;
-use crate::sendable::MAX_BYTES;
+use crate::validation::MAX_BYTES;
 use self::classify::{Failure, Fault, request_fault};
 use self::failure::untrusted;
 use crate::model::check::CHECK_TIMEOUT;

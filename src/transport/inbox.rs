@@ -19,8 +19,9 @@ use crate::publisher::routes::{Routes, Targets};
 use super::client::Client;
 use super::{INBOX_PREFIX, Kind};
 use crate::inbox::has_dispatcher;
-use crate::publisher::{Destination, Limits, Publisher, preflight};
-use crate::sendable::MAX_BYTES;
+use crate::publisher::{Destination, Limits, Publisher};
+use crate::validation::preflight;
+use crate::validation::MAX_BYTES;
 use crate::store::{Login, Store, StoreError, is_refused};
 use crate::telemetry::repeated::{Repeated, repeated};
 

@@ -15,10 +15,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::client::Client;
 use crate::publisher::Limits;
-use crate::publisher::{Destination, Publisher, preflight};
+use crate::publisher::{Destination, Publisher};
+use crate::validation::preflight;
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
-use crate::sendable::{MAX_BYTES, has_surrogate_escape};
+use crate::validation::{MAX_BYTES, has_surrogate_escape};
 
 /// Writes one JSON object per message, after applying the validation rules of SQS.
 ///

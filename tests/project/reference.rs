@@ -187,7 +187,7 @@ fn signatures(script: &str) -> impl Iterator<Item = (&str, String)> {
 /// Each heading that names a function is followed by its signature. All others are internal.
 #[test]
 fn sql_functions_are_current() {
-    let scripts = ["schema.sql", "src/consumer/schema.sql"].map(|file| read_to_string(file).unwrap());
+    let scripts = ["schema.sql", "src/without_inbox/schema.sql"].map(|file| read_to_string(file).unwrap());
     let mut functions: BTreeMap<_, _> = scripts.iter().flat_map(|script| signatures(script)).collect();
     let written = introduction("sql-functions");
     let sections = written.split("\n### ").enumerate().map(|(place, section)| {

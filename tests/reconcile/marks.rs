@@ -61,7 +61,7 @@ async fn one_of_several_consumers_must_be_named() {
 async fn a_table_of_legacy_marks_proves_only_the_last_id() {
     let pair = Pair::on(Postgres::Latest).await;
     pair.send("a", 1..=4).await;
-    sql(&pair.consumer, include_str!("../../src/consumer/table.sql")).await;
+    sql(&pair.consumer, include_str!("../../src/without_inbox/table.sql")).await;
     sql(&pair.consumer, "INSERT INTO outbox_consumed VALUES ('a', 3), ('b', 5)").await;
     assert_eq!(pair.expect("", &["missing a [4]", "unknown b [5]"])["not_compared"], json!({"legacy_mark": 2}));
 }

@@ -412,7 +412,7 @@ const PEOPLES: &[Guard] = &[
     },
     Guard {
         name: "known_aggregates",
-        sql: include_str!("../../src/routes/sql/known_aggregates.sql"),
+        sql: include_str!("../../src/registry/sql/known_aggregates.sql"),
         arguments: "'{Order-7,order-7}'",
         given: "",
         leads: "outbox_unfinished",

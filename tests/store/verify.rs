@@ -111,7 +111,7 @@ async fn the_lease_limit_follows_the_dispatchers() {
     let store = database.store().await;
     seed(&store, &[("order-1", "e")]).await;
     claim(&store, "w").await;
-    sqlx::query(include_str!("../../src/routes/sql/route_lease_renew.sql"))
+    sqlx::query(include_str!("../../src/registry/sql/route_lease_renew.sql"))
         .bind("key")
         .bind("w")
         .bind(serde_json::json!({}))

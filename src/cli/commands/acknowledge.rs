@@ -8,8 +8,8 @@ use crate::cli::options::by::By;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::kafka::topic;
 use crate::cli::output::Output;
-use crate::frontend::gaps::summary;
-use crate::frontend::values::not_blank;
+use crate::display::gaps::summary;
+use crate::input::values::not_blank;
 use crate::inbox::gaps::acknowledge;
 use crate::transport::KAFKA_PREFIX;
 

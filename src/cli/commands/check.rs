@@ -10,9 +10,9 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::dispatch::DispatchArgs;
 use crate::cli::options::kafka::SubscriptionArgs;
 use crate::cli::output::Output;
-use crate::frontend::sentence::safe;
-use crate::frontend::text;
-use crate::frontend::values::bare;
+use crate::display::sentence::safe;
+use crate::display::text;
+use crate::input::values::bare;
 use crate::model::check::{Check, State};
 
 /// The options of the `run` to check. Roles other than the dispatcher's do not need them.

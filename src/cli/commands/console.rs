@@ -26,7 +26,7 @@ use crate::console::app::App;
 use crate::console::connection::{Connection, Target};
 use crate::console::jobs::Jobs;
 use crate::console::server;
-use crate::frontend::values::{bare, name};
+use crate::input::values::{bare, name};
 use crate::transport::inbox::InboxName;
 use crate::transport::Transports;
 use crate::transport::inbox::Logins;

@@ -4,9 +4,9 @@ use clap::{Args, Subcommand};
 
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::consumer;
-use crate::consumer::Resolution;
-use crate::frontend::text::one_line;
+use crate::without_inbox;
+use crate::without_inbox::Resolution;
+use crate::display::text::one_line;
 use crate::store::Store;
 
 mod assign;
@@ -55,8 +55,8 @@ enum Command {
 /// Runs the subcommand, if the consumer's tables exist.
 pub(crate) async fn execute(args: ConsumerArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open_unchecked().await?;
-    if !consumer::has_consumer_schema(&store).await? {
-        let marks = consumer::marks(&store).await?;
+    if !without_inbox::has_consumer_schema(&store).await? {
+        let marks = without_inbox::marks(&store).await?;
         let remedy = match marks.others.first() {
             Some(other) if !marks.are_here => format!("use --schema={other:?}"),
             _ => "connect to the consumer's database, and run `outbox migrate --consumer` there".to_owned(),
@@ -83,7 +83,7 @@ pub(crate) async fn execute(args: ConsumerArgs, database: &DatabaseArgs, output:
 
 /// `outbox check` needs an outbox, which a consumer's database may not have.
 pub(super) async fn warn_of_drift(store: &Store) -> anyhow::Result<()> {
-    for check in consumer::consumer_drift(store).await? {
+    for check in without_inbox::consumer_drift(store).await? {
         tracing::warn!(target: LOG, check = check.name, "{}", one_line(&check.finding));
     }
     Ok(())

@@ -23,7 +23,7 @@ use crate::cli::options::webhook::format;
 use crate::cli::output::Output;
 use crate::cli::signals;
 use crate::console::access::{Policy, Token};
-use crate::frontend::values::{Span, bare};
+use crate::input::values::{Span, bare};
 use crate::inbox::handler::{Event, Handler, HandlerError};
 use crate::transport::webhook::WebhookPublisher;
 use crate::transport::INBOX_PREFIX;

@@ -11,12 +11,12 @@ use self::stdin::StdinArgs;
 use crate::cli::failure::BadUsage;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::frontend::payload::read_payload;
-use crate::frontend::text::precise_time;
-use crate::frontend::time::time;
-use crate::frontend::values::{name, pair};
+use crate::input::payload::read_payload;
+use crate::display::text::precise_time;
+use crate::input::time::time;
+use crate::input::values::{name, pair};
 use crate::message::{MessageId, NewMessage};
-use crate::operator::json;
+use crate::validation::json;
 use crate::store::Store;
 
 mod line;

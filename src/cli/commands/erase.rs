@@ -8,10 +8,10 @@ use crate::cli::options::by::By;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::cli::resolve::{confirm, listed};
-use crate::frontend::message_ref::MessageRef;
-use crate::frontend::name::Name;
-use crate::frontend::text::messages;
-use crate::frontend::values::not_blank;
+use crate::input::message_ref::MessageRef;
+use crate::input::name::Name;
+use crate::display::text::messages;
+use crate::input::values::not_blank;
 use crate::message::MessageId;
 use crate::operator::{EraseTarget, Erased, Erasure, OperatorError};
 

@@ -9,14 +9,14 @@ use crate::cli::failure::BadUsage;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::filter::FilterArgs;
 use crate::cli::output::Output;
-use crate::frontend::inbox::{Receipts, WithReceipt, id_cell, id_heading};
-use crate::frontend::text::{self, age, one_line, shortened};
+use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
+use crate::display::text::{self, age, one_line, shortened};
 use crate::inbox;
 use crate::inspect::gates::{Gate, GateFilter, GateGroup, GateOrder};
 use crate::inspect::{self, blocked};
 use crate::message::MessageId;
 use crate::model::target::HoldKind;
-use crate::routes;
+use crate::registry;
 use crate::store::Store;
 
 /// Longest error text in the table, in characters; `outbox show` prints all of it.
@@ -81,7 +81,7 @@ pub(crate) async fn execute(args: GatesArgs, database: &DatabaseArgs, output: Ou
 
 /// What else may need an operator, so that an empty list is not taken for good health.
 async fn others(store: &Store) -> anyhow::Result<String> {
-    let troubles = routes::troubles(store).await?;
+    let troubles = registry::troubles(store).await?;
     let types = troubles.iter().filter(|known| known.kind == HoldKind::AggregateType);
     let mut types: Vec<_> = types.map(|known| format!("`{}`", one_line(&known.name))).collect();
     types.sort_unstable();

@@ -6,12 +6,12 @@ use serde::Serialize;
 
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::frontend;
-use crate::frontend::inbox::{Receipts, WithReceipt, id_cell, id_heading};
-use crate::frontend::name::Name;
-use crate::frontend::text::{self, one_line, precise_time};
-use crate::frontend::time::moment;
-use crate::frontend::values::{Span, message_id};
+use crate::display;
+use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
+use crate::input::name::Name;
+use crate::display::text::{self, one_line, precise_time};
+use crate::input::time::moment;
+use crate::input::values::{Span, message_id};
 use crate::inbox;
 use crate::inbox::effects::Effect;
 use crate::inspect;
@@ -23,7 +23,7 @@ use crate::model::moment::Moment;
 use crate::model::target::HoldKind;
 use crate::resend;
 use crate::resend::records::Resent;
-use crate::routes;
+use crate::registry;
 
 /// Which messages to list.
 #[derive(Args, Debug)]
@@ -67,7 +67,7 @@ pub(crate) async fn execute(args: HistoryArgs, database: &DatabaseArgs, output: 
     let store = database.open().await?;
     let aggregate = aggregate.resolve(HoldKind::Aggregate, &store).await?;
     let (history, since) = inspect::history_since(&store, &aggregate, part, since).await?;
-    let troubles = routes::troubles(&store).await?;
+    let troubles = registry::troubles(&store).await?;
     let unrouted = troubles.into_iter().filter(|known| known.kind == HoldKind::AggregateType).map(|known| known.name);
     let unrouted: Vec<_> = unrouted.collect();
     let ids: Vec<_> = history.messages.iter().map(|row| row.id).collect();
@@ -111,7 +111,7 @@ fn text(
                 _ => String::new(),
             };
             let mut events = vec![story(row, answers, unrouted)];
-            events.extend(resends.iter().filter(|resent| resent.message_id == row.id).map(frontend::resend::event));
+            events.extend(resends.iter().filter(|resent| resent.message_id == row.id).map(display::resend::event));
             [
                 id_cell(row.id, receipts),
                 time(row.created_at),

@@ -8,12 +8,12 @@ use crate::cli::options::by::By;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::held::What;
 use crate::cli::output::Output;
-use crate::frontend::text::{exact_name, one_line};
-use crate::frontend::values::not_blank;
+use crate::display::text::{exact_name, one_line};
+use crate::input::values::not_blank;
 use crate::inspect;
 use crate::model::target::HoldKind;
 use crate::operator::OperatorError;
-use crate::routes;
+use crate::registry;
 
 /// What to hold, and why.
 #[derive(Args, Debug)]
@@ -36,7 +36,7 @@ pub(crate) async fn execute(args: HoldArgs, database: &DatabaseArgs, output: Out
     let store = database.open_to_write().await?;
     let (target, by) = (what.target(&store).await?, by.name());
     let (kind, name) = (target.kind(), target.name());
-    let is_unverified = kind == HoldKind::Queue && !in_advance && routes::known(&store, kind, name).await?.is_empty();
+    let is_unverified = kind == HoldKind::Queue && !in_advance && registry::known(&store, kind, name).await?.is_empty();
     if in_advance {
         target.hold_in_advance(&store, &by, &reason).await?;
     } else {

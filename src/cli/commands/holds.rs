@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::frontend::text::{self, age, exact_name, one_line};
+use crate::display::text::{self, age, exact_name, one_line};
 use crate::operator;
 use crate::operator::hold::Hold;
 

@@ -8,9 +8,9 @@ use super::consumer::warn_of_drift;
 use crate::cli::failure::BadUsage;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::consumer;
-use crate::frontend::sentence::safe;
-use crate::frontend::values::boolean;
+use crate::without_inbox;
+use crate::display::sentence::safe;
+use crate::input::values::boolean;
 use crate::inbox;
 use crate::inspect;
 use crate::inspect::surroundings::Surroundings;
@@ -174,7 +174,7 @@ async fn repair(store: &Store) -> (Vec<String>, Vec<String>) {
 
 /// Creates what is a consumer's. Marks elsewhere are not left behind unnoticed: without them, every duplicate is new.
 pub(super) async fn install_consumer(store: &Store, another: bool, output: Output) -> anyhow::Result<()> {
-    let marks = consumer::marks(store).await?;
+    let marks = without_inbox::marks(store).await?;
     if !marks.are_here
         && !another
         && let [other, ..] = &marks.others[..]

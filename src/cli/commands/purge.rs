@@ -8,8 +8,8 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::dispatcher;
-use crate::frontend::text::messages;
-use crate::frontend::values::Span;
+use crate::display::text::messages;
+use crate::input::values::Span;
 
 /// What to delete.
 #[derive(Args, Debug)]

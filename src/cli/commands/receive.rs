@@ -6,7 +6,7 @@ use super::run::{self, QueueSettings, RunArgs};
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::kafka::SubscriptionArgs;
 use crate::cli::output::Output;
-use crate::frontend::values::Span;
+use crate::input::values::Span;
 use crate::transport::sqs::receiver::Receiver;
 
 /// Not `OUTBOX_QUEUE_URL`: a service that also has an outbox would consume its own outgoing queue.

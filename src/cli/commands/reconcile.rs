@@ -7,10 +7,10 @@ use super::run::listen::Listen;
 use crate::cli::failure::{BadUsage, NoVerdict};
 use crate::cli::options::database::{ConsumerDatabaseArgs, DatabaseArgs};
 use crate::cli::output::Output;
-use crate::frontend::name::Name;
-use crate::frontend::text::messages;
-use crate::frontend::time::moment;
-use crate::frontend::values::{Span, name, not_blank, unquoted};
+use crate::input::name::Name;
+use crate::display::text::messages;
+use crate::input::time::moment;
+use crate::input::values::{Span, name, not_blank, unquoted};
 use crate::model::moment::Moment;
 use crate::reconcile::Scope;
 

@@ -8,7 +8,7 @@ use crate::cli::options::by::By;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::kafka::topic;
 use crate::cli::output::Output;
-use crate::frontend::values::not_blank;
+use crate::input::values::not_blank;
 use crate::transport::kafka::layout;
 use crate::transport::KAFKA_PREFIX;
 

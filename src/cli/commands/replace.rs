@@ -9,12 +9,12 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::target::{Again, FILTERS, Target, Wait};
 use crate::cli::output::Output;
 use crate::cli::resolve;
-use crate::frontend::payload::{read_headers, read_payload};
-use crate::frontend::values::{name, not_blank};
+use crate::input::payload::{read_headers, read_payload};
+use crate::input::values::{name, not_blank};
 use crate::operator::Action;
 use crate::operator::repair::Repair;
 use crate::operator::resolution::NewContents;
-use crate::routes;
+use crate::registry;
 
 /// Which dead messages to send with which changes.
 #[derive(Args, Debug)]
@@ -79,7 +79,7 @@ pub(crate) async fn execute(args: ReplaceArgs, database: &DatabaseArgs, output: 
         action => action?,
     };
     if let Some(name) = repair.aggregate_type
-        && routes::lease::lacks_route(&database.open().await?, name).await?
+        && registry::lease::lacks_route(&database.open().await?, name).await?
     {
         tracing::warn!(aggregate.type = name, "no running dispatcher has a route for the new aggregate type");
     }

@@ -12,10 +12,10 @@ use crate::cli::options::kafka::KafkaArgs;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::cli::resolve::confirm;
-use crate::frontend;
-use crate::frontend::resend::{self, Plan};
-use crate::frontend::text::messages;
-use crate::frontend::values::Rate;
+use crate::display;
+use crate::display::resend::{self, Plan};
+use crate::display::text::messages;
+use crate::input::values::Rate;
 use crate::cli::failure::BadUsage;
 use crate::transport::Transports;
 use crate::transport::client::Clients;
@@ -70,7 +70,7 @@ pub(crate) async fn execute(args: ResendArgs, database: &DatabaseArgs, output: O
         }
         Command::Cancel { id, reason, by } => {
             let resend = crate::resend::cancel(&store, id, &by.name(), &reason).await?;
-            output.write(&resend, || frontend::resend::summary(&resend))
+            output.write(&resend, || display::resend::summary(&resend))
         }
     }
 }
@@ -105,7 +105,7 @@ async fn start(
     let plan = fill(&mut draft, input).await?;
     draft.check()?;
     let (count, unavailable) = (plan.preview.messages, plan.preview.unavailable());
-    let proposal = plan.proposal(purpose, rate);
+    let proposal = plan.proposal(purpose, rate.per_second());
     if dry_run || count + unavailable == 0 {
         output.write(&json!({ "dry_run": dry_run, "resent": 0, "preview": plan }), || proposal.join("\n"))?;
         ensure!(unavailable == 0, "{} would not be resent: see above", messages(unavailable));

@@ -16,9 +16,9 @@ use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::cli::resolve::confirm;
 use crate::cli::signals::stop_token;
-use crate::frontend::text::messages;
-use crate::frontend::time::time;
-use crate::frontend::values::{Rate, name, not_blank};
+use crate::display::text::messages;
+use crate::input::time::time;
+use crate::input::values::{Rate, name, not_blank};
 use crate::restore::{Mandate, Report, Request, Restore, RestoreError};
 
 mod text;

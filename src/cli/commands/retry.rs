@@ -7,7 +7,7 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::target::{Again, Target, Wait};
 use crate::cli::output::Output;
 use crate::cli::resolve;
-use crate::frontend::values::not_blank;
+use crate::input::values::not_blank;
 use crate::operator::Action;
 
 /// Which dead or failing messages to send again.

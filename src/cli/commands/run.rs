@@ -26,7 +26,7 @@ use crate::inspect::stats::Left;
 use crate::model::config::DispatcherConfig;
 use crate::model::target::HoldKind;
 use crate::publisher::Publisher as _;
-use crate::routes;
+use crate::registry;
 use crate::store::Store;
 use crate::telemetry::health::Health;
 
@@ -216,7 +216,7 @@ fn announce(config: &DispatcherConfig, outbox: &str, queues: &str, source: &str,
 /// On a live outbox, `--to` diverts messages from its consumers.
 async fn warn_of_queues(store: &Store, publisher: &Clients) {
     let own = publisher.destinations();
-    let mut queues = routes::known(store, HoldKind::Queue, "").await.unwrap_or_default();
+    let mut queues = registry::known(store, HoldKind::Queue, "").await.unwrap_or_default();
     queues.retain(|queue| own.iter().all(|own| own.label() != queue));
     if !queues.is_empty() {
         let queues = queues.join(",");

@@ -10,10 +10,10 @@ use serde_json::value::RawValue;
 use crate::cli::options::connect::Connect;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::frontend;
-use crate::frontend::inbox::{identity, with_schema};
-use crate::frontend::message_ref::MessageRef;
-use crate::frontend::text::{self, one_line};
+use crate::display;
+use crate::display::inbox::{identity, with_schema};
+use crate::input::message_ref::MessageRef;
+use crate::display::text::{self, one_line};
 use crate::inbox;
 use crate::inbox::Receipt;
 use crate::inspect;
@@ -258,7 +258,7 @@ fn story(row: &Row, history: &[Answered], replaced: &[Replaced], resends: &[Rese
         (answered.answered_at, [answered.action.clone(), one_line(&answered.answered_by), why, was])
     }));
     events.extend(resends.iter().map(|it| {
-        (it.resent_at, [frontend::resend::event(it), one_line(&it.by), one_line(&it.reason), "-".to_owned()])
+        (it.resent_at, [display::resend::event(it), one_line(&it.by), one_line(&it.reason), "-".to_owned()])
     }));
     events.sort_by_key(|(at, _)| *at);
     let lines = events.into_iter().map(|(at, [what, by, why, was])| [time(at), what, by, why, was]);

@@ -7,7 +7,7 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::target::Target;
 use crate::cli::output::Output;
 use crate::cli::resolve;
-use crate::frontend::values::not_blank;
+use crate::input::values::not_blank;
 use crate::operator::Action;
 
 /// Which messages are never sent.

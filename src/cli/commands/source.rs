@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::cli::options::by::By;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::frontend::values::{name, not_blank};
+use crate::input::values::{name, not_blank};
 use crate::transport::webhook::source_warning;
 use crate::schema;
 use crate::schema::source::NewSource;

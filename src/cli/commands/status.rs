@@ -5,9 +5,9 @@ use serde::Serialize;
 use super::blocked::{self, Cause};
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::consumer;
-use crate::frontend;
-use crate::frontend::text::{self, age, exact_name, one_line};
+use crate::without_inbox;
+use crate::display;
+use crate::display::text::{self, age, exact_name, one_line};
 use crate::inbox;
 use crate::inbox::effects::{Blocker, Contradictions};
 use crate::inbox::gaps::Gap;
@@ -19,9 +19,9 @@ use crate::model::check::Check;
 use crate::model::target::HoldKind;
 use crate::resend;
 use crate::resend::records::Resend;
-use crate::routes;
-use crate::routes::lease::RouteConflict;
-use crate::routes::{InTrouble, WaitsForRoute};
+use crate::registry;
+use crate::registry::lease::RouteConflict;
+use crate::registry::{InTrouble, WaitsForRoute};
 
 #[derive(Serialize)]
 struct Document {
@@ -70,13 +70,13 @@ struct Document {
 /// Prints the state of the outbox.
 pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open().await?;
-    let troubles = routes::troubles(&store).await?;
+    let troubles = registry::troubles(&store).await?;
     let unrouted = troubles.iter().filter(|known| known.kind == HoldKind::AggregateType);
     let unrouted: Vec<_> = unrouted.map(|known| known.name.clone()).collect();
     let waiting_for_route =
-        if unrouted.is_empty() { Vec::new() } else { routes::waiting_for_route(&store, &unrouted).await? };
-    let route_conflicts = routes::route_conflicts(&store).await?;
-    let late_messages = consumer::late_checks(&store).await;
+        if unrouted.is_empty() { Vec::new() } else { registry::waiting_for_route(&store, &unrouted).await? };
+    let route_conflicts = registry::route_conflicts(&store).await?;
+    let late_messages = without_inbox::late_checks(&store).await;
     let broken_adoptions = inspect::broken_adoptions(&store).await?;
     let causes = blocked::causes(&store, &GateFilter::default()).await?;
     let document = Document {
@@ -92,7 +92,7 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
         gaps: inbox::gaps::gaps(&store).await?,
         waiting_for_route,
         route_conflicts,
-        shared_inbox: routes::shared_inbox(&store).await?,
+        shared_inbox: registry::shared_inbox(&store).await?,
         late_messages,
         broken_adoptions,
         unfinished_resends: resend::resends(&store)
@@ -152,10 +152,10 @@ fn text(
     if !failing_messages.is_empty() {
         parts.push(failing(failing_messages));
     }
-    parts.extend(blocking_sessions.iter().map(frontend::contradictions::blocker));
+    parts.extend(blocking_sessions.iter().map(display::contradictions::blocker));
     parts.extend(guard_waits.iter().map(|wait| one_line(&wait.to_string())));
-    parts.extend(frontend::contradictions::text(contradictions));
-    parts.extend(gaps.iter().map(|gap| format!("gap: {}", one_line(&frontend::gaps::explanation(gap)))));
+    parts.extend(display::contradictions::text(contradictions));
+    parts.extend(gaps.iter().map(|gap| format!("gap: {}", one_line(&display::gaps::explanation(gap)))));
     parts.extend(waiting_for_route.iter().map(without_route));
     parts.extend(route_conflicts.iter().map(|RouteConflict { dispatcher, reason, .. }| {
         one_line(&format!("route conflict, {dispatcher} waits: {reason}"))
@@ -163,7 +163,7 @@ fn text(
     parts.extend(shared_inbox.iter().map(|warning| format!("shared inbox: {}", one_line(warning))));
     parts.extend(late_messages.iter().map(|late| format!("{}: {}", late.name, one_line(&late.finding))));
     parts.extend(broken_adoptions.iter().map(|fault| format!("broken adoption: {}", one_line(fault))));
-    parts.extend(unfinished_resends.iter().map(frontend::resend::unfinished));
+    parts.extend(unfinished_resends.iter().map(display::resend::unfinished));
     parts.join("\n\n")
 }
 

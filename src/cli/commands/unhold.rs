@@ -7,8 +7,8 @@ use crate::cli::options::by::By;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::held::What;
 use crate::cli::output::Output;
-use crate::frontend::text::exact_name;
-use crate::frontend::values::not_blank;
+use crate::display::text::exact_name;
+use crate::input::values::not_blank;
 
 /// What to release.
 #[derive(Args, Debug)]

@@ -6,9 +6,9 @@ use serde::Serialize;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::cli::progress;
-use crate::frontend;
-use crate::frontend::text::{self, messages, one_line};
-use crate::frontend::values::Span;
+use crate::display;
+use crate::display::text::{self, messages, one_line};
+use crate::input::values::Span;
 use crate::inbox;
 use crate::inbox::effects::Contradictions;
 use crate::inspect;
@@ -84,7 +84,7 @@ fn text(
         });
         parts.push(kinds.collect::<Vec<_>>().join("\n"));
     }
-    parts.extend(frontend::contradictions::text(contradictions));
+    parts.extend(display::contradictions::text(contradictions));
     if queue_changes.total > 0 {
         parts.push(changes(queue_changes));
     }

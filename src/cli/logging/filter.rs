@@ -1,6 +1,6 @@
 //! What to log, as people write it.
 
-use crate::frontend::values::bare;
+use crate::input::values::bare;
 
 /// One filter, read part by part.
 #[derive(Debug, PartialEq, Eq)]

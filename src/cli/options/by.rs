@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::frontend::values::name;
+use crate::input::values::name;
 
 /// For the audit log.
 #[derive(Args, Debug, Default)]

@@ -9,10 +9,10 @@ use clap::Args;
 
 use super::rds_iam;
 use crate::cli::failure::BadUsage;
-use crate::frontend::inbox;
-use crate::frontend::sentence::sentence;
-use crate::frontend::text::one_line;
-use crate::frontend::values::{bare, database_url};
+use crate::display::inbox;
+use crate::display::sentence::sentence;
+use crate::display::text::one_line;
+use crate::input::values::{bare, database_url};
 use crate::transport::inbox::Logins;
 use crate::inspect;
 use crate::publisher::Destination;

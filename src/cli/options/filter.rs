@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 
-use crate::frontend::name::Name;
-use crate::frontend::text::{one_line, shortened};
-use crate::frontend::values::{Span, bare, name};
+use crate::input::name::Name;
+use crate::display::text::{one_line, shortened};
+use crate::input::values::{Span, bare, name};
 use crate::inspect;
 use crate::inspect::blocked;
 use crate::inspect::gates::{GateFilter, GateOrder};

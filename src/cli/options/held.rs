@@ -2,7 +2,7 @@
 
 use clap::{ArgGroup, Args};
 
-use crate::frontend::name::Name;
+use crate::input::name::Name;
 use crate::model::target::HoldKind;
 use crate::operator::HoldTarget;
 use crate::store::Store;

@@ -10,7 +10,7 @@ use crate::transport::kafka::NOT_BUILT;
 use crate::transport::routing::Routing;
 use super::webhook::unquoted;
 use crate::cli::failure::BadUsage;
-use crate::frontend::values::{Bare, bare, boolean, entries, name, words};
+use crate::input::values::{Bare, bare, boolean, entries, name, words};
 use crate::transport::kafka::settings::{Cluster, Mechanism, Subscription, check_topic, topic_of};
 
 /// How to reach a cluster. They are ignored unless a route or a subscription needs them.
@@ -198,7 +198,7 @@ pub(crate) struct SubscriptionArgs {
     /// Begin a topic that this inbox has never read at this time, such as 2027-01-31T08:00:00Z
     /// [default: at the group's offsets, or else at its beginning]
     #[arg(long = "kafka-start-at", value_name = "TIME", env = "OUTBOX_KAFKA_START_AT", hide_env_values = true)]
-    #[arg(value_parser = crate::frontend::time::time)]
+    #[arg(value_parser = crate::input::time::time)]
     start_at: Option<chrono::DateTime<chrono::Utc>>,
     /// Content type of other producers' records that have no header content-type, such as application/avro
     #[arg(long = "kafka-content-type", value_name = "TYPE", env = "OUTBOX_KAFKA_CONTENT_TYPE", hide_env_values = true)]

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use crate::transport::Kind;
 use crate::cli::failure::BadUsage;
-use crate::frontend::text::one_line;
-use crate::frontend::values::bare;
+use crate::display::text::one_line;
+use crate::input::values::bare;
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::model::target::HoldKind;
 use crate::operator;

@@ -4,7 +4,7 @@ use anyhow::Context as _;
 
 use super::database::DatabaseArgs;
 use super::named;
-use crate::frontend::time::moment;
+use crate::input::time::moment;
 use crate::model::target::HoldKind;
 use crate::operator::HoldTarget;
 use crate::transport::inbox::is_database_name;

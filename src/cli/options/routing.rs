@@ -9,7 +9,7 @@ use clap::Args;
 use crate::transport::lines::LinePublisher;
 use super::mistakes::reject_destination_as_file;
 use crate::cli::failure::BadUsage;
-use crate::frontend::values::{bare, unquoted, words};
+use crate::input::values::{bare, unquoted, words};
 use crate::transport::kafka::settings::DEBEZIUM_TOPIC;
 use crate::publisher::routes::Routes;
 use crate::transport::{KAFKA_PREFIX, Kind, WEBHOOK_PREFIX};

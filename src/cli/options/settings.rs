@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::frontend::values::{Span, boolean, name, number};
+use crate::input::values::{Span, boolean, name, number};
 use crate::model::backoff::Backoff;
 use crate::model::config::DispatcherConfig;
 use crate::model::outcome::Patience;

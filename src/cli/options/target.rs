@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 
 use super::filter::FilterArgs;
-use crate::frontend::message_ref::MessageRef;
-use crate::frontend::values::{Rate, Span};
+use crate::input::message_ref::MessageRef;
+use crate::input::values::{Rate, Span};
 use crate::operator::Action;
 
 /// One message, or filters.

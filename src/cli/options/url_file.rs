@@ -7,8 +7,8 @@ use std::path::Path;
 use anyhow::Context as _;
 
 use crate::cli::failure::BadUsage;
-use crate::frontend::encoding::decoded;
-use crate::frontend::values::database_url;
+use crate::input::encoding::decoded;
+use crate::input::values::database_url;
 use crate::store::Login;
 
 const MAX_BYTES: u64 = 1 << 20;

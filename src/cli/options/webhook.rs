@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::ensure;
 use clap::Args;
 
-use crate::frontend::values::{bare, boolean};
+use crate::input::values::{bare, boolean};
 use crate::transport::webhook::{Format, WebhookConfig};
 
 /// How requests are signed, authorized and formatted.

@@ -1,6 +1,6 @@
 //! The wording of resolutions.
 
-use crate::frontend::text::one_line;
+use crate::display::text::one_line;
 use crate::operator::resolution::{Answer, NewContents};
 
 /// What was done to a message.

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::console::command::Command;
 use crate::console::connection::Live;
-use crate::frontend::values::Rate;
+use crate::input::values::Rate;
 use crate::message::MessageId;
 
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_mins(15);

@@ -6,8 +6,8 @@ use anyhow::{Context as _, ensure};
 
 use crate::transport::Transports;
 use super::job::{Job, Request};
-use crate::frontend::resend::{Plan, next_steps};
-use crate::frontend::sentence::{safe, sentence};
+use crate::display::resend::{Plan, next_steps};
+use crate::display::sentence::{safe, sentence};
 use crate::resend::records::Resend;
 use crate::resend::{self, Draft, Purpose, Report, Run, Selection, Wait};
 
@@ -32,7 +32,7 @@ async fn execute(job: &Job, selection: &Selection, feed: Option<&Transports>) ->
     selected?;
     draft.check()?;
     let plan = Plan { preview: draft.preview().clone(), overtaken: None, warnings: Vec::new() };
-    job.update(|state| state.notes = plan.proposal(purpose, *rate));
+    job.update(|state| state.notes = plan.proposal(purpose, rate.per_second()));
     ensure!(plan.preview.messages > 0, "none of the selected messages can be resent, so nothing was changed");
     if !job.confirmed(plan.preview.messages).await {
         return Ok(());

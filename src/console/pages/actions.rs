@@ -19,7 +19,7 @@ use crate::console::jobs::{self, Job, Phase, Request};
 use crate::console::ui::layout::{Page, Tone, chip, empty, notice, table};
 use crate::console::ui::link::{self, href};
 use crate::console::ui::text::{counted, name, number, prose, quote, rate, time};
-use crate::frontend::text::age;
+use crate::display::text::age;
 
 /// How long a request waits for the next phase, which spares most jobs an intermediate page.
 const PHASE_WAIT: Duration = Duration::from_secs(2);

@@ -21,7 +21,7 @@ use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, aggregate_href, href, message_href, pager};
 use crate::console::ui::state::{remark, state};
 use crate::console::ui::text::{name, quote, since, time};
-use crate::frontend;
+use crate::display;
 use crate::inbox;
 use crate::inbox::Receipt;
 use crate::inspect;
@@ -192,7 +192,7 @@ fn messages(live: &Live, messages: &[Row], Records { receipts, resent, inboxes, 
     headings.extend(has_effects.then_some("Effects"));
     let rows = messages.iter().map(|row| {
         let receipt = receipts.get(&row.id);
-        let identity = receipt.map_or_else(|| row.id.to_string(), frontend::inbox::identity);
+        let identity = receipt.map_or_else(|| row.id.to_string(), display::inbox::identity);
         let own = html! {
             (state(live, row, receipt))
             (remark(row))

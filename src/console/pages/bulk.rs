@@ -20,7 +20,7 @@ use crate::console::jobs::Request;
 use crate::console::jobs::bulk::{self, Resolution, Selection};
 use crate::console::ui::form::{buttons, input, reason};
 use crate::console::ui::text::{counted, number};
-use crate::frontend::values::Rate;
+use crate::input::values::Rate;
 use crate::inspect::blocked::Group;
 
 #[derive(Default, Deserialize)]

@@ -20,7 +20,7 @@ use crate::console::ui::layout::{Page, Tone, chip, empty, notice, table};
 use crate::console::ui::link::{self, href, pager};
 use crate::console::ui::state::tone;
 use crate::console::ui::text::{as_of, counted, name, number, prose, quote, since};
-use crate::frontend::text::shortened;
+use crate::display::text::shortened;
 use crate::inspect;
 use crate::inspect::blocked::{self, Blocked, Census, Group, group};
 use crate::inspect::gates::GateFilter;

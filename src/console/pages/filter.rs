@@ -7,7 +7,7 @@ use crate::console::extract::optional;
 use crate::console::failure::Failure;
 use crate::console::ui::form::input;
 use crate::console::ui::link::{self, href};
-use crate::frontend::values::Span;
+use crate::input::values::Span;
 use crate::inspect::gates::GateFilter;
 
 /// A mistyped parameter is rejected, since ignoring it would widen a bulk action.

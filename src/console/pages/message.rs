@@ -22,7 +22,7 @@ use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, cause_href, href};
 use crate::console::ui::state::{dropped, state};
 use crate::console::ui::text::{name, number, quote, time};
-use crate::frontend;
+use crate::display;
 use crate::inbox;
 use crate::inbox::Receipt;
 use crate::inbox::effects::Effect;
@@ -34,7 +34,7 @@ use crate::inspect::show::{self, Row};
 use crate::message::{MessageId, Status};
 use crate::operator::resolution::AnswerError;
 use crate::operator::{self, OperatorError, Viewed};
-use crate::routes;
+use crate::registry;
 
 const MAX_ENTRIES: u32 = 20;
 const MAX_EFFECTS: usize = 100;
@@ -200,8 +200,8 @@ async fn obstacles(live: &Live, row: &Row) -> Result<Markup, Failure> {
     let gate = inspect::head(&live.store, &row.aggregate_id)
         .await?
         .filter(|head| head.status == Status::Dead && head.id > row.id);
-    let is_unrouted = row.status == Status::Pending && routes::is_unrouted(&live.store, &row.aggregate_type).await?;
-    let is_unserved = row.status == Status::Pending && routes::running_dispatchers(&live.store).await? == 0;
+    let is_unrouted = row.status == Status::Pending && registry::is_unrouted(&live.store, &row.aggregate_type).await?;
+    let is_unserved = row.status == Status::Pending && registry::running_dispatchers(&live.store).await? == 0;
     Ok(html! {
         @if is_unserved { (notice(Tone::Bad, &html! { "No dispatcher is running." })) }
         @if let Some(gate) = gate {
@@ -229,7 +229,7 @@ fn details(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup {
     let fields = [
         ("Aggregate", Some(link::aggregate(&live.name, &row.aggregate_id))),
         ("Type", Some(name(&row.aggregate_type))),
-        ("Producer's id", receipt.map(|it| html! { span.id { (name(&frontend::inbox::identity(it))) } })),
+        ("Producer's id", receipt.map(|it| html! { span.id { (name(&display::inbox::identity(it))) } })),
         ("Attempts", Some(html! { (row.attempts) })),
         (if live.is_inbox { "Received" } else { "Written" }, Some(time(row.created_at))),
         ("First attempt", row.first_tried_at.map(time)),

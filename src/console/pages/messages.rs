@@ -19,7 +19,7 @@ use crate::console::ui::layout::{Page, empty, table, tabs};
 use crate::console::ui::link::{self, href, message_href, pager};
 use crate::console::ui::state::{remark, state};
 use crate::console::ui::text::{name, number, time};
-use crate::frontend::time::moment;
+use crate::input::time::moment;
 use crate::inbox;
 use crate::inspect::list::{self, Filter, Listed, Position, Shelf};
 

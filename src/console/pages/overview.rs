@@ -15,8 +15,8 @@ use crate::console::ui::link::{self, href};
 use crate::console::ui::plot::plot;
 use crate::console::ui::state::{remark, state, tone};
 use crate::console::ui::text::{as_of, counted, name, number, prose, quote, rate, since};
-use crate::frontend;
-use crate::frontend::text::age;
+use crate::display;
+use crate::display::text::age;
 use crate::inbox::effects::Contradictions;
 use crate::inspect::blocked::Blocked;
 use crate::inspect::guard_waits::GuardWait;
@@ -93,7 +93,7 @@ async fn card(connection: &Connection) -> Finding {
     findings.extend(reconciliation_findings(status));
     findings.extend(contradiction_finding(&live, &status.contradictions));
     findings.extend(status.gaps.iter().map(|gap| {
-        let text = with_schema(&live, &frontend::gaps::explanation(gap));
+        let text = with_schema(&live, &display::gaps::explanation(gap));
         (Tone::Bad, html! { span { strong { "Gap: " } (prose(&text)) "." } })
     }));
     findings.extend(guard_findings(&live, &status.guard_waits));
@@ -162,7 +162,7 @@ fn contradiction_finding(live: &Live, found: &Contradictions) -> Option<Finding>
         div {
             strong { "The handler's responses contradict its records." }
             ul.notes {
-                @for text in frontend::contradictions::explanations(found) { li { (prose(&with_schema(live, &text))) "." } }
+                @for text in display::contradictions::explanations(found) { li { (prose(&with_schema(live, &text))) "." } }
                 @for it in &found.first {
                     li { (link::message(&live.name, it.id)) " of " (link::aggregate(&live.name, &it.aggregate_id)) ": " (it.effect.label()) }
                 }
@@ -229,7 +229,7 @@ fn other_findings(live: &Live, status: &Status) -> Vec<Finding> {
     findings.extend(status.unfinished_resends.iter().map(|resend| {
         let resume = Command::new(live, &format!("resend resume {}", resend.id));
         let next = html! { @if resend.lease_until.is_none() { ". Continue it with " code { (resume) } } };
-        (Tone::Warning, html! { span { (prose(&frontend::resend::summary(resend))) (next) } })
+        (Tone::Warning, html! { span { (prose(&display::resend::summary(resend))) (next) } })
     }));
     findings
 }

@@ -18,8 +18,8 @@ use crate::console::failure::Failure;
 use crate::console::jobs::{Request, resend};
 use crate::console::ui::form::{buttons, input, reason};
 use crate::console::ui::link::{aggregate_href, href};
-use crate::frontend::time::moment;
-use crate::frontend::values::Rate;
+use crate::input::time::moment;
+use crate::input::values::Rate;
 use crate::resend::Selection;
 
 /// The default of the command, which can also choose another.

@@ -18,14 +18,14 @@ use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, aggregate_href, message_href};
 use crate::console::ui::state::state;
 use crate::console::ui::text::{name, prose};
-use crate::frontend::message_ref::MessageRef;
-use crate::frontend::name::Name;
-use crate::frontend::values::bare;
+use crate::input::message_ref::MessageRef;
+use crate::input::name::Name;
+use crate::input::values::bare;
 use crate::inbox;
 use crate::inspect;
 use crate::model::target::HoldKind;
 use crate::operator;
-use crate::routes;
+use crate::registry;
 use crate::store::{Store, StoreError};
 
 const MAX_QUERY_BYTES: usize = 2_000;
@@ -133,7 +133,7 @@ async fn similar(store: &Store, query: &str) -> Result<Vec<String>, StoreError> 
     let guesses: Vec<_> = prefixes.iter().take(MAX_PREFIXES).map(|prefix| format!("{prefix}{query}")).collect();
     let mut similar = Vec::from_iter(operator::stored_aggregates(store, &guesses).await?);
     let lowercase = query.to_lowercase();
-    let neighbours = routes::known(store, HoldKind::Aggregate, query).await?.into_iter();
+    let neighbours = registry::known(store, HoldKind::Aggregate, query).await?.into_iter();
     let starting: BTreeSet<_> = neighbours.filter(|id| id.trim().to_lowercase().starts_with(&lowercase)).collect();
     let containing: BTreeSet<_> = recent.into_iter().filter(|id| id.to_lowercase().contains(&lowercase)).collect();
     for id in starting.into_iter().chain(containing) {

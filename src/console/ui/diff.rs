@@ -7,7 +7,7 @@ use similar::{ChangeTag, TextDiff};
 
 use super::json::indented;
 use super::text::number;
-use crate::frontend::text::shortened;
+use crate::display::text::shortened;
 
 const CONTEXT_LINES: usize = 3;
 const MAX_LINES: usize = 1_000;

@@ -9,7 +9,7 @@ use super::link::{self, href};
 use super::text::{name, prose};
 use crate::console::access::User;
 use crate::console::failure::Failure;
-use crate::frontend::text::{one_line, shortened};
+use crate::display::text::{one_line, shortened};
 
 const SECTIONS: [(&str, &str); 6] = [
     ("/", "Overview"),

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use chrono::{DateTime, Utc};
 use maud::{Markup, html};
 
-use crate::frontend::text::age;
+use crate::display::text::age;
 use crate::inspect::sample::PastSample;
 
 const WIDTH: f64 = 360.0;

@@ -6,7 +6,7 @@ use super::layout::{Tone, chip};
 use super::link;
 use super::text::quote;
 use crate::console::connection::Live;
-use crate::frontend::text::shortened;
+use crate::display::text::shortened;
 use crate::inbox::Receipt;
 use crate::inbox::effects::Effect;
 use crate::inspect::blocked::State;

@@ -4,7 +4,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use maud::{Markup, html};
 use tokio::time::Instant;
 
-use crate::frontend::text::{age, exact_name, one_line, shortened};
+use crate::display::text::{age, exact_name, one_line, shortened};
 
 const MAX_NAME_CHARS: usize = 300;
 const MAX_TEXT_CHARS: usize = 4_000;

@@ -32,7 +32,7 @@ pub(super) struct Observed {
     /// It took rows.
     pub(super) found: bool,
     /// It took several, and they were all that was due: traffic is steady.
-    pub(super) is_steady: bool,
+    pub(super) is_live_traffic: bool,
     /// It has seen the last due row.
     pub(super) at_end: bool,
     /// It scanned from the front on.
@@ -83,7 +83,7 @@ impl Polling {
     }
 
     pub(super) fn next(&mut self, seen: Observed) -> Next {
-        let Observed { found, is_steady, at_end, from_front, nothing_held } = seen;
+        let Observed { found, is_live_traffic, at_end, from_front, nothing_held } = seen;
         let is_idle = !found && nothing_held && self.excepted.is_empty();
         self.was_at_end = at_end;
         self.is_drained = is_idle && (self.is_drained || from_front);
@@ -92,7 +92,7 @@ impl Polling {
         if !at_end {
             return if found { Next::Scan } else { Next::Pause };
         }
-        if is_steady && !self.drains {
+        if is_live_traffic && !self.drains {
             return Next::Gather;
         }
         if self.drains && is_idle {
@@ -118,9 +118,9 @@ mod tests {
     use super::*;
 
     const ROWS: Observed =
-        Observed { found: true, is_steady: false, at_end: false, from_front: false, nothing_held: false };
+        Observed { found: true, is_live_traffic: false, at_end: false, from_front: false, nothing_held: false };
     const NOTHING: Observed =
-        Observed { found: false, is_steady: false, at_end: true, from_front: false, nothing_held: true };
+        Observed { found: false, is_live_traffic: false, at_end: true, from_front: false, nothing_held: true };
     const NOTHING_AT_ALL: Observed = Observed { from_front: true, ..NOTHING };
 
     const fn wait(idle: u32) -> Next {
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn only_steady_traffic_gathers() {
-        let steady = Observed { is_steady: true, at_end: true, ..ROWS };
+        let steady = Observed { is_live_traffic: true, at_end: true, ..ROWS };
         assert_eq!(Polling::new(false).next(steady), Next::Gather);
         assert_eq!(Polling::new(true).next(steady), wait(0));
     }

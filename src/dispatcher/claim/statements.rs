@@ -41,7 +41,7 @@ macro_rules! message {
 
 /// What changes the choice of statements.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Special {
+pub(crate) struct ClaimOptions {
     /// The aggregate types whose expired leases are released, not taken over.
     pub(crate) refunded: TypeSet,
     /// Those whose messages carry a revision.
@@ -58,7 +58,7 @@ pub(crate) struct Successors {
     /// The heads that have a due message behind them, so that their lanes may be extended.
     pub(crate) continued: HashSet<MessageId>,
     /// Every due message was claimed, and none has a successor.
-    pub(crate) are_absent: bool,
+    pub(crate) all_lone: bool,
 }
 
 /// Leases heads and the messages right behind them (P2). Waits for no lock.
@@ -68,14 +68,14 @@ pub(crate) struct Successors {
 pub(crate) async fn claim(
     session: &mut Session,
     request: &ClaimRequest,
-    special: &Special,
+    options: &ClaimOptions,
 ) -> Result<(Claim, Successors), StoreError> {
     let mut connection = session.connection("claim").await?;
     let mut scan = Scan::new(session, &mut connection, request);
-    let window = scan.all(special).await?;
+    let window = scan.all(options).await?;
     let (messages, successors) = (scan.messages, scan.successors);
     session.keep(connection);
-    Ok((Claim { messages: complete(session, messages, special).await?, window }, successors))
+    Ok((Claim { messages: complete(session, messages, options).await?, window }, successors))
 }
 
 /// Leases the messages that follow these lanes. The caller must send them only after all earlier
@@ -86,7 +86,7 @@ pub(crate) async fn extend(
     session: &mut Session,
     request: &ClaimRequest,
     lanes: &[Extension],
-    special: &Special,
+    options: &ClaimOptions,
 ) -> Result<Vec<Message>, StoreError> {
     let (last_ids, owners, max_rows): (Vec<_>, Vec<_>, Vec<_>) =
         lanes.iter().map(|lane| (lane.after, lane.owner.clone(), i64::from(lane.rows))).collect();
@@ -106,7 +106,7 @@ pub(crate) async fn extend(
     );
     let rows = query.fetch_all(session.executor(&mut connection)).await.map_err(failed("claim"))?;
     session.keep(connection);
-    complete(session, rows.into_iter().filter_map(|row| message!(row)).collect(), special).await
+    complete(session, rows.into_iter().filter_map(|row| message!(row)).collect(), options).await
 }
 
 /// Sorts claimed messages by aggregate and id, and adds revisions. Those match the payloads, because
@@ -114,10 +114,10 @@ pub(crate) async fn extend(
 async fn complete(
     session: &mut Session,
     mut messages: Vec<Message>,
-    special: &Special,
+    options: &ClaimOptions,
 ) -> Result<Vec<Message>, StoreError> {
     messages.sort_by(|one, other| (&one.aggregate_id, one.id).cmp(&(&other.aggregate_id, other.id)));
-    let recorded: Vec<_> = messages.iter_mut().filter(|message| special.recorded.contains(message)).collect();
+    let recorded: Vec<_> = messages.iter_mut().filter(|message| options.recorded.contains(message)).collect();
     if recorded.is_empty() {
         return Ok(messages);
     }
@@ -182,27 +182,27 @@ impl<'c> Scan<'c> {
     }
 
     /// Expired leases, then the backlog, then the tail, as far as there is room.
-    async fn all(&mut self, special: &Special) -> Result<Window, StoreError> {
+    async fn all(&mut self, options: &ClaimOptions) -> Result<Window, StoreError> {
         let look = &self.request.look;
         let mut window = Window::before(look, self.bounds.fronts.position());
         if look.takes_over {
-            if !special.refunded.is_empty() {
-                self.release_expired(&special.refunded).await?;
+            if !options.refunded.is_empty() {
+                self.release_expired(&options.refunded).await?;
             }
             self.take_over().await?;
             window.expired = self.messages.len() as u32;
         }
-        if !special.untried_first.is_empty() && self.room() > 0 {
-            self.claim_untried(&special.untried_first).await?;
+        if !options.untried_first.is_empty() && self.room() > 0 {
+            self.claim_untried(&options.untried_first).await?;
         }
         let tail = look.tail.or(look.from);
         let is_at_tail = look.from.is_some() && look.from == tail && look.tail_skip == 0;
-        if special.expects_lone
+        if options.expects_lone
             && is_at_tail
             && self.messages.is_empty()
             && let Some(end) = self.claim_lone(window.tail).await?
         {
-            self.successors.are_absent = true;
+            self.successors.all_lone = true;
             let aggregates = self.messages.len() as u32;
             return Ok(Window { reached: end, tail: end, ended: true, aggregates, ..window });
         }

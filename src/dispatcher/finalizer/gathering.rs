@@ -25,7 +25,7 @@ const LEASE_SHARE: u32 = 50;
 #[derive(Debug)]
 pub(in crate::dispatcher) struct Gathering {
     /// From the claimer: its last claim left no due message behind.
-    is_unhurried: watch::Receiver<bool>,
+    may_delay_results: watch::Receiver<bool>,
     interval: Duration,
     max_rows: u32,
     rows: u32,
@@ -37,10 +37,10 @@ pub(in crate::dispatcher) struct Gathering {
 
 impl Gathering {
     pub(in crate::dispatcher) fn new(config: &DispatcherConfig) -> (watch::Sender<bool>, Self) {
-        let (claimer, is_unhurried) = watch::channel(false);
+        let (claimer, may_delay_results) = watch::channel(false);
         let (interval, max_rows) = (INTERVAL.min(config.lease / LEASE_SHARE), config.batch_size);
         let (rows, write_by, has_gathered, written_at) = Default::default();
-        (claimer, Self { is_unhurried, interval, max_rows, rows, write_by, has_gathered, written_at })
+        (claimer, Self { may_delay_results, interval, max_rows, rows, write_by, has_gathered, written_at })
     }
 
     /// `can_wait`: the message had no successor when it was claimed.
@@ -60,7 +60,7 @@ impl Gathering {
     }
 
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        self.write_by.is_some_and(|due| now >= due) || self.has_gathered && !*self.is_unhurried.borrow()
+        self.write_by.is_some_and(|due| now >= due) || self.has_gathered && !*self.may_delay_results.borrow()
     }
 
     /// Waits until [`is_due`](Self::is_due).
@@ -68,7 +68,7 @@ impl Gathering {
         let Some(write_by) = self.write_by else { return std::future::pending().await };
         tokio::select! {
             () = tokio::time::sleep_until(write_by) => {}
-            Ok(_) = self.is_unhurried.wait_for(|is_unhurried| !is_unhurried), if self.has_gathered => {}
+            Ok(_) = self.may_delay_results.wait_for(|may_delay_results| !may_delay_results), if self.has_gathered => {}
         }
     }
 

@@ -12,7 +12,8 @@ const MAX_DELAY: Duration = Duration::from_hours(87600);
 
 /// What to write for one claimed message.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Settlement {
+#[cfg_attr(not(feature = "internals"), expect(unreachable_pub, reason = "only tests reach it"))]
+pub struct Settlement {
     pub(crate) id: MessageId,
     pub(crate) lease_version: i64,
     /// `None`: it was not tried, and is released.

@@ -13,7 +13,7 @@ use crate::dispatcher::destination::outages::{Name, Outage, Outages, REPORT_INTE
 use crate::model::config::DispatcherConfig;
 use crate::model::outcome::{MAX_OUTAGE_WAIT, clean};
 use crate::model::target::HoldKind;
-use crate::routes::{self, FoundTrouble};
+use crate::registry::{self, FoundTrouble};
 use crate::store::{Store, StoreError};
 use crate::telemetry::repeated::{Repeated, repeated};
 
@@ -81,10 +81,10 @@ impl Reporter {
         if !self.has_stored_names.load(Relaxed) {
             // These types have a route now. A dispatcher that still lacks it reports that again.
             for (kind, name) in self.names.iter().filter(|(kind, _)| *kind == HoldKind::AggregateType) {
-                routes::end_outage(&self.store, *kind, name, &self.owner).await?;
+                registry::end_outage(&self.store, *kind, name, &self.owner).await?;
             }
         }
-        routes::record_names(&self.store, &self.names, &self.owner).await?;
+        registry::record_names(&self.store, &self.names, &self.owner).await?;
         self.has_stored_names.store(true, Relaxed);
         Ok(())
     }
@@ -95,9 +95,9 @@ impl Reporter {
             if let Some(Outage { trouble, error, since }) = outage.as_ref().filter(|_| name.len() <= MAX_NAME_BYTES) {
                 let found =
                     FoundTrouble { kind, name, trouble: *trouble, error: &clean(error), since: since.elapsed() };
-                routes::record_outage(&self.store, &found, &self.owner, self.valid_for).await?;
+                registry::record_outage(&self.store, &found, &self.owner, self.valid_for).await?;
             } else {
-                routes::end_outage(&self.store, kind, name, &self.owner).await?;
+                registry::end_outage(&self.store, kind, name, &self.owner).await?;
             }
             self.outages.reported(&key, outage.as_ref());
         }

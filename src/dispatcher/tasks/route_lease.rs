@@ -18,10 +18,10 @@ use super::{DATABASE_BACKOFF, Task};
 use crate::dispatcher::wakeup::{Reason, Wakeup};
 use crate::model::config::DispatcherConfig;
 use crate::publisher::Destination;
-use crate::routes;
-use crate::routes::agreement::{self, Agreement};
-use crate::routes::lease::{RouteLease, RouteTable};
-use crate::routes::shared_inbox::{self, consumer};
+use crate::registry;
+use crate::registry::agreement::{self, Agreement};
+use crate::registry::lease::{RouteLease, RouteTable};
+use crate::registry::shared_inbox::{self, consumer};
 use crate::store::{Store, StoreError};
 use crate::telemetry::health::Obstacle;
 use crate::telemetry::metrics;
@@ -129,7 +129,7 @@ impl RouteKeeper {
         let release = async {
             let mut renewal = self.renewal.lock().await;
             renewal.is_released = true;
-            routes::release_route_lease(&self.store, &renewal.own.key).await
+            registry::release_route_lease(&self.store, &renewal.own.key).await
         };
         if !matches!(timeout(RELEASE_TIMEOUT, release).await, Ok(Ok(()))) {
             tracing::info!(target: LOG, "the route lease was not released, and expires by itself");
@@ -148,7 +148,7 @@ impl RouteKeeper {
             renewal.own.routes.clone_from(&agreement.routes);
             renewal.own.conflict = agreement.conflicts.first().cloned();
             let sent = Instant::now();
-            routes::renew_route_lease(&self.store, &renewal.own, self.source.as_deref(), self.duration).await?;
+            registry::renew_route_lease(&self.store, &renewal.own, self.source.as_deref(), self.duration).await?;
             agreement = self.agree(renewal).await?;
             if agreement.routes == renewal.own.routes {
                 break sent + self.duration;
@@ -169,7 +169,7 @@ impl RouteKeeper {
     }
 
     async fn agree(&self, renewal: &mut Renewal) -> Result<Agreement, StoreError> {
-        let mut leases = routes::route_leases(&self.store).await?;
+        let mut leases = registry::route_leases(&self.store).await?;
         let has_lapsed = leases.iter().all(|lease| lease.key != renewal.own.key);
         if has_lapsed && renewal.own.conflict.is_some() {
             renewal.grace_until = Some(Instant::now() + self.duration);

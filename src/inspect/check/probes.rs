@@ -137,7 +137,7 @@ fn dispatcher() -> Vec<Probe> {
         error_codes = NO_TEXTS
     );
     let renew = query_file!(
-        "src/routes/sql/route_lease_renew.sql",
+        "src/registry/sql/route_lease_renew.sql",
         "",
         "",
         json!({}),
@@ -156,7 +156,7 @@ fn dispatcher() -> Vec<Probe> {
         essential("finalize", finalize),
         essential("release", query_file!("src/dispatcher/sql/release.sql", NO_IDS, NO_IDS, NO_FLAGS)),
         Probe { is_essential: true, ..explain("renew the route lease", renew) },
-        run("release the route lease", query_file!("src/routes/sql/route_lease_release.sql", "")),
+        run("release the route lease", query_file!("src/registry/sql/route_lease_release.sql", "")),
         run("release lost claims", query_file!("src/dispatcher/sql/release_lost.sql", NO_TEXTS, 0.0)),
         run("park", query_file!("src/dispatcher/sql/park.sql", EPOCH, 0, 0, 0.0)),
         explain("sweep", query_file!("src/dispatcher/sql/sweep.sql", "", 0)),
@@ -165,10 +165,10 @@ fn dispatcher() -> Vec<Probe> {
         run("sample", query_file!("src/inspect/sql/sample_take.sql", None::<f64>, EPOCH, EPOCH)),
         explain("record the sample", query_file!("src/inspect/sql/sample_record.sql", 0)),
         explain("schedule a purge", query_file!("src/dispatcher/sql/purge_turn.sql", 0.0)),
-        run("record destinations", query_file!("src/routes/sql/destinations_known.sql", NO_TEXTS, NO_TEXTS, "")),
-        explain("expire destinations", query_file!("src/routes/sql/destinations_forgotten.sql")),
-        explain("record an outage", query_file!("src/routes/sql/trouble_found.sql", "", "", "", "", "", 0.0, 0.0)),
-        run("end an outage", query_file!("src/routes/sql/trouble_over.sql", "", "", "")),
+        run("record destinations", query_file!("src/registry/sql/destinations_known.sql", NO_TEXTS, NO_TEXTS, "")),
+        explain("expire destinations", query_file!("src/registry/sql/destinations_forgotten.sql")),
+        explain("record an outage", query_file!("src/registry/sql/trouble_found.sql", "", "", "", "", "", 0.0, 0.0)),
+        run("end an outage", query_file!("src/registry/sql/trouble_over.sql", "", "", "")),
         explain("record a topic", query_file!("src/transport/kafka/sql/layout_record.sql", "", "", 0)),
     ]
 }

@@ -6,7 +6,7 @@ use super::WRITABLE;
 use super::check_objects;
 use super::check_session;
 use super::check_version;
-use crate::consumer;
+use crate::without_inbox;
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::store::Store;
 use crate::store::error::query_by;
@@ -54,6 +54,6 @@ pub(crate) async fn check_work(store: &Store, wants_to_dispatch: bool) -> Option
     if let Some(version) = version {
         check_objects(store, deadline, version, &mut checks).await;
     }
-    checks.extend(consumer::late_checks_until(store, deadline).await);
+    checks.extend(without_inbox::late_checks_until(store, deadline).await);
     Some(checks)
 }

@@ -11,7 +11,7 @@ use crate::operator::error::OperatorError;
 use crate::operator::moves::shard;
 use crate::publisher::Destination;
 use crate::transport::{Kind, WEBHOOK_PREFIX};
-use crate::routes;
+use crate::registry;
 use crate::store::Store;
 
 /// Minimum Jaro-Winkler similarity of a suggested name.
@@ -93,7 +93,7 @@ impl HoldTarget {
     /// # Errors
     /// The target is unknown or already held, or the database failed.
     pub async fn hold(&self, store: &Store, by: &str, reason: &str) -> Result<(), OperatorError> {
-        let known = routes::known(store, self.kind, &self.name).await?;
+        let known = registry::known(store, self.kind, &self.name).await?;
         let can_verify = self.kind != HoldKind::Queue || !known.is_empty();
         if can_verify && !known.contains(&self.name) {
             let suggestions = similar(&self.name, known);

@@ -4,9 +4,9 @@ use serde::Serialize;
 
 use super::shard::Standing;
 use crate::message::MessageId;
-use crate::routes::identity::ANY_WEBHOOK;
+use crate::registry::identity::ANY_WEBHOOK;
 use crate::transport::inbox::InboxName;
-use crate::routes::lease::{RouteLease, destination};
+use crate::registry::lease::{RouteLease, destination};
 
 /// A phase of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

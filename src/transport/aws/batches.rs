@@ -13,7 +13,7 @@ use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::publisher::Destination;
 use crate::publisher::rejection::Rejection;
-use crate::sendable::MAX_BYTES;
+use crate::validation::MAX_BYTES;
 use crate::telemetry::repeated::{Repeated, repeated};
 
 /// The released log target.

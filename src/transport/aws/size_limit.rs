@@ -7,8 +7,8 @@ use futures::future::{BoxFuture, Shared};
 
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
-use crate::publisher::preflight;
-use crate::sendable::MAX_BYTES;
+use crate::validation::preflight;
+use crate::validation::MAX_BYTES;
 
 /// The maximum message size in bytes, fetched on first use.
 pub(crate) struct SizeLimit<E> {

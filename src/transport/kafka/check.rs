@@ -21,7 +21,7 @@ use super::secrets::Secrets;
 use super::settings::{Cluster, Sasl, Subscription, topic_of};
 use crate::model::check::{COMPACTION, Check, State};
 use crate::transport::KAFKA_PREFIX;
-use crate::sendable::MAX_BYTES;
+use crate::validation::MAX_BYTES;
 use crate::store::Store;
 
 const CONNECTION: &str = "Kafka connection";

@@ -28,7 +28,8 @@ use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::routes::Targets;
 use crate::publisher::rejection::Rejection;
-use crate::publisher::{Destination, Limits, Publisher, preflight};
+use crate::publisher::{Destination, Limits, Publisher};
+use crate::validation::preflight;
 use crate::store::Store;
 use crate::telemetry::repeated::{Repeated, repeated};
 

@@ -22,7 +22,7 @@ use crate::model::outcome::Outcome;
 use crate::publisher::entry::entry;
 use crate::transport::KAFKA_PREFIX;
 use crate::publisher::rejection::Rejection;
-use crate::sendable::{AGGREGATE_TYPE, EVENT_TYPE, MAX_BYTES, OUTBOX_ID};
+use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_BYTES, OUTBOX_ID};
 use crate::telemetry::repeated::{Repeated, repeated};
 
 /// The released log target.

@@ -11,7 +11,7 @@ use super::subscription::Subscription;
 use crate::transport::aws::renewing::Renewing;
 use crate::message::MessageId;
 use crate::publisher::Destination;
-use crate::sendable::{AGGREGATE_TYPE, EVENT_TYPE};
+use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
 

@@ -10,7 +10,7 @@ use crate::transport::aws::failure::Failed;
 use crate::model::check::{Check, State};
 use crate::model::outcome::Trouble;
 use crate::transport::sqs::subscribed;
-use crate::sendable::OUTBOX_ID;
+use crate::validation::OUTBOX_ID;
 
 const SUBSCRIPTIONS: &str = "subscriptions";
 const RAW: &str = "raw delivery";

@@ -22,7 +22,7 @@ use crate::transport::aws::max_bytes;
 use crate::transport::aws::reply::EntryResult;
 use crate::transport::aws::size_limit::{SizeLimit, Unusable};
 use crate::publisher::rejection::Rejection;
-use crate::sendable::{AGGREGATE_TYPE, EVENT_TYPE};
+use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE};
 
 #[derive(Clone)]
 pub(super) struct Topics {

@@ -8,7 +8,7 @@ use aws_sdk_sqs::types::QueueAttributeName;
 
 use crate::transport::aws::failure::Failed;
 use crate::transport::aws::max_bytes;
-use crate::sendable::MAX_BYTES;
+use crate::validation::MAX_BYTES;
 
 /// The attributes of a queue, as `GetQueueAttributes` reports them.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use crate::transport::aws::{has_authorities, load};
 use crate::publisher::Destination;
 use crate::transport::aws::batches::Batches;
 use crate::publisher::routes::{Routes, Targets};
-use crate::publisher::preflight::is_source;
+use crate::validation::preflight::is_source;
 
 /// Validates the configuration without contacting any destination.
 pub(super) async fn connect_lazy(

@@ -3,7 +3,7 @@
 use crate::transport::aws::classify::{Cause, Failure, cause};
 use crate::transport::aws::failure::{Failed, remedy};
 use crate::model::outcome::Trouble;
-use crate::publisher::preflight::MAX_SOURCE_BYTES;
+use crate::validation::preflight::MAX_SOURCE_BYTES;
 
 const NETWORK: &str = "check network, region and AWS_ENDPOINT_URL_SQS";
 

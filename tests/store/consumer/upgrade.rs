@@ -43,7 +43,7 @@ async fn the_legacy_function_returns_what_the_released_one_does() {
 async fn released_grants_survive_a_migration_by_another_role() {
     for (postgres, _) in Postgres::all() {
         let (role, schema) = (format!("outbox_test_{:016x}", rand::random::<u64>()), consumer::SCHEMA);
-        let is_new = include_str!("../../../src/consumer/consume.sql").replace("$1", "'a'").replace("$2", "3");
+        let is_new = include_str!("../../../src/without_inbox/consume.sql").replace("$1", "'a'").replace("$2", "3");
         let script = format!(
             "BEGIN; CREATE ROLE {role}; CREATE ROLE {role}_sql; CREATE ROLE {role}_rust;
              GRANT CREATE ON SCHEMA public TO {role}; SET LOCAL ROLE {role}; {RELEASED_SCHEMA}

@@ -5,10 +5,10 @@ use serde_json::json;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
-use crate::consumer;
-use crate::consumer::Assignment;
-use crate::frontend::text::one_line;
-use crate::frontend::values::{name, not_blank};
+use crate::without_inbox;
+use crate::without_inbox::Assignment;
+use crate::display::text::one_line;
+use crate::input::values::{name, not_blank};
 use crate::store::Store;
 
 #[derive(Args, Debug)]
@@ -38,7 +38,7 @@ pub(super) async fn execute(args: AssignArgs, store: &Store, output: Output) -> 
         Some(source) => (Assignment::Source(source), format!("shares the legacy marks for source {source}")),
         None => (Assignment::Nothing, "ignores the legacy marks, except for sources assigned to it".to_owned()),
     };
-    consumer::assign_marks(store, &consumer, assignment, &by.name(), &reason).await?;
+    without_inbox::assign_marks(store, &consumer, assignment, &by.name(), &reason).await?;
     let document = json!({ "consumer": consumer, "source": source, "has_marks": !none });
     output.write(&document, || one_line(&format!("{consumer} {effect}")))
 }

@@ -5,9 +5,9 @@ use clap::Args;
 use serde_json::json;
 
 use crate::cli::output::Output;
-use crate::consumer;
-use crate::consumer::AuditRecord;
-use crate::frontend::text::{self, one_line};
+use crate::without_inbox;
+use crate::without_inbox::AuditRecord;
+use crate::display::text::{self, one_line};
 use crate::store::Store;
 
 #[derive(Args, Debug)]
@@ -22,7 +22,7 @@ pub(super) struct AuditArgs {
 
 /// Prints a page of actions, newest first.
 pub(super) async fn execute(args: AuditArgs, store: &Store, output: Output) -> anyhow::Result<()> {
-    let mut actions = consumer::consumer_audit(store, args.before, args.limit + 1).await?;
+    let mut actions = without_inbox::consumer_audit(store, args.before, args.limit + 1).await?;
     let has_more = actions.len() > args.limit as usize;
     actions.truncate(args.limit as usize);
     let next_before = actions.last().map(|action| action.id).filter(|_| has_more);

@@ -7,11 +7,11 @@ use serde_json::json;
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
 use crate::cli::resolve::confirm;
-use crate::consumer;
-use crate::consumer::Resolution;
-use crate::frontend::name::Name;
-use crate::frontend::text::messages;
-use crate::frontend::values::not_blank;
+use crate::without_inbox;
+use crate::without_inbox::Resolution;
+use crate::input::name::Name;
+use crate::display::text::messages;
+use crate::input::values::not_blank;
 use crate::store::Store;
 
 /// Entries per query.
@@ -52,7 +52,7 @@ pub(super) async fn execute(args: EraseArgs, store: &Store, output: Output) -> a
         if !yes {
             confirm(&format!("this erases {count} that the consumer will then never apply"), entries.len(), "erased")?;
         }
-        consumer::resolve_late(store, &entries, Resolution::Dismiss, &by.name(), &reason)
+        without_inbox::resolve_late(store, &entries, Resolution::Dismiss, &by.name(), &reason)
             .await?
             .context("nothing was erased")?;
     }
@@ -67,7 +67,7 @@ pub(super) async fn execute(args: EraseArgs, store: &Store, output: Output) -> a
 async fn entries_of(aggregate: &str, store: &Store) -> anyhow::Result<Vec<i64>> {
     let (mut entries, mut after) = (Vec::new(), None);
     loop {
-        let page = consumer::late_messages(store, after, PAGE).await?;
+        let page = without_inbox::late_messages(store, after, PAGE).await?;
         let Some(last) = page.last() else { return Ok(entries) };
         after = Some(last.entry);
         let own = page

@@ -5,9 +5,9 @@ use clap::Args;
 use serde_json::json;
 
 use crate::cli::output::Output;
-use crate::consumer;
-use crate::consumer::LateMessage;
-use crate::frontend::text::{self, one_line};
+use crate::without_inbox;
+use crate::without_inbox::LateMessage;
+use crate::display::text::{self, one_line};
 use crate::store::Store;
 
 #[derive(Args, Debug)]
@@ -22,7 +22,7 @@ pub(super) struct LateArgs {
 
 /// Prints a page of entries; fails unless it is empty.
 pub(super) async fn execute(args: LateArgs, store: &Store, output: Output) -> anyhow::Result<()> {
-    let mut late = consumer::late_messages(store, args.after, args.limit + 1).await?;
+    let mut late = without_inbox::late_messages(store, args.after, args.limit + 1).await?;
     let has_more = late.len() > args.limit as usize;
     late.truncate(args.limit as usize);
     let next_after = late.last().map(|message| message.entry).filter(|_| has_more);

@@ -6,10 +6,10 @@ use serde_json::json;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
-use crate::consumer;
-use crate::consumer::Resolution;
-use crate::frontend::text::messages;
-use crate::frontend::values::not_blank;
+use crate::without_inbox;
+use crate::without_inbox::Resolution;
+use crate::display::text::messages;
+use crate::input::values::not_blank;
 use crate::store::Store;
 
 #[derive(Args, Debug)]
@@ -33,7 +33,7 @@ pub(super) async fn execute(
     let ResolveArgs { mut entries, reason, by } = args;
     entries.sort_unstable();
     entries.dedup();
-    consumer::resolve_late(store, &entries, resolution, &by.name(), &reason).await?.context("nothing was changed")?;
+    without_inbox::resolve_late(store, &entries, resolution, &by.name(), &reason).await?.context("nothing was changed")?;
     let (state, note) = match resolution {
         Resolution::Dismiss => ("dismissed", ""),
         _ => ("admitted", "; listed by `outbox consumer late` until applied"),

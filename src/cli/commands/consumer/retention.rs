@@ -5,8 +5,8 @@ use serde_json::json;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
-use crate::consumer;
-use crate::frontend::values::{Span, not_blank};
+use crate::without_inbox;
+use crate::input::values::{Span, not_blank};
 use crate::store::Store;
 
 #[derive(Args, Debug)]
@@ -23,9 +23,9 @@ pub(super) struct RetentionArgs {
 
 pub(super) async fn execute(args: RetentionArgs, store: &Store, output: Output) -> anyhow::Result<()> {
     if let Some((Span(duration), reason)) = args.duration.zip(args.reason) {
-        consumer::set_consumer_retention(store, duration, &args.by.name(), &reason).await?;
+        without_inbox::set_consumer_retention(store, duration, &args.by.name(), &reason).await?;
     }
-    let retention = consumer::consumer_retention(store).await?;
+    let retention = without_inbox::consumer_retention(store).await?;
     output.write(&json!({ "retention_seconds": retention.as_secs() }), || {
         format!("the ids of applied messages are kept for {}", Span(retention))
     })

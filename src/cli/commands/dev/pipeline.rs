@@ -25,7 +25,7 @@ use crate::model::target::HoldKind;
 use crate::transport::INBOX_PREFIX;
 use crate::publisher::Publisher;
 use crate::store::{Login, Store, StoreError};
-use crate::{inbox, inspect, routes, schema};
+use crate::{inbox, inspect, registry, schema};
 
 /// The name of both dispatchers.
 const OWNER: &str = "outbox dev";
@@ -69,7 +69,7 @@ impl Pipeline {
         let inbox = Store::log_in_by(inbox_login.clone(), CONNECTIONS).await?;
         let place = check_place(&outbox, false).await?;
         check_place(&inbox, true).await?;
-        while routes::other_sessions(&outbox, began).await? > 0 {
+        while registry::other_sessions(&outbox, began).await? > 0 {
             ensure!(
                 began.elapsed() < SESSIONS_END,
                 "other `outbox` processes are connected to database {}, and {REFUSAL}",
@@ -85,7 +85,7 @@ impl Pipeline {
         );
         for store in [&outbox, &inbox] {
             if schema::check_schema(store).await.is_ok() {
-                ensure_alone(&routes::route_leases(store).await?)?;
+                ensure_alone(&registry::route_leases(store).await?)?;
             }
         }
         let pipeline = Self {
@@ -100,7 +100,7 @@ impl Pipeline {
             concurrency,
             report,
         };
-        let mut others = routes::known(&pipeline.outbox, HoldKind::Queue, "").await?;
+        let mut others = registry::known(&pipeline.outbox, HoldKind::Queue, "").await?;
         others.retain(|name| *name != pipeline.route());
         if !others.is_empty() {
             let others = others.join(", ");
@@ -219,7 +219,7 @@ impl Pipeline {
             let read = async {
                 let (mut leases, mut gates) = (Vec::new(), BTreeMap::new());
                 for (schema, store) in [(outbox_schema, &self.outbox), (&self.inbox_schema, &self.inbox)] {
-                    leases.extend(routes::route_leases(store).await?);
+                    leases.extend(registry::route_leases(store).await?);
                     for gate in
                         inspect::gates::gates(store, &GateFilter::default(), GateOrder::NEWEST, MAX_GATES).await?
                     {
@@ -261,7 +261,7 @@ impl Pipeline {
     }
 }
 
-fn ensure_alone(leases: &[routes::lease::RouteLease]) -> anyhow::Result<()> {
+fn ensure_alone(leases: &[registry::lease::RouteLease]) -> anyhow::Result<()> {
     match leases.iter().find(|lease| lease.dispatcher != OWNER) {
         Some(other) => bail!("other dispatchers run on this database, such as {}, and {REFUSAL}", other.dispatcher),
         None => Ok(()),
@@ -276,8 +276,8 @@ async fn migrate(outbox: &Store, inbox: &Store, report: &Report) -> anyhow::Resu
             report.warning(&finding);
         }
         // Those of a killed predecessor, which may have had other routes.
-        for lease in routes::route_leases(store).await?.iter().filter(|lease| lease.dispatcher == OWNER) {
-            routes::release_route_lease(store, &lease.key).await?;
+        for lease in registry::route_leases(store).await?.iter().filter(|lease| lease.dispatcher == OWNER) {
+            registry::release_route_lease(store, &lease.key).await?;
         }
     }
     schema::require_apply(inbox, true).await?;

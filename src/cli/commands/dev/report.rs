@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::folder::shell_word;
 use crate::cli::output::Output;
-use crate::frontend::text::{messages, one_line};
+use crate::display::text::{messages, one_line};
 use crate::inspect::gates::Gate;
 use crate::message::Message;
 use crate::model::outcome::{DEFERRED, Verdict, without_verdict};

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use crate::frontend::encoding::decoded;
-use crate::frontend::text::shortened;
-use crate::frontend::time::time;
+use crate::input::encoding::decoded;
+use crate::display::text::shortened;
+use crate::input::time::time;
 use crate::message::NewMessage;
-use crate::operator::json;
+use crate::validation::json;
 
 /// Longer keys are truncated in errors.
 const MAX_KEY_CHARS: usize = 64;

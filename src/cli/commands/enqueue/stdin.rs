@@ -14,8 +14,8 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::enqueue::{EnqueueError, enqueue_many};
-use crate::frontend::sentence::sentence;
-use crate::frontend::text::messages;
+use crate::display::sentence::sentence;
+use crate::display::text::messages;
 use crate::message::{MessageId, NewMessage};
 use crate::store::Store;
 

@@ -11,7 +11,7 @@ use super::report::Report;
 use crate::cli::options::database::about_consumer;
 use crate::cli::output::Output;
 use crate::cli::progress;
-use crate::frontend::name::Name;
+use crate::input::name::Name;
 use crate::reconcile::{Reconciliation, Scope, Totals, schedule};
 use crate::store::{Login, Store};
 

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::cli::output::Output;
-use crate::frontend::text::{exact_name, messages, one_line, precise_time};
+use crate::display::text::{exact_name, messages, one_line, precise_time};
 use crate::reconcile::{Difference, Parties, Totals};
 
 /// Limits of the text form.

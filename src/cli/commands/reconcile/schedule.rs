@@ -8,8 +8,8 @@ use tracing::{error, info};
 use super::job::Job;
 use crate::cli::commands::run::listen::{Listen, listen};
 use crate::cli::signals;
-use crate::frontend::sentence::{safe, sentence};
-use crate::frontend::values::Span;
+use crate::display::sentence::{safe, sentence};
+use crate::input::values::Span;
 use crate::reconcile::export_interval;
 
 /// The released log target.

@@ -6,9 +6,9 @@ use clap::{ArgGroup, Args, Subcommand};
 
 use crate::cli::options::by::By;
 use crate::cli::options::kafka::KafkaArgs;
-use crate::frontend::name::Name;
-use crate::frontend::time::moment;
-use crate::frontend::values::{Rate, name, not_blank};
+use crate::input::name::Name;
+use crate::input::time::moment;
+use crate::input::values::{Rate, name, not_blank};
 use crate::model::moment::Moment;
 use crate::resend::Selection;
 use crate::store::{Store, StoreError};

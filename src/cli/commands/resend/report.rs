@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use crate::cli::options::aggregates::MAX_ID_BYTES;
-use crate::frontend::encoding::decoded;
+use crate::input::encoding::decoded;
 use crate::message::MessageId;
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The plan and the result of a restore, for people.
 
-use crate::frontend::text::{messages, one_line};
+use crate::display::text::{messages, one_line};
 use crate::restore::{BackfillReport, Decision, Kind, Report, SchemaReport, listed};
 
 pub(super) fn plan(report: &Report) -> String {

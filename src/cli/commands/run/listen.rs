@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinSet;
 
 use crate::cli::failure::BadUsage;
-use crate::frontend::values::bare;
+use crate::input::values::bare;
 use crate::monitor::Monitor;
 use crate::telemetry::exporter::Exporter;
 

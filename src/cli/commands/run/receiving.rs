@@ -9,7 +9,7 @@ use tracing::info;
 use super::LOG;
 use crate::cli::failure::BadUsage;
 use crate::dispatcher::{Dispatcher, Summary};
-use crate::frontend::text::messages;
+use crate::display::text::messages;
 use crate::inbox::Received;
 use crate::transport::sqs::receiver::Receiver;
 use crate::inbox::receiving::ReceiverError;

@@ -12,7 +12,7 @@ use crate::transport::client::Clients;
 use crate::transport::lines::LinePublisher;
 use crate::cli::failure::{BadUsage, StartupFailed};
 use crate::cli::options::dispatch::Setup;
-use crate::frontend::sentence::safe;
+use crate::display::sentence::safe;
 use crate::model::backoff::Backoff;
 use crate::model::check::{Check, State};
 use crate::model::config::DispatcherConfig;

@@ -9,9 +9,9 @@ use tokio::time::timeout;
 
 use crate::cli::options::connect::Connect;
 use crate::cli::options::database::DatabaseArgs;
-use crate::frontend::inbox::identity;
-use crate::frontend::sentence::{safe, sentence};
-use crate::frontend::text::{self, one_line};
+use crate::display::inbox::identity;
+use crate::display::sentence::{safe, sentence};
+use crate::display::text::{self, one_line};
 use crate::inbox;
 use crate::inspect;
 use crate::inspect::chain::{self, Installation, Linked, Links, NotSearched, Record};

@@ -1,4 +1,0 @@
--- Called by consumer::admitted. The stored messages that an operator has admitted for consumer $1.
--- Locks nothing.
--- Zero rows: none is waiting.
-SELECT message AS "message!" FROM outbox_admitted($1)

@@ -1,0 +1,8 @@
+//! How the commands and the console word their results.
+
+pub(crate) mod contradictions;
+pub(crate) mod gaps;
+pub(crate) mod inbox;
+pub(crate) mod resend;
+pub(crate) mod sentence;
+pub(crate) mod text;

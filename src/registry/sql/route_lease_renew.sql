@@ -1,0 +1,32 @@
+-- Called by registry::renew_route_lease. Dispatcher $2 leases the routes $3 under the key $1 for $5 s.
+-- Locks that row, which no other dispatcher writes, and the period of its source $6, SKIP LOCKED.
+-- Never zero rows: it is written. $4 explains a route conflict, for operators.
+-- Beside a receiver, $7 is its queue and $8 has the webhooks. $9 names the destinations as holds do.
+WITH current_period AS MATERIALIZED (
+    -- A period continues over a restart, unless another source was used in between.
+    SELECT max(p.started_at) AS started_at
+    FROM outbox_source_period AS p
+    WHERE p.source = $6::text
+      AND p.ends_at >= least(now(), (SELECT max(l.ends_at) FROM outbox_source_period AS l))
+), extended AS (
+    UPDATE outbox_source_period AS p
+    SET ends_at = greatest(p.ends_at, now() + make_interval(secs => $5::double precision))
+    WHERE (p.source, p.started_at) = (
+        SELECT own.source, own.started_at FROM outbox_source_period AS own
+        WHERE own.source = $6 AND own.started_at = (TABLE current_period)
+        FOR UPDATE SKIP LOCKED)
+), started AS (
+    INSERT INTO outbox_source_period (source, ends_at)
+    SELECT $6, now() + make_interval(secs => $5)
+    WHERE $6 IS NOT NULL AND (TABLE current_period) IS NULL
+    ON CONFLICT DO NOTHING
+)
+INSERT INTO outbox_destination (kind, name, reported_by, routes, error, routes_until,
+                                source_queue, webhooks, labels)
+VALUES ('dispatcher', $1::text, $2::text, $3::jsonb, $4::text,
+        now() + make_interval(secs => $5::double precision), $7::text, $8::jsonb, $9::jsonb)
+ON CONFLICT (kind, name) DO UPDATE
+SET reported_at = now(),
+    routes = excluded.routes,
+    error = excluded.error,
+    routes_until = excluded.routes_until

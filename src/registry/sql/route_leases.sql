@@ -1,0 +1,10 @@
+-- Called by registry::route_leases. The routes of every running dispatcher, and its conflict.
+-- Locks nothing.
+-- Zero rows: no dispatcher is running.
+SELECT d.name AS "key!", d.reported_by AS "dispatcher!", d.routes AS "routes!: Json<RouteTable>",
+       d.error AS conflict, d.source_queue, d.webhooks AS "webhooks: Json<RouteTable>",
+       d.labels AS "labels: Json<RouteTable>"
+FROM outbox_destination AS d
+WHERE d.kind = 'dispatcher'
+  AND d.routes_until > now()
+ORDER BY d.name
