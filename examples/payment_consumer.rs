@@ -32,7 +32,7 @@ use aws_sdk_sqs::types::{Message, MessageSystemAttributeName};
 use aws_smithy_http_client::Builder;
 use aws_smithy_http_client::tls::Provider;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
-use ordered_outbox::consumer::{self, Arrival, Delivery};
+use ordered_outbox::without_inbox::{self, Arrival, Delivery};
 use sqlx::PgPool;
 
 /// The same for all replicas, and never changed: the record of applied messages is kept under it.
@@ -50,14 +50,14 @@ const RETRY_SECONDS: i32 = 5;
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let pool = PgPool::connect(&std::env::var("DATABASE_URL").context("DATABASE_URL is not set")?).await?;
-    sqlx::raw_sql(consumer::SCHEMA).execute(&pool).await?;
+    sqlx::raw_sql(without_inbox::SCHEMA).execute(&pool).await?;
     sqlx::query(TABLE).execute(&pool).await?;
     let queue_url = std::env::var("QUEUE_URL").context("QUEUE_URL is not set")?;
     // aws-config has a client of its own in its default features; here it is built without them
     let http = Builder::new().tls_provider(Provider::Rustls(CryptoMode::Ring)).build_https();
     let client = Client::new(&aws_config::from_env().http_client(http).load().await);
     loop {
-        for delivery in consumer::admitted(&pool, NAME).await? {
+        for delivery in without_inbox::admitted(&pool, NAME).await? {
             // it stays listed, and must not stop the queue
             if let Err(error) = apply(&pool, &delivery).await {
                 eprintln!("{}: {error:#}", delivery.aggregate_id);
@@ -79,7 +79,8 @@ async fn receive(client: &Client, queue_url: &str, pool: &PgPool) -> anyhow::Res
         .send()
         .await?;
     let messages = reply.messages.unwrap_or_default();
-    let handled = consumer::in_order(messages, group, async |message| apply(pool, &delivery(message)?).await).await;
+    let handled =
+        without_inbox::in_order(messages, group, async |message| apply(pool, &delivery(message)?).await).await;
     for message in handled.done {
         client.delete_message().queue_url(queue_url).set_receipt_handle(message.receipt_handle).send().await?;
     }
@@ -95,7 +96,7 @@ async fn receive(client: &Client, queue_url: &str, pool: &PgPool) -> anyhow::Res
 
 async fn apply(pool: &PgPool, delivery: &Delivery) -> anyhow::Result<()> {
     let (aggregate, id) = (&delivery.aggregate_id, delivery.id);
-    let mut tx = match consumer::deduplicate(pool.begin().await?, NAME, delivery).await? {
+    let mut tx = match without_inbox::deduplicate(pool.begin().await?, NAME, delivery).await? {
         Arrival::New(tx) => tx,
         other => {
             println!("{aggregate}: message {id} is not applied: {other:?}");

@@ -35,5 +35,31 @@ pub(crate) mod publisher {
 
 pub(crate) mod store {
     #[doc(hidden)]
-    pub use {super::census::{Cause, CountedGate}, super::superseded::{Finalize, Release}, crate::without_inbox::marks::Marks, crate::dispatcher::claim::request::{Claim, ClaimRequest, Extension, Look, QueueOf, Window}, crate::dispatcher::finalizer::statements::Finalized, crate::dispatcher::tasks::bounds::Survey, crate::dispatcher::tasks::inversions::Inversions, crate::dispatcher::tasks::listener::{Listener, News}, crate::dispatcher::tasks::parking::{Parked, Swept}, crate::dispatcher::tasks::purge::Purged, crate::inbox::Receipt, crate::inspect::history::{History, HistoryPart, PassedOver}, crate::inspect::lookup::Access, crate::inspect::sample::{PastSample, Sample}, crate::inspect::show::{Contents, Original, Row}, crate::inspect::stats::{AttemptsCount, Failing, Left, Stats, StatusCount}, crate::inspect::surroundings::Surroundings, crate::inspect::verify::found::{Finding, Found, FoundOfAKind, QueueChange, QueueChanges, Verification, Verified}, crate::operator::recover::{Recovered, Untried}, crate::resend::records::Resent, crate::registry::lease::RouteConflict, crate::registry::{InTrouble, WaitsForRoute}, crate::schema::source::{NewSource, SourceError}};
+    pub use {
+        super::census::{Cause, CountedGate},
+        super::superseded::{Finalize, Release},
+        crate::dispatcher::claim::request::{Claim, ClaimRequest, Extension, Look, QueueOf, Window},
+        crate::dispatcher::finalizer::statements::Finalized,
+        crate::dispatcher::tasks::bounds::Survey,
+        crate::dispatcher::tasks::inversions::Inversions,
+        crate::dispatcher::tasks::listener::{Listener, News},
+        crate::dispatcher::tasks::parking::{Parked, Swept},
+        crate::dispatcher::tasks::purge::Purged,
+        crate::inbox::Receipt,
+        crate::inspect::history::{History, HistoryPart, PassedOver},
+        crate::inspect::lookup::Access,
+        crate::inspect::sample::{PastSample, Sample},
+        crate::inspect::show::{Contents, Original, Row},
+        crate::inspect::stats::{AttemptsCount, Failing, Left, Stats, StatusCount},
+        crate::inspect::surroundings::Surroundings,
+        crate::inspect::verify::found::{
+            Finding, Found, FoundOfAKind, QueueChange, QueueChanges, Verification, Verified,
+        },
+        crate::operator::recover::{Recovered, Untried},
+        crate::registry::lease::RouteConflict,
+        crate::registry::{InTrouble, WaitsForRoute},
+        crate::resend::records::Resent,
+        crate::schema::source::{NewSource, SourceError},
+        crate::without_inbox::marks::Marks,
+    };
 }

@@ -13,7 +13,7 @@ use crate::dispatcher::tasks::recovery;
 use crate::message::{Message, MessageId, Status};
 use crate::model::outcome::Verdict;
 use crate::model::target::Death;
-use crate::operator::resolution::{self, Answer};
+use crate::operator::resolution::{self, Answer, AnswerError};
 use crate::store::{Session, Store, StoreError};
 
 /// The statements that `build.rs` composes, with positional parameters.
@@ -90,7 +90,12 @@ pub async fn finalize_in(session: &mut Session, tried: &[Settlement]) -> Result<
 
 /// Returns messages that were not tried.
 pub async fn release(store: &Store, untried: &[Settlement]) -> Result<Vec<Finalized>, StoreError> {
-    results::release(&mut store.session(), untried).await
+    release_in(&mut store.session(), untried).await
+}
+
+/// Like [`release`], on the session's connection.
+pub async fn release_in(session: &mut Session, untried: &[Settlement]) -> Result<Vec<Finalized>, StoreError> {
+    results::release(session, untried).await
 }
 
 /// Marks messages dead whose last lease has expired.
@@ -114,10 +119,16 @@ pub async fn resolve(
     resolution::resolve(store, deaths, Status::Dead, answer, by, reason, false).await
 }
 
+/// Resolves one message by that statement, without the checks and waits of an `Action`.
+pub async fn resolve_one(store: &Store, id: MessageId, answer: Answer<'_>) -> Result<(), AnswerError> {
+    resolution::resolve_one(store, id, answer, "ann", Some("test")).await
+}
+
 /// Claims as for a handler that is failing: expired leases are released, and untried messages go first.
 pub async fn claim_for_handler(store: &Store, request: &ClaimRequest) -> Result<Claim, StoreError> {
     let all = TypeSet::new(None);
-    let options = ClaimOptions { refunded: all.clone(), recorded: all.clone(), untried_first: all, expects_lone: false };
+    let options =
+        ClaimOptions { refunded: all.clone(), recorded: all.clone(), untried_first: all, expects_lone: false };
     Ok(statements::claim(&mut store.session(), request, &options).await?.0)
 }
 

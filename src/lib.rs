@@ -240,11 +240,6 @@ pub use message::{Message, MessageId, NewMessage, Status};
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use cli::main as cli_main;
-#[cfg(feature = "sqs")]
-pub use {
-    inbox::{Received, receiving::ReceiverError},
-    transport::sqs::receiver::Receiver,
-};
 #[cfg(feature = "dispatcher")]
 #[doc(inline)]
 pub use {
@@ -258,6 +253,11 @@ pub use {
     store::{Store, StoreError},
     telemetry::health::Health,
 };
+#[cfg(feature = "sqs")]
+pub use {
+    inbox::{Received, receiving::ReceiverError},
+    transport::sqs::receiver::Receiver,
+};
 #[cfg(feature = "monitoring")]
 pub use {
     monitor::Monitor,
@@ -265,6 +265,6 @@ pub use {
 };
 
 // The Rust in this page is compiled with the other documentation tests.
-#[cfg(all(doctest, feature = "cli"))]
+#[cfg(all(doctest, feature = "kafka"))]
 #[doc = include_str!("../docs/guides/rust.md")]
 struct Embedding;

@@ -103,7 +103,9 @@ pub(crate) async fn is_unrouted(store: &Store, aggregate_type: &str) -> Result<b
 pub(crate) async fn known(store: &Store, kind: HoldKind, name: &str) -> Result<Vec<String>, StoreError> {
     let known = match kind {
         HoldKind::Queue | HoldKind::AggregateType => {
-            sqlx::query_file_scalar!("src/registry/sql/known_names.sql", kind.as_str()).fetch_all(store.executor()).await
+            sqlx::query_file_scalar!("src/registry/sql/known_names.sql", kind.as_str())
+                .fetch_all(store.executor())
+                .await
         }
         HoldKind::Aggregate => {
             let names = [name.to_owned(), name.trim().to_lowercase()];

@@ -10,10 +10,7 @@ use crate::publisher::Limits;
 use crate::validation::MAX_BYTES;
 #[cfg(feature = "cli")]
 use {
-    self::client::AnyClient,
-    self::routing::Routing,
-    crate::model::check::Check,
-    crate::publisher::Routes,
+    self::client::AnyClient, self::routing::Routing, crate::model::check::Check, crate::publisher::Routes,
     crate::store::Store,
 };
 
@@ -54,7 +51,8 @@ pub(crate) enum Kind {
 pub(crate) struct Traits {
     /// How its name starts.
     pub(crate) prefixes: &'static [&'static str],
-    /// Validates a whole name. The error is a remedy, and never quotes the name: it may have a password.
+    /// Validates a whole name. The error names the problem and its remedy, but never quotes the name,
+    /// which may have a password.
     pub(crate) check_name: fn(&str) -> Result<(), String>,
     /// The limits of one request. A single destination may have lower ones.
     pub(crate) limits: Limits,

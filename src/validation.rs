@@ -142,7 +142,7 @@ pub(crate) fn check_attributes<'a>(
     check_value(AGGREGATE_TYPE, aggregate_type)?;
     for (name, value) in headers {
         if let Some(problem) = name_problem(name) {
-            // a name of any length could be in there; an error text has room for the start of it
+            // The name can have any length, so the error quotes only its start.
             return Err(InvalidMessage::HeaderName { name: name.chars().take(64).collect(), problem });
         }
         check_value(name, value)?;

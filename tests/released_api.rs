@@ -56,6 +56,9 @@ mod v0_3;
 #[path = "released_api/v0_4.rs"]
 mod v0_4;
 
+#[path = "released_api/deprecated.rs"]
+mod deprecated;
+
 /// Implements only the required methods, so a new one must have a default.
 struct Custom;
 

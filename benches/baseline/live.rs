@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use ordered_outbox::Store;
 use ordered_outbox::internals::claim_live;
 use ordered_outbox::store::Look;
+use ordered_outbox::{Store, internals};
 
 use bench_support::database::Database;
 use bench_support::table::Table;
@@ -26,7 +26,7 @@ impl Live {
     pub(crate) async fn new() -> Self {
         let database = Database::load(&Table::empty()).await;
         let store = database.store(1).await;
-        let first = store.claim(&ours::request(Look::from_the_front(BATCH))).await.unwrap();
+        let first = internals::claim(&store, &ours::request(Look::from_the_front(BATCH))).await.unwrap();
         let payload = format!(r#"{{"text": "{}"}}"#, "x".repeat(388));
         Self { store, look: Look::after(&first.window, BATCH), payload, _database: database }
     }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use ordered_outbox::internals;
 use ordered_outbox::store::{Look, Position, Survey};
 use sqlx::PgConnection;
 
@@ -43,7 +44,7 @@ impl Snapshot {
             }
             let look = Look { takes_over: false, from: Some(Position::new(now, 0)), ..Look::from_the_front(BATCH) };
             let start = Instant::now();
-            let messages = session.claim(&ours::request(look)).await.unwrap().messages;
+            let messages = internals::claim_in(&mut session, &ours::request(look)).await.unwrap().messages;
             took += start.elapsed();
             assert_eq!(messages.len(), BATCH as usize);
             ours::finish(&mut session, &messages).await;

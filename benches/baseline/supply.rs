@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use ordered_outbox::internals;
 use ordered_outbox::store::{Look, Session, Window};
 use sqlx::PgPool;
 
@@ -84,7 +85,7 @@ impl Connections {
             Self::Ours { session, earlier } => {
                 let look = earlier.as_ref().map_or(Look::from_the_front(BATCH), |earlier| Look::after(earlier, BATCH));
                 let start = Instant::now();
-                let claim = session.claim(&ours::request(look)).await.unwrap();
+                let claim = internals::claim_in(session, &ours::request(look)).await.unwrap();
                 let took = start.elapsed();
                 *earlier = Some(claim.window);
                 ours::finish(session, &claim.messages).await;

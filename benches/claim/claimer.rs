@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ordered_outbox::dispatcher::Cursor;
 use ordered_outbox::store::{Claim, ClaimRequest, Look, Session};
-use ordered_outbox::{Message, Store};
+use ordered_outbox::{Message, Store, internals};
 use tokio::time::Instant;
 
 use super::scenario::Scenario;
@@ -104,7 +104,7 @@ impl Claimer {
     async fn new(store: Store) -> Self {
         let request = ours::request(Look::from_the_front(0));
         let mut session = store.session();
-        assert!(session.claim(&request).await.unwrap().messages.is_empty());
+        assert!(internals::claim_in(&mut session, &request).await.unwrap().messages.is_empty());
         Self { store, session, cursor: Cursor::new(BATCH, Instant::now()), request }
     }
 
@@ -112,7 +112,7 @@ impl Claimer {
     async fn look(&mut self) -> Claimed {
         let sent = Instant::now();
         self.request.look = self.cursor.next(sent);
-        let Claim { messages, window } = self.session.claim(&self.request).await.unwrap();
+        let Claim { messages, window } = internals::claim_in(&mut self.session, &self.request).await.unwrap();
         let took = sent.elapsed();
         let at_end = self.cursor.saw(&window, messages.len() == BATCH as usize, took, Instant::now());
         let found_nothing = messages.is_empty() && at_end;

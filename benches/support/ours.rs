@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::{self, Settlement};
 use ordered_outbox::outcome::Patience;
-use ordered_outbox::store::{ClaimRequest, Finalize, Finalized, Look, Session};
+use ordered_outbox::store::{ClaimRequest, Finalized, Look, Session};
 use ordered_outbox::{DispatcherConfig, Message};
 
 use super::{BATCH, accepting};
@@ -37,9 +38,9 @@ pub async fn finish(session: &mut Session, messages: &[Message]) {
             let behind = messages.get(place + 1);
             let ends_lane = behind.is_none_or(|behind| behind.aggregate_id != message.aggregate_id);
             let done = Patience::default().verdict(message, accepting::accepted(), Duration::ZERO);
-            Finalize { ends_lane, ..Finalize::new(message, done.expect("published is a verdict")) }
+            Settlement::tried(message, done.expect("published is a verdict")).ending_lane(ends_lane)
         })
         .collect();
-    let answers = session.finalize(&verdicts).await.unwrap();
+    let answers = internals::finalize_in(session, &verdicts).await.unwrap();
     assert!(answers.iter().all(|answer| *answer == Finalized::Finalized));
 }

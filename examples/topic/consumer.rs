@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use aws_sdk_sqs::Client;
 use aws_sdk_sqs::types::{Message, MessageSystemAttributeName};
-use ordered_outbox::consumer::{self, Arrival, Delivery};
+use ordered_outbox::without_inbox::{self, Arrival, Delivery};
 use sqlx::PgPool;
 use sqlx::postgres::PgConnectOptions;
 use tokio::time::Instant;
@@ -27,7 +27,7 @@ impl Consumer {
     /// Consumers can share a database: each has its own record, under its name.
     pub(crate) async fn start(name: &'static str, database: PgConnectOptions) -> Result<Self> {
         let pool = PgPool::connect_with(database).await?;
-        sqlx::raw_sql(consumer::SCHEMA).execute(&pool).await?;
+        sqlx::raw_sql(without_inbox::SCHEMA).execute(&pool).await?;
         Ok(Self { name, pool, events: BTreeSet::new(), applied: 0, duplicates: 0, out_of_order: 0 })
     }
 
@@ -36,7 +36,7 @@ impl Consumer {
         let deadline = Instant::now() + PATIENCE;
         while self.applied < count {
             ensure!(Instant::now() < deadline, "{} applied {} of {count} messages", self.name, self.applied);
-            for delivery in consumer::admitted(&self.pool, self.name).await? {
+            for delivery in without_inbox::admitted(&self.pool, self.name).await? {
                 self.apply(delivery).await?;
             }
             let request = client.receive_message().queue_url(queue).max_number_of_messages(10).wait_time_seconds(1);
@@ -52,7 +52,7 @@ impl Consumer {
 
     async fn apply(&mut self, delivery: Delivery) -> Result<()> {
         self.events.extend(delivery.attributes.get("event-type").cloned());
-        match consumer::deduplicate(self.pool.begin().await?, self.name, &delivery).await? {
+        match without_inbox::deduplicate(self.pool.begin().await?, self.name, &delivery).await? {
             Arrival::New(tx) => {
                 // here it would change its own tables
                 tx.commit().await?;

@@ -2,7 +2,7 @@
 //!
 //! Orders are written with their events, and `outbox run` sends them to an SNS FIFO topic. Behind it, billing gets every event as it was
 //! sent. Shipping gets only paid orders, by a filter, and each in the envelope of SNS, since its subscription has no raw delivery. Both use
-//! `consumer::deduplicate`, and at the end it is checked what each of them applied, and in which order.
+//! `without_inbox::deduplicate`. At the end, the example checks what each has applied, and in which order.
 //!
 //! Where to look: `subscriptions.rs` for topic, queues and filter, `consumer.rs` for a consumer that takes messages with and without an
 //! envelope.

@@ -10,8 +10,9 @@ use crate::model::check::{Check, Repairs};
 use crate::store::{
     Access, Answered, AuditFilter, Contents, Death, Failing, FoundOfAKind, Gate, GateFilter, GateGroup, GateOrder,
     Head, History, HistoryPart, Hold, HoldError, HoldKind, InTrouble, Inversions, Left, Listener, Marks, NewSource,
-    Original, Overtaken, Parked, PastSample, Position, Purged, Receipt, Recovered, Replaced, Resent, RouteConflict, Row,
-    Sample, Session, SourceError, Stats, Store, StoreError, Surroundings, Swept, Verification, Verified, WaitsForRoute,
+    Original, Overtaken, Parked, PastSample, Position, Purged, Receipt, Recovered, Replaced, Resent, RouteConflict,
+    Row, Sample, Session, SourceError, Stats, Store, StoreError, Surroundings, Swept, Verification, Verified,
+    WaitsForRoute,
 };
 use crate::without_inbox::{self, Assignment, AuditRecord, LateMessage, Refusal, Resolution};
 use crate::{dispatcher, inbox, inspect, operator, registry, resend, schema};

@@ -4,17 +4,17 @@
 use std::time::Duration;
 
 use super::census::{CountedGate, census};
-use crate::model::check::Check;
-use crate::model::config::DispatcherConfig;
 use crate::dispatcher::claim::request::{Claim, ClaimRequest, Extension};
 use crate::dispatcher::claim::statements::{self as claims, ClaimOptions};
 use crate::dispatcher::destination::policy::TypeSet;
 use crate::dispatcher::finalizer::statements::{self as results, Finalized, Settlement};
 use crate::dispatcher::tasks::recovery;
 use crate::message::{Message, MessageId, Status};
+use crate::model::check::Check;
+use crate::model::config::DispatcherConfig;
 use crate::model::outcome::Verdict;
 use crate::model::target::Death;
-use crate::operator::resolution::{self, Answer, AnswerError, NewContents};
+use crate::operator::resolution::{self, Answer, AnswerError, NewContents, resolve_one};
 use crate::store::{Session, Store, StoreError};
 
 #[doc(hidden)]
@@ -81,18 +81,6 @@ impl DispatcherConfig {
     pub fn checks_for_handlers(&self) -> Vec<Check> {
         self.checks_without_window()
     }
-}
-
-async fn resolve_one(
-    store: &Store,
-    id: MessageId,
-    answer: Answer<'_>,
-    by: &str,
-    reason: Option<&str>,
-) -> Result<(), AnswerError> {
-    let (death, status) = resolution::resolvable(store, id, answer).await?;
-    let resolved = resolution::resolve(store, &[death], status, answer, by, reason, false).await?;
-    if resolved.is_empty() { Err(AnswerError::Changed(id)) } else { Ok(()) }
 }
 
 /// These treat every destination as a broker.

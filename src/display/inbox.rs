@@ -6,11 +6,10 @@ use std::sync::OnceLock;
 use serde::Serialize;
 
 use super::text::one_line;
-use crate::inbox;
 use crate::inbox::Receipt;
-use crate::inspect;
 use crate::message::MessageId;
 use crate::store::{Store, StoreError};
+use crate::{inbox, inspect};
 
 pub(crate) type Receipts = BTreeMap<MessageId, Receipt>;
 

@@ -1,6 +1,5 @@
 //! How the commands and the console describe a resend.
 
-
 use std::num::NonZeroU32;
 
 use chrono::{DateTime, SecondsFormat, Utc};

@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_is_cut_where_the_terminal_ends_and_spare_columns_go_before_too_little_is_left() {
+    fn a_narrow_terminal_drops_spare_columns_first() {
         assert_eq!(
             gates(45),
             "id  aggregate  attempts  error\n1   order-7    3         customer é is unkno…\n2   注文-8     12        closed"

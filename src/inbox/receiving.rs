@@ -6,8 +6,8 @@ use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
 use super::{Received, receive};
-use crate::model::check::Check;
 use crate::model::backoff::Backoff;
+use crate::model::check::Check;
 use crate::store::{Store, StoreError};
 use crate::telemetry::health::{Obstacle, Pulse};
 use crate::telemetry::metrics;

@@ -2,8 +2,8 @@
 
 use anyhow::bail;
 
-use crate::display::inbox::identity;
 use super::values::{bare, message_id};
+use crate::display::inbox::identity;
 use crate::inbox;
 use crate::message::MessageId;
 use crate::store::Store;

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::values::{bare, not_blank, unquoted};
-use crate::inspect;
 use crate::inspect::audit::AuditFilter;
 use crate::model::target::HoldKind;
-use crate::operator;
 use crate::store::{Store, StoreError};
+use crate::{inspect, operator};
 
 /// A name as typed. Whitespace and quotes around it are usually from pasting, but can be part of it.
 #[derive(Clone, Debug, PartialEq, Eq)]

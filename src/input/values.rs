@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blanks_and_quotes_around_a_name_are_no_part_of_it_and_those_within_are() {
+    fn only_surrounding_blanks_and_quotes_are_stripped() {
         for text in ["shop", " shop\t", "\"shop\"", "'shop'", " \" shop \" "] {
             assert_eq!(name(text).as_deref(), Ok("shop"), "{text:?}");
         }
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_capital_m_is_refused_since_it_is_read_as_minutes_by_one_and_as_months_by_another() {
+    fn an_ambiguous_capital_m_is_rejected() {
         for text in ["5M", "5 M", "1h 5M", "5M30s"] {
             assert!(Span::any(text).unwrap_err().contains("minutes or months"), "{text}");
         }
@@ -286,7 +286,7 @@ mod properties {
         }
 
         #[test]
-        fn a_span_that_is_taken_has_its_limit_and_is_written_as_what_it_is(
+        fn an_accepted_span_is_bounded_and_round_trips(
             text in "([0-9]{1,20} ?(ns|us|ms|s|sec|m|min|h|d|w|M|y) ?){1,3}|\\PC{0,9}",
         ) {
             if let Ok(span) = Span::any(&text) {
@@ -296,7 +296,7 @@ mod properties {
         }
 
         #[test]
-        fn a_rate_is_a_whole_number_from_one_to_a_million_and_written_as_it_is_read(rate in 0u32..2_000_000) {
+        fn a_rate_is_bounded_and_round_trips(rate in 0u32..2_000_000) {
             let read = Rate::parse(&format!("{rate}/s"));
             prop_assert_eq!(read.is_ok(), (1..=1_000_000).contains(&rate));
             prop_assert_eq!(Rate::parse(&rate.to_string()), read.clone());

@@ -99,8 +99,7 @@ impl Check {
         if is_broken { Self { state: State::Problem, ..self } } else { self }
     }
 
-    /// The same, of this queue.
-    #[cfg(any(feature = "sqs", feature = "webhook"))]
+    /// The same finding, for this destination.
     pub(crate) fn of(self, subject: &str) -> Self {
         Self { subject: Some(subject.to_owned()), ..self }
     }

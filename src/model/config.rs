@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn every_unusable_setting_is_a_problem_of_its_own_and_the_lease_has_one_for_each_cause() {
+    fn each_invalid_setting_is_its_own_problem() {
         let mut config = DispatcherConfig { batch_size: 0, concurrency: 0, ..DispatcherConfig::default() };
         config.lease = Duration::from_mins(4);
         config.publish_timeout = Duration::from_mins(3);
@@ -308,7 +308,7 @@ mod tests {
 
     // P2
     #[test]
-    fn the_default_sends_one_message_of_an_aggregate_at_a_time_and_ten_is_the_most() {
+    fn group_batching_defaults_to_one_and_allows_ten() {
         assert_eq!(DispatcherConfig::default().group_batching, 1);
         let most = DispatcherConfig { group_batching: MAX_GROUP_BATCHING, ..DispatcherConfig::default() };
         assert_eq!(most.validate(), Ok(()));

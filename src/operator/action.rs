@@ -6,19 +6,17 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::error::OperatorError;
-use crate::validation::json;
 use super::obstacle::{Obstacle, Risk, may_have_arrived};
-use super::repair;
 use super::repair::{Repair, Repaired};
-use super::resolution;
 use super::resolution::{Answer, AnswerError, NewContents};
+use super::{repair, resolution};
 use crate::inbox;
 use crate::inbox::effects::{Contradiction, Effect};
 use crate::inspect::blocked;
 use crate::message::{MessageId, Status};
 use crate::model::target::Death;
-use crate::validation::text_body_size;
 use crate::store::{Store, StoreError};
+use crate::validation::{json, text_body_size};
 
 /// Why a refused message is not simply retried.
 pub(super) const RECORDED: &str = "its handler committed outbox_apply and then failed, so it would now be dropped as a \

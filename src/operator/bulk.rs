@@ -13,14 +13,13 @@ use super::error::OperatorError;
 use super::repair::Repaired;
 use super::resolution;
 use super::resolution::{Answer, Overtaken};
-use crate::inspect;
 use crate::inspect::blocked;
 use crate::inspect::gates::GateFilter;
 use crate::message::{MessageId, Status};
 use crate::model::fingerprint::Fingerprint;
 use crate::model::target::{Death, HoldKind};
-use crate::registry;
 use crate::store::{Store, StoreError};
+use crate::{inspect, registry};
 
 /// Maximum messages per transaction.
 const MAX_BATCH: u32 = 500;

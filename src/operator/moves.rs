@@ -11,12 +11,9 @@ use tokio::time::{Instant, sleep};
 
 use self::rules::{Shards, Step};
 use self::shard::{MoveHold, MoveRelease};
-use crate::inbox;
-use crate::inspect;
 use crate::message::MessageId;
-use crate::registry;
-use crate::schema;
 use crate::store::{Store, StoreError};
+use crate::{inbox, inspect, registry, schema};
 
 mod rules;
 pub(super) mod shard;

@@ -3,15 +3,13 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::inbox;
-use crate::inspect;
 use crate::inspect::audit::Answered;
 use crate::inspect::blocked;
 use crate::inspect::show::{Head, HeldBy};
 use crate::message::{MessageId, Status};
 use crate::publisher::rejection::Rejection;
-use crate::registry;
 use crate::store::{Store, StoreError};
+use crate::{inbox, inspect, registry};
 
 /// Errors of messages that were never sent, and whose contents no destination has rejected: those
 /// of `outbox_enqueue_or_gate`, and that of an older dispatcher for a text body.

@@ -4,15 +4,13 @@ use std::collections::HashMap;
 
 use sqlx::PgConnection;
 
-use crate::inbox;
-use crate::inspect;
 use crate::inspect::blocked::{self, Blocked};
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::model::target::Death;
-use crate::registry;
-use crate::validation::{InvalidMessage, check_headers, check_payload};
 use crate::store::{Store, StoreError, failed};
+use crate::validation::{InvalidMessage, check_headers, check_payload};
+use crate::{inbox, inspect, registry};
 
 /// An operator's resolution of a dead message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -316,4 +314,17 @@ pub(super) async fn apply_again(
     let (ids, versions): (Vec<_>, Vec<_>) = messages.iter().map(|it| (it.id, it.lease_version)).unzip();
     let query = sqlx::query_file_scalar!("src/operator/sql/apply_again.sql", &ids, &versions, by, reason);
     query.fetch_all(store.within(tx)).await
+}
+
+/// Resolves one message without the further checks of an `Action`, as the first releases did.
+pub(crate) async fn resolve_one(
+    store: &Store,
+    id: MessageId,
+    answer: Answer<'_>,
+    by: &str,
+    reason: Option<&str>,
+) -> Result<(), AnswerError> {
+    let (death, status) = resolvable(store, id, answer).await?;
+    let resolved = resolve(store, &[death], status, answer, by, reason, false).await?;
+    if resolved.is_empty() { Err(AnswerError::Changed(id)) } else { Ok(()) }
 }

@@ -3,8 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::Limits;
-use super::{Destination, Publisher};
+use super::{Destination, Limits, Publisher};
 use crate::message::{Message, MessageId};
 use crate::model::outcome::Outcome;
 

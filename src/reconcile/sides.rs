@@ -1,16 +1,13 @@
 //! Finds the outbox and the consumer's records, and rejects a pair that cannot be meant.
 
 use super::ReconcileError::{self, Consumer, Mismatch, Producer};
-use super::consumer;
 use super::consumer::{Subject, Table};
 use super::report::Parties;
 use super::scope::{Period, Scope};
-use super::server;
-use crate::inbox;
-use crate::inspect;
+use super::{consumer, server};
 use crate::inspect::surroundings::Surroundings;
-use crate::schema;
 use crate::store::Store;
+use crate::{inbox, inspect, schema};
 
 /// Stands for the legacy form, whose marks have no consumer name.
 const LEGACY: &str = "outbox_consume";

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use super::identity::identity;
 use super::lease;
 use super::lease::{RouteLease, RouteTable, destination};
 use crate::model::check::{Check, State};
 use crate::publisher::Destination;
-use super::identity::identity;
 use crate::store::Store;
 
 /// The key of the route for every aggregate type that has none of its own.

@@ -11,8 +11,8 @@ use super::lease;
 use super::lease::{Consumer, RouteLease, destination};
 use crate::model::check::{Check, State};
 use crate::publisher::Destination;
-use crate::transport::Kind;
 use crate::store::{Store, StoreError};
+use crate::transport::Kind;
 
 const MAX_WARNINGS: usize = 10;
 

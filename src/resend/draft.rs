@@ -8,9 +8,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::error::ResendError;
-use super::items;
 use super::items::{Candidate, Item, NewResend, Scanned};
-use super::records;
+use super::{items, records};
 use crate::inbox;
 use crate::message::MessageId;
 use crate::model::moment::Moment;

@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::holds;
 use crate::message::{Message, MessageId};
-use crate::transport::Kind;
 use crate::store::{Store, StoreError, failed};
+use crate::transport::Kind;
 
 /// For a request that arrived after its retry was recorded.
 const DEDUPLICATION_MARGIN: Duration = Duration::from_secs(10);

@@ -10,7 +10,6 @@ use chrono::{DateTime, Utc};
 use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 
-use crate::transport::client::Clients;
 use super::error::ResendError;
 use super::items;
 use super::items::Item;
@@ -20,6 +19,7 @@ use crate::message::{MOVED_TO_HEADER, Message};
 use crate::model::backoff::Backoff;
 use crate::model::outcome::Outcome;
 use crate::publisher::{Destination, Publisher};
+use crate::transport::client::Clients;
 
 const MAX_LANES: usize = 100;
 const HOLDS_PER_STATEMENT: usize = 1_000;

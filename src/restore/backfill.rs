@@ -5,22 +5,22 @@
 use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
 
-use crate::transport::client::Client as _;
 use super::error::{RestoreError, at};
 use super::link::{Comparison, Link};
 use super::local::Local;
 use super::report::BackfillReport;
 use super::request::Mandate;
 use super::survey::Question;
-use crate::transport::inbox::{InboxPublisher, Logins};
 use crate::model::target::HoldKind;
 use crate::publisher::routes::Routes;
-use crate::transport::INBOX_PREFIX;
 use crate::reconcile::{Observation, Parties, Standing};
 use crate::resend::records::Resend;
 use crate::resend::{Draft, Purpose, Run, Wait};
 use crate::store::Login;
-use crate::{operator, resend, registry};
+use crate::transport::INBOX_PREFIX;
+use crate::transport::client::Client as _;
+use crate::transport::inbox::{InboxPublisher, Logins};
+use crate::{operator, registry, resend};
 
 const MAX_HOLDS: u32 = 1_000;
 

@@ -7,10 +7,9 @@ use super::link::Link;
 use super::local::{self, Local};
 use super::report::{Decision, Kind, Topic, listed};
 use super::request::{Filter, Peer, Request};
-use crate::transport;
 use crate::schema::SchemaError;
 use crate::store::{Login, Store};
-use crate::{inbox, inspect, schema};
+use crate::{inbox, inspect, schema, transport};
 
 /// Pairs each producer with the inboxes that it feeds. An outbox of the restored database feeds those
 /// that have messages from it, without being named.

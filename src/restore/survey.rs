@@ -10,9 +10,9 @@ use chrono::{DateTime, SecondsFormat, Utc};
 
 use super::report::listed;
 use super::request::Filter;
+use crate::reconcile::{Observation, Standing, Written};
 use crate::transport::Kind;
 use crate::transport::inbox::InboxName;
-use crate::reconcile::{Observation, Standing, Written};
 
 /// Stands for the destination of a message that an older version sent.
 const UNRECORDED: &str = "unrecorded";

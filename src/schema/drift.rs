@@ -6,10 +6,10 @@ use tokio::time::Instant;
 use self::compare::{Catalog, Drift, Severity, Table};
 use self::object::Object;
 use super::history::RESTORE_SOURCE;
-use crate::without_inbox;
 use crate::model::check::{Check, DRIFT, State};
 use crate::store::Store;
 use crate::store::error::query_by;
+use crate::without_inbox;
 
 mod compare;
 pub(crate) mod object;

@@ -4,11 +4,11 @@ use sqlx::{Executor as _, PgPool};
 
 use super::roles::{self, RolePrefix, RolesError};
 use super::{LET_PASS, LOCKED_OUT, MigrateError, Migrated, SchemaError, defaults, is_lock_timeout, limited};
-use crate::without_inbox::SCHEMA;
 use crate::schema;
 use crate::store::Store;
 use crate::store::pool::needs_session;
 use crate::telemetry::repeated::repeated;
+use crate::without_inbox::SCHEMA;
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::migrate::guard";

@@ -20,12 +20,12 @@ use aws_smithy_runtime_api::client::interceptors::context::InterceptorContext;
 use aws_smithy_runtime_api::client::retries::classifiers::RetryClassifierPriority;
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 
-use super::Kind;
-use crate::validation::MAX_BYTES;
 use self::classify::{Failure, Fault, request_fault};
 use self::failure::untrusted;
+use super::Kind;
 use crate::model::check::CHECK_TIMEOUT;
 use crate::model::outcome::Trouble;
+use crate::validation::MAX_BYTES;
 
 pub(super) mod batches;
 pub(super) mod check;
@@ -63,7 +63,7 @@ pub(crate) async fn load(endpoint: Option<&str>, region: Option<&str>) -> SdkCon
 
 /// As [`load`], in this region if there is one.
 pub(super) async fn load_in(region: Option<Region>, endpoint: Option<&str>) -> SdkConfig {
-    // requests have a time limit as a whole, which is short
+    // Each request has a short overall timeout instead.
     let watched = StalledStreamProtectionConfig::disabled();
     let loader = aws_config::defaults(BehaviorVersion::latest()).http_client(https());
     let mut loader = loader.stalled_stream_protection(watched);
@@ -110,7 +110,7 @@ pub(crate) fn check_timeouts() -> TimeoutConfig {
     timeouts(LOOKUP_TIMEOUT)
 }
 
-/// Requests end, tries and waits included, before this limit does: so the SDK's word on what went wrong arrives, and no try is left
+/// Requests end, tries and waits included, before this limit does: so the SDK's own error arrives, and no try is left
 /// running.
 pub(crate) fn timeouts(limit: Duration) -> TimeoutConfig {
     let whole = limit.mul_f64(0.9);

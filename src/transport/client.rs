@@ -88,7 +88,9 @@ impl<C: Client> AnyClient for C {
 
 /// The clients that some routes need, each with its destinations. Never empty. Clones share them.
 #[derive(Clone)]
-pub(crate) struct Clients(Arc<[(Box<dyn AnyClient>, Vec<Destination>)]>);
+pub(crate) struct Clients(Arc<[Opened]>);
+
+type Opened = (Box<dyn AnyClient>, Vec<Destination>);
 
 impl Clients {
     pub(crate) fn only(client: impl Client) -> Self {

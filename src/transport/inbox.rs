@@ -10,20 +10,18 @@ use serde_json::{Value, json};
 use sqlx::error::DatabaseError;
 use tokio::sync::OnceCell;
 
-use crate::inbox::{Received, receive};
+use super::client::Client;
+use super::{INBOX_PREFIX, Kind};
+use crate::inbox::{Received, has_dispatcher, receive};
 use crate::message::Message;
 use crate::model::check::{Check, State};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::entry::{Entry, entry};
 use crate::publisher::routes::{Routes, Targets};
-use super::client::Client;
-use super::{INBOX_PREFIX, Kind};
-use crate::inbox::has_dispatcher;
 use crate::publisher::{Destination, Limits, Publisher};
-use crate::validation::preflight;
-use crate::validation::MAX_BYTES;
 use crate::store::{Login, Store, StoreError, is_refused};
 use crate::telemetry::repeated::{Repeated, repeated};
+use crate::validation::{MAX_BYTES, preflight};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::inbox::publisher";

@@ -14,12 +14,10 @@ use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::client::Client;
-use crate::publisher::Limits;
-use crate::publisher::{Destination, Publisher};
-use crate::validation::preflight;
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
-use crate::validation::{MAX_BYTES, has_surrogate_escape};
+use crate::publisher::{Destination, Limits, Publisher};
+use crate::validation::{MAX_BYTES, has_surrogate_escape, preflight};
 
 /// Writes one JSON object per message, after applying the validation rules of SQS.
 ///
@@ -82,10 +80,10 @@ impl LinePublisher {
         self.unread.is_cancelled()
     }
 
-    /// All of it or nothing, as far as the file lets that be.
+    /// Writes all lines or none, if the file can be truncated.
     async fn write(&self, lines: Vec<u8>) -> io::Result<()> {
-        // Whoever gives up waiting for his turn has written nothing. A write itself cannot be given up: it keeps the turn, so that what
-        // is tried again comes behind it.
+        // A caller that times out at the lock has written nothing. A write that has begun keeps the lock,
+        // so that its retry comes after it.
         let mut file = Arc::clone(&self.file).lock_owned().await;
         let written = tokio::task::spawn_blocking(move || append(&mut file, &lines)).await;
         let written = written.unwrap_or_else(|panicked| Err(io::Error::other(panicked)));
@@ -159,7 +157,7 @@ impl Publisher for LinePublisher {
 
     async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
         let mut lines = Vec::new();
-        // an aggregate of which a message cannot be written: those behind it must not overtake it
+        // Aggregates with an unwritable message, which later messages must not overtake.
         let mut held_back = HashSet::new();
         let mut outcomes = Vec::with_capacity(messages.len());
         for message in messages {

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Kind;
-use crate::publisher::routes::Routes;
-use crate::publisher::Limits;
 use super::sns::{SnsError, SnsPublisher};
 use super::sqs::{SqsError, SqsPublisher};
-use crate::publisher::{Destination, Publisher};
-use crate::validation::preflight;
 use crate::message::Message;
 use crate::model::check::Check;
 use crate::model::outcome::Outcome;
+use crate::publisher::routes::Routes;
+use crate::publisher::{Destination, Limits, Publisher};
+use crate::validation::preflight;
 
 /// Routes each message by aggregate type to an SQS FIFO queue (URL) or an SNS FIFO topic (ARN).
 #[derive(Clone, Debug)]
@@ -148,7 +147,9 @@ impl Publisher for RoutedPublisher {
 
     async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
         match (&self.queues, &self.topics) {
-            (Some(queues), _) if !Kind::Sns.matches(destination.as_str()) => queues.publish(destination, messages).await,
+            (Some(queues), _) if !Kind::Sns.matches(destination.as_str()) => {
+                queues.publish(destination, messages).await
+            }
             (_, Some(topics)) => topics.publish(destination, messages).await,
             _ => {
                 vec![Outcome::Unclassified { error: format!("{destination} is not among the routes") }; messages.len()]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::client::Clients;
 use super::{Batch, Kind, Transports};
-use crate::model::check::Check;
+use crate::model::check::{Check, State};
 use crate::publisher::{Destination, Routes};
 use crate::store::Store;
 
@@ -72,11 +72,15 @@ impl Routing {
 
     /// Says where a request with several messages of one aggregate can reorder them.
     pub(crate) fn check_group_batching(&self) -> Check {
-        let finding = match self.0.iter().find(|route| route.kind.traits().batch == Batch::Independent) {
-            Some(route) => format!("a request that partly fails can reorder messages at {}", route.destination.label()),
-            None => "these destinations keep the order within a request".to_owned(),
+        const NAME: &str = "group batching";
+        let Some(route) = self.0.iter().find(|route| route.kind.traits().batch == Batch::Independent) else {
+            return Check::ok(NAME, "these destinations keep the order within a request");
         };
-        Check::ok("group batching", finding)
+        let finding = format!(
+            "a request that partly fails can reorder messages at {}: for strict order, remove --group-batching",
+            route.destination.label()
+        );
+        Check::new(NAME, State::Warning, finding)
     }
 }
 

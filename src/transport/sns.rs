@@ -5,18 +5,17 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::client::Client;
 use self::exposure::Exposure;
 use self::topic::{DEFAULT_BYTES, Topics};
 use super::aws::MAX_ENTRIES;
 use super::aws::batches::Batches;
-use crate::publisher::routes::Targets;
-use crate::publisher::Limits;
-use crate::publisher::{Destination, Publisher};
-use crate::validation::preflight;
+use super::client::Client;
 use crate::message::Message;
 use crate::model::check::{Check, State};
 use crate::model::outcome::Outcome;
+use crate::publisher::routes::Targets;
+use crate::publisher::{Destination, Limits, Publisher};
+use crate::validation::preflight;
 
 mod check;
 mod client;
@@ -34,7 +33,7 @@ pub use error::SnsError;
 /// Sends to SNS FIFO topics. Clones share one client.
 ///
 /// Group id, deduplication id, body and attributes are the same as for
-/// [`SqsPublisher`](super::SqsPublisher). Subscriptions with raw delivery receive them unchanged.
+/// [`SqsPublisher`](super::sqs::SqsPublisher). Subscriptions with raw delivery receive them unchanged.
 #[derive(Clone)]
 pub struct SnsPublisher {
     shared: Arc<Shared>,
@@ -61,7 +60,7 @@ impl SnsPublisher {
     /// The region defaults to the one in the ARN.
     ///
     /// For `source` and `publish_timeout`, see
-    /// [`SqsPublisher::connect`](super::SqsPublisher::connect).
+    /// [`SqsPublisher::connect`](super::sqs::SqsPublisher::connect).
     ///
     /// # Errors
     /// The region or credentials are missing, an ARN does not name a FIFO topic in the region, or a

@@ -6,17 +6,16 @@ use std::time::Duration;
 
 use self::queue::Queues;
 use super::Kind;
-use super::client::Client;
 use super::aws::batches::Batches;
-use crate::publisher::routes::Targets;
-use crate::publisher::Limits;
-use crate::publisher::rejection::Rejection;
-use crate::publisher::{Destination, Publisher};
-use crate::validation::preflight;
-use crate::transport::aws::{credentials, load};
+use super::client::Client;
 use crate::message::Message;
 use crate::model::check::Check;
 use crate::model::outcome::Outcome;
+use crate::publisher::rejection::Rejection;
+use crate::publisher::routes::Targets;
+use crate::publisher::{Destination, Limits, Publisher};
+use crate::transport::aws::{credentials, load};
+use crate::validation::preflight;
 
 pub(crate) mod attributes;
 mod check;

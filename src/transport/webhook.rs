@@ -20,15 +20,14 @@ use std::time::{Duration, SystemTime};
 use futures::future::try_join_all;
 use tokio::time::{Instant, timeout_at};
 
-use super::Kind;
-use super::client::Client;
 use self::client::Pool;
 use self::endpoint::Endpoint;
 use self::request::Request;
-use crate::publisher::Limits;
-use crate::publisher::{Destination, Publisher};
+use super::Kind;
+use super::client::Client;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
+use crate::publisher::{Destination, Limits, Publisher};
 
 mod client;
 mod config;

@@ -14,7 +14,7 @@ pub fn check_headers(headers: &str) -> Result<(), InvalidMessage> {
     if headers.iter().any(|(name, value)| name.contains('\0') || value.contains('\0')) {
         return Err(InvalidMessage::NulCharacter("headers"));
     }
-    // both of them were checked when the message was written
+    // Both of them were checked when the message was written.
     let (event_type, aggregate_type) = ("event", "type");
     check_attributes(event_type, aggregate_type, headers.iter().map(|(name, value)| (name.as_str(), value.as_str())))
 }

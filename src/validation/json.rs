@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_that_an_object_has_twice_is_named_however_deep_it_is_and_however_it_is_written() {
+    fn a_duplicate_key_is_named_at_any_depth() {
         for (text, key) in [
             (r#"{"amount":100,"amount":250}"#, "amount"),
             (r#"{"lines":[{"id":1},{"id":2,"x":"}","id" : 3}]}"#, "id"),
@@ -136,7 +136,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_has_each_key_once_is_taken_and_with_one_more_of_them_it_is_not(value in value()) {
+        fn only_duplicate_keys_are_rejected(value in value()) {
             let text = value.to_string();
             prop_assert_eq!(check(&text), Ok(()));
             let twice = format!(r#"[{text},{{"again":{text},"again":{text}}}]"#);

@@ -101,7 +101,7 @@ fn escapes(json: &str) -> impl Iterator<Item = u32> + '_ {
 /// The fewest bytes that the text of this `jsonb` value can have: never more than it has, so that nothing is refused
 /// that would fit. PostgreSQL drops white space and all but the last of equal keys, and writes numbers in its own way.
 fn least_size(json: &str, room: usize) -> usize {
-    // it adds at most a space to each comma and colon
+    // It adds at most a space to each comma and colon.
     if json.len() <= room / 2 {
         return 0;
     }

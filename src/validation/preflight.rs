@@ -8,7 +8,10 @@ use std::borrow::Cow;
 use std::fmt;
 
 use crate::message::Message;
-use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, InvalidMessage, MAX_HEADERS, OUTBOX_ID, check_aggregate_id, check_attributes, refused_character};
+use crate::validation::{
+    AGGREGATE_TYPE, EVENT_TYPE, InvalidMessage, MAX_HEADERS, OUTBOX_ID, check_aggregate_id, check_attributes,
+    refused_character,
+};
 
 /// Longest deduplication id: the source, a hyphen and the row id.
 const MAX_DEDUPLICATION_ID_BYTES: usize = 128;
@@ -44,7 +47,7 @@ pub(crate) enum Unsendable {
 /// and `of` is `queue`, `topic` or `inbox`.
 pub(crate) fn check(message: &Message, limit: usize, of: &'static str) -> Result<Vec<(String, String)>, Unsendable> {
     check_aggregate_id(&message.aggregate_id)?;
-    // first of what is costly: a huge payload is not worth reading to its end
+    // Before the costly checks, so that a huge payload is not read to its end.
     let size = least_size(message);
     if size > limit {
         return Err(Unsendable::TooLarge { size, limit, of });

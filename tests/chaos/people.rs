@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use ordered_outbox::operator::{self, Applied, OperatorError};
 use ordered_outbox::store::{AnswerError, Gate, GateFilter, GateOrder, Overtaken};
 use ordered_outbox::{MessageId, Store};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use test_support::replacement;
 use tokio_util::sync::CancellationToken;
 
 use crate::journal::Journal;
@@ -59,7 +61,7 @@ pub(crate) async fn answer(
             };
             let given = journal.now();
             let mut answered = give(store, id, action).await;
-            if let Err(AnswerError::Overtaken(Overtaken::Sent { .. })) = answered {
+            if let Err(OperatorError::Resolve(AnswerError::Overtaken(Overtaken::Sent { .. }))) = answered {
                 action = Action::Skip;
                 answered = give(store, id, action).await;
             }
@@ -72,10 +74,10 @@ pub(crate) async fn answer(
     answers
 }
 
-async fn give(store: &Store, id: MessageId, action: Action) -> Result<(), AnswerError> {
+async fn give(store: &Store, id: MessageId, action: Action) -> Result<Applied, OperatorError> {
     match action {
-        Action::Retry => store.retry(id, NAME, None).await,
-        Action::Replace => store.replace(id, r#"{"mended":true}"#, NAME, REASON).await,
-        Action::Skip => store.skip(id, NAME, REASON).await,
+        Action::Retry => operator::Action::retry(NAME, None).apply(store, id).await,
+        Action::Replace => replacement(r#"{"mended":true}"#, NAME, REASON).apply(store, id).await,
+        Action::Skip => operator::Action::skip(NAME, REASON).apply(store, id).await,
     }
 }

@@ -1,6 +1,7 @@
 //! `outbox retry` and `outbox skip`: a person's answers to a gate.
 
 use crate::outbox::{Outbox, TempFile, die, filtered, publish_heads};
+use ordered_outbox::internals;
 use test_support::queue::Queue;
 use test_support::running::Running;
 use test_support::{Database, execute, ids, request, rows, seed};
@@ -20,7 +21,7 @@ async fn a_retried_message_goes_again_with_its_attempts_afresh() {
     "#);
     let pending = |id| (id, "pending".to_owned(), 0);
     assert_eq!(rows(&store).await, [pending(1), pending(2), pending(3)]);
-    assert_eq!(ids(&store.claim(&request("w2", 10)).await.unwrap().messages), [1, 3]);
+    assert_eq!(ids(&internals::claim(&store, &request("w2", 10)).await.unwrap().messages), [1, 3]);
 }
 
 #[tokio::test]
@@ -42,7 +43,7 @@ async fn a_skipped_message_is_done_with_its_reason_and_the_next_goes_at_once() {
     );
     let row = store.show(1).await.unwrap().unwrap();
     assert_eq!((row.status.as_str(), row.skip_reason.as_deref()), ("done", Some(reason)));
-    assert_eq!(ids(&store.claim(&request("w2", 10)).await.unwrap().messages), [2]);
+    assert_eq!(ids(&internals::claim(&store, &request("w2", 10)).await.unwrap().messages), [2]);
 }
 
 #[tokio::test]
@@ -52,7 +53,7 @@ async fn only_a_dead_message_can_be_answered() {
     seed(&store, &[("order-1", "done")]).await;
     publish_heads(&store).await;
     seed(&store, &[("order-2", "leased")]).await;
-    store.claim(&request("w1", 1)).await.unwrap();
+    internals::claim(&store, &request("w1", 1)).await.unwrap();
     seed(&store, &[("order-3", "pending")]).await;
     let before = rows(&store).await;
 
@@ -106,7 +107,7 @@ async fn a_skip_needs_a_reason() {
 }
 
 #[tokio::test]
-async fn a_replaced_message_goes_with_the_payload_of_a_file_and_show_keeps_the_old_one() {
+async fn replace_reads_a_file_and_keeps_the_old_payload() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("order-1", "a"), ("order-1", "b")]).await;
@@ -169,7 +170,7 @@ async fn a_replaced_message_goes_with_the_payload_of_a_file_and_show_keeps_the_o
         exit 0
         "#);
     });
-    assert_eq!(ids(&store.claim(&request("w2", 10)).await.unwrap().messages), [1]);
+    assert_eq!(ids(&internals::claim(&store, &request("w2", 10)).await.unwrap().messages), [1]);
     let shown = Outbox::on(&database).run(&["show", "1", "--payload", "--json"]);
     filtered(|| {
         insta::assert_snapshot!(shown, @r#"
@@ -180,7 +181,7 @@ async fn a_replaced_message_goes_with_the_payload_of_a_file_and_show_keeps_the_o
 }
 
 #[tokio::test]
-async fn headers_of_a_file_replace_those_of_a_message_and_show_keeps_the_old_ones() {
+async fn replace_reads_headers_and_keeps_the_old_ones() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("order-1", "a")]).await;

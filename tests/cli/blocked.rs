@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::{self, Settlement};
 use ordered_outbox::operator::{Action, Plan};
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{Finalize, GateFilter};
+use ordered_outbox::store::GateFilter;
 use ordered_outbox::{Message, Store};
 use serde_json::{Value, json};
 use test_support::{Database, Postgres, execute, fail, kill, make_due, request, rows, seed};
@@ -58,7 +59,7 @@ impl Shop {
     }
 
     async fn claim(&self) -> Vec<Message> {
-        self.store.claim(&request("w2", 100)).await.unwrap().messages
+        internals::claim(&self.store, &request("w2", 100)).await.unwrap().messages
     }
 
     async fn due(&self) -> Vec<i64> {
@@ -265,9 +266,10 @@ async fn a_skip_waits_for_a_head_in_flight() {
     let action = Action::skip("ann", "x");
     let mut skip = std::pin::pin!(action.apply(&shop.store, 1));
     assert!(tokio::time::timeout(Duration::from_millis(300), &mut skip).await.is_err());
-    let again =
-        |message| Finalize::new(message, Verdict::Backoff { delay: Duration::from_hours(1), error: error(message) });
-    shop.store.finalize(&claimed.iter().map(again).collect::<Vec<_>>()).await.unwrap();
+    let again = |message| {
+        Settlement::tried(message, Verdict::Backoff { delay: Duration::from_hours(1), error: error(message) })
+    };
+    internals::finalize(&shop.store, &claimed.iter().map(again).collect::<Vec<_>>()).await.unwrap();
     skip.await.unwrap();
     assert_eq!(rows(&shop.store).await[0].1, "done");
 }
@@ -284,8 +286,9 @@ async fn a_plan_follows_its_heads_as_long_as_they_keep_their_cause() {
         2 => Verdict::Backoff { delay: Duration::from_hours(1), error: "another cause".to_owned() },
         _ => Verdict::Done { broker_message_id: None, broker_sequence: None },
     };
-    let results: Vec<_> = shop.claim().await.iter().map(|message| Finalize::new(message, verdict(message))).collect();
-    shop.store.finalize(&results).await.unwrap();
+    let results: Vec<_> =
+        shop.claim().await.iter().map(|message| Settlement::tried(message, verdict(message))).collect();
+    internals::finalize(&shop.store, &results).await.unwrap();
     let progress = plan.execute(&shop.store, 100.try_into().unwrap(), std::future::pending(), |_| {}).await.unwrap();
     assert_eq!([progress.resolved, progress.changed, progress.delivered], [[1], [2], [3]]);
 }

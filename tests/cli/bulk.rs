@@ -4,6 +4,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::outbox::{Outbox, TempFile, filtered};
+use ordered_outbox::internals;
 use test_support::{Database, eventually, execute, ids, kill, request, rows, seed};
 
 /// Gates 1, 2, 3 and 4 with a row behind each; two causes, two event types.
@@ -42,7 +43,11 @@ async fn gates_of_one_cause_are_retried_and_only_their_heads_are_released() {
     exit 0
     ");
     let store = database.store().await;
-    assert_eq!(ids(&store.claim(&request("w", 100)).await.unwrap().messages), [1, 3], "what is behind them waits on");
+    assert_eq!(
+        ids(&internals::claim(&store, &request("w", 100)).await.unwrap().messages),
+        [1, 3],
+        "what is behind them waits on"
+    );
     filtered(|| {
         insta::assert_snapshot!(run(&database, &["audit"]), @"
         id  at                    by   action  kind     name  aggregate  reason
@@ -98,7 +103,7 @@ async fn gates_are_skipped_by_type_and_the_next_of_each_continues() {
     exit 0
     "#);
     let store = database.store().await;
-    assert_eq!(ids(&store.claim(&request("w", 100)).await.unwrap().messages), [7, 8]);
+    assert_eq!(ids(&internals::claim(&store, &request("w", 100)).await.unwrap().messages), [7, 8]);
     assert_eq!(store.show(3).await.unwrap().unwrap().skip_reason.as_deref(), Some("were paid twice"));
 }
 
@@ -113,7 +118,7 @@ async fn gates_are_replaced_by_aggregate() {
     1 message (3) may have arrived before, in which case the new contents are dropped as a duplicate: check the consumer, and enqueue them as a new message if they are missing
     exit 0
     ");
-    let claimed = database.store().await.claim(&request("w", 100)).await.unwrap().messages;
+    let claimed = internals::claim(&database.store().await, &request("w", 100)).await.unwrap().messages;
     assert_eq!((ids(&claimed), claimed[0].payload.as_str()), (vec![3], r#"{"customer": 12}"#));
 }
 
@@ -189,7 +194,7 @@ async fn filters_that_match_no_gate_are_an_error() {
 }
 
 #[tokio::test]
-async fn those_that_must_not_be_sent_any_more_are_left_and_named_and_the_others_answered() {
+async fn a_bulk_retry_names_and_leaves_overtaken_messages() {
     let database = four_gates().await;
     let store = database.store().await;
     // sent past their gates, as in an order gap: they were there when those died
@@ -247,7 +252,7 @@ async fn many_are_answered_no_faster_than_the_rate() {
 }
 
 #[test]
-fn a_target_that_is_none_or_two_and_a_rate_of_nothing_are_bad_usage() {
+fn an_ambiguous_target_or_zero_rate_is_bad_usage() {
     let refused = |args: &[&str]| Outbox::new().run(args).to_string();
     insta::assert_snapshot!(
         [

@@ -74,6 +74,14 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
 }
 
 #[tokio::test]
+async fn group_batching_to_a_queue_is_a_warning() {
+    let (database, queue) = (Database::new().await, Queue::fifo().await);
+    let ran = check(&database, &queue, &["--group-batching=5"]);
+    let line = ran.stdout.lines().find(|line| line.contains("group batching")).unwrap();
+    assert!(ran.code == 0 && line.starts_with("warning") && line.contains("can reorder"), "{ran}");
+}
+
+#[tokio::test]
 async fn every_problem_is_in_one_report_with_its_remedy() {
     let (database, queue) = (Database::unmigrated(Postgres::Latest).await, Queue::fifo().await);
     queue.delete().await;

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use ordered_outbox::consumer::Delivery;
+use ordered_outbox::without_inbox::Delivery;
 
 use crate::outbox::{Outbox, filtered};
 use test_support::queue::Queue;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ordered_outbox::consumer::{Arrival, Delivery, deduplicate};
+use ordered_outbox::without_inbox::{Arrival, Delivery, deduplicate};
 use ordered_outbox::{NewMessage, Store};
 use serde_json::{Value, json};
 

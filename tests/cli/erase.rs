@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use ordered_outbox::Store;
-use ordered_outbox::operator::{EraseTarget, Erasure, OperatorError};
+use ordered_outbox::operator::{Action, EraseTarget, Erasure, OperatorError};
+use ordered_outbox::{Store, internals};
 use serde_json::json;
+use test_support::{Postgres, execute, replacement, request};
 
 use crate::content::{drain, fails, outbox, succeeds, write};
 use crate::logins::Logins;
 use crate::outbox::die;
-use test_support::{Postgres, execute, request};
 
 const SECRET: &str = r#""secret""#;
 
@@ -28,7 +28,7 @@ async fn an_operator_erases_every_copy() {
         write(&store, &[("a", SECRET), ("a", "<secret>")], false).await;
         execute(&store, r#"SELECT outbox_enqueue('t', 'a', 'e', '1', '{"h": "secret"}', ordered => false)"#).await;
         die(&store, "rejected: secret").await;
-        store.replace(1, SECRET, "ann", "why").await.unwrap();
+        replacement(SECRET, "ann", "why").apply(&store, 1).await.unwrap();
         drain(logins.database(), &[]);
         let ran = logins.run("operator", &["erase", "--aggregate=a", "--skip-unsent", "--reason=r", "--yes", "--json"]);
         assert_eq!(ran.json(), json!({"erased": [1, 2, 3], "skipped": [2, 3], "dry_run": false}));
@@ -68,7 +68,7 @@ async fn an_unknown_target_is_an_error() {
 async fn a_message_claimed_after_the_selection_is_not_touched() {
     let (_database, store) = outbox(&[("a", SECRET)]).await;
     let erasure = Erasure::new(&store, EraseTarget::Aggregate("a"), true).await.unwrap();
-    store.claim(&request("w", 1)).await.unwrap();
+    internals::claim(&store, &request("w", 1)).await.unwrap();
     assert!(matches!(erasure.execute(&store, "ann", "why").await, Err(OperatorError::InFlight(1))));
     assert_eq!(copies(&store).await, 1);
 }
@@ -86,7 +86,7 @@ async fn an_aggregate_continues_after_its_erased_messages() {
 async fn the_error_of_a_purged_message_is_erased_once() {
     let (database, store) = outbox(&[("a", SECRET)]).await;
     die(&store, "rejected: secret").await;
-    store.skip(1, "ann", "why").await.unwrap();
+    Action::skip("ann", "why").apply(&store, 1).await.unwrap();
     execute(&store, "DELETE FROM outbox").await;
     succeeds(&database, "erase --aggregate=a --reason=r --yes");
     assert_eq!(copies(&store).await, 0);
@@ -96,7 +96,7 @@ async fn the_error_of_a_purged_message_is_erased_once() {
 #[tokio::test]
 async fn the_audit_log_allows_no_other_change() {
     let (_database, store) = outbox(&[("a", "<")]).await;
-    store.skip(1, "ann", "why").await.unwrap();
+    Action::skip("ann", "why").apply(&store, 1).await.unwrap();
     for update in [
         "UPDATE outbox_audit SET before = '{}'",
         "UPDATE outbox_audit SET before = before - 'last_error', reason = 'x'",

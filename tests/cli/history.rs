@@ -1,6 +1,7 @@
 //! `outbox history`
 
 use crate::outbox::{Outbox, TempFile, die, filtered, publish_heads};
+use ordered_outbox::internals;
 use test_support::{Database, execute, request, seed};
 
 #[tokio::test]
@@ -25,7 +26,7 @@ async fn each_message_of_an_aggregate_is_listed_in_order_with_what_became_of_it(
     }
     seed(&store, &[("order-1", "Packed"), ("order-1", "Shipped")]).await;
     let mut told = vec![outbox(&["history", "order-1"])];
-    store.claim(&request("w2", 1)).await.unwrap();
+    internals::claim(&store, &request("w2", 1)).await.unwrap();
     told.push(outbox(&["history", "order-1", "--limit=2"]));
     execute(&store, "UPDATE outbox SET lease_until = now() - interval '1 second' WHERE status = 'processing'").await;
     die(&store, "too large").await;

@@ -1,7 +1,7 @@
 //! `outbox move`
 
 use ordered_outbox::store::{HoldKind, NewSource};
-use ordered_outbox::{MessageId, Store};
+use ordered_outbox::{MessageId, Store, internals};
 use serde_json::{Value, json};
 
 use crate::logins::Logins;
@@ -72,7 +72,7 @@ impl Shards {
 }
 
 async fn claimable(store: &Store) -> Vec<MessageId> {
-    ids(&store.claim(&request("w", 10)).await.unwrap().messages)
+    ids(&internals::claim(store, &request("w", 10)).await.unwrap().messages)
 }
 
 async fn held(store: &Store) -> Vec<String> {
@@ -148,7 +148,7 @@ async fn quick_starts_leave_ids_behind_the_clock() {
 }
 
 #[tokio::test]
-async fn ids_that_jumped_on_the_old_shard_need_a_decision_if_the_new_one_has_written() {
+async fn jumped_ids_need_a_decision_after_a_write() {
     let shards = Shards::started().await;
     execute(&shards.old, "SELECT setval('outbox_id_seq', 5000000000000000)").await;
     let last = seed(&shards.old, &[("order-1", "b")]).await;

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::path::Path;
 
+use ordered_outbox::internals::{self, Settlement};
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::Finalize;
 use ordered_outbox::{MessageId, Store};
 
 use test_support::queue::localstack;
@@ -114,10 +114,10 @@ pub(crate) async fn die(store: &Store, error: &str) -> Vec<MessageId> {
 
 /// Publishes the head of each aggregate, as far as the database can know.
 pub(crate) async fn publish_heads(store: &Store) {
-    let claimed = store.claim(&request("w1", 100)).await.unwrap().messages;
+    let claimed = internals::claim(store, &request("w1", 100)).await.unwrap().messages;
     let done = Verdict::Done { broker_message_id: Some("m-1".into()), broker_sequence: Some("42".into()) };
-    let verdicts: Vec<_> = claimed.iter().map(|message| Finalize::new(message, done.clone())).collect();
-    store.finalize(&verdicts).await.unwrap();
+    let verdicts: Vec<_> = claimed.iter().map(|message| Settlement::tried(message, done.clone())).collect();
+    internals::finalize(store, &verdicts).await.unwrap();
 }
 
 /// A file that is removed with this value.

@@ -3,6 +3,7 @@
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
+use ordered_outbox::operator::Action;
 use ordered_outbox::{MessageId, Store};
 
 use test_support::queue::{Queue, Received};
@@ -161,7 +162,7 @@ async fn sigterm_and_sigint_end_a_dispatcher_with_exit_0_and_leave_no_lease() {
 }
 
 #[tokio::test]
-async fn a_drain_sends_what_is_due_and_exits_0_although_something_waits_behind_a_gate() {
+async fn a_drain_exits_0_despite_a_gate() {
     let (database, queue) = (Database::new().await, Queue::fifo().await);
     let store = database.store().await;
     seed(&store, &[("order-1", "e"), ("order-2", "e"), ("order-1", "e")]).await;
@@ -172,7 +173,7 @@ async fn a_drain_sends_what_is_due_and_exits_0_although_something_waits_behind_a
     assert_eq!((summary["published"].as_u64(), summary["dead"].as_u64()), (Some(1), Some(1)));
     let after: Vec<_> = rows(&store).await.into_iter().map(|(_, status, _)| status).collect();
     assert_eq!(after, ["dead", "done", "pending"]);
-    store.skip(1, "ann", "the customer was told by phone").await.unwrap();
+    Action::skip("ann", "the customer was told by phone").apply(&store, 1).await.unwrap();
     assert!(Process::start(&database, &queue, &["--drain"]).wait().0.success());
     let received: Vec<_> = queue.receive_all().await.iter().map(Received::outbox_id).collect();
     assert_eq!(received, [2, 3]);
@@ -182,7 +183,7 @@ async fn a_drain_sends_what_is_due_and_exits_0_although_something_waits_behind_a
 }
 
 #[tokio::test]
-async fn two_outboxes_with_the_same_ids_feed_one_queue_and_nothing_is_dropped_as_a_duplicate() {
+async fn two_outboxes_with_equal_ids_share_a_queue() {
     let queue = Queue::fifo().await;
     for name in ["order-1", "order-2"] {
         let database = Database::new().await;

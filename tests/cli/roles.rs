@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::{self, Settlement};
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::Finalize;
 use ordered_outbox::{State, enqueue_many};
 use serde_json::json;
 use sqlx::Row as _;
@@ -33,7 +33,7 @@ async fn a_producer_writes_messages_by_library_command_and_insert_and_learns_the
 
 /// For a column without a value, some of them send a default of their own, some `DEFAULT`, some null; and some ask for every column back.
 #[tokio::test]
-async fn a_producer_writes_by_the_model_of_an_orm_and_sees_no_message_but_its_own() {
+async fn an_orm_producer_sees_only_its_own_messages() {
     for (postgres, major) in Postgres::all() {
         let logins = Logins::on(postgres).await;
         seed(&logins.database().store().await, &[("order-1", "a")]).await;
@@ -90,7 +90,7 @@ async fn a_dispatcher_passes_the_check_and_sends_everything() {
 }
 
 #[tokio::test]
-async fn a_check_with_a_login_for_other_work_says_what_it_is_for_and_checks_that() {
+async fn check_recognizes_a_role_for_other_work() {
     for (postgres, _) in Postgres::all() {
         let logins = Logins::on(postgres).await;
         let check = |role: &str| {
@@ -139,7 +139,7 @@ async fn check_runs_the_function_of_an_inbox_role() {
 }
 
 #[tokio::test]
-async fn a_login_that_only_reads_learns_what_it_lacks_once_it_is_checked_for_a_queue() {
+async fn check_names_what_a_reader_lacks_to_dispatch() {
     let (logins, queue) = (Logins::on(Postgres::Latest).await, Queue::fifo().await);
     let ran = logins.run("reader", &["check", "--queue-url", queue.url()]);
     assert!(ran.code == 1 && ran.stdout.contains("may not dispatch"), "{ran}");
@@ -152,14 +152,14 @@ async fn a_dispatcher_may_run_every_statement_of_a_dispatcher() {
         let logins = Logins::on(postgres).await;
         seed(&logins.database().store().await, &[("order-1", "a"), ("order-2", "b"), ("order-2", "c")]).await;
         let store = logins.store("dispatcher").await;
-        let claimed = store.claim(&request("w", 10)).await.unwrap().messages;
+        let claimed = internals::claim(&store, &request("w", 10)).await.unwrap().messages;
         assert_eq!(ids(&claimed), [1, 2]);
         let done = Verdict::Done { broker_message_id: Some("m".into()), broker_sequence: Some("1".into()) };
-        store.finalize(&[Finalize::new(&claimed[0], done)]).await.unwrap();
-        store.release(&[untried(2, claimed[1].lease_version)]).await.unwrap();
+        internals::finalize(&store, &[Settlement::tried(&claimed[0], done)]).await.unwrap();
+        internals::release(&store, &[untried(2, claimed[1].lease_version)]).await.unwrap();
         store.park(None, 10, Duration::ZERO).await.unwrap();
         store.sweep("", 10).await.unwrap();
-        store.reap(12, 10).await.unwrap();
+        internals::reap(&store, 12, 10).await.unwrap();
         assert_eq!(store.sample(Duration::ZERO).await.unwrap().done, 1);
         assert!(store.purge_turn(Duration::from_mins(1)).await.unwrap());
         store.listen().await.unwrap();

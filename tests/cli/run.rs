@@ -1,6 +1,7 @@
 //! `outbox run`: what it refuses before it claims anything.
 
 use crate::outbox::Outbox;
+use ordered_outbox::operator::Action;
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, execute, seed};
 
@@ -195,14 +196,14 @@ async fn the_environment_is_refused_as_the_command_line_is() {
 }
 
 #[tokio::test]
-async fn an_option_goes_before_its_variable_and_a_variable_set_to_nothing_is_not_set() {
+async fn an_option_overrides_its_variable() {
     let sound = Sound::new().await;
     let ran = sound.refused(&["--lease", "60s"], &[("OUTBOX_LEASE", "10m"), ("OUTBOX_ROUTES", "")]);
     assert!(ran.ends_with("exit 0"), "{ran}");
 }
 
 #[tokio::test]
-async fn all_problems_are_reported_together_and_only_bad_usage_of_all_of_them_is_bad_usage() {
+async fn all_problems_are_reported_with_one_exit_code() {
     let database = Database::unmigrated(Postgres::Latest).await;
     let missing = Queue::fifo().await;
     missing.delete().await;
@@ -216,9 +217,9 @@ async fn all_problems_are_reported_together_and_only_bad_usage_of_all_of_them_is
         stderr: outbox: there is no queue URL (AWS.SimpleQueueService.NonExistentQueue): create it, or correct account, region and name in the URL
         exit 1
         ");
-    let ran = Outbox::new().run(&["run", "--lease=4m", "--json"]).to_string();
+    let ran = Outbox::new().run(&["run", "--lease=2h", "--json"]).to_string();
     insta::assert_snapshot!(ran, @r#"
-        stderr: {"error":"lease 4m exceeds half the 5-minute SQS deduplication window: choose 150s or less"}
+        stderr: {"error":"lease 2h is too long: choose 1h or less, and 150s or less with SQS or SNS"}
         stderr: {"error":"no destination is set: use --queue-url, --topic-arn or --webhook for all messages, or --route per aggregate type"}
         stderr: {"error":"DATABASE_URL is not set: set it to postgres://user:password@host:5432/database, or use --database-url-file"}
         exit 2
@@ -226,7 +227,7 @@ async fn all_problems_are_reported_together_and_only_bad_usage_of_all_of_them_is
 }
 
 #[tokio::test]
-async fn a_drain_that_leaves_something_dead_or_tried_fails_only_where_it_was_asked_to() {
+async fn a_drain_fails_on_leftovers_only_if_asked() {
     let sound = Sound::new().await;
     let store = sound.database.store().await;
     let drain = |args: &[&str]| sound.refused(&[&["--log=off"], args].concat(), &[]);
@@ -236,7 +237,7 @@ async fn a_drain_that_leaves_something_dead_or_tried_fails_only_where_it_was_ask
     execute(&store, "UPDATE outbox SET payload = to_jsonb(U&'\\FFFE'::text) WHERE id = 1").await;
     told.push(drain(&["--fail-if-left"]));
     told.push(drain(&[]));
-    store.skip(1, "ann", "why").await.unwrap();
+    Action::skip("ann", "why").apply(&store, 1).await.unwrap();
     seed(&store, &[("scheduled", "a"), ("tried", "a")]).await;
     execute(&store, "UPDATE outbox SET available_at = now() + interval '1 hour' WHERE id > 2").await;
     execute(&store, "UPDATE outbox SET first_tried_at = now() WHERE id = 4").await;

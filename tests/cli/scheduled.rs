@@ -1,5 +1,6 @@
 //! Scheduled heads that block their aggregates.
 
+use ordered_outbox::internals;
 use serde_json::{Value, json};
 use test_support::{Database, execute, ids, request};
 
@@ -62,7 +63,7 @@ async fn retry_and_skip_unblock_it() {
             let target = if is_by_id { "1".to_owned() } else { format!("--cause {cause} --yes") };
             let ran = run(&database, &format!("{command} {target} --reason x"));
             assert_eq!(ran.code, 0, "{ran}");
-            let claim = database.store().await.claim(&request("w", 10)).await.unwrap();
+            let claim = internals::claim(&database.store().await, &request("w", 10)).await.unwrap();
             assert_eq!(ids(&claim.messages), [next]);
         }
     }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::{self, Settlement};
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::Finalize;
 
 use crate::outbox::{Outbox, die, filtered};
 use test_support::{Database, execute, expire_leases, request, seed};
@@ -15,11 +15,11 @@ async fn mixed() -> Database {
     seed(&store, &[("order-1", "a"), ("order-1", "b"), ("order-1", "c")]).await;
     die(&store, "illegal character").await;
     seed(&store, &[("order-2", "a"), ("order-2", "b")]).await;
-    let claimed = store.claim(&request("w1", 1)).await.unwrap().messages;
+    let claimed = internals::claim(&store, &request("w1", 1)).await.unwrap().messages;
     let later = Verdict::Defer { delay: Duration::from_hours(1), error: "deferred: no account yet".into() };
-    store.finalize(&[Finalize::new(&claimed[0], later)]).await.unwrap();
+    internals::finalize(&store, &[Settlement::tried(&claimed[0], later)]).await.unwrap();
     seed(&store, &[("order-3", "a")]).await;
-    store.claim(&request("w1", 1)).await.unwrap();
+    internals::claim(&store, &request("w1", 1)).await.unwrap();
     expire_leases(&store).await;
     seed(&store, &[("order-4", "a")]).await;
     database
@@ -71,7 +71,7 @@ async fn the_status_is_one_json_document_on_request() {
 }
 
 #[tokio::test]
-async fn the_status_names_queues_that_are_down_with_the_reason_and_since_when_and_who_found_it() {
+async fn status_describes_each_outage() {
     let database = Database::new().await;
     let found = "INSERT INTO outbox_destination (kind, name, reported_by, trouble, error, since, ends_at) VALUES \
                  ('queue', 'payments.fifo', 'host-2', 'kms', 'KmsAccessDenied: no', now() - interval '125 minutes', now() + interval '1 hour'), \

@@ -1,6 +1,7 @@
 //! `outbox verify`
 
 use crate::outbox::{Outbox, publish_heads};
+use ordered_outbox::internals;
 use test_support::{Database, execute, request, seed};
 
 /// A finding of each kind in the order of their aggregates, the last two of which are no violations.
@@ -9,7 +10,7 @@ async fn one_of_each() -> Database {
     let store = database.store().await;
     let aggregates = ["order-1", "order-1", "order-2", "order-2", "order-3", "order-4", "order-5", "order-6"];
     seed(&store, &aggregates.map(|aggregate| (aggregate, "e"))).await;
-    store.claim(&request("w", 5)).await.unwrap();
+    internals::claim(&store, &request("w", 5)).await.unwrap();
     for by_hand in [
         "UPDATE outbox SET status = 'done', done_at = now(), lease_owner = NULL, lease_until = NULL, parked = false, \
          broker_sequence = 100 - id WHERE id IN (1, 2, 4, 7, 8)",
@@ -31,7 +32,7 @@ async fn one_of_each() -> Database {
 }
 
 #[tokio::test]
-async fn every_kind_of_finding_is_named_with_its_rows_and_what_to_do_and_a_violation_fails() {
+async fn verify_names_each_finding_and_its_remedy() {
     let database = one_of_each().await;
     let verify = |args: &[&str]| Outbox::on(&database).run(args).to_string();
     insta::assert_snapshot!(

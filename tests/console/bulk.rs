@@ -1,5 +1,6 @@
 //! Bulk actions: selected first, confirmed by their count, and stoppable.
 
+use ordered_outbox::operator::Action;
 use test_support::{eventually, seed};
 
 use crate::fixture::{ERROR, Fixture, audited, cause, dead, sql, texts};
@@ -115,7 +116,7 @@ async fn a_gate_that_appears_after_the_selection_is_left_alone() {
 async fn a_gate_that_fails_again_after_the_selection_is_left_alone_and_listed() {
     let it = Fixture::new(3).await;
     let (address, confirmation) = it.client.plan(&it.bulk("skip").await).await;
-    it.store.retry(2, "bob", None).await.unwrap();
+    Action::retry("bob", None).apply(&it.store, 2).await.unwrap();
     die(&it.store, ERROR).await;
     it.client.post(&confirmation.with("count", "3")).await;
     assert_eq!(it.client.until(&address, "Done, with rejections").await.has("2 of 3").column(0), ["2"]);

@@ -1,5 +1,6 @@
 //! Views, retries, skips and holds of one message, also from stale pages.
 
+use ordered_outbox::operator::Action;
 use ordered_outbox::store::HoldKind;
 use test_support::handler::Handler;
 use test_support::seed;
@@ -22,7 +23,7 @@ async fn with_secret() -> Fixture {
 }
 
 async fn assert_stale(it: &Fixture, form: &Form) {
-    it.store.retry(1, "bob", None).await.unwrap();
+    Action::retry("bob", None).apply(&it.store, 1).await.unwrap();
     assert_eq!(die(&it.store, ERROR).await, [1]);
     let before = everything(&it.store).await;
     it.client.post(form).await.is(409).has("has changed");
@@ -65,7 +66,7 @@ async fn a_view_does_not_change_what_is_sent() {
         for _ in 0..views {
             it.payload(RECEIVED).await.is(200);
         }
-        inbox.retry(101, "bob", None).await.unwrap();
+        Action::retry("bob", None).apply(&inbox, 101).await.unwrap();
         let handler = Handler::start();
         let args = ["run", "--drain", "--schema=billing", "--webhook", &handler.url()];
         let mut dispatcher = command(env!("CARGO_BIN_EXE_outbox"), it.database.url());
@@ -90,7 +91,7 @@ async fn many_views_do_not_hide_that_a_message_may_have_arrived() {
     let it = Fixture::new(0).await;
     write(&it.store, "[1]", false).await;
     die(&it.store, "the request timed out").await;
-    it.store.retry(1, "bob", None).await.unwrap();
+    Action::retry("bob", None).apply(&it.store, 1).await.unwrap();
     die(&it.store, REJECTED).await;
     it.store.hold(HoldKind::Aggregate, "order-1", "bob", "x").await.unwrap();
     for _ in 0..100 {
@@ -165,7 +166,7 @@ async fn a_stale_page_cannot_skip_a_message_that_was_retried_under_a_hold() {
     let it = Fixture::new(1).await;
     let skip = it.form(MESSAGE, "/message/resolve").await.with("action", "skip");
     it.store.hold(HoldKind::Aggregate, "order-1", "bob", "x").await.unwrap();
-    it.store.retry(1, "bob", None).await.unwrap();
+    Action::retry("bob", None).apply(&it.store, 1).await.unwrap();
     it.client.post(&skip).await.is(409);
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ordered_outbox::handler::{Event, Handler, HandlerError};
 use ordered_outbox::publisher::Destination;
-use ordered_outbox::{Dispatcher, DispatcherConfig, Message, Outcome, Publisher, Store};
+use ordered_outbox::{Dispatcher, DispatcherConfig, Message, Outcome, Publisher, Store, internals};
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{Executor as _, PgConnection, PgPool};
 use tokio_util::sync::CancellationToken;
@@ -55,7 +55,7 @@ impl Application {
 
     async fn claim(&self) -> Message {
         seed(&self.store, &[("a", "ok")]).await;
-        self.store.claim(&request("test", 1)).await.unwrap().messages.remove(0)
+        internals::claim(&self.store, &request("test", 1)).await.unwrap().messages.remove(0)
     }
 
     async fn ledger(&self) -> Vec<String> {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ordered_outbox::backoff::Backoff;
+use ordered_outbox::operator::Action;
 use ordered_outbox::outcome::{Patience, Trouble};
 use ordered_outbox::publisher::sqs::{Routes, SqsPublisher};
 use ordered_outbox::publisher::{Destination, Limits, RecordingPublisher};
@@ -192,7 +193,7 @@ async fn a_request_never_mixes_destinations_although_an_aggregate_has_two() {
 
 /// The trade: the failed row was overtaken, and goes before anything new.
 #[tokio::test]
-async fn a_message_that_was_overtaken_is_counted_and_goes_before_anything_new_of_its_aggregate() {
+async fn an_overtaken_message_is_counted_and_goes_first() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("hot", "e"); 5]).await;
@@ -289,13 +290,13 @@ async fn a_message_refused_in_the_middle_of_a_request_gates_what_was_not_tried()
     assert_eq!((summary.order_gaps, summary.dead, summary.published, summary.released), (1, 1, 3, 1));
     let gated = [("done", 1), ("dead", 1), ("done", 1), ("pending", 0), ("done", 1)];
     assert_eq!(states(&store).await, expected(gated));
-    store.skip(2, "ann", "not needed any more").await.unwrap();
+    Action::skip("ann", "not needed any more").apply(&store, 2).await.unwrap();
     drain(&store, publisher.clone(), config(3)).await;
     assert_eq!(publisher.accepted_ids().last(), Some(&4));
 }
 
 #[tokio::test]
-async fn what_a_publisher_held_back_behind_a_failure_is_handed_back_and_goes_in_order() {
+async fn withheld_messages_are_released_and_keep_their_order() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("hot", "e"); 5]).await;
@@ -307,13 +308,13 @@ async fn what_a_publisher_held_back_behind_a_failure_is_handed_back_and_goes_in_
     assert_eq!(summary, Summary { claimed: 5, published: 1, dead: 1, released: 3, ..Summary::default() });
     let gated = [("done", 1), ("dead", 1), ("pending", 0), ("pending", 0), ("pending", 0)];
     assert_eq!(states(&store).await, expected(gated));
-    store.skip(2, "ann", "not needed any more").await.unwrap();
+    Action::skip("ann", "not needed any more").apply(&store, 2).await.unwrap();
     drain(&store, publisher.clone(), config(4)).await;
     assert_eq!(publisher.requests(), [vec![1, 2, 3, 4], vec![3, 4, 5]]);
 }
 
 #[tokio::test]
-async fn any_failure_before_it_in_the_request_is_a_reason_to_hold_a_message_back() {
+async fn any_earlier_failure_withholds_a_message() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("hot", "e"); 3]).await;
@@ -406,7 +407,7 @@ async fn no_aggregate_ever_has_two_requests_in_flight() {
 }
 
 #[tokio::test]
-async fn a_stop_finishes_the_request_in_flight_and_hands_back_the_rest_with_attempts_refunded() {
+async fn a_stop_finishes_the_batch_and_refunds_the_rest() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("hot", "held"); 8]).await;

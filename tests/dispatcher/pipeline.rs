@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ordered_outbox::backoff::Backoff;
+use ordered_outbox::operator::Action;
 use ordered_outbox::outcome::{Patience, Trouble};
 use ordered_outbox::publisher::{Destination, Limits, RecordingPublisher};
 use ordered_outbox::store::{ClaimRequest, GateFilter, GateOrder};
 use ordered_outbox::{
-    Dispatcher, DispatcherConfig, DispatcherError, Message, MessageId, Outcome, Publisher, Store, Summary,
+    Dispatcher, DispatcherConfig, DispatcherError, Message, MessageId, Outcome, Publisher, Store, Summary, internals,
 };
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -133,7 +134,7 @@ impl Publisher for Strange {
 }
 
 #[tokio::test]
-async fn every_aggregate_is_published_in_its_order_and_no_request_holds_two_messages_of_one() {
+async fn a_request_has_one_message_per_aggregate_in_order() {
     let database = Database::new().await;
     let store = database.store().await;
     let names = ["a", "b", "c", "d", "e", "f", "g"];
@@ -197,12 +198,12 @@ async fn a_message_that_fails_twice_still_goes_before_those_behind_it() {
 
 /// A second a row, the pace of looks from the front, would take a minute.
 #[tokio::test]
-async fn what_a_dead_dispatcher_held_of_one_aggregate_follows_without_a_pause_row_by_row() {
+async fn a_dead_dispatchers_lane_continues_without_a_pause() {
     let database = Database::new().await;
     let store = database.store().await;
     let seeded = seed(&store, &[("a", "e"); 60]).await;
     let all = ClaimRequest { run_length: 60, ..request("dead", 60) };
-    assert_eq!(store.claim(&all).await.unwrap().messages.len(), 60);
+    assert_eq!(internals::claim(&store, &all).await.unwrap().messages.len(), 60);
     expire_leases(&store).await;
     let publisher = RecordingPublisher::new();
     let running = start(&store, publisher.clone(), config());
@@ -213,7 +214,7 @@ async fn what_a_dead_dispatcher_held_of_one_aggregate_follows_without_a_pause_ro
 }
 
 #[tokio::test]
-async fn a_message_refused_in_a_shared_request_gates_its_aggregate_and_its_neighbours_are_done() {
+async fn a_rejection_gates_only_its_own_aggregate() {
     let database = Database::new().await;
     let store = database.store().await;
     let [a1, _b1, _c1, a2] = seed(&store, &[("a", "e"), ("b", "e"), ("c", "e"), ("a", "e")]).await[..] else {
@@ -225,7 +226,7 @@ async fn a_message_refused_in_a_shared_request_gates_its_aggregate_and_its_neigh
     assert_eq!((summary.published, summary.dead), (2, 1));
     let expected = [(1, "dead", 1), (2, "done", 1), (3, "done", 1), (4, "pending", 0)];
     assert_eq!(rows(&store).await, expected.map(|(id, status, attempts)| (id, status.to_owned(), attempts)));
-    store.skip(a1, "ann", "not needed any more").await.unwrap();
+    Action::skip("ann", "not needed any more").apply(&store, a1).await.unwrap();
     drain(&store, publisher.clone(), config()).await;
     assert_eq!(publisher.accepted_ids().last(), Some(&a2));
 }
@@ -250,7 +251,7 @@ async fn an_outage_spends_no_attempts_and_order_holds_after_it() {
 
 // P7
 #[tokio::test]
-async fn messages_that_a_destination_did_not_take_while_it_took_others_wait_before_they_go_again() {
+async fn partly_refused_messages_back_off() {
     let database = Database::new().await;
     let store = database.store().await;
     let aggregates: Vec<_> = (0..20).map(|nth| format!("order-{nth}")).collect();
@@ -356,8 +357,7 @@ async fn a_message_that_alone_times_out_while_others_succeed_spends_its_attempts
 }
 
 #[tokio::test]
-async fn a_panic_a_reply_of_the_wrong_length_and_an_unclassified_failure_leave_the_row_to_its_lease_and_others_continue()
- {
+async fn an_unclassified_failure_waits_for_its_lease() {
     let strange: [Act; 4] = [
         |_| panic!("a publisher's own bug"),
         |_| vec![],
@@ -391,7 +391,7 @@ async fn a_message_without_a_route_waits_without_spending_attempts_and_says_why(
 }
 
 #[tokio::test]
-async fn a_stop_finishes_what_is_in_flight_and_hands_back_the_rest_with_attempts_refunded() {
+async fn a_stop_finishes_requests_and_refunds_the_rest() {
     let database = Database::new().await;
     let store = database.store().await;
     // ten lanes of three: the heads are in flight, the twenty behind them are claimed and wait
@@ -416,7 +416,7 @@ async fn a_stop_finishes_what_is_in_flight_and_hands_back_the_rest_with_attempts
 }
 
 #[tokio::test]
-async fn a_stop_that_cannot_finish_ends_within_the_grace_period_with_an_error_and_loses_nothing() {
+async fn a_stuck_stop_fails_within_the_grace_period() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "held")]).await;
@@ -499,7 +499,7 @@ async fn a_finalize_that_fails_is_repeated_until_the_database_takes_it() {
 
 /// A constraint or a trigger that somebody added costs the rows it refuses, and no other.
 #[tokio::test]
-async fn a_row_that_refuses_its_verdict_is_left_to_its_lease_and_its_neighbours_are_done() {
+async fn an_unwritable_verdict_affects_only_its_row() {
     let refusals = [
         "ALTER TABLE outbox ADD CONSTRAINT odd CHECK (id <> 2 OR status <> 'done')",
         "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS \
@@ -564,7 +564,7 @@ async fn claims_that_fail_cost_no_share_of_what_a_dispatcher_may_hold() {
 
 // seen from the row: an error text cannot keep its row from being finalized.
 #[tokio::test]
-async fn an_error_text_of_two_megabytes_with_nul_bytes_is_stored_and_the_state_changes() {
+async fn a_huge_error_with_nul_bytes_is_stored() {
     let database = Database::new().await;
     let store = database.store().await;
     let id = seed(&store, &[("a", "e")]).await[0];
@@ -696,7 +696,7 @@ async fn a_publish_that_panics_when_it_is_given_up_keeps_no_request_slot() {
 
 /// P6: the time is taken before the claim is sent, and a publish that starts last still ends inside the lease.
 #[tokio::test]
-async fn rows_whose_claim_took_too_long_are_handed_back_and_claimed_again_before_they_are_sent() {
+async fn a_slow_claim_is_released_before_it_is_sent() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "e")]).await;

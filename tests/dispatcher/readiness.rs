@@ -1,5 +1,6 @@
 //! A real `outbox run` is ready exactly when it can dispatch.
 
+use ordered_outbox::internals;
 use ordered_outbox::migrate::known_version;
 
 use test_support::queue::Queue;
@@ -27,7 +28,7 @@ async fn an_error_about_the_schema_has_its_detail() {
     let database = Database::new().await;
     let store = database.store().await;
     execute(&store, BREAK_UPDATES).await;
-    let error = store.claim(&request("w", 1)).await.unwrap_err().to_string();
+    let error = internals::claim(&store, &request("w", 1)).await.unwrap_err().to_string();
     assert!(error.contains("Replica identity must not contain unpublished generated columns"), "{error}");
 }
 
@@ -37,7 +38,7 @@ async fn an_error_about_a_row_does_not_quote_the_row() {
     let store = database.store().await;
     seed(&store, &[("a", "secret")]).await;
     execute(&store, "ALTER TABLE outbox ADD CONSTRAINT theirs CHECK (status = 'pending')").await;
-    let error = store.claim(&request("w", 1)).await.unwrap_err().to_string();
+    let error = internals::claim(&store, &request("w", 1)).await.unwrap_err().to_string();
     assert!(error.contains("theirs") && !error.contains("secret"), "{error}");
 }
 

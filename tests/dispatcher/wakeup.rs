@@ -3,12 +3,13 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use ordered_outbox::operator::Action;
 use ordered_outbox::store::{HoldKind, News};
 use ordered_outbox::{MessageId, Store};
+use test_support::{Database, Postgres, eventually, eventually_within, execute, kill, replacement, rows, seed};
 
 use test_support::queue::Queue;
 use test_support::running::Running;
-use test_support::{Database, Postgres, eventually, eventually_within, execute, kill, rows, seed};
 
 /// Ends of waits that an answer brought about.
 async fn woken(running: &Running) -> u64 {
@@ -54,9 +55,9 @@ async fn is_heard(running: &Running, gates: RangeInclusive<MessageId>, answer: i
 #[tokio::test]
 async fn an_answer_and_the_end_of_a_hold_wake_a_dispatcher() {
     let (_database, store, running) = ten_gates().await;
-    is_heard(&running, 1..=3, async |id| store.skip(id, "ann", "why").await.unwrap()).await;
-    is_heard(&running, 4..=6, async |id| store.retry(id, "ann", None).await.unwrap()).await;
-    is_heard(&running, 7..=9, async |id| store.replace(id, "{}", "ann", "why").await.unwrap()).await;
+    is_heard(&running, 1..=3, async |id| drop(Action::skip("ann", "why").apply(&store, id).await.unwrap())).await;
+    is_heard(&running, 4..=6, async |id| drop(Action::retry("ann", None).apply(&store, id).await.unwrap())).await;
+    is_heard(&running, 7..=9, async |id| drop(replacement("{}", "ann", "why").apply(&store, id).await.unwrap())).await;
     is_heard(&running, 1..=3, async |id| {
         let name = format!("order-{id}");
         store.hold(HoldKind::Aggregate, &name, "ann", "why").await.unwrap();
@@ -67,19 +68,19 @@ async fn an_answer_and_the_end_of_a_hold_wake_a_dispatcher() {
 
 /// A notification that is sent while nobody listens is lost.
 #[tokio::test]
-async fn a_dispatcher_whose_connection_for_answers_was_lost_listens_again_and_finds_what_it_missed() {
+async fn a_lost_listener_reconnects_and_catches_up() {
     let (_database, store, running) = ten_gates().await;
     let before = woken(&running).await;
     let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
                WHERE datname = current_database() AND query LIKE 'LISTEN %'";
     assert_eq!(execute(&store, end).await, 1);
     eventually("it looks", || async { woken(&running).await > before }).await;
-    is_heard(&running, 1..=10, async |id| store.skip(id, "ann", "why").await.unwrap()).await;
+    is_heard(&running, 1..=10, async |id| drop(Action::skip("ann", "why").apply(&store, id).await.unwrap())).await;
 }
 
 /// NOTIFY makes commits wait for each other, so one is all that a sleep may cost.
 #[tokio::test]
-async fn a_dispatcher_that_sleeps_is_notified_of_one_commit_and_one_that_does_not_of_none() {
+async fn only_a_sleeping_dispatcher_is_notified() {
     for (postgres, major) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
@@ -104,7 +105,7 @@ async fn a_dispatcher_that_sleeps_is_notified_of_one_commit_and_one_that_does_no
 
 /// And what is committed while nobody listens.
 #[tokio::test]
-async fn a_new_message_wakes_a_dispatcher_and_a_lost_notification_is_made_up_for_by_a_poll() {
+async fn a_poll_makes_up_for_a_lost_notification() {
     let (database, queue) = (Database::new().await, Queue::fifo().await);
     let store = database.store().await;
     let running = Running::start(&database, queue.url()).await;

@@ -1,6 +1,6 @@
 //! Binary bodies, from the producer through a queue to a handler.
 
-use ordered_outbox::consumer::Delivery;
+use ordered_outbox::without_inbox::Delivery;
 use ordered_outbox::{NewMessage, Store, enqueue};
 use serde_json::{Value, json};
 use test_support::handler::Handler;

@@ -1,5 +1,7 @@
 //! Careless handlers without `--require-apply`: messages flow, and each contradiction is reported.
 
+use ordered_outbox::internals;
+use ordered_outbox::store::Answer;
 use test_support::eventually;
 
 use crate::fixture::{Inbox, assert_has, ours};
@@ -75,7 +77,7 @@ async fn an_older_programs_retry_drops_no_refused_message() {
     ledger.script(1, Act::RecordAndFail(422));
     ledger.receive("a", &[1]).await;
     ledger.reaches(&["dead"]).await;
-    ledger.inbox.store.retry(101, "ann", None).await.unwrap();
+    internals::resolve_one(&ledger.inbox.store, 101, Answer::Retry).await.unwrap();
     assert_has(&ledger.inbox.apply("in-101-r1").await.unwrap_err(), "its effect may be missing");
 }
 
@@ -136,6 +138,6 @@ async fn an_older_dispatchers_refused_gate_is_noted() {
     inbox.sql("UPDATE outbox SET status = 'dead', last_error = 'HTTP 422; response: no account'").await;
     assert_eq!(ledger.contradictions(), [(101, "refused".into())]);
     eventually("it is noted", || async { inbox.each("(SELECT kind FROM outbox_response)").await == ["refusal"] }).await;
-    inbox.store.retry(101, "ann", None).await.unwrap();
+    internals::resolve_one(&inbox.store, 101, Answer::Retry).await.unwrap();
     assert_has(&inbox.apply("in-101-r1").await.unwrap_err(), "its effect may be missing");
 }

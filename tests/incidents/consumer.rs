@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ordered_outbox::consumer::{self, Arrival, Delivery};
+use ordered_outbox::without_inbox::{self, Arrival, Delivery};
 use serde_json::Value;
 use sqlx::PgPool;
 use test_support::handler::{Handler, Reply};
@@ -71,7 +71,7 @@ async fn handle(pool: PgPool, event: Value, amount: fn(i32) -> i32) {
 
 /// One round of the plain loop: admitted messages, then the queue's.
 pub(crate) async fn poll(pool: &PgPool, queue: &Queue) {
-    for delivery in consumer::admitted(pool, "billing").await.unwrap() {
+    for delivery in without_inbox::admitted(pool, "billing").await.unwrap() {
         apply(pool, &delivery).await;
     }
     for message in Box::pin(queue.receive_batch()).await {
@@ -83,7 +83,7 @@ pub(crate) async fn poll(pool: &PgPool, queue: &Queue) {
 }
 
 async fn apply(pool: &PgPool, delivery: &Delivery) {
-    let arrival = consumer::deduplicate(pool.begin().await.unwrap(), "billing", delivery).await.unwrap();
+    let arrival = without_inbox::deduplicate(pool.begin().await.unwrap(), "billing", delivery).await.unwrap();
     if let Arrival::New(mut tx) = arrival {
         serde_json::from_str::<Entry>(&delivery.payload).unwrap().insert(&mut tx).await.unwrap();
         tx.commit().await.unwrap();

@@ -27,6 +27,20 @@ async fn a_check_writes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_rules_of_sqs_do_not_limit_the_lease() {
+    let it = Pipeline::new(1).await;
+    assert_eq!(found(&it.ok("--json check SEND --lease=200s"), "lease"), "ok: publish timeout 10s, lease 3m 20s");
+    it.ok("run --drain SEND --lease=200s");
+    assert_has(&it.run("run --drain SEND --lease=61m"), "lease 1h 1m is too long: choose 1h or less");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_batching_is_reported_to_keep_the_order() {
+    let it = Pipeline::new(1).await;
+    assert_has(&found(&it.ok("--json check SEND --group-batching=5"), "group batching"), "keep the order");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn risky_settings_are_reported() {
     let it = Pipeline::with(1, &[("cleanup.policy", "compact"), ("max.message.bytes", "5000")]).await;
     let ran = it.run("--json check SEND");
@@ -98,14 +112,14 @@ async fn mistakes_name_their_remedy_and_no_secret() {
         ("repartition kafka:orders --reason=growth", "--caught-up"),
         ("run --kafka-type-header=outbox-source SEND", "has another meaning"),
         ("run --kafka-oauth-scope=kafka SEND", "add --kafka-sasl oauthbearer"),
-        ("run --kafka-sasl=oauthbearer --kafka-oauth-url=http://127.0.0.1:9/ SEND", "an https:// URL"),
-        ("run --kafka-sasl=oauthbearer --kafka-oauth-url=https://a:s3cret@127.0.0.1:9/ SEND", "without a login"),
+        ("run --kafka-sasl=oauthbearer --kafka-oauth-url=http://127.0.0.1:9/ LOGIN SEND", "an https:// URL"),
+        ("run --kafka-sasl=oauthbearer --kafka-oauth-url=https://a:s3cret@127.0.0.1:9/ LOGIN SEND", "without a login"),
         ("run --kafka-username=shop SEND", "add --kafka-sasl"),
         ("run --kafka-sasl=plain SEND", "add --kafka-username"),
         ("receive --queue-url=http://127.0.0.1:9/1/q.fifo RECEIVE", "keep one of them"),
         ("receive --webhook=http://127.0.0.1:9/ SEND", "use --kafka-topic"),
     ] {
-        let ran = it.run(command);
+        let ran = it.run(&command.replace("LOGIN", "--kafka-username=shop --kafka-password-file=secret"));
         assert!(ran.code == 2 && ran.stderr.contains(remedy) && !ran.stderr.contains("s3cret"), "{command}: {ran}");
     }
 }

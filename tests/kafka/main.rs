@@ -6,6 +6,7 @@ mod identity;
 #[path = "../inbox/fixture.rs"]
 #[expect(dead_code, reason = "shared with the tests of the inbox")]
 mod inbox;
+mod library;
 mod oauth;
 #[path = "../cli/outbox.rs"]
 #[expect(dead_code, reason = "shared with the tests of the command line")]

@@ -2,42 +2,16 @@
 
 use std::path::Path;
 
-use super::circles::paths;
+use super::circles::{code, paths};
 use super::sources;
 
-/// Each may use only those before it.
-const FEATURES: [&str; 30] = [
-    "binary",
-    "message",
-    "database_error",
-    "sendable",
-    "enqueue",
-    "model",
-    "telemetry",
-    "proxy",
-    "store",
-    "consumer",
-    "schema",
-    "monitor",
-    "adopt",
-    "aws",
-    "publisher",
-    "routes",
-    "inbox",
-    "kafka",
-    "inspect",
-    "resend",
-    "reconcile",
-    "operator",
-    "restore",
-    "dispatcher",
-    "frontend",
-    "console",
-    "cli",
-    "internals",
-    "compat",
-    "lib",
-];
+/// The modules of the architecture page's table. Each may use only those before it.
+fn features() -> Vec<String> {
+    let page = std::fs::read_to_string("docs/internals/architecture.md").unwrap();
+    let rows = page.lines().skip_while(|line| !line.starts_with("| module |")).skip(2);
+    let cells = rows.map_while(|row| row.split('|').nth(1));
+    cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).chain(["lib"]).map(str::to_owned).collect()
+}
 
 /// Lines of code that hold `word`, outside these modules and their parts.
 fn offenders(word: &str, except: &[&str]) -> Vec<String> {
@@ -56,14 +30,12 @@ fn offenders(word: &str, except: &[&str]) -> Vec<String> {
 
 #[test]
 fn a_feature_uses_only_earlier_ones() {
-    let rank = |name: &str| FEATURES.iter().position(|feature| *feature == name);
+    let features = features();
+    let rank = |name: &str| features.iter().position(|feature| feature == name);
     for (path, text) in sources(Path::new("src")).into_iter().filter(|(path, _)| !path.ends_with("main.rs")) {
         let feature = Path::new(path.iter().nth(1).unwrap()).file_stem().unwrap().to_str().unwrap();
-        let own = rank(feature).unwrap_or_else(|| panic!("add {feature} to FEATURES"));
-        // A module re-exports the released names that it no longer defines.
-        let is_code =
-            |line: &&str| !line.trim_start().starts_with("//") && !line.starts_with("pub use crate::compat::");
-        let code = text.lines().filter(is_code).collect::<Vec<_>>().join("\n");
+        let own = rank(feature).unwrap_or_else(|| panic!("add {feature} to the architecture page"));
+        let code = code(&text);
         for used in code.split("crate::").skip(1).flat_map(paths).filter(|path| !path[0].is_empty()) {
             assert!(rank(&used[0]).is_some_and(|used| used <= own), "{} uses {}", path.display(), used[0]);
         }
@@ -71,47 +43,27 @@ fn a_feature_uses_only_earlier_ones() {
 }
 
 #[test]
-fn only_the_store_and_compat_extend_the_store() {
-    for block in ["impl Store {", "impl Session {"] {
-        assert_eq!(offenders(block, &["src/store", "src/compat"]), [""; 0]);
-    }
-}
-
-#[test]
 fn only_the_policy_asks_for_the_kind_of_destination() {
-    let allowed = ["src/dispatcher/destination/policy", "src/cli/destinations"];
+    let allowed = ["src/dispatcher/destination/policy", "src/publisher", "src/transport/client"];
     assert_eq!(offenders(".is_handler(", &allowed), [""; 0]);
 }
 
 #[test]
 fn front_ends_and_publishers_have_no_sql() {
-    let with_sql = [
-        "store",
-        "enqueue",
-        "consumer",
-        "schema",
-        "adopt",
-        "routes",
-        "inbox",
-        "inspect",
-        "resend",
-        "kafka",
-        "reconcile",
-        "operator",
-        "restore",
-        "dispatcher",
-    ];
-    let with_sql = with_sql.map(|feature| format!("src/{feature}"));
-    assert_eq!(offenders("sqlx::query(", &with_sql.each_ref().map(String::as_str)), [""; 0]);
-    assert_eq!(offenders("query_file", &with_sql.each_ref().map(String::as_str)), [""; 0]);
+    let without_sql = ["display", "input", "console", "cli", "publisher"].map(|feature| format!("src/{feature}"));
+    for word in ["sqlx::query(", "query_file"] {
+        let mut found = offenders(word, &[]);
+        found.retain(|line| without_sql.iter().any(|folder| line.starts_with(folder)));
+        assert_eq!(found, [""; 0]);
+    }
 }
 
 #[test]
-fn only_aws_destinations_use_its_sdk() {
-    let sqs = ["src/aws", "src/publisher/aws", "src/publisher/sqs", "src/inbox/receiver"];
-    assert_eq!(offenders("aws_sdk_sqs::", &sqs), [""; 0]);
-    assert_eq!(offenders("aws_sdk_sns::", &["src/publisher/sns"]), [""; 0]);
-    assert_eq!(offenders("aws_config::", &["src/aws", "src/publisher"]), [""; 0]);
+fn only_its_transport_uses_a_brokers_client() {
+    assert_eq!(offenders("aws_sdk_sqs::", &["src/transport/aws", "src/transport/sqs"]), [""; 0]);
+    assert_eq!(offenders("aws_sdk_sns::", &["src/transport/sns"]), [""; 0]);
+    assert_eq!(offenders("aws_config::", &["src/transport"]), [""; 0]);
+    assert_eq!(offenders("rdkafka::", &["src/transport/kafka", "src/internals"]), [""; 0]);
 }
 
 /// A loop that `Loops` did not start could die while `/healthz` stays green.
@@ -144,14 +96,15 @@ fn every_background_task_is_watched() {
 fn check_runs_every_statement_that_writes() {
     let probes = std::fs::read_to_string("src/inspect/check/probes.rs").unwrap();
     let probes: String = probes.split_whitespace().collect();
-    let folders = FEATURES.iter().filter_map(|feature| std::fs::read_dir(format!("src/{feature}/sql")).ok());
+    let folders = sources(Path::new("src")).into_iter().map(|(path, _)| path.with_extension("").join("sql"));
+    let folders = folders.filter_map(|folder| std::fs::read_dir(folder).ok());
     let mut writing = 0;
     for path in folders.flatten().map(|entry| entry.unwrap().path()) {
         let (sql, name) = (std::fs::read_to_string(&path).unwrap(), path.file_stem().unwrap().to_str().unwrap());
         let writes =
             ["INSERT INTO outbox", "UPDATE outbox", "DELETE FROM outbox"].iter().any(|verb| sql.contains(verb));
         // No role of `migrate --roles` may run these.
-        let is_for_owner = path.starts_with("src/consumer") || name == "source_set";
+        let is_for_owner = path.starts_with("src/without_inbox") || name == "source_set";
         if writes && !is_for_owner {
             let is_probed = probes.contains(path.to_str().unwrap()) || probes.contains(&format!("statement!({name},"));
             assert!(is_probed, "{}", path.display());
@@ -163,5 +116,5 @@ fn check_runs_every_statement_that_writes() {
 
 #[test]
 fn anyhow_stays_in_the_front_ends() {
-    assert_eq!(offenders("anyhow", &["src/cli", "src/console", "src/frontend"]), [""; 0]);
+    assert_eq!(offenders("anyhow", &["src/cli", "src/console", "src/display", "src/input"]), [""; 0]);
 }

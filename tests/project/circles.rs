@@ -1,5 +1,4 @@
-//! No file uses one that uses it, however long the way round. A module and what stands in its folder count as one place: the head names
-//! the parts, and parts may use what the head shares.
+//! No import cycles between files. A module and the files in its folder may use each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -38,6 +37,13 @@ pub(crate) fn paths(text: &str) -> Vec<Module> {
     found
 }
 
+/// A source without comments, and without public re-exports, which only give an item another path.
+pub(crate) fn code(text: &str) -> String {
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n");
+    let mut parts = lines.split("pub use ");
+    parts.next().into_iter().chain(parts.filter_map(|part| Some(part.split_once(';')?.1))).collect()
+}
+
 /// What each module below `root` uses, by the files of modules.
 fn uses(root: &Path, except: &str) -> BTreeMap<Module, BTreeSet<Module>> {
     let mut texts = BTreeMap::new();
@@ -50,8 +56,7 @@ fn uses(root: &Path, except: &str) -> BTreeMap<Module, BTreeSet<Module>> {
         let is_root = ["lib", "main"].contains(&module.last().unwrap().as_str());
         let code = text.split("#[cfg(test)]\nmod tests").next().unwrap();
         let code = code.split("#[cfg(test)]\npub(super) mod tests").next().unwrap();
-        let lines = code.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n");
-        texts.insert(if is_root { Vec::new() } else { module }, lines);
+        texts.insert(if is_root { Vec::new() } else { module }, self::code(code));
     }
     let file_of = |mut path: Module| {
         while !texts.contains_key(&path) {

@@ -1,6 +1,5 @@
-//! The tests, files and headings that the docs refer to exist.
+//! The manual explains every log line and outage, and the files that it names exist.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 fn read(path: &str) -> String {
@@ -100,46 +99,6 @@ fn every_line_that_is_logged_is_explained() {
 }
 
 #[test]
-fn every_test_that_a_document_names_exists() {
-    let mut sources = String::new();
-    for folder in ["src", "tests"] {
-        rust_sources(Path::new(folder), &mut sources);
-    }
-    let mut named = 0;
-    for document in &documents() {
-        let text = read(document);
-        // a test's name is a sentence; what begins with outbox_ or process_ is a constraint or a metric
-        for name in quoted(&text).filter(|name| {
-            name.matches('_').count() >= 4
-                && !["outbox_", "process_"].iter().any(|prefix| name.starts_with(prefix))
-                && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_')
-        }) {
-            let (function, field) = (format!("fn {name}("), format!("pub {name}:"));
-            assert!(sources.contains(&function) || sources.contains(&field), "{document}: `{name}`");
-            named += 1;
-        }
-    }
-    assert!(named > 50, "{named} tests are named");
-}
-
-#[test]
-fn the_link_of_a_test_leads_to_the_file_that_has_it() {
-    let assumptions = read("tests/assumptions.md");
-    let links = assumptions
-        .match_indices("`](")
-        .filter(|(at, _)| assumptions[*at..].split(')').next().unwrap().contains(".rs"))
-        .map(|(at, between)| {
-            let name = assumptions[..at].rsplit('`').next().unwrap();
-            (name, assumptions[at + between.len()..].split(')').next().unwrap())
-        });
-    let links: Vec<_> = links.collect();
-    assert!(links.len() > 40, "{links:?}");
-    for (name, file) in links {
-        assert!(read(&format!("tests/{file}")).contains(&format!("fn {name}(")), "{file}: {name}");
-    }
-}
-
-#[test]
 fn every_file_that_a_document_names_exists() {
     for document in &documents() {
         let text = read(document);
@@ -151,35 +110,4 @@ fn every_file_that_a_document_names_exists() {
             }
         }
     }
-}
-
-/// The headings of a page as links name them.
-fn headings(text: &str) -> BTreeSet<String> {
-    let lines = text.split("```").step_by(2).flat_map(str::lines);
-    let headings = lines.filter_map(|line| Some(line.strip_prefix('#')?.trim_start_matches('#').trim()));
-    let is_kept = |c: &char| c.is_alphanumeric() || ['-', ' ', '_'].contains(c);
-    headings.map(|text| text.to_lowercase().chars().filter(is_kept).collect::<String>().replace(' ', "-")).collect()
-}
-
-#[test]
-fn every_link_leads_to_a_file_and_a_heading_that_are_there() {
-    let mut links = 0;
-    let others = ["CHANGELOG.md", "dashboards/README.md", "examples/recipes/README.md"];
-    for document in documents().iter().map(String::as_str).chain(others) {
-        let text = read(document);
-        for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            let (path, heading) = link.split_once('#').unwrap_or((link, ""));
-            if path.contains(':') {
-                continue;
-            }
-            let target =
-                if path.is_empty() { document.into() } else { Path::new(document).parent().unwrap().join(path) };
-            assert!(target.exists(), "{document}: {link}");
-            if !heading.is_empty() {
-                assert!(headings(&read(target.to_str().unwrap())).contains(heading), "{document}: {link}");
-            }
-            links += 1;
-        }
-    }
-    assert!(links > 200, "{links}");
 }

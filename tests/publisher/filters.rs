@@ -206,6 +206,6 @@ async fn an_unknown_filter_is_assumed_to_use_no_binary_header() {
 async fn an_envelope_yields_the_text_of_a_binary_attribute() {
     let (topic, publisher) = subscribed(&[BY_EVENT, ("RawMessageDelivery", "false")]).await;
     counted(&publisher.with_safe_attributes(), with_note("a\tb")).await;
-    let envelope = ordered_outbox::consumer::Envelope::open(&topic.receive(1).await[0].body).unwrap();
+    let envelope = ordered_outbox::without_inbox::Envelope::open(&topic.receive(1).await[0].body).unwrap();
     assert_eq!(envelope.attributes["note"], "a\tb");
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ordered_outbox::operator::resend::{Draft, Moment, Purpose, Report, Run, Selection, Wait};
 use ordered_outbox::publisher::RecordingPublisher;
 use ordered_outbox::store::Resend;
-use ordered_outbox::{MessageId, Store};
+use ordered_outbox::{MessageId, Store, internals};
 use sqlx::AssertSqlSafe;
 use test_support::{Database, execute, ids, request, seed};
 use tokio_util::sync::CancellationToken;
@@ -59,7 +59,7 @@ impl Shop {
     }
 
     pub(crate) async fn claim(&self) -> Vec<MessageId> {
-        ids(&self.store.claim(&request("w", 100)).await.unwrap().messages)
+        ids(&internals::claim(&self.store, &request("w", 100)).await.unwrap().messages)
     }
 
     pub(crate) fn run_with(&self, command: &str, input: &str) -> Ran {

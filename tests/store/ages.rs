@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ordered_outbox::Store;
 use ordered_outbox::operator::Action;
 use ordered_outbox::store::{GateFilter, GateOrder};
+use ordered_outbox::{Store, internals};
 use test_support::{Database, execute, fail, kill, make_due, request, seed, untried};
 
 /// Writes a message that is a week old, and became due `hours` ago.
@@ -38,13 +38,13 @@ async fn release_and_backoff_keep_the_age() {
     let database = Database::new().await;
     let store = database.store().await;
     schedule(&store, 2).await;
-    store.claim(&request("w", 1)).await.unwrap();
-    store.release(&[untried(1, 1)]).await.unwrap();
+    internals::claim(&store, &request("w", 1)).await.unwrap();
+    internals::release(&store, &[untried(1, 1)]).await.unwrap();
     assert_eq!(oldest(&store).await, (Some(2), Some(2), 1));
     fail(&store, 1, |_| "broken".to_owned()).await;
     assert_eq!(oldest(&store).await, (Some(2), Some(2), 1));
     make_due(&store).await;
-    let claim = store.claim(&request("w", 1)).await.unwrap();
+    let claim = internals::claim(&store, &request("w", 1)).await.unwrap();
     assert_eq!(hours(claim.messages[0].age.as_secs_f64()), 2);
 }
 

@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::operator::{Action, OperatorError};
 use ordered_outbox::outcome::Verdict;
 use ordered_outbox::store::{
-    Answer, AnswerError, AuditFilter, ClaimRequest, Finalize, Finalized, GateFilter, HoldKind, NewContents, Overtaken,
-    Replaced,
+    Answer, AnswerError, AuditFilter, ClaimRequest, Finalized, GateFilter, HoldKind, NewContents, Overtaken, Replaced,
 };
 use ordered_outbox::{MessageId, Status, Store};
 use serde_json::{Value, json};
 use sqlx::PgConnection;
-
-use test_support::{Database, Postgres, eventually, execute, expire_leases, ids, insert, kill, request, rows, seed};
+use test_support::{
+    Database, Postgres, eventually, execute, expire_leases, ids, insert, kill, replacement, request, rows, seed,
+};
 
 /// Of each `(aggregate, event)` the heads are dead.
 async fn gated(postgres: Postgres, messages: &[(&str, &str)]) -> (Database, Store) {
@@ -27,7 +29,7 @@ async fn payload(store: &Store, id: MessageId) -> Value {
 }
 
 async fn claimed(store: &Store) -> Vec<MessageId> {
-    ids(&store.claim(&request("w", 100)).await.unwrap().messages)
+    ids(&internals::claim(store, &request("w", 100)).await.unwrap().messages)
 }
 
 /// As text, everything of every row.
@@ -40,19 +42,20 @@ async fn everything(store: &Store) -> String {
 }
 
 #[tokio::test]
-async fn a_replaced_message_goes_again_with_its_new_payload_and_the_old_ones_are_kept() {
+async fn a_replacement_is_sent_and_keeps_old_payloads() {
     for (postgres, _) in Postgres::all() {
         let (_database, store) = gated(postgres, &[("a", "first"), ("a", "second")]).await;
-        store.replace(1, r#"{"n": 9007199254740993}"#, "ann", "wrong currency").await.unwrap();
+        replacement(r#"{"n": 9007199254740993}"#, "ann", "wrong currency").apply(&store, 1).await.unwrap();
         assert_eq!(rows(&store).await[0], (1, "pending".to_owned(), 0));
-        let claim = store.claim(&request("w", 10)).await.unwrap().messages;
+        let claim = internals::claim(&store, &request("w", 10)).await.unwrap().messages;
         assert_eq!((ids(&claim), claim[0].payload.as_str()), (vec![1], r#"{"n": 9007199254740993}"#));
-        let dead = Finalize::new(&claim[0], Verdict::Dead { error: "still".into() });
-        assert_eq!(store.finalize(&[dead]).await.unwrap(), [Finalized::Finalized]);
-        store.replace(1, "[]", "bob", "no lines").await.unwrap();
+        let dead = Settlement::tried(&claim[0], Verdict::Dead { error: "still".into() });
+        assert_eq!(internals::finalize(&store, &[dead]).await.unwrap(), [Finalized::Finalized]);
+        replacement("[]", "bob", "no lines").apply(&store, 1).await.unwrap();
         assert_eq!(payload(&store, 1).await, json!([]));
 
-        let replaced = store.replaced(1).await.unwrap();
+        let replaced = store.replaced_contents(1).await.unwrap();
+        let replaced: Vec<_> = replaced.into_iter().map(|old| (old.audit_id, old.payload.unwrap())).collect();
         let audit = store.audit(AuditFilter::default(), 10).await.unwrap();
         let told: Vec<_> =
             audit.iter().map(|entry| (entry.id, entry.answered_by.as_str(), entry.action.as_str())).collect();
@@ -61,7 +64,7 @@ async fn a_replaced_message_goes_again_with_its_new_payload_and_the_old_ones_are
         // the record of a decision outlives a payload, so that it holds none
         let record = format!("{audit:?}");
         assert!(!record.contains("first") && !record.contains("9007199254740993"), "{record}");
-        assert_eq!(store.replaced(2).await.unwrap(), []);
+        assert_eq!(store.replaced_contents(2).await.unwrap(), []);
         assert_eq!(claimed(&store).await, [1], "the second waits still");
     }
 }
@@ -72,10 +75,10 @@ async fn headers_are_replaced_with_or_without_the_payload_and_what_stayed_is_not
         let (_database, store) = gated(postgres, &[("a", "first"), ("b", "second")]).await;
         execute(&store, r#"UPDATE outbox SET headers = '{"a b": "c"}'"#).await;
         let headers = NewContents { headers: Some(r#"{"trace": "00-abc"}"#), ..NewContents::default() };
-        store.replace_contents(1, headers, "ann", "no name of a header").await.unwrap();
+        Action::replace(headers, "ann", "no name of a header").unwrap().apply(&store, 1).await.unwrap();
         let both = NewContents { headers: Some("{}"), payload: Some("[]"), ..NewContents::default() };
-        store.replace_contents(2, both, "ann", "why").await.unwrap();
-        let claim = store.claim(&request("w", 10)).await.unwrap().messages;
+        Action::replace(both, "ann", "why").unwrap().apply(&store, 2).await.unwrap();
+        let claim = internals::claim(&store, &request("w", 10)).await.unwrap().messages;
         let said: Vec<_> = claim.iter().map(|message| [&*message.payload, &*message.headers_json]).collect();
         assert_eq!(said, [[r#"{"event": "first"}"#, r#"{"trace": "00-abc"}"#], ["[]", "{}"]]);
         let old = |audit_id, payload: Option<&str>| Replaced {
@@ -85,7 +88,6 @@ async fn headers_are_replaced_with_or_without_the_payload_and_what_stayed_is_not
         };
         assert_eq!(store.replaced_contents(1).await.unwrap(), [old(1, None)]);
         assert_eq!(store.replaced_contents(2).await.unwrap(), [old(2, Some(r#"{"event": "second"}"#))]);
-        assert_eq!(store.replaced(1).await.unwrap(), [], "its payload stayed");
     }
 }
 
@@ -96,17 +98,18 @@ async fn a_header_is_taken_out_and_the_others_stay() {
         execute(&store, r#"UPDATE outbox SET headers = '{"a b": "c", "trace": "00-abc"}'"#).await;
         let names = ["a b".to_owned(), "never there".to_owned()];
         let without = NewContents { without_headers: &names, ..NewContents::default() };
-        store.replace_contents(1, without, "ann", "no name of a header").await.unwrap();
-        assert_eq!(store.claim(&request("w", 1)).await.unwrap().messages[0].headers_json, r#"{"trace": "00-abc"}"#);
+        Action::replace(without, "ann", "no name of a header").unwrap().apply(&store, 1).await.unwrap();
+        assert_eq!(
+            internals::claim(&store, &request("w", 1)).await.unwrap().messages[0].headers_json,
+            r#"{"trace": "00-abc"}"#
+        );
         let old = store.replaced_contents(1).await.unwrap().remove(0);
         assert_eq!((old.payload, old.headers.as_deref()), (None, Some(r#"{"a b": "c", "trace": "00-abc"}"#)));
     }
 }
 
-#[tokio::test]
-async fn a_replacement_that_is_not_fit_to_be_written_changes_nothing() {
-    let (_database, store) = gated(Postgres::Latest, &[("a", "e")]).await;
-    let before = everything(&store).await;
+#[test]
+fn an_invalid_replacement_is_rejected() {
     let large = format!(r#""{}""#, "x".repeat(2 << 20));
     for (unfit, says) in [
         ("{", "the new payload is invalid: payload is not JSON (EOF while parsing an object"),
@@ -117,8 +120,9 @@ async fn a_replacement_that_is_not_fit_to_be_written_changes_nothing() {
         ),
         (&large, "the new payload is invalid: at least 2097154 bytes with attributes: the SQS maximum is 1048576"),
     ] {
-        let error = store.replace(1, unfit, "ann", "why").await.unwrap_err();
-        assert!(matches!(error, AnswerError::Payload(_)), "{error:?}");
+        let contents = NewContents { payload: Some(unfit), ..NewContents::default() };
+        let error = Action::replace(contents, "ann", "why").unwrap_err();
+        assert!(matches!(error, OperatorError::Resolve(AnswerError::Payload(_))), "{error:?}");
         assert!(error.to_string().starts_with(says), "{error}");
     }
     for (unfit, says) in [
@@ -126,26 +130,31 @@ async fn a_replacement_that_is_not_fit_to_be_written_changes_nothing() {
         (r#"{"secret": ""}"#, "the new headers are invalid: attribute \"secret\" is empty"),
     ] {
         let contents = NewContents { headers: Some(unfit), ..NewContents::default() };
-        let error = store.replace_contents(1, contents, "ann", "why").await.unwrap_err();
+        let error = Action::replace(contents, "ann", "why").unwrap_err();
         assert!(error.to_string().starts_with(says), "{error}");
     }
-    assert_eq!(everything(&store).await, before);
 }
 
 #[tokio::test]
-async fn a_pending_message_can_be_skipped_once_its_aggregate_is_held_and_the_next_one_goes() {
+async fn a_held_pending_message_can_be_skipped() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
         seed(&store, &[("a", "1"), ("a", "2"), ("a", "3")]).await;
-        let refused = store.skip(1, "ann", "why").await;
-        assert!(matches!(refused, Err(AnswerError::NotDead { id: 1, status: Status::Pending })), "{refused:?}");
+        let refused = Action::skip("ann", "why").apply(&store, 1).await;
+        assert!(
+            matches!(refused, Err(OperatorError::Resolve(AnswerError::NotDead { id: 1, status: Status::Pending }))),
+            "{refused:?}"
+        );
         store.hold(HoldKind::Aggregate, "a", "ann", "wrong totals").await.unwrap();
         // the two behind the head, and the head of a held aggregate
         assert_eq!(store.park(None, 10, Duration::ZERO).await.unwrap().rows, 3);
-        store.skip(2, "ann", "wrong total").await.unwrap();
-        store.skip(1, "ann", "wrong total").await.unwrap();
-        assert!(matches!(store.death(3, Answer::Retry).await, Err(AnswerError::NotDead { .. })));
+        Action::skip("ann", "wrong total").apply(&store, 2).await.unwrap();
+        Action::skip("ann", "wrong total").apply(&store, 1).await.unwrap();
+        assert!(matches!(
+            Action::retry("ann", None).dry_run(&store, 3).await,
+            Err(OperatorError::Resolve(AnswerError::NotDead { .. }))
+        ));
         assert_eq!(claimed(&store).await, [0; 0]);
         store.unhold(HoldKind::Aggregate, "a", "ann", None).await.unwrap();
         assert_eq!(claimed(&store).await, [3]);
@@ -156,7 +165,7 @@ async fn a_pending_message_can_be_skipped_once_its_aggregate_is_held_and_the_nex
 
 /// As a change by hand leaves it, or an order gap.
 #[tokio::test]
-async fn a_row_behind_which_another_was_sent_or_is_on_its_way_cannot_be_sent_any_more_but_skipped() {
+async fn an_overtaken_message_can_only_be_skipped() {
     for (postgres, _) in Postgres::all() {
         let (_database, store) = gated(postgres, &[("a", "1"), ("a", "2"), ("a", "3"), ("b", "1"), ("b", "2")]).await;
         execute(&store, "UPDATE outbox SET status = 'done', done_at = now() WHERE id = 2").await;
@@ -168,28 +177,34 @@ async fn a_row_behind_which_another_was_sent_or_is_on_its_way_cannot_be_sent_any
         .await;
         let before = everything(&store).await;
         for (id, by) in [(1, Overtaken::Sent { id: 1, by: 2 }), (4, Overtaken::OnItsWay { id: 4, by: 5 })] {
-            let retry = store.retry(id, "ann", None).await.unwrap_err();
-            assert!(matches!(retry, AnswerError::Overtaken(overtaken) if overtaken == by), "{retry:?}");
-            let replace = store.replace(id, "{}", "ann", "why").await.unwrap_err();
-            assert!(matches!(replace, AnswerError::Overtaken(overtaken) if overtaken == by), "{replace:?}");
+            let retry = Action::retry("ann", None).apply(&store, id).await.unwrap_err();
+            assert!(
+                matches!(retry, OperatorError::Resolve(AnswerError::Overtaken(overtaken)) if overtaken == by),
+                "{retry:?}"
+            );
+            let replace = replacement("{}", "ann", "why").apply(&store, id).await.unwrap_err();
+            assert!(
+                matches!(replace, OperatorError::Resolve(AnswerError::Overtaken(overtaken)) if overtaken == by),
+                "{replace:?}"
+            );
         }
         let deaths = store.deaths(&GateFilter::default()).await.unwrap();
         let overtaken = store.overtaken(&deaths).await.unwrap();
         assert_eq!(overtaken, [Overtaken::Sent { id: 1, by: 2 }, Overtaken::OnItsWay { id: 4, by: 5 }]);
         assert_eq!(everything(&store).await, before);
-        store.skip(1, "ann", "too late").await.unwrap();
-        store.skip(4, "ann", "too late").await.unwrap();
+        Action::skip("ann", "too late").apply(&store, 1).await.unwrap();
+        Action::skip("ann", "too late").apply(&store, 4).await.unwrap();
         assert_eq!(claimed(&store).await, [3]);
     }
 }
 
 /// Else it would wait for a sweep, or for the next look from the front.
 #[tokio::test]
-async fn a_row_that_goes_again_is_ready_and_due_as_of_now_however_it_was_declared_dead() {
+async fn a_retried_message_is_due_at_once() {
     let (_database, store) = gated(Postgres::Latest, &[("a", "1"), ("b", "1")]).await;
     execute(&store, "UPDATE outbox SET parked = true, available_at = now() - interval '1 hour'").await;
-    store.retry(1, "ann", None).await.unwrap();
-    store.replace(2, "{}", "ann", "why").await.unwrap();
+    Action::retry("ann", None).apply(&store, 1).await.unwrap();
+    replacement("{}", "ann", "why").apply(&store, 2).await.unwrap();
     let ready = "SELECT count(*) FROM outbox WHERE NOT parked AND available_at > now() - interval '30 minutes'";
     assert_eq!(sqlx::query_scalar::<_, i64>(ready).fetch_one(store.pool()).await.unwrap(), 2);
 }
@@ -201,19 +216,22 @@ async fn a_row_that_was_reaped_is_known_to_be_overtaken_as_well() {
     let store = database.store().await;
     seed(&store, &[("a", "1"), ("a", "2")]).await;
     let run = ClaimRequest { run_length: 2, ..request("killed", 10) };
-    let messages = store.claim(&run).await.unwrap().messages;
-    let done = Finalize::new(&messages[1], Verdict::Done { broker_message_id: None, broker_sequence: None });
-    assert_eq!(store.finalize(&[done]).await.unwrap(), [Finalized::Finalized]);
+    let messages = internals::claim(&store, &run).await.unwrap().messages;
+    let done = Settlement::tried(&messages[1], Verdict::Done { broker_message_id: None, broker_sequence: None });
+    assert_eq!(internals::finalize(&store, &[done]).await.unwrap(), [Finalized::Finalized]);
     expire_leases(&store).await;
-    assert_eq!(store.reap(1, 10).await.unwrap(), [1]);
-    let refused = store.retry(1, "ann", None).await.unwrap_err();
-    assert!(matches!(refused, AnswerError::Overtaken(Overtaken::Sent { id: 1, by: 2 })), "{refused:?}");
+    assert_eq!(internals::reap(&store, 1, 10).await.unwrap(), [1]);
+    let refused = Action::retry("ann", None).apply(&store, 1).await.unwrap_err();
+    assert!(
+        matches!(refused, OperatorError::Resolve(AnswerError::Overtaken(Overtaken::Sent { id: 1, by: 2 }))),
+        "{refused:?}"
+    );
 }
 
 /// The first one was committed late. The clock of the database was set back since, by a failover say, or the time is a
 /// producer's.
 #[tokio::test]
-async fn a_later_row_that_was_sent_is_known_whatever_the_clock_said_when_it_was_written() {
+async fn overtaking_is_detected_whatever_the_clock_said() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
@@ -221,18 +239,24 @@ async fn a_later_row_that_was_sent_is_known_whatever_the_clock_said_when_it_was_
         insert(&mut late, "a").await;
         seed(&store, &[("a", "2")]).await;
         execute(&store, "UPDATE outbox SET created_at = now() + interval '1 hour'").await;
-        let sent = store.claim(&request("w", 10)).await.unwrap().messages;
+        let sent = internals::claim(&store, &request("w", 10)).await.unwrap().messages;
         let done = Verdict::Done { broker_message_id: None, broker_sequence: None };
-        assert_eq!(store.finalize(&[Finalize::new(&sent[0], done)]).await.unwrap(), [Finalized::Finalized]);
+        assert_eq!(
+            internals::finalize(&store, &[Settlement::tried(&sent[0], done)]).await.unwrap(),
+            [Finalized::Finalized]
+        );
         late.commit().await.unwrap();
         assert_eq!(kill(&store, |_| "broken".into()).await, [1]);
-        let retry = store.retry(1, "ann", None).await.unwrap_err();
-        assert!(matches!(retry, AnswerError::Overtaken(Overtaken::Sent { id: 1, by: 2 })), "{retry:?}");
+        let retry = Action::retry("ann", None).apply(&store, 1).await.unwrap_err();
+        assert!(
+            matches!(retry, OperatorError::Resolve(AnswerError::Overtaken(Overtaken::Sent { id: 1, by: 2 }))),
+            "{retry:?}"
+        );
     }
 }
 
 #[tokio::test]
-async fn of_several_dead_rows_each_is_compared_with_all_that_was_written_before_it_died() {
+async fn each_dead_row_is_checked_for_overtaking() {
     let (_database, store) = gated(Postgres::Latest, &[("a", "1")]).await;
     seed(&store, &[("b", "1"), ("b", "2")]).await;
     kill(&store, |_| "boom".into()).await;
@@ -245,48 +269,62 @@ async fn of_several_dead_rows_each_is_compared_with_all_that_was_written_before_
 /// Its dispatcher was killed after it had declared the first of a lane dead and before it handed back the others. Nobody takes
 /// those over before the gate is answered.
 #[tokio::test]
-async fn leases_that_ran_out_behind_a_gate_keep_it_from_no_retry_and_are_taken_over_in_order_after_it() {
+async fn expired_leases_behind_a_gate_allow_its_retry() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
         seed(&store, &[("a", "1"), ("a", "2"), ("a", "3")]).await;
         let run = ClaimRequest { run_length: 10, ..request("killed", 10) };
-        let lane = store.claim(&run).await.unwrap().messages;
+        let lane = internals::claim(&store, &run).await.unwrap().messages;
         assert_eq!(ids(&lane), [1, 2, 3]);
-        store.finalize(&[Finalize::new(&lane[0], Verdict::Dead { error: "broken".into() })]).await.unwrap();
-        let early = store.retry(1, "ann", None).await.unwrap_err();
-        assert!(matches!(early, AnswerError::Overtaken(Overtaken::OnItsWay { id: 1, by: 3 })), "{early:?}");
+        internals::finalize(&store, &[Settlement::tried(&lane[0], Verdict::Dead { error: "broken".into() })])
+            .await
+            .unwrap();
+        let early = Action::retry("ann", None).apply(&store, 1).await.unwrap_err();
+        assert!(
+            matches!(early, OperatorError::Resolve(AnswerError::Overtaken(Overtaken::OnItsWay { id: 1, by: 3 }))),
+            "{early:?}"
+        );
         expire_leases(&store).await;
         assert_eq!(claimed(&store).await, [0; 0]);
-        store.retry(1, "ann", None).await.unwrap();
+        Action::retry("ann", None).apply(&store, 1).await.unwrap();
         for id in [1, 2, 3] {
-            let head = store.claim(&request("w", 10)).await.unwrap().messages;
+            let head = internals::claim(&store, &request("w", 10)).await.unwrap().messages;
             assert_eq!(ids(&head), [id]);
             let done = Verdict::Done { broker_message_id: None, broker_sequence: None };
-            assert_eq!(store.finalize(&[Finalize::new(&head[0], done)]).await.unwrap(), [Finalized::Finalized]);
+            assert_eq!(
+                internals::finalize(&store, &[Settlement::tried(&head[0], done)]).await.unwrap(),
+                [Finalized::Finalized]
+            );
         }
     }
 }
 
 /// What was sent after a death that a person undid by hand was written later than that death.
 #[tokio::test]
-async fn a_row_that_was_opened_by_hand_and_closed_again_is_still_known_to_be_overtaken() {
+async fn a_manually_reopened_row_stays_overtaken() {
     let (_database, store) = gated(Postgres::Latest, &[("a", "1")]).await;
     seed(&store, &[("a", "2")]).await;
     let open = "UPDATE outbox SET status = 'done', done_at = now() WHERE id = 1";
     let refused = sqlx::query(open).execute(store.pool()).await.unwrap_err().to_string();
     assert!(refused.contains("outbox_died_at_null_unless_dead"), "{refused}");
     execute(&store, "UPDATE outbox SET status = 'done', done_at = now(), died_at = NULL WHERE id = 1").await;
-    let sent = store.claim(&request("w", 10)).await.unwrap().messages;
+    let sent = internals::claim(&store, &request("w", 10)).await.unwrap().messages;
     let done = Verdict::Done { broker_message_id: None, broker_sequence: None };
-    assert_eq!(store.finalize(&[Finalize::new(&sent[0], done)]).await.unwrap(), [Finalized::Finalized]);
+    assert_eq!(
+        internals::finalize(&store, &[Settlement::tried(&sent[0], done)]).await.unwrap(),
+        [Finalized::Finalized]
+    );
     execute(&store, "UPDATE outbox SET status = 'dead', done_at = NULL WHERE id = 1").await;
-    let retry = store.retry(1, "ann", None).await.unwrap_err();
-    assert!(matches!(retry, AnswerError::Overtaken(Overtaken::Sent { id: 1, by: 2 })), "{retry:?}");
+    let retry = Action::retry("ann", None).apply(&store, 1).await.unwrap_err();
+    assert!(
+        matches!(retry, OperatorError::Resolve(AnswerError::Overtaken(Overtaken::Sent { id: 1, by: 2 }))),
+        "{retry:?}"
+    );
 }
 
 #[tokio::test]
-async fn what_was_skipped_behind_a_dead_row_was_never_sent_and_keeps_nothing_from_a_retry() {
+async fn a_skipped_successor_does_not_prevent_a_retry() {
     let (_database, store) = gated(Postgres::Latest, &[("a", "1"), ("a", "2"), ("a", "3")]).await;
     execute(&store, "UPDATE outbox SET status = 'done', done_at = now(), skip_reason = 'by hand' WHERE id = 2").await;
     // and neither does what was sent before it, or of another aggregate
@@ -294,7 +332,7 @@ async fn what_was_skipped_behind_a_dead_row_was_never_sent_and_keeps_nothing_fro
     execute(&store, "UPDATE outbox SET status = 'done', done_at = now() WHERE id = 4").await;
     kill(&store, |_| "boom".into()).await;
     for id in [1, 5] {
-        store.retry(id, "ann", None).await.unwrap();
+        Action::retry("ann", None).apply(&store, id).await.unwrap();
     }
     assert_eq!(claimed(&store).await, [1, 5]);
 }
@@ -314,7 +352,7 @@ async fn lock(store: &Store, id: MessageId) -> sqlx::Transaction<'static, sqlx::
 }
 
 #[tokio::test]
-async fn of_two_people_who_answer_one_row_at_the_same_moment_one_wins_and_the_other_learns_of_it() {
+async fn one_of_two_concurrent_resolutions_wins() {
     for (postgres, _) in Postgres::all() {
         for both in [["retry", "skip"], ["skip", "skip"], ["retry", "retry"], ["replace", "skip"]] {
             let (_database, store) = gated(postgres, &[("a", "1"), ("a", "2")]).await;
@@ -326,9 +364,9 @@ async fn of_two_people_who_answer_one_row_at_the_same_moment_one_wins_and_the_ot
                     let store = store.clone();
                     tokio::spawn(async move {
                         match answer {
-                            "retry" => store.retry(1, by, None).await,
-                            "skip" => store.skip(1, by, "why").await,
-                            _ => store.replace(1, "{}", by, "why").await,
+                            "retry" => Action::retry(by, None).apply(&store, 1).await,
+                            "skip" => Action::skip(by, "why").apply(&store, 1).await,
+                            _ => replacement("{}", by, "why").apply(&store, 1).await,
                         }
                     })
                 })
@@ -338,7 +376,7 @@ async fn of_two_people_who_answer_one_row_at_the_same_moment_one_wins_and_the_ot
             let mut won = Vec::new();
             for (person, by) in people.into_iter().zip(["ann", "bob"]) {
                 match person.await.unwrap() {
-                    Ok(()) => won.push(by),
+                    Ok(_) => won.push(by),
                     Err(error) => assert_eq!(
                         error.to_string(),
                         "message 1 changed while it was being resolved: check again with `outbox show 1`"
@@ -357,10 +395,12 @@ async fn of_two_people_who_answer_one_row_at_the_same_moment_one_wins_and_the_ot
 async fn rows_are_locked_in_id_order_whatever_order_they_are_answered_in() {
     for answer in [Answer::Retry, Answer::Replace("{}"), Answer::Skip] {
         let (_database, store) = gated(Postgres::Latest, &[("a", "1"), ("b", "1")]).await;
-        let deaths = [store.death(2, answer).await.unwrap(), store.death(1, answer).await.unwrap()];
+        let mut deaths = store.deaths(&GateFilter::default()).await.unwrap();
+        deaths.sort_by_key(|death| -death.id);
         let held = lock(&store, 1).await;
         let person = store.clone();
-        let answering = tokio::spawn(async move { person.answer(&deaths, answer, "ann", Some("why")).await });
+        let answering =
+            tokio::spawn(async move { internals::resolve(&person, &deaths, answer, "ann", Some("why")).await });
         eventually("it waits for the first", || async { waiting(&store).await == 1 }).await;
         assert_eq!(execute(&store, "SELECT FROM outbox WHERE id = 2 FOR UPDATE NOWAIT").await, 1, "{answer:?}");
         held.commit().await.unwrap();
@@ -384,7 +424,7 @@ async fn of_two_people_who_answer_the_same_thousand_each_row_has_one_answer() {
         tokio::spawn(async move {
             let mut answered = Vec::new();
             for deaths in deaths.chunks(100) {
-                answered.extend(store.answer(deaths, Answer::Retry, by, None).await.unwrap());
+                answered.extend(internals::resolve(&store, deaths, Answer::Retry, by, None).await.unwrap());
             }
             answered
         })
@@ -401,21 +441,29 @@ async fn of_two_people_who_answer_the_same_thousand_each_row_has_one_answer() {
 
 /// The row was claimed, and died, once more since a person looked.
 #[tokio::test]
-async fn an_answer_reaches_no_death_that_came_after_the_list_was_read_and_no_row_that_a_dispatcher_holds() {
+async fn a_resolution_is_fenced_by_its_lease_version() {
     for (postgres, _) in Postgres::all() {
         let (_database, store) = gated(postgres, &[("a", "1"), ("a", "2")]).await;
         let looked_at = store.deaths(&GateFilter::default()).await.unwrap();
         let answers = [Answer::Retry, Answer::Replace("{}"), Answer::Skip];
-        store.retry(1, "bob", None).await.unwrap();
-        let claim = store.claim(&request("w", 10)).await.unwrap().messages;
+        Action::retry("bob", None).apply(&store, 1).await.unwrap();
+        let claim = internals::claim(&store, &request("w", 10)).await.unwrap().messages;
         for answer in answers {
-            assert_eq!(store.answer(&looked_at, answer, "ann", Some("why")).await.unwrap(), [0; 0], "{answer:?}");
+            assert_eq!(
+                internals::resolve(&store, &looked_at, answer, "ann", Some("why")).await.unwrap(),
+                [0; 0],
+                "{answer:?}"
+            );
         }
-        let dead = Finalize::new(&claim[0], Verdict::Dead { error: "another reason".into() });
-        assert_eq!(store.finalize(&[dead]).await.unwrap(), [Finalized::Finalized]);
+        let dead = Settlement::tried(&claim[0], Verdict::Dead { error: "another reason".into() });
+        assert_eq!(internals::finalize(&store, &[dead]).await.unwrap(), [Finalized::Finalized]);
         let before = everything(&store).await;
         for answer in answers {
-            assert_eq!(store.answer(&looked_at, answer, "ann", Some("why")).await.unwrap(), [0; 0], "{answer:?}");
+            assert_eq!(
+                internals::resolve(&store, &looked_at, answer, "ann", Some("why")).await.unwrap(),
+                [0; 0],
+                "{answer:?}"
+            );
         }
         assert_eq!(everything(&store).await, before);
     }
@@ -428,17 +476,17 @@ async fn a_late_result_of_a_dispatcher_undoes_no_answer() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
         seed(&store, &[("a", "1"), ("b", "1")]).await;
-        let late = store.claim(&request("slow", 10)).await.unwrap().messages;
+        let late = internals::claim(&store, &request("slow", 10)).await.unwrap().messages;
         execute(&store, "UPDATE outbox SET attempts = 12").await;
         expire_leases(&store).await;
-        assert_eq!(store.reap(12, 10).await.unwrap(), [1, 2]);
+        assert_eq!(internals::reap(&store, 12, 10).await.unwrap(), [1, 2]);
         assert!(store.show(1).await.unwrap().unwrap().died_at.is_some());
-        store.skip(1, "ann", "not needed").await.unwrap();
-        store.replace(2, "[]", "ann", "why").await.unwrap();
+        Action::skip("ann", "not needed").apply(&store, 1).await.unwrap();
+        replacement("[]", "ann", "why").apply(&store, 2).await.unwrap();
         let before = everything(&store).await;
         let verdicts: Vec<_> =
-            late.iter().map(|message| Finalize::new(message, Verdict::Dead { error: "late".into() })).collect();
-        assert_eq!(store.finalize(&verdicts).await.unwrap(), [Finalized::LeaseLost, Finalized::LeaseLost]);
+            late.iter().map(|message| Settlement::tried(message, Verdict::Dead { error: "late".into() })).collect();
+        assert_eq!(internals::finalize(&store, &verdicts).await.unwrap(), [Finalized::LeaseLost, Finalized::LeaseLost]);
         assert_eq!(everything(&store).await, before);
     }
 }
@@ -448,7 +496,7 @@ async fn a_late_result_of_a_dispatcher_undoes_no_answer() {
 async fn a_row_that_was_answered_meanwhile_is_overtaken_by_nothing() {
     let (_database, store) = gated(Postgres::Latest, &[("a", "1"), ("a", "2")]).await;
     let deaths = store.deaths(&GateFilter::default()).await.unwrap();
-    store.skip(1, "ann", "why").await.unwrap();
+    Action::skip("ann", "why").apply(&store, 1).await.unwrap();
     assert_eq!(claimed(&store).await, [2]);
     assert_eq!(store.overtaken(&deaths).await.unwrap(), []);
 }

@@ -1,5 +1,6 @@
 //! Sessions that keep an inbox's message from being applied.
 
+use ordered_outbox::internals;
 use ordered_outbox::internals::blockers;
 use test_support::{Database, execute, request};
 
@@ -11,7 +12,7 @@ async fn only_a_transaction_older_than_the_claim_blocks() {
     let message = r#"INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers)
                      VALUES ('t', 'a', 'e', '{}', '{"outbox:source": "s", "outbox:id": "1", "outbox:time": ""}')"#;
     execute(&store, message).await;
-    store.claim(&request("w", 1)).await.unwrap();
+    internals::claim(&store, &request("w", 1)).await.unwrap();
     let dispatcher = "INSERT INTO outbox_destination (kind, name, reported_by, routes, routes_until) \
                       VALUES ('dispatcher', 'key', 'w', '{}', now() + interval '10 minutes')";
     execute(&store, dispatcher).await;

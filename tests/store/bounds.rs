@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::sql;
+use ordered_outbox::internals::{self, Settlement, sql};
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{Finalize, Survey};
+use ordered_outbox::store::Survey;
 use ordered_outbox::{MessageId, Store};
 
 use test_support::{Database, Postgres, execute, ids, insert, request, seed};
@@ -32,17 +32,17 @@ impl Bounded {
     async fn deliver(&mut self) -> Option<MessageId> {
         let id = seed(&self.store, &[("a", "e")]).await[0];
         self.survey.step().await.unwrap();
-        let claimed = self.store.claim(&request("w", 10)).await.unwrap().messages;
+        let claimed = internals::claim(&self.store, &request("w", 10)).await.unwrap().messages;
         assert_eq!(ids(&claimed), [id]);
         let done = Verdict::Done { broker_message_id: None, broker_sequence: None };
-        self.store.finalize(&[Finalize::new(&claimed[0], done)]).await.unwrap();
+        internals::finalize(&self.store, &[Settlement::tried(&claimed[0], done)]).await.unwrap();
         let bound = sqlx::query_scalar("SELECT done_below FROM outbox WHERE id = $1").bind(id);
         bound.fetch_one(self.store.pool()).await.unwrap()
     }
 
     async fn claim(&mut self) -> Vec<MessageId> {
         self.survey.step().await.unwrap();
-        ids(&self.store.claim(&request("w", 10)).await.unwrap().messages)
+        ids(&internals::claim(&self.store, &request("w", 10)).await.unwrap().messages)
     }
 }
 

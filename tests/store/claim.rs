@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use ordered_outbox::internals::sql;
+use ordered_outbox::internals::{self, Settlement, sql};
+use ordered_outbox::operator::Action;
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{ClaimRequest, Finalize, Finalized, Release};
+use ordered_outbox::store::{ClaimRequest, Finalized};
 use ordered_outbox::{Message, MessageId, Store};
 use sqlx::{Connection as _, Row as _};
 
@@ -17,14 +18,14 @@ fn runs(run_length: u32) -> ClaimRequest {
 }
 
 async fn claimed(store: &Store, request: &ClaimRequest) -> Vec<MessageId> {
-    ids(&store.claim(request).await.unwrap().messages)
+    ids(&internals::claim(store, request).await.unwrap().messages)
 }
 
 /// Claims all heads and gives each the same verdict.
 async fn finalize_heads(store: &Store, verdict: Verdict) {
-    for message in store.claim(&request("w", 100)).await.unwrap().messages {
-        let finalize = Finalize::new(&message, verdict.clone());
-        assert_eq!(store.finalize(&[finalize]).await.unwrap(), [Finalized::Finalized]);
+    for message in internals::claim(store, &request("w", 100)).await.unwrap().messages {
+        let finalize = Settlement::tried(&message, verdict.clone());
+        assert_eq!(internals::finalize(store, &[finalize]).await.unwrap(), [Finalized::Finalized]);
     }
 }
 
@@ -83,7 +84,7 @@ async fn what_one_aggregate_has_no_rows_for_another_gets() {
 }
 
 #[tokio::test]
-async fn every_head_is_taken_and_rows_behind_them_only_as_long_as_the_claim_stays_within_what_it_fills_up_to() {
+async fn heads_come_first_and_runs_fill_the_rest() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &["a", "b", "c", "a", "b"].map(|a| (a, "e"))).await;
@@ -101,17 +102,17 @@ async fn a_run_ends_before_a_row_that_is_dead_or_leased() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
         seed(&store, &["a", "a", "a", "b", "b", "b"].map(|a| (a, "e"))).await;
-        let messages = store.claim(&runs(3)).await.unwrap().messages;
-        let dead = Finalize::new(&messages[1], Verdict::Dead { error: "broken".into() });
-        assert_eq!(store.finalize(&[dead]).await.unwrap(), [Finalized::Finalized]);
-        let untried: Vec<_> = [0, 2, 3, 5].map(|at| Release::new(&messages[at])).into();
-        assert_eq!(store.release(&untried).await.unwrap(), [Finalized::Finalized; 4]);
+        let messages = internals::claim(&store, &runs(3)).await.unwrap().messages;
+        let dead = Settlement::tried(&messages[1], Verdict::Dead { error: "broken".into() });
+        assert_eq!(internals::finalize(&store, &[dead]).await.unwrap(), [Finalized::Finalized]);
+        let untried: Vec<_> = [0, 2, 3, 5].map(|at| Settlement::untried(&messages[at])).into();
+        assert_eq!(internals::release(&store, &untried).await.unwrap(), [Finalized::Finalized; 4]);
         assert_eq!(claimed(&store, &runs(3)).await, [1, 4]);
     }
 }
 
 #[tokio::test]
-async fn a_run_ends_before_a_row_that_is_not_due_yet_and_that_row_holds_back_the_next() {
+async fn a_run_ends_before_a_scheduled_row() {
     let database = Database::new().await;
     let store = database.store().await;
     let [a1, a2, a3, b1] = seed(&store, &[("a", "e"), ("a", "e"), ("a", "e"), ("b", "e")]).await[..] else { panic!() };
@@ -151,19 +152,19 @@ async fn a_head_that_has_failed_before_runs_alone() {
 }
 
 #[tokio::test]
-async fn a_lease_that_ran_out_is_taken_over_with_a_new_version_and_the_rows_behind_it_wait() {
+async fn an_expired_lease_is_taken_over_with_a_new_version() {
     let database = Database::new().await;
     let store = database.store().await;
     let [a1, a2, _a3] = seed(&store, &[("a", "e"), ("a", "e"), ("a", "e")]).await[..] else { panic!() };
     assert_eq!(claimed(&store, &runs(2)).await, [a1, a2]);
     expire_leases(&store).await;
-    let taken = store.claim(&runs(10)).await.unwrap().messages;
+    let taken = internals::claim(&store, &runs(10)).await.unwrap().messages;
     assert_eq!(ids(&taken), [a1], "the crash counts as a failed attempt, so a1 runs alone; a2 waits behind it");
     assert_eq!((taken[0].lease_version, taken[0].attempts), (2, 2));
 }
 
 #[tokio::test]
-async fn of_more_leases_that_ran_out_than_a_claim_takes_those_go_first_that_ran_out_first() {
+async fn the_oldest_expired_leases_are_taken_first() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("b", "e"), ("c", "e")]).await;
@@ -184,16 +185,16 @@ async fn a_lease_that_ran_out_behind_a_dead_head_is_not_taken_over() {
     assert_eq!(claimed(&store, &runs(2)).await, [a1, a2]);
     expire_leases(&store).await;
     execute(&store, "UPDATE outbox SET attempts = 12 WHERE id = 1").await;
-    assert_eq!(store.reap(12, 10).await.unwrap(), [a1]);
+    assert_eq!(internals::reap(&store, 12, 10).await.unwrap(), [a1]);
     execute(&store, "UPDATE outbox SET available_at = now()").await;
     assert_eq!(claimed(&store, &runs(10)).await, [b1]);
-    store.skip(a1, "ann", "not needed any more").await.unwrap();
+    Action::skip("ann", "not needed any more").apply(&store, a1).await.unwrap();
     assert_eq!(claimed(&store, &runs(10)).await, [a2]);
 }
 
 /// A dispatcher that was killed held both; the first was taken over, has failed, and is put off.
 #[tokio::test]
-async fn a_lease_that_ran_out_behind_a_head_that_was_put_off_is_not_taken_over() {
+async fn an_expired_lease_behind_a_backoff_stays() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
@@ -226,7 +227,7 @@ async fn a_lease_that_ran_out_and_is_locked_by_somebody_else_is_passed_over() {
 
 /// Claims see the table as it was when they began: each row is checked again when it is locked.
 #[tokio::test]
-async fn a_claim_that_was_held_up_after_its_snapshot_takes_only_what_is_still_due_and_in_order() {
+async fn a_delayed_claim_takes_only_what_is_still_due() {
     let database = Database::new().await;
     let store = database.store().await;
     let messages = ["a", "a", "a", "b", "b", "c", "c"].map(|aggregate| (aggregate, "e"));
@@ -302,7 +303,7 @@ async fn a_head_that_somebody_else_has_locked_is_passed_over_with_its_whole_aggr
 
 // the raw INSERT: ids are drawn before commit, so a later id can be there first. Nothing is lost or stuck.
 #[tokio::test]
-async fn a_row_that_commits_late_with_a_lower_id_is_claimed_then_and_other_aggregates_never_wait() {
+async fn a_late_commit_is_claimed_without_blocking_others() {
     let database = Database::new().await;
     let store = database.store().await;
     let mut late = store.pool().begin().await.unwrap();
@@ -319,7 +320,7 @@ async fn a_row_that_commits_late_with_a_lower_id_is_claimed_then_and_other_aggre
 }
 
 #[tokio::test]
-async fn eight_claimers_with_stale_statistics_and_nested_loops_never_take_more_than_they_asked_for() {
+async fn concurrent_claims_never_exceed_their_batch_size() {
     let database = Database::new().await;
     let store = database.store().await;
     execute(&store, "ANALYZE outbox").await;
@@ -404,7 +405,7 @@ async fn a_claim_counts_the_attempt_and_names_its_owner_and_lease_in_database_ti
     let database = Database::new().await;
     let store = database.store().await;
     let id = seed(&store, &[("a", "e")]).await[0];
-    store.claim(&request("worker-7", 1)).await.unwrap();
+    internals::claim(&store, &request("worker-7", 1)).await.unwrap();
     let row = store.show(id).await.unwrap().unwrap();
     assert_eq!((row.attempts, row.lease_version, row.lease_owner.as_deref()), (1, 1, Some("worker-7")));
     let lease: f64 = sqlx::query_scalar("SELECT extract(epoch FROM lease_until - now())::float8 FROM outbox")
@@ -415,12 +416,12 @@ async fn a_claim_counts_the_attempt_and_names_its_owner_and_lease_in_database_ti
 }
 
 #[tokio::test]
-async fn a_row_whose_attempts_are_at_the_columns_maximum_is_claimed_with_the_others_and_stays_there() {
+async fn attempts_saturate_at_the_columns_maximum() {
     let database = Database::new().await;
     let store = database.store().await;
     let seeded = seed(&store, &[("a", "e"), ("b", "e")]).await;
     execute(&store, "UPDATE outbox SET attempts = 2147483647 WHERE id = 1").await;
-    let claimed = store.claim(&runs(10)).await.unwrap().messages;
+    let claimed = internals::claim(&store, &runs(10)).await.unwrap().messages;
     assert_eq!(ids(&claimed), seeded);
     assert_eq!(claimed[0].attempts, i32::MAX);
 }
@@ -435,7 +436,7 @@ async fn a_claimed_message_carries_its_payload_digit_by_digit() {
          '{\"n\":   9007199254740993, \"d\": 0.123456789012345678901234567890, \"h\": 12e5}', '{\"trace\": \"x\"}')",
     )
     .await;
-    let message = store.claim(&runs(1)).await.unwrap().messages.remove(0);
+    let message = internals::claim(&store, &runs(1)).await.unwrap().messages.remove(0);
     assert_eq!(message.payload, r#"{"d": 0.123456789012345678901234567890, "h": 1200000, "n": 9007199254740993}"#);
     assert_eq!(message.headers().unwrap(), [("trace".to_owned(), "x".to_owned())]);
 }
@@ -496,12 +497,12 @@ async fn a_message_that_was_created_by_a_clock_ahead_is_new_and_not_old() {
     let store = database.store().await;
     seed(&store, &[("a", "e")]).await;
     execute(&store, "UPDATE outbox SET created_at = now() + interval '1 hour'").await;
-    assert_eq!(store.claim(&runs(1)).await.unwrap().messages[0].age, Duration::ZERO);
+    assert_eq!(internals::claim(&store, &runs(1)).await.unwrap().messages[0].age, Duration::ZERO);
 }
 
 /// P8: a destination that is down costs the others a scan of its rows, and no more.
 #[tokio::test]
-async fn no_head_of_an_excepted_aggregate_type_is_claimed_and_what_stands_behind_one_waits_for_it() {
+async fn an_excluded_type_blocks_only_its_aggregates() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
@@ -509,7 +510,7 @@ async fn no_head_of_an_excepted_aggregate_type_is_claimed_and_what_stands_behind
         execute(&store, "UPDATE outbox SET aggregate_type = 'payment' WHERE id IN (1, 5)").await;
         let except =
             |types: &[&str]| ClaimRequest { except: types.iter().map(|kind| (*kind).to_owned()).collect(), ..runs(10) };
-        let claim = store.claim(&except(&["payment"])).await.unwrap();
+        let claim = internals::claim(&store, &except(&["payment"])).await.unwrap();
         // a's head is a payment; the run of c continues into one, which the publisher hands back
         assert_eq!(ids(&claim.messages), [2, 4, 5]);
         assert_eq!((claim.window.waiting, claim.window.excepted, claim.window.ended), (2, 1, true));
@@ -522,25 +523,25 @@ async fn no_head_of_an_excepted_aggregate_type_is_claimed_and_what_stands_behind
 
 /// P9: what was sent once may be there twice when it is sent again too late; what was not sent, not.
 #[tokio::test]
-async fn a_claim_says_how_long_ago_the_message_was_first_tried_unless_it_was_handed_back_untried() {
+async fn a_claim_reports_the_time_since_the_first_try() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
         seed(&store, &[("a", "e")]).await;
-        let claim = async || store.claim(&request("w", 10)).await.unwrap().messages.pop().unwrap();
+        let claim = async || internals::claim(&store, &request("w", 10)).await.unwrap().messages.pop().unwrap();
         for _ in 0..2 {
             let first = claim().await;
             assert_eq!(first.first_tried, None);
-            store.release(&[Release::new(&first)]).await.unwrap();
+            internals::release(&store, &[Settlement::untried(&first)]).await.unwrap();
         }
         let first = claim().await;
         let outage = Verdict::Defer { delay: Duration::ZERO, error: "down".into() };
-        store.finalize(&[Finalize::new(&first, outage)]).await.unwrap();
+        internals::finalize(&store, &[Settlement::tried(&first, outage)]).await.unwrap();
         execute(&store, "UPDATE outbox SET first_tried_at = first_tried_at - interval '6 minutes'").await;
         let minutes = |message: &Message| message.first_tried.unwrap().as_secs() / 60;
         let second = claim().await;
         assert_eq!(minutes(&second), 6);
-        store.release(&[Release::new(&second)]).await.unwrap();
+        internals::release(&store, &[Settlement::untried(&second)]).await.unwrap();
         let third = claim().await;
         assert_eq!(minutes(&third), 6, "a hand-back forgets no earlier try");
         expire_leases(&store).await;
@@ -550,24 +551,24 @@ async fn a_claim_says_how_long_ago_the_message_was_first_tried_unless_it_was_han
 
 /// P7: the claim was committed, and its answer never came.
 #[tokio::test]
-async fn what_a_claim_took_whose_answer_was_lost_goes_back_as_if_it_had_never_been_claimed() {
+async fn a_lost_claim_is_released_without_a_trace() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
         seed(&store, &["a", "a", "b", "c"].map(|a| (a, "e"))).await;
         let (lost, other) = (request("w#1", 3), request("w#2", 3));
         assert_eq!(claimed(&store, &lost).await, [1, 3, 4]);
-        let first = store.claim(&other).await.unwrap().messages;
+        let first = internals::claim(&store, &other).await.unwrap().messages;
         assert!(first.is_empty(), "{first:?}");
-        assert_eq!(store.give_back(&["w#2".into(), "w".into()], lost.lease).await.unwrap(), [0_i64; 0]);
-        let mut back = store.give_back(&["w#1".into()], lost.lease).await.unwrap();
+        assert_eq!(internals::release_lost(&store, &["w#2".into(), "w".into()], lost.lease).await.unwrap(), [0_i64; 0]);
+        let mut back = internals::release_lost(&store, &["w#1".into()], lost.lease).await.unwrap();
         back.sort_unstable();
         assert_eq!(back, [1, 3, 4]);
         let row = store.show(1).await.unwrap().unwrap();
         assert_eq!((row.attempts, row.first_tried_at, row.lease_owner), (0, None, None));
         assert_eq!(claimed(&store, &other).await, [1, 3, 4]);
         assert_eq!(
-            store.give_back(&["w#1".into()], lost.lease).await.unwrap(),
+            internals::release_lost(&store, &["w#1".into()], lost.lease).await.unwrap(),
             [0_i64; 0],
             "it is somebody else's now"
         );

@@ -1,6 +1,6 @@
 //! The consumer's record, in a database of its own. This file tests the legacy form by itself.
 
-use ordered_outbox::consumer;
+use ordered_outbox::without_inbox;
 use sqlx::{AssertSqlSafe, Executor as _, PgConnection, PgPool};
 
 use test_support::{self, Database, Postgres};
@@ -16,7 +16,7 @@ mod upgrade;
 async fn consumers_own(postgres: Postgres) -> (Database, PgPool) {
     let database = Database::unmigrated(postgres).await;
     let pool = PgPool::connect(database.url()).await.unwrap();
-    sqlx::raw_sql(consumer::TABLE).execute(&pool).await.unwrap();
+    sqlx::raw_sql(without_inbox::TABLE).execute(&pool).await.unwrap();
     (database, pool)
 }
 
@@ -28,7 +28,7 @@ async fn a_duplicate_is_not_new_and_neither_is_what_comes_after_a_later_message(
         let arrived = [("a", 1), ("a", 1), ("b", 2), ("a", 5), ("a", 3), ("a", 5), ("a", 6), ("b", 1)];
         let mut applied = Vec::new();
         for (aggregate, id) in arrived {
-            if consumer::is_new(&mut tx, aggregate, id).await.unwrap() {
+            if without_inbox::is_new(&mut tx, aggregate, id).await.unwrap() {
                 applied.push((aggregate, id));
             }
         }
@@ -41,10 +41,10 @@ async fn a_message_whose_work_was_rolled_back_is_new_again() {
     let (_database, pool) = consumers_own(Postgres::Latest).await;
     for is_kept in [false, true] {
         let mut tx = pool.begin().await.unwrap();
-        assert!(consumer::is_new(&mut tx, "a", 1).await.unwrap());
+        assert!(without_inbox::is_new(&mut tx, "a", 1).await.unwrap());
         if is_kept { tx.commit().await.unwrap() } else { tx.rollback().await.unwrap() }
     }
-    assert!(!consumer::is_new(&mut pool.begin().await.unwrap(), "a", 1).await.unwrap());
+    assert!(!without_inbox::is_new(&mut pool.begin().await.unwrap(), "a", 1).await.unwrap());
 }
 
 /// The visibility timeout ran out while the first was at work.
@@ -52,10 +52,10 @@ async fn a_message_whose_work_was_rolled_back_is_new_again() {
 async fn of_two_consumers_that_got_the_same_message_one_applies_it() {
     let (_database, pool) = consumers_own(Postgres::Latest).await;
     let mut first = pool.begin().await.unwrap();
-    assert!(consumer::is_new(&mut first, "a", 1).await.unwrap());
+    assert!(without_inbox::is_new(&mut first, "a", 1).await.unwrap());
     let second = tokio::spawn({
         let pool = pool.clone();
-        async move { consumer::is_new(&mut pool.begin().await.unwrap(), "a", 1).await.unwrap() }
+        async move { without_inbox::is_new(&mut pool.begin().await.unwrap(), "a", 1).await.unwrap() }
     });
     let waiting =
         "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
@@ -77,10 +77,10 @@ async fn the_function_and_the_library_have_one_mark_and_the_same_answers() {
         let (_database, pool) = consumers_own(postgres).await;
         // a table of an earlier release, in which there are marks
         let mut tx = pool.begin().await.unwrap();
-        assert!(consumer::is_new(&mut tx, "a", 4).await.unwrap());
+        assert!(without_inbox::is_new(&mut tx, "a", 4).await.unwrap());
         tx.commit().await.unwrap();
         for _ in 0..2 {
-            pool.execute(consumer::SCHEMA).await.unwrap();
+            pool.execute(without_inbox::SCHEMA).await.unwrap();
         }
         let mut tx = pool.begin().await.unwrap();
         let arrived = [("a", 4), ("a", 3), ("a", 7), ("b", 2), ("b", 2), ("a", 6), ("b", 9)];
@@ -89,7 +89,7 @@ async fn the_function_and_the_library_have_one_mark_and_the_same_answers() {
             if consume(&mut tx, Some(aggregate), Some(id)).await.unwrap() {
                 applied.push((aggregate, id));
             }
-            assert!(!consumer::is_new(&mut tx, aggregate, id).await.unwrap(), "PostgreSQL {major}");
+            assert!(!without_inbox::is_new(&mut tx, aggregate, id).await.unwrap(), "PostgreSQL {major}");
         }
         assert_eq!(applied, [("a", 7), ("b", 2), ("b", 9)], "PostgreSQL {major}");
         tx.rollback().await.unwrap();
@@ -104,7 +104,7 @@ async fn the_function_and_the_library_have_one_mark_and_the_same_answers() {
 async fn a_consumer_that_lost_an_attribute_learns_which_one_to_ask_for() {
     for (postgres, _) in Postgres::all() {
         let (_database, pool) = consumers_own(postgres).await;
-        pool.execute(consumer::SCHEMA).await.unwrap();
+        pool.execute(without_inbox::SCHEMA).await.unwrap();
         let refusal = async |aggregate, id| {
             let error = consume(&mut pool.begin().await.unwrap(), aggregate, id).await.unwrap_err();
             error.as_database_error().unwrap().message().to_owned()
@@ -121,7 +121,7 @@ async fn a_consumer_that_lost_an_attribute_learns_which_one_to_ask_for() {
 
 /// One right is all that its login needs, wherever it searches for names and whatever it calls its own tables.
 #[tokio::test]
-async fn who_may_call_the_function_of_a_consumer_needs_no_other_right_and_nobody_else_may() {
+async fn the_consumer_function_needs_only_execute() {
     for (postgres, major) in Postgres::all() {
         let database = Database::unmigrated(postgres).await;
         let pool = PgPool::connect(database.url()).await.unwrap();
@@ -130,7 +130,7 @@ async fn who_may_call_the_function_of_a_consumer_needs_no_other_right_and_nobody
         let role = format!("outbox_test_{:016x}", rand::random::<u64>());
         let mut run = async |sql: String| sqlx::raw_sql(AssertSqlSafe(sql)).execute(&mut *tx).await;
         run("CREATE SCHEMA billing; SET LOCAL search_path = billing".into()).await.unwrap();
-        run(consumer::SCHEMA.into()).await.unwrap();
+        run(without_inbox::SCHEMA.into()).await.unwrap();
         run(format!("CREATE ROLE {role}; GRANT USAGE ON SCHEMA billing TO {role}; SAVEPOINT s")).await.unwrap();
         run(format!("SET LOCAL search_path = public; SET LOCAL ROLE {role}")).await.unwrap();
         let consume = "SELECT billing.outbox_consume('order-1', 1)".to_owned();
@@ -161,7 +161,7 @@ async fn the_library_needs_to_read_and_write_the_marks_and_nothing_else() {
         );
         tx.execute(AssertSqlSafe(grant)).await.unwrap();
         for is_new in [true, false] {
-            assert_eq!(consumer::is_new(&mut tx, "a", 1).await.unwrap(), is_new, "PostgreSQL {major}");
+            assert_eq!(without_inbox::is_new(&mut tx, "a", 1).await.unwrap(), is_new, "PostgreSQL {major}");
         }
         tx.rollback().await.unwrap();
     }
@@ -174,7 +174,7 @@ async fn consumers_that_create_what_they_need_at_the_same_time_do_not_fail() {
     let pool = PgPool::connect(database.url()).await.unwrap();
     let created = (0..8).map(|_| {
         let pool = pool.clone();
-        tokio::spawn(async move { pool.execute(consumer::SCHEMA).await })
+        tokio::spawn(async move { pool.execute(without_inbox::SCHEMA).await })
     });
     for created in futures::future::join_all(created).await {
         created.unwrap().unwrap();
@@ -189,5 +189,5 @@ fn handling_in_order_may_move_between_threads() {
         tokio::task::yield_now().await;
         if *number > 0 { Ok(()) } else { Err("no") }
     };
-    is_send(consumer::in_order([1, 2], |_| "a", handle));
+    is_send(without_inbox::in_order([1, 2], |_| "a", handle));
 }

@@ -1,9 +1,10 @@
 //! Invalid messages that become gates, text bodies, and limits.
 
 use ordered_outbox::enqueue::EnqueueError;
-use ordered_outbox::{NewMessage, Status, Store, enqueue};
+use ordered_outbox::operator::Action;
+use ordered_outbox::store::Answer;
+use ordered_outbox::{NewMessage, Status, Store, enqueue, internals};
 use sqlx::{AssertSqlSafe, PgExecutor};
-
 use test_support::{Database, Postgres, execute, expire_leases, ids, message, migrate_to, request, seed};
 
 /// Calls `outbox_enqueue_or_gate` for a valid message, with one argument overridden by SQL.
@@ -98,7 +99,7 @@ async fn an_unordered_message_needs_no_key() {
     let database = Database::new().await;
     let store = database.store().await;
     execute(&store, "SELECT outbox_enqueue_or_gate('t', NULL, 'e', '1', NULL, NULL, false, false)").await;
-    assert_eq!(store.claim(&request("w", 9)).await.unwrap().messages[0].aggregate_id, "no-key#1");
+    assert_eq!(internals::claim(&store, &request("w", 9)).await.unwrap().messages[0].aggregate_id, "no-key#1");
 }
 
 #[tokio::test]
@@ -138,9 +139,9 @@ async fn a_placeholder_cannot_become_pending() {
     let database = Database::new().await;
     let store = database.store().await;
     let id = write(store.pool(), "payload", "'<'").await.unwrap();
-    assert!(store.retry(id, "ann", None).await.is_err());
-    assert!(store.replace(id, "{}", "ann", "why").await.is_err());
-    assert_eq!(ids(&store.claim(&request("w", 9)).await.unwrap().messages), [0; 0]);
+    assert!(Action::retry("ann", None).apply(&store, id).await.is_err());
+    assert!(internals::resolve_one(&store, id, Answer::Replace("{}")).await.is_err());
+    assert_eq!(ids(&internals::claim(&store, &request("w", 9)).await.unwrap().messages), [0; 0]);
 }
 
 #[tokio::test]
@@ -150,7 +151,7 @@ async fn claim_and_takeover_return_a_text_body_unchanged() {
     let body = " <a b=\"\\u0000\">\r\n\tü🎁</a>\n";
     write_text(&store, body).await;
     for owner in ["first", "second"] {
-        let claimed = store.claim(&request(owner, 9)).await.unwrap().messages.remove(0);
+        let claimed = internals::claim(&store, &request(owner, 9)).await.unwrap().messages.remove(0);
         assert_eq!((claimed.payload.as_str(), claimed.headers_json.as_str()), (body, r#"{"h":"v"}"#));
         expire_leases(&store).await;
     }

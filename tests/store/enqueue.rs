@@ -3,7 +3,8 @@
 use std::process::Command;
 
 use chrono::{DateTime, TimeDelta, Utc};
-use ordered_outbox::{MessageId, NewMessage, Store, enqueue, enqueue_many};
+use ordered_outbox::operator::Action;
+use ordered_outbox::{MessageId, NewMessage, Store, enqueue, enqueue_many, internals};
 
 use test_support::queue::Queue;
 use test_support::{self, Database, Postgres, execute, ids, kill, message, request, seed};
@@ -103,9 +104,9 @@ async fn a_message_waits_for_its_time_and_holds_up_what_comes_after_it() {
     enqueue(&mut tx, &message("order-1", "b")).await.unwrap();
     enqueue(&mut tx, &message("order-2", "c").available_at(now - TimeDelta::hours(1))).await.unwrap();
     tx.commit().await.unwrap();
-    assert_eq!(ids(&store.claim(&request("w", 10)).await.unwrap().messages), [3]);
+    assert_eq!(ids(&internals::claim(&store, &request("w", 10)).await.unwrap().messages), [3]);
     test_support::make_due(&store).await;
-    assert_eq!(ids(&store.claim(&request("w", 10)).await.unwrap().messages), [1]);
+    assert_eq!(ids(&internals::claim(&store, &request("w", 10)).await.unwrap().messages), [1]);
 }
 
 /// Every column but the id and the time of the transaction.
@@ -157,11 +158,15 @@ async fn an_unordered_message_waits_for_nothing_and_nothing_waits_for_it() {
         assert_eq!(by_function(&store, &unordered).await, Ok(4));
         let insert = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, ordered) VALUES ('order', 'order-1', 'e', '{}', false)";
         execute(&store, insert).await;
-        let claimed = store.claim(&request("w", 10)).await.unwrap().messages;
+        let claimed = internals::claim(&store, &request("w", 10)).await.unwrap().messages;
         let groups: Vec<_> = claimed.iter().map(|message| message.aggregate_id.as_str()).collect();
         assert_eq!(groups, ["order-1#3", "order-1#4", "order-1#5"], "PostgreSQL {major}");
-        store.skip(1, "ann", "why").await.unwrap();
-        assert_eq!(ids(&store.claim(&request("w", 10)).await.unwrap().messages), [2], "unordered ones are in flight");
+        Action::skip("ann", "why").apply(&store, 1).await.unwrap();
+        assert_eq!(
+            ids(&internals::claim(&store, &request("w", 10)).await.unwrap().messages),
+            [2],
+            "unordered ones are in flight"
+        );
     }
 }
 

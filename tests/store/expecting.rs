@@ -55,7 +55,7 @@ async fn the_failure_that_was_seen_is_resolved() {
 async fn a_newer_failure_is_left_alone() {
     for (postgres, _) in Postgres::all() {
         let (_database, store, version) = gated(postgres).await;
-        store.retry(1, "bob", None).await.unwrap();
+        Action::retry("bob", None).apply(&store, 1).await.unwrap();
         fail(&store).await;
         for action in actions().map(|action| action.expecting(Status::Dead, version)) {
             assert_changed(&action.dry_run(&store, 1).await);
@@ -70,7 +70,7 @@ async fn a_newer_failure_is_left_alone() {
 async fn a_held_message_is_skipped_only_if_it_was_seen_as_pending() {
     let (_database, store, version) = gated(Postgres::Latest).await;
     store.hold(HoldKind::Aggregate, "a", "bob", "why").await.unwrap();
-    store.retry(1, "bob", None).await.unwrap();
+    Action::retry("bob", None).apply(&store, 1).await.unwrap();
     let skip = Action::skip("ann", "why");
     assert_changed(&skip.expecting(Status::Dead, version).apply(&store, 1).await);
     assert_eq!(skip.expecting(Status::Pending, version).apply(&store, 1).await.unwrap().status, Status::Done);

@@ -1,7 +1,7 @@
 //! `Session::extend` claims only what directly follows a lane (P2, P3).
 
-use ordered_outbox::MessageId;
 use ordered_outbox::store::{ClaimRequest, Extension};
+use ordered_outbox::{MessageId, internals};
 
 use test_support::{Database, Postgres, execute, ids, request, seed};
 
@@ -12,11 +12,15 @@ async fn extends(change: &'static str, extension: ClaimRequest, expected: &[Mess
         let store = database.store().await;
         seed(&store, &[("a", "e"); 7]).await;
         execute(&store, "UPDATE outbox SET status = 'done', done_at = now() WHERE id = 1").await;
-        assert_eq!(ids(&store.claim(&request("lane", 1)).await.unwrap().messages), [2]);
+        assert_eq!(ids(&internals::claim(&store, &request("lane", 1)).await.unwrap().messages), [2]);
         execute(&store, "UPDATE outbox SET done_below = 2 WHERE id = 2").await;
         execute(&store, change).await;
         let lane = Extension { after: 2, owner: "lane".into(), rows: 4 };
-        assert_eq!(ids(&store.session().extend(&extension, &[lane]).await.unwrap()), expected, "{version}");
+        assert_eq!(
+            ids(&internals::extend_in(&mut store.session(), &extension, &[lane]).await.unwrap()),
+            expected,
+            "{version}"
+        );
         let leased = "SELECT FROM outbox WHERE lease_owner = 'lane#2' AND lease_version = 1 AND NOT parked";
         assert_eq!(execute(&store, leased).await, expected.len() as u64);
     }

@@ -2,24 +2,28 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::operator::{Action, OperatorError};
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{AnswerError, Finalize, Finalized, GateFilter, GateOrder, Release};
+use ordered_outbox::store::{AnswerError, Finalized, GateFilter, GateOrder};
 use ordered_outbox::{Message, Status, Store};
 
 use test_support::{self, Database, execute, expire_leases, ids, make_due, request, rows, seed};
 
-fn done(message: &Message) -> Finalize {
+fn done(message: &Message) -> Settlement {
     let verdict = Verdict::Done { broker_message_id: Some("m-1".into()), broker_sequence: Some("18".into()) };
-    Finalize::new(message, verdict)
+    Settlement::tried(message, verdict)
 }
 
 async fn claim_all(store: &Store) -> Vec<Message> {
-    store.claim(&request("w", 100)).await.unwrap().messages
+    internals::claim(store, &request("w", 100)).await.unwrap().messages
 }
 
 async fn kill(store: &Store) {
     for message in claim_all(store).await {
-        store.finalize(&[Finalize::new(&message, Verdict::Dead { error: "broken".into() })]).await.unwrap();
+        internals::finalize(store, &[Settlement::tried(&message, Verdict::Dead { error: "broken".into() })])
+            .await
+            .unwrap();
     }
 }
 
@@ -33,14 +37,14 @@ async fn one_finalize_writes_every_kind_of_verdict_and_answers_row_by_row() {
     let wait = Duration::from_mins(10);
     let verdicts = [
         // not in id order: answers come in the order asked
-        Finalize::new(&claimed[3], Verdict::Dead { error: "dead".into() }),
+        Settlement::tried(&claimed[3], Verdict::Dead { error: "dead".into() }),
         done(&claimed[0]),
-        Finalize::new(&claimed[1], Verdict::Backoff { delay: wait, error: "backoff".into() }),
+        Settlement::tried(&claimed[1], Verdict::Backoff { delay: wait, error: "backoff".into() }),
         done(&claimed[2]),
-        Finalize::new(&claimed[4], Verdict::Defer { delay: wait, error: "defer".into() }),
+        Settlement::tried(&claimed[4], Verdict::Defer { delay: wait, error: "defer".into() }),
     ];
     let (taken, lost) = (Finalized::Finalized, Finalized::LeaseLost);
-    assert_eq!(store.finalize(&verdicts).await.unwrap(), [taken, taken, taken, lost, taken]);
+    assert_eq!(internals::finalize(&store, &verdicts).await.unwrap(), [taken, taken, taken, lost, taken]);
     let expected = [(1, "done", 1), (2, "pending", 1), (3, "processing", 1), (4, "dead", 1), (5, "pending", 0)];
     assert_eq!(rows(&store).await, expected.map(|(id, status, attempts)| (id, status.to_owned(), attempts)));
     let row = store.show(1).await.unwrap().unwrap();
@@ -61,11 +65,11 @@ async fn a_verdict_written_twice_changes_nothing_the_second_time() {
     let store = database.store().await;
     seed(&store, &[("a", "e")]).await;
     let claimed = claim_all(&store).await;
-    assert_eq!(store.finalize(&[done(&claimed[0])]).await.unwrap(), [Finalized::Finalized]);
+    assert_eq!(internals::finalize(&store, &[done(&claimed[0])]).await.unwrap(), [Finalized::Finalized]);
     let before = store.show(1).await.unwrap();
-    assert_eq!(store.finalize(&[done(&claimed[0])]).await.unwrap(), [Finalized::LeaseLost]);
+    assert_eq!(internals::finalize(&store, &[done(&claimed[0])]).await.unwrap(), [Finalized::LeaseLost]);
     assert_eq!(store.show(1).await.unwrap(), before);
-    assert_eq!(store.finalize(&[]).await.unwrap(), []);
+    assert_eq!(internals::finalize(&store, &[]).await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -74,8 +78,8 @@ async fn a_released_row_is_due_again_at_once_with_its_attempt_refunded() {
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("b", "e")]).await;
     let claimed = claim_all(&store).await;
-    let held = [Release::new(&claimed[1]), test_support::untried(claimed[0].id, claimed[0].lease_version + 1)];
-    assert_eq!(store.release(&held).await.unwrap(), [Finalized::Finalized, Finalized::LeaseLost]);
+    let held = [Settlement::untried(&claimed[1]), test_support::untried(claimed[0].id, claimed[0].lease_version + 1)];
+    assert_eq!(internals::release(&store, &held).await.unwrap(), [Finalized::Finalized, Finalized::LeaseLost]);
     assert_eq!(rows(&store).await, [(1, "processing".to_owned(), 1), (2, "pending".to_owned(), 0)]);
     let again = claim_all(&store).await;
     assert_eq!((ids(&again), again[0].lease_version), (vec![2], 2), "the version never goes back");
@@ -83,22 +87,22 @@ async fn a_released_row_is_due_again_at_once_with_its_attempt_refunded() {
 
 /// A stale finalizer and its successor overlap on many rows, given in opposite orders: neither waits for the other.
 #[tokio::test]
-async fn two_finalizers_on_the_same_rows_do_not_deadlock_and_only_the_current_one_writes() {
+async fn concurrent_finalizers_are_fenced_without_deadlock() {
     let database = Database::new().await;
     let store = database.store().await;
     let names: Vec<_> = (0..200).map(|n| format!("order-{n}")).collect();
     seed(&store, &names.iter().map(|name| (name.as_str(), "e")).collect::<Vec<_>>()).await;
     let request = ordered_outbox::store::ClaimRequest { batch_size: 200, ..request("w", 200) };
-    let stale: Vec<_> = store.claim(&request).await.unwrap().messages.iter().map(done).collect();
+    let stale: Vec<_> = internals::claim(&store, &request).await.unwrap().messages.iter().map(done).collect();
     for _ in 0..10 {
         expire_leases(&store).await;
-        let current = store.claim(&request).await.unwrap().messages;
+        let current = internals::claim(&store, &request).await.unwrap().messages;
         let mut verdicts: Vec<_> = current
             .iter()
-            .map(|message| Finalize::new(message, Verdict::Defer { delay: Duration::ZERO, error: "again".into() }))
+            .map(|message| Settlement::tried(message, Verdict::Defer { delay: Duration::ZERO, error: "again".into() }))
             .collect();
         verdicts.reverse();
-        let (old, new) = tokio::join!(store.finalize(&stale), store.finalize(&verdicts));
+        let (old, new) = tokio::join!(internals::finalize(&store, &stale), internals::finalize(&store, &verdicts));
         assert!(old.unwrap().iter().all(|answer| *answer == Finalized::LeaseLost));
         // the stale one may have had some of them locked just then
         let busy: Vec<_> = verdicts
@@ -110,9 +114,9 @@ async fn two_finalizers_on_the_same_rows_do_not_deadlock_and_only_the_current_on
                 verdict.clone()
             })
             .collect();
-        assert!(store.finalize(&busy).await.unwrap().iter().all(|answer| *answer == Finalized::Finalized));
+        assert!(internals::finalize(&store, &busy).await.unwrap().iter().all(|answer| *answer == Finalized::Finalized));
         make_due(&store).await;
-        store.claim(&request).await.unwrap();
+        internals::claim(&store, &request).await.unwrap();
     }
 }
 
@@ -124,23 +128,23 @@ async fn a_row_that_was_reaped_is_not_handed_back() {
     seed(&store, &[("a", "e")]).await;
     let claimed = claim_all(&store).await;
     expire_leases(&store).await;
-    assert_eq!(store.reap(1, 10).await.unwrap(), [1]);
+    assert_eq!(internals::reap(&store, 1, 10).await.unwrap(), [1]);
     assert_eq!(
-        store.release(&[test_support::untried(1, claimed[0].lease_version)]).await.unwrap(),
+        internals::release(&store, &[test_support::untried(1, claimed[0].lease_version)]).await.unwrap(),
         [Finalized::LeaseLost]
     );
     assert_eq!(rows(&store).await, [(1, "dead".to_owned(), 1)]);
 }
 
 #[tokio::test]
-async fn a_reap_takes_no_more_than_it_was_asked_to_and_first_what_ran_out_first() {
+async fn a_reap_is_bounded_and_oldest_first() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("b", "e"), ("c", "e")]).await;
     claim_all(&store).await;
     execute(&store, "UPDATE outbox SET lease_until = now() - id * interval '1 second'").await;
-    assert_eq!(store.reap(1, 1).await.unwrap(), [3]);
-    assert_eq!(store.reap(1, 1).await.unwrap(), [2]);
+    assert_eq!(internals::reap(&store, 1, 1).await.unwrap(), [3]);
+    assert_eq!(internals::reap(&store, 1, 1).await.unwrap(), [2]);
 }
 
 #[tokio::test]
@@ -149,8 +153,8 @@ async fn a_message_that_is_sent_in_the_end_keeps_no_error() {
     let store = database.store().await;
     seed(&store, &[("a", "e")]).await;
     let failure = Verdict::Backoff { delay: Duration::ZERO, error: "not yet".into() };
-    store.finalize(&[Finalize::new(&claim_all(&store).await[0], failure)]).await.unwrap();
-    store.finalize(&[done(&claim_all(&store).await[0])]).await.unwrap();
+    internals::finalize(&store, &[Settlement::tried(&claim_all(&store).await[0], failure)]).await.unwrap();
+    internals::finalize(&store, &[done(&claim_all(&store).await[0])]).await.unwrap();
     let row = store.show(1).await.unwrap().unwrap();
     assert_eq!((row.status, row.last_error), (Status::Done, None));
 }
@@ -162,22 +166,22 @@ async fn a_row_that_somebody_else_has_locked_is_busy_and_its_neighbours_are_writ
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("b", "e"), ("c", "e"), ("d", "e")]).await;
     let claimed = claim_all(&store).await;
-    let held: Vec<_> = claimed[2..].iter().map(Release::new).collect();
+    let held: Vec<_> = claimed[2..].iter().map(Settlement::untried).collect();
     let mut person = store.pool().begin().await.unwrap();
     sqlx::query("SELECT FROM outbox WHERE id IN (1, 3) FOR UPDATE").execute(&mut *person).await.unwrap();
     let verdicts = [done(&claimed[0]), done(&claimed[1])];
     let (busy, taken, lost) = (Finalized::Busy, Finalized::Finalized, Finalized::LeaseLost);
-    assert_eq!(store.finalize(&verdicts).await.unwrap(), [busy, taken]);
-    assert_eq!(store.release(&held).await.unwrap(), [busy, taken]);
-    let stale = Finalize { lease_version: 0, ..verdicts[0].clone() };
-    assert_eq!(store.finalize(&[stale]).await.unwrap(), [lost], "busy is only what is still held");
+    assert_eq!(internals::finalize(&store, &verdicts).await.unwrap(), [busy, taken]);
+    assert_eq!(internals::release(&store, &held).await.unwrap(), [busy, taken]);
+    let stale = verdicts[0].clone().with_lease_version(0);
+    assert_eq!(internals::finalize(&store, &[stale]).await.unwrap(), [lost], "busy is only what is still held");
     person.rollback().await.unwrap();
-    assert_eq!(store.finalize(&verdicts).await.unwrap(), [taken, lost]);
-    assert_eq!(store.release(&held).await.unwrap(), [taken, lost]);
+    assert_eq!(internals::finalize(&store, &verdicts).await.unwrap(), [taken, lost]);
+    assert_eq!(internals::release(&store, &held).await.unwrap(), [taken, lost]);
 }
 
 #[tokio::test]
-async fn a_gate_is_listed_with_what_waits_and_opens_by_retry_or_skip_and_only_then() {
+async fn a_gate_opens_only_by_retry_or_skip() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "OrderPlaced"), ("b", "OrderPlaced")]).await;
@@ -197,13 +201,13 @@ async fn a_gate_is_listed_with_what_waits_and_opens_by_retry_or_skip_and_only_th
     assert_eq!(next_page, [2], "the next page begins after the id given");
     assert_eq!(ids(&claim_all(&store).await), [0; 0]);
 
-    store.skip(1, "ann", "customer was refunded by hand").await.unwrap();
+    Action::skip("ann", "customer was refunded by hand").apply(&store, 1).await.unwrap();
     assert_eq!(ids(&claim_all(&store).await), [a2], "at once");
     let skipped = store.show(1).await.unwrap().unwrap();
     assert_eq!((skipped.status, skipped.skip_reason.as_deref()), (Status::Done, Some("customer was refunded by hand")));
     assert_eq!(skipped.broker_message_id, None, "never sent");
 
-    store.retry(2, "ann", None).await.unwrap();
+    Action::retry("ann", None).apply(&store, 2).await.unwrap();
     let again = claim_all(&store).await;
     assert_eq!((ids(&again), again[0].attempts), (vec![2], 1), "attempts afresh");
 }
@@ -214,18 +218,21 @@ async fn only_a_dead_row_can_be_answered_and_the_refusal_names_the_state() {
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("b", "e"), ("c", "e")]).await;
     let claimed = claim_all(&store).await;
-    store.finalize(&[done(&claimed[0])]).await.unwrap();
-    store.release(&[test_support::untried(claimed[1].id, claimed[1].lease_version)]).await.unwrap();
+    internals::finalize(&store, &[done(&claimed[0])]).await.unwrap();
+    internals::release(&store, &[test_support::untried(claimed[1].id, claimed[1].lease_version)]).await.unwrap();
     let before = rows(&store).await;
     let finished = "not dead: only a blocked one can be retried, replaced or skipped";
     let moving = "and not a dead, failing or deferred head, or a scheduled one that blocks due messages; `replace` and `skip` also accept a head that is held \
                   (`outbox hold`) or has no route";
     for (id, state, why) in [(1, "done", finished), (2, "pending", moving), (3, "processing", moving)] {
         let expected = format!("message {id} is {state}, {why}; see `outbox show {id}`");
-        assert_eq!(store.retry(id, "ann", None).await.unwrap_err().to_string(), expected);
-        assert_eq!(store.skip(id, "ann", "why").await.unwrap_err().to_string(), expected);
+        assert_eq!(Action::retry("ann", None).apply(&store, id).await.unwrap_err().to_string(), expected);
+        assert_eq!(Action::skip("ann", "why").apply(&store, id).await.unwrap_err().to_string(), expected);
     }
-    assert!(matches!(store.retry(99, "ann", None).await, Err(AnswerError::Unknown(99))));
+    assert!(matches!(
+        Action::retry("ann", None).apply(&store, 99).await,
+        Err(OperatorError::Resolve(AnswerError::Unknown(99)))
+    ));
     assert_eq!(rows(&store).await, before);
 }
 
@@ -235,8 +242,10 @@ async fn a_purge_deletes_old_done_rows_in_bounded_batches_and_nothing_else() {
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("b", "e"), ("c", "e"), ("d", "e"), ("gated", "e"), ("gated", "e")]).await;
     let claimed = claim_all(&store).await;
-    store.finalize(&claimed[..4].iter().map(done).collect::<Vec<_>>()).await.unwrap();
-    store.finalize(&[Finalize::new(&claimed[4], Verdict::Dead { error: "broken".into() })]).await.unwrap();
+    internals::finalize(&store, &claimed[..4].iter().map(done).collect::<Vec<_>>()).await.unwrap();
+    internals::finalize(&store, &[Settlement::tried(&claimed[4], Verdict::Dead { error: "broken".into() })])
+        .await
+        .unwrap();
     execute(&store, "UPDATE outbox SET done_at = now() - interval '8 days' WHERE id <= 3").await;
     execute(&store, "UPDATE outbox SET created_at = now() - interval '1 year'").await;
     let week = Duration::from_hours(168);
@@ -255,7 +264,7 @@ async fn a_purge_continues_among_rows_that_were_done_at_the_same_moment() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("b", "e"), ("c", "e")]).await;
-    store.finalize(&claim_all(&store).await.iter().map(done).collect::<Vec<_>>()).await.unwrap();
+    internals::finalize(&store, &claim_all(&store).await.iter().map(done).collect::<Vec<_>>()).await.unwrap();
     execute(&store, "UPDATE outbox SET done_at = done_at - interval '1 minute' WHERE id = 3").await;
     let first = store.purge(None, 2, Duration::ZERO).await.unwrap();
     assert_eq!(first.rows, 2);
@@ -272,9 +281,11 @@ async fn stats_count_what_flows_and_what_waits() {
 
     seed(&store, &[("a", "e"), ("b", "e"), ("c", "e")]).await;
     let claimed = claim_all(&store).await;
-    store.finalize(&[Finalize::new(&claimed[0], Verdict::Dead { error: "broken".into() })]).await.unwrap();
+    internals::finalize(&store, &[Settlement::tried(&claimed[0], Verdict::Dead { error: "broken".into() })])
+        .await
+        .unwrap();
     let backoff = Verdict::Backoff { delay: Duration::from_mins(10), error: "later".into() };
-    store.finalize(&[Finalize::new(&claimed[1], backoff)]).await.unwrap();
+    internals::finalize(&store, &[Settlement::tried(&claimed[1], backoff)]).await.unwrap();
     expire_leases(&store).await;
     seed(&store, &[("a", "e"), ("a", "e"), ("b", "e"), ("d", "e")]).await;
     let stats = store.stats().await.unwrap();

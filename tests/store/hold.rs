@@ -1,8 +1,10 @@
 //! Holds pause an aggregate, an aggregate type or a queue; answers are on record.
 
+use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::operator::Action;
 use ordered_outbox::outcome::Verdict;
 use ordered_outbox::store::HoldKind::{Aggregate, AggregateType, Queue};
-use ordered_outbox::store::{Answered, AuditFilter, ClaimRequest, Finalize, QueueOf};
+use ordered_outbox::store::{Answered, AuditFilter, ClaimRequest, QueueOf};
 use ordered_outbox::{MessageId, NewMessage, Store, enqueue};
 use serde_json::json;
 
@@ -24,13 +26,13 @@ async fn claimable(store: &Store, queues: &[(&str, Option<&str>)]) -> Vec<Messag
         queue: (*queue).to_owned(),
     });
     let request = ClaimRequest { queues: queues.collect(), run_length: 10, ..request("w", 100) };
-    let messages = store.claim(&request).await.unwrap().messages;
-    store.release(&messages.iter().map(ordered_outbox::store::Release::new).collect::<Vec<_>>()).await.unwrap();
+    let messages = internals::claim(store, &request).await.unwrap().messages;
+    internals::release(store, &messages.iter().map(internals::Settlement::untried).collect::<Vec<_>>()).await.unwrap();
     ids(&messages)
 }
 
 #[tokio::test]
-async fn nothing_of_a_held_aggregate_is_claimed_until_it_is_released_and_its_rows_are_not_touched() {
+async fn a_held_aggregate_is_not_claimed_until_released() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
@@ -70,24 +72,24 @@ async fn nothing_of_a_held_aggregate_type_or_queue_is_claimed_until_it_is_releas
 }
 
 #[tokio::test]
-async fn an_expired_lease_of_what_is_held_is_not_taken_over_and_its_holder_can_still_finalize() {
+async fn a_held_expired_lease_can_still_be_finalized() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "1"), ("a", "2"), ("b", "1")]).await;
-    let claimed = store.claim(&request("w", 100)).await.unwrap().messages;
+    let claimed = internals::claim(&store, &request("w", 100)).await.unwrap().messages;
     assert_eq!(ids(&claimed), [1, 3]);
     store.hold(Aggregate, "a", "ann", "why").await.unwrap();
     expire_leases(&store).await;
-    assert_eq!(ids(&store.claim(&request("x", 100)).await.unwrap().messages), [3]);
+    assert_eq!(ids(&internals::claim(&store, &request("x", 100)).await.unwrap().messages), [3]);
     store.hold(AggregateType, "order", "ann", "why").await.unwrap();
     expire_leases(&store).await;
-    assert_eq!(ids(&store.claim(&request("x", 100)).await.unwrap().messages), [0; 0]);
+    assert_eq!(ids(&internals::claim(&store, &request("x", 100)).await.unwrap().messages), [0; 0]);
     let done = Verdict::Done { broker_message_id: None, broker_sequence: None };
-    store.finalize(&[Finalize::new(&claimed[0], done)]).await.unwrap();
+    internals::finalize(&store, &[Settlement::tried(&claimed[0], done)]).await.unwrap();
     store.unhold(AggregateType, "order", "ann", None).await.unwrap();
-    assert_eq!(ids(&store.claim(&request("x", 100)).await.unwrap().messages), [3]);
+    assert_eq!(ids(&internals::claim(&store, &request("x", 100)).await.unwrap().messages), [3]);
     store.unhold(Aggregate, "a", "ann", None).await.unwrap();
-    assert_eq!(ids(&store.claim(&request("x", 100)).await.unwrap().messages), [2]);
+    assert_eq!(ids(&internals::claim(&store, &request("x", 100)).await.unwrap().messages), [2]);
 }
 
 #[tokio::test]
@@ -95,7 +97,7 @@ async fn an_expired_lease_of_what_goes_to_a_held_queue_is_not_taken_over() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "1")]).await;
-    assert_eq!(ids(&store.claim(&request("w", 100)).await.unwrap().messages), [1]);
+    assert_eq!(ids(&internals::claim(&store, &request("w", 100)).await.unwrap().messages), [1]);
     expire_leases(&store).await;
     store.hold(Queue, "orders.fifo", "ann", "why").await.unwrap();
     for aggregate_type in [None, Some("order")] {
@@ -132,7 +134,7 @@ async fn what_is_held_cannot_be_held_again_and_what_is_not_cannot_be_released() 
 }
 
 #[tokio::test]
-async fn a_release_releases_one_hold_and_the_record_names_an_aggregate_only_where_one_was_held() {
+async fn unhold_releases_and_audits_one_hold() {
     let database = Database::new().await;
     let store = database.store().await;
     for (kind, name) in [(Aggregate, "a"), (Aggregate, "b"), (AggregateType, "a")] {
@@ -181,9 +183,9 @@ async fn holds_are_listed_page_by_page_with_what_waits() {
 
 /// Claims and declares dead.
 async fn kill(store: &Store) {
-    for message in store.claim(&request("w", 100)).await.unwrap().messages {
+    for message in internals::claim(store, &request("w", 100)).await.unwrap().messages {
         let dead = Verdict::Dead { error: "broken".into() };
-        store.finalize(&[Finalize::new(&message, dead)]).await.unwrap();
+        internals::finalize(store, &[Settlement::tried(&message, dead)]).await.unwrap();
     }
 }
 
@@ -194,14 +196,14 @@ async fn every_answer_is_on_record_with_who_what_why_before_and_after() {
         let store = database.store().await;
         seed(&store, &[("a", "1"), ("b", "1")]).await;
         kill(&store).await;
-        store.retry(1, "ann", Some("the queue is back")).await.unwrap();
-        store.skip(2, "bob", "a duplicate").await.unwrap();
+        Action::retry("ann", Some("the queue is back")).apply(&store, 1).await.unwrap();
+        Action::skip("bob", "a duplicate").apply(&store, 2).await.unwrap();
         store.hold(Aggregate, "a", "ann", "wait").await.unwrap();
         store.unhold(Aggregate, "a", "cem", None).await.unwrap();
         store.hold(AggregateType, "order", "dee", "stop").await.unwrap();
         // refused, and so not on record
-        store.retry(1, "ann", None).await.unwrap_err();
-        store.skip(99, "ann", "x").await.unwrap_err();
+        Action::retry("ann", None).apply(&store, 1).await.unwrap_err();
+        Action::skip("ann", "x").apply(&store, 99).await.unwrap_err();
         store.hold(AggregateType, "order", "eve", "stop").await.unwrap_err();
         let mut record = store.audit(AuditFilter::default(), 100).await.unwrap();
         for answer in &mut record[3..] {

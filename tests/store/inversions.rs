@@ -1,19 +1,19 @@
 //! A message that was committed after a later one of its aggregate had been sent.
 
 use ordered_outbox::store::{ClaimRequest, Inversions};
-use ordered_outbox::{MessageId, Store};
+use ordered_outbox::{MessageId, Store, internals};
 
 use test_support::queue::Queue;
 use test_support::running::Running;
 use test_support::{Database, Postgres, eventually, execute, ids, insert, request, rows, seed};
 
 async fn claim_all(store: &Store) {
-    store.claim(&request("w", 100)).await.unwrap();
+    internals::claim(store, &request("w", 100)).await.unwrap();
 }
 
 /// 1 and 2 are late, 4 is of another aggregate, 5 is the one that was sent before.
 #[tokio::test]
-async fn what_was_tried_after_a_later_message_of_its_aggregate_is_an_inversion_and_nothing_else_is() {
+async fn only_a_try_after_a_successor_is_an_inversion() {
     for (postgres, major) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
@@ -51,7 +51,7 @@ async fn what_was_tried_after_a_later_message_of_its_aggregate_is_an_inversion_a
 
 /// A message that was skipped was never sent, and one that failed waits for its turn again.
 #[tokio::test]
-async fn only_a_message_that_was_sent_or_is_on_its_way_overtakes_an_earlier_one() {
+async fn only_a_sent_or_claimed_message_overtakes() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("a", "e")]).await;
@@ -70,12 +70,12 @@ async fn only_a_message_that_was_sent_or_is_on_its_way_overtakes_an_earlier_one(
 }
 
 #[tokio::test]
-async fn messages_that_were_claimed_together_are_in_order_and_only_those_asked_for_are_reported() {
+async fn one_claim_is_no_inversion() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("a", "e"), ("a", "e")]).await;
     let run = ClaimRequest { run_length: 3, ..request("w", 100) };
-    assert_eq!(ids(&store.claim(&run).await.unwrap().messages), [1, 2, 3]);
+    assert_eq!(ids(&internals::claim(&store, &run).await.unwrap().messages), [1, 2, 3]);
     assert_eq!(store.inversions(&[1, 2, 3], None, 100).await.unwrap().inverted, [0; 0]);
     execute(&store, "UPDATE outbox SET first_tried_at = now() - id * interval '1 second'").await;
     assert_eq!(store.inversions(&[1], None, 100).await.unwrap().inverted, [1]);

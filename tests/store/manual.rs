@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use ordered_outbox::{Store, consumer};
+use ordered_outbox::{Store, without_inbox};
 use sqlx::{AssertSqlSafe, Executor as _, SqlSafeStr as _};
 
 use test_support::{Database, Postgres};
@@ -28,7 +28,7 @@ async fn the_documented_statements_run() {
     let database = Database::unmigrated(Postgres::Latest).await;
     let store = Store::connect(&format!("{}?schema=messages", database.url()), 3).await.unwrap();
     store.migrate().await.unwrap();
-    store.pool().execute(consumer::SCHEMA).await.unwrap();
+    store.pool().execute(without_inbox::SCHEMA).await.unwrap();
     store.pool().execute("CREATE TABLE orders (id integer, status text)").await.unwrap();
 
     let blocks = blocks();

@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ordered_outbox::consumer;
+use ordered_outbox::internals::{self, Settlement};
 use ordered_outbox::migrate::{self, MigrateError, Migrated, SchemaError};
+use ordered_outbox::operator::Action;
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{Finalize, Finalized, GateFilter, GateOrder};
-use ordered_outbox::{State, Store};
+use ordered_outbox::store::{Finalized, GateFilter, GateOrder};
+use ordered_outbox::{State, Store, without_inbox};
 use sqlx::{Column as _, Executor as _, Row as _, SqlSafeStr as _, TypeInfo as _};
 
 use test_support::{Database, Postgres, eventually, execute, ids, insert, migrate_to_9999, request, seed};
 
 #[tokio::test]
-async fn an_empty_database_is_migrated_on_postgresql_15_and_18_and_a_second_time_changes_nothing() {
+async fn migrating_twice_changes_nothing() {
     for (postgres, major) in Postgres::all() {
         let database = Database::unmigrated(postgres).await;
         let store = database.store().await;
@@ -30,16 +31,16 @@ async fn an_empty_database_is_migrated_on_postgresql_15_and_18_and_a_second_time
 
         // and it works there: the whole path of a row
         let seeded = seed(&store, &[("a", "e"), ("a", "e"), ("b", "e")]).await;
-        let claimed = store.claim(&request("w", 10)).await.unwrap().messages;
+        let claimed = internals::claim(&store, &request("w", 10)).await.unwrap().messages;
         assert_eq!(ids(&claimed), [seeded[0], seeded[2]]);
         let done = Verdict::Done { broker_message_id: None, broker_sequence: None };
         let dead = Verdict::Dead { error: "broken".into() };
-        let verdicts = [Finalize::new(&claimed[0], done), Finalize::new(&claimed[1], dead)];
-        assert_eq!(store.finalize(&verdicts).await.unwrap(), [Finalized::Finalized, Finalized::Finalized]);
+        let verdicts = [Settlement::tried(&claimed[0], done), Settlement::tried(&claimed[1], dead)];
+        assert_eq!(internals::finalize(&store, &verdicts).await.unwrap(), [Finalized::Finalized, Finalized::Finalized]);
         assert_eq!(store.gates(&GateFilter::default(), GateOrder::OLDEST, 10).await.unwrap().len(), 1);
-        store.skip(seeded[2], "ann", "why").await.unwrap();
+        Action::skip("ann", "why").apply(&store, seeded[2]).await.unwrap();
         assert_eq!(store.stats().await.unwrap().gated_aggregates, 0);
-        assert_eq!(store.reap(12, 10).await.unwrap(), [0; 0]);
+        assert_eq!(internals::reap(&store, 12, 10).await.unwrap(), [0; 0]);
         assert_eq!(store.source().await.unwrap().len(), 12);
         assert_eq!(store.purge(None, 10, Duration::ZERO).await.unwrap().rows, 2);
     }
@@ -182,7 +183,7 @@ async fn every_column_of_the_outbox_is_explained_in_the_database() {
 async fn the_committed_query_data_matches_the_migrated_schema() {
     let database = Database::new().await;
     let store = database.store().await;
-    sqlx::raw_sql(consumer::SCHEMA).execute(store.pool()).await.unwrap();
+    sqlx::raw_sql(without_inbox::SCHEMA).execute(store.pool()).await.unwrap();
     let mut checked = BTreeSet::new();
     for entry in std::fs::read_dir(".sqlx").unwrap() {
         let text = std::fs::read_to_string(entry.unwrap().path()).unwrap();

@@ -13,8 +13,9 @@ mod windows;
 
 use std::time::Duration;
 
+use ordered_outbox::internals::{self, Settlement};
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{ClaimRequest, Finalize, Finalized};
+use ordered_outbox::store::{ClaimRequest, Finalized};
 use ordered_outbox::{Message, MessageId, Store};
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 
@@ -42,12 +43,12 @@ async fn connect(database: &Database) -> PgConnection {
 
 /// Claims heads only.
 async fn claim(store: &Store) -> Vec<Message> {
-    store.claim(&request("w", 100)).await.unwrap().messages
+    internals::claim(store, &request("w", 100)).await.unwrap().messages
 }
 
 /// Claims heads with up to nine rows behind each.
 async fn claim_runs(store: &Store) -> Vec<Message> {
-    store.claim(&ClaimRequest { run_length: 10, ..request("w", 100) }).await.unwrap().messages
+    internals::claim(store, &ClaimRequest { run_length: 10, ..request("w", 100) }).await.unwrap().messages
 }
 
 /// Claims heads only; their ids.
@@ -55,18 +56,18 @@ async fn claimed(store: &Store) -> Vec<MessageId> {
     ids(&claim(store).await)
 }
 
-fn done(message: &Message) -> Finalize {
-    Finalize::new(message, Verdict::Done { broker_message_id: None, broker_sequence: None })
+fn done(message: &Message) -> Settlement {
+    Settlement::tried(message, Verdict::Done { broker_message_id: None, broker_sequence: None })
 }
 
-async fn finalize(store: &Store, verdict: Finalize) -> Finalized {
-    store.finalize(&[verdict]).await.unwrap()[0]
+async fn finalize(store: &Store, verdict: Settlement) -> Finalized {
+    internals::finalize(store, &[verdict]).await.unwrap()[0]
 }
 
 /// Claims every head and declares it dead.
 async fn kill_heads(store: &Store) {
     for message in claim(store).await {
-        let dead = Finalize::new(&message, Verdict::Dead { error: "broken".into() });
+        let dead = Settlement::tried(&message, Verdict::Dead { error: "broken".into() });
         assert_eq!(finalize(store, dead).await, Finalized::Finalized);
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ordered_outbox::Store;
 use ordered_outbox::internals::sql;
 use ordered_outbox::store::{ClaimRequest, Look};
+use ordered_outbox::{Store, internals};
 use serde_json::Value;
 use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection};
 
@@ -720,7 +720,7 @@ async fn what_is_read_is_bounded_where_statistics_were_never_taken() {
 /// A row that waits costs one step, whatever its aggregate has finished: an old snapshot anywhere keeps the index entries
 /// of finished rows, and a probe that began at the oldest would step over all of them once for every waiting row.
 #[tokio::test]
-async fn a_claim_does_not_pay_for_what_a_busy_aggregate_has_finished_once_for_every_row_that_waits() {
+async fn a_claim_reads_finished_rows_once_per_aggregate() {
     for (postgres, version) in Postgres::all() {
         let (database, mut connection) = empty(postgres).await;
         let mut old = PgConnection::connect(database.url()).await.unwrap();
@@ -829,12 +829,12 @@ async fn hold_beside_gates(gated: &'static str, waiting: u64) {
                 assert_eq!(park_all(&store).await, waiting, "each is parked once");
                 connection.execute("VACUUM outbox").await.unwrap();
             }
-            let before = store.claim(&request("w", 100)).await.unwrap();
+            let before = internals::claim(&store, &request("w", 100)).await.unwrap();
             let left = if is_parked { 0 } else { 1_000 };
             assert_eq!((ids(&before.messages), before.window.waiting), (vec![], left));
             let ready = seed(&store, &[(if is_parked { "late" } else { "early" }, "e")]).await;
             let next = ClaimRequest { look: Look::after(&before.window, 1_000), ..request("w", 100) };
-            assert_eq!(ids(&store.claim(&next).await.unwrap().messages), ready);
+            assert_eq!(ids(&internals::claim(&store, &next).await.unwrap().messages), ready);
             for guard in GUARDS.iter().filter(|guard| ["claim", "park"].contains(&guard.name)) {
                 guard.hold(&mut ours, &format!("beside gates on {version}, parked: {is_parked}"), 0).await;
             }
@@ -843,7 +843,7 @@ async fn hold_beside_gates(gated: &'static str, waiting: u64) {
 }
 
 #[tokio::test]
-async fn beside_a_hundred_thousand_gates_what_is_ready_is_claimed_next_and_at_the_usual_cost() {
+async fn a_hundred_thousand_gates_do_not_slow_a_claim() {
     let gated = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, parked, available_at) \
         SELECT 'order', 'order-' || n % 100000, 'e', '{}', CASE WHEN n <= 100000 THEN 'dead' ELSE 'pending' END, n > 110000, \
         now() - interval '1 hour' + n * interval '1 millisecond' FROM generate_series(1, 200000) AS n";
@@ -851,7 +851,7 @@ async fn beside_a_hundred_thousand_gates_what_is_ready_is_claimed_next_and_at_th
 }
 
 #[tokio::test]
-async fn beside_two_hundred_thousand_rows_behind_one_gate_what_is_ready_is_claimed_next_and_at_the_usual_cost() {
+async fn two_hundred_thousand_blocked_rows_do_not_slow_a_claim() {
     let gated = "INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, status, parked, available_at) \
         SELECT 'order', 'gated', 'e', '{}', CASE WHEN n = 0 THEN 'dead' ELSE 'pending' END, n > 10000, \
         now() - interval '1 hour' + n * interval '1 millisecond' FROM generate_series(0, 200000) AS n";

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::operator::{Action, OperatorError};
 use ordered_outbox::outcome::Verdict;
 use ordered_outbox::publisher::RecordingPublisher;
-use ordered_outbox::store::{AnswerError, Finalize, Finalized, Overtaken};
+use ordered_outbox::store::{AnswerError, Finalized, Overtaken};
 use ordered_outbox::{Dispatcher, DispatcherConfig, DispatcherError, Store, Summary};
+use test_support::{Database, Postgres, eventually, execute, expire_leases, kill, replacement, request, rows, seed};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-
-use test_support::{Database, Postgres, eventually, execute, expire_leases, kill, request, rows, seed};
 
 const WEEK: Duration = Duration::from_hours(7 * 24);
 const TURN: Duration = Duration::from_mins(1);
@@ -45,7 +46,7 @@ async fn a_dispatcher_with_a_retention_deletes_what_was_done_before_and_nothing_
         seed(&store, &[("gated", "e"), ("gated", "e")]).await;
         kill(&store, |_| "broken".into()).await;
         seed(&store, &[("leased", "e")]).await;
-        store.claim(&request("other", 1)).await.unwrap();
+        internals::claim(&store, &request("other", 1)).await.unwrap();
         seed(&store, &[("later", "e"), ("young", "e")]).await;
         execute(&store, "UPDATE outbox SET available_at = now() + interval '1 hour' WHERE id = 4").await;
         execute(&store, "UPDATE outbox SET status = 'done', done_at = now() - interval '6 days' WHERE id = 5").await;
@@ -87,7 +88,7 @@ async fn ten_dispatchers_purge_no_more_often_than_one() {
 }
 
 #[tokio::test]
-async fn of_many_who_ask_at_once_one_has_the_turn_to_purge_until_it_is_over() {
+async fn only_one_dispatcher_gets_the_purge_turn() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
@@ -129,10 +130,13 @@ async fn a_message_that_overtook_an_unfinished_one_stays_until_that_is_answered(
 
         let purged = store.purge(None, 100, WEEK).await.unwrap();
         assert_eq!((purged.rows, purged.ended), (2, true));
-        let refused = store.retry(2, "ann", None).await.unwrap_err();
-        assert!(matches!(refused, AnswerError::Overtaken(Overtaken::Sent { id: 2, by: 3 })), "{refused:?}");
+        let refused = Action::retry("ann", None).apply(&store, 2).await.unwrap_err();
+        assert!(
+            matches!(refused, OperatorError::Resolve(AnswerError::Overtaken(Overtaken::Sent { id: 2, by: 3 }))),
+            "{refused:?}"
+        );
 
-        store.skip(2, "ann", "too late").await.unwrap();
+        Action::skip("ann", "too late").apply(&store, 2).await.unwrap();
         assert_eq!(store.purge(None, 100, WEEK).await.unwrap().rows, 1);
         assert_eq!(states(&store).await, [(2, "done".to_owned())]);
     }
@@ -147,11 +151,14 @@ async fn the_payloads_that_people_replaced_are_deleted_with_their_message() {
         seed(&store, &[("a", "e"), ("b", "e")]).await;
         kill(&store, |_| "broken".into()).await;
         for id in [1, 2] {
-            store.replace(id, "[]", "ann", "wrong currency").await.unwrap();
+            replacement("[]", "ann", "wrong currency").apply(&store, id).await.unwrap();
         }
         execute(&store, "UPDATE outbox SET status = 'done', done_at = now() - interval '8 days' WHERE id = 1").await;
         assert_eq!(store.purge(None, 100, WEEK).await.unwrap().rows, 1);
-        assert_eq!((store.replaced(1).await.unwrap().len(), store.replaced(2).await.unwrap().len()), (0, 1));
+        assert_eq!(
+            (store.replaced_contents(1).await.unwrap().len(), store.replaced_contents(2).await.unwrap().len()),
+            (0, 1)
+        );
     }
 }
 
@@ -161,12 +168,12 @@ async fn a_finalize_that_comes_after_the_purge_of_its_row_has_lost_its_lease() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("a", "e")]).await;
-    let done = |message| Finalize::new(message, Verdict::Done { broker_message_id: None, broker_sequence: None });
-    let stale = store.claim(&request("stale", 1)).await.unwrap().messages;
+    let done = |message| Settlement::tried(message, Verdict::Done { broker_message_id: None, broker_sequence: None });
+    let stale = internals::claim(&store, &request("stale", 1)).await.unwrap().messages;
     expire_leases(&store).await;
-    let taken_over = store.claim(&request("successor", 1)).await.unwrap().messages;
-    assert_eq!(store.finalize(&[done(&taken_over[0])]).await.unwrap(), [Finalized::Finalized]);
+    let taken_over = internals::claim(&store, &request("successor", 1)).await.unwrap().messages;
+    assert_eq!(internals::finalize(&store, &[done(&taken_over[0])]).await.unwrap(), [Finalized::Finalized]);
     assert_eq!(store.purge(None, 100, Duration::ZERO).await.unwrap().rows, 1);
-    assert_eq!(store.finalize(&[done(&stale[0])]).await.unwrap(), [Finalized::LeaseLost]);
+    assert_eq!(internals::finalize(&store, &[done(&stale[0])]).await.unwrap(), [Finalized::LeaseLost]);
     assert_eq!(states(&store).await, [(2, "pending".to_owned())]);
 }

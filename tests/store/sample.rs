@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use ordered_outbox::Store;
 use ordered_outbox::store::Sample;
+use ordered_outbox::{Store, internals};
 use sqlx::AssertSqlSafe;
 
 use test_support::{Database, Postgres, execute, request, seed};
@@ -61,7 +61,7 @@ async fn an_empty_outbox_is_all_zero_and_has_no_ages() {
 }
 
 #[tokio::test]
-async fn every_state_is_counted_and_ages_are_those_of_the_oldest_message_they_are_about() {
+async fn a_sample_has_every_state_and_its_oldest_age() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
@@ -197,7 +197,7 @@ async fn a_message_that_is_claimed_is_in_processing_and_has_an_attempt() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("b", "e")]).await;
-    store.claim(&request("w", 1)).await.unwrap();
+    internals::claim(&store, &request("w", 1)).await.unwrap();
     let found = sample(&store).await;
     assert_eq!((found.pending, found.processing, found.by_attempts), (1, 1, vec![1, 1, 0, 0, 0, 0, 0]));
 }

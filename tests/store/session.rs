@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ordered_outbox::Store;
+use ordered_outbox::operator::Action;
 use ordered_outbox::store::HoldKind;
+use ordered_outbox::{Store, internals};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -30,10 +31,10 @@ async fn a_session_sends_nothing_but_its_statements_on_one_connection() {
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("a", "e")]).await;
     let mut session = store.session();
-    assert_eq!(ids(&session.claim(&request("w", 10)).await.unwrap().messages), [1]);
+    assert_eq!(ids(&internals::claim_in(&mut session, &request("w", 10)).await.unwrap().messages), [1]);
     let [(pid, last)] = &ours(&store).await[..] else { panic!("one connection is kept") };
     assert!(last.starts_with("-- Called by claim::statements. Claims heads"), "{last}");
-    assert_eq!(session.release(&[test_support::untried(1, 1)]).await.unwrap().len(), 1);
+    assert_eq!(internals::release_in(&mut session, &[test_support::untried(1, 1)]).await.unwrap().len(), 1);
     let [(same, last)] = &ours(&store).await[..] else { panic!("one connection is kept") };
     assert!(same == pid && last.starts_with("-- Called by dispatcher::release."), "{last}");
     session.rest();
@@ -49,14 +50,14 @@ async fn a_session_whose_connection_was_cut_fails_once_and_continues_with_anothe
     let store = database.store().await;
     seed(&store, &[("a", "e")]).await;
     let mut session = store.session();
-    session.claim(&request("w", 1)).await.unwrap();
-    session.release(&[test_support::untried(1, 1)]).await.unwrap();
+    internals::claim_in(&mut session, &request("w", 1)).await.unwrap();
+    internals::release_in(&mut session, &[test_support::untried(1, 1)]).await.unwrap();
     let [(pid, _)] = ours(&store).await[..] else { panic!("one connection is kept") };
     let cut: bool =
         sqlx::query_scalar("SELECT pg_terminate_backend($1, 10000)").bind(pid).fetch_one(store.pool()).await.unwrap();
     assert!(cut);
-    assert!(session.claim(&request("w", 1)).await.unwrap_err().to_string().starts_with("claim: "));
-    assert_eq!(ids(&session.claim(&request("w", 1)).await.unwrap().messages), [1]);
+    assert!(internals::claim_in(&mut session, &request("w", 1)).await.unwrap_err().to_string().starts_with("claim: "));
+    assert_eq!(ids(&internals::claim_in(&mut session, &request("w", 1)).await.unwrap().messages), [1]);
 }
 
 /// Several dispatchers on one small pool would otherwise wait for each other.
@@ -67,8 +68,8 @@ async fn a_session_keeps_nothing_where_the_pool_has_none_to_spare() {
     seed(&store, &[("a", "e"), ("b", "e")]).await;
     let (mut one, mut other) = (store.session(), store.session());
     for _ in 0..3 {
-        one.claim(&request("w", 1)).await.unwrap();
-        other.claim(&request("w", 1)).await.unwrap();
+        internals::claim_in(&mut one, &request("w", 1)).await.unwrap();
+        internals::claim_in(&mut other, &request("w", 1)).await.unwrap();
     }
     assert!(one.is_resting() && other.is_resting());
 }
@@ -79,11 +80,11 @@ async fn a_pool_that_is_closed_gets_its_connection_back_with_the_next_statement(
     let store = database.store().await;
     seed(&store, &[("a", "e"), ("b", "e")]).await;
     let mut session = store.session();
-    assert_eq!(ids(&session.claim(&request("w", 1)).await.unwrap().messages), [1]);
+    assert_eq!(ids(&internals::claim_in(&mut session, &request("w", 1)).await.unwrap().messages), [1]);
     let pool = store.pool().clone();
     let closing = tokio::spawn(async move { pool.close().await });
     test_support::eventually("it is closed", || async { store.pool().is_closed() }).await;
-    assert!(session.claim(&request("w", 1)).await.is_err());
+    assert!(internals::claim_in(&mut session, &request("w", 1)).await.is_err());
     closing.await.unwrap();
 }
 
@@ -105,7 +106,7 @@ async fn a_claim_waits_for_the_disk_even_where_the_database_is_set_not_to() {
     let direct = Store::connect(database.url(), 1).await.unwrap();
     let pooled = Store::connect_through_pooler(database.url(), 1).await.unwrap();
     for (claimer, id) in [(direct, 1), (pooled, 2)] {
-        assert_eq!(ids(&claimer.claim(&request("w", 1)).await.unwrap().messages), [id]);
+        assert_eq!(ids(&internals::claim(&claimer, &request("w", 1)).await.unwrap().messages), [id]);
     }
     let seen: Vec<String> = sqlx::query_scalar("SELECT setting FROM seen").fetch_all(store.pool()).await.unwrap();
     assert_eq!(seen, ["local", "local"]);
@@ -115,7 +116,7 @@ async fn a_claim_waits_for_the_disk_even_where_the_database_is_set_not_to() {
 /// And a transaction whose client had lost its network kept its lock on the table until that was back, with an `ALTER TABLE` and
 /// then everybody behind it.
 #[tokio::test]
-async fn transactions_are_not_compiled_first_and_end_with_their_client_whosever_connection_they_are_on() {
+async fn transactions_have_no_jit_and_end_with_their_client() {
     let database = Database::new().await;
     let store = database.store().await;
     let see = "CREATE TABLE seen (at text, jit text, idle text);
@@ -132,7 +133,7 @@ async fn transactions_are_not_compiled_first_and_end_with_their_client_whosever_
         seed(&store, &[("a", "e")]).await;
         let [id] = test_support::kill(&store, |_| "broken".into()).await[..] else { panic!("one dies") };
         execute(&store, "TRUNCATE seen").await;
-        theirs.skip(id, "ann", "not needed").await.unwrap();
+        Action::skip("ann", "not needed").apply(&theirs, id).await.unwrap();
         theirs.hold(HoldKind::Aggregate, "a", "ann", "wait").await.unwrap();
         theirs.unhold(HoldKind::Aggregate, "a", "ann", None).await.unwrap();
         theirs.sample(Duration::ZERO).await.unwrap();
@@ -147,7 +148,7 @@ async fn transactions_are_not_compiled_first_and_end_with_their_client_whosever_
 
 /// As `PgBouncer` before 1.21 does with a reply to a client that went away. Every later reply on that connection comes late by one.
 #[tokio::test]
-async fn through_a_pooler_a_connection_that_got_a_reply_to_somebody_else_is_not_used_again() {
+async fn a_pooled_connection_with_a_stray_reply_is_discarded() {
     let database = Database::new().await;
     seed(&database.store().await, &[("a", "e"), ("b", "e")]).await;
     let (_, server) = database.url().split_once('@').unwrap();
@@ -157,11 +158,11 @@ async fn through_a_pooler_a_connection_that_got_a_reply_to_somebody_else_is_not_
     let stray = Arc::new(Notify::new());
     let link = tokio::spawn(pass_on(between, server.to_owned(), Arc::clone(&stray)));
     let pooled = Store::connect_through_pooler(&url, 1).await.unwrap();
-    assert_eq!(ids(&pooled.claim(&request("w", 1)).await.unwrap().messages), [1]);
+    assert_eq!(ids(&internals::claim(&pooled, &request("w", 1)).await.unwrap().messages), [1]);
     stray.notify_one();
-    let error = pooled.claim(&request("w", 1)).await.unwrap_err().to_string();
+    let error = internals::claim(&pooled, &request("w", 1)).await.unwrap_err().to_string();
     assert!(error.starts_with("claim: got unexpected connection status"), "{error}");
-    assert_eq!(ids(&pooled.claim(&request("w", 1)).await.unwrap().messages), [2]);
+    assert_eq!(ids(&internals::claim(&pooled, &request("w", 1)).await.unwrap().messages), [2]);
     link.abort();
 }
 

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::operator::Action;
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{ClaimRequest, Extension, Finalize, Finalized, Finding, HoldKind, Verified};
+use ordered_outbox::store::{ClaimRequest, Extension, Finalized, Finding, HoldKind, Verified};
 use ordered_outbox::{Message, MessageId, Store};
 
 use test_support::{Database, Postgres, execute, expire_leases, insert, kill, request, seed};
@@ -25,13 +27,13 @@ async fn found(store: &Store) -> Vec<Told> {
 
 /// Heads, with what is right behind them.
 async fn claim(store: &Store, owner: &str) -> Vec<Message> {
-    store.claim(&ClaimRequest { run_length: 10, ..request(owner, 100) }).await.unwrap().messages
+    internals::claim(store, &ClaimRequest { run_length: 10, ..request(owner, 100) }).await.unwrap().messages
 }
 
 /// The broker accepted it as the so manieth.
 async fn sent(store: &Store, message: &Message, sequence: u128) -> Finalized {
     let verdict = Verdict::Done { broker_message_id: None, broker_sequence: Some(sequence.to_string()) };
-    store.finalize(&[Finalize::new(message, verdict)]).await.unwrap()[0]
+    internals::finalize(store, &[Settlement::tried(message, verdict)]).await.unwrap()[0]
 }
 
 /// Three messages of order-1, all sent in order.
@@ -47,7 +49,7 @@ async fn three_sent(postgres: Postgres) -> (Database, Store) {
 }
 
 #[tokio::test]
-async fn a_message_with_a_higher_sequence_number_than_a_later_one_is_out_of_order() {
+async fn an_inverted_sequence_number_is_out_of_order() {
     for (postgres, _) in Postgres::all() {
         let (_database, store) = three_sent(postgres).await;
         execute(&store, "UPDATE outbox SET broker_sequence = '11' WHERE id = 1").await;
@@ -70,7 +72,7 @@ async fn numbers_of_two_places_are_not_compared() {
 }
 
 #[tokio::test]
-async fn a_message_that_waits_in_front_of_a_sent_one_is_overtaken_unless_the_later_one_was_skipped() {
+async fn a_message_before_a_sent_one_is_overtaken() {
     let (_database, store) = three_sent(Postgres::Latest).await;
     execute(&store, "UPDATE outbox SET status = 'pending', done_at = NULL WHERE id = 2").await;
     assert_eq!(found(&store).await, [(Finding::Overtaken, 2, Some(3))]);
@@ -85,12 +87,12 @@ async fn a_dead_message_that_is_skipped_explains_what_was_sent_behind_it() {
     let (_database, store) = three_sent(Postgres::Latest).await;
     execute(&store, "UPDATE outbox SET status = 'dead', done_at = NULL WHERE id = 1").await;
     assert_eq!(found(&store).await, [(Finding::Overtaken, 1, Some(2))]);
-    store.skip(1, "ann", "applied by hand").await.unwrap();
+    Action::skip("ann", "applied by hand").apply(&store, 1).await.unwrap();
     assert_eq!(found(&store).await, []);
 }
 
 #[tokio::test]
-async fn a_lease_that_nobody_takes_over_is_an_orphan_be_it_over_or_far_too_long() {
+async fn an_abandoned_or_overlong_lease_is_an_orphan() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("order-1", "e"), ("order-1", "e"), ("order-2", "e")]).await;
@@ -131,13 +133,13 @@ async fn the_lease_limit_follows_the_dispatchers() {
 }
 
 #[tokio::test]
-async fn a_lease_that_is_over_and_waits_for_a_gate_or_for_a_hold_is_no_orphan() {
+async fn an_expired_lease_behind_a_gate_is_no_orphan() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("order-1", "e"), ("order-1", "e"), ("order-2", "e")]).await;
     let claimed = claim(&store, "w").await;
-    let dead = Finalize::new(&claimed[0], Verdict::Dead { error: "broken".into() });
-    store.finalize(&[dead]).await.unwrap();
+    let dead = Settlement::tried(&claimed[0], Verdict::Dead { error: "broken".into() });
+    internals::finalize(&store, &[dead]).await.unwrap();
     execute(&store, "UPDATE outbox SET lease_until = now() - interval '1 hour' WHERE status = 'processing'").await;
     assert_eq!(found(&store).await, [(Finding::OrphanLease, 3, None)]);
     for (kind, name) in
@@ -151,7 +153,7 @@ async fn a_lease_that_is_over_and_waits_for_a_gate_or_for_a_hold_is_no_orphan() 
 }
 
 #[tokio::test]
-async fn a_head_that_is_parked_with_nothing_in_front_of_it_is_stranded_until_a_sweep_finds_it() {
+async fn a_parked_head_is_stranded_until_a_sweep() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("order-1", "e"), ("order-1", "e"), ("order-2", "e")]).await;
@@ -186,7 +188,7 @@ async fn what_dispatchers_find_by_themselves_while_the_table_is_read_is_not_repo
     execute(&store, "UPDATE outbox SET parked = true WHERE id = 3").await;
     assert_eq!(found(&store).await.len(), 3);
     let meanwhile = || async {
-        let taken_over = store.claim(&request("w2", 1)).await.unwrap().messages;
+        let taken_over = internals::claim(&store, &request("w2", 1)).await.unwrap().messages;
         assert_eq!(taken_over[0].id, 1);
         // again: it was taken over, but that is an hour ago once more
         execute(&store, "UPDATE outbox SET lease_until = now() - interval '1 hour' WHERE id = 1").await;
@@ -256,7 +258,7 @@ async fn a_message_that_was_committed_late_is_reported_and_is_no_violation() {
 
 /// The first worker sent both and slept over its lease. The second one sent the first of them again.
 #[tokio::test]
-async fn a_duplicate_that_was_sent_behind_a_later_message_is_reported_and_is_no_violation() {
+async fn a_late_duplicate_is_reported_but_no_violation() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("order-1", "e"); 2]).await;
@@ -277,7 +279,7 @@ async fn lose_the_head_of_an_extended_lane(store: &Store) {
     claim(store, "w1").await;
     seed(store, &[("order-1", "e")]).await;
     let lane = Extension { after: 1, owner: "w1".into(), rows: 1 };
-    let extension = store.session().extend(&request("#2", 100), &[lane]).await.unwrap();
+    let extension = internals::extend_in(&mut store.session(), &request("#2", 100), &[lane]).await.unwrap();
     execute(store, "UPDATE outbox SET lease_until = now() - interval '1 s' WHERE id = 1").await;
     assert_eq!(sent(store, &extension[0], 2).await, Finalized::Finalized);
 }
@@ -299,7 +301,7 @@ async fn the_reaped_head_of_an_extended_lane_is_no_violation() {
     seed(&store, &[("order-1", "e")]).await;
     back_off(&store).await;
     lose_the_head_of_an_extended_lane(&store).await;
-    assert_eq!(store.reap(2, 10).await.unwrap(), [1]);
+    assert_eq!(internals::reap(&store, 2, 10).await.unwrap(), [1]);
     assert_eq!(found(&store).await, [(Finding::SentAgain, 1, Some(2))]);
 }
 
@@ -312,7 +314,7 @@ async fn overtake(store: &Store) {
 
 async fn back_off(store: &Store) {
     let backoff = Verdict::Backoff { delay: Duration::ZERO, error: "busy".to_owned() };
-    store.finalize(&[Finalize::new(&claim(store, "w").await[0], backoff)]).await.unwrap();
+    internals::finalize(store, &[Settlement::tried(&claim(store, "w").await[0], backoff)]).await.unwrap();
 }
 
 #[tokio::test]
@@ -345,12 +347,12 @@ async fn a_lease_that_expired_before_the_later_claim_explains_nothing() {
 
 /// The first of two had died before, and a person sent it again.
 #[tokio::test]
-async fn a_duplicate_of_a_message_that_a_person_sent_again_is_no_violation_but_what_was_sent_before_the_answer_is() {
+async fn a_retry_excuses_only_later_duplicates() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("order-1", "e"); 2]).await;
     kill(&store, |_| "broken".to_owned()).await;
-    store.retry(1, "ann", None).await.unwrap();
+    Action::retry("ann", None).apply(&store, 1).await.unwrap();
     let sleeper = claim(&store, "w1").await;
     sent(&store, &sleeper[1], 2).await;
     expire_leases(&store).await;
@@ -367,12 +369,12 @@ async fn a_duplicate_of_a_message_that_a_person_sent_again_is_no_violation_but_w
 
 /// It failed by itself, so that the later one had no business to be sent.
 #[tokio::test]
-async fn a_message_that_failed_and_was_overtaken_is_a_violation_however_often_it_was_tried() {
+async fn an_overtaken_failure_is_always_a_violation() {
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("order-1", "e"), ("order-1", "e")]).await;
     kill(&store, |_| "broken".to_owned()).await;
-    store.retry(1, "ann", None).await.unwrap();
+    Action::retry("ann", None).apply(&store, 1).await.unwrap();
     kill(&store, |_| "broken".to_owned()).await;
     let by_hand =
         "UPDATE outbox SET status = 'done', done_at = now(), first_tried_at = now(), lease_version = 1 WHERE id = 2";

@@ -25,8 +25,10 @@ pub use database::{Database, Postgres};
 
 use std::time::Duration;
 
+use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::operator::Action;
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{ClaimRequest, Finalize, Look, Release};
+use ordered_outbox::store::{ClaimRequest, Look, NewContents};
 use ordered_outbox::{Message, MessageId, NewMessage, Store, enqueue_many};
 use sqlx::PgConnection;
 
@@ -76,11 +78,16 @@ pub fn ids(messages: &[Message]) -> Vec<MessageId> {
 
 /// Claims the heads and lets each die with its error; returns the ids.
 pub async fn kill(store: &Store, error: impl Fn(&Message) -> String) -> Vec<MessageId> {
-    let claimed = store.claim(&request("killer", 10_000)).await.unwrap().messages;
+    let claimed = internals::claim(store, &request("killer", 10_000)).await.unwrap().messages;
     let verdicts: Vec<_> =
-        claimed.iter().map(|message| Finalize::new(message, Verdict::Dead { error: error(message) })).collect();
-    store.finalize(&verdicts).await.unwrap();
+        claimed.iter().map(|message| Settlement::tried(message, Verdict::Dead { error: error(message) })).collect();
+    internals::finalize(store, &verdicts).await.unwrap();
     ids(&claimed)
+}
+
+/// The replacement of a message's payload.
+pub fn replacement<'a>(payload: &'a str, by: &'a str, reason: &'a str) -> Action<'a> {
+    Action::replace(NewContents { payload: Some(payload), ..NewContents::default() }, by, reason).unwrap()
 }
 
 /// Lets every lease held so far run out, as if its time had passed.
@@ -118,8 +125,8 @@ pub async fn eventually_within<F: Future<Output = bool>>(limit: Duration, what: 
 }
 
 /// Hands this lease back untried, as if the claim had been the first of its row.
-pub fn untried(id: MessageId, lease_version: i64) -> Release {
-    Release { id, lease_version, is_first_try: true }
+pub fn untried(id: MessageId, lease_version: i64) -> Settlement {
+    Settlement::first_try(id, lease_version)
 }
 
 /// Migrates as an earlier release did.
@@ -148,8 +155,8 @@ pub async fn migrate_to_9999(store: &Store, oldest_program: i64) {
 pub async fn fail(store: &Store, times: usize, error: impl Fn(&Message) -> String) {
     for round in 1..=times {
         let delay = if round < times { Duration::ZERO } else { Duration::from_hours(1) };
-        let claimed = store.claim(&request("w1", 1_000)).await.unwrap().messages;
-        let verdict = |message| Finalize::new(message, Verdict::Backoff { delay, error: error(message) });
-        store.finalize(&claimed.iter().map(verdict).collect::<Vec<_>>()).await.unwrap();
+        let claimed = internals::claim(store, &request("w1", 1_000)).await.unwrap().messages;
+        let verdict = |message| Settlement::tried(message, Verdict::Backoff { delay, error: error(message) });
+        internals::finalize(store, &claimed.iter().map(verdict).collect::<Vec<_>>()).await.unwrap();
     }
 }

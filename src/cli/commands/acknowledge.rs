@@ -9,8 +9,8 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::kafka::topic;
 use crate::cli::output::Output;
 use crate::display::gaps::summary;
-use crate::input::values::not_blank;
 use crate::inbox::gaps::acknowledge;
+use crate::input::values::not_blank;
 use crate::transport::KAFKA_PREFIX;
 
 /// The topic whose gaps were dealt with.

@@ -12,8 +12,8 @@ use crate::cli::progress;
 use crate::display::text::{self, messages, one_line};
 use crate::input::values::{not_blank, pair};
 use crate::inspect;
-use crate::transport::sqs::SqsPublisher;
 use crate::store::Store;
+use crate::transport::sqs::SqsPublisher;
 
 /// The table to adopt, and how.
 #[derive(Args, Debug)]

@@ -5,9 +5,9 @@ use serde::Serialize;
 
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
+use crate::display::text::{self, one_line};
 use crate::input::message_ref::MessageRef;
 use crate::input::name::Name;
-use crate::display::text::{self, one_line};
 use crate::inspect;
 use crate::inspect::audit::{Answered, AuditFilter};
 

@@ -11,13 +11,12 @@ use crate::cli::options::filter::FilterArgs;
 use crate::cli::output::Output;
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
 use crate::display::text::{self, age, one_line, shortened};
-use crate::inbox;
-use crate::inspect;
 use crate::inspect::blocked::{self, Blocked, Group, State};
 use crate::inspect::gates::GateFilter;
 use crate::message::MessageId;
 use crate::model::outcome::without_response;
 use crate::store::{Store, StoreError};
+use crate::{inbox, inspect};
 
 /// The longest cause in a table, in characters.
 const CAUSE_CHARS: usize = 100;

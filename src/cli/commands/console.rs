@@ -27,9 +27,8 @@ use crate::console::connection::{Connection, Target};
 use crate::console::jobs::Jobs;
 use crate::console::server;
 use crate::input::values::{bare, name};
-use crate::transport::inbox::InboxName;
 use crate::transport::Transports;
-use crate::transport::inbox::Logins;
+use crate::transport::inbox::{InboxName, Logins};
 use crate::transport::routing::Routing;
 
 const PROXY: &str = "Behind an authenticating proxy";

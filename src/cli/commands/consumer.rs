@@ -4,10 +4,10 @@ use clap::{Args, Subcommand};
 
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::without_inbox;
-use crate::without_inbox::Resolution;
 use crate::display::text::one_line;
 use crate::store::Store;
+use crate::without_inbox;
+use crate::without_inbox::Resolution;
 
 mod assign;
 mod audit;

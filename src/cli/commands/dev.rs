@@ -23,13 +23,12 @@ use crate::cli::options::webhook::format;
 use crate::cli::output::Output;
 use crate::cli::signals;
 use crate::console::access::{Policy, Token};
-use crate::input::values::{Span, bare};
 use crate::inbox::handler::{Event, Handler, HandlerError};
-use crate::transport::webhook::WebhookPublisher;
+use crate::input::values::{Span, bare};
+use crate::store::{Login, StoreError};
 use crate::transport::INBOX_PREFIX;
 use crate::transport::inbox::InboxName;
-use crate::transport::webhook::{Format, WebhookConfig};
-use crate::store::{Login, StoreError};
+use crate::transport::webhook::{Format, WebhookConfig, WebhookPublisher};
 
 mod binaries;
 mod chaos;

@@ -11,13 +11,12 @@ use crate::cli::options::filter::FilterArgs;
 use crate::cli::output::Output;
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
 use crate::display::text::{self, age, one_line, shortened};
-use crate::inbox;
 use crate::inspect::gates::{Gate, GateFilter, GateGroup, GateOrder};
 use crate::inspect::{self, blocked};
 use crate::message::MessageId;
 use crate::model::target::HoldKind;
-use crate::registry;
 use crate::store::Store;
+use crate::{inbox, registry};
 
 /// Longest error text in the table, in characters; `outbox show` prints all of it.
 const ERROR_CHARS: usize = 80;

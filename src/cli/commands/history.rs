@@ -6,24 +6,20 @@ use serde::Serialize;
 
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::display;
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
-use crate::input::name::Name;
 use crate::display::text::{self, one_line, precise_time};
+use crate::inbox::effects::Effect;
+use crate::input::name::Name;
 use crate::input::time::moment;
 use crate::input::values::{Span, message_id};
-use crate::inbox;
-use crate::inbox::effects::Effect;
-use crate::inspect;
 use crate::inspect::audit::Answered;
 use crate::inspect::history::{History, HistoryPart};
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::model::moment::Moment;
 use crate::model::target::HoldKind;
-use crate::resend;
 use crate::resend::records::Resent;
-use crate::registry;
+use crate::{display, inbox, inspect, registry, resend};
 
 /// Which messages to list.
 #[derive(Args, Debug)]

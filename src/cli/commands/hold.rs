@@ -10,10 +10,9 @@ use crate::cli::options::held::What;
 use crate::cli::output::Output;
 use crate::display::text::{exact_name, one_line};
 use crate::input::values::not_blank;
-use crate::inspect;
 use crate::model::target::HoldKind;
 use crate::operator::OperatorError;
-use crate::registry;
+use crate::{inspect, registry};
 
 /// What to hold, and why.
 #[derive(Args, Debug)]

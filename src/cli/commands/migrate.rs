@@ -8,15 +8,12 @@ use super::consumer::warn_of_drift;
 use crate::cli::failure::BadUsage;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::without_inbox;
 use crate::display::sentence::safe;
 use crate::input::values::boolean;
-use crate::inbox;
-use crate::inspect;
 use crate::inspect::surroundings::Surroundings;
-use crate::schema;
 use crate::schema::{RolePrefix, Script};
 use crate::store::Store;
+use crate::{inbox, inspect, schema, without_inbox};
 
 /// What to do beside the tables.
 #[derive(Args, Debug)]

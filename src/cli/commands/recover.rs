@@ -8,9 +8,8 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::display::text::messages;
 use crate::input::values::not_blank;
-use crate::inspect;
-use crate::operator;
 use crate::operator::recover::{Recovered, Untried};
+use crate::{inspect, operator};
 
 /// Details for the audit log.
 #[derive(Args, Debug)]

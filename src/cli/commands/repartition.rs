@@ -9,8 +9,8 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::kafka::topic;
 use crate::cli::output::Output;
 use crate::input::values::not_blank;
-use crate::transport::kafka::layout;
 use crate::transport::KAFKA_PREFIX;
+use crate::transport::kafka::layout;
 
 /// The topic that has changed.
 #[derive(Args, Debug)]

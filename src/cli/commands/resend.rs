@@ -7,22 +7,21 @@ use serde_json::json;
 
 use self::args::{Command, Common};
 use self::report::ReportFile;
+use crate::cli::failure::BadUsage;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::kafka::KafkaArgs;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::cli::resolve::confirm;
-use crate::display;
 use crate::display::resend::{self, Plan};
 use crate::display::text::messages;
 use crate::input::values::Rate;
-use crate::cli::failure::BadUsage;
+use crate::resend::{Draft, Purpose, Selection};
+use crate::store::Store;
 use crate::transport::Transports;
 use crate::transport::client::Clients;
 use crate::transport::routing::Routing;
-use crate::resend::{Draft, Purpose, Selection};
-use crate::schema;
-use crate::store::Store;
+use crate::{display, schema};
 
 mod args;
 mod report;

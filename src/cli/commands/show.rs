@@ -10,21 +10,17 @@ use serde_json::value::RawValue;
 use crate::cli::options::connect::Connect;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::display;
 use crate::display::inbox::{identity, with_schema};
-use crate::input::message_ref::MessageRef;
 use crate::display::text::{self, one_line};
-use crate::inbox;
 use crate::inbox::Receipt;
-use crate::inspect;
+use crate::input::message_ref::MessageRef;
 use crate::inspect::audit::{Answered, AuditFilter};
 use crate::inspect::chain::{self, Replayed};
 use crate::inspect::show::{Contents, Failure, Head, HeldBy, Original, Row};
 use crate::message::MessageId;
-use crate::operator;
 use crate::operator::resolution::{AnswerError, Replaced};
-use crate::resend;
 use crate::resend::records::Resent;
+use crate::{display, inbox, inspect, operator, resend};
 
 mod links;
 

@@ -7,9 +7,9 @@ use crate::cli::options::by::By;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::input::values::{name, not_blank};
-use crate::transport::webhook::source_warning;
 use crate::schema;
 use crate::schema::source::NewSource;
+use crate::transport::webhook::source_warning;
 
 /// The released log target.
 const LOG: &str = "outbox::commands::source";

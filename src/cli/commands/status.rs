@@ -5,23 +5,18 @@ use serde::Serialize;
 use super::blocked::{self, Cause};
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::without_inbox;
-use crate::display;
 use crate::display::text::{self, age, exact_name, one_line};
-use crate::inbox;
 use crate::inbox::effects::{Blocker, Contradictions};
 use crate::inbox::gaps::Gap;
-use crate::inspect;
 use crate::inspect::gates::GateFilter;
 use crate::inspect::guard_waits::GuardWait;
 use crate::inspect::stats::{Failing, Stats};
 use crate::model::check::Check;
 use crate::model::target::HoldKind;
-use crate::resend;
-use crate::resend::records::Resend;
-use crate::registry;
 use crate::registry::lease::RouteConflict;
 use crate::registry::{InTrouble, WaitsForRoute};
+use crate::resend::records::Resend;
+use crate::{display, inbox, inspect, registry, resend, without_inbox};
 
 #[derive(Serialize)]
 struct Document {

@@ -6,13 +6,11 @@ use serde::Serialize;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::cli::progress;
-use crate::display;
 use crate::display::text::{self, messages, one_line};
-use crate::input::values::Span;
-use crate::inbox;
 use crate::inbox::effects::Contradictions;
-use crate::inspect;
+use crate::input::values::Span;
 use crate::inspect::verify::{Finding, FoundOfAKind, QueueChanges, Verification};
+use crate::{display, inbox, inspect};
 
 /// How to check.
 #[derive(Args, Debug)]

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_the_program_has_a_level_of_its_own_and_errors_of_the_others_stay() {
+    fn a_module_filter_keeps_the_errors_of_other_modules() {
         for (text, directives) in [
             ("info,ordered_outbox=debug", "info,ordered_outbox=debug"),
             (" Warning , ordered-outbox = DEBUG ", "warn,ordered_outbox=debug"),

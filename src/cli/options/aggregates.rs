@@ -11,8 +11,8 @@ use tracing::warn;
 
 use self::file::{MAX_BYTES, aggregate_id};
 use crate::cli::failure::BadUsage;
-use crate::input::name::Name;
 use crate::display::text::{one_line, shortened};
+use crate::input::name::Name;
 use crate::operator;
 use crate::operator::moves::MAX_AGGREGATES;
 use crate::store::Store;

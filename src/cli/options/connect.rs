@@ -7,8 +7,8 @@ use url::Url;
 
 use super::database::DatabaseArgs;
 use super::named;
-use crate::transport::Kind;
 use crate::store::Login;
+use crate::transport::Kind;
 
 const KEYS: [&str; 4] = ["schema", "url-file", "url-env", "queue-url"];
 const MAX_NAME: usize = 40;

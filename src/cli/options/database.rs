@@ -13,15 +13,13 @@ use crate::display::inbox;
 use crate::display::sentence::sentence;
 use crate::display::text::one_line;
 use crate::input::values::{bare, database_url};
-use crate::transport::inbox::Logins;
-use crate::inspect;
 use crate::publisher::Destination;
-use crate::transport::Kind;
-use crate::transport::routing::Routing;
-use crate::transport::inbox::InboxName;
-use crate::schema;
 use crate::schema::SchemaError;
 use crate::store::{Login, Store, StoreError};
+use crate::transport::Kind;
+use crate::transport::inbox::{InboxName, Logins};
+use crate::transport::routing::Routing;
+use crate::{inspect, schema};
 
 /// Enough for a command that does one thing at a time.
 const CONNECTIONS: u32 = 1;

@@ -13,8 +13,8 @@ use super::webhook::WebhookArgs;
 use crate::cli::failure::BadUsage;
 use crate::display::inbox::detect;
 use crate::display::sentence::sentence;
-use crate::input::values::{boolean, name, number};
 use crate::inbox::receiving::{ReceiverError, check_storing};
+use crate::input::values::{boolean, name, number};
 use crate::model::check::{Check, State};
 use crate::model::config::DispatcherConfig;
 use crate::registry::agreement::check_route_conflicts;
@@ -135,8 +135,8 @@ impl DispatchArgs {
         let routed = self.routing.add_debezium_routes(self.kafka.debezium()).and_then(|()| self.routing.target());
         let has_window = |routing: &Routing| routing.has(|kind| kind.traits().deduplication_window.is_some());
         let mut checks = match &routed {
-            Ok((target, _)) if !target.routing().is_some_and(has_window) => config.checks_without_window(),
-            _ => config.checks(),
+            Ok((target, _)) if target.routing().is_some_and(has_window) => config.checks(),
+            _ => config.checks_without_window(),
         };
         let (target, webhooks) = routed.map_err(|error| checks.push(problem("routes", error))).ok().unzip();
         let routing = target.as_ref().and_then(Target::routing);
@@ -280,7 +280,8 @@ impl Setup {
         let opened = match source {
             Ok(source) => {
                 checks.push(SqsPublisher::check_source(&source));
-                let warning = self.transports.as_ref().and_then(|it| it.webhooks.as_ref().and_then(|_| source_warning(&source)));
+                let warning =
+                    self.transports.as_ref().and_then(|it| it.webhooks.as_ref().and_then(|_| source_warning(&source)));
                 checks.extend(warning.map(|finding| Check::new("event source", State::Warning, finding)));
                 Some((store, source))
             }

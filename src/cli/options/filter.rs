@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 
-use crate::input::name::Name;
 use crate::display::text::{one_line, shortened};
+use crate::input::name::Name;
 use crate::input::values::{Span, bare, name};
 use crate::inspect;
 use crate::inspect::blocked;

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use clap::builder::EnumValueParser;
 use clap::{Args, ValueEnum};
 
-use crate::transport::Kind;
-use crate::transport::kafka::NOT_BUILT;
-use crate::transport::routing::Routing;
 use super::webhook::unquoted;
 use crate::cli::failure::BadUsage;
 use crate::input::values::{Bare, bare, boolean, entries, name, words};
+use crate::transport::Kind;
+use crate::transport::kafka::NOT_BUILT;
 use crate::transport::kafka::settings::{Cluster, Mechanism, Subscription, check_topic, topic_of};
+use crate::transport::routing::Routing;
 
 /// How to reach a cluster. They are ignored unless a route or a subscription needs them.
 #[derive(Args, Clone, Debug)]

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::transport::Kind;
 use crate::cli::failure::BadUsage;
 use crate::display::text::one_line;
 use crate::input::values::bare;
@@ -11,6 +10,7 @@ use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::model::target::HoldKind;
 use crate::operator;
 use crate::store::Store;
+use crate::transport::Kind;
 
 const SEND_WITH: &str =
     "to send messages, use --queue-url, --route or --webhook; for a file of that name, start it with ./";

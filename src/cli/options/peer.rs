@@ -7,8 +7,8 @@ use super::named;
 use crate::input::time::moment;
 use crate::model::target::HoldKind;
 use crate::operator::HoldTarget;
-use crate::transport::inbox::is_database_name;
 use crate::restore::{Filter, Peer};
+use crate::transport::inbox::is_database_name;
 
 const KEYS: [&str; 8] =
     ["url-env", "url-file", "schema", "source", "since", "destination", "aggregate-type", "event-type"];

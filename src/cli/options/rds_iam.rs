@@ -5,8 +5,8 @@ use std::time::SystemTime;
 use anyhow::{Context as _, anyhow, bail};
 use aws_credential_types::Credentials;
 
-use crate::transport::aws::presign::{escaped, presign};
 use crate::input::values::bare;
+use crate::transport::aws::presign::{escaped, presign};
 use crate::transport::sqs::identity;
 
 /// A password for `user` at this RDS endpoint, by the credentials of the AWS default chain.

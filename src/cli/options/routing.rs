@@ -6,15 +6,15 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::transport::lines::LinePublisher;
 use super::mistakes::reject_destination_as_file;
 use crate::cli::failure::BadUsage;
 use crate::input::values::{bare, unquoted, words};
-use crate::transport::kafka::settings::DEBEZIUM_TOPIC;
 use crate::publisher::routes::Routes;
-use crate::transport::{KAFKA_PREFIX, Kind, WEBHOOK_PREFIX};
+use crate::transport::kafka::settings::DEBEZIUM_TOPIC;
+use crate::transport::lines::LinePublisher;
 use crate::transport::routing::{Route, Routing};
 use crate::transport::webhook::{self, WebhookConfig};
+use crate::transport::{KAFKA_PREFIX, Kind, WEBHOOK_PREFIX};
 
 const MALFORMED: &str = "write AGGREGATE_TYPE= followed by webhook:URL, inbox:SCHEMA, kafka:TOPIC, a queue URL \
                          or a topic ARN, and a comma in a URL as %2C";
@@ -173,7 +173,9 @@ impl RoutingArgs {
                 )));
             }
         }
-        if self.is_receiving && (webhook.is_none() && routes.is_empty() || !routes.values().all(|to| Kind::Webhook.matches(to))) {
+        if self.is_receiving
+            && (webhook.is_none() && routes.is_empty() || !routes.values().all(|to| Kind::Webhook.matches(to)))
+        {
             return Err(BadUsage::new(
                 "received messages need a handler: use --webhook URL, or --route AGGREGATE_TYPE=webhook:URL",
             ));
@@ -211,8 +213,10 @@ fn extract_webhooks(routes: &mut Routes) -> Result<Option<WebhookConfig>, BadUsa
     let (config, places) = match routes {
         Routes::All(place) => (place.strip_prefix(WEBHOOK_PREFIX).map(WebhookConfig::new), vec![place]),
         Routes::ByAggregateType(routes) => {
-            let urls: Vec<_> =
-                routes.iter().filter_map(|(name, to)| Some((name.as_str(), to.strip_prefix(WEBHOOK_PREFIX)?))).collect();
+            let urls: Vec<_> = routes
+                .iter()
+                .filter_map(|(name, to)| Some((name.as_str(), to.strip_prefix(WEBHOOK_PREFIX)?)))
+                .collect();
             ((!urls.is_empty()).then(|| WebhookConfig::by_aggregate_type(urls)), routes.values_mut().collect())
         }
     };
@@ -283,8 +287,7 @@ fn has_second_route(route: &str) -> bool {
         // A query parameter may have a URL as its value.
         let name = pair[0].trim().rsplit(['?', '&']).next().unwrap_or_default();
         let value = pair[1].trim_start().trim_start_matches(['"', '\'']);
-        name.contains(|c: char| c.is_whitespace() || c == ';' || c == '|')
-            && Kind::of(value).is_some()
+        name.contains(|c: char| c.is_whitespace() || c == ';' || c == '|') && Kind::of(value).is_some()
     })
 }
 
@@ -408,7 +411,7 @@ mod properties {
         }
 
         #[test]
-        fn routes_are_the_same_one_by_one_and_in_a_list_whatever_blanks_are_in_it(
+        fn a_list_equals_its_routes_one_by_one(
             routes in btree_map("[A-Za-z][A-Za-z0-9._:-]{0,9}", "https?://[a-z.]{1,9}/[0-9]{1,3}/[a-zA-Z0-9_-]{1,9}\\.fifo", 1..5),
             between in " ?,[ \n]{0,3}",
         ) {

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 
-use crate::transport::Transports;
 use super::job::{Job, Request};
 use crate::display::resend::{Plan, next_steps};
 use crate::display::sentence::{safe, sentence};
 use crate::resend::records::Resend;
 use crate::resend::{self, Draft, Purpose, Report, Run, Selection, Wait};
+use crate::transport::Transports;
 
 /// Sends the originals to `feed`, or else makes copies.
 pub(crate) async fn run(job: Arc<Job>, selection: Selection, feed: Option<Transports>) -> Result<(), String> {

@@ -21,10 +21,7 @@ use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, aggregate_href, href, message_href, pager};
 use crate::console::ui::state::{remark, state};
 use crate::console::ui::text::{name, quote, since, time};
-use crate::display;
-use crate::inbox;
 use crate::inbox::Receipt;
-use crate::inspect;
 use crate::inspect::history::HistoryPart;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
@@ -32,6 +29,7 @@ use crate::model::outcome::DEFERRED;
 use crate::model::target::HoldKind;
 use crate::operator::hold::Hold;
 use crate::resend::records::Resent;
+use crate::{display, inbox, inspect};
 
 const PAGE_SIZE: u32 = 50;
 const MAX_UNORDERED: u32 = 20;

@@ -19,8 +19,8 @@ use crate::console::ui::layout::{Page, empty, table, tabs};
 use crate::console::ui::link::{self, href, message_href, pager};
 use crate::console::ui::state::{remark, state};
 use crate::console::ui::text::{name, number, time};
-use crate::input::time::moment;
 use crate::inbox;
+use crate::input::time::moment;
 use crate::inspect::list::{self, Filter, Listed, Position, Shelf};
 
 const PAGE_SIZE: usize = 50;

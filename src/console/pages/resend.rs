@@ -111,8 +111,9 @@ pub(crate) async fn plan(
         Some(inbox) => {
             let feed = app.connection(Some(inbox))?.feed.clone().filter(|_| !live.is_inbox).ok_or_else(no_purpose)?;
             let source = live.access.sources.first().map_or("", String::as_str);
-            let command =
-                Command::new(&live, "resend missing").option("queue-url", &feed.routing.to_string()).option("source", source);
+            let command = Command::new(&live, "resend missing")
+                .option("queue-url", &feed.routing.to_string())
+                .option("source", source);
             ("Resend", command, Some(feed))
         }
         None if form.purpose == "again" => ("Process again", Command::new(&live, "resend again"), None),

@@ -21,12 +21,9 @@ use crate::console::ui::text::{name, prose};
 use crate::input::message_ref::MessageRef;
 use crate::input::name::Name;
 use crate::input::values::bare;
-use crate::inbox;
-use crate::inspect;
 use crate::model::target::HoldKind;
-use crate::operator;
-use crate::registry;
 use crate::store::{Store, StoreError};
+use crate::{inbox, inspect, operator, registry};
 
 const MAX_QUERY_BYTES: usize = 2_000;
 const MAX_SUGGESTIONS: usize = 10;

@@ -2,14 +2,11 @@
 
 use tokio::time::Instant;
 
-use super::WRITABLE;
-use super::check_objects;
-use super::check_session;
-use super::check_version;
-use crate::without_inbox;
+use super::{WRITABLE, check_objects, check_session, check_version};
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::store::Store;
 use crate::store::error::query_by;
+use crate::without_inbox;
 
 const LOGIN: &str = "login";
 

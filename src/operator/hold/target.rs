@@ -2,17 +2,14 @@
 
 use chrono::{DateTime, Utc};
 
-use super::HoldError;
-use super::has_messages;
-use super::hold;
-use super::release_hold;
+use super::{HoldError, has_messages, hold, release_hold};
 use crate::model::target::HoldKind;
 use crate::operator::error::OperatorError;
 use crate::operator::moves::shard;
 use crate::publisher::Destination;
-use crate::transport::{Kind, WEBHOOK_PREFIX};
 use crate::registry;
 use crate::store::Store;
+use crate::transport::{Kind, WEBHOOK_PREFIX};
 
 /// Minimum Jaro-Winkler similarity of a suggested name.
 const MIN_SIMILARITY: f64 = 0.9;

@@ -5,8 +5,8 @@ use serde::Serialize;
 use super::shard::Standing;
 use crate::message::MessageId;
 use crate::registry::identity::ANY_WEBHOOK;
-use crate::transport::inbox::InboxName;
 use crate::registry::lease::{RouteLease, destination};
+use crate::transport::inbox::InboxName;
 
 /// A phase of a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,17 +4,17 @@ use std::collections::HashSet;
 
 use futures::future::join_all;
 
-use crate::publisher::entry::{Entry, entry};
 use super::reply::{EntryResult, outcomes};
 use super::size_limit::SizeLimit;
-use crate::transport::aws::classify::{Fault, request_fault};
-use crate::transport::aws::failure::Failed;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::publisher::Destination;
+use crate::publisher::entry::{Entry, entry};
 use crate::publisher::rejection::Rejection;
-use crate::validation::MAX_BYTES;
 use crate::telemetry::repeated::{Repeated, repeated};
+use crate::transport::aws::classify::{Fault, request_fault};
+use crate::transport::aws::failure::Failed;
+use crate::validation::MAX_BYTES;
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::publisher::aws::batches";
@@ -87,9 +87,9 @@ impl<S: Service> Batches<S> {
         };
         let mut entries = Vec::with_capacity(messages.len());
         let mut sent = Vec::with_capacity(messages.len());
-        // aggregates with an unsendable message, which later messages must not overtake
+        // Aggregates with an unsendable message, which later messages must not overtake.
         let mut held_back = HashSet::new();
-        // outcomes of the messages that are sent are filled in below
+        // Outcomes of the messages that are sent are filled in below.
         let mut outcomes: Vec<_> = messages
             .iter()
             .enumerate()

@@ -9,11 +9,11 @@ use aws_sdk_sqs::config::timeout::TimeoutConfig;
 use humantime::format_duration;
 
 use super::batches::Service;
+use crate::model::check::{CHECK_TIMEOUT, Check, State};
+use crate::model::outcome::Trouble;
 use crate::transport::aws;
 use crate::transport::aws::classify::{Cause, Failure, Fault, cause, request_fault};
 use crate::transport::aws::failure::{CERTIFICATE_REMEDY, Failed};
-use crate::model::check::{CHECK_TIMEOUT, Check, State};
-use crate::model::outcome::Trouble;
 
 pub(crate) const AUTHORITIES: &str = "certificate authorities";
 pub(crate) const REGION: &str = "region";
@@ -111,7 +111,7 @@ const RETRIES: &str = "SDK retries";
 /// A try shorter than this may end before the service had a fair chance to reply.
 const SHORT_TRY: Duration = Duration::from_millis(500);
 
-/// What the very client is set to that would send, whatever the environment asks of SDKs.
+/// The timeouts and retries that the sending client really has.
 pub(crate) fn tries(retries: Option<&RetryConfig>, times: Option<&TimeoutConfig>, publish_timeout: Duration) -> Check {
     let tries = retries.map_or(1, RetryConfig::max_attempts);
     let times = times.map(|times| (times.operation_timeout(), times.operation_attempt_timeout()));

@@ -17,7 +17,7 @@ pub(crate) enum Fault {
     Destination(Trouble),
     /// The message or the destination: distinguished by whether others get through meanwhile.
     Either,
-    /// Nobody thought of this one.
+    /// An unknown error.
     Unknown,
 }
 
@@ -41,7 +41,7 @@ pub(crate) enum Failure {
     NoCredentials,
     /// Nothing came back in time.
     TimedOut,
-    /// Something came back that cannot be read, so nobody knows what was accepted.
+    /// The response is unreadable, so it is unknown what was accepted.
     Garbled,
     /// A refusal of the whole request.
     Rejected {
@@ -114,9 +114,9 @@ pub(crate) fn cause(code: &str) -> Option<Cause> {
         | "UnknownOperation"
         | "InvalidQueryParameter"
         | "MalformedQueryString" => Cause::Trouble(Trouble::Endpoint),
-        // it was cut off, garbled or held up on the way
+        // The request was truncated, corrupted or delayed in transit.
         "MalformedHttpRequest" | "RequestAborted" | "RequestTimeout" => Cause::Trouble(Trouble::Network),
-        // wants fewer requests, like any other throttling
+        // Wants fewer requests, like any other throttling.
         "KMS.Throttling" | "KMSThrottling" | "KmsThrottled" => Cause::Trouble(Trouble::Throttled),
         // KMS.AccessDenied, KMS.Disabled, KMS.InvalidKeyUsage, KMS.InvalidState, KMS.NotFound, KMS.OptInRequired;
         // KmsAccessDenied and so on in JSON, KMSAccessDenied and so on of SNS
@@ -143,7 +143,7 @@ pub(crate) fn cause(code: &str) -> Option<Cause> {
 pub(crate) fn entry_fault(code: &str, sender_fault: bool) -> Fault {
     match cause(code) {
         Some(Cause::Content) if sender_fault => Fault::Message,
-        // a content code that the service takes the blame for contradicts itself: nothing to die for at once
+        // A content error that is marked as the fault of the service is retried, not permanent.
         Some(Cause::Content) => Fault::Passing,
         Some(Cause::Internal) => Fault::Either,
         Some(Cause::Trouble(trouble)) => Fault::Destination(trouble),

@@ -33,7 +33,7 @@ impl Failed {
                 let text = describe(&format!("{step}: HTTP {status}"), code, message);
                 Self { failure: Failure::Rejected { code: code.map(str::to_owned), status }, text }
             }
-            // a success that cannot be read is a service error to the SDK, or a response error where it was cut off
+            // The SDK reports an unreadable success as a service error, and a truncated one as a response error.
             SdkError::ServiceError(_) | SdkError::ResponseError(_) => Self::garbled(step, error),
             SdkError::TimeoutError(_) => Self::timed_out(step),
             SdkError::DispatchFailure(_) if is_of_credentials(error) && untrusted(error).is_none() => {
@@ -96,7 +96,7 @@ pub(super) fn untrusted(error: &(dyn Error + 'static)) -> Option<String> {
     causes(error).find(|text| text.starts_with(UNTRUSTED))
 }
 
-/// What a credential process or a profile holds is nobody's to log: of credentials nothing is said but that they are
+/// The output of a credential process and a profile must not be logged, so errors only say that credentials are
 /// missing.
 fn is_of_credentials(error: &(dyn Error + 'static)) -> bool {
     causes(error).any(|text| text.contains("credential") || text.contains("identity"))

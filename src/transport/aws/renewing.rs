@@ -15,7 +15,7 @@ use crate::model::outcome::Trouble;
 /// Keeps one client for all requests.
 ///
 /// The SDK renews what expires. It reads a credentials file once and keeps what it found, and whatever else does not expire
-/// for 15 minutes: keys that were replaced, or revoked before their time, would be used until somebody restarts.
+/// for 15 minutes: keys that were replaced, or revoked before their time, would be used until a restart.
 pub(crate) struct Renewing<C> {
     config: SdkConfig,
     make: Box<dyn Fn(&SdkConfig) -> C + Send + Sync>,
@@ -40,7 +40,7 @@ impl<C: Clone> Renewing<C> {
     pub(crate) async fn get(&self) -> C {
         if self.is_refused.load(Ordering::Acquire) {
             let _reading = self.reading.lock().await;
-            // a request that waited for the lock finds them read
+            // Another request may have reloaded them while this one waited for the lock.
             if self.is_refused.load(Ordering::Acquire) {
                 let fresh = load_in(self.config.region().cloned(), None).await;
                 let mut config = self.config.to_builder();
@@ -62,7 +62,7 @@ impl<C: Clone> Renewing<C> {
         response.unwrap_or_else(|_| Err(Failed::timed_out(operation))).inspect_err(|failed| self.learn_from(failed))
     }
 
-    /// If the credentials were not accepted, or there were none, the next request goes with others.
+    /// If the credentials were missing or rejected, the next request reloads them.
     pub(crate) fn learn_from(&self, failed: &Failed) {
         if request_fault(&failed.failure) == Fault::Destination(Trouble::Credentials) {
             self.is_refused.store(true, Ordering::Release);

@@ -4,11 +4,11 @@
 
 use std::collections::HashMap;
 
-use crate::transport::aws::classify::{Fault, entry_fault};
-use crate::transport::aws::failure::describe;
 use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::rejection::Rejection;
 use crate::telemetry::repeated::{Repeated, repeated};
+use crate::transport::aws::classify::{Fault, entry_fault};
+use crate::transport::aws::failure::describe;
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::publisher::aws::reply";
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn outcomes_come_in_the_order_of_the_request_with_the_words_of_their_own_entry() {
+    fn outcomes_follow_the_order_of_the_request() {
         let ids = ["0".to_owned(), "1".to_owned()];
         let published = |id: &str| Outcome::Published {
             broker_message_id: Some(format!("m{id}")),
@@ -170,7 +170,7 @@ mod tests {
 
     // P7
     #[test]
-    fn where_nothing_was_accepted_an_internal_error_is_an_outage_and_bad_content_is_still_bad() {
+    fn without_a_success_an_internal_error_is_an_outage() {
         let results = vec![refused("0", "InternalError", false), refused("1", "InvalidMessageContents", true)];
         assert_eq!(classes(&["0", "1", "2"], results), ["unavailable", "permanent", "unavailable"]);
         assert_eq!(classes(&["0", "1"], vec![]), ["unavailable", "unavailable"]);
@@ -178,7 +178,7 @@ mod tests {
 
     // P2 P3: it must not hold its queue up for ever, and no aggregate either
     #[test]
-    fn a_message_refused_for_its_content_by_a_fault_of_sqs_spends_its_attempts_even_alone() {
+    fn rejected_content_spends_attempts_despite_a_server_fault() {
         assert_eq!(classes(&["0"], vec![refused("0", "InvalidMessageContents", false)]), ["backoff"]);
     }
 
@@ -237,7 +237,7 @@ mod tests {
         }
 
         #[test]
-        fn neither_the_order_of_words_nor_those_on_what_was_not_sent_change_an_outcome(
+        fn reply_order_and_unknown_ids_change_no_outcome(
             (results, shuffled) in results(any_word()).prop_flat_map(|results| (Just(results.clone()), Just(results).prop_shuffle())),
         ) {
             let on_sent = shuffled.into_iter().filter(|(id, _)| SENT.contains(&id.as_str())).collect();

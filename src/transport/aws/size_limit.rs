@@ -7,8 +7,7 @@ use futures::future::{BoxFuture, Shared};
 
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
-use crate::validation::preflight;
-use crate::validation::MAX_BYTES;
+use crate::validation::{MAX_BYTES, preflight};
 
 /// The maximum message size in bytes, fetched on first use.
 pub(crate) struct SizeLimit<E> {

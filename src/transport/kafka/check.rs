@@ -10,7 +10,6 @@ use rdkafka::error::RDKafkaErrorCode as Code;
 use rdkafka::producer::{FutureProducer, Producer as _};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::publisher::Routes;
 use super::client::{Context, Topic, blocking};
 use super::fault::Fault;
 use super::group::Group;
@@ -20,9 +19,10 @@ use super::record::Record;
 use super::secrets::Secrets;
 use super::settings::{Cluster, Sasl, Subscription, topic_of};
 use crate::model::check::{COMPACTION, Check, State};
+use crate::publisher::Routes;
+use crate::store::Store;
 use crate::transport::KAFKA_PREFIX;
 use crate::validation::MAX_BYTES;
-use crate::store::Store;
 
 const CONNECTION: &str = "Kafka connection";
 const TOPIC: &str = "topic";

@@ -46,7 +46,8 @@ pub(super) async fn recorded(store: &Store, destination: &str) -> Result<Option<
 /// Does nothing if there is a record.
 #[cfg(feature = "kafka")]
 pub(super) async fn record(store: &Store, destination: &str, layout: &Layout) -> Result<(), StoreError> {
-    let query = sqlx::query_file!("src/transport/kafka/sql/layout_record.sql", destination, layout.cluster, layout.partitions);
+    let query =
+        sqlx::query_file!("src/transport/kafka/sql/layout_record.sql", destination, layout.cluster, layout.partitions);
     query.execute(store.executor()).await.map(drop).map_err(failed("record a topic's partition count"))
 }
 

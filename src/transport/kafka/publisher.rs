@@ -15,9 +15,6 @@ use rdkafka::producer::future_producer::Delivery;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::publisher::Routes;
-use crate::transport::Kind;
-use crate::transport::client::Client;
 use super::client::{Context, blocking};
 use super::fault::{Fault, is_rejection};
 use super::layout::{self, Layout, MAX_AGE};
@@ -26,12 +23,14 @@ use super::secrets::Secrets;
 use super::settings::{self, Cluster, check_name, topic_of};
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
-use crate::publisher::routes::Targets;
 use crate::publisher::rejection::Rejection;
-use crate::publisher::{Destination, Limits, Publisher};
-use crate::validation::preflight;
+use crate::publisher::routes::Targets;
+use crate::publisher::{Destination, Limits, Publisher, Routes};
 use crate::store::Store;
 use crate::telemetry::repeated::{Repeated, repeated};
+use crate::transport::Kind;
+use crate::transport::client::Client;
+use crate::validation::preflight;
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::kafka::publisher";
@@ -49,23 +48,6 @@ static NOT_RELOADED: Repeated = Repeated::new();
 ///
 /// A record's key is the aggregate id, and its value is the body. Kafka drops no duplicates, so a
 /// consumer without an inbox must drop them by the headers `outbox-source` and `outbox-id`.
-///
-/// ```no_run
-/// # async fn dispatch(store: ordered_outbox::Store) -> Result<(), Box<dyn std::error::Error>> {
-/// use ordered_outbox::publisher::Routes;
-/// use ordered_outbox::publisher::kafka::{Cluster, KafkaPublisher};
-/// use ordered_outbox::{Dispatcher, DispatcherConfig};
-/// # let stop = tokio_util::sync::CancellationToken::new();
-///
-/// let (config, source) = (DispatcherConfig::default(), store.source().await?);
-/// let cluster = Cluster::new(["kafka-1:9093", "kafka-2:9093"])?.with_tls();
-/// let routes = Routes::All("kafka:orders".to_owned());
-/// let publisher = KafkaPublisher::new(cluster, &routes, store.clone(), &source, config.publish_timeout)?;
-/// Dispatcher::new(store, publisher.clone(), config)?.run(stop).await?;
-/// publisher.close().await;
-/// # Ok(())
-/// # }
-/// ```
 #[derive(Clone)]
 pub struct KafkaPublisher(Arc<Shared>);
 

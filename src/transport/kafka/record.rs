@@ -20,10 +20,10 @@ use crate::binary::{self, BINARY_HEADER};
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::publisher::entry::entry;
-use crate::transport::KAFKA_PREFIX;
 use crate::publisher::rejection::Rejection;
-use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_BYTES, OUTBOX_ID};
 use crate::telemetry::repeated::{Repeated, repeated};
+use crate::transport::KAFKA_PREFIX;
+use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_BYTES, OUTBOX_ID};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::kafka::record";

@@ -28,12 +28,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Takes the bootstrap brokers, each as `HOST:PORT`.
+    /// Takes the bootstrap brokers, each as `HOST:PORT`. An item may be a list with commas.
     ///
     /// # Errors
     /// There is none, or one is malformed.
     pub fn new<'b>(brokers: impl IntoIterator<Item = &'b str>) -> Result<Self, KafkaError> {
-        let brokers: Vec<_> = brokers.into_iter().collect();
+        let brokers: Vec<_> = brokers.into_iter().flat_map(|list| list.split(',')).map(str::trim).collect();
         if brokers.is_empty() || !brokers.iter().all(|broker| is_broker(broker)) {
             return Err(KafkaError::new("the brokers are invalid: write each as HOST:PORT, without a scheme or login"));
         }

@@ -13,12 +13,12 @@ use super::error::SnsError;
 use super::subscription::Subscription;
 use super::subscriptions;
 use super::topic::{Attributes, Topics, reclassify_invalid_arn};
-use crate::transport::aws::failure::Failed;
-use crate::transport::aws::{has_authorities, load};
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::publisher::Destination;
-use crate::transport::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
 use crate::publisher::routes::{Routes, Targets};
+use crate::transport::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
+use crate::transport::aws::failure::Failed;
+use crate::transport::aws::{has_authorities, load};
 use crate::transport::sqs::SqsError;
 
 /// Messages a second that a topic takes, unless each group is deduplicated by itself. Source: the SNS developer guide, "High throughput
@@ -92,7 +92,7 @@ async fn topic(
     };
     let exists = check::exists::<Topics>(attributes.max_bytes());
     if !attributes.is_fifo() {
-        // skip the permission probe: without FIFO, its message would be accepted
+        // Skip the permission probe: without FIFO, its message would be accepted.
         return vec![region, exists, Check::problem(FIFO, &SnsError::StandardTopic(arn.to_owned()))];
     }
     let mut found = vec![

@@ -8,11 +8,11 @@ use super::error::SnsError;
 use super::exposure::Exposure;
 use super::topic::Topics;
 use super::{Shared, SnsPublisher};
+use crate::publisher::Destination;
+use crate::publisher::routes::{Routes, Targets};
+use crate::transport::aws::batches::Batches;
 use crate::transport::aws::renewing::Renewing;
 use crate::transport::aws::{has_authorities, load};
-use crate::publisher::Destination;
-use crate::transport::aws::batches::Batches;
-use crate::publisher::routes::{Routes, Targets};
 use crate::transport::sqs::{SqsError, check_source};
 
 /// Validates the configuration without contacting any destination.

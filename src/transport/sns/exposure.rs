@@ -8,12 +8,12 @@ use tokio::time::{Instant, timeout_at};
 
 use super::filter::attribute_names;
 use super::subscription::Subscription;
-use crate::transport::aws::renewing::Renewing;
 use crate::message::MessageId;
 use crate::publisher::Destination;
-use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
+use crate::transport::aws::renewing::Renewing;
+use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::publisher::sns::exposure";
@@ -86,14 +86,14 @@ pub(super) struct Exposure {
 
 impl Exposure {
     pub(super) fn new(topic: Destination, publish_timeout: Duration) -> Self {
-        // a lookup must never turn an accepted request into one that timed out
+        // A lookup must never turn an accepted request into one that timed out.
         let lookup_timeout = publish_timeout / 4;
         Self { topic, lookup_timeout, cached: Mutex::new(None), warnings: Repeated::new() }
     }
 
     /// The topic's filters, as far as they can be read in time.
     pub(super) async fn filters(&self, client: &Renewing<Client>) -> Filters {
-        // the lock is fair, so whoever holds it has an earlier deadline
+        // The lock is fair, so its holder has an earlier deadline.
         let deadline = Instant::now() + self.lookup_timeout;
         let mut cached = self.cached.lock().await;
         if let Some((filters, expires)) = &*cached
@@ -104,7 +104,7 @@ impl Exposure {
         let lookup = Box::pin(Filters::read(client, &self.topic));
         let mut filters = timeout_at(deadline, lookup).await.unwrap_or_default();
         if !filters.is_complete {
-            // a failed lookup is no evidence that a known filter is gone
+            // A failed lookup is no evidence that a known filter is gone.
             filters.attributes.extend(cached.take().into_iter().flat_map(|(known, _)| known.attributes));
             filters.attributes.sort_unstable();
             filters.attributes.dedup();

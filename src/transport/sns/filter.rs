@@ -15,7 +15,7 @@ pub(super) fn obstacle(policy: &str, aggregate_types: Option<&[String]>) -> Opti
     let policy: Map<String, Value> = serde_json::from_str(policy).ok()?;
     policy.iter().find_map(|(name, wanted)| {
         if name == "$or" {
-            // one of them has to pass
+            // One of them must match.
             let ways = wanted.as_array()?;
             let obstacles = ways.iter().map(|way| obstacle(&way.to_string(), aggregate_types));
             return obstacles.collect::<Option<Vec<_>>>()?.into_iter().next();

@@ -5,10 +5,10 @@ use futures::future::join_all;
 
 use super::filter::{attribute_names, obstacle};
 use super::subscription::Subscription;
-use crate::transport::aws::classify::{Cause, Failure, cause};
-use crate::transport::aws::failure::Failed;
 use crate::model::check::{Check, State};
 use crate::model::outcome::Trouble;
+use crate::transport::aws::classify::{Cause, Failure, cause};
+use crate::transport::aws::failure::Failed;
 use crate::transport::sqs::subscribed;
 use crate::validation::OUTBOX_ID;
 
@@ -65,7 +65,7 @@ pub(super) fn unread(failed: &Failed) -> Check {
     let is_denied = matches!(&failed.failure, Failure::Rejected { code: Some(code), .. }
         if cause(code) == Some(Cause::Trouble(Trouble::Access)));
     if is_denied {
-        // a dispatcher does without
+        // A dispatcher does not need this permission.
         let finding = "access to the subscriptions is denied: allow sns:ListSubscriptionsByTopic and sns:GetSubscriptionAttributes, or check \
                        with credentials that have them";
         return Check::new(SUBSCRIPTIONS, State::Warning, finding);

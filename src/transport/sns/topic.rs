@@ -10,18 +10,18 @@ use aws_sdk_sns::types::{MessageAttributeValue, PublishBatchRequestEntry};
 
 use super::client::endpoint;
 use super::error::SnsError;
-use crate::transport::aws::classify::Failure;
-use crate::transport::aws::failure::Failed;
-use crate::transport::aws::renewing::Renewing;
 use crate::message::Message;
 use crate::model::outcome::Trouble;
 use crate::publisher::Destination;
-use crate::transport::aws::batches::Service;
 use crate::publisher::entry::Entry;
+use crate::publisher::rejection::Rejection;
+use crate::transport::aws::batches::Service;
+use crate::transport::aws::classify::Failure;
+use crate::transport::aws::failure::Failed;
 use crate::transport::aws::max_bytes;
+use crate::transport::aws::renewing::Renewing;
 use crate::transport::aws::reply::EntryResult;
 use crate::transport::aws::size_limit::{SizeLimit, Unusable};
-use crate::publisher::rejection::Rejection;
 use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE};
 
 #[derive(Clone)]
@@ -89,7 +89,7 @@ impl Service for Topics {
             self.client.learn_from(&failed);
             failed
         })?;
-        // without a name nobody knows which entry is meant, and without an id nothing was taken
+        // A result needs the id of its entry, and a message id to count as accepted.
         let accepted = reply.successful.unwrap_or_default().into_iter().filter_map(|entry| {
             Some((entry.id?, EntryResult::Accepted { message_id: entry.message_id?, sequence: entry.sequence_number }))
         });
@@ -116,7 +116,7 @@ pub(super) fn reclassify_invalid_arn(failed: Failed) -> Failed {
 fn of_sns(entry: Entry, safe_attributes: bool) -> Result<PublishBatchRequestEntry, BuildError> {
     let attributes = entry.attributes.into_iter().map(|attribute| {
         let value = MessageAttributeValue::builder();
-        // the three type names are equally long, so the size that was checked still holds
+        // The three type names are equally long, so the size that was checked still holds.
         let value = if !safe_attributes {
             value.data_type(attribute.kind).string_value(attribute.value)
         } else if is_unsafe(&attribute.value) {
@@ -176,7 +176,7 @@ pub(super) fn is_unsafe(value: &str) -> bool {
 /// The names of the attributes of this message whose values are unsafe.
 pub(super) fn unsafe_attributes(message: &Message) -> Vec<String> {
     let own = [(EVENT_TYPE, &message.event_type), (AGGREGATE_TYPE, &message.aggregate_type)];
-    // a message with malformed headers is never sent
+    // A message with malformed headers is never sent.
     let headers = message.headers().unwrap_or_default();
     let all = own.into_iter().chain(headers.iter().map(|(name, value)| (name.as_str(), value)));
     all.filter(|(_, value)| is_unsafe(value)).map(|(name, _)| name.to_owned()).collect()

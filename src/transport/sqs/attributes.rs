@@ -15,9 +15,9 @@ use crate::validation::MAX_BYTES;
 pub(crate) struct Attributes(HashMap<QueueAttributeName, String>);
 
 impl Attributes {
-    /// `settings`: where to ask, and how long to wait.
+    /// `settings` has the endpoint and the timeouts.
     pub(crate) async fn read(client: &Client, url: &str, settings: Builder) -> Result<Self, Failed> {
-        // All, because AWS answers an error to a standard queue that is asked for FifoQueue by name
+        // Request all, because a standard queue rejects a request for FifoQueue by name.
         let request = client.get_queue_attributes().queue_url(url).attribute_names(QueueAttributeName::All);
         let sent = request.customize().config_override(settings).send();
         let reply = sent.await.map_err(|error| Failed::of("GetQueueAttributes", &error))?;

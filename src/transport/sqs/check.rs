@@ -15,13 +15,12 @@ use super::endpoint::Endpoints;
 use super::error::SqsError;
 use super::queue::Queues;
 use super::url::{QueueUrl, shown};
-use crate::transport::aws::failure::Failed;
-use crate::transport::aws::load;
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
 use crate::proxy::Proxy;
-use crate::transport::aws::MAX_ENTRIES;
-use crate::transport::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
 use crate::publisher::routes::Routes;
+use crate::transport::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
+use crate::transport::aws::failure::Failed;
+use crate::transport::aws::{MAX_ENTRIES, load};
 
 /// Requests a second that a FIFO queue takes for each kind of them, high throughput mode aside. Source: the SQS developer
 /// guide, "Amazon SQS message quotas".
@@ -107,7 +106,7 @@ async fn queue(
     let endpoint = endpoint.as_deref();
     let region = match check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, &parsed) {
         Ok(region) => Check::ok(REGION, region + &elsewhere(url, endpoint)),
-        // another region has no such queue, or another one of the same name
+        // Another region has no such queue, or another one of the same name.
         Err(error) => return vec![Check::problem(REGION, &error)],
     };
     let Some(client) = client else {
@@ -122,7 +121,7 @@ async fn queue(
     };
     let exists = check::exists::<Queues>(attributes.max_bytes());
     if !attributes.is_fifo() {
-        // skip the permission probe: without FIFO, its message would be accepted
+        // Skip the permission probe: without FIFO, its message would be accepted.
         return vec![region, exists, Check::problem(FIFO, &SqsError::StandardQueue(url.to_owned()))];
     }
     let (account, name) = url.rsplit_once('/').unwrap_or_default();

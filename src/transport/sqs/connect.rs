@@ -9,11 +9,11 @@ use super::error::SqsError;
 use super::queue::{Queue, Queues};
 use super::url::{QueueUrl, shown};
 use super::{Shared, SqsPublisher};
+use crate::publisher::Destination;
+use crate::publisher::routes::{Routes, Targets};
+use crate::transport::aws::batches::Batches;
 use crate::transport::aws::renewing::Renewing;
 use crate::transport::aws::{has_authorities, load};
-use crate::publisher::Destination;
-use crate::transport::aws::batches::Batches;
-use crate::publisher::routes::{Routes, Targets};
 use crate::validation::preflight::is_source;
 
 /// Validates the configuration without contacting any destination.

@@ -40,7 +40,7 @@ impl Endpoints {
         Self { configured: None, of_region: resolved.ok().map(|endpoint| endpoint.url().to_owned()) }
     }
 
-    /// Whether every request goes to one endpoint, whatever URLs say.
+    /// Whether a configured endpoint overrides the hosts of queue URLs.
     pub(crate) const fn is_configured(&self) -> bool {
         self.configured.is_some()
     }
@@ -51,7 +51,7 @@ impl Endpoints {
         self.configured.or(self.of_region)
     }
 
-    /// The endpoint for this queue. `None`: the SDK knows none, and says why when it is asked to send.
+    /// The endpoint for this queue. `None`: the SDK cannot resolve one, and reports why at the first request.
     pub(crate) fn of_queue(&self, queue: &QueueUrl) -> Option<String> {
         self.configured.clone().or_else(|| queue.endpoint().map(str::to_owned)).or_else(|| self.of_region.clone())
     }
@@ -71,10 +71,10 @@ pub(crate) fn at(endpoint: Option<&str>) -> Builder {
     }
 }
 
-/// Hears what the SDK resolves an endpoint by, and ends the request there.
+/// Records the parameters by which the SDK resolves an endpoint, and then aborts the request.
 ///
-/// The endpoint can be configured by two variables and at two places of a profile. The SDK reads them all, and shows nobody
-/// but those who take part in a request.
+/// The endpoint can be configured by two variables and at two places of a profile. The SDK reads them all, but exposes
+/// the result only to an interceptor.
 #[derive(Clone, Debug, Default)]
 struct Listener(Arc<OnceLock<Params>>);
 
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn any_other_host_of_a_url_is_its_endpoint_whatever_the_environment_asks_of_standard_ones() {
+    async fn a_custom_host_is_its_own_endpoint() {
         for params in [Params::builder(), Params::builder().use_fips(true).use_dual_stack(true)] {
             assert_eq!(endpoint(params, VPC).await, "https://vpce-0a-1b.sqs.eu-west-1.vpce.amazonaws.com");
         }

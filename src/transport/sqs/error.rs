@@ -1,8 +1,8 @@
 //! Configuration and connection errors. Each message includes a remedy.
 
+use crate::model::outcome::Trouble;
 use crate::transport::aws::classify::{Cause, Failure, cause};
 use crate::transport::aws::failure::{Failed, remedy};
-use crate::model::outcome::Trouble;
 use crate::validation::preflight::MAX_SOURCE_BYTES;
 
 const NETWORK: &str = "check network, region and AWS_ENDPOINT_URL_SQS";

@@ -10,15 +10,15 @@ use aws_sdk_sqs::types::{MessageAttributeValue, SendMessageBatchRequestEntry};
 use super::attributes::Attributes;
 use super::endpoint::at;
 use super::error::SqsError;
-use crate::transport::aws::failure::Failed;
-use crate::transport::aws::renewing::Renewing;
 use crate::model::outcome::Trouble;
 use crate::publisher::Destination;
-use crate::transport::aws::batches::Service;
 use crate::publisher::entry::Entry;
+use crate::publisher::rejection::Rejection;
+use crate::transport::aws::batches::Service;
+use crate::transport::aws::failure::Failed;
+use crate::transport::aws::renewing::Renewing;
 use crate::transport::aws::reply::EntryResult;
 use crate::transport::aws::size_limit::{SizeLimit, Unusable};
-use crate::publisher::rejection::Rejection;
 
 pub(super) struct Queues {
     pub(super) client: Arc<Renewing<Client>>,

@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use self::drain::Drain;
-use crate::inbox::receiving::{Pause, ReceiverError, check_storing};
 use self::pipeline::Pipeline;
 use self::queue::{Inbound, SOURCE_QUEUE};
 use crate::inbox::Received;
+use crate::inbox::receiving::{Pause, ReceiverError, check_storing};
 use crate::model::check::Check;
-use crate::transport::sqs::SqsError;
 use crate::store::Store;
 use crate::telemetry::health::Health;
+use crate::transport::sqs::SqsError;
 
 mod budget;
 mod drain;
@@ -142,4 +142,3 @@ impl Receiver {
         Box::pin(Pipeline::new(self.store, self.queue, self.visibility_timeout, pause, drain).run(&stop)).await
     }
 }
-

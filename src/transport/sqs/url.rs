@@ -110,7 +110,7 @@ fn looks_like_a_region(text: &str) -> bool {
 pub(crate) fn shown(url: &str) -> String {
     let url = url.split(['?', '#']).next().unwrap_or_default();
     let (scheme, rest) = url.split_once("://").map_or(("", url), |(scheme, rest)| (scheme, rest));
-    // the last one: a password that was not escaped can hold a slash or an @
+    // Split at the last one, since an unescaped password can contain `/` or `@`.
     let rest = rest.rsplit_once('@').map_or(rest, |(_, rest)| rest);
     if scheme.is_empty() { rest.to_owned() } else { format!("{scheme}://{rest}") }
 }

@@ -121,7 +121,7 @@ fn an_attribute_value_is_neither_empty_nor_of_other_characters() {
 }
 
 #[test]
-fn a_message_may_be_as_large_as_the_queue_takes_and_not_a_byte_larger() {
+fn the_size_limit_is_exact() {
     let mut message = message(&[("trace", "é")]);
     let rest = least_size(&message) - message.payload.len();
     message.payload = "1".repeat(LIMIT - rest);
@@ -169,7 +169,7 @@ proptest! {
 }
 
 #[test]
-fn the_time_of_creation_is_sent_where_that_costs_no_header_and_does_not_make_the_message_too_large() {
+fn created_at_is_sent_only_if_it_fits() {
     let has_room = |message: &Message, limit| has_room_for_created_at(message, &check(message, limit).unwrap(), limit);
     let names: Vec<_> = (0..7).map(|n| format!("h{n}")).collect();
     let headers: Vec<_> = names.iter().map(|name| (name.as_str(), "v")).collect();

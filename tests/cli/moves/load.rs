@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::Stdio;
 
-use ordered_outbox::{Store, consumer};
+use ordered_outbox::{Store, without_inbox};
 use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
 
@@ -105,7 +105,7 @@ async fn an_aggregate_that_moves_there_and_back_arrives_whole_and_in_order() {
     let mut tx = shards[0].store.pool().begin().await.unwrap();
     let mut applied = BTreeMap::<_, Vec<usize>>::new();
     for message in queue.receive_all().await {
-        if consumer::is_new(&mut tx, &message.group, message.outbox_id()).await.unwrap() {
+        if without_inbox::is_new(&mut tx, &message.group, message.outbox_id()).await.unwrap() {
             applied.entry(message.group).or_default().push(message.attributes["event-type"].1.parse().unwrap());
         }
     }

@@ -1,5 +1,6 @@
 //! A handler that fails for every aggregate.
 
+use ordered_outbox::internals;
 use test_support::{Postgres, expire_leases, request};
 
 use super::{HANG, MS, REFUSED, Scene};
@@ -43,7 +44,7 @@ async fn a_crash_kills_only_messages_of_queues() {
         scene.script.has_queue = true;
         scene.add(5, 200).await;
         scene.add_to("queue", 1, 500).await;
-        scene.store.claim(&request("crashed", 10)).await.unwrap();
+        internals::claim(&scene.store, &request("crashed", 10)).await.unwrap();
         expire_leases(&scene.store).await;
         let running = scene.start();
         scene.until(5, "status = 'done' AND attempts = 1").await;

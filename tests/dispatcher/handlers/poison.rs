@@ -1,5 +1,6 @@
 //! Messages that fail while their handler works.
 
+use ordered_outbox::operator::Action;
 use ordered_outbox::store::HoldKind;
 use test_support::{Postgres, eventually, seed};
 
@@ -172,8 +173,11 @@ async fn a_lone_failing_message_can_be_found_and_skipped() {
     let running = scene.start();
     scene.more_requests(10).await;
     let id = scene.store.failing().await.unwrap()[0].id;
-    assert!(scene.store.skip(2, "ann", "it has not failed").await.is_err());
-    eventually("skipped between two tries", || async { scene.store.skip(id, "ann", "obsolete").await.is_ok() }).await;
+    assert!(Action::skip("ann", "it has not failed").apply(&scene.store, 2).await.is_err());
+    eventually("skipped between two tries", || async {
+        Action::skip("ann", "obsolete").apply(&scene.store, id).await.is_ok()
+    })
+    .await;
     scene.healthy_are_done().await;
     assert_eq!(running.stop().await.dead, 0);
     assert_eq!(scene.count("id::text IN (SELECT name FROM outbox_audit WHERE action = 'skip')").await, 1);

@@ -1,7 +1,7 @@
 //! The idempotency key changes only when an operator retries a gate or replaces a message.
 
 use ordered_outbox::operator::Action;
-use test_support::execute;
+use test_support::{execute, replacement};
 
 use super::Scene;
 
@@ -23,11 +23,11 @@ async fn only_a_handler_sees_revisions() {
     let running = scene.start();
     scene.until(2, "status = 'dead'").await;
     for id in [1, 2] {
-        scene.store.retry(id, "ann", None).await.unwrap();
+        Action::retry("ann", None).apply(&scene.store, id).await.unwrap();
     }
     scene.until(2, "status = 'dead'").await;
     scene.set_outage(Some(500));
-    scene.store.replace(1, "[]", "ann", "corrected").await.unwrap();
+    replacement("[]", "ann", "corrected").apply(&scene.store, 1).await.unwrap();
     scene.more_requests(3).await;
     running.stop().await;
     assert_eq!(keys(&scene, 1), ["shop-1", "shop-1-r1", "shop-1-r2"]);

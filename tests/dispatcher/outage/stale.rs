@@ -4,8 +4,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use ordered_outbox::Publisher as _;
+use ordered_outbox::internals::{self, Settlement};
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{Finalize, Finalized};
+use ordered_outbox::store::Finalized;
 
 use super::{Outbox, QUEUE, quick};
 use test_support::{eventually, expire_leases, ids, request, rows};
@@ -15,13 +16,13 @@ fn order(outbox: &Outbox) -> Vec<(i64, bool)> {
 }
 
 #[tokio::test]
-async fn a_worker_that_thaws_behind_its_successor_sends_a_duplicate_that_is_dropped_and_its_finalize_is_refused() {
+async fn a_thawed_workers_duplicate_is_dropped_and_fenced() {
     let outbox = Outbox::new().await;
     let publisher = outbox.publisher(quick().publish_timeout).await;
     outbox.seed(1, 2).await;
     // A claims 1 and is frozen before its send
     let mut a = outbox.store.session();
-    let claimed = a.claim(&request("A", 10)).await.unwrap().messages;
+    let claimed = internals::claim_in(&mut a, &request("A", 10)).await.unwrap().messages;
     assert_eq!(ids(&claimed), [1]);
     expire_leases(&outbox.store).await;
     // B takes over and sends 1 and 2
@@ -40,7 +41,7 @@ async fn a_worker_that_thaws_behind_its_successor_sends_a_duplicate_that_is_drop
         Verdict::Backoff { delay: Duration::ZERO, error: "too late".into() },
         Verdict::Defer { delay: Duration::ZERO, error: "too late".into() },
     ] {
-        let finalized = a.finalize(&[Finalize::new(&claimed[0], verdict)]).await.unwrap();
+        let finalized = internals::finalize_in(&mut a, &[Settlement::tried(&claimed[0], verdict)]).await.unwrap();
         assert_eq!(finalized, [Finalized::LeaseLost]);
     }
     assert_eq!(rows(&outbox.store).await, before);
@@ -88,8 +89,7 @@ impl Drop for Frozen {
 }
 
 #[tokio::test]
-async fn a_request_of_a_frozen_process_that_arrives_behind_its_successors_is_a_duplicate_and_its_finalize_is_counted_as_lost()
- {
+async fn a_frozen_process_sends_a_duplicate_and_loses_its_lease() {
     let outbox = Outbox::new().await;
     outbox.seed(1, 2).await;
     let mut door = outbox.sqs.hold_next();

@@ -1,6 +1,6 @@
 //! `check` runs the real statements.
 
-use ordered_outbox::{Check, State, Store};
+use ordered_outbox::{Check, State, Store, internals};
 
 use super::{run, troubles};
 use test_support::{Database, Postgres, expire_leases, request, seed};
@@ -15,7 +15,7 @@ async fn no_row_or_sequence_is_touched() {
         let database = Database::on(postgres).await;
         let store = database.store().await;
         seed(&store, &[("a", "e"), ("b", "e"), ("b", "e"), ("c", "e")]).await;
-        store.claim(&request("w", 1)).await.unwrap();
+        internals::claim(&store, &request("w", 1)).await.unwrap();
         expire_leases(&store).await;
         run(&store, "UPDATE outbox SET status = 'done', done_at = now() WHERE aggregate_id = 'c'").await;
         // Even an INSERT of no rows would now move both sequences.

@@ -1,6 +1,6 @@
 //! Changes to a consumer's schema are reported.
 
-use ordered_outbox::consumer::SCHEMA;
+use ordered_outbox::without_inbox::SCHEMA;
 
 use super::fixture::Fixture;
 use test_support::Postgres;

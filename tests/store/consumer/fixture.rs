@@ -1,7 +1,7 @@
 //! A consumer's database, and short ways to use it.
 
 use ordered_outbox::Store;
-use ordered_outbox::consumer::{self, Arrival, Assignment, Delivery, Refusal, Resolution};
+use ordered_outbox::without_inbox::{self, Arrival, Assignment, Delivery, Refusal, Resolution};
 use sqlx::{AssertSqlSafe, PgPool};
 
 use test_support::{Database, Postgres};
@@ -32,7 +32,7 @@ pub(super) struct Fixture {
 
 impl Fixture {
     pub(super) async fn new() -> Self {
-        Self::with(Postgres::Latest, consumer::SCHEMA).await
+        Self::with(Postgres::Latest, without_inbox::SCHEMA).await
     }
 
     pub(super) async fn with(postgres: Postgres, schema: &str) -> Self {
@@ -52,7 +52,7 @@ impl Fixture {
     }
 
     pub(super) async fn begin(&self, consumer: &str, delivery: &Delivery) -> Result<Arrival<'static>, sqlx::Error> {
-        consumer::deduplicate(self.pool.begin().await.unwrap(), consumer, delivery).await
+        without_inbox::deduplicate(self.pool.begin().await.unwrap(), consumer, delivery).await
     }
 
     pub(super) async fn receive_as(&self, consumer: &str, delivery: &Delivery) -> String {
@@ -81,13 +81,13 @@ impl Fixture {
 
     pub(super) async fn is_new(&self, aggregate_id: &str, id: i64) -> bool {
         let mut tx = self.pool.begin().await.unwrap();
-        let is_new = consumer::is_new(&mut tx, aggregate_id, id).await.unwrap();
+        let is_new = without_inbox::is_new(&mut tx, aggregate_id, id).await.unwrap();
         tx.commit().await.unwrap();
         is_new
     }
 
     pub(super) async fn admitted(&self) -> Vec<Delivery> {
-        consumer::admitted(&self.pool, "billing").await.unwrap()
+        without_inbox::admitted(&self.pool, "billing").await.unwrap()
     }
 
     /// Id, cause and state of each unresolved message.

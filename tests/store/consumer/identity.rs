@@ -1,6 +1,6 @@
 //! Consumer, source, aggregate type and aggregate id each keep marks apart.
 
-use ordered_outbox::consumer;
+use ordered_outbox::without_inbox;
 
 use super::fixture::{Fixture, delivery, order};
 use test_support::Postgres;
@@ -67,7 +67,7 @@ async fn a_missing_argument_is_named() {
 #[tokio::test]
 async fn a_consumer_needs_only_execute_on_two_functions() {
     for (postgres, _) in Postgres::all() {
-        let (role, schema) = (format!("outbox_test_{:016x}", rand::random::<u64>()), consumer::SCHEMA);
+        let (role, schema) = (format!("outbox_test_{:016x}", rand::random::<u64>()), without_inbox::SCHEMA);
         let script = format!(
             "BEGIN; CREATE SCHEMA m; SET LOCAL search_path = m; {schema}
              CREATE ROLE {role}; GRANT USAGE ON SCHEMA m TO {role};

@@ -1,7 +1,7 @@
 //! Late and unknown messages, from their arrival to their resolution.
 
 use ordered_outbox::State;
-use ordered_outbox::consumer::{self, Refusal, Resolution};
+use ordered_outbox::without_inbox::{self, Refusal, Resolution};
 
 use super::fixture::{Fixture, order};
 
@@ -30,7 +30,7 @@ async fn a_message_behind_its_successor_is_listed_once() {
 async fn an_admitted_message_is_applied_once() {
     let db = with_admitted_message().await;
     assert_eq!(db.admitted().await, [order(2)]);
-    assert_eq!(consumer::admitted(&db.pool, "shipping").await.unwrap(), []);
+    assert_eq!(without_inbox::admitted(&db.pool, "shipping").await.unwrap(), []);
     assert_eq!(db.race(&order(2), db.receive([order(2)])).await, "duplicate");
     assert_eq!(db.listed().await, "");
     assert_eq!(db.count("outbox_consumer_late WHERE message IS NOT NULL").await, 0);

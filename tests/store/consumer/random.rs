@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use ordered_outbox::consumer::{self, Assignment, Delivery, LateMessage, Resolution};
+use ordered_outbox::without_inbox::{self, Assignment, Delivery, LateMessage, Resolution};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
@@ -65,7 +65,7 @@ impl World {
                 }));
             }
         }
-        let (db, rng) = (Fixture::with(postgres, consumer::SCHEMA).await, StdRng::seed_from_u64(seed));
+        let (db, rng) = (Fixture::with(postgres, without_inbox::SCHEMA).await, StdRng::seed_from_u64(seed));
         let (last_ids, truth, backup, results) = Default::default();
         Self { db, rng, last_ids, queues, truth, backup, results }
     }
@@ -83,7 +83,7 @@ impl World {
             34..37 => self.resolve().await,
             37 => self.db.execute(&format!("DELETE FROM outbox_consumer_ids WHERE id % 3 = {}", at % 3)).await,
             38..42 => {
-                for delivery in consumer::admitted(&self.db.pool, consumer).await.unwrap() {
+                for delivery in without_inbox::admitted(&self.db.pool, consumer).await.unwrap() {
                     self.receive(consumer, &delivery).await;
                 }
             }
@@ -214,7 +214,7 @@ async fn every_message_ends_applied_once_waiting_or_reported() {
 #[tokio::test]
 async fn old_and_new_replicas_apply_nothing_twice() {
     for (seed, postgres) in seeds() {
-        let (db, mut rng) = (Fixture::with(postgres, consumer::SCHEMA).await, StdRng::seed_from_u64(seed));
+        let (db, mut rng) = (Fixture::with(postgres, without_inbox::SCHEMA).await, StdRng::seed_from_u64(seed));
         db.assign("billing", Assignment::Source("shop-1")).await;
         let mut applied = BTreeSet::new();
         for step in 0..150 {

@@ -1,6 +1,6 @@
 //! Messages whose deduplication id, and with it their source, was replaced by a dead-letter queue.
 
-use ordered_outbox::consumer::{self, Resolution};
+use ordered_outbox::without_inbox::{self, Resolution};
 use sqlx::Executor as _;
 
 use super::fixture::{Fixture, delivery, order, redriven};
@@ -74,6 +74,6 @@ async fn a_stale_snapshot_cannot_apply_a_redriven_copy() {
     let mut tx = db.pool.begin().await.unwrap();
     tx.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1").await.unwrap();
     db.receive([order(2)]).await;
-    let error = consumer::deduplicate(tx, "billing", &redriven(order(2))).await.unwrap_err();
+    let error = without_inbox::deduplicate(tx, "billing", &redriven(order(2))).await.unwrap_err();
     assert_eq!(error.as_database_error().unwrap().code().unwrap(), "40001");
 }

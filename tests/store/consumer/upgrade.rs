@@ -1,6 +1,6 @@
 //! From the legacy form to the new one, and back. `released/` has the SQL as it was released.
 
-use ordered_outbox::consumer::{self, Assignment, Refusal, Resolution};
+use ordered_outbox::without_inbox::{self, Assignment, Refusal, Resolution};
 
 use super::fixture::{Fixture, delivery, order};
 use test_support::Postgres;
@@ -19,14 +19,14 @@ async fn migrated() -> Fixture {
 
 #[test]
 fn the_legacy_table_is_as_released() {
-    assert_eq!(consumer::TABLE, RELEASED_TABLE);
+    assert_eq!(without_inbox::TABLE, RELEASED_TABLE);
 }
 
 #[tokio::test]
 async fn the_legacy_function_returns_what_the_released_one_does() {
     for (postgres, _) in Postgres::all() {
         let released = Fixture::with(postgres, RELEASED_SCHEMA).await;
-        let current = Fixture::with(postgres, &[RELEASED_TABLE, consumer::SCHEMA].concat()).await;
+        let current = Fixture::with(postgres, &[RELEASED_TABLE, without_inbox::SCHEMA].concat()).await;
         for _ in 0..2 {
             for id in [i64::MIN, -1, 0, 0, 4, 4, 2, 9, 4, i64::MAX, 1] {
                 assert_eq!(current.consume("", id).await, released.consume("", id).await, "{id}");
@@ -42,7 +42,7 @@ async fn the_legacy_function_returns_what_the_released_one_does() {
 #[tokio::test]
 async fn released_grants_survive_a_migration_by_another_role() {
     for (postgres, _) in Postgres::all() {
-        let (role, schema) = (format!("outbox_test_{:016x}", rand::random::<u64>()), consumer::SCHEMA);
+        let (role, schema) = (format!("outbox_test_{:016x}", rand::random::<u64>()), without_inbox::SCHEMA);
         let is_new = include_str!("../../../src/without_inbox/consume.sql").replace("$1", "'a'").replace("$2", "3");
         let script = format!(
             "BEGIN; CREATE ROLE {role}; CREATE ROLE {role}_sql; CREATE ROLE {role}_rust;
@@ -61,7 +61,7 @@ async fn released_grants_survive_a_migration_by_another_role() {
 async fn a_repeated_migration_does_not_wait_for_consumers() {
     let db = Fixture::new().await;
     let _applying = db.begin("billing", &order(1)).await.unwrap();
-    db.execute(&format!("SET LOCAL lock_timeout = '5s'; {}", consumer::SCHEMA)).await;
+    db.execute(&format!("SET LOCAL lock_timeout = '5s'; {}", without_inbox::SCHEMA)).await;
 }
 
 #[tokio::test]

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use ordered_outbox::internals::{claim_for_handler, claim_live};
+use ordered_outbox::internals::{self, Settlement, claim_for_handler, claim_live};
 use ordered_outbox::operator::{Action, OperatorError};
 use ordered_outbox::outcome::Verdict;
 use ordered_outbox::store::{
-    AnswerError, ClaimRequest, Extension, Finalize, Finalized, HoldError, HoldKind, Look, NewContents, Release, Repair,
+    Answer, AnswerError, ClaimRequest, Extension, Finalized, HoldError, HoldKind, Look, NewContents, Repair,
 };
 use ordered_outbox::{Message, MessageId, Store};
+use test_support::{LEASE, request, seed};
 
 use crate::claim_lone::at_the_tail;
-use test_support::{LEASE, request, seed};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Operation {
@@ -35,7 +35,7 @@ pub(crate) enum Operation {
     Reap,
     Retry,
     Replace,
-    /// A replacement through `outbox_repair`.
+    /// A  through `outbox_repair`.
     Repair,
     Skip,
     Hold,
@@ -111,7 +111,7 @@ impl Operation {
         let (aggregate, head) = (subject.aggregate.as_str(), subject.head);
         match self {
             Self::Claim | Self::TakeOver => {
-                store.claim(&claim(self == Self::TakeOver)).await.unwrap();
+                internals::claim(store, &claim(self == Self::TakeOver)).await.unwrap();
             }
             Self::ClaimLone => {
                 claim_live(store, &at_the_tail(claim(false))).await.unwrap();
@@ -123,17 +123,19 @@ impl Operation {
                 let after = subject.lane.last().unwrap().id;
                 // `gates.sql` reads from the owner which messages the extension may follow.
                 let request = request(&format!("+{}", if subject.is_leased { after } else { 0 }), 100);
-                store
-                    .session()
-                    .extend(&request, &[Extension { after, owner: "setup".into(), rows: 10 }])
-                    .await
-                    .unwrap();
+                internals::extend_in(
+                    &mut store.session(),
+                    &request,
+                    &[Extension { after, owner: "setup".into(), rows: 10 }],
+                )
+                .await
+                .unwrap();
             }
             Self::ReleaseLost => {
-                store.give_back(&["setup".into()], LEASE).await.unwrap();
+                internals::release_lost(store, &["setup".into()], LEASE).await.unwrap();
             }
             Self::Deliver => {
-                let heads = store.claim(&request("actor", 100)).await.unwrap().messages;
+                let heads = internals::claim(store, &request("actor", 100)).await.unwrap().messages;
                 return finalize(store, &heads).await;
             }
             Self::Park => {
@@ -141,21 +143,21 @@ impl Operation {
             }
             Self::Finalize => return finalize(store, &subject.lane).await,
             Self::Kill => {
-                let dead = Finalize::new(&subject.lane[0], Verdict::Dead { error: "broken".into() });
-                return unless_busy(&store.finalize(&[dead]).await.unwrap());
+                let dead = Settlement::tried(&subject.lane[0], Verdict::Dead { error: "broken".into() });
+                return unless_busy(&internals::finalize(store, &[dead]).await.unwrap());
             }
             Self::Release => {
-                let lane: Vec<_> = subject.lane.iter().map(Release::new).collect();
-                return unless_busy(&store.release(&lane).await.unwrap());
+                let lane: Vec<_> = subject.lane.iter().map(Settlement::untried).collect();
+                return unless_busy(&internals::release(store, &lane).await.unwrap());
             }
             Self::Reap => {
-                store.reap(request("", 1).max_attempts, 100).await.unwrap();
+                internals::reap(store, request("", 1).max_attempts, 100).await.unwrap();
             }
             Self::Retry => {
-                answered(store.retry(head, "ann", None).await);
+                answered(internals::resolve_one(store, head, Answer::Retry).await);
             }
             Self::Replace => {
-                answered(store.replace(head, "{}", "ann", "it was wrong").await);
+                answered(internals::resolve_one(store, head, Answer::Replace("{}")).await);
             }
             Self::Repair => {
                 let mut repair = Repair::default();
@@ -167,7 +169,7 @@ impl Operation {
                 assert!(!has_failed, "{result:?}");
             }
             Self::Skip => {
-                if answered(store.skip(head, "ann", "not needed").await) {
+                if answered(internals::resolve_one(store, head, Answer::Skip).await) {
                     return Outcome { skipped: Some(head), ..Outcome::default() };
                 }
             }
@@ -205,12 +207,12 @@ async fn finalize(store: &Store, lane: &[Message]) -> Outcome {
     let verdicts: Vec<_> = lane
         .iter()
         .enumerate()
-        .map(|(nth, message)| Finalize {
-            ends_lane: nth + 1 == lane.len(),
-            ..Finalize::new(message, Verdict::Done { broker_message_id: None, broker_sequence: None })
+        .map(|(nth, message)| {
+            let done = Verdict::Done { broker_message_id: None, broker_sequence: None };
+            Settlement::tried(message, done).ending_lane(nth + 1 == lane.len())
         })
         .collect();
-    let answers = store.finalize(&verdicts).await.unwrap();
+    let answers = internals::finalize(store, &verdicts).await.unwrap();
     let sent = lane.iter().zip(&answers).filter(|(_, answer)| **answer == Finalized::Finalized);
     Outcome { sent: sent.map(|(message, _)| message.id).collect(), ..unless_busy(&answers) }
 }

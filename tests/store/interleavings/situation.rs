@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ordered_outbox::internals::{self, Settlement};
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{ClaimRequest, Finalize, Finalized, HoldKind, Release};
+use ordered_outbox::store::{ClaimRequest, Finalized, HoldKind};
 use ordered_outbox::{Message, Store};
 
 use super::operation::Subject;
@@ -60,10 +61,10 @@ impl Situation {
         }
         let rows = if matches!(self, Self::Leased | Self::Expired) { 3 } else { 2 };
         let request = ClaimRequest { run_length: rows, ..request("setup", rows) };
-        let mut lane = store.claim(&request).await.unwrap().messages;
+        let mut lane = internals::claim(store, &request).await.unwrap().messages;
         let sent = Verdict::Done { broker_message_id: None, broker_sequence: None };
-        let sent = Finalize { ends_lane: false, ..Finalize::new(&lane.remove(0), sent) };
-        assert_eq!(store.finalize(&[sent]).await.unwrap(), [Finalized::Finalized]);
+        let sent = Settlement::tried(&lane.remove(0), sent).ending_lane(false);
+        assert_eq!(internals::finalize(store, &[sent]).await.unwrap(), [Finalized::Finalized]);
         match self {
             Self::Waiting | Self::Lone | Self::Parked => release(store, &lane).await,
             Self::Leased | Self::LeasedAlone => {}
@@ -73,8 +74,8 @@ impl Situation {
                 expire_leases(store).await;
             }
             Self::Gated | Self::GatedParked => {
-                let dead = Finalize::new(&lane[0], Verdict::Dead { error: "broken".into() });
-                store.finalize(&[dead]).await.unwrap();
+                let dead = Settlement::tried(&lane[0], Verdict::Dead { error: "broken".into() });
+                internals::finalize(store, &[dead]).await.unwrap();
                 if matches!(self, Self::GatedParked) {
                     park(store).await;
                 }
@@ -92,8 +93,8 @@ impl Situation {
 }
 
 async fn release(store: &Store, lane: &[Message]) {
-    let untried: Vec<_> = lane.iter().map(Release::new).collect();
-    store.release(&untried).await.unwrap();
+    let untried: Vec<_> = lane.iter().map(Settlement::untried).collect();
+    internals::release(store, &untried).await.unwrap();
 }
 
 async fn park(store: &Store) {

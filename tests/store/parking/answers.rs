@@ -1,8 +1,10 @@
 //! A person's answer to a gate, and a parker at it.
 
 use ordered_outbox::Store;
+use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::operator::Action;
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{Finalize, Finalized, Release};
+use ordered_outbox::store::Finalized;
 use sqlx::postgres::PgPoolOptions;
 use sqlx::{Connection as _, Executor as _};
 
@@ -25,7 +27,7 @@ fn is_conflict(error: &sqlx::Error) -> bool {
 }
 
 #[tokio::test]
-async fn a_skip_waits_for_a_parker_at_its_gate_and_makes_the_row_ready_that_was_parked_then() {
+async fn a_skip_waits_for_a_parker_and_unparks_the_successor() {
     for (postgres, _) in Postgres::all() {
         for isolation in ["read committed", "repeatable read", "serializable"] {
             let (database, store) = outbox(postgres, &["a", "a", "a"]).await;
@@ -34,7 +36,7 @@ async fn a_skip_waits_for_a_parker_at_its_gate_and_makes_the_row_ready_that_was_
             let mut parking = parker.begin().await.unwrap();
             assert_eq!(rows_parked(&Statement::park().run(&mut parking).await), 2);
             let person = with_isolation(&database, isolation).await;
-            let skip = tokio::spawn(async move { person.skip(1, "ann", "not needed").await });
+            let skip = tokio::spawn(async move { Action::skip("ann", "not needed").apply(&person, 1).await });
             waits(&store, "transactionid").await;
             assert_eq!(rows(&store).await[0].1, "dead");
             parking.commit().await.unwrap();
@@ -50,12 +52,12 @@ async fn a_skip_in_front_of_another_gate_makes_nothing_ready() {
     let (_database, store) = outbox(Postgres::Latest, &["a", "a", "a"]).await;
     let messages = claim_runs(&store).await;
     for message in &messages[..2] {
-        let dead = Finalize::new(message, Verdict::Dead { error: "broken".into() });
+        let dead = Settlement::tried(message, Verdict::Dead { error: "broken".into() });
         assert_eq!(finalize(&store, dead).await, Finalized::Finalized);
     }
-    store.release(&[Release::new(&messages[2])]).await.unwrap();
+    internals::release(&store, &[Settlement::untried(&messages[2])]).await.unwrap();
     assert_eq!(park(&store).await, 1);
-    store.skip(1, "ann", "not needed").await.unwrap();
+    Action::skip("ann", "not needed").apply(&store, 1).await.unwrap();
     assert_eq!((parked(&store).await, sweep(&store).await), (vec![3], vec![]));
 }
 
@@ -77,13 +79,13 @@ async fn a_parker_passes_over_a_gate_that_is_being_skipped() {
 }
 
 #[tokio::test]
-async fn a_parker_that_was_held_up_while_its_gate_was_answered_parks_nothing_behind_it() {
+async fn a_delayed_parker_parks_nothing_behind_a_resolved_gate() {
     for (postgres, _) in Postgres::all() {
         let (database, store) = outbox(postgres, &["a", "a", "b", "b"]).await;
         kill_heads(&store).await;
         let parker = Statement::park().hold_up(&database, &store).await;
-        store.skip(1, "ann", "not needed").await.unwrap();
-        store.retry(3, "ann", None).await.unwrap();
+        Action::skip("ann", "not needed").apply(&store, 1).await.unwrap();
+        Action::retry("ann", None).apply(&store, 3).await.unwrap();
         assert_eq!(rows_parked(&parker.go_on().await), 0);
         assert_eq!(claimed(&store).await, [2, 3]);
     }
@@ -109,7 +111,7 @@ async fn parking_behind_a_gate_without_its_lock_would_strand_the_next_row() {
 
 /// The parker saw the row in front before it died, so that it takes no lock on it.
 #[tokio::test]
-async fn a_skip_waits_for_a_parker_that_saw_its_row_alive_and_makes_the_next_ready() {
+async fn a_skip_waits_for_a_parker_with_an_old_snapshot() {
     for (postgres, _) in Postgres::all() {
         let (database, store) = outbox(postgres, &["a", "a"]).await;
         let mut parker = connect(&database).await;
@@ -117,7 +119,7 @@ async fn a_skip_waits_for_a_parker_that_saw_its_row_alive_and_makes_the_next_rea
         assert_eq!(rows_parked(&Statement::park().run(&mut parking).await), 1);
         kill_heads(&store).await;
         let person = store.clone();
-        let skip = tokio::spawn(async move { person.skip(1, "ann", "not needed").await });
+        let skip = tokio::spawn(async move { Action::skip("ann", "not needed").apply(&person, 1).await });
         waits(&store, "transactionid").await;
         parking.commit().await.unwrap();
         skip.await.unwrap().unwrap();
@@ -126,11 +128,11 @@ async fn a_skip_waits_for_a_parker_that_saw_its_row_alive_and_makes_the_next_rea
 }
 
 #[tokio::test]
-async fn a_parker_that_saw_a_row_alive_and_is_held_up_until_it_was_skipped_leaves_the_next_ready() {
+async fn a_parker_with_an_old_snapshot_notices_a_skip() {
     let (database, store) = outbox(Postgres::Latest, &["a", "a"]).await;
     let parker = Statement::park().hold_up(&database, &store).await;
     kill_heads(&store).await;
-    store.skip(1, "ann", "not needed").await.unwrap();
+    Action::skip("ann", "not needed").apply(&store, 1).await.unwrap();
     assert_eq!(rows_parked(&parker.go_on().await), 0);
     assert_eq!(claimed(&store).await, [2]);
 }
@@ -143,7 +145,7 @@ async fn unrouted(store: &Store) {
 }
 
 #[tokio::test]
-async fn a_skip_of_a_pending_row_waits_for_a_parker_behind_it_and_makes_the_next_ready() {
+async fn skipping_a_pending_row_waits_for_a_parker() {
     for (postgres, _) in Postgres::all() {
         let (database, store) = outbox(postgres, &["a", "a"]).await;
         unrouted(&store).await;
@@ -151,7 +153,7 @@ async fn a_skip_of_a_pending_row_waits_for_a_parker_behind_it_and_makes_the_next
         let mut parking = parker.begin().await.unwrap();
         assert_eq!(rows_parked(&Statement::park().run(&mut parking).await), 1);
         let person = store.clone();
-        let skip = tokio::spawn(async move { person.skip(1, "ann", "not needed").await });
+        let skip = tokio::spawn(async move { Action::skip("ann", "not needed").apply(&person, 1).await });
         waits(&store, "transactionid").await;
         parking.commit().await.unwrap();
         skip.await.unwrap().unwrap();
@@ -160,12 +162,12 @@ async fn a_skip_of_a_pending_row_waits_for_a_parker_behind_it_and_makes_the_next
 }
 
 #[tokio::test]
-async fn a_parker_that_was_held_up_while_the_pending_row_in_front_was_skipped_parks_nothing_behind_it() {
+async fn a_delayed_parker_parks_nothing_behind_a_skipped_row() {
     for (postgres, _) in Postgres::all() {
         let (database, store) = outbox(postgres, &["a", "a"]).await;
         unrouted(&store).await;
         let parker = Statement::park().hold_up(&database, &store).await;
-        store.skip(1, "ann", "not needed").await.unwrap();
+        Action::skip("ann", "not needed").apply(&store, 1).await.unwrap();
         assert_eq!(rows_parked(&parker.go_on().await), 0);
         assert_eq!(claimed(&store).await, [2]);
     }
@@ -200,7 +202,7 @@ async fn a_retry_and_a_parker_at_the_same_gate_keep_order_and_strand_nothing() {
         let mut parking = other.begin().await.unwrap();
         assert_eq!(rows_parked(&Statement::park().run(&mut parking).await), 2);
         let person = store.clone();
-        let retry = tokio::spawn(async move { person.retry(3, "ann", None).await });
+        let retry = tokio::spawn(async move { Action::retry("ann", None).apply(&person, 3).await });
         waits(&store, "transactionid").await;
         parking.commit().await.unwrap();
         retry.await.unwrap().unwrap();
@@ -243,7 +245,7 @@ async fn under_a_stricter_isolation_a_conflict_is_an_error_and_never_a_wrong_sta
 
 /// As after a finalize: in front of every claimer's position, but not before its time, and only if nobody has it.
 #[tokio::test]
-async fn a_skip_makes_the_next_row_due_as_of_now_unless_it_is_scheduled_or_leased() {
+async fn a_skip_makes_an_unscheduled_successor_due() {
     let (_database, store) = outbox(Postgres::Latest, &["a", "a", "b", "b", "c", "c"]).await;
     kill_heads(&store).await;
     execute(
@@ -255,7 +257,7 @@ async fn a_skip_makes_the_next_row_due_as_of_now_unless_it_is_scheduled_or_lease
     )
     .await;
     for gate in [1, 3, 5] {
-        store.skip(gate, "ann", "not needed").await.unwrap();
+        Action::skip("ann", "not needed").apply(&store, gate).await.unwrap();
     }
     let hours: Vec<i32> = sqlx::query_scalar(
         "SELECT round(extract(epoch FROM available_at - now()) / 3600)::integer FROM outbox WHERE id IN (2, 4, 6) ORDER BY id",
@@ -274,7 +276,7 @@ async fn an_answer_to_a_death_that_is_over_answers_no_later_one() {
         let (database, store) = outbox(postgres, &["a", "a"]).await;
         kill_heads(&store).await;
         let looked_at = store.show(1).await.unwrap().unwrap().lease_version;
-        store.retry(1, "ann", None).await.unwrap();
+        Action::retry("ann", None).apply(&store, 1).await.unwrap();
         assert_eq!(claimed(&store).await, [1]);
         execute(&store, "UPDATE outbox SET status = 'dead', lease_owner = NULL, lease_until = NULL WHERE id = 1").await;
         let mut person = connect(&database).await;

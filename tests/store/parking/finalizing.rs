@@ -3,18 +3,20 @@
 use std::time::Duration;
 
 use ordered_outbox::Store;
+use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::operator::Action;
 use ordered_outbox::outcome::Verdict;
-use ordered_outbox::store::{Finalize, Finalized, Release};
+use ordered_outbox::store::Finalized;
 use sqlx::Connection as _;
+use test_support::{Postgres, execute, expire_leases, ids, replacement, rows, seed};
 
 use super::statement::{Statement, claimed_ids, only_ids, purged, rows_parked};
 use super::{claim, claim_runs, claimed, connect, done, finalize, kill_heads, outbox, park, parked, sweep};
-use test_support::{Postgres, execute, expire_leases, ids, rows, seed};
 
 const NONE: [i64; 0] = [];
 
 #[tokio::test]
-async fn a_finalize_is_busy_while_a_parker_parks_the_next_row_and_then_makes_that_row_ready() {
+async fn a_finalize_is_busy_while_its_successor_is_parked() {
     for (postgres, _) in Postgres::all() {
         let (database, store) = outbox(postgres, &["a", "a"]).await;
         let mut parker = connect(&database).await;
@@ -71,7 +73,7 @@ async fn a_parker_passes_over_a_row_that_a_finalize_is_making_ready() {
 
 /// The parker gets the lock, and sees by the row's version that it was made ready meanwhile.
 #[tokio::test]
-async fn a_parker_that_was_held_up_after_its_snapshot_leaves_a_row_that_was_made_ready_meanwhile() {
+async fn a_delayed_parker_leaves_a_new_head() {
     for (postgres, _) in Postgres::all() {
         let (database, store) = outbox(postgres, &["a", "a", "b", "b", "b"]).await;
         let parker = Statement::park().hold_up(&database, &store).await;
@@ -85,7 +87,7 @@ async fn a_parker_that_was_held_up_after_its_snapshot_leaves_a_row_that_was_made
 }
 
 #[tokio::test]
-async fn a_parker_that_was_held_up_while_a_whole_run_was_claimed_and_finalized_strands_nothing() {
+async fn a_delayed_parker_strands_nothing_behind_a_finished_run() {
     for (postgres, _) in Postgres::all() {
         let (database, store) = outbox(postgres, &["a", "a"]).await;
         seed(&store, &[("a", "e"); 3]).await;
@@ -93,9 +95,9 @@ async fn a_parker_that_was_held_up_while_a_whole_run_was_claimed_and_finalized_s
         let parker = Statement::park().hold_up(&database, &store).await;
         let run = claim_runs(&store).await;
         assert_eq!(ids(&run), [1, 2, 3]);
-        let in_lane = |message| Finalize { ends_lane: false, ..done(message) };
+        let in_lane = |message| done(message).ending_lane(false);
         let verdicts = [in_lane(&run[0]), in_lane(&run[1]), done(&run[2])];
-        assert_eq!(store.finalize(&verdicts).await.unwrap(), [Finalized::Finalized; 3]);
+        assert_eq!(internals::finalize(&store, &verdicts).await.unwrap(), [Finalized::Finalized; 3]);
         assert_eq!(rows_parked(&parker.go_on().await), 1);
         assert_eq!(parked(&store).await, [5], "behind a4, which is not due yet");
         assert_eq!(sweep(&store).await, NONE);
@@ -106,7 +108,7 @@ async fn a_parker_that_was_held_up_while_a_whole_run_was_claimed_and_finalized_s
 
 /// Its snapshot was taken before the next row was there, so it cannot unpark it: it must not be parked.
 #[tokio::test]
-async fn a_row_that_commits_while_a_finalize_is_on_its_way_is_not_parked_behind_the_row_that_is_processing() {
+async fn a_commit_during_a_finalize_is_not_parked() {
     for (postgres, _) in Postgres::all() {
         let (database, store) = outbox(postgres, &["a"]).await;
         let a1 = &claim(&store).await[0];
@@ -149,7 +151,7 @@ async fn parking_a_row_that_was_made_ready_since_the_snapshot_would_strand_it() 
 
 /// A raw INSERT commits between the two while the parker is held up.
 #[tokio::test]
-async fn a_row_that_commits_late_in_between_goes_first_and_makes_the_parked_one_ready() {
+async fn a_late_commit_goes_first_and_unparks_its_successor() {
     let (database, store) = outbox(Postgres::Latest, &["a"]).await;
     let mut producer = connect(&database).await;
     let mut late = producer.begin().await.unwrap();
@@ -180,7 +182,7 @@ async fn a_claim_and_a_parker_share_no_row_whoever_comes_first() {
         assert_eq!(ids(&run), [1], "a2 is locked, and a3 behind it");
         parking.commit().await.unwrap();
         assert_eq!(
-            store.release(&[test_support::untried(1, run[0].lease_version)]).await.unwrap(),
+            internals::release(&store, &[test_support::untried(1, run[0].lease_version)]).await.unwrap(),
             [Finalized::Finalized]
         );
         execute(&store, "UPDATE outbox SET parked = false").await;
@@ -195,20 +197,20 @@ async fn a_claim_and_a_parker_share_no_row_whoever_comes_first() {
 
 /// A claim takes parked rows along behind their head; they are parked no more when they are handed back.
 #[tokio::test]
-async fn a_parked_row_that_was_claimed_in_a_run_and_handed_back_is_not_parked() {
+async fn a_released_row_of_a_run_is_not_parked() {
     let (_database, store) = outbox(Postgres::Latest, &["a", "a", "a"]).await;
     assert_eq!(park(&store).await, 2);
     let run = claim_runs(&store).await;
     assert_eq!(ids(&run), [1, 2, 3]);
-    let untried = [Release::new(&run[1]), Release::new(&run[2])];
-    assert_eq!(store.release(&untried).await.unwrap(), [Finalized::Finalized; 2]);
-    let in_lane = Finalize { ends_lane: false, ..done(&run[0]) };
+    let untried = [Settlement::untried(&run[1]), Settlement::untried(&run[2])];
+    assert_eq!(internals::release(&store, &untried).await.unwrap(), [Finalized::Finalized; 2]);
+    let in_lane = done(&run[0]).ending_lane(false);
     assert_eq!(finalize(&store, in_lane).await, Finalized::Finalized);
     assert_eq!((parked(&store).await, super::deliver(&store).await), (vec![], vec![2, 3]));
 }
 
 #[tokio::test]
-async fn a_release_in_flight_is_passed_over_by_claims_and_a_parker_and_its_row_goes_first_afterwards() {
+async fn claims_and_parkers_skip_a_release_in_flight() {
     for (postgres, _) in Postgres::all() {
         let (database, store) = outbox(postgres, &["a", "a"]).await;
         let a1 = &claim(&store).await[0];
@@ -249,11 +251,14 @@ async fn a_finalize_that_was_held_up_while_its_lease_was_taken_over_changes_noth
 }
 
 #[tokio::test]
-async fn a_parker_that_saw_a_row_before_it_was_claimed_and_handed_back_parks_the_next_which_still_goes_in_order() {
+async fn parking_behind_a_released_row_keeps_the_order() {
     let (database, store) = outbox(Postgres::Latest, &["a", "a"]).await;
     let parker = Statement::park().hold_up(&database, &store).await;
     let a1 = &claim(&store).await[0];
-    assert_eq!(store.release(&[test_support::untried(1, a1.lease_version)]).await.unwrap(), [Finalized::Finalized]);
+    assert_eq!(
+        internals::release(&store, &[test_support::untried(1, a1.lease_version)]).await.unwrap(),
+        [Finalized::Finalized]
+    );
     assert_eq!(rows_parked(&parker.go_on().await), 1);
     assert_eq!(super::deliver(&store).await, [1, 2]);
 }
@@ -270,7 +275,7 @@ async fn a_finalize_and_a_reaper_never_both_write_a_row() {
         let mut finalizing = other.begin().await.unwrap();
         assert_eq!(only_ids(&Statement::done(a).run(&mut finalizing).await), [1]);
         execute(&store, "UPDATE outbox SET attempts = 0 WHERE id IN (3, 5)").await;
-        assert_eq!(store.reap(1, 100).await.unwrap(), NONE);
+        assert_eq!(internals::reap(&store, 1, 100).await.unwrap(), NONE);
         finalizing.commit().await.unwrap();
 
         // the reaper comes first
@@ -289,7 +294,7 @@ async fn a_finalize_and_a_reaper_never_both_write_a_row() {
 
         assert_eq!(park(&store).await, 1, "b4 waits behind b3, which is dead");
         assert_eq!(claimed(&store).await, [2, 6]);
-        store.skip(3, "ann", "not needed").await.unwrap();
+        Action::skip("ann", "not needed").apply(&store, 3).await.unwrap();
         assert_eq!(claimed(&store).await, [4], "at once");
     }
 }
@@ -300,7 +305,7 @@ async fn purge(store: &Store, limit: u32) -> u64 {
 }
 
 #[tokio::test]
-async fn a_purge_takes_nothing_that_a_finalize_is_only_writing_and_takes_nothing_from_one() {
+async fn a_purge_leaves_a_finalize_in_flight_alone() {
     for (postgres, _) in Postgres::all() {
         let (database, store) = outbox(postgres, &["a", "a", "a"]).await;
         assert_eq!(park(&store).await, 2);
@@ -328,7 +333,7 @@ async fn a_purge_takes_nothing_that_a_finalize_is_only_writing_and_takes_nothing
 
 /// A person's forgotten transaction on the next row must not keep a sent message unfinished for ever.
 #[tokio::test]
-async fn a_finalize_that_insists_is_written_although_the_next_row_is_locked_and_a_sweep_makes_that_ready() {
+async fn a_forced_finalize_leaves_its_successor_to_a_sweep() {
     for (postgres, _) in Postgres::all() {
         let (database, store) = outbox(postgres, &["a", "a"]).await;
         assert_eq!(park(&store).await, 1);
@@ -337,9 +342,9 @@ async fn a_finalize_that_insists_is_written_although_the_next_row_is_locked_and_
         let mut forgotten = person.begin().await.unwrap();
         sqlx::query("SELECT FROM outbox WHERE id = 2 FOR UPDATE").execute(&mut *forgotten).await.unwrap();
         assert_eq!(finalize(&store, done(a1)).await, Finalized::Busy);
-        let in_lane = Finalize { ends_lane: false, ..done(a1) };
-        assert_eq!(finalize(&store, Finalize { lease_version: 0, ..in_lane }).await, Finalized::LeaseLost);
-        let insists = Finalize { insists: true, ..done(a1) };
+        let in_lane = done(a1).ending_lane(false);
+        assert_eq!(finalize(&store, in_lane.with_lease_version(0)).await, Finalized::LeaseLost);
+        let insists = done(a1).forced(true);
         assert_eq!(finalize(&store, insists).await, Finalized::Finalized);
         assert_eq!(sweep(&store).await, NONE, "it waits for nobody");
         forgotten.rollback().await.unwrap();
@@ -357,8 +362,8 @@ async fn only_the_verdict_done_on_the_last_of_a_lane_needs_the_next_row() {
     sqlx::query("SELECT FROM outbox WHERE id IN (2, 4, 6) FOR UPDATE").execute(&mut *forgotten).await.unwrap();
     let backoff = ordered_outbox::outcome::Verdict::Backoff { delay: Duration::ZERO, error: "x".into() };
     let dead = ordered_outbox::outcome::Verdict::Dead { error: "x".into() };
-    let verdicts = [Finalize { ends_lane: false, ..done(a) }, Finalize::new(b, backoff), Finalize::new(c, dead)];
-    assert_eq!(store.finalize(&verdicts).await.unwrap(), [Finalized::Finalized; 3]);
+    let verdicts = [done(a).ending_lane(false), Settlement::tried(b, backoff), Settlement::tried(c, dead)];
+    assert_eq!(internals::finalize(&store, &verdicts).await.unwrap(), [Finalized::Finalized; 3]);
     forgotten.rollback().await.unwrap();
     assert_eq!(claimed(&store).await, [2, 3]);
 }
@@ -383,13 +388,13 @@ async fn a_parker_parks_what_waits_behind_pending_and_dead_rows_and_nothing_else
 }
 
 #[tokio::test]
-async fn a_finalize_in_front_of_a_dead_row_is_written_and_leaves_alone_what_is_behind() {
+async fn a_finalize_before_a_gate_unparks_nothing() {
     for (postgres, _) in Postgres::all() {
         let (_database, store) = outbox(postgres, &["a", "a", "a"]).await;
         let messages = claim_runs(&store).await;
-        let dead = Finalize::new(&messages[1], Verdict::Dead { error: "broken".into() });
+        let dead = Settlement::tried(&messages[1], Verdict::Dead { error: "broken".into() });
         assert_eq!(finalize(&store, dead).await, Finalized::Finalized);
-        store.release(&[Release::new(&messages[2])]).await.unwrap();
+        internals::release(&store, &[Settlement::untried(&messages[2])]).await.unwrap();
         assert_eq!((park(&store).await, parked(&store).await), (1, vec![3]));
         let behind = "SELECT string_agg(o::text, ',' ORDER BY id) FROM outbox AS o WHERE id > 1";
         let before: String = sqlx::query_scalar(behind).fetch_one(store.pool()).await.unwrap();
@@ -399,11 +404,13 @@ async fn a_finalize_in_front_of_a_dead_row_is_written_and_leaves_alone_what_is_b
 }
 
 #[tokio::test]
-async fn nothing_is_parked_behind_a_row_that_is_processing_whatever_is_in_front_of_that() {
+async fn nothing_is_parked_behind_a_processing_row() {
     for (postgres, _) in Postgres::all() {
         let (_database, store) = outbox(postgres, &["a", "a", "a"]).await;
         let messages = claim_runs(&store).await;
-        store.release(&[Release::new(&messages[0]), Release::new(&messages[2])]).await.unwrap();
+        internals::release(&store, &[Settlement::untried(&messages[0]), Settlement::untried(&messages[2])])
+            .await
+            .unwrap();
         assert_eq!((park(&store).await, parked(&store).await), (0, vec![]));
     }
 }
@@ -416,7 +423,7 @@ async fn a_purge_goes_past_what_overtook_an_unfinished_message_in_whichever_stat
         let messages = claim_runs(&store).await;
         assert_eq!(finalize(&store, done(&messages[1])).await, Finalized::Finalized);
         assert_eq!(purge(&store, 9).await, 0, "processing");
-        store.release(&[Release::new(&messages[0])]).await.unwrap();
+        internals::release(&store, &[Settlement::untried(&messages[0])]).await.unwrap();
         assert_eq!(purge(&store, 9).await, 0, "pending");
         kill_heads(&store).await;
         seed(&store, &[("b", "e")]).await;
@@ -431,7 +438,7 @@ async fn a_purge_goes_past_what_overtook_an_unfinished_message_in_whichever_stat
 async fn a_purge_does_not_wait_for_who_has_locked_a_replaced_payload() {
     let (database, store) = outbox(Postgres::Latest, &["a"]).await;
     kill_heads(&store).await;
-    store.replace(1, "{}", "ann", "wrong total").await.unwrap();
+    replacement("{}", "ann", "wrong total").apply(&store, 1).await.unwrap();
     assert_eq!(finalize(&store, done(&claim(&store).await[0])).await, Finalized::Finalized);
     let mut other = connect(&database).await;
     let mut erasing = other.begin().await.unwrap();
@@ -460,7 +467,7 @@ async fn a_purge_passes_over_rows_that_somebody_else_has_locked() {
 }
 
 #[tokio::test]
-async fn a_purge_a_finalize_a_retry_and_a_sweep_of_the_same_aggregates_wait_for_none_of_each_other() {
+async fn maintenance_statements_do_not_wait_for_each_other() {
     for (postgres, _) in Postgres::all() {
         // a1 and b1 are done and old; a2 is in flight, b2 is dead, and behind each one waits
         let (database, store) = outbox(postgres, &["a", "b", "a", "b", "a", "b"]).await;
@@ -469,13 +476,13 @@ async fn a_purge_a_finalize_a_retry_and_a_sweep_of_the_same_aggregates_wait_for_
         }
         let [a2, b2] = &claim(&store).await[..] else { panic!() };
         let dead = ordered_outbox::outcome::Verdict::Dead { error: "broken".into() };
-        assert_eq!(finalize(&store, Finalize::new(b2, dead)).await, Finalized::Finalized);
+        assert_eq!(finalize(&store, Settlement::tried(b2, dead)).await, Finalized::Finalized);
 
         let mut purger = connect(&database).await;
         let mut purging = purger.begin().await.unwrap();
         assert_eq!(purged(&Statement::purge(100).run(&mut purging).await), [1, 2]);
         assert_eq!(finalize(&store, done(a2)).await, Finalized::Finalized);
-        store.retry(b2.id, "ann", None).await.unwrap();
+        Action::retry("ann", None).apply(&store, b2.id).await.unwrap();
         assert_eq!(sweep(&store).await, NONE);
         assert_eq!(purge(&store, 100).await, 1, "a2; the others are being deleted");
         purging.commit().await.unwrap();

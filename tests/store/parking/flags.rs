@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use ordered_outbox::backoff::Backoff;
+use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::operator::Action;
 use ordered_outbox::outcome::{Patience, Verdict};
 use ordered_outbox::publisher::RecordingPublisher;
-use ordered_outbox::store::{ClaimRequest, Finalize, Finalized, Look};
+use ordered_outbox::store::{ClaimRequest, Finalized, Look};
 use ordered_outbox::{Dispatcher, DispatcherConfig, MessageId, Outcome, Store, Summary};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -44,7 +46,7 @@ const DONE_BY_HAND: &str = "UPDATE outbox SET status = 'done', done_at = now() W
 const DELETED_BY_HAND: &str = "DELETE FROM outbox WHERE id = 1";
 
 #[tokio::test]
-async fn a_row_parked_behind_one_that_a_person_finished_or_deleted_is_found_by_a_sweep() {
+async fn a_sweep_finds_rows_behind_a_manual_change() {
     for (postgres, _) in Postgres::all() {
         for by_hand in [DONE_BY_HAND, DELETED_BY_HAND] {
             let (_database, store) = outbox(postgres, &["a", "a", "a"]).await;
@@ -72,7 +74,7 @@ async fn a_running_dispatcher_finds_what_a_change_by_hand_stranded_and_counts_it
 }
 
 #[tokio::test]
-async fn a_parked_row_whose_status_is_set_by_hand_is_not_refused_and_stays_in_its_place() {
+async fn a_manual_status_change_keeps_a_parked_rows_place() {
     for by_hand in [
         "UPDATE outbox SET status = 'done', done_at = now() WHERE id = 2",
         "UPDATE outbox SET status = 'processing', lease_owner = 'me', lease_until = now() - interval '1 second' WHERE id = 2",
@@ -85,7 +87,7 @@ async fn a_parked_row_whose_status_is_set_by_hand_is_not_refused_and_stays_in_it
         let mut delivered = deliver(&store).await;
         if by_hand.contains("dead") {
             assert_eq!(delivered, [1], "a3 waits at the gate");
-            store.retry(2, "ann", None).await.unwrap();
+            Action::retry("ann", None).apply(&store, 2).await.unwrap();
             assert_eq!(parked(&store).await, [3], "what is answered is ready");
             delivered.extend(deliver(&store).await);
         }
@@ -97,30 +99,33 @@ async fn a_parked_row_whose_status_is_set_by_hand_is_not_refused_and_stays_in_it
 
 /// A row that is not pending may carry the flag by a person's hand; it must not come back with it.
 #[tokio::test]
-async fn a_flag_set_by_hand_while_a_row_is_processing_delays_it_by_a_sweep_at_the_most() {
+async fn a_manual_parked_flag_costs_at_most_one_sweep() {
     let (_database, store) = outbox(Postgres::Latest, &["a", "b", "c"]).await;
     let [a, b, c] = &claim(&store).await[..] else { panic!() };
     execute(&store, "UPDATE outbox SET parked = true").await;
     let backoff = Verdict::Backoff { delay: Duration::ZERO, error: "x".into() };
-    assert_eq!(finalize(&store, Finalize::new(a, backoff)).await, Finalized::Finalized);
-    assert_eq!(store.release(&[test_support::untried(2, b.lease_version)]).await.unwrap(), [Finalized::Finalized]);
+    assert_eq!(finalize(&store, Settlement::tried(a, backoff)).await, Finalized::Finalized);
+    assert_eq!(
+        internals::release(&store, &[test_support::untried(2, b.lease_version)]).await.unwrap(),
+        [Finalized::Finalized]
+    );
     assert_eq!(finalize(&store, done(c)).await, Finalized::Finalized);
     sweep(&store).await;
     assert_eq!(claimed(&store).await, [1, 2]);
 }
 
 #[tokio::test]
-async fn a_gated_aggregates_rows_are_parked_and_go_in_order_at_once_after_a_retry_and_after_a_skip() {
+async fn parked_rows_follow_a_resolved_gate_at_once() {
     for (postgres, _) in Postgres::all() {
         for is_skipped in [false, true] {
             let (_database, store) = outbox(postgres, &["a", "a", "a", "a"]).await;
             kill_heads(&store).await;
             assert_eq!((park(&store).await, claimed(&store).await), (3, vec![]));
             let expected = if is_skipped {
-                store.skip(1, "ann", "not needed").await.unwrap();
+                Action::skip("ann", "not needed").apply(&store, 1).await.unwrap();
                 vec![2, 3, 4]
             } else {
-                store.retry(1, "ann", None).await.unwrap();
+                Action::retry("ann", None).apply(&store, 1).await.unwrap();
                 vec![1, 2, 3, 4]
             };
             assert_eq!(park(&store).await, 0, "all that wait are parked already");
@@ -130,15 +135,15 @@ async fn a_gated_aggregates_rows_are_parked_and_go_in_order_at_once_after_a_retr
 }
 
 #[tokio::test]
-async fn rows_parked_behind_a_head_that_is_backed_off_or_deferred_wait_for_it_and_follow_it() {
+async fn parked_rows_follow_a_delayed_head() {
     let (_database, store) = outbox(Postgres::Latest, &["a", "a", "b", "b"]).await;
     let [a, b] = &claim(&store).await[..] else { panic!() };
     let (delay, error) = (Duration::from_hours(1), "later".to_owned());
     let verdicts = [
-        Finalize::new(a, Verdict::Backoff { delay, error: error.clone() }),
-        Finalize::new(b, Verdict::Defer { delay, error }),
+        Settlement::tried(a, Verdict::Backoff { delay, error: error.clone() }),
+        Settlement::tried(b, Verdict::Defer { delay, error }),
     ];
-    assert_eq!(store.finalize(&verdicts).await.unwrap(), [Finalized::Finalized; 2]);
+    assert_eq!(internals::finalize(&store, &verdicts).await.unwrap(), [Finalized::Finalized; 2]);
     assert_eq!((park(&store).await, parked(&store).await), (2, vec![2, 4]));
     assert_eq!((sweep(&store).await, claimed(&store).await), (vec![], vec![]));
     make_due(&store).await;
@@ -166,13 +171,13 @@ async fn a_scheduled_row_behind_a_finished_one_is_unparked_and_keeps_its_time() 
 
 /// The next row goes behind everything that was ready before it.
 #[tokio::test]
-async fn a_row_that_becomes_a_head_is_due_as_of_then_so_that_no_aggregate_overtakes_the_others() {
+async fn a_new_head_is_due_from_that_moment() {
     for (postgres, _) in Postgres::all() {
         let (_database, store) = outbox(postgres, &["a", "a", "b", "c"]).await;
         assert_eq!(park(&store).await, 1);
         let one_head = || async {
             let request = ClaimRequest { look: Look::from_the_front(4), ..super::request("w", 1) };
-            store.claim(&request).await.unwrap().messages.remove(0)
+            internals::claim(&store, &request).await.unwrap().messages.remove(0)
         };
         let mut order = Vec::new();
         for _ in 0..4 {
@@ -224,7 +229,7 @@ async fn wrong_flags_of_every_kind_never_break_order_and_everything_is_delivered
 /// A person forgot a transaction on the next row: the message that was sent is done all the same, and the next one goes
 /// when it is let go.
 #[tokio::test]
-async fn a_dispatcher_finalizes_in_front_of_a_row_that_is_locked_for_long_and_continues_when_it_is_free() {
+async fn a_dispatcher_finalizes_before_a_long_locked_row() {
     let (database, store) = outbox(Postgres::Latest, &["a", "a"]).await;
     execute(&store, "UPDATE outbox SET attempts = 1 WHERE id = 1").await;
     assert_eq!(park(&store).await, 1);

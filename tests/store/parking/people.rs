@@ -4,18 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ordered_outbox::internals::{self, Settlement};
+use ordered_outbox::operator::{Action, OperatorError};
 use ordered_outbox::outcome::Verdict;
 use ordered_outbox::store::{
-    AnswerError, AuditFilter, ClaimRequest, Finalize, Finalized, GateFilter, GateOrder, HoldError, HoldKind, Overtaken,
-    Release,
+    AnswerError, AuditFilter, ClaimRequest, Finalized, GateFilter, GateOrder, HoldError, HoldKind, Overtaken,
 };
 use ordered_outbox::{Message, MessageId, Store};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use test_support::{Postgres, eventually, replacement, request, seed};
 use tokio_util::sync::CancellationToken;
 
 use super::{done, outbox, parked, sweep};
-use test_support::{Postgres, eventually, request, seed};
 
 const AGGREGATES: usize = 8;
 const ROWS: usize = 120;
@@ -84,7 +85,7 @@ impl Queue {
                     end_leases(store, &lane[nth..]).await;
                     tokio::task::yield_now().await;
                     // whoever has it by then decides
-                    store.finalize(&[done(message)]).await.unwrap();
+                    internals::finalize(store, &[done(message)]).await.unwrap();
                     return;
                 }
             };
@@ -93,7 +94,7 @@ impl Queue {
                 write(store, done(message)).await;
                 continue;
             };
-            write(store, Finalize::new(message, verdict)).await;
+            write(store, Settlement::tried(message, verdict)).await;
             return hand_back(store, &lane[nth + 1..]).await;
         }
     }
@@ -108,9 +109,9 @@ async fn end_leases(store: &Store, lane: &[Message]) {
 }
 
 /// Repeated for as long as somebody else has a row locked that it needs.
-async fn write(store: &Store, verdict: Finalize) {
+async fn write(store: &Store, verdict: Settlement) {
     loop {
-        match store.finalize(std::slice::from_ref(&verdict)).await.unwrap()[0] {
+        match internals::finalize(store, std::slice::from_ref(&verdict)).await.unwrap()[0] {
             Finalized::Finalized => return,
             Finalized::Busy => tokio::task::yield_now().await,
             Finalized::LeaseLost => panic!("{verdict:?} came too late, and its lease was not over"),
@@ -119,9 +120,9 @@ async fn write(store: &Store, verdict: Finalize) {
 }
 
 async fn hand_back(store: &Store, untried: &[Message]) {
-    let mut left: Vec<_> = untried.iter().map(Release::new).collect();
+    let mut left: Vec<_> = untried.iter().map(Settlement::untried).collect();
     while !left.is_empty() {
-        let answers = store.release(&left).await.unwrap();
+        let answers = internals::release(store, &left).await.unwrap();
         assert!(!answers.contains(&Finalized::LeaseLost), "{left:?}");
         left = left
             .into_iter()
@@ -135,11 +136,11 @@ async fn hand_back(store: &Store, untried: &[Message]) {
 async fn dispatch(store: Store, queue: Arc<Queue>, stop: CancellationToken) {
     while !stop.is_cancelled() {
         let run = ClaimRequest { run_length: 3, max_attempts: MAX_ATTEMPTS, ..request("w", 6) };
-        let claimed = store.claim(&run).await.unwrap().messages;
+        let claimed = internals::claim(&store, &run).await.unwrap().messages;
         for lane in claimed.chunk_by(|a, b| a.aggregate_id == b.aggregate_id) {
             queue.send(&store, lane).await;
         }
-        store.reap(MAX_ATTEMPTS, 10).await.unwrap();
+        internals::reap(&store, MAX_ATTEMPTS, 10).await.unwrap();
         store.park(None, 500, Duration::ZERO).await.unwrap();
     }
 }
@@ -152,18 +153,18 @@ async fn answer(store: Store, by: &'static str, mut random: StdRng, stop: Cancel
         let hold = store.hold(HoldKind::Aggregate, &name, by, "by chance").await;
         for gate in store.gates(&GateFilter::default(), GateOrder::OLDEST, 100).await.unwrap() {
             let answered = match random.random_range(0..4) {
-                0 => store.skip(gate.id, by, "by chance").await,
-                1 => store.replace(gate.id, "{}", by, "by chance").await,
-                _ => store.retry(gate.id, by, None).await,
+                0 => Action::skip(by, "by chance").apply(&store, gate.id).await,
+                1 => replacement("{}", by, "by chance").apply(&store, gate.id).await,
+                _ => Action::retry(by, None).apply(&store, gate.id).await,
             };
             match answered {
-                Ok(()) => taken += 1,
+                Ok(_) => taken += 1,
                 // the other one was faster, or its dispatcher has not handed back the rest of its lane yet
-                Err(
+                Err(OperatorError::Resolve(
                     AnswerError::NotDead { .. }
                     | AnswerError::Changed(_)
                     | AnswerError::Overtaken(Overtaken::OnItsWay { .. }),
-                ) => {}
+                )) => {}
                 Err(error) => panic!("{error}"),
             }
         }
@@ -172,9 +173,9 @@ async fn answer(store: Store, by: &'static str, mut random: StdRng, stop: Cancel
                 if random.random_range(0..4) == 0
                     && let Some(head) = store.head(&name).await.unwrap()
                 {
-                    match store.skip(head.id, by, "by chance").await {
-                        Ok(()) => taken += 1,
-                        Err(AnswerError::NotDead { .. } | AnswerError::Changed(_)) => {}
+                    match Action::skip(by, "by chance").apply(&store, head.id).await {
+                        Ok(_) => taken += 1,
+                        Err(OperatorError::Resolve(AnswerError::NotDead { .. } | AnswerError::Changed(_))) => {}
                         Err(error) => panic!("{error}"),
                     }
                 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ordered_outbox::backoff::Backoff;
+use ordered_outbox::operator::Action;
 use ordered_outbox::outcome::Patience;
 use ordered_outbox::publisher::RecordingPublisher;
 use ordered_outbox::store::{GateFilter, GateOrder};
@@ -100,11 +101,11 @@ async fn answer_gates(store: &Store, skips: bool) -> Vec<MessageId> {
     for gate in store.gates(&GateFilter::default(), GateOrder::OLDEST, 100).await.unwrap() {
         // another one may have answered first
         if skips && gate.id % 2 == 0 {
-            if store.skip(gate.id, "ann", "by chance").await.is_ok() {
+            if Action::skip("ann", "by chance").apply(store, gate.id).await.is_ok() {
                 skipped.push(gate.id);
             }
         } else {
-            store.retry(gate.id, "ann", None).await.ok();
+            Action::retry("ann", None).apply(store, gate.id).await.ok();
         }
     }
     skipped
@@ -214,7 +215,7 @@ async fn survive(random_seed: u64, rows_of_a_producer: usize, postgres: Postgres
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whatever_runs_at_once_order_holds_everything_is_delivered_and_no_head_is_ever_left_parked() {
+async fn random_concurrency_keeps_order_and_strands_no_head() {
     let rounds = std::env::var("CHAOS_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1);
     for round in 0..rounds {
         for (postgres, _) in Postgres::all() {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ordered_outbox::Store;
 use ordered_outbox::store::{Claim, ClaimRequest, Look, Position, Window};
+use ordered_outbox::{Store, internals};
 use sqlx::Connection as _;
 
 use super::statement::{Statement, claimed_ids};
@@ -18,7 +18,7 @@ fn window(rows: u32, earlier: Option<Window>) -> ClaimRequest {
 }
 
 async fn claim(store: &Store, request: &ClaimRequest) -> Claim {
-    store.claim(request).await.unwrap()
+    internals::claim(store, request).await.unwrap()
 }
 
 /// Rows due a minute apart, the first one the earliest.
@@ -113,7 +113,7 @@ async fn leases_that_ran_out_are_taken_over_by_a_claim_from_the_front() {
 }
 
 #[tokio::test]
-async fn a_claim_takes_no_more_bytes_than_it_has_room_for_and_heads_before_the_rows_behind_them() {
+async fn a_claim_respects_its_byte_limit_heads_first() {
     for (postgres, _) in Postgres::all() {
         let (_database, store) = outbox(postgres, &["a", "a", "a", "b", "b", "c"]).await;
         of_a_thousand_bytes(&store).await;
@@ -124,7 +124,7 @@ async fn a_claim_takes_no_more_bytes_than_it_has_room_for_and_heads_before_the_r
 }
 
 #[tokio::test]
-async fn one_byte_less_is_one_row_less_and_a_row_larger_than_all_room_is_taken_alone() {
+async fn the_byte_limit_is_exact_but_admits_one_row() {
     let (_database, store) = outbox(Postgres::Latest, &["a", "a", "b"]).await;
     of_a_thousand_bytes(&store).await;
     let bytes = |batch_bytes| ClaimRequest { batch_bytes, ..window(10, None) };
@@ -216,7 +216,7 @@ async fn rows_that_others_had_locked_when_they_were_passed_are_found_from_the_fr
 
 /// Fair: due rows are scanned in the order in which they became due, whatever aggregate they are of.
 #[tokio::test]
-async fn a_hot_aggregate_keeps_no_other_from_being_seen_for_longer_than_its_rows_take_to_pass() {
+async fn a_hot_aggregate_hides_no_other_for_long() {
     for (postgres, _) in Postgres::all() {
         let mut aggregates = vec!["hot"; 200];
         aggregates.push("cold");
@@ -242,12 +242,12 @@ async fn a_row_that_is_handed_back_is_found_from_where_the_last_claim_ended() {
     minutes_apart(&store).await;
     let first = claim(&store, &window(10, None)).await;
     assert_eq!((ids(&first.messages), first.window.ended), (vec![1, 2], true));
-    store.release(&[test_support::untried(1, first.messages[0].lease_version)]).await.unwrap();
+    internals::release(&store, &[test_support::untried(1, first.messages[0].lease_version)]).await.unwrap();
     assert_eq!(ids(&claim(&store, &window(10, Some(first.window))).await.messages), [1]);
 }
 
 #[tokio::test]
-async fn behind_the_end_nothing_is_scanned_again_that_has_waited_for_longer_than_a_second() {
+async fn old_waiting_rows_are_not_scanned_again() {
     let (_database, store) = outbox(Postgres::Latest, &["a", "a", "a"]).await;
     execute(&store, "UPDATE outbox SET available_at = now() - id * interval '1 minute'").await;
     let first = claim(&store, &ClaimRequest { run_length: 1, ..window(10, None) }).await;
@@ -256,7 +256,7 @@ async fn behind_the_end_nothing_is_scanned_again_that_has_waited_for_longer_than
 }
 
 #[tokio::test]
-async fn a_parker_continues_step_by_step_and_leaves_what_has_not_been_due_for_long() {
+async fn a_parker_resumes_and_leaves_recent_rows() {
     let (_database, store) = outbox(Postgres::Latest, &["a"; 6]).await;
     minutes_apart(&store).await;
     execute(&store, "UPDATE outbox SET available_at = now() - interval '1 minute' WHERE id = 6").await;
@@ -305,7 +305,7 @@ async fn while_there_is_a_backlog_the_tail_is_scanned_too() {
 }
 
 #[tokio::test]
-async fn heads_of_the_backlog_go_before_those_at_the_tail_and_neither_position_passes_what_was_left() {
+async fn backlog_heads_go_before_the_tail() {
     for (postgres, _) in Postgres::all() {
         let (_database, store) = outbox(postgres, &["a", "b", "c", "d"]).await;
         minutes_apart(&store).await;
@@ -327,7 +327,7 @@ async fn heads_of_the_backlog_go_before_those_at_the_tail_and_neither_position_p
 
 /// An aggregate that has a row in the backlog and one at the tail: the first is its head.
 #[tokio::test]
-async fn a_row_at_the_tail_is_no_head_while_an_earlier_one_is_in_the_backlog() {
+async fn a_tail_row_waits_for_its_predecessor_in_the_backlog() {
     for (postgres, _) in Postgres::all() {
         let (_database, store) = outbox(postgres, &["b", "b", "b", "a"]).await;
         minutes_apart(&store).await;
@@ -364,7 +364,7 @@ async fn rows_are_stepped_over_in_the_backlog_unless_too_few_are_left_behind_the
 }
 
 #[tokio::test]
-async fn a_claim_that_stepped_over_rows_and_saw_less_than_a_window_behind_them_does_not_pass_them() {
+async fn a_short_window_does_not_pass_skipped_rows() {
     let (_database, store) = outbox(Postgres::Latest, &["a", "b", "c", "d"]).await;
     minutes_apart(&store).await;
     let home = claim(&store, &window(1, None)).await;
@@ -396,7 +396,7 @@ async fn rows_are_stepped_over_at_the_tail_unless_too_few_are_left_behind_them()
 
 /// Two claims at once: the second one learns how many heads it lost, and where.
 #[tokio::test]
-async fn heads_that_somebody_else_has_locked_are_counted_where_they_are_and_rows_that_wait_are_not() {
+async fn locked_heads_are_counted_but_waiting_rows_are_not() {
     for (postgres, _) in Postgres::all() {
         let (database, store) = outbox(postgres, &["a", "a", "b", "c", "d"]).await;
         minutes_apart(&store).await;
@@ -447,7 +447,7 @@ async fn rows_that_are_not_due_yet_are_neither_scanned_nor_passed() {
 
 /// The database's clock was set back, or another one answers now.
 #[tokio::test]
-async fn a_tail_ahead_of_the_clock_hides_nothing_that_is_due_and_is_set_back() {
+async fn a_tail_ahead_of_the_clock_is_reset() {
     for (postgres, _) in Postgres::all() {
         let (_database, store) = outbox(postgres, &["a", "b"]).await;
         execute(&store, "UPDATE outbox SET available_at = now() + interval '1 hour' WHERE id = 2").await;
@@ -466,7 +466,7 @@ async fn a_tail_ahead_of_the_clock_hides_nothing_that_is_due_and_is_set_back() {
 
 /// A claim sees a head due, and until it has the lock somebody else has tried that head and put it off.
 #[tokio::test]
-async fn a_head_that_was_put_off_after_a_claim_saw_it_due_is_not_taken() {
+async fn a_head_postponed_during_a_claim_is_not_taken() {
     for (postgres, _) in Postgres::all() {
         let (database, store) = outbox(postgres, &["a", "b"]).await;
         let held_up = Statement::claim().hold_up(&database, &store).await;

@@ -5,10 +5,10 @@ use clap::Args;
 use serde_json::json;
 
 use crate::cli::output::Output;
-use crate::without_inbox;
-use crate::without_inbox::AuditRecord;
 use crate::display::text::{self, one_line};
 use crate::store::Store;
+use crate::without_inbox;
+use crate::without_inbox::AuditRecord;
 
 #[derive(Args, Debug)]
 pub(super) struct AuditArgs {

@@ -7,12 +7,12 @@ use serde_json::json;
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
 use crate::cli::resolve::confirm;
-use crate::without_inbox;
-use crate::without_inbox::Resolution;
-use crate::input::name::Name;
 use crate::display::text::messages;
+use crate::input::name::Name;
 use crate::input::values::not_blank;
 use crate::store::Store;
+use crate::without_inbox;
+use crate::without_inbox::Resolution;
 
 /// Entries per query.
 const PAGE: u32 = 10_000;

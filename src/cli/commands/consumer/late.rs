@@ -5,10 +5,10 @@ use clap::Args;
 use serde_json::json;
 
 use crate::cli::output::Output;
-use crate::without_inbox;
-use crate::without_inbox::LateMessage;
 use crate::display::text::{self, one_line};
 use crate::store::Store;
+use crate::without_inbox;
+use crate::without_inbox::LateMessage;
 
 #[derive(Args, Debug)]
 pub(super) struct LateArgs {

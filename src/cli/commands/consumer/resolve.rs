@@ -6,11 +6,11 @@ use serde_json::json;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
-use crate::without_inbox;
-use crate::without_inbox::Resolution;
 use crate::display::text::messages;
 use crate::input::values::not_blank;
 use crate::store::Store;
+use crate::without_inbox;
+use crate::without_inbox::Resolution;
 
 #[derive(Args, Debug)]
 pub(super) struct ResolveArgs {
@@ -33,7 +33,9 @@ pub(super) async fn execute(
     let ResolveArgs { mut entries, reason, by } = args;
     entries.sort_unstable();
     entries.dedup();
-    without_inbox::resolve_late(store, &entries, resolution, &by.name(), &reason).await?.context("nothing was changed")?;
+    without_inbox::resolve_late(store, &entries, resolution, &by.name(), &reason)
+        .await?
+        .context("nothing was changed")?;
     let (state, note) = match resolution {
         Resolution::Dismiss => ("dismissed", ""),
         _ => ("admitted", "; listed by `outbox consumer late` until applied"),

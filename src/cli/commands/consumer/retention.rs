@@ -5,9 +5,9 @@ use serde_json::json;
 
 use crate::cli::options::by::By;
 use crate::cli::output::Output;
-use crate::without_inbox;
 use crate::input::values::{Span, not_blank};
 use crate::store::Store;
+use crate::without_inbox;
 
 #[derive(Args, Debug)]
 pub(super) struct RetentionArgs {

@@ -16,8 +16,8 @@ use crate::inbox::rollback;
 use crate::message::{Message, MessageId};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::{Destination, Limits, Publisher};
-use crate::transport::webhook::WebhookPublisher;
 use crate::store::{Store, StoreError};
+use crate::transport::webhook::WebhookPublisher;
 
 /// Long enough for the aggregate's next message to be applied first.
 const LATENESS: Duration = Duration::from_secs(2);

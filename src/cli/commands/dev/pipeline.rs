@@ -11,9 +11,6 @@ use super::report::Report;
 use crate::cli::commands::migrate::check_place;
 use crate::console::connection::Target;
 use crate::dispatcher::{Dispatcher, DispatcherError};
-use crate::transport::Transports;
-use crate::transport::routing::Routing;
-use crate::transport::inbox::Logins;
 use crate::inspect::gates::{GateFilter, GateOrder};
 use crate::inspect::stats::Left;
 use crate::inspect::surroundings::Surroundings;
@@ -22,9 +19,11 @@ use crate::model::backoff::Backoff;
 use crate::model::config::{DispatcherConfig, MIN_LEASE};
 use crate::model::outcome::{Patience, Verdict};
 use crate::model::target::HoldKind;
-use crate::transport::INBOX_PREFIX;
 use crate::publisher::Publisher;
 use crate::store::{Login, Store, StoreError};
+use crate::transport::inbox::Logins;
+use crate::transport::routing::Routing;
+use crate::transport::{INBOX_PREFIX, Transports};
 use crate::{inbox, inspect, registry, schema};
 
 /// The name of both dispatchers.
@@ -156,11 +155,7 @@ impl Pipeline {
     pub(super) fn targets(&self) -> Vec<Target> {
         vec![
             Target { name: "outbox".to_owned(), login: self.outbox_login.clone(), feed: None },
-            Target {
-                name: "inbox".to_owned(),
-                login: self.inbox_login.clone(),
-                feed: self.transports().ok(),
-            },
+            Target { name: "inbox".to_owned(), login: self.inbox_login.clone(), feed: self.transports().ok() },
         ]
     }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use crate::input::encoding::decoded;
 use crate::display::text::shortened;
+use crate::input::encoding::decoded;
 use crate::input::time::time;
 use crate::message::NewMessage;
 use crate::validation::json;

@@ -213,7 +213,7 @@ mod tests {
         }
 
         #[test]
-        fn whatever_is_no_message_is_refused_with_its_line_and_what_follows_can_be_read_from_there(
+        fn an_invalid_line_is_named_and_reading_can_resume(
             before in 0usize..4,
             // a mark alone is a blank line
             bad in "[^\\s\u{feff}][^\n]{0,40}|\\{\"[a-z_]{0,9}\":[^\n]{0,20}\\}",

@@ -13,9 +13,9 @@ use crate::cli::failure::BadUsage;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::cli::progress;
-use crate::enqueue::{EnqueueError, enqueue_many};
 use crate::display::sentence::sentence;
 use crate::display::text::messages;
+use crate::enqueue::{EnqueueError, enqueue_many};
 use crate::message::{MessageId, NewMessage};
 use crate::store::Store;
 

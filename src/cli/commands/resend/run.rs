@@ -10,7 +10,6 @@ use serde::Serialize;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::transport::client::Clients;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::cli::signals::stop_token;
@@ -19,6 +18,7 @@ use crate::display::text::{messages, one_line};
 use crate::resend::records::Resend;
 use crate::resend::{Report, ResendError, Run, Wait};
 use crate::store::Store;
+use crate::transport::client::Clients;
 
 /// The released log target.
 const LOG: &str = "outbox::commands::resend::run";

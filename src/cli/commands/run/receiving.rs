@@ -11,13 +11,16 @@ use crate::cli::failure::BadUsage;
 use crate::dispatcher::{Dispatcher, Summary};
 use crate::display::text::messages;
 use crate::inbox::Received;
-use crate::transport::sqs::receiver::Receiver;
 use crate::inbox::receiving::ReceiverError;
-#[cfg(feature = "kafka")]
-use crate::transport::kafka::{KafkaReceiver, settings::{Cluster, Subscription}};
 use crate::publisher::Publisher;
 use crate::store::Store;
 use crate::telemetry::health::Health;
+#[cfg(feature = "kafka")]
+use crate::transport::kafka::{
+    KafkaReceiver,
+    settings::{Cluster, Subscription},
+};
+use crate::transport::sqs::receiver::Receiver;
 
 /// How an SQS queue is read.
 pub(crate) struct QueueSettings {

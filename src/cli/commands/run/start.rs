@@ -7,17 +7,17 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::LOG;
-use crate::cli::options::routing::Target;
-use crate::transport::client::Clients;
-use crate::transport::lines::LinePublisher;
 use crate::cli::failure::{BadUsage, StartupFailed};
 use crate::cli::options::dispatch::Setup;
+use crate::cli::options::routing::Target;
 use crate::display::sentence::safe;
 use crate::model::backoff::Backoff;
 use crate::model::check::{Check, State};
 use crate::model::config::DispatcherConfig;
 use crate::monitor::Monitor;
 use crate::store::Store;
+use crate::transport::client::Clients;
+use crate::transport::lines::LinePublisher;
 
 /// The pause between two attempts.
 const PAUSE: Backoff = Backoff { base: Duration::from_millis(500), cap: Duration::from_secs(5) };

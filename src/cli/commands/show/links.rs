@@ -12,13 +12,11 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::display::inbox::identity;
 use crate::display::sentence::{safe, sentence};
 use crate::display::text::{self, one_line};
-use crate::inbox;
-use crate::inspect;
 use crate::inspect::chain::{self, Installation, Linked, Links, NotSearched, Record};
 use crate::inspect::surroundings::{location, neighbours};
 use crate::message::{MessageId, Status};
-use crate::schema;
 use crate::store::{Login, Store};
+use crate::{inbox, inspect, schema};
 
 const MAX_EFFECTS: usize = 100;
 /// Each takes a connection, and a database can have a schema for each tenant.

@@ -92,7 +92,7 @@ fn an_entry_refused_for_its_content_is_the_messages_fault_if_sqs_says_so() {
 }
 
 #[test]
-fn trouble_of_the_destination_is_never_a_messages_fault_even_if_sqs_blames_the_sender() {
+fn an_outage_is_never_blamed_on_a_message() {
     for (code, trouble) in DESTINATION {
         for sender_fault in [true, false] {
             assert_eq!(entry_fault(code, sender_fault), Fault::Destination(*trouble), "{code}");
@@ -104,7 +104,7 @@ fn trouble_of_the_destination_is_never_a_messages_fault_even_if_sqs_blames_the_s
 }
 
 #[test]
-fn an_internal_error_may_pass_for_one_entry_and_is_an_outage_for_a_request() {
+fn an_internal_error_is_an_outage_only_for_a_request() {
     for code in INTERNAL {
         assert_eq!(entry_fault(code, false), Fault::Either, "{code}");
         assert_eq!(refused(Some(code), 500), Fault::Destination(Trouble::Internal), "{code}");

@@ -17,13 +17,13 @@ use super::cursor::{Cursor, Siblings, first_position};
 use super::fetched::Fetched;
 use super::positions::{Batch, Change, Partition, Positions};
 use super::topics::{Logs, Offsets, Partitions, TIMEOUT, Topics, list, look_up, offsets};
+use crate::model::outcome::Trouble;
+use crate::telemetry::repeated::{Repeated, repeated};
 use crate::transport::kafka::client::Context;
 use crate::transport::kafka::fault::Fault;
 use crate::transport::kafka::group::{COORDINATOR_TIMEOUT, Committed, Group};
 use crate::transport::kafka::secrets::Secrets;
 use crate::transport::kafka::settings::{Cluster, Subscription};
-use crate::model::outcome::Trouble;
-use crate::telemetry::repeated::{Repeated, repeated};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::kafka::receiver::member";

@@ -7,9 +7,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::inbox::{Received, escaped};
-use crate::transport::kafka::settings::{Subscription, topic_of};
-use crate::transport::KAFKA_PREFIX;
 use crate::store::{Store, StoreError, failed};
+use crate::transport::KAFKA_PREFIX;
+use crate::transport::kafka::settings::{Subscription, topic_of};
 
 /// A topic, and one of its partitions.
 pub(super) type Partition = (String, i32);
@@ -94,7 +94,8 @@ pub(super) async fn store(store: &Store, batch: &Batch) -> Result<Option<Receive
 }
 
 async fn execute(store: &Store, records: &str, changes: &Value) -> Result<Option<Received>, sqlx::Error> {
-    let row = sqlx::query_file!("src/transport/kafka/sql/store.sql", records, changes).fetch_one(store.executor()).await?;
+    let row =
+        sqlx::query_file!("src/transport/kafka/sql/store.sql", records, changes).fetch_one(store.executor()).await?;
     let (stored, duplicates, gated) = (row.stored as u64, row.duplicates as u64, row.gated as u64);
     Ok(row.is_done.then_some(Received { stored, duplicates, gated, delayed: 0 }))
 }

@@ -12,11 +12,11 @@ use rdkafka::{Offset, TopicPartitionList};
 
 use super::cursor::Log;
 use super::positions::Partition;
+use crate::transport::KAFKA_PREFIX;
 use crate::transport::kafka::client::Context;
 use crate::transport::kafka::fault::Fault;
 use crate::transport::kafka::secrets::Secrets;
 use crate::transport::kafka::settings::Subscription;
-use crate::transport::KAFKA_PREFIX;
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::kafka::receiver::topics";
