@@ -210,7 +210,7 @@ class Mistakes(unittest.TestCase):
         self.rejects(EXTERNAL | external, 'externalInboxes.audit-log.database.schema is "a b"', MINIMAL)
 
     def test_a_long_lease(self) -> None:
-        self.rejects({"outboxes.shop.settings.lease": "151s"}, "choose 2s to 150s")
+        self.rejects({"outboxes.shop.settings.lease": "61m"}, "up to 1h")
 
     def test_a_visibility_timeout_without_a_queue(self) -> None:
         self.rejects({"inboxes.billing.visibilityTimeout": "30s"}, "inboxes.billing.visibilityTimeout has no effect")

@@ -35,7 +35,7 @@ class Limits(unittest.TestCase):
 
     def test_the_limits_are_those_of_the_help(self) -> None:
         for command, flag, facts in [
-            ("run", "lease", ["2s to 150s", "up to 1h if all destinations are webhooks", "[default: 60s]"]),
+            ("run", "lease", ["2s to 1h", "at most 150s with SQS or SNS", "[default: 60s]"]),
             ("run", "publish-timeout", ["at most half the lease", "[default: 10s]"]),
             ("run", "retention", ["at least 5m"]),
             ("receive", "visibility-timeout", ["1s to 12h"]),
@@ -71,7 +71,7 @@ class Limits(unittest.TestCase):
         self.check("defaults.settings.publishTimeout", ["45s"], ["46s"], {"defaults.settings.lease": "1m30s"})
         self.check("defaults.settings.lease", ["20s"], ["19s"])
 
-    def test_only_webhooks_allow_a_long_lease(self) -> None:
+    def test_only_sqs_and_sns_forbid_a_long_lease(self) -> None:
         lease = f"{SHARD}.settings.lease"
         self.check(lease, ["2s", "150s"], ["1999ms", "151s"], {"defaults.settings.publishTimeout": "500ms"})
         self.check("inboxes.billing.settings.lease", ["1h"], ["61m"])

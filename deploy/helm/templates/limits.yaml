@@ -7,8 +7,9 @@ tests/helm/test_limits.py compares the limits and defaults with the program's he
   {{- $own := get (ternary $.Values.inboxes $.Values.outboxes $isInbox) $name }}
   {{- include "outbox.checkImage" (list $ .image .path ($own.image | default dict)) }}
 
-  {{- /* A queue, a topic or an inbox among the destinations limits the lease. */}}
-  {{- $hasShortLease := and (or .queueUrl .kafka.debezium) (not $isInbox) }}
+  {{- /* The deduplication window of SQS and SNS limits the lease. */}}
+  {{- $isAws := "^(https?://|arn:)" }}
+  {{- $hasShortLease := and (regexMatch $isAws (.queueUrl | default "")) (not $isInbox) }}
   {{- with .queueUrl }}
     {{- $key := print (hasKey $own "queueUrl" | ternary $entry.path "defaults") ".queueUrl" }}
     {{- include "outbox.checkUrl" (list $key . (ternary "source" "destination" $isInbox)) }}
@@ -18,7 +19,7 @@ tests/helm/test_limits.py compares the limits and defaults with the program's he
   {{- end }}
   {{- range $type, $url := .routes }}
     {{- $isWebhook := hasPrefix "webhook:" $url }}
-    {{- $hasShortLease = or $hasShortLease (not $isWebhook) }}
+    {{- $hasShortLease = or $hasShortLease (regexMatch $isAws $url) }}
     {{- $key := printf "%s.routes.%s" $entry.path $type }}
     {{- include "outbox.checkUrl" (list $key (trimPrefix "webhook:" $url) (ternary "webhook" "destination" $isWebhook)) }}
   {{- end }}
@@ -42,7 +43,7 @@ tests/helm/test_limits.py compares the limits and defaults with the program's he
   {{- end }}
   {{- end }}
   {{- if or (lt $seconds.lease 2.0) (gt $seconds.lease 3600.0) (and $hasShortLease (gt $seconds.lease 150.0)) }}
-    {{- fail (printf "%s: choose 2s to 150s, or up to 1h if all destinations of %s are webhooks" $said.lease .path) }}
+    {{- fail (printf "%s: choose 2s to 150s, or up to 1h if %s sends to no SQS queue or SNS topic" $said.lease .path) }}
   {{- else if gt (mulf $seconds.publishTimeout 2) $seconds.lease }}
     {{- fail (printf "%s, and %s: choose a timeout of at most half the lease" $said.publishTimeout $said.lease) }}
   {{- else if and $seconds.retention (lt $seconds.retention 300.0) }}
