@@ -32,7 +32,7 @@ release-check: dist
 	OUTBOX_PROGRAM=$(abspath $(PROGRAM)) OUTBOX_DIST=$(DIST) $(BIN)/pytest -q tests/release_check.py
 
 # The editable install also copies the migration SQL.
-$(VENV)/ready: requirements-dev.txt pyproject.toml hatch_build.py $(wildcard ../go/sql/*) src/ordered_outbox/sql
+$(VENV)/ready: requirements-dev.txt pyproject.toml hatch_build.py $(wildcard ../sql/*) src/ordered_outbox/sql
 	[ -x $(BIN)/pip ] || python3 -m venv $(VENV)
 	$(PIP) --requirement requirements-dev.txt
 	$(PIP) --no-build-isolation --editable .

@@ -2,30 +2,24 @@
 
 use ordered_outbox::migrate::Script;
 
-/// `make schema` regenerates them.
+/// `make schema` regenerates them. A Go module can embed only its own files, so it has a copy.
 #[test]
 fn their_schema_sql_is_current() {
     let script = Script::new(Some("OUTBOX_SCHEMA"), false);
-    for (name, sql) in [("outbox", script.outbox(false, None)), ("inbox", script.require_apply(Some(true)).inbox(None))]
-    {
-        let path = format!("clients/go/sql/{name}.sql");
-        if std::env::var_os("UPDATE_SCHEMA").is_some() {
-            std::fs::write(&path, &sql).unwrap();
-        }
-        assert!(std::fs::read_to_string(&path).unwrap() == sql, "{path} is stale: run `make schema`");
-        for placeholder in ["'OUTBOX_SCHEMA'", "last_version CONSTANT integer := "] {
-            assert_eq!(sql.matches(placeholder).count(), 1, "{placeholder}");
+    let migrations = [script.outbox(false, None), script.require_apply(Some(true)).inbox(None)];
+    for placeholder in ["'OUTBOX_SCHEMA'", "last_version CONSTANT integer := "] {
+        assert!(migrations.iter().all(|sql| sql.matches(placeholder).count() == 1), "{placeholder}");
+    }
+    let [outbox, inbox] = migrations;
+    let table_states = std::fs::read_to_string("src/inbox/sql/table_states.sql").unwrap();
+    for (name, sql) in [("outbox", outbox), ("inbox", inbox), ("table_states", table_states)] {
+        for path in [format!("clients/sql/{name}.sql"), format!("clients/go/sql/{name}.sql")] {
+            if std::env::var_os("UPDATE_SCHEMA").is_some() {
+                std::fs::write(&path, &sql).unwrap();
+            }
+            assert!(std::fs::read_to_string(&path).unwrap() == sql, "{path} is stale: run `make schema`");
         }
     }
-}
-
-#[test]
-fn their_rollback_check_schema_sql_is_current() {
-    let (original, copy) = ("src/inbox/sql/table_states.sql", "clients/go/sql/table_states.sql");
-    if std::env::var_os("UPDATE_SCHEMA").is_some() {
-        std::fs::copy(original, copy).unwrap();
-    }
-    assert!(std::fs::read(original).unwrap() == std::fs::read(copy).unwrap(), "{copy} is stale: run `make schema`");
 }
 
 #[test]

@@ -35,7 +35,7 @@
     <build>
         <resources>
             <resource>
-                <directory>${checkout}/clients/go/sql</directory>
+                <directory>${checkout}/clients/sql</directory>
                 <targetPath>io/github/orderedoutbox</targetPath>
             </resource>
             <resource>
