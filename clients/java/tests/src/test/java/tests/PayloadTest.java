@@ -8,6 +8,7 @@ import io.github.orderedoutbox.Response;
 import java.io.IOException;
 import java.math.BigDecimal;
 import java.time.Instant;
+import java.time.OffsetDateTime;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
@@ -32,6 +33,8 @@ class PayloadTest extends Fixture {
 
     record Exact(BigDecimal totalAmount, Instant paidAt, double rate) {}
 
+    record Local(OffsetDateTime at) {}
+
     private final List<Object> seen = new ArrayList<>();
 
     private <T> Response send(EventType<T> type, Request request) throws IOException {
@@ -42,6 +45,12 @@ class PayloadTest extends Fixture {
 
     private Response send(Class<?> type, String json) throws IOException {
         return send(EventType.json("Paid", "account", type), request(json.replace('\'', '"'), "{}"));
+    }
+
+    @Test
+    void aTimeKeepsItsOffset() throws IOException {
+        send(Local.class, "{'at': '2026-01-01T00:30:00+02:00'}");
+        assertThat(seen).containsExactly(new Local(OffsetDateTime.parse("2026-01-01T00:30:00+02:00")));
     }
 
     @ParameterizedTest

@@ -6,6 +6,7 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import com.fasterxml.jackson.annotation.JsonFormat;
 import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.annotation.JsonProperty;
+import com.fasterxml.jackson.annotation.JsonTypeInfo;
 import io.github.orderedoutbox.EventType;
 import io.github.orderedoutbox.InvalidMessageException;
 import io.github.orderedoutbox.Message;
@@ -84,6 +85,9 @@ class RoundTripTest extends Fixture {
             @JsonFormat(pattern = "yyyy-MM-dd'T'HH:mm:ssX", timezone = "UTC")
             Instant at) {}
 
+    @JsonTypeInfo(use = JsonTypeInfo.Id.NAME, property = "kind")
+    record Tagged(long cents) {}
+
     record Untyped(Map<String, Object> values) {}
 
     record Times(OffsetDateTime offset, ZonedDateTime zoned, Duration duration) {}
@@ -98,6 +102,7 @@ class RoundTripTest extends Fixture {
                 Arguments.of(new Movement(new Refund()), "charge"),
                 Arguments.of(new Rounded(Instant.ofEpochMilli(1999)), "at"),
                 Arguments.of(new Untyped(Map.of("total", amount)), "values.*.cents"),
+                Arguments.of(new Untyped(Map.of("total", new Tagged(1999))), "values.*"),
                 Arguments.of(new Masked("1999"), "card"));
     }
 

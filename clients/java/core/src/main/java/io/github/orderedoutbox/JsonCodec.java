@@ -16,6 +16,7 @@ import tools.jackson.databind.DeserializationFeature;
 import tools.jackson.databind.MapperFeature;
 import tools.jackson.databind.cfg.CoercionAction;
 import tools.jackson.databind.cfg.CoercionInputShape;
+import tools.jackson.databind.cfg.DateTimeFeature;
 import tools.jackson.databind.cfg.EnumFeature;
 import tools.jackson.databind.cfg.MapperConfig;
 import tools.jackson.databind.exc.InvalidDefinitionException;
@@ -30,7 +31,8 @@ final class JsonCodec<T> implements Codec<T> {
     static final JsonMapper DEFAULT_MAPPER = strict(JsonMapper.shared());
 
     private static final String REMEDY =
-            "use records, give subtypes @JsonTypeInfo, and round before enqueueing; or mark the field @JsonIgnore";
+            "use records, declare subtypes by a type with @JsonTypeInfo, and round before enqueueing;"
+                    + " or mark the field @JsonIgnore";
 
     private final Class<T> type;
     private final JsonMapper mapper;
@@ -53,6 +55,8 @@ final class JsonCodec<T> implements Codec<T> {
                         DeserializationFeature.FAIL_ON_NULL_CREATOR_PROPERTIES,
                         DeserializationFeature.FAIL_ON_TRAILING_TOKENS,
                         DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
+                // In UTC, a time near midnight would have another date.
+                .disable(DateTimeFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE)
                 .enable(EnumFeature.FAIL_ON_NUMBERS_FOR_ENUMS)
                 // A bare NaN is no JSON, so reading it back fails.
                 .disable(JsonWriteFeature.WRITE_NAN_AS_STRINGS)
@@ -108,7 +112,7 @@ final class JsonCodec<T> implements Codec<T> {
         } catch (InvalidDefinitionException error) {
             // The fault of the class, and not of one message.
             throw new IllegalStateException("Jackson cannot create a " + error.getType() + place(error)
-                    + ": make it a record, or give it a @JsonCreator");
+                    + ": make it a record, or give it a @JsonCreator; an interface needs @JsonTypeInfo");
         }
     }
 

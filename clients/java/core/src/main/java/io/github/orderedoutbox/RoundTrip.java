@@ -25,6 +25,7 @@ import java.util.function.Predicate;
 import java.util.stream.IntStream;
 import tools.jackson.core.JacksonException;
 import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.exc.InvalidTypeIdException;
 import tools.jackson.databind.json.JsonMapper;
 
 /**
@@ -153,6 +154,9 @@ final class RoundTrip {
                 return SAME;
             }
             return typed != null && typed.getClass() == type ? ofUnequal(sent, typed) : HERE;
+        } catch (InvalidTypeIdException untagged) {
+            // Jackson writes a subtype's tag only where its type is declared.
+            return HERE;
         } catch (JacksonException | IllegalArgumentException writeOnly) {
             return sameIf(
                     !Map.of().equals(read) || fields.of(type).orElse(List.of()).isEmpty());
