@@ -16,6 +16,7 @@ DIST_TARGET := target$(if $(RUST_IMAGE),/container)
 DIST_PROGRAM := $(or $(PROGRAM),$(DIST_TARGET)/release/outbox)
 # Packages hold their own OpenSSL and zlib. The Dockerfile and deploy/dist name the same features.
 DIST_FEATURES := kafka,opentelemetry,rdkafka/ssl-vendored,rdkafka/libz-static
+LYCHEE := lychee --offline --include-fragments --no-progress --no-ignore --files-from -
 CLIENTS ?= typescript python java go
 BENCHES := workloads claim dispatch retention hot_aggregate latency producers memory metrics_cost baseline
 
@@ -146,8 +147,9 @@ lint: code ## Run code, then clippy on the default features
 	@cargo clippy -- -D warnings
 
 .PHONY: format
-format: ## Run rustfmt --check, shellcheck, tsc, ruff and mypy, and check the code that the manual quotes
+format: ## Run rustfmt --check, shellcheck, tsc, ruff and mypy, and check the manual's links and quoted code
 	@cargo fmt --all --check
+	@if command -v lychee >/dev/null; then git ls-files --cached --others --exclude-standard '*.md' | $(LYCHEE); else $(call missing,lychee); fi
 	@if command -v shellcheck >/dev/null; then \
 		git grep --untracked -lE '^#(!.*[/ ](ba)?sh$$| shellcheck shell=)' -- ':!*.md' ':!*.rs' | xargs shellcheck -x; \
 	else $(call missing,shellcheck); fi
@@ -179,7 +181,7 @@ check-sqlx: up ## Fail if .sqlx/ is stale
 	@$(WITH_SERVICES) .ci/prepare --check
 
 .PHONY: schema
-schema: up ## Regenerate schema.sql and clients/go/sql; `make test` fails if they are stale
+schema: up ## Regenerate schema.sql and the packages' SQL; `make test` fails if they are stale
 	@$(WITH_SERVICES) UPDATE_SCHEMA=1 cargo test --all-features --test store --test project schema_sql_is_current
 
 .PHONY: reference
@@ -301,10 +303,8 @@ check-workflows: ## Run actionlint on the GitHub workflows
 
 # The site's 404 page has links from the server's root.
 .PHONY: check-manual
-check-manual: manual ## Check the links and anchors in all Markdown, and in the site
-	@command -v lychee >/dev/null || { echo "lychee is missing; run 'make release-tools'" >&2; false; }
-	@{ git ls-files --cached --others --exclude-standard '*.md'; find target/manual -name '*.html' ! -name 404.html; } | \
-		lychee --offline --include-fragments --no-progress --no-ignore --files-from -
+check-manual: manual ## Check the links and anchors in the site
+	@find target/manual -name '*.html' ! -name 404.html | $(LYCHEE)
 
 .PHONY: check-semver
 check-semver: ## Check that the API is compatible with the latest release [BASELINE=]

@@ -13,9 +13,14 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
-  test:
+  checks:
+    name: ${{ matrix.part }}
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [lint, test, clients, chaos]
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with:
@@ -32,15 +37,15 @@ jobs:
         run: |
           rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt
           rustup default 1.95.0
-      # For the tests of console and chart. The runner has Chromium and conda, but no micromamba.
-      - name: Install oauth2-proxy and Helm
+      # For the console, the chart and links. The runner has Chromium and conda, but no micromamba.
+      - name: Install oauth2-proxy, Helm and lychee
         run: |
           "$CONDA/bin/conda" create --yes --quiet --prefix "$RUNNER_TEMP/tools" \
-            --override-channels --channel conda-forge oauth2-proxy=7.15 kubernetes-helm=4.2
+            --override-channels --channel conda-forge oauth2-proxy=7.15 kubernetes-helm=4.2 lychee=0.23
           echo "$RUNNER_TEMP/tools/bin" >>"$GITHUB_PATH"
       # Installs PostgreSQL 15, PgBouncer, promtool and psycopg with sudo; tests run unprivileged.
       # The runner has the JDK and Maven that Kafka needs.
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.part }}
 
   rust-version:
     runs-on: ubuntu-24.04
