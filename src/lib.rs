@@ -114,8 +114,9 @@
 //!   until they are parked.
 //! * **P9 A late send cannot reorder.** Deduplication ids are stable, so the broker drops a stale
 //!   worker's duplicate within its 5-minute window; `publish timeout < lease << 5 min` is checked
-//!   at startup. After that window, the consumer's deduplication drops it. Kafka has no such
-//!   window: first arrivals are in order, and the consumer drops every duplicate.
+//!   at startup for SQS and SNS. After that window, the consumer's deduplication drops it. Kafka and
+//!   direct routes have no such window, so their lease may last an hour: first arrivals are in order,
+//!   and the consumer drops every duplicate.
 //! * **P10 Applied once and in order.** Behind an inbox, a committed message takes effect once and
 //!   in order, or waits where an operator can see it. The handler must call `outbox_apply` in the
 //!   transaction of its change, and roll back when it fails. With [`Store::require_apply`], a message
