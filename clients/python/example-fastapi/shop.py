@@ -6,6 +6,7 @@ from pydantic import BaseModel
 from sqlalchemy import make_url
 from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
+from starlette.routing import Route
 
 from ordered_outbox import AsyncInbox, Event, EventType, Outbox
 
@@ -41,7 +42,7 @@ sessions = async_sessionmaker(engine)
 outbox = Outbox("messages")
 inbox = AsyncInbox(sessions, secrets=os.environ["WEBHOOK_SECRET"])
 app = FastAPI()
-app.add_route("/events", inbox.asgi)
+app.routes.append(Route("/events", inbox.asgi))
 
 
 @app.post("/orders/{order_id}/pay", status_code=204)
