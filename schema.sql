@@ -3342,7 +3342,8 @@ BEGIN
     FOR place IN 1 .. coalesce(cardinality(sources), 0) LOOP
         -- A message without a type may have lost it on its way. Nothing could resend an external one.
         CONTINUE WHEN subscribed <> '{}' AND NOT are_external
-            AND event_types[place] <> ALL (subscribed || 'unknown'::text);
+            AND regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '')
+                <> ALL (subscribed || 'unknown'::text);
         wanted := array_append(wanted, place);
         CONTINUE WHEN are_external;
         hashes[place] := (outbox_receive_body(to_jsonb(bodies[place]))).hash;

@@ -2,7 +2,8 @@
 -- Neither scans nor rewrites a table.
 
 CREATE TABLE outbox_subscription (event_type text COLLATE "C" PRIMARY KEY);
-COMMENT ON TABLE outbox_subscription IS 'The event types that an inbox takes. Without a row, it takes all';
+COMMENT ON TABLE outbox_subscription IS
+    'The event types that an inbox takes, in any version such as NAME.v2. Without a row, it takes all';
 
 -- 1. Each array has one element per message, in arrival order. Those with a default describe what
 -- a broker has done to a message, so a direct route omits them. An external event has passed no broker
@@ -61,7 +62,8 @@ BEGIN
     FOR place IN 1 .. coalesce(cardinality(sources), 0) LOOP
         -- A message without a type may have lost it on its way. Nothing could resend an external one.
         CONTINUE WHEN subscribed <> '{}' AND NOT are_external
-            AND event_types[place] <> ALL (subscribed || 'unknown'::text);
+            AND regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '')
+                <> ALL (subscribed || 'unknown'::text);
         wanted := array_append(wanted, place);
         CONTINUE WHEN are_external;
         hashes[place] := (outbox_receive_body(to_jsonb(bodies[place]))).hash;

@@ -66,7 +66,6 @@ impl Reconciliation {
     /// # Errors
     /// One of them is missing or ambiguous, or a query failed.
     pub async fn start(producer: &Store, consumer: &Store, scope: Scope) -> Result<Self, ReconcileError> {
-        // With the filters as given: an inbox's own event types may be another producer's.
         let candidates = Candidates::new(&scope);
         let sides = Box::pin(Sides::open(producer, consumer, scope)).await?;
         let mut scans: Vec<_> = sides.scope.aggregates.iter().rev().map(|id| Scan::new(&sides, Some(id))).collect();

@@ -5,8 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::ArgMatches;
 use clap::parser::ValueSource;
+use clap::{ArgMatches, FromArgMatches as _};
 use tracing::warn;
 
 use self::invocation::{Invocation, conclude};
@@ -73,8 +73,15 @@ pub(super) async fn execute(path: &Path, mut cli: Cli, matches: &ArgMatches) -> 
         invocation::overlay(&mut units, &typed)?;
     }
     match cli.command {
-        Command::Migrate(_) => migrate(invocation, units).await,
-        Command::Status => conclude(in_turn(invocation, "status", &units).await?),
+        Command::Migrate(_) => migrate(invocation, units, !typed.contains_key("event-type")).await,
+        Command::Status | Command::Blocked(_) | Command::Gates(_) | Command::Holds(_) => {
+            let command = |unit: &Unit| {
+                let mut cli = Cli::from_arg_matches(matches).map_err(|error| BadUsage::new(error.to_string()))?;
+                cli.global.database = invocation.database_of(unit)?;
+                Ok(cli)
+            };
+            conclude(in_turn(invocation, &units, command).await?)
+        }
         Command::Check(_) => check(invocation, &system, &units).await,
         Command::Run(_) | Command::Receive(_) => {
             one_service(&units, "this command")?;
@@ -137,8 +144,12 @@ fn heading(output: Output, text: &str) -> anyhow::Result<()> {
 }
 
 /// Runs a command for each unit, also after a failure. Returns their exit codes.
-async fn in_turn(invocation: &Invocation, command: &'static str, units: &[Unit]) -> anyhow::Result<Vec<u8>> {
-    let commands: Vec<_> = units.iter().map(|unit| invocation.command(command, unit)).collect::<Result<_, _>>()?;
+async fn in_turn(
+    invocation: &Invocation,
+    units: &[Unit],
+    command: impl Fn(&Unit) -> Result<Cli, BadUsage>,
+) -> anyhow::Result<Vec<u8>> {
+    let commands: Vec<_> = units.iter().map(command).collect::<Result<_, _>>()?;
     let (mut codes, output) = (Vec::new(), invocation.output.named());
     for (unit, cli) in units.iter().zip(commands) {
         if !unit.settings.contains_key("print") {
@@ -149,27 +160,31 @@ async fn in_turn(invocation: &Invocation, command: &'static str, units: &[Unit])
     Ok(codes)
 }
 
-async fn migrate(invocation: &Invocation, mut units: Vec<Unit>) -> anyhow::Result<()> {
+async fn migrate(invocation: &Invocation, mut units: Vec<Unit>, keeps_event_types: bool) -> anyhow::Result<()> {
     if units.iter().any(|it| it.settings.contains_key("consumer") || !it.is_inbox && it.settings.contains_key("inbox"))
     {
         return Err(BadUsage::new("the file says what each schema is: remove --inbox and --consumer").into());
     }
-    let prints = units[0].settings.contains_key("print");
-    if prints {
+    if units[0].settings.contains_key("print") {
         one_unit(&units)?;
     }
     for Unit { settings, .. } in units.iter_mut().filter(|unit| unit.is_inbox) {
         set_default(settings, "inbox", vec![true.to_string()]);
         set_default(settings, "require-apply", vec![true.to_string()]);
-        if !prints {
-            set_default(settings, "event-type", vec![ALL_EVENT_TYPES.to_owned()]);
-        }
+        set_default(settings, "event-type", vec![ALL_EVENT_TYPES.to_owned()]);
     }
-    conclude(in_turn(invocation, "migrate", &units).await?)
+    let command = |unit: &Unit| {
+        let mut cli = invocation.command("migrate", unit)?;
+        if let Command::Migrate(args) = &mut cli.command {
+            args.keeps_event_types = keeps_event_types;
+        }
+        Ok(cli)
+    };
+    conclude(in_turn(invocation, &units, command).await?)
 }
 
 async fn check(invocation: &Invocation, system: &System, units: &[Unit]) -> anyhow::Result<()> {
-    let mut codes = in_turn(invocation, "check", units).await?;
+    let mut codes = in_turn(invocation, units, |unit| invocation.command("check", unit)).await?;
     let mut checks = findings::of_file(system, units);
     checks.extend(findings::of_databases(invocation, system, units).await);
     if checks.is_empty() {

@@ -214,6 +214,11 @@ impl Live {
         user.is_operator && self.access.can_operate
     }
 
+    /// Whether to offer more than retries and holds.
+    pub(super) const fn allows_all(&self, user: &User) -> bool {
+        self.allows(user) && self.access.exceeds_responder
+    }
+
     pub(super) async fn status(&self, wait: Duration) -> Option<Arc<Reading<Status>>> {
         let live = self.clone();
         self.caches.0.get(wait, bounded(async move { Status::read(&live.store, live.now()).await })).await

@@ -1,4 +1,4 @@
-//! The event types that an inbox takes. An empty set stands for all.
+//! The event types that an inbox takes.
 
 use std::collections::BTreeSet;
 
@@ -6,15 +6,74 @@ use crate::store::{Store, StoreError, failed};
 
 const UNDEFINED_TABLE: &str = "42P01";
 
-pub(crate) async fn event_types(store: &Store) -> Result<BTreeSet<String>, StoreError> {
-    match sqlx::query_file_scalar!("src/inbox/sql/subscription.sql").fetch_all(store.executor()).await {
-        // A consumer is reconciled whatever its schema version.
-        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(UNDEFINED_TABLE) => Ok(BTreeSet::new()),
-        names => Ok(names.map_err(failed("read the inbox's event types"))?.into_iter().collect()),
+/// A name stands for all of its versions, so that an inbox never discards `Paid.v2` while it takes `Paid`.
+/// Without a name, it takes every type.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Subscription(BTreeSet<String>);
+
+impl Subscription {
+    pub(crate) fn new(names: &[String]) -> Self {
+        Self(names.iter().map(|name| unversioned(name).to_owned()).collect())
+    }
+
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.0.iter().cloned().collect()
+    }
+
+    pub(crate) fn takes_all(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn takes(&self, event_type: &str) -> bool {
+        self.takes_all() || self.0.contains(unversioned(event_type))
+    }
+
+    /// Whether it takes everything that `other` takes.
+    pub(crate) fn covers(&self, other: &Self) -> bool {
+        self.takes_all() || !other.takes_all() && self.0.is_superset(&other.0)
+    }
+
+    /// Its names that `other` discards.
+    pub(crate) fn beyond(&self, other: &Self) -> Vec<String> {
+        self.0.iter().filter(|name| !other.takes(name)).cloned().collect()
     }
 }
 
-pub(crate) async fn subscribe(store: &Store, event_types: &[String]) -> Result<(), StoreError> {
-    let query = sqlx::query_file!("src/inbox/sql/subscribe.sql", event_types);
+/// Removes suffixes such as `.v2`, as `outbox_store` does.
+pub(crate) fn unversioned(mut event_type: &str) -> &str {
+    while let Some((name, number)) = event_type.rsplit_once(".v")
+        && !number.is_empty()
+        && number.bytes().all(|byte| byte.is_ascii_digit())
+    {
+        event_type = name;
+    }
+    event_type
+}
+
+pub(crate) async fn read(store: &Store) -> Result<Subscription, StoreError> {
+    match sqlx::query_file_scalar!("src/inbox/sql/subscription.sql").fetch_all(store.executor()).await {
+        // A consumer is reconciled whatever its schema version.
+        Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(UNDEFINED_TABLE) => {
+            Ok(Subscription::default())
+        }
+        names => Ok(Subscription::new(&names.map_err(failed("read the inbox's event types"))?)),
+    }
+}
+
+pub(crate) async fn subscribe(store: &Store, subscription: &Subscription) -> Result<(), StoreError> {
+    let names = subscription.names();
+    let query = sqlx::query_file!("src/inbox/sql/subscribe.sql", &names);
     query.execute(store.executor()).await.map(drop).map_err(failed("set the inbox's event types"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_stands_for_all_its_versions() {
+        let subscription = Subscription::new(&["Paid.v2".to_owned()]);
+        let sent = ["Paid", "Paid.v10", "Paid.v", "Paid.voided", "PaidOut"];
+        assert_eq!(sent.map(|name| subscription.takes(name)), [true, true, false, false, false]);
+    }
 }

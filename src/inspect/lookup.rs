@@ -21,6 +21,8 @@ pub struct Access {
     pub can_read_headers: bool,
     /// Whether the role may perform audited actions, and the server accepts writes.
     pub can_operate: bool,
+    /// Whether the role may skip a message or read its payload, which a responder may not.
+    pub(crate) exceeds_responder: bool,
     /// The sources that dispatchers have used, newest first, and the stored one.
     pub sources: Vec<String>,
 }

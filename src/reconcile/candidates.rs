@@ -186,4 +186,5 @@ fn is_in_scope(sides: &Sides, message: &Written) -> bool {
     message.created_at >= sides.at_producer.since
         && allows(&sides.scope.aggregate_types, &message.aggregate_type)
         && allows(&sides.scope.event_types, &message.event_type)
+        && sides.subscription.takes(&message.event_type)
 }

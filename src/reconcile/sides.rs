@@ -7,6 +7,7 @@ use super::consumer::{Subject, Table};
 use super::report::Parties;
 use super::scope::{Period, Scope};
 use super::{consumer, server};
+use crate::inbox::subscription::{self, Subscription};
 use crate::inspect::surroundings::Surroundings;
 use crate::store::Store;
 use crate::{inbox, inspect, schema};
@@ -19,6 +20,8 @@ pub(super) struct Sides {
     pub(super) producer: Store,
     pub(super) consumer: Store,
     pub(super) scope: Scope,
+    /// The consumer is not expected to have other event types.
+    pub(super) subscription: Subscription,
     pub(super) subject: Subject,
     pub(super) parties: Parties,
     pub(super) at_producer: Period,
@@ -27,7 +30,7 @@ pub(super) struct Sides {
 }
 
 impl Sides {
-    pub(super) async fn open(producer: &Store, consumer: &Store, mut scope: Scope) -> Result<Self, ReconcileError> {
+    pub(super) async fn open(producer: &Store, consumer: &Store, scope: Scope) -> Result<Self, ReconcileError> {
         let [producer, consumer] = [producer, consumer].map(|store| store.clone().with_query_timeout());
         check_outbox(&producer).await?;
         let source = match &scope.source {
@@ -49,9 +52,9 @@ impl Sides {
         };
         let name = consumer_name(&consumer, table, scope.consumer.as_deref()).await?;
         let inbox = table == Table::Inbox;
-        if inbox {
-            narrow(&mut scope.event_types, inbox::subscription::event_types(&consumer).await.map_err(Consumer)?)?;
-        }
+        let subscription =
+            if inbox { subscription::read(&consumer).await.map_err(Consumer)? } else { Subscription::default() };
+        ensure_taken(&scope.event_types, &subscription)?;
         let parties = Parties {
             source: source.clone(),
             consumer: place.schema.filter(|_| inbox).unwrap_or_else(|| shown(&name).to_owned()),
@@ -68,6 +71,7 @@ impl Sides {
             producer,
             consumer,
             scope,
+            subscription,
             parties,
         })
     }
@@ -81,11 +85,8 @@ impl Sides {
     }
 }
 
-/// Expects only the event types that an inbox takes.
-fn narrow(wanted: &mut BTreeSet<String>, taken: BTreeSet<String>) -> Result<(), ReconcileError> {
-    if wanted.is_empty() {
-        *wanted = taken;
-    } else if let Some(other) = wanted.difference(&taken).next().filter(|_| !taken.is_empty()) {
+fn ensure_taken(wanted: &BTreeSet<String>, subscription: &Subscription) -> Result<(), ReconcileError> {
+    if let Some(other) = wanted.iter().find(|name| !subscription.takes(name)) {
         return Err(Mismatch(format!(
             "the inbox does not take the event type {other:?}: leave it out, or add it with `outbox migrate --inbox \
              --event-type`"

@@ -13,6 +13,9 @@ const GRANTS: &str = include_str!("roles.sql");
 /// What the names end in.
 const ROLES: [&str; 5] = ["producer", "dispatcher", "operator", "reader", "housekeeper"];
 
+/// The optional role, which `roles.sql` creates if it may.
+const RESPONDER: &str = "responder";
+
 /// What an inbox has in addition.
 const INBOX_GRANTS: &str = include_str!("inbox/roles.sql");
 const INBOX_ROLES: [&str; 2] = ["receiver", "handler"];
@@ -30,6 +33,13 @@ pub struct RolePrefix(String);
 impl Default for RolePrefix {
     fn default() -> Self {
         Self("outbox".to_owned())
+    }
+}
+
+impl RolePrefix {
+    /// The full name of a role.
+    pub(crate) fn of(&self, role: &str) -> String {
+        format!("{}_{role}", self.0)
     }
 }
 
@@ -86,14 +96,14 @@ fn failed(step: &'static str) -> impl Fn(sqlx::Error) -> RolesError {
 }
 
 /// Creates missing roles as `NOLOGIN`, grants their privileges on a migrated database, and returns
-/// their names.
+/// their names. The responder is left out if the current role may not create it.
 ///
 /// # Errors
 /// The current role may not create roles or does not own the tables, or a statement failed.
 /// Privileges change atomically.
 pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
     let is_inbox = inbox::is_marked(pool).await.map_err(failed("search for the roles"))?;
-    let names = names(prefix, is_inbox);
+    let mut names = names(prefix, is_inbox);
     let found = sqlx::query_file!("src/schema/sql/roles.sql", &names)
         .fetch_one(pool)
         .await
@@ -116,19 +126,21 @@ pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<Strin
     let step = failed("grant privileges to the roles");
     let mut tx = pool.begin().await.map_err(&step)?;
     tx.execute(AssertSqlSafe(with_prefix(prefix, is_inbox))).await.map_err(&step)?;
+    let responder = sqlx::query_file_scalar!("src/schema/sql/member.sql", prefix.of(RESPONDER), prefix.of("reader"));
+    names.extend(responder.fetch_optional(&mut *tx).await.map_err(&step)?);
     tx.commit().await.map_err(&step)?;
     Ok(names)
 }
 
 pub(super) fn names(prefix: &RolePrefix, is_inbox: bool) -> Vec<String> {
     let roles = ROLES.iter().chain(INBOX_ROLES.iter().filter(|_| is_inbox));
-    roles.map(|role| format!("{}_{role}", prefix.0)).collect()
+    roles.map(|role| prefix.of(role)).collect()
 }
 
 pub(super) fn with_prefix(prefix: &RolePrefix, is_inbox: bool) -> String {
     let grants = [GRANTS, if is_inbox { INBOX_GRANTS } else { "" }].concat();
-    let renames = names(&RolePrefix::default(), is_inbox).into_iter().zip(names(prefix, is_inbox));
-    renames.fold(grants, |sql, (from, to)| sql.replace(&from, &to))
+    let roles = ROLES.iter().chain(&INBOX_ROLES).chain(&[RESPONDER]);
+    roles.fold(grants, |sql, role| sql.replace(&RolePrefix::default().of(role), &prefix.of(role)))
 }
 
 #[cfg(test)]
@@ -147,7 +159,8 @@ mod tests {
 
     #[test]
     fn privileges_are_revoked_up_to_the_current_schema() {
-        assert!(GRANTS.contains(&format!("<= {} THEN", crate::schema::known_version())));
+        let current = format!("outbox_migrations) <= {} THEN", crate::schema::known_version());
+        assert_eq!(GRANTS.matches(&current).count(), 2);
     }
 
     #[test]

@@ -160,6 +160,35 @@ GRANT SELECT (source, partition, next_offset, first_offset, unread_from, last_of
 GRANT SELECT ON outbox_gap, outbox_subscription TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT DELETE ON outbox_gap TO outbox_operator;
 
+-- Responders are readers who can also retry and hold. A done message needs `done_at`, so without that
+-- column they cannot skip one, even in SQL. The role is optional, because an owner without CREATEROLE
+-- whose administrator has created only the others must still be able to run this.
+DO $$
+BEGIN
+    BEGIN
+        IF to_regrole('outbox_responder') IS NULL THEN
+            CREATE ROLE outbox_responder NOLOGIN IN ROLE outbox_reader;
+        ELSIF NOT pg_has_role('outbox_responder', 'outbox_reader', 'MEMBER') THEN
+            GRANT outbox_reader TO outbox_responder;
+        END IF;
+    EXCEPTION
+        WHEN duplicate_object OR unique_violation THEN
+            NULL;  -- done concurrently, from another database
+        WHEN insufficient_privilege THEN
+            RAISE NOTICE 'the optional role outbox_responder is not set up: to use it, ask an administrator '
+                'to create it as a member of outbox_reader, and run this again';
+            RETURN;
+    END;
+    IF (SELECT max(version) FROM outbox_migrations) <= 41 THEN
+        REVOKE ALL ON outbox, outbox_audit, outbox_hold, outbox_replaced FROM outbox_responder;
+    END IF;
+    GRANT UPDATE (status, available_at, attempts, parked, died_at) ON outbox TO outbox_responder;
+    GRANT INSERT (kind, name, reason, held_by, resend_id), DELETE ON outbox_hold TO outbox_responder;
+    GRANT INSERT (answered_by, action, kind, name, aggregate_id, reason, before, after) ON outbox_audit
+        TO outbox_responder;
+END
+$$;
+
 -- Where everybody may use the schema this changes nothing, and whoever migrates may not own it.
 DO $$
 DECLARE

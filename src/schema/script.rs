@@ -14,19 +14,26 @@ pub struct Script<'a> {
     schema: Option<&'a str>,
     allows_another: bool,
     requires_apply: Option<bool>,
+    event_types: Option<&'a [String]>,
 }
 
 impl<'a> Script<'a> {
     /// Without a schema, the `search_path` of the session that runs the script decides.
     #[must_use]
     pub const fn new(schema: Option<&'a str>, allows_another: bool) -> Self {
-        Self { schema, allows_another, requires_apply: None }
+        Self { schema, allows_another, requires_apply: None, event_types: None }
     }
 
     /// Makes [`inbox`](Self::inbox) set whether `outbox_apply` is required. `None` keeps the setting.
     #[must_use]
     pub const fn require_apply(self, is_required: Option<bool>) -> Self {
         Self { requires_apply: is_required, ..self }
+    }
+
+    /// Makes [`inbox`](Self::inbox) set the event types that it takes. `None` keeps them.
+    #[cfg(feature = "cli")]
+    pub(crate) const fn event_types(self, names: Option<&'a [String]>) -> Self {
+        Self { event_types: names, ..self }
     }
 
     /// Installs or upgrades an outbox.
@@ -55,6 +62,7 @@ impl<'a> Script<'a> {
             steps.insert(1, inbox::CHECK.to_owned());
             steps.push(inbox::MARK.to_owned());
             steps.extend(self.requires_apply.map(|is_required| inbox::requirement(is_required).to_owned()));
+            steps.extend(self.event_types.map(subscribe));
         }
         if order_guard {
             steps.push(execute(install::TRIGGER));
@@ -89,6 +97,12 @@ impl<'a> Script<'a> {
 
 fn execute(sql: &str) -> String {
     format!("EXECUTE replace({}, carriage_return, '');\n", verbatim(sql))
+}
+
+fn subscribe(event_types: &[String]) -> String {
+    let names: Vec<_> = event_types.iter().map(|name| literal(name)).collect();
+    let statement = verbatim(include_str!("../inbox/sql/subscribe.sql"));
+    format!("EXECUTE {statement} USING ARRAY[{}]::text[];\n", names.join(", "))
 }
 
 /// Only for this crate's own SQL.

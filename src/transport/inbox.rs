@@ -164,7 +164,7 @@ impl Inbox {
             Ok(true) => return Check::ok("inbox", format!("{name} accepts messages, and has a dispatcher")),
             Ok(false) => format!(
                 "{name} has no dispatcher, so messages wait there: start `outbox run --schema {schema} --webhook URL` \
-                 on its database"
+                 on its database, or its service of outbox.toml"
             ),
             Err(_) => format!(
                 "this login cannot see whether {name} has a dispatcher: repeat `outbox migrate --inbox --schema \

@@ -6,7 +6,7 @@ use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 use crate::outbox::{Outbox, Ran};
 use test_support::{Database, Postgres};
 
-/// What the roles are called behind their prefix.
+/// The roles that every release has, without their prefix.
 pub(crate) const ROLES: [&str; 5] = ["producer", "dispatcher", "operator", "reader", "housekeeper"];
 
 /// A migrated database whose roles are its own, since a server's databases share them; dropped with this value.
@@ -22,7 +22,7 @@ impl Logins {
         let logins = Self::without_roles(Database::on(postgres).await);
         let ran = Outbox::on(logins.database()).run(&["migrate", "--roles", &logins.prefix]);
         assert_eq!(ran.code, 0, "{ran}");
-        for role in ROLES {
+        for role in ROLES.into_iter().chain(["responder"]) {
             let (login, role) = (logins.name(role), logins.role(role));
             logins.execute(&format!("CREATE ROLE {login} LOGIN PASSWORD 'outbox' IN ROLE {role}")).await;
         }

@@ -37,6 +37,7 @@ mod purge;
 mod queues;
 mod recover;
 mod recovery;
+mod responder;
 mod risks;
 mod roles;
 mod routes;

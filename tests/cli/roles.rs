@@ -262,7 +262,10 @@ async fn a_repetition_restores_exactly_the_rights_and_leaves_members_alone() {
         logins.execute(&format!("GRANT ALL ON outbox TO {producer}; REVOKE ALL ON outbox_audit FROM {operator}")).await;
         assert_ne!(rights().await, before);
         let ran = Outbox::on(logins.database()).run(&["migrate", "--json", "--roles", logins.prefix()]);
-        assert_eq!(ran.json()["roles"], json!(ROLES.map(|role| logins.role(role))));
+        assert_eq!(
+            ran.json()["roles"],
+            ROLES.into_iter().chain(["responder"]).map(|role| logins.role(role)).collect::<serde_json::Value>()
+        );
         assert_eq!(rights().await, before);
         assert_eq!(logins.run("operator", &["audit"]).code, 0);
     }
@@ -291,6 +294,7 @@ async fn who_may_not_create_roles_learns_what_an_administrator_has_to_run() {
             insta::assert_snapshot!(migrate().to_string().replace(prefix, "PREFIX"), @r"
             the schema is up to date at version 41
             privileges are up to date; GRANT these roles to your login roles: PREFIX_producer, PREFIX_dispatcher, PREFIX_operator, PREFIX_reader, PREFIX_housekeeper
+            the optional role PREFIX_responder is not set up: to use it, ask an administrator to create it as a member of PREFIX_reader, and repeat this command
             exit 0
             ");
         }

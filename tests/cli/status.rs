@@ -36,14 +36,16 @@ async fn the_status_says_how_much_waits_and_why() {
         done        0
         dead        1
 
-        oldest undelivered                     AGE
-        not yet due (backoff, deferral)        1
-        waiting behind a head not yet due      1
-        blocked aggregates                     1
-        waiting behind blocked heads           2
-        gated aggregates (see `outbox gates`)  1
-        waiting behind gates                   2
-        expired leases                         1
+        oldest undelivered                 AGE
+        not yet due (backoff, deferral)    1
+        waiting behind a head not yet due  1
+        blocked aggregates                 1
+        waiting behind blocked heads       2
+        gated aggregates                   1
+        waiting behind gates               2
+        expired leases                     1
+
+        no dispatcher is running, so nothing is delivered: start one, or read its log
 
         attempts  undelivered messages
         0         5
@@ -64,7 +66,7 @@ async fn the_status_is_one_json_document_on_request() {
     let ran = Outbox::on(&database).run(&["--json", "status"]);
     filtered(|| {
         insta::assert_snapshot!(ran, @r#"
-    {"depth":[{"status":"pending","count":5},{"status":"processing","count":1},{"status":"done","count":0},{"status":"dead","count":1}],"oldest_undelivered_seconds":SECONDS,"expired_leases":1,"not_yet_due":1,"gated_aggregates":1,"waiting_behind_gates":2,"waiting_behind_not_yet_due":1,"attempts":[{"attempts":0,"count":5},{"attempts":1,"count":1}],"blocked_aggregates":1,"waiting_behind_blocked":2,"blocked_causes":[{"cause":"d33177f2","text":"illegal character","aggregates":1,"states":{"dead":1},"waiting":2,"oldest_seconds":SECONDS,"event_types":["a"],"sample_id":1}],"troubles":[],"waiting_for_route":[]}
+    {"depth":[{"status":"pending","count":5},{"status":"processing","count":1},{"status":"done","count":0},{"status":"dead","count":1}],"oldest_undelivered_seconds":SECONDS,"expired_leases":1,"not_yet_due":1,"gated_aggregates":1,"waiting_behind_gates":2,"waiting_behind_not_yet_due":1,"attempts":[{"attempts":0,"count":5},{"attempts":1,"count":1}],"blocked_aggregates":1,"waiting_behind_blocked":2,"blocked_causes":[{"cause":"d33177f2","text":"illegal character","aggregates":1,"states":{"dead":1},"waiting":2,"oldest_seconds":SECONDS,"event_types":["a"],"sample_id":1}],"troubles":[],"lacks_dispatcher":true,"waiting_for_route":[]}
     exit 0
     "#);
     });
@@ -95,14 +97,14 @@ async fn an_empty_outbox_has_a_status_too() {
     done        0
     dead        0
 
-    oldest undelivered                     none
-    not yet due (backoff, deferral)        0
-    waiting behind a head not yet due      0
-    blocked aggregates                     0
-    waiting behind blocked heads           0
-    gated aggregates (see `outbox gates`)  0
-    waiting behind gates                   0
-    expired leases                         0
+    oldest undelivered                 none
+    not yet due (backoff, deferral)    0
+    waiting behind a head not yet due  0
+    blocked aggregates                 0
+    waiting behind blocked heads       0
+    gated aggregates                   0
+    waiting behind gates               0
+    expired leases                     0
     exit 0
     ");
 }

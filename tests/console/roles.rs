@@ -89,6 +89,22 @@ async fn the_operator_role_acts() {
 }
 
 #[tokio::test]
+async fn the_responder_role_is_offered_retry_and_hold() {
+    let logins = gated(Postgres::Latest).await;
+    let (_console, client) = start(&logins, "responder").await;
+    client.until("/", "2 blocked aggregates").await;
+    for page in pages() {
+        let page = client.get(&page).await;
+        page.is(200).lacks("permission denied").lacks("value=\"skip\"").lacks("/message/payload").lacks("/resend");
+    }
+    client.submit(&client.get(AGGREGATE).await.form("/hold").because("x")).await;
+    client.submit(&client.get(MESSAGE).await.form("/message/resolve").because("x")).await.is(200);
+    client.complete(&client.get(&cause("default")).await.form("/bulk").because("x"), 1).await.has("Done");
+    let entries = audited(&logins.database().store().await).await.join(", ").replace("local ", "");
+    assert_eq!(entries, "hold order-1, retry 1, retry 2");
+}
+
+#[tokio::test]
 async fn a_reader_role_from_an_earlier_release_reads() {
     assert_reader_reads(&upgraded().await).await;
 }

@@ -98,12 +98,68 @@ async fn an_ambiguous_command_is_rejected() {
         ("run", "add --service with one of shop, bank"),
         ("run --service=bnak", "no such service"),
         ("run --service=bank --webhook=http://127.0.0.1:1", "fits only one outbox or inbox"),
-        ("gates --service=bank", "--service=bank --schema=ledger"),
+        ("retry 1 --service=bank", "--service=bank --schema=ledger"),
     ] {
         let ran = system.run(command);
         assert_eq!(ran.code, 2, "{ran}");
         assert_has(&ran, remedy);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lists_cover_the_whole_system() {
+    let system = System::new("").await;
+    for list in ["blocked", "gates", "holds"] {
+        let name = |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["name"].take();
+        let lines = system.ok(&format!("{list} --json")).stdout;
+        assert_eq!(lines.lines().map(name).collect::<Vec<_>>(), ["shop.public", "bank.public", "bank.ledger"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_version_reaches_the_handler() {
+    let system = System::new("event-type = 'Paid.v2'").await;
+    seed(&system.shop.store().await, &[("a", "Paid.v10"), ("a", "Paid.voided"), ("a", "Paid.v")]).await;
+    for command in ["migrate", "run --service=shop --drain", "run --service=bank --drain"] {
+        system.ok(command);
+    }
+    assert_eq!(system.handled(), ["Paid", "Paid.v10"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reconcile_expects_a_new_version() {
+    let system = System::new("event-type = 'Sent'").await;
+    seed(&system.shop.store().await, &[("a", "Sent.v2")]).await;
+    system.bank.ok("migrate --inbox --event-type=Other");
+    system.ok("run --service=shop --drain");
+    system.ok("migrate");
+    assert_has(&system.run("reconcile --service=shop --older-than=0s"), "differ in 1 message");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_an_option_removes_an_event_type() {
+    let system = System::new("event-type = 'Paid'").await;
+    system.bank.ok("migrate --inbox --event-type=Placed");
+    assert_has(&system.ok("migrate"), "it still takes Placed");
+    assert_has(&system.ok("status"), "all event types but Paid, Placed\n");
+    assert_has(&system.ok("check"), "bank.ledger also takes Placed");
+    assert_has(&system.ok("migrate --schema=ledger --inbox --event-type=Paid"), "it no longer takes Placed");
+    assert_has(&system.ok("status"), "all event types but Paid\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_finds_a_misspelled_event_type() {
+    let system = System::new("event-type = ['Paid', 'plaecd']").await;
+    system.ok("migrate");
+    assert_has(&system.ok("check"), "bank.ledger discards Placed, but lists plaecd");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_printed_script_sets_the_event_types() {
+    let system = System::new("event-type = ['Paid', \"it's$$\"]").await;
+    let script = sqlx::AssertSqlSafe(system.ok("migrate --schema=ledger --print").stdout);
+    sqlx::raw_sql(script).execute(system.bank.database.store().await.pool()).await.unwrap();
+    assert_has(&system.ok("status"), "all event types but Paid, it's$$\n");
 }
 
 #[test]

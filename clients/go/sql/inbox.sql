@@ -149,7 +149,7 @@ BEGIN
         (38, 'causes', '5d221375b9e288168c78f1da87c2a93a82331a7cf798f994164466ff9ba6ff61a3999bd2b0312de37da43fc362057b3b'),
         (39, 'waits', '54097707c4457fdf3be7b0b46f8105656e06418743fbe8865a3ea920d19fa382f5b79b30b1ad67763251bfef783bf8a7'),
         (40, 'positions', 'ded03846b62dcaea61c5bfe678f0fae8e20215f0d2035cc3f1448aec3f247bfb244584768a8d3a2dcf8f41be900d7836'),
-        (41, 'store', 'ece2950ab5d42d9ed9490bf66a485e99708f84486f0b7b3ee7aac60c734ecf597967cc6b837b525fcffa6af0ccb88344')
+        (41, 'store', '87265bc6849a1367b8c7f5088092201eeecd47caf686c58b8a5786445676eff6eb3e984c2b77ce94321bb9f8f02441f9')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -7247,13 +7247,14 @@ END
 $$;
 $outbox_sql$),
 
-(41, 'store', 'ece2950ab5d42d9ed9490bf66a485e99708f84486f0b7b3ee7aac60c734ecf597967cc6b837b525fcffa6af0ccb88344',
+(41, 'store', '87265bc6849a1367b8c7f5088092201eeecd47caf686c58b8a5786445676eff6eb3e984c2b77ce94321bb9f8f02441f9',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 41;',
 $outbox_sql$-- One typed, set-based way into an inbox, which can take only some event types, and events from outside.
 -- Neither scans nor rewrites a table.
 
 CREATE TABLE outbox_subscription (event_type text COLLATE "C" PRIMARY KEY);
-COMMENT ON TABLE outbox_subscription IS 'The event types that an inbox takes. Without a row, it takes all';
+COMMENT ON TABLE outbox_subscription IS
+    'The event types that an inbox takes, in any version such as NAME.v2. Without a row, it takes all';
 
 -- 1. Each array has one element per message, in arrival order. Those with a default describe what
 -- a broker has done to a message, so a direct route omits them. An external event has passed no broker
@@ -7312,7 +7313,8 @@ BEGIN
     FOR place IN 1 .. coalesce(cardinality(sources), 0) LOOP
         -- A message without a type may have lost it on its way. Nothing could resend an external one.
         CONTINUE WHEN subscribed <> '{}' AND NOT are_external
-            AND event_types[place] <> ALL (subscribed || 'unknown'::text);
+            AND regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '')
+                <> ALL (subscribed || 'unknown'::text);
         wanted := array_append(wanted, place);
         CONTINUE WHEN are_external;
         hashes[place] := (outbox_receive_body(to_jsonb(bodies[place]))).hash;

@@ -9,7 +9,7 @@ use crate::cli::failure::BadUsage;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::display::sentence::safe;
-use crate::inbox::subscription;
+use crate::inbox::subscription::{self, Subscription};
 use crate::input::values::{boolean, name};
 use crate::inspect::surroundings::Surroundings;
 use crate::schema::{RolePrefix, Script};
@@ -21,8 +21,8 @@ use crate::{inbox, inspect, schema, without_inbox};
 #[derive(Args, Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub(crate) struct MigrateArgs {
-    /// Also create the roles `PREFIX_producer`, `_dispatcher`, `_operator`, `_reader` and
-    /// `_housekeeper`, or refresh their privileges; the default prefix is `outbox`
+    /// Also create the roles `PREFIX_producer`, `_dispatcher`, `_operator`, `_responder`, `_reader`
+    /// and `_housekeeper`, or refresh their privileges; the default prefix is `outbox`
     #[arg(long, value_name = "PREFIX", num_args = 0..=1, default_missing_value = "outbox")]
     roles: Option<RolePrefix>,
     /// Also install the order guard, a trigger that serializes plain INSERTs per aggregate, as the
@@ -42,10 +42,13 @@ pub(crate) struct MigrateArgs {
     #[arg(long, requires = "inbox", value_name = "BOOL", value_parser = boolean)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     require_apply: Option<bool>,
-    /// With --inbox: take only these event types, and discard all others; repeatable. The inbox keeps the list
-    /// until you pass another, or `*` for all types
-    #[arg(long, requires = "inbox", conflicts_with = "print", value_name = "NAME", value_parser = event_type)]
+    /// With --inbox: take only these event types and their versions (`NAME.v2`), and discard all others;
+    /// repeatable. The inbox keeps the list until you pass another, or `*` for all types
+    #[arg(long, requires = "inbox", value_name = "NAME", value_parser = event_type)]
     event_type: Vec<String>,
+    /// Set for a list from `outbox.toml`, whose older copy must not make an inbox discard a newer type.
+    #[arg(skip)]
+    pub(crate) keeps_event_types: bool,
     /// Install in this schema even if another schema of the database already has an installation
     #[arg(long)]
     another: bool,
@@ -66,6 +69,24 @@ fn event_type(text: &str) -> Result<String, String> {
     Ok(name)
 }
 
+/// Sets the inbox's event types. Returns a line about those that were listed and are not wanted.
+async fn subscribe(store: &Store, mut wanted: Subscription, keeps_others: bool) -> anyhow::Result<String> {
+    let others = subscription::read(store).await?.beyond(&wanted);
+    let names = safe(&others.join(", "));
+    let line = if others.is_empty() {
+        String::new()
+    } else if keeps_others {
+        wanted = Subscription::new(&[wanted.names(), others].concat());
+        format!(
+            "\nit still takes {names}, which the file lacks: to discard a type, list the others with `outbox migrate --inbox --event-type`"
+        )
+    } else {
+        format!("\nit no longer takes {names}")
+    };
+    subscription::subscribe(store, &wanted).await?;
+    Ok(line)
+}
+
 /// Applies what is missing, and repairs drift.
 pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     if args.inbox && !database.has_schema() {
@@ -73,12 +94,16 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
             BadUsage::new("an inbox needs a schema of its own: add --schema, for example --schema=billing").into()
         );
     }
+    let takes_all = args.event_type.iter().any(|name| name == ALL_EVENT_TYPES);
+    let wanted =
+        (!args.event_type.is_empty()).then(|| Subscription::new(if takes_all { &[] } else { &args.event_type }));
     if args.print {
+        let names = wanted.as_ref().map(Subscription::names);
         let script = Script::new(database.offline_schema()?, args.another);
         let sql = if args.consumer {
             script.consumer()
         } else if args.inbox {
-            script.require_apply(args.require_apply).inbox(args.roles.as_ref())
+            script.require_apply(args.require_apply).event_types(names.as_deref()).inbox(args.roles.as_ref())
         } else {
             script.outbox(args.order_guard, args.roles.as_ref())
         };
@@ -120,12 +145,11 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
         text += requirement(&store, is_required).await?;
         document["require_apply"] = json!(is_required);
     }
-    if !args.event_type.is_empty() {
-        let takes_all = args.event_type.iter().any(|name| name == ALL_EVENT_TYPES);
-        subscription::subscribe(&store, if takes_all { &[] } else { &args.event_type }).await?;
+    if let Some(wanted) = wanted {
+        text += &subscribe(&store, wanted, args.keeps_event_types).await?;
     }
     if args.inbox {
-        let event_types = Vec::from_iter(subscription::event_types(&store).await?);
+        let event_types = subscription::read(&store).await?.names();
         if !event_types.is_empty() {
             text = format!("{text}\nit discards all event types but {}", safe(&event_types.join(", ")));
             document["event_types"] = json!(event_types);
@@ -140,6 +164,13 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
         let roles = schema::install_roles(&store, &prefix).await?;
         text =
             format!("{text}\nprivileges are up to date; GRANT these roles to your login roles: {}", roles.join(", "));
+        let (responder, reader) = (prefix.of("responder"), prefix.of("reader"));
+        if !roles.contains(&responder) {
+            text = format!(
+                "{text}\nthe optional role {responder} is not set up: to use it, ask an administrator to create it \
+                 as a member of {reader}, and repeat this command"
+            );
+        }
         document["roles"] = json!(roles);
         if !remaining.is_empty() {
             // Granting the roles also revokes privileges from PUBLIC.

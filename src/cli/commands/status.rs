@@ -41,6 +41,12 @@ struct Document {
     /// Only for an inbox.
     #[serde(skip_serializing_if = "Option::is_none")]
     require_apply: Option<bool>,
+    /// Of an inbox that discards all others.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    event_types: Vec<String>,
+    /// Whether messages wait, and no dispatcher has registered.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    lacks_dispatcher: bool,
     /// Of an inbox; the ten newest are listed.
     #[serde(skip_serializing_if = "Contradictions::is_empty")]
     contradictions: Contradictions,
@@ -74,6 +80,7 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
     let late_messages = without_inbox::late_checks(&store).await;
     let broken_adoptions = inspect::broken_adoptions(&store).await?;
     let causes = blocked::causes(&store, &GateFilter::default()).await?;
+    let stats = inspect::stats(&store).await?;
     let document = Document {
         blocked_aggregates: causes.iter().map(|cause| cause.aggregates).sum(),
         waiting_behind_blocked: causes.iter().map(|cause| cause.waiting).sum(),
@@ -95,7 +102,10 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
             .into_iter()
             .filter(|resend| resend.finished_at.is_none())
             .collect(),
-        stats: inspect::stats(&store).await?,
+        event_types: inbox::subscription::read(&store).await?.names(),
+        lacks_dispatcher: stats.oldest_undelivered_seconds.is_some()
+            && registry::lease::route_leases(&store).await?.is_empty(),
+        stats,
     };
     output.write(&document, || text(&document))
 }
@@ -111,6 +121,8 @@ fn text(
         blocking_sessions,
         guard_waits,
         require_apply,
+        event_types,
+        lacks_dispatcher,
         contradictions,
         gaps,
         waiting_for_route,
@@ -128,12 +140,18 @@ fn text(
         ("waiting behind a head not yet due", stats.waiting_behind_not_yet_due.to_string()),
         ("blocked aggregates", blocked_aggregates.to_string()),
         ("waiting behind blocked heads", waiting_behind_blocked.to_string()),
-        ("gated aggregates (see `outbox gates`)", stats.gated_aggregates.to_string()),
+        ("gated aggregates", stats.gated_aggregates.to_string()),
         ("waiting behind gates", stats.waiting_behind_gates.to_string()),
         ("expired leases", stats.expired_leases.to_string()),
     ];
     let mode = require_apply.map(|is_on| ("outbox_apply", if is_on { "required" } else { "optional" }.to_owned()));
     let mut parts = vec![text::table(["status", "messages"], depth), text::fields(waiting.into_iter().chain(mode))];
+    if *lacks_dispatcher {
+        parts.push("no dispatcher is running, so nothing is delivered: start one, or read its log".to_owned());
+    }
+    if !event_types.is_empty() {
+        parts.push(format!("it discards all event types but {}", one_line(&event_types.join(", "))));
+    }
     if !stats.attempts.is_empty() {
         let attempts = stats.attempts.iter().map(|spent| [spent.attempts.to_string(), spent.count.to_string()]);
         parts.push(text::table(["attempts", "undelivered messages"], attempts));

@@ -7,7 +7,7 @@ use super::topology::{System, Unit};
 use crate::cli::failure::BadUsage;
 use crate::cli::options::database::DatabaseArgs;
 use crate::display::sentence::sentence;
-use crate::inbox::subscription;
+use crate::inbox::subscription::{self, Subscription, unversioned};
 use crate::model::check::{Check, State};
 use crate::store::Store;
 use crate::transport::Kind;
@@ -58,11 +58,10 @@ pub(super) fn ensure_distinct(invocation: &Invocation, system: &System) -> Resul
 /// Fails if the inbox discards event types that the file wants, which nothing else would show.
 pub(super) async fn ensure_nothing_is_discarded(inbox: &Unit, database: &DatabaseArgs) -> anyhow::Result<()> {
     let store = Store::log_in_by(database.login()?, 1).await?;
-    let taken = subscription::event_types(&store).await;
+    let taken = subscription::read(&store).await;
     store.close().await;
-    let (taken, wanted) = (taken?, inbox.event_types());
     anyhow::ensure!(
-        taken.is_empty() || !wanted.is_empty() && wanted.iter().all(|name| taken.contains(name)),
+        taken?.covers(&Subscription::new(inbox.event_types())),
         "{} discards event types that the file wants: run `outbox migrate`, and then `outbox reconcile`",
         inbox.name()
     );
@@ -104,7 +103,7 @@ pub(super) async fn of_databases(invocation: &Invocation, system: &System, units
         let read = async {
             let store = Store::log_in_by(invocation.database_of(unit)?.login()?, 1).await?;
             let types = if unit.is_inbox {
-                stored_settings(unit, &store).await
+                stored_settings(unit, &store).await.map(Vec::from_iter)
             } else {
                 sent_types(system, unit, &store).await
             };
@@ -129,28 +128,59 @@ pub(super) async fn of_databases(invocation: &Invocation, system: &System, units
 }
 
 async fn stored_settings(inbox: &Unit, store: &Store) -> anyhow::Result<Option<Check>> {
-    let difference = if subscription::event_types(store).await? != inbox.event_types().iter().cloned().collect() {
+    let (taken, wanted) = (subscription::read(store).await?, Subscription::new(inbox.event_types()));
+    let difference = if !taken.covers(&wanted) || taken.takes_all() != wanted.takes_all() {
         "takes other event types"
     } else if crate::inbox::requires_apply(store).await? != inbox.requires_apply() {
         "has another `require-apply`"
     } else {
-        return Ok(None);
+        let finding = format!(
+            "{} also takes {}: add that to the file, or list the other types with `outbox migrate --service={} \
+             --schema={} --inbox --event-type`",
+            inbox.name(),
+            taken.beyond(&wanted).join(", "),
+            inbox.service,
+            inbox.schema
+        );
+        return Ok((taken != wanted).then(|| Check::new("inbox settings", State::Warning, finding)));
     };
     let finding = format!("{} {difference} than the file says: run `outbox migrate`", inbox.name());
     Ok(Some(Check::new("inbox settings", State::Problem, finding)))
 }
 
-async fn sent_types(system: &System, outbox: &Unit, store: &Store) -> anyhow::Result<Option<Check>> {
-    let (mut types, routes) = (inspect::lookup::recent_types(store).await?, outbox.routes());
-    // A type without a route, and a destination without readers, have findings of their own.
-    types.retain(|(aggregate_type, event_type)| {
+async fn sent_types(system: &System, outbox: &Unit, store: &Store) -> anyhow::Result<Vec<Check>> {
+    let (types, routes) = (inspect::lookup::recent_types(store).await?, outbox.routes());
+    let sent: BTreeSet<_> = types.iter().map(|(_, event_type)| unversioned(event_type)).collect();
+    let (mut findings, mut unconsumed) = (BTreeSet::new(), Vec::new());
+    for (aggregate_type, event_type) in &types {
         let route = routes.iter().find(|(name, _)| name.as_ref().is_none_or(|name| name == aggregate_type));
         let readers = route.map(|(_, to)| system.readers(outbox, to)).unwrap_or_default();
-        let takes = |inbox: &&Unit| inbox.event_types().is_empty() || inbox.event_types().contains(event_type);
-        !readers.is_empty() && !readers.iter().any(takes)
-    });
-    let names: Vec<_> = types.into_iter().take(MAX_TYPES).map(|(_, event_type)| event_type).collect();
-    let finding =
-        format!("no inbox takes {} of {}: if one should, add it to its `event-type`", names.join(", "), outbox.name());
-    Ok((!names.is_empty()).then(|| Check::new("event types", State::Warning, finding)))
+        let (taking, discarding): (Vec<_>, Vec<_>) =
+            readers.into_iter().partition(|inbox| Subscription::new(inbox.event_types()).takes(event_type));
+        // A type without a route, and a destination without readers, have findings of their own.
+        if taking.is_empty() && !discarding.is_empty() && unconsumed.len() < MAX_TYPES {
+            unconsumed.push(event_type.as_str());
+        }
+        for inbox in discarding {
+            let mut unsent = inbox.event_types().iter().filter(|name| !sent.contains(unversioned(name)));
+            findings.extend(unsent.find(|name| are_alike(name, event_type)).map(|name| {
+                format!(
+                    "{} discards {event_type}, but lists {name}: check the spelling in its `event-type`",
+                    inbox.name()
+                )
+            }));
+        }
+    }
+    let finding = format!(
+        "no inbox takes {} of {}: if one should, add it to its `event-type`",
+        unconsumed.join(", "),
+        outbox.name()
+    );
+    let findings = findings.into_iter().take(MAX_TYPES).chain((!unconsumed.is_empty()).then_some(finding));
+    Ok(findings.map(|finding| Check::new("event types", State::Warning, finding)).collect())
+}
+
+/// Whether one event type could be a misspelling of the other.
+fn are_alike(one: &str, other: &str) -> bool {
+    strsim::osa_distance(&unversioned(one).to_lowercase(), &unversioned(other).to_lowercase()) <= 2
 }

@@ -123,7 +123,7 @@ pub(crate) async fn show(
         }
         div.halves {
             section.card { h2 { "Hold" } @for place in &places { (place) } }
-            @if live.allows(&user) {
+            @if live.allows_all(&user) {
                 section.card #resend {
                     details open[lost_at.is_some()] {
                         summary { h2 { "Resend" } }

@@ -18,7 +18,7 @@ use crate::console::extract::{self, Fields, Params};
 use crate::console::failure::Failure;
 use crate::console::jobs::Request;
 use crate::console::jobs::bulk::{self, Resolution, Selection};
-use crate::console::ui::form::{buttons, input, reason};
+use crate::console::ui::form::{buttons, input, needs_operator, reason};
 use crate::console::ui::text::{counted, number};
 use crate::input::values::Rate;
 use crate::inspect::blocked::Group;
@@ -40,7 +40,10 @@ pub(super) fn heading(group: &Group<'_>, behind: usize) -> Markup {
     html! { h2 { "Resolve " @if count == 1 { "it" } @else { "all " (number(count)) } } }
 }
 
-pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize) -> Markup {
+pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all: bool) -> Markup {
+    if !allows_all && !group.first.state.is_retryable() {
+        return needs_operator();
+    }
     let (is_late, is_changed) = (group.first.is_late(), group.first.is_changed_replay());
     html! {
         @if is_late { p.muted { (LATE) } }
@@ -56,14 +59,16 @@ pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize) -> Markup 
                         @else { span { strong { "Retry" } " now, if the cause is fixed" } }
                     }
                 }
-                label.choice {
-                    input type="radio" name="action" value="replace";
-                    span { strong { "Remove a header" } " and retry" }
-                }
-                div.if-replace { (input("Header name", "header", "")) }
-                label.choice {
-                    input type="radio" name="action" value="skip" required;
-                    span { strong { "Skip" } ": never deliver them" }
+                @if allows_all {
+                    label.choice {
+                        input type="radio" name="action" value="replace";
+                        span { strong { "Remove a header" } " and retry" }
+                    }
+                    div.if-replace { (input("Header name", "header", "")) }
+                    label.choice {
+                        input type="radio" name="action" value="skip" required;
+                        span { strong { "Skip" } ": never deliver them" }
+                    }
                 }
             }
             (reason(""))

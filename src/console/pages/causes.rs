@@ -217,7 +217,7 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
                 }
                 section.card.first {
                     (bulk::heading(group, behind))
-                    @if live.allows(user) { (bulk::form(filter, group, behind)) } @else { (read_only(user)) }
+                    @if live.allows(user) { (bulk::form(filter, group, behind, live.allows_all(user))) } @else { (read_only(user)) }
                 }
             }
         } @else {

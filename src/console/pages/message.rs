@@ -16,7 +16,7 @@ use crate::console::command::Command;
 use crate::console::connection::Live;
 use crate::console::extract::{Fields, Params};
 use crate::console::failure::Failure;
-use crate::console::ui::form::{buttons, read_only};
+use crate::console::ui::form::{buttons, needs_operator, read_only};
 use crate::console::ui::json::indented;
 use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, cause_href, href};
@@ -126,17 +126,17 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
                 @if can_skip || blocked.is_some() {
                     section.card {
                         h2 { "Resolve" }
-                        @if live.allows(user) { (resolve::forms(&seen, row.status, effect, blocked)) } @else { (read_only(user)) }
+                        @if live.allows(user) { (resolve::forms(&seen, row.status, effect, blocked, live.allows_all(user))) } @else { (read_only(user)) }
                     }
                 }
                 section.card #payload {
-                    h2 { "Payload" @if blocked.is_some() && live.allows(user) { " and replacement" } }
+                    h2 { "Payload" @if blocked.is_some() && live.allows_all(user) { " and replacement" } }
                     @if let Some(contents) = &contents {
                         @if blocked.is_some() { (replace::editor(&seen, contents)) } @else { (read_out(contents)) }
-                    } @else if live.allows(user) {
+                    } @else if live.allows_all(user) {
                         p.muted { "It may contain personal data, so the audit log records who views it." }
                         form method="post" action={ (href("/message/payload", &parameters)) @if original.is_some() { "#replay" } @else { "#payload" } } { (buttons("Show payload", "")) }
-                    } @else { (read_only(user)) }
+                    } @else if live.allows(user) { (needs_operator()) } @else { (read_only(user)) }
                 }
             }
             section.card {

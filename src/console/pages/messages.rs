@@ -136,7 +136,7 @@ pub(crate) async fn show(
         (tabs("/messages", app.connections.iter().map(|it| it.name.as_str()), &live.name))
         section.card {
             (address.form(&live, shelf))
-            @if shelf == Shelf::Delivered && live.allows(&user) {
+            @if shelf == Shelf::Delivered && live.allows_all(&user) {
                 details.replay { summary { "Replay a period" } (resend::form(&app, &live, None, &prefill)) }
             }
             @if !messages.is_empty() { (table(&["Message", "Aggregate", "State", time_heading], rows)) }

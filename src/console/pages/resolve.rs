@@ -15,7 +15,7 @@ use crate::console::command::Command;
 use crate::console::connection::Live;
 use crate::console::extract::{self, Fields, Params};
 use crate::console::failure::Failure;
-use crate::console::ui::form::{buttons, reason};
+use crate::console::ui::form::{buttons, needs_operator, reason};
 use crate::console::ui::layout::{Tone, notice};
 use crate::console::ui::link::{href, message_href};
 use crate::console::ui::text::prose;
@@ -124,8 +124,17 @@ pub(crate) struct Form {
 }
 
 /// Two forms, so that the Enter key can never skip a message that was meant to be retried.
-pub(super) fn forms(seen: &Seen, status: Status, effect: Option<Effect>, blocked: Option<&Blocked>) -> Markup {
+pub(super) fn forms(
+    seen: &Seen,
+    status: Status,
+    effect: Option<Effect>,
+    blocked: Option<&Blocked>,
+    allows_all: bool,
+) -> Markup {
     let form = |action: &str, label: &str, class: &str| {
+        if action != "retry" && !allows_all {
+            return needs_operator();
+        }
         html! {
             form.stack method="post" action=(seen.href("/message/resolve")) aria-label=(label) {
                 input type="hidden" name="action" value=(action);
@@ -152,7 +161,7 @@ pub(super) fn forms(seen: &Seen, status: Status, effect: Option<Effect>, blocked
             p.muted { (CHANGED) }
             details { summary { "The new version stands" } (form("retry", "Apply it too", "primary")) }
         } @else if blocked.is_some_and(Blocked::has_failed) {
-            p.muted { "Retry it if the cause is fixed. To correct its contents, show the payload below." }
+            p.muted { "Retry it if the cause is fixed." @if allows_all { " To correct its contents, show the payload below." } }
             (form("retry", if status == Status::Dead { "Retry" } else { "Retry now" }, "primary"))
         } @else if blocked.is_some_and(|head| head.scheduled_for.is_some()) {
             p.muted { "It is scheduled for later, and due messages wait behind it." }

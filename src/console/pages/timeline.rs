@@ -117,7 +117,7 @@ impl Arrivals {
                 " A later one has arrived, so nothing is still in flight. Resend what is missing, unless the "
                 "consumer's subscription filters it out. It then arrives late, and waits for your decision."
             }
-            @if outbox.allows(user) { a.button href={ (aggregate_href(&outbox.name, aggregate)) "#resend" } { "Repair" } }
+            @if outbox.allows_all(user) { a.button href={ (aggregate_href(&outbox.name, aggregate)) "#resend" } { "Repair" } }
         };
         html! { @if self.has_loss() { (notice(Tone::Bad, &body)) } }
     }

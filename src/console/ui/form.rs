@@ -38,3 +38,8 @@ pub(crate) fn copied() -> Markup {
 pub(crate) fn read_only(user: &User) -> Markup {
     empty(if user.is_operator { READ_ONLY } else { "You are a viewer. Actions and payloads need an operator." })
 }
+
+/// Stands where a responder is not offered a form.
+pub(crate) fn needs_operator() -> Markup {
+    empty("The console's database role can retry and hold. Payloads and other actions need the operator role.")
+}

@@ -58,8 +58,10 @@ pub(super) fn of(work: &str, is_inbox: bool) -> Vec<(&'static str, Vec<Probe>)> 
             tasks.into_iter().chain(is_inbox.then(|| ("comparison with records", comparison()))).collect()
         }
         "operator" => {
-            vec![("gates and holds", operator()), ("erase", erase()), ("move", moves()), ("resend", resend())]
+            let gates = responder().into_iter().chain(operator()).collect();
+            vec![("gates and holds", gates), ("erase", erase()), ("move", moves()), ("resend", resend())]
         }
+        "responder" => vec![("retry and hold", responder())],
         "housekeeper" => vec![("purge", purge())],
         "producer" => vec![("enqueue", enqueue())],
         "receiver" if is_inbox => {
@@ -173,15 +175,20 @@ fn dispatcher() -> Vec<Probe> {
     ]
 }
 
-fn operator() -> Vec<Probe> {
+fn responder() -> Vec<Probe> {
     vec![
         run("retry", query_file!("src/operator/sql/retry.sql", NO_IDS, NO_IDS, "", "", "")),
-        run("replace", query_file!("src/operator/sql/replace.sql", NO_IDS, NO_IDS, "", "", "{}", "{}", NO_TEXTS, "")),
-        run("skip", query_file!("src/operator/sql/skip.sql", NO_IDS, NO_IDS, "", "", "")),
-        run("unpark after skip", query_file!("src/operator/sql/unpark_next.sql", NO_IDS)),
         explain("hold", query_file!("src/operator/sql/hold.sql", "", "", "", "")),
         run("unhold", query_file!("src/operator/sql/unhold.sql", "", "", "", "", EPOCH)),
         run("unpark after unhold", query_file!("src/operator/sql/unpark_head.sql", "")),
+    ]
+}
+
+fn operator() -> Vec<Probe> {
+    vec![
+        run("replace", query_file!("src/operator/sql/replace.sql", NO_IDS, NO_IDS, "", "", "{}", "{}", NO_TEXTS, "")),
+        run("skip", query_file!("src/operator/sql/skip.sql", NO_IDS, NO_IDS, "", "", "")),
+        run("unpark after skip", query_file!("src/operator/sql/unpark_next.sql", NO_IDS)),
         explain("recover", query_file!("src/operator/sql/recover.sql", "", "")),
         run("repair", query_file!("src/operator/sql/repair.sql", 0, 0, json!({}), "", "", false)),
         run("apply again", query_file!("src/operator/sql/apply_again.sql", UNUSED_ID, UNUSED_ID, "", "")),

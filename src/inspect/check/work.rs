@@ -14,6 +14,7 @@ const LOGIN: &str = "login";
 fn purpose(work: &str) -> &'static str {
     match work {
         "operator" => "operators: retry, replace, skip, hold, unhold, recover, and all read-only commands",
+        "responder" => "responders: retry, hold, unhold, and all read-only commands",
         "housekeeper" => "jobs that delete old messages: purge",
         "producer" => "services that write messages: enqueue",
         "receiver" => "functions that fill an inbox: outbox_receive",

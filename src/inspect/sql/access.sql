@@ -5,6 +5,8 @@ SELECT now() AS "now!",
        has_column_privilege('outbox', 'headers', 'SELECT') AS "can_read_headers!",
        has_any_column_privilege('outbox_audit', 'INSERT')
            AND current_setting('transaction_read_only') = 'off' AS "can_operate!",
+       has_column_privilege('outbox', 'skip_reason', 'UPDATE')
+           OR has_column_privilege('outbox', 'payload', 'SELECT') AS "exceeds_responder!",
        ARRAY(SELECT p.source
              FROM outbox_source_period AS p
              GROUP BY p.source

@@ -44,7 +44,7 @@ WITH home AS MATERIALIZED (
       -- The roles of `migrate --roles` can have any prefix, but come as a set.
       AND (SELECT count(*) < 5 FROM pg_roles AS sibling
            WHERE sibling.rolname::text = ANY (ARRAY(
-               SELECT substring(r.rolname FROM '^(.+_)(?:producer|dispatcher|operator|reader|housekeeper|receiver|handler)$')
+               SELECT substring(r.rolname FROM '^(.+_)(?:producer|dispatcher|operator|responder|reader|housekeeper|receiver|handler)$')
                       || unnest(ARRAY['producer', 'dispatcher', 'operator', 'reader', 'housekeeper']))))
     GROUP BY r.oid
     HAVING bool_or(g.is_listed)

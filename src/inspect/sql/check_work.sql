@@ -5,11 +5,14 @@ SELECT current_user::text AS "role!",
        work.name AS "name!",
        work.is_meant AS "is_meant!",
        work.has_all AS "has_all!"
-FROM (VALUES
+FROM (SELECT has_any_column_privilege('outbox_audit', 'INSERT') AS is_audited,
+             has_column_privilege('outbox', 'skip_reason', 'UPDATE')
+             OR has_column_privilege('outbox', 'payload', 'UPDATE') AS can_alter) AS role
+CROSS JOIN LATERAL (VALUES
     (1, 'dispatcher',
         (SELECT bool_or(has_column_privilege('outbox', written.name, 'UPDATE'))
          FROM unnest(ARRAY['lease_owner', 'lease_until', 'lease_version', 'broker_sequence']) AS written (name)), true),
-    (2, 'operator', has_any_column_privilege('outbox_audit', 'INSERT'),
+    (2, 'operator', role.is_audited AND role.can_alter,
         has_table_privilege('outbox', 'SELECT')
         AND (SELECT bool_and(has_column_privilege('outbox', written.name, 'UPDATE'))
              FROM unnest(ARRAY['status', 'payload', 'headers', 'available_at', 'attempts', 'parked', 'died_at', 'done_at',
@@ -19,6 +22,11 @@ FROM (VALUES
         AND has_table_privilege('outbox_audit', 'SELECT')
         AND has_table_privilege('outbox_replaced', 'SELECT') AND has_table_privilege('outbox_replaced', 'INSERT')
         AND has_function_privilege('outbox_recover()', 'EXECUTE')),
+    (2, 'responder', role.is_audited AND NOT role.can_alter,
+        has_column_privilege('outbox', 'last_error', 'SELECT')
+        AND (SELECT bool_and(has_column_privilege('outbox', written.name, 'UPDATE'))
+             FROM unnest(ARRAY['status', 'available_at', 'attempts', 'parked', 'died_at']) AS written (name))
+        AND has_table_privilege('outbox_hold', 'DELETE') AND has_any_column_privilege('outbox_hold', 'INSERT')),
     (3, 'housekeeper', has_table_privilege('outbox', 'DELETE'),
         has_any_column_privilege('outbox', 'SELECT') AND has_any_column_privilege('outbox', 'UPDATE')
         AND has_table_privilege('outbox_guard', 'DELETE') AND has_any_column_privilege('outbox_guard', 'UPDATE')

@@ -1,6 +1,8 @@
 -- The effective privileges of the roles with prefix $1. Trigger functions cannot be called.
 WITH role AS (
     SELECT oid, rolname FROM pg_roles WHERE starts_with(rolname, $1) AND NOT rolcanlogin
+        -- Only `migrate --roles` creates it.
+        AND rolname NOT LIKE '%\_responder'
 )
 SELECT format('%s: %s %s.%s', r.rolname, privilege, c.relname, a.attname)
 FROM role AS r, unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) AS privilege, pg_class AS c

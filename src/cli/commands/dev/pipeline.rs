@@ -158,7 +158,7 @@ impl Pipeline {
         for (Part { store, .. }, plan) in &self.inboxes {
             schema::require_apply(store, plan.requires_apply).await?;
             if let Some(event_types) = &plan.event_types {
-                inbox::subscription::subscribe(store, event_types).await?;
+                inbox::subscription::subscribe(store, &inbox::subscription::Subscription::new(event_types)).await?;
             }
         }
         self.installed = self.installations().await?;
