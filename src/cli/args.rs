@@ -13,6 +13,7 @@ use super::commands::{
     purge, receive, reconcile, recover, repartition, replace, resend, restore, retry, run, show, skip, source, unhold,
     verify,
 };
+use super::help;
 use super::options::database::DatabaseArgs;
 use super::output::LogFormat;
 use crate::input::values::{Bare, bare};
@@ -165,7 +166,7 @@ pub(crate) enum Command {
 /// Reads the command line and the environment.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<(Cli, ArgMatches), clap::Error> {
     let args: Vec<_> = args.into_iter().collect();
-    let command = recursively(grouped(Cli::command()), |command| {
+    let command = recursively(grouped(Cli::command(), &TASKS), |command| {
         if command.get_after_help().is_some() { command } else { command.after_help(AFTER_HELP) }
     });
     // `--to` takes precedence over the environment variables of the options that it replaces.
@@ -185,7 +186,11 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<(Cli, Ar
     match reading.try_get_matches_from(&args) {
         // help names every variable, whatever it is set to
         Err(error) if error.kind() == ErrorKind::DisplayHelp => {
-            let command = if args.iter().any(|arg| arg == "-h") { super::help::shortened(command) } else { command };
+            let command = if args.iter().any(|arg| arg == "-h") {
+                help::shortened(grouped(command, &help::COMMON))
+            } else {
+                command
+            };
             Err(command.try_get_matches_from(args).err().unwrap_or(error))
         }
         matches => {
@@ -212,7 +217,7 @@ pub(crate) fn command_path() -> String {
 }
 
 /// Lists the subcommands by task. Clap has one heading for all, so each task is rendered by itself.
-fn grouped(command: clap::Command) -> clap::Command {
+fn grouped(command: clap::Command, tasks: &[(&'static str, &[&'static str])]) -> clap::Command {
     let list = |(task, names): (&'static str, &[&'static str])| {
         let about = |name| Some(clap::Command::new(name).about(command.find_subcommand(name)?.get_about()?.clone()));
         let task =
@@ -221,7 +226,7 @@ fn grouped(command: clap::Command) -> clap::Command {
             task.disable_help_flag(true).disable_help_subcommand(true).max_term_width(100).help_template("{all-args}");
         format!("{}\n", task.render_help().ansi())
     };
-    let tasks = TASKS.map(list).concat();
+    let tasks: String = tasks.iter().copied().map(list).collect();
     command.help_template(format!(
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{tasks}Options:\n{{options}}{{after-help}}"
     ))

@@ -159,8 +159,13 @@ fn a_password_given_where_it_does_not_belong_is_not_repeated() {
 
 #[test]
 fn the_short_help_fits_a_screen() {
-    for command in ["run", "receive", "check", "console"] {
-        let help = Outbox::new().run(&[command, "-h"]).stdout;
-        assert!(help.lines().count() <= 40 && help.contains(&format!("Example:\n  outbox {command}")), "{help}");
+    let help = |words: &str| Outbox::new().run(&words.split_whitespace().collect::<Vec<_>>()).stdout;
+    let all = help("--help");
+    let listed = all.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let commands = listed.filter(|name| name.starts_with(char::is_alphabetic));
+    for command in commands.chain(["", "resend missing", "resend again", "move start"]) {
+        let short = help(&format!("{command} -h"));
+        assert!(short.lines().count() <= 32 && short.contains("--help` lists all"), "{command}: {short}");
     }
+    assert!(help("run -h").contains("Example:\n  outbox run"));
 }
