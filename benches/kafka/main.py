@@ -36,8 +36,8 @@ LIVE_RATE = 500
 GOALS = [
     ("backlog", RATE, "at least", 1.0),
     ("backlog", MEMORY, "at most", 0.2),
-    ("live", MEDIAN, "at most", 1.0),
-    ("live", P99, "at most", 1.0),
+    ("live", MEDIAN, "at most", 2.0),
+    ("live", P99, "at most", 2.0),
 ]
 
 

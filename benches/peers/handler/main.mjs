@@ -24,16 +24,16 @@ const BASELINE = process.env.BASELINE_PROGRAM
  * @type {Record<string, { target?: number, recorded?: number }>}
  */
 const LIMITS = {
-  'backlog, typescript, ours: rate / pg-boss': { target: 1, recorded: 0.47 },
-  'hot, typescript, ours: rate / pg-boss': { target: 5, recorded: 4.9 },
-  'live, typescript, ours: CPU in all / pg-boss': { target: 0.8, recorded: 1.22 },
-  'live, typescript, ours: median latency / pg-boss': { target: 1.5, recorded: 4 },
-  'live, typescript, ours: p99 latency / pg-boss': { target: 2, recorded: 3 },
+  'backlog, typescript, ours: rate / pg-boss': { target: 1, recorded: 0.59 },
+  'hot, typescript, ours: rate / pg-boss': { target: 5, recorded: 4.5 },
+  'live, typescript, ours: CPU in all / pg-boss': { target: 0.8, recorded: 1.1 },
+  'live, typescript, ours: median latency / pg-boss': { target: 1.5, recorded: 3.7 },
+  'live, typescript, ours: p99 latency / pg-boss': { target: 2, recorded: 2.2 },
   'backlog, go, ours: rate / River': { recorded: 1.08 },
   'hot, go, ours: rate / River': { recorded: 3.1 },
-  'live, go, ours: CPU in all / River': { recorded: 1.52 },
-  'live, go, ours: median latency / River': { recorded: 2.1 },
-  'live, go, ours: p99 latency / River': { recorded: 2.1 },
+  'live, go, ours: CPU in all / River': { recorded: 1.16 },
+  'live, go, ours: median latency / River': { recorded: 4.6 },
+  'live, go, ours: p99 latency / River': { recorded: 3.6 },
 }
 
 const METRICS = {
@@ -84,14 +84,14 @@ const LANGUAGES = {
     command: [process.execPath, resolve(import.meta.dirname, 'worker.mjs')],
     peerName: 'pg-boss',
     peer: pgBoss,
-    settings: { backlog: 'workers=2&batch=200', hot: 'workers=1&batch=200', live: 'workers=1&batch=200' },
+    settings: { backlog: 'workers=4&batch=200', hot: 'workers=2&batch=50', live: 'workers=1&batch=200' },
   },
   go: {
     command: [resolve(import.meta.dirname, '../../../target/peers/go-worker')],
     peerName: 'River',
     peer: river,
     // River has no order per key. One worker keeps the order of the hot aggregate.
-    settings: { backlog: 'workers=2000&cooldown=100', hot: 'workers=1&cooldown=1', live: 'workers=200&cooldown=20' },
+    settings: { backlog: 'workers=200&cooldown=20', hot: 'workers=1&cooldown=1', live: 'workers=200&cooldown=1' },
   },
 }
 
