@@ -70,13 +70,13 @@ fn property(line: &str, has_tls: bool) -> Result<(String, String), String> {
     let pair = line.split_once('=').map(|(name, value)| (name.trim(), value.trim()));
     let (name, value) = pair
         .filter(|(name, _)| is_name(name))
-        .ok_or("has no property that may be set: write NAME=VALUE with a name from the Kafka guide")?;
+        .ok_or("has no property that may be set: write NAME=VALUE with a name from docs/reference/kafka.md")?;
     if !ALLOWED.contains(&name) {
         return Err(match OPTIONS.iter().find(|(start, _)| name.starts_with(start)) {
             Some((_, option)) => format!("sets {name}: remove it, and use {option}"),
             None => format!(
-                "sets {name}, which is unknown or could lose, repeat or reorder records: remove it; the Kafka guide \
-                 lists the properties that may be set"
+                "sets {name}, which is unknown or could lose, repeat or reorder records: remove it; \
+                 docs/reference/kafka.md lists the properties that may be set"
             ),
         });
     }
@@ -134,8 +134,8 @@ mod tests {
     }
 
     #[test]
-    fn the_guide_lists_every_allowed_property() {
-        let guide = std::fs::read_to_string("docs/guides/kafka.md").unwrap();
-        assert_eq!(ALLOWED.iter().find(|name| !guide.contains(&format!("`{name}`"))), None);
+    fn the_manual_lists_every_allowed_property() {
+        let page = std::fs::read_to_string("docs/reference/kafka.md").unwrap();
+        assert_eq!(ALLOWED.iter().find(|name| !page.contains(&format!("`{name}`"))), None);
     }
 }
