@@ -47,6 +47,9 @@ const UNDEFINED_TABLE: &str = "42P01";
 /// SQLSTATE of a lock timeout.
 const LOCK_NOT_AVAILABLE: &str = "55P03";
 
+/// SQLSTATE of a deadlock.
+const DEADLOCK: &str = "40P01";
+
 /// Producers queue behind a migration that waits for a lock, so the wait is short. It exceeds
 /// `deadlock_timeout`, after which PostgreSQL cancels a blocking autovacuum.
 const LOCK_TIMEOUT: &str = "SET lock_timeout = '2s'";
@@ -208,11 +211,13 @@ async fn apply(pool: &PgPool, from: &mut i64) -> Result<(), SqlxMigrateError> {
 
 fn is_locked_out(error: &SqlxMigrateError) -> bool {
     let (SqlxMigrateError::Execute(error) | SqlxMigrateError::ExecuteMigration(error, _)) = error else { return false };
-    is_lock_timeout(error)
+    is_lock_conflict(error)
 }
 
-pub(crate) fn is_lock_timeout(error: &sqlx::Error) -> bool {
-    error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() == Some(LOCK_NOT_AVAILABLE)
+/// Whether another transaction's locks caused the error, so that a retry can succeed.
+pub(crate) fn is_lock_conflict(error: &sqlx::Error) -> bool {
+    let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
+    matches!(code.as_deref(), Some(LOCK_NOT_AVAILABLE | DEADLOCK))
 }
 
 /// Checks that the schema has this program's version, or a newer, compatible one.

@@ -7,14 +7,11 @@ use super::query::{attempt, one};
 use super::script::{Range, lock, lock_all_out};
 use super::table::Table;
 use super::{AdoptError, Adoption, LAST_ROWS, Mark, Trial, failed, rejected};
-use crate::schema::{LET_PASS, LOCKED_OUT, is_lock_timeout, limited};
+use crate::schema::{LET_PASS, LOCKED_OUT, is_lock_conflict, limited};
 use crate::telemetry::repeated::repeated;
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::migrate::adopt::copy";
-
-/// SQLSTATE of a transaction that PostgreSQL ended because two waited for each other.
-const DEADLOCK: &str = "40P01";
 
 /// How often a step is repeated whose rows somebody else has changed.
 const TRIES: usize = 10;
@@ -29,9 +26,7 @@ struct Step {
 }
 
 fn is_to_repeat(error: &AdoptError) -> bool {
-    let AdoptError::Query { source, .. } = error else { return false };
-    let code = source.as_database_error().and_then(sqlx::error::DatabaseError::code);
-    is_lock_timeout(source) || code.as_deref() == Some(DEADLOCK)
+    matches!(error, AdoptError::Query { source, .. } if is_lock_conflict(source))
 }
 
 /// Lets others pass before it tries again; or this was no matter of locks.

@@ -3,7 +3,7 @@
 use sqlx::{Executor as _, PgPool};
 
 use super::roles::{self, RolePrefix, RolesError};
-use super::{LET_PASS, LOCKED_OUT, MigrateError, Migrated, SchemaError, defaults, is_lock_timeout, limited};
+use super::{LET_PASS, LOCKED_OUT, MigrateError, Migrated, SchemaError, defaults, is_lock_conflict, limited};
 use crate::schema;
 use crate::store::Store;
 use crate::store::pool::needs_session;
@@ -26,7 +26,7 @@ pub async fn guard_inserts(pool: &PgPool) -> Result<(), sqlx::Error> {
     let own = limited(pool).await?;
     let guarded = loop {
         match own.execute(TRIGGER).await {
-            Err(error) if is_lock_timeout(&error) => {
+            Err(error) if is_lock_conflict(&error) => {
                 repeated!(
                     target: LOG, LOCKED_OUT, warn, %error,
                     "blocked by a long transaction or another migration; retrying"

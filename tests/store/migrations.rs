@@ -46,6 +46,27 @@ async fn migrating_twice_changes_nothing() {
     }
 }
 
+/// Timing decides which side of a real deadlock is cancelled, so a trigger raises the error once.
+#[tokio::test]
+async fn a_migration_is_retried_after_a_deadlock() {
+    let database = Database::unmigrated(Postgres::Latest).await;
+    let store = database.store().await;
+    let deadlock_once = "
+        CREATE SEQUENCE calls;
+        CREATE FUNCTION deadlock_once() RETURNS event_trigger LANGUAGE plpgsql AS $$
+        BEGIN
+            IF nextval('public.calls') = 1 THEN RAISE deadlock_detected; END IF;
+        END $$;
+        CREATE EVENT TRIGGER deadlock_once ON ddl_command_start WHEN TAG IN ('CREATE TRIGGER')
+        EXECUTE FUNCTION deadlock_once()";
+    store.pool().execute(deadlock_once).await.unwrap();
+
+    store.migrate().await.unwrap();
+
+    store.check_schema().await.unwrap();
+    assert_eq!(execute(&store, "SELECT FROM calls WHERE last_value > 1").await, 1);
+}
+
 /// A dump, a report or a forgotten transaction: whoever came to the table after the migration would wait for it, too.
 #[tokio::test]
 async fn a_migration_that_a_long_transaction_keeps_waiting_lets_producers_and_dispatchers_pass() {
