@@ -259,7 +259,9 @@ impl<P: Publisher> PublishStage<P> {
         metrics::request_ends(label, request::result(&outcomes), took);
         let has_runs = target.policy.packing.has_runs() && sent.len() > 1;
         if has_runs {
-            runs::isolate_failures(&mut sent, &mut outcomes);
+            runs::isolate_failures(&mut sent, &mut outcomes, |message, failure| {
+                self.verdicts.log_shared_failure(message, failure)
+            });
         }
         let (outcomes, transition) = target.request_ends(start, &sent, outcomes);
         spans.into_iter().zip(&outcomes).for_each(|(span, outcome)| span.end(outcome));

@@ -34,7 +34,12 @@ impl Size {
 
 /// Leaves each run at most one failure, right after its published messages, and marks what was tried.
 /// An `Untried` message without that mark was never started, and can stay in its lane.
-pub(super) fn isolate_failures(sent: &mut [Message], outcomes: &mut [Outcome]) {
+/// If a run is left without any failure, `report` gets the one that is discarded.
+pub(super) fn isolate_failures(
+    sent: &mut [Message],
+    outcomes: &mut [Outcome],
+    mut report: impl FnMut(&Message, &Outcome),
+) {
     // The destination has refused the request as a whole.
     let is_refused = outcomes.iter().all(|outcome| *outcome == Outcome::Untried);
     let mut all: Vec<_> = sent.iter_mut().zip(outcomes).collect();
@@ -43,6 +48,9 @@ pub(super) fn isolate_failures(sent: &mut [Message], outcomes: &mut [Outcome]) {
         let unsent = &mut run[first..];
         let last_tried = unsent.iter().rposition(|(_, outcome)| **outcome != Outcome::Untried);
         let Some(last_tried) = last_tried.or(is_refused.then_some(0)) else { continue };
+        if let [(_, Outcome::Untried), .., (message, failure)] = &unsent[..=last_tried] {
+            report(message, failure);
+        }
         for (place, (message, outcome)) in unsent[..=last_tried].iter_mut().enumerate() {
             // A success behind a failure stays, and is reported as an order gap.
             if place > 0 && !outcome.is_published() {
@@ -61,6 +69,7 @@ mod tests {
     use crate::dispatcher::capacity::tests::held;
 
     /// Runs are separated by spaces. `+` is published, `x` failed, `.` untried, and `t` marked as tried.
+    /// `r` is marked too, and its discarded failure was reported.
     fn isolated(request: &str) -> String {
         let (mut sent, mut outcomes) = (Vec::new(), Vec::new());
         for (aggregate, run) in request.split(' ').enumerate() {
@@ -71,9 +80,12 @@ mod tests {
                 _ => Outcome::Untried,
             }));
         }
-        isolate_failures(&mut sent, &mut outcomes);
+        sent.iter_mut().zip(1..).for_each(|(message, id)| message.id = id);
+        let mut reported = Vec::new();
+        isolate_failures(&mut sent, &mut outcomes, |message, _| reported.push(message.id));
         let mut signs = sent.iter().zip(outcomes).map(|(message, outcome)| match outcome {
             Outcome::Published { .. } => '+',
+            Outcome::Untried if message.first_tried.is_some() && reported.contains(&message.id) => 'r',
             Outcome::Untried if message.first_tried.is_some() => 't',
             Outcome::Untried => '.',
             _ => 'x',
@@ -83,7 +95,7 @@ mod tests {
 
     #[test]
     fn a_failure_behind_a_rollback_proves_nothing() {
-        assert_eq!(isolated("++ ..x. +"), "++ ttt. +");
+        assert_eq!(isolated("++ ..x. +"), "++ ttr. +");
     }
 
     #[test]

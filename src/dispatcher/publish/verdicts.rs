@@ -160,6 +160,22 @@ impl Verdicts {
             .await;
     }
 
+    /// A failure in a shared transaction gets no verdict. If the message then succeeds alone, this
+    /// line is the only trace of it.
+    pub(super) fn log_shared_failure(&self, message: &Message, failure: &Outcome) {
+        if let Outcome::Backoff { error } | Outcome::Permanent { error } | Outcome::Unavailable { error, .. } = failure
+        {
+            repeated!(
+                target: LOG, self.log.shared,
+                warn,
+                message.id = message.id,
+                aggregate.id = message.aggregate_id,
+                error = without_response(error),
+                "the handler failed in a shared transaction; its messages are retried singly"
+            );
+        }
+    }
+
     /// For a message that was not tried.
     pub(super) async fn release(&mut self, Held { message, permit }: Held) {
         self.summary.released += 1;
@@ -186,6 +202,7 @@ impl Verdicts {
 #[derive(Debug, Default)]
 struct Log {
     backoff: Repeated,
+    shared: Repeated,
     unclassified: Repeated,
     unattributed: Repeated,
 }
