@@ -214,6 +214,27 @@ export function describeAdapter<Tx>(name: string, connect: (url: string) => Prom
             });
         }
 
+        test("nothing is written after a rollback", { skip: !/^(pg|postgres|drizzle)/i.test(name) }, async () => {
+            const id = newId();
+            const inbox = inboxWith(async (_, tx) => {
+                await driver.execute(tx, "ROLLBACK");
+                await book(tx, id);
+            });
+            assert.deepEqual(statuses(await post(inbox, await paidBatch(database.pool, id))), [500]);
+            assert.equal(await count("ledger", id), 0);
+        });
+
+        test("a handler can roll back to a savepoint", async () => {
+            const id = newId();
+            const inbox = inboxWith(async (_, tx) => {
+                await driver.execute(tx, "SAVEPOINT mine");
+                await driver.execute(tx, "ROLLBACK TO mine");
+                await book(tx, id);
+            });
+            assert.deepEqual(statuses(await post(inbox, await paidBatch(database.pool, id))), [204]);
+            assert.equal(await count("ledger", id), 1);
+        });
+
         test("tx stays closed during the next handler", async (t) => {
             stopClock(t);
             const id = newId();

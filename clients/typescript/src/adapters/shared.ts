@@ -1,12 +1,28 @@
 import type { Guard } from "../adapter.js";
+import { NoTransactionError } from "../errors.js";
 
 /** May replace the result of a call. The name is empty if the object itself was called. */
 export type AfterCall = (name: string, result: unknown, args: unknown[]) => unknown;
 
+const ROLLBACK = /^\s*(rollback|abort)(\s+(work|transaction))?\s*(;|$)/i;
+
+/** The start of the SQL that a call of pg or postgres.js sends. It is empty for any other call. */
+function statementOf(method: string, argument: unknown): string {
+    const query = argument as { text?: unknown; raw?: unknown[] } | undefined;
+    const text = method === "query" || method === "unsafe" ? (query?.text ?? query) : query?.raw?.[0];
+    return typeof text === "string" ? text : "";
+}
+
 /** A view of a driver's object that asks the guard before it, or one of its methods, is called. */
 export function guardCalls<T extends object>(target: T, guard: Guard, after: AfterCall = (_, result) => result): T {
+    let hasRolledBack = false;
     const call = (name: string, callable: object, args: unknown[]) => {
         guard.assertOpen();
+        // The driver would commit each later statement by itself, and the retry would repeat it.
+        if (hasRolledBack) {
+            throw new NoTransactionError("the handler ended the transaction itself: replace ROLLBACK with a savepoint");
+        }
+        hasRolledBack = ROLLBACK.test(statementOf(name, args[0]));
         if (name === "release") throw new TypeError("the inbox releases tx: remove the call of release");
         const passed = name === "savepoint" ? args.map(guardCallback) : args;
         return after(name, Reflect.apply(callable as () => unknown, target, passed), args);
