@@ -7,7 +7,7 @@ use crate::entries::Entry;
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Findings {
-    lost: Vec<Entry>,
+    pub(crate) lost: Vec<Entry>,
     doubled: Vec<Entry>,
     out_of_order: Vec<Entry>,
     uncommitted: Vec<Entry>,

@@ -110,6 +110,9 @@ async fn the_ledger_survives_chaos() {
             println!("  {id}, mistake {:?}: {cause}", system.tap.mistake_with(*entry));
         }
     }
+    for entry in findings.lost.iter().take(5) {
+        println!("lost {entry:?}, mistake {:?}", system.tap.mistake_with(*entry));
+    }
     let [received, fenced] = [Point::Received, Point::Fenced].map(|point| system.tap.counts(point));
     println!(
         "{} redeliveries (highest receive count {}), {} repeats fenced by outbox_apply",

@@ -66,9 +66,12 @@ impl Mistake {
             _ => {}
         }
         let mut tx = pool.begin().await?;
-        // After an expired lease, an earlier request may be running, and gets the benefit of the doubt.
-        let apply = "SELECT billing.outbox_apply($1), (SELECT lease_expired_at IS NULL FROM billing.outbox
-                     WHERE id = split_part($1, '-', 2)::bigint)";
+        // After an expired lease or a timeout, an earlier request may be running, and gets the benefit of
+        // the doubt. That includes a batch in which the handler has never started this message.
+        let apply = "SELECT billing.outbox_apply($1), (
+                         SELECT lease_expired_at IS NULL AND NOT EXISTS (
+                             SELECT FROM billing.outbox_response AS s WHERE (s.message_id, s.kind) = (o.id, 'timeout'))
+                         FROM billing.outbox AS o WHERE id = split_part($1, '-', 2)::bigint)";
         let (is_new, is_alone): (bool, bool) = sqlx::query_as(apply).bind(key).fetch_one(&mut *tx).await?;
         if !is_new || self.loses_effect() && (!is_alone || started.elapsed() > PROMPTLY) {
             tx.rollback().await?;
