@@ -208,7 +208,7 @@ impl Chain {
                 count(&self.billing, "public.outbox WHERE status <> 'done'").await,
             ];
             let newest: Vec<i64> = sqlx::query_scalar(newest).fetch_all(&self.billing.pool).await.unwrap();
-            let arrived = format!("books.outbox_received WHERE outbox_id = ANY (ARRAY{newest:?})");
+            let arrived = format!("books.outbox_received WHERE outbox_id = ANY (ARRAY{newest:?}::bigint[])");
             left.push(newest.len() as i64 - count(&self.books, &arrived).await);
             left.push(count(&self.books, "books.outbox WHERE status <> 'done'").await);
             if left == [0; 5] {

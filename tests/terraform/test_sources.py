@@ -13,7 +13,7 @@ from tofu import MODULE, PROGRAM
 
 def operations_in_source() -> set[str]:
     # tests/project/architecture.rs confines the SDKs to these modules.
-    patterns = ("aws.rs", "aws/**/*.rs", "publisher/**/*.rs", "inbox/receiver/**/*.rs")
+    patterns = [f"transport/{module}{files}.rs" for module in ("aws", "sqs", "sns") for files in ("", "/**/*")]
     source = "".join(path.read_text() for pattern in patterns for path in (ROOT / "src").glob(pattern))
     called = set(re.findall(r"\.\s*([a-z_]+)\(\)", source))
     return {
