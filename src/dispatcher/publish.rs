@@ -260,7 +260,7 @@ impl<P: Publisher> PublishStage<P> {
         let has_runs = target.policy.packing.has_runs() && sent.len() > 1;
         if has_runs {
             runs::isolate_failures(&mut sent, &mut outcomes, |message, failure| {
-                self.verdicts.log_shared_failure(message, failure)
+                self.verdicts.log_shared_failure(message, failure);
             });
         }
         let (outcomes, transition) = target.request_ends(start, &sent, outcomes);
