@@ -29,6 +29,12 @@ export function isConnectionLost(error: unknown): boolean {
     return (error as Fields | undefined)?.code !== "TRANSACTION_ROLLED_BACK";
 }
 
+/** Whether postgres.js reports a closed connection, directly or as the cause. */
+export function isConnectionClosed(error: unknown): boolean {
+    const { code, cause } = Object(error) as Fields;
+    return [code, (cause as Fields | undefined)?.code].includes("CONNECTION_CLOSED");
+}
+
 /** `Type: message`, for the response. */
 export function describe(error: unknown): string {
     if (typeof error !== "object" || error === null || !("message" in error)) {

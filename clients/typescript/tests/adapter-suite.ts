@@ -224,6 +224,13 @@ export function describeAdapter<Tx>(name: string, connect: (url: string) => Prom
             assert.equal(await count("ledger", id), 0);
         });
 
+        test("a lost connection is an outage", async () => {
+            const inbox = inboxWith(async (_, tx) => {
+                await driver.execute(tx, "SELECT pg_terminate_backend(pg_backend_pid())");
+            });
+            assert.deepEqual(statuses(await post(inbox, await paidBatch(database.pool, newId()))), [503]);
+        });
+
         test("a handler can roll back to a savepoint", async () => {
             const id = newId();
             const inbox = inboxWith(async (_, tx) => {

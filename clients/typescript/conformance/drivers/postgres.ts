@@ -12,6 +12,7 @@ export function connect(url: string, open = postgres): Driver<postgres.Transacti
         transaction: <T>(body: (tx: postgres.TransactionSql) => Promise<T>) => sql.begin(body) as Promise<T>,
         execute: (tx, statement) => tx.unsafe(statement),
         book: (tx, entry) => tx`INSERT INTO ledger ${tx(entry)}`,
-        close: () => sql.end(),
+        // Without a timeout, version 3 waits for ever for a connection that it has lost.
+        close: () => sql.end({ timeout: 1 }),
     };
 }

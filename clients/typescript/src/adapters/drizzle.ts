@@ -5,7 +5,7 @@
  */
 import { type SQL, sql } from "drizzle-orm";
 import type { Adapter } from "../adapter.js";
-import { expectWrites, guardCalls, surviveDisconnect } from "./shared.js";
+import { expectWrites, guardCalls, surviveDisconnect, whileConnected } from "./shared.js";
 
 /** What the adapter uses of a Drizzle database or transaction. */
 export interface DrizzleLike<Tx> {
@@ -39,11 +39,13 @@ export function drizzleAdapter<Tx extends DrizzleLike<Tx>>(db: DrizzleLike<Tx> &
             const result = await (tx ?? db).execute(sql.join(chunks));
             return isPg ? (result as { rows: object[] }).rows : (result as object[]);
         },
-        transaction: (body) =>
-            db.transaction((tx) => {
-                if (isPg) surviveDisconnect((tx as unknown as Internals).session.client);
+        transaction(body) {
+            if (!isPg) return whileConnected((callback) => db.transaction(callback), body);
+            return db.transaction((tx) => {
+                surviveDisconnect((tx as unknown as Internals).session.client);
                 return body(tx);
-            }),
+            });
+        },
         savepoint: (tx, body) => tx.transaction(body),
         // An ended transaction would go on using its connection, which another request may have by then.
         guard(tx, guard) {

@@ -4,7 +4,7 @@
  * @module ordered-outbox/postgres
  */
 import type { Adapter, Guard } from "../adapter.js";
-import { type AfterCall, guardCalls } from "./shared.js";
+import { type AfterCall, guardCalls, whileConnected } from "./shared.js";
 
 /** What the adapter uses of `postgres.Sql`. Version 4 has no types that CommonJS could import. */
 export interface PostgresSql<Tx> {
@@ -29,7 +29,7 @@ export function postgresAdapter<Tx extends PostgresTransaction>(sql: PostgresSql
         // The pool's own `prepare: false` overrules this one.
         query: async (tx, text, parameters) => await (tx ?? pool).unsafe(text, parameters, { prepare: true }),
         guard: (tx, guard) => guardCalls(tx, guard, expectWrites(guard)),
-        transaction: <T>(body: (tx: Tx) => Promise<T>) => pool.begin("", body) as Promise<T>,
+        transaction: (body) => whileConnected((callback) => pool.begin("", callback), body),
         savepoint: <T>(tx: Tx, body: (tx: Tx) => Promise<T>) => tx.savepoint("outbox", body) as Promise<T>,
     };
 }

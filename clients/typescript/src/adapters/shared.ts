@@ -67,6 +67,23 @@ export function expectWrites(guard: Guard, writes: RegExp): AfterCall {
     };
 }
 
+/**
+ * Runs `body` in the transaction of `begin`. If the connection closes, postgres.js 3 rejects at once, but
+ * still sends its ROLLBACK when the callback ends. That crashes the process, or reaches the connection's
+ * next user. So the callback then never ends.
+ */
+export async function whileConnected<Tx, T>(
+    begin: (callback: (tx: Tx) => Promise<T>) => Promise<unknown>,
+    body: (tx: Tx) => Promise<T>,
+): Promise<T> {
+    let hasEnded = false;
+    try {
+        return (await begin((tx) => body(tx).finally(() => hasEnded && new Promise(() => {})))) as T;
+    } finally {
+        hasEnded = true;
+    }
+}
+
 interface Emitter {
     on(event: "error", listener: () => void): unknown;
     listeners(event: "error"): unknown[];
