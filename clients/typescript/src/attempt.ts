@@ -1,7 +1,7 @@
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import { type Adapter, type Opening, Session } from "./adapter.js";
 import type { Run } from "./batch.js";
-import { databaseError, describe, isConnectionClosed, isConnectionLost } from "./database-error.js";
+import { databaseError, describe, isConnectionClosing, isConnectionLost } from "./database-error.js";
 import type { Deadline } from "./deadline.js";
 import type { Envelope } from "./envelope.js";
 import {
@@ -90,8 +90,10 @@ export class Attempt<Tx> {
             this.#assertAlive();
             this.#phase = "committing";
         } catch (error) {
-            // postgres.js 3 crashes on a statement for a closed connection, so let its transaction fail first.
-            if (isConnectionClosed(error)) await nextTurn();
+            // On a statement for such a connection, postgres.js 3 crashes, or never uses the connection again.
+            // If it was this transaction's, `run` fails and responds during the wait, and nothing is sent.
+            if (isConnectionClosing(error))
+                await sleep(Math.min(GRACE_MS, Math.max(1, this.deadline.remainingMs() / 2)));
             // The error alone cannot tell: the handler may have lost a connection to something else.
             const isOutage = !isVerdict(error) && (await session.rows("SELECT 1").then(() => false, isConnectionLost));
             this.#fail(error, isOutage);

@@ -29,10 +29,12 @@ export function isConnectionLost(error: unknown): boolean {
     return (error as Fields | undefined)?.code !== "TRANSACTION_ROLLED_BACK";
 }
 
-/** Whether postgres.js reports a closed connection, directly or as the cause. */
-export function isConnectionClosed(error: unknown): boolean {
-    const { code, cause } = Object(error) as Fields;
-    return [code, (cause as Fields | undefined)?.code].includes("CONNECTION_CLOSED");
+/** Whether postgres.js reports that a connection is closed or closing, directly or as the cause. */
+export function isConnectionClosing(error: unknown): boolean {
+    return [error, Object(error).cause].some((candidate) => {
+        const { code, name, severity } = Object(candidate) as Fields;
+        return code === "CONNECTION_CLOSED" || (name === "PostgresError" && severity === "FATAL");
+    });
 }
 
 /** `Type: message`, for the response. */
