@@ -124,7 +124,8 @@ class System:
 
     def request(self, method, path, body=None, headers=None):
         """The status, headers and body of the response."""
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)) as connection:
+        # A blocking package cannot cut short its pool's own wait, which is often 30 s.
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)) as connection:
             connection.request(method, path, body and body.encode(), headers or {})
             response = connection.getresponse()
             return response.status, response.headers, response.read().decode()

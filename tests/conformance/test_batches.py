@@ -14,7 +14,7 @@ TRIES = 20
 
 
 class CutShort(Exception):
-    """A run was too short for the test. On a slow machine, the package and the dispatcher both shorten them."""
+    """A batch was too short for the test. On a slow machine, the package and the dispatcher both shorten them."""
 
 
 def sequence(envelopes):
@@ -46,7 +46,8 @@ def batch(post):
         assert (status, headers["Outbox-Batch"]) == (200, "100"), text
         results = json.loads(text)["results"]
         assert len(results) == len(envelopes) and any(results)
-        if not any(results[reaching:]) and time.monotonic() - start >= START_WITHIN:
+        has_failed = not set(statuses(results)) <= {204, None}
+        if not any(results[reaching:]) and not has_failed and time.monotonic() - start >= START_WITHIN:
             raise CutShort(results)
         return results
 
@@ -101,16 +102,16 @@ def test_a_batch_has_at_most_100_messages(post, batch, account):
     assert account.ledger() == [str(cents) for cents in range(applied)]
 
 
-def test_only_a_run_shares_a_transaction(scenario, batch):
+def test_each_message_has_its_own_transaction(scenario, batch):
     @scenario
     def _(a, b):
         assert statuses(batch(booked(a, 1), booked(a, 2), booked(b, 3), booked(a, 4))) == [204] * 4
         assert (a.ledger(), b.ledger()) == (["1", "2", "4"], ["3"])
         first, second, fourth = a.ledger("began")
-        assert first == second < b.ledger("began")[0] < fourth
+        assert first < second < b.ledger("began")[0] < fourth
 
 
-def test_duplicates_in_a_run_have_no_effect(scenario, batch):
+def test_duplicates_in_a_batch_have_no_effect(scenario, batch):
     @scenario
     def _(a, _):
         first, second, third = (booked(a, cents) for cents in (1, 2, 3))
@@ -119,7 +120,7 @@ def test_duplicates_in_a_run_have_no_effect(scenario, batch):
         assert a.ledger() == ["1", "2", "3"]
 
 
-def test_an_ignored_type_is_recorded_in_a_run(scenario, batch):
+def test_an_ignored_type_is_recorded_in_a_batch(scenario, batch):
     @scenario
     def _(a, _):
         assert statuses(batch(booked(a, 1), a.request("Ignored", {}).body, booked(a, 2))) == [204] * 3
@@ -147,94 +148,95 @@ FAILURES = {
 
 
 @pytest.mark.parametrize("failure", FAILURES)
-def test_a_failure_stops_only_its_aggregate(scenario, batch, failure):
+def test_nothing_starts_after_a_failure(scenario, batch, failure):
     event_type, payload, status, kind, reason = FAILURES[failure]
 
     @scenario
     def _(a, b):
-        run = booked(a, 1), a.request(event_type, payload).body, booked(a, 2)
-        results = batch(*run, booked(b, 3), booked(a, 4), booked(b, 5))
-        assert statuses(results) == [None, status, None, 204, None, 204]
+        results = batch(booked(a, 1), a.request(event_type, payload).body, booked(b, 2), booked(a, 3), reaching=1)
+        assert statuses(results) == [204, status, None, None]
         headers = results[1].get("headers", {})
         assert (headers.get("outbox-failure"), reason in results[1]["body"]) == (kind, True)
         assert headers.get("retry-after") == ("30" if failure == "defer" else None)
-        assert (a.ledger(), records(a), b.ledger()) == ([], 0, ["3", "5"])
+        assert (a.ledger(), records(a), b.ledger()) == (["1"], 1, [])
 
 
-@pytest.mark.parametrize("following", ["new", "duplicate", "none"])
+@pytest.mark.parametrize(("action", "status"), [("reject", 422), ("defer", 409), ("commit", 500)])
+def test_a_failure_does_not_wait_for_a_message_that_would_hang(system, batch, account, action, status):
+    results = batch(scripted(account, action), scripted(Aggregate(system), "sleep"), reaching=0)
+    assert statuses(results) == [status, None]
+
+
 @pytest.mark.parametrize("action", ["swallow", "rollback"])
-def test_a_lost_transaction_fails_its_own_message(scenario, batch, action, following):
+def test_a_lost_transaction_fails_its_own_message(scenario, batch, action):
     @scenario
-    def _(a, b):
-        first, second = booked(a, 1), scripted(a, action)
-        rest = {"new": [booked(a, 2)], "duplicate": [first], "none": []}[following]
-        *run, other = statuses(batch(first, second, *rest, booked(b, 3)))
-        if set(run) == {204}:
+    def _(a, _):
+        results = statuses(batch(booked(a, 1), scripted(a, action), booked(a, 2)))
+        if set(results) == {204}:
             # A driver may prevent the loss, by a savepoint or by refusing the statement.
-            assert a.ledger() == ["1", action] + ["2"] * (following == "new")
+            assert a.ledger() == ["1", action, "2"]
         else:
-            assert (run, a.ledger(), records(a)) == ([None, 500] + [None] * len(rest), [], 0)
-        assert (other, b.ledger()) == (204, ["3"])
+            assert (results, a.ledger(), records(a)) == ([204, 500, None], ["1"], 1)
 
 
-def test_an_ignored_enqueue_failure_fails_its_run(scenario, batch):
+def test_an_ignored_enqueue_failure_fails_its_own_message(scenario, batch):
     @scenario
     def _(a, _):
         results = batch(booked(a, 1), scripted(a, "lose"), booked(a, 2), reaching=1)
-        assert (statuses(results), a.ledger()) == ([None, 500, None], [])
+        assert (statuses(results), a.ledger()) == ([204, 500, None], ["1"])
 
 
 def test_nothing_is_recorded_after_an_early_commit(scenario, batch):
     @scenario
-    def _(a, b):
-        results = batch(booked(a, 1), scripted(a, "commit"), booked(a, 2), booked(b, 3))
-        assert statuses(results) == [None, 500, None, 204]
+    def _(a, _):
+        results = batch(booked(a, 1), scripted(a, "commit"), booked(a, 2), reaching=1)
+        assert statuses(results) == [204, 500, None]
         assert (a.ledger(), records(a)) == (["1", "commit"], 2)
 
 
 def test_a_refused_key_fails_its_own_message(scenario, batch):
     @scenario
-    def _(a, b):
+    def _(a, _):
         overtaken = booked(a, 1)
-        results = batch(booked(a, 2), overtaken, booked(a, 3), booked(b, 4))
-        assert (statuses(results), a.ledger()) == ([None, 500, None, 204], [])
+        results = batch(booked(a, 2), overtaken, booked(a, 3), reaching=1)
+        assert (statuses(results), a.ledger()) == ([204, 500, None], ["2"])
         assert "a later message of its aggregate" in results[1]["body"]
 
 
-def test_a_run_does_not_wait_long_for_a_copy(system, batch, account):
+def test_a_batch_does_not_wait_long_for_a_copy(system, batch, account):
     first, second = booked(account, 1), booked(account, 2)
     with system.connect() as copy:
         copy.execute("SELECT billing.outbox_apply(%s)", [json.loads(first)["idempotencykey"]])
         assert statuses(batch(first, second, reaching=0)) == [409, None]
 
 
-def test_a_rejected_commit_fails_the_last_message(scenario, batch):
+def test_a_rejected_commit_fails_its_own_message(scenario, batch):
     @scenario
     def _(a, b):
         with a.fault("fail", "commit"):
-            results = batch(booked(a, 1), booked(a, 2), booked(b, 3))
-        assert (statuses(results), a.ledger(), b.ledger()) == ([None, 500, 204], [], ["3"])
+            results = batch(booked(b, 1), booked(a, 2), booked(a, 3), booked(b, 4), reaching=1)
+        assert (statuses(results), a.ledger(), b.ledger()) == ([204, 500, None, None], [], ["1"])
         assert "the books are closed" in results[1]["body"]
 
 
-@pytest.mark.parametrize(("moment", "run"), [("insert", [503, None]), ("commit", [None, 503])])
-def test_a_lost_connection_ends_the_batch(scenario, batch, moment, run):
+@pytest.mark.parametrize("moment", ["insert", "commit"])
+def test_a_lost_connection_ends_the_batch(scenario, batch, moment):
     @scenario
     def _(a, b):
         with a.fault("disconnect", moment):
-            results = batch(booked(b, 1), booked(a, 2), booked(a, 3), booked(b, 4), reaching=1 + run.index(503))
-        assert (statuses(results), a.ledger(), b.ledger()) == ([204, *run, None], [], ["1"])
+            results = batch(booked(b, 1), booked(a, 2), booked(a, 3), booked(b, 4), reaching=1)
+        assert (statuses(results), a.ledger(), b.ledger()) == ([204, 503, None, None], [], ["1"])
 
 
-def test_a_timeout_keeps_only_the_earlier_runs(scenario, batch):
+def test_a_timeout_keeps_the_earlier_messages(scenario, batch):
     @scenario
     def _(a, b):
         results = batch(booked(b, 1), booked(a, 2), scripted(a, "sleep"), booked(a, 3), booked(b, 4), reaching=2)
-        assert statuses(results) == [204, None, 500, None, None]
+        assert statuses(results) == [204, 204, 500, None, None]
         # When this one has timed out too, the first function has woken up.
         batch(scripted(Aggregate(a.system), "sleep"))
-        eventually("the run has ended", lambda: not a.transactions())
-        assert (a.ledger(), records(a), b.ledger()) == ([], 0, ["1"])
+        eventually("the transaction has ended", lambda: not a.transactions())
+        assert (a.ledger(), records(a), b.ledger()) == (["2"], 1, ["1"])
 
 
 def test_no_message_starts_after_250_ms(system, batch, account):
@@ -262,7 +264,7 @@ def test_each_message_has_its_own_cause_and_trace(system, scenario, batch):
 
 
 def send_backlog(system, backlog):
-    """The inbox has all of it before it sends any. Returns the ledger's last position before that.
+    """The inbox has all of it before it sends any.
 
     A number is `Booked`, and a word is `Scripted`.
     """
@@ -282,19 +284,17 @@ def send_backlog(system, backlog):
         eventually("it has arrived", lambda: all(len(each.inbox()) == len(backlog[each]) for each in backlog))
     finally:
         system.run("billing", "unhold", "--aggregate-type=order", "--by=test")
-    return greeting.ledger("position")[0]
 
 
-def test_a_backlog_is_applied_in_shared_transactions(system, scenario):
-    @scenario
-    def _(a, b):
-        send_backlog(system, {a: range(40), b: range(40)})
-        for account in (a, b):
-            account.finishes(40)
-            assert account.ledger() == [str(cents) for cents in range(40)]
-            assert account.inbox("(attempts > 1 OR last_error IS NOT NULL)") == []
-        if (transactions := len({*a.ledger("began"), *b.ledger("began")})) > 40:
-            raise CutShort(f"{transactions} transactions for 80 messages")
+def test_a_backlog_ends_as_single_messages_do(package):
+    a, b = Aggregate(package), Aggregate(package)
+    send_backlog(package, {a: range(40), b: range(40)})
+    for account in (a, b):
+        account.finishes(40)
+        assert account.ledger() == [str(cents) for cents in range(40)]
+        assert account.inbox("(attempts > 1 OR last_error IS NOT NULL)") == []
+        began = account.ledger("began")
+        assert began == sorted(set(began))
 
 
 @pytest.mark.parametrize(
@@ -311,7 +311,7 @@ def test_a_failure_in_a_backlog_ends_as_it_does_alone(system, scenario, request,
     @scenario
     def _(a, b):
         request.addfinalizer(a.forget)
-        start = send_backlog(system, {a: [1, 2, action, 4, 5], b: range(5)})
+        send_backlog(system, {a: [1, 2, action, 4, 5], b: range(5)})
         failed = a.reaches(state)
         a.finishes(2)
         b.finishes(5)
@@ -322,8 +322,7 @@ def test_a_failure_in_a_backlog_ends_as_it_does_alone(system, scenario, request,
         assert [(each.attempts, each.last_error) for each in b.inbox() + messages] == done * 7 + waiting * 2
         assert (a.ledger(), b.ledger()) == (["1", "2"] + ["commit"] * (action == "commit"), list("01234"))
 
-        # Within a run, it commits its predecessor, or rolls it back, which leaves a gap in the positions.
-        gaps = set(range(start + 1, a.ledger("position")[1])) - {*a.ledger("position"), *b.ledger("position")}
-        if not (len(set(a.ledger("began")[1:])) == 1 if action == "commit" else gaps):
+        # A later message gets a lease only if it shares a request with an earlier one.
+        if not a.inbox(f"id > {failed.id} AND lease_version > 0"):
             a.forget()
-            raise CutShort("the failure was the first of its run")
+            raise CutShort("no later message was in the failure's batch")

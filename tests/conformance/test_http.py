@@ -1,6 +1,8 @@
 """Requests that a healthy dispatcher would not send."""
 
+import contextlib
 import json
+import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
@@ -8,6 +10,8 @@ import pytest
 from system import SECRETS, Aggregate, eventually, signed
 
 OTHER_SECRET = "whsec_" + "A" * 43 + "="
+POOL_SIZE = 4
+TIMEOUT = 1.5
 
 
 @pytest.mark.parametrize("secret", SECRETS, ids=["old", "new"])
@@ -107,3 +111,56 @@ def test_hanging_requests_leave_the_pool_usable(system, post, account):
     request = account.request("Booked", {"cents": 1})
     eventually("a request succeeds", lambda: post(*request)[0] == 204)
     assert [other.ledger() for other in others] == [[]] * len(others)
+
+
+def test_a_refused_connection_is_marked(system, post, account):
+    def marked_response():
+        status, headers, text = post(*account.request("Booked", {"cents": 1}))
+        assert status == 503, text
+        return headers["Outbox-Failure"] and (headers["Outbox-Failure"], "pool" in text)
+
+    system.database.execute(f"ALTER ROLE {system.role} NOLOGIN")
+    try:
+        # Each request loses one of the pool's connections, until none is left.
+        with account.fault("disconnect", "insert"):
+            response = eventually("the pool is empty", marked_response, seconds=90)
+    finally:
+        system.database.execute(f"ALTER ROLE {system.role} LOGIN")
+        eventually("it recovers", lambda: post(*account.request("Booked", {"cents": 2}))[0] == 204, seconds=90)
+    assert response == ("no-connection", True)
+
+
+def test_a_timeout_in_the_function_is_not_marked(post, account):
+    with account.fault("block", "insert"):
+        status, headers, _ = post(*account.request("Booked", {"cents": 1}))
+    assert (status, headers["Outbox-Failure"]) == (500, None)
+
+
+def response_behind_a_full_pool(system, post):
+    """The response to a request that waits for most of its timeout, and then hangs.
+
+    It is `None` if the machine was too slow to be sure of that wait.
+    """
+    *holders, last = accounts = [Aggregate(system) for _ in range(POOL_SIZE + 1)]
+    requests = {account: account.request("Booked", {"cents": 1}) for account in accounts}
+    with ThreadPoolExecutor(POOL_SIZE) as threads, contextlib.ExitStack() as faults:
+        for account in accounts:
+            faults.enter_context(account.fault("block", "insert"))
+        start = time.monotonic()
+        held = [threads.submit(post, *requests[holder]) for holder in holders]
+        # With this head start, the holders time out first, and the last request gets a connection.
+        is_old = "a.xact_start < now() - interval '200 ms'"
+        eventually(
+            "the pool is full",
+            lambda: all(holder.transactions(is_old) for holder in holders) or any(each.done() for each in held),
+        )
+        response = post(*requests[last])
+        # The holders kept the pool for one timeout, and the last request began one timeout ago.
+        waited_at_least = 2 * TIMEOUT - (time.monotonic() - start)
+    eventually("the pool is free", lambda: not any(account.transactions() for account in accounts))
+    return response if waited_at_least > TIMEOUT / 2 else None
+
+
+def test_a_timeout_that_was_spent_waiting_for_the_pool_is_marked(system, post):
+    status, headers, text = eventually("a request waits", lambda: response_behind_a_full_pool(system, post), seconds=60)
+    assert (status, headers["Outbox-Failure"], "pool" in text) == (503, "no-connection", True)

@@ -41,7 +41,7 @@ def test_an_invalid_form_is_not_given_a_meaning(package, account, kind, form):
     assert "value" in text
 
 
-def test_a_value_that_would_change_is_not_enqueued(package, account):
+def test_a_value_that_would_be_lost_is_not_enqueued(package, account):
     events = [{"aggregate_id": account.id, "kind": "lossy", "meaning": "1999"}]
     result = package.produce(order=account.id, mode="commit", events=events)
     assert result["error"] == "invalid_message"
