@@ -1,9 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Adapter, type Opening, Session } from "./adapter.js";
-import type { Run } from "./batch.js";
 import { databaseError, describe, isConnectionClosing, isConnectionLost } from "./database-error.js";
 import type { Deadline } from "./deadline.js";
-import type { Envelope } from "./envelope.js";
 import {
     DeferError,
     InvalidPayloadError,
@@ -25,32 +23,35 @@ export interface Outcome {
 /** Lets this process roll back before PostgreSQL closes an idle transaction's connection. */
 const GRACE_MS = 1000;
 
-/** One run's transaction: `outbox_apply` and the handler for each message, and then the commit. */
+const CHECK_THE_POOL = "check the database, and the size of the pool";
+
+type Recorded = [isNew: string, transactionId: string, ...limits: string[]];
+
+/** An outage is no fault of the message. */
+type FailureKind = "no-connection" | "outage" | "other";
+
+/** One message's transaction: `outbox_apply`, the handler, and the commit. */
 export class Attempt<Tx> {
     #phase: "connecting" | "recording" | "handling" | "committing" = "connecting";
-    /** The message that a failure belongs to. */
-    #current: Envelope;
     /** The first failure. A rollback on a broken connection fails too, and would hide it. */
-    #failure: { error: unknown; isOutage: boolean; envelope: Envelope } | undefined;
-    /** The message whose handler may use its `tx` now. */
-    #txOwner: Envelope | undefined;
-    /** The first message whose handler has used its `tx` after it returned. */
-    #lateUser: Envelope | undefined;
-    #transactionId = "";
+    #failure: { error: unknown; kind: FailureKind } | undefined;
+    #mayUseTx = true;
+    #usedTxLate = false;
+    readonly #startedAt = performance.now();
+    /** When the transaction had begun. A pooler such as PgBouncer assigns its connection only then. */
+    #connectedAt: number | undefined;
     readonly #opening: Opening = { statement: () => this.#firstStatement() };
 
     constructor(
         readonly adapter: Adapter<Tx>,
         readonly schema: Schema,
         readonly deadline: Deadline,
-        readonly messages: Run,
-        readonly handle: (envelope: Envelope, tx: Tx) => Promise<void>,
-    ) {
-        this.#current = messages[0];
-    }
+        readonly key: string,
+        readonly handle: (tx: Tx) => Promise<void>,
+    ) {}
 
-    /** Returns the outcomes of the messages that are committed, or of the one that failed. Never throws. */
-    async run(): Promise<[Envelope, Outcome][]> {
+    /** Calls the handler unless the message was applied before. Never throws. */
+    async run(): Promise<Outcome> {
         const expired = new Promise<never>((_, reject) => {
             this.deadline.onExpiry = () => reject(this.#expire());
         });
@@ -59,34 +60,29 @@ export class Attempt<Tx> {
             const body = (tx: Tx) => Promise.race([expired, this.#inTransaction(tx)]);
             if (this.schema.isKnownToHave(NEEDED_VERSION.handle)) body.opening = this.#opening;
             await Promise.race([expired, this.adapter.transaction(body, this.deadline.timeoutMs + GRACE_MS)]);
-            const started = this.messages.slice(0, this.messages.indexOf(this.#current) + 1);
-            return started.map((envelope) => [envelope, { reply: APPLIED }]);
+            return { reply: APPLIED };
         } catch (last) {
-            const { error, isOutage, envelope } = this.#fail(
-                last,
-                this.#phase === "connecting" || isConnectionLost(last),
-            );
-            return [[envelope, { reply: this.#reply(error, isOutage), error }]];
+            const { error, kind } = this.#fail(last, this.#kindOfAdapterError(last));
+            return { reply: this.#reply(error, kind), error };
         } finally {
-            this.#txOwner = undefined;
+            this.#mayUseTx = false;
             this.deadline.onExpiry = undefined;
         }
     }
 
     async #inTransaction(tx: Tx): Promise<void> {
+        this.#connectedAt = performance.now();
         this.#assertAlive();
         const session = new Session(
             this.adapter,
             this.adapter.guard(tx, { assertOpen: () => this.#assertAlive(), expectWrite() {} }),
         );
         try {
-            let isNew = false;
-            for (const [place, envelope] of this.messages.entries()) {
-                if (place > 0 && !this.deadline.allowsAnotherMessage()) break;
-                isNew = await (place === 0 ? this.#recordFirst(session) : this.#recordNext(session, envelope));
-                if (isNew) await this.#call(envelope, tx);
+            const [isNew, transactionId] = await this.#record(session);
+            if (isNew === "true") {
+                await this.#call(tx);
+                await this.#assertIntact(session, transactionId);
             }
-            if (isNew) this.#assertIntact(await session.transactionId().catch(explainAbort));
             this.#assertAlive();
             this.#phase = "committing";
         } catch (error) {
@@ -96,95 +92,65 @@ export class Attempt<Tx> {
                 await sleep(Math.min(GRACE_MS, Math.max(1, this.deadline.remainingMs() / 2)));
             // The error alone cannot tell: the handler may have lost a connection to something else.
             const isOutage = !isVerdict(error) && (await session.rows("SELECT 1").then(() => false, isConnectionLost));
-            this.#fail(error, isOutage);
+            this.#fail(error, isOutage ? "outage" : "other");
             throw error;
         }
     }
 
-    /** Returns whether the message is new. */
-    async #recordFirst(session: Session<Tx>): Promise<boolean> {
+    async #record(session: Session<Tx>): Promise<Recorded> {
         this.#phase = "recording";
+        if (this.#opening.row) return Object.values(this.#opening.row) as Recorded;
         await this.schema.check(session, NEEDED_VERSION.handle);
-        const { row } = this.#opening;
-        const [isNew, transactionId] = row ? Object.values(row) : await session.row(...this.#firstStatement());
-        this.#transactionId = transactionId;
-        return isNew === "true";
+        return session.row(...this.#firstStatement());
     }
 
-    /** Records the first message, and limits the transaction. */
+    /** Records the message, and limits the transaction. */
     #firstStatement(): [text: string, ...parameters: string[]] {
         this.#assertAlive();
         this.#phase = "recording";
-        this.#current = this.messages[0];
         const remainingMs = Math.max(1, this.deadline.remainingMs());
         return [
             `SELECT ${this.schema.identifier}.outbox_apply($1::text)::text AS fresh, pg_current_xact_id()::text AS id,
        set_config('statement_timeout', $2::text, true) AS busy,
        set_config('idle_in_transaction_session_timeout', $3::text, true) AS idle`,
-            this.#current.key,
+            this.key,
             String(remainingMs),
             String(remainingMs + GRACE_MS),
         ];
     }
 
-    /** Also checks what the previous handler has left. Outside the transaction, a record would commit by itself. */
-    async #recordNext(session: Session<Tx>, next: Envelope): Promise<boolean> {
-        let row: [isNew: string, transactionId: string];
-        try {
-            row = await session.row(
-                `SELECT CASE pg_current_xact_id()::text WHEN $2::text
-            THEN ${this.schema.identifier}.outbox_apply($1::text)::text ELSE '' END AS fresh,
-       pg_current_xact_id()::text AS id`,
-                next.key,
-                this.#transactionId,
-            );
-        } catch (error) {
-            // Only an error of `outbox_apply` itself belongs to the next message.
-            if (!databaseError(error) || isAborted(error) || isConnectionLost(error)) explainAbort(error);
-            this.#current = next;
-            this.#phase = "recording";
-            throw error;
-        }
-        this.#assertIntact(row[1]);
-        this.#current = next;
-        return row[0] === "true";
-    }
-
-    /** Each handler gets its own view of `tx`, which stays closed while the later ones run. */
-    async #call(envelope: Envelope, tx: Tx): Promise<void> {
+    async #call(tx: Tx): Promise<void> {
         this.#assertAlive();
         this.#phase = "handling";
-        this.#txOwner = envelope;
         const writes: (() => boolean)[] = [];
         const guarded = this.adapter.guard(tx, {
-            assertOpen: () => this.#assertUsableBy(envelope),
+            assertOpen: () => this.#assertUsable(),
             expectWrite: (hasRun) => writes.push(hasRun),
         });
         try {
-            await this.handle(envelope, guarded);
+            await this.handle(guarded);
         } finally {
-            this.#txOwner = undefined;
+            this.#mayUseTx = false;
         }
-        if (hasPendingCall(guarded as object)) this.#lateUser ??= envelope;
+        this.#usedTxLate ||= hasPendingCall(guarded as object);
         if (!writes.every((hasRun) => hasRun())) {
             throw new OutboxError("the handler built a write that never ran: add the missing await or execute()");
         }
     }
 
     /** COMMIT reports success after a swallowed error, and after the transaction has ended. */
-    #assertIntact(transactionId: string): void {
-        if (transactionId !== this.#transactionId) {
+    async #assertIntact(session: Session<Tx>, transactionId: string): Promise<void> {
+        if (transactionId !== (await session.transactionId().catch(explainAbort))) {
             throw new OutboxError("the handler ended the transaction itself: return to commit, or throw to roll back");
         }
-        if (this.#lateUser) {
-            this.#current = this.#lateUser;
+        if (this.#usedTxLate) {
             throw new OutboxError("the handler returned while it was still using tx: add the missing await");
         }
     }
 
-    #assertUsableBy(envelope: Envelope): void {
-        if (this.#txOwner !== envelope) {
-            this.#lateUser ??= envelope;
+    #assertUsable(): void {
+        if (!this.#mayUseTx) {
+            this.#usedTxLate = true;
             throw new NoTransactionError("tx was used after its handler had returned or timed out: await every call");
         }
         this.#assertAlive();
@@ -195,32 +161,52 @@ export class Attempt<Tx> {
         if (this.deadline.remainingMs() <= 0) throw this.#expire();
     }
 
-    #fail(error: unknown, isOutage: boolean) {
-        this.#failure ??= { error, isOutage, envelope: this.#current };
+    #fail(error: unknown, kind: FailureKind) {
+        this.#failure ??= { error, kind };
         return this.#failure;
     }
 
-    #expire(): unknown {
-        const limit = `within ${this.deadline.timeoutMs} ms`;
-        const outage = {
-            connecting: `no database connection ${limit}: check the database, and the size of the pool`,
-            committing: `the commit was not confirmed ${limit}: a retry will find out whether it succeeded`,
-            recording: undefined,
-            handling: undefined,
-        }[this.#phase];
-        const error = new OutboxError(outage ?? `the handler did not finish ${limit}: shorten it, or raise timeoutMs`);
-        error.name = "TimeoutError";
-        return this.#fail(error, outage !== undefined).error;
+    /** Classifies a failure to begin or to commit. */
+    #kindOfAdapterError(error: unknown): FailureKind {
+        if (this.#phase !== "connecting" && !isConnectionLost(error)) return "other";
+        return this.#connectedAt === undefined ? "no-connection" : "outage";
     }
 
-    #reply(error: unknown, isOutage: boolean): Reply {
+    #expire(): unknown {
+        const [kind, message] = this.#explainTimeout();
+        return this.#fail(Object.assign(new OutboxError(message), { name: "TimeoutError" }), kind).error;
+    }
+
+    #explainTimeout(): [kind: FailureKind, message: string] {
+        const { timeoutMs } = this.deadline;
+        const limit = `within ${timeoutMs} ms`;
+        if (this.#connectedAt === undefined) {
+            return ["no-connection", `no database connection ${limit}: ${CHECK_THE_POOL}`];
+        }
+        if (this.#phase === "committing") {
+            return ["outage", `the commit was not confirmed ${limit}: a retry will find out whether it succeeded`];
+        }
+        const waitedMs = Math.round(this.#connectedAt - this.#startedAt);
+        if (waitedMs > timeoutMs / 2) {
+            const wait = `the wait for a database connection took ${waitedMs} of ${timeoutMs} ms`;
+            return ["no-connection", `${wait}: ${CHECK_THE_POOL}`];
+        }
+        return ["other", `the handler did not finish ${limit}: shorten it, or raise timeoutMs`];
+    }
+
+    #reply(error: unknown, kind: FailureKind): Reply {
         if (error instanceof InvalidPayloadError) return failure(422, error.message, { "outbox-failure": "invalid" });
         if (error instanceof PermanentError) return failure(422, error.message, { "outbox-failure": "permanent" });
         if (error instanceof DeferError) {
             const seconds = String(Math.max(1, Math.ceil(error.delayMs / 1000)));
             return failure(409, error.message, { "outbox-failure": "deferred", "retry-after": seconds });
         }
-        if (isOutage || error instanceof OutdatedSchemaError) return failure(503, describe(error));
+        if (kind === "no-connection") {
+            const cause = describe(error);
+            const body = cause.endsWith(CHECK_THE_POOL) ? cause : `${cause}; no database connection: ${CHECK_THE_POOL}`;
+            return failure(503, body, { "outbox-failure": "no-connection" });
+        }
+        if (kind === "outage" || error instanceof OutdatedSchemaError) return failure(503, describe(error));
         const waitsForEarlierRequest = this.#phase === "recording" && databaseError(error)?.sqlstate === "55P03";
         return failure(waitsForEarlierRequest ? 409 : 500, describe(error));
     }
@@ -230,13 +216,9 @@ function isVerdict(error: unknown): boolean {
     return error instanceof PermanentError || error instanceof DeferError;
 }
 
-function isAborted(error: unknown): boolean {
-    return databaseError(error)?.sqlstate === "25P02";
-}
-
 /** Rethrows the error of the first statement after a handler. */
 function explainAbort(error: unknown): never {
-    if (!isAborted(error)) throw error;
+    if (databaseError(error)?.sqlstate !== "25P02") throw error;
     throw new OutboxError(
         "the handler caught a database error, which ends the transaction: rethrow it, or use a savepoint",
     );

@@ -8,9 +8,6 @@ const SEPARATOR = 0x1e;
 const NEWLINE = 0x0a;
 const MAX_RESULT_CHARACTERS = 2000;
 
-/** Adjacent messages of one aggregate, which share a transaction. */
-export type Run = [Envelope, ...Envelope[]];
-
 /** The signature covers the first byte, but not the content type. */
 export function isBatch(body: Uint8Array): boolean {
     return body[0] === SEPARATOR;
@@ -34,17 +31,7 @@ export function parseMessages(body: Uint8Array): Envelope[] | undefined {
     return envelopes;
 }
 
-export function toRuns(envelopes: readonly Envelope[], mayShare: boolean): Run[] {
-    const runs: Run[] = [];
-    for (const envelope of envelopes) {
-        const run = runs.at(-1);
-        if (mayShare && run?.[0].attributes.aggregateId === envelope.attributes.aggregateId) run.push(envelope);
-        else runs.push([envelope]);
-    }
-    return runs;
-}
-
-/** A message has no reply if it was not started, or was rolled back for another's failure. */
+/** A message has no reply if it was not started. */
 export function batchReply(replies: readonly (Reply | undefined)[]): Reply {
     const results = replies.map((reply) => (reply ? toResult(reply) : null));
     return { status: 200, headers: { "content-type": "application/json" }, body: JSON.stringify({ results }) };

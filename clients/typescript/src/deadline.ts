@@ -1,4 +1,4 @@
-/** A run keeps its locks, and a request its results, until the last message ends. */
+/** The dispatcher learns no result of a request until its last message ends. */
 const START_WITHIN_MS = 250;
 
 /** The time limits of one request. They read the clock, because a busy event loop delays the timer. */

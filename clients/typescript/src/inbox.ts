@@ -1,6 +1,6 @@
 import { type Adapter, Session } from "./adapter.js";
 import { Attempt, type Outcome } from "./attempt.js";
-import { batchReply, isBatch, MAX_MESSAGES, parseMessages, toRuns } from "./batch.js";
+import { batchReply, isBatch, MAX_MESSAGES, parseMessages } from "./batch.js";
 import { Deadline } from "./deadline.js";
 import { type Envelope, toEvent } from "./envelope.js";
 import { OutboxError } from "./errors.js";
@@ -24,10 +24,7 @@ export interface InboxOptions {
     readonly timeoutMs?: number;
     /** Gets the error behind each 500 or 503. The default is `console.error`. */
     readonly onError?: (error: unknown) => void;
-    /**
-     * Whether the dispatcher may send several messages per request. Consecutive ones of an aggregate
-     * then share a transaction. The default is true.
-     */
+    /** Whether the dispatcher may send several messages per request. The default is true. */
     readonly batching?: boolean;
 }
 
@@ -145,7 +142,7 @@ export class Inbox<Tx> {
     async handle(body: Uint8Array, headers: RequestHeaders): Promise<Reply> {
         if (!ArrayBuffer.isView(body)) return BODY_WAS_READ;
         const { reply, outcomes } = await this.process(body, headers, this.adapter);
-        for (const outcome of outcomes) if (outcome && outcome.reply.status >= 500) this.#onError(outcome.error);
+        for (const outcome of outcomes) if (outcome.reply.status >= 500) this.#onError(outcome.error);
         return reply;
     }
 
@@ -154,13 +151,13 @@ export class Inbox<Tx> {
         body: Uint8Array,
         headers: RequestHeaders,
         adapter: Adapter<Tx>,
-    ): Promise<{ reply: Reply; outcomes: (Outcome | undefined)[] }> {
+    ): Promise<{ reply: Reply; outcomes: Outcome[] }> {
         if (body.length > MAX_BODY_BYTES) return { reply: TOO_LARGE, outcomes: [] };
         if (!this.secrets.verify(body, headers)) return { reply: UNSIGNED, outcomes: [] };
         const envelopes = parseMessages(body);
         if (!envelopes) return { reply: this.#announce(MALFORMED), outcomes: [] };
         const outcomes = await this.#apply(envelopes, adapter);
-        const replies = outcomes.map((outcome) => outcome?.reply);
+        const replies = envelopes.map((_, place) => outcomes[place]?.reply);
         return { reply: this.#announce(isBatch(body) ? batchReply(replies) : (replies[0] as Reply)), outcomes };
     }
 
@@ -169,26 +166,22 @@ export class Inbox<Tx> {
         return { ...reply, headers: { ...reply.headers, "outbox-batch": String(MAX_MESSAGES) } };
     }
 
-    /** One run at a time, so that a request needs only one connection. A single message always has an outcome. */
-    async #apply(envelopes: readonly Envelope[], adapter: Adapter<Tx>): Promise<(Outcome | undefined)[]> {
-        const outcomes = new Map<Envelope, Outcome>();
-        const failedAggregates = new Set<string>();
-        const mayShare = this.#batching && (adapter.canShareTransaction?.() ?? true);
+    /** Returns the outcomes of the messages that it started. One at a time, they need only one connection. */
+    async #apply(envelopes: readonly Envelope[], adapter: Adapter<Tx>): Promise<Outcome[]> {
+        const outcomes: Outcome[] = [];
         const deadline = new Deadline(this.#timeoutMs);
-        for (const run of toRuns(envelopes, mayShare)) {
-            const { aggregateId } = run[0].attributes;
-            if (failedAggregates.has(aggregateId)) continue;
-            const ended = await new Attempt(adapter, this.schema, deadline, run, this.#route).run();
-            for (const [envelope, outcome] of ended) outcomes.set(envelope, outcome);
-            const status = ended[0]?.[1].reply.status;
-            if (status === 503 || !deadline.allowsAnotherMessage()) break;
-            if (status !== 204) failedAggregates.add(aggregateId);
+        for (const envelope of envelopes) {
+            const handle = (tx: Tx) => this.#route(envelope, tx);
+            const outcome = await new Attempt(adapter, this.schema, deadline, envelope.key, handle).run();
+            outcomes.push(outcome);
+            // After a failure, a later message could hang, and the dispatcher would never learn of it.
+            if (outcome.reply.status !== 204 || !deadline.allowsAnotherMessage()) break;
         }
         deadline.clear();
-        return envelopes.map((envelope) => outcomes.get(envelope));
+        return outcomes;
     }
 
-    readonly #route = (envelope: Envelope, tx: Tx): Promise<void> => {
+    #route(envelope: Envelope, tx: Tx): Promise<void> {
         const { type, aggregateType } = envelope.attributes;
         const handler = this.#handlers.get(routeKey({ type, aggregateType })) ?? this.#handlers.get(routeKey({ type }));
         if (!handler) {
@@ -197,7 +190,7 @@ export class Inbox<Tx> {
             );
         }
         return inTraceOf(envelope.attributes, tx as object, () => handler(envelope, tx));
-    };
+    }
 
     #register(route: Route, handler: (envelope: Envelope, tx: Tx) => Promise<void>): this {
         const { type } = route;

@@ -185,13 +185,12 @@ export function describeAdapter<Tx>(name: string, connect: (url: string) => Prom
             assert.equal(await count("ledger", id), 0);
         });
 
-        test("a run shares a transaction", async (t) => {
+        test("each message of a batch has its own transaction", async (t) => {
             stopClock(t);
-            const [a, b] = [newId(), newId()];
-            assert.deepEqual(statuses(await post(booking(), await paidBatch(database.pool, a, a, b))), [204, 204, 204]);
-            const query =
-                "SELECT count(*)::int FROM ledger WHERE aggregate_id IN ($1, $2) GROUP BY xmin::text ORDER BY 1";
-            assert.deepEqual((await database.pool.query(query, [a, b])).rows, [{ count: 1 }, { count: 2 }]);
+            const id = newId();
+            assert.deepEqual(statuses(await post(booking(), await paidBatch(database.pool, id, id))), [204, 204]);
+            const query = "SELECT DISTINCT xmin::text FROM ledger WHERE aggregate_id = $1";
+            assert.equal((await database.pool.query(query, [id])).rowCount, 2);
         });
 
         const mistakes: Record<string, (tx: Tx, id: string) => Promise<unknown>> = {
@@ -200,16 +199,16 @@ export function describeAdapter<Tx>(name: string, connect: (url: string) => Prom
             "a missing await": async (tx, id) => void Promise.allSettled([book(tx, id).then(() => book(tx, id))]),
         };
         for (const [mistake, make] of Object.entries(mistakes)) {
-            test(`${mistake} in a run fails its own message`, async (t) => {
+            test(`${mistake} in a batch fails its own message`, async (t) => {
                 stopClock(t);
                 const id = newId();
                 let calls = 0;
                 const inbox = inboxWith((_, tx) => (++calls === 2 ? make(tx, id) : book(tx, id)));
                 const reply = await post(inbox, await paidBatch(database.pool, id, id, id));
-                assert.deepEqual(statuses(reply), [null, 500, null]);
+                assert.deepEqual(statuses(reply), [204, 500, null]);
                 assert.deepEqual(
                     [calls, await count("ledger", id), await count("inbox.outbox_applied", id)],
-                    [2, 0, 0],
+                    [2, 1, 1],
                 );
             });
         }
@@ -248,10 +247,10 @@ export function describeAdapter<Tx>(name: string, connect: (url: string) => Prom
             let first: Tx | undefined;
             const inbox = inboxWith((_, tx) => {
                 first ??= tx;
-                return book(first, id).catch(() => {});
+                return book(first, id);
             });
-            assert.deepEqual(statuses(await post(inbox, await paidBatch(database.pool, id, id))), [500, null]);
-            assert.equal(await count("ledger", id), 0);
+            assert.deepEqual(statuses(await post(inbox, await paidBatch(database.pool, id, id))), [204, 500]);
+            assert.equal(await count("ledger", id), 1);
         });
 
         test("an enqueue without await fails the request", async () => {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { after, beforeEach, type TestContext, test } from "node:test";
-import { type Adapter, type Handler, Inbox, type InboxOptions, PermanentError } from "ordered-outbox";
+import { type Adapter, DeferError, type Handler, Inbox, type InboxOptions, PermanentError } from "ordered-outbox";
 import { pgAdapter } from "ordered-outbox/pg";
 import { typeormAdapter } from "ordered-outbox/typeorm";
 import pg, { type ClientBase } from "pg";
@@ -50,19 +50,23 @@ test("batches are announced unless turned off", async () => {
     assert.deepEqual((await post(inboxWith(undefined, { batching: false }), request)).headers, {});
 });
 
-test("a failure stops only its aggregate", async () => {
-    assert.deepEqual(await send(inboxWith(failingCall(2)), a, a, a, b, a), [null, 500, null, 204, null]);
-    assert.deepEqual([await applied(a), await applied(b)], [0, 1]);
+test("a failure ends the batch, and keeps the earlier commits", async () => {
+    assert.deepEqual(await send(inboxWith(failingCall(2)), a, a, a, b), [204, 500, null, null]);
+    assert.deepEqual([await applied(a), await applied(b)], [1, 0]);
 });
 
-test("without batching, each message commits alone", async () => {
-    assert.deepEqual(await send(inboxWith(failingCall(2), { batching: false }), a, a, a, b), [204, 500, null, 204]);
-    assert.equal(await applied(a), 1);
+test("a deferral ends the batch", async () => {
+    const inbox = inboxWith(() => Promise.reject(new DeferError("not yet", { delayMs: 1 })));
+    assert.deepEqual(await send(inbox, a, b), [409, null]);
+});
+
+test("without batching, a batch is still handled", async () => {
+    assert.deepEqual(await send(inboxWith(undefined, { batching: false }), a, a, b), [204, 204, 204]);
 });
 
 test("a refused key fails its own message", async () => {
     const [first, second] = [await paidRequest(pool, a), await paidRequest(pool, a)];
-    assert.deepEqual(statuses(await post(inboxWith(), batchOf([second, first]))), [null, 500]);
+    assert.deepEqual(statuses(await post(inboxWith(), batchOf([second, first]))), [204, 500]);
 });
 
 test("an outage ends the batch", async () => {
@@ -84,7 +88,7 @@ test("the timeout covers the whole request", async () => {
     assert.deepEqual(await send(inbox, a, b), [204, 500]);
 });
 
-test("each failure is reported once", async () => {
+test("a failure is reported once", async () => {
     const reported: unknown[] = [];
     const onError = (error: unknown) => reported.push(error);
     await send(
@@ -93,7 +97,7 @@ test("each failure is reported once", async () => {
         a,
         b,
     );
-    assert.deepEqual(reported, [a, b]);
+    assert.deepEqual(reported, [a]);
 });
 
 test("a long reason is cut to valid text", async () => {
@@ -117,12 +121,12 @@ test("a malformed batch applies nothing", async () => {
     assert.equal(await applied(a), 0);
 });
 
-test("a run takes one round trip per message, and two more", async (t) => {
+test("a message takes three round trips", async (t) => {
     const [inbox, batch] = [inboxWith(), await paidBatch(pool, a, a, a)];
     await inbox.checkSchema();
     const query = t.mock.method(pg.Client.prototype, "query");
     assert.deepEqual(statuses(await post(inbox, batch)), [204, 204, 204]);
-    assert.equal(query.mock.callCount(), 5);
+    assert.equal(query.mock.callCount(), 9);
 });
 
 test("a key with quotes reaches outbox_apply as a value", async () => {
@@ -160,7 +164,3 @@ for (const hook of ["afterTransactionStart", "beforeTransactionCommit", "afterTr
         assert.equal(listener.mock.callCount(), 3);
     });
 }
-
-test("other TypeORM subscribers keep a run together", async (t) => {
-    assert.deepEqual(await sendToTypeorm(t, { afterInsert() {} }, failingCall(2)), [null, 500, null]);
-});

@@ -17,10 +17,11 @@ import {
 import { expressHandler } from "ordered-outbox/express";
 import { pgAdapter } from "ordered-outbox/pg";
 import { deliver, withRollback } from "ordered-outbox/testing";
-import pg, { type ClientBase } from "pg";
+import type pg from "pg";
+import type { ClientBase } from "pg";
 import { migratedDatabase, newId, Paid, paidRequest, post, resigned, secrets } from "./support.js";
 
-const { url, pool, drop } = await migratedDatabase();
+const { pool, drop } = await migratedDatabase();
 after(drop);
 const adapter = pgAdapter(pool);
 const paid = () => Paid.message(newId(), { cents: 1 });
@@ -166,16 +167,6 @@ describe("a handler", () => {
 });
 
 describe("a request", () => {
-    test("gets 503 from an exhausted pool", async (t) => {
-        const small = new pg.Pool({ connectionString: url, max: 1 });
-        const held = await small.connect();
-        t.after(() => {
-            held.release();
-            return small.end();
-        });
-        assert.equal(await statusOf(new Inbox(pgAdapter(small), { secrets, timeoutMs: 50, onError() {} })), 503);
-    });
-
     test("gets 503 without the schema", async () => {
         assert.equal(await statusOf(inboxWith(undefined, { schema: "absent" })), 503);
     });

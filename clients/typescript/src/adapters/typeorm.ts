@@ -6,15 +6,6 @@
 import type { DataSource, EntityManager, QueryRunner } from "typeorm";
 import type { Adapter } from "../adapter.js";
 
-const TRANSACTION_HOOKS = [
-    "beforeTransactionStart",
-    "afterTransactionStart",
-    "beforeTransactionCommit",
-    "afterTransactionCommit",
-    "beforeTransactionRollback",
-    "afterTransactionRollback",
-] as const;
-
 /** `tx` is the `EntityManager` of a transaction. */
 export function typeormAdapter(dataSource: DataSource): Adapter<EntityManager> {
     if (dataSource?.options?.type !== "postgres") {
@@ -31,9 +22,6 @@ export function typeormAdapter(dataSource: DataSource): Adapter<EntityManager> {
                 await runner.release();
             }
         },
-        // A subscriber's hook would run once for several events.
-        canShareTransaction: () =>
-            !dataSource.subscribers.some((subscriber) => TRANSACTION_HOOKS.some((hook) => subscriber[hook])),
         // TypeORM accepts statements until its ROLLBACK has returned. Those would run in autocommit mode.
         guard(tx, guard) {
             const runner = tx.queryRunner as QueryRunner;
