@@ -19,6 +19,26 @@ def whole_batches(monkeypatch):
     monkeypatch.setattr("ordered_outbox._batch.BATCH_SECONDS", 3600)
 
 
+class StoppedClock:
+    def __init__(self) -> None:
+        self._now = 0.0
+
+    def monotonic(self) -> float:
+        return self._now
+
+    def advance(self, seconds: float) -> None:
+        self._now += seconds
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    """A blocking inbox's time, which passes only when the test says so."""
+    clock = StoppedClock()
+    monkeypatch.setattr("ordered_outbox._attempt.time", clock)
+    monkeypatch.setattr("ordered_outbox._batch.time", clock)
+    return clock
+
+
 @pytest.fixture(scope="session")
 def url():
     with new_database() as url:

@@ -6,7 +6,7 @@ import psycopg
 import pytest
 from support import BOOK, PAID, SECRET, count, is_untouched, signed_batch, signed_request, statuses
 
-from ordered_outbox import AsyncInbox, Inbox
+from ordered_outbox import AsyncInbox, Deferral, Inbox, PermanentError
 
 pytestmark = pytest.mark.anyio
 
@@ -16,13 +16,13 @@ def book_but_the_second(event, tx):
     assert event.payload.cents != 2
 
 
-async def test_only_a_run_shares_a_transaction(library, database):
+async def test_each_message_has_its_own_transaction(library, database):
     library.handle_with(lambda: library.execute(BOOK))
     assert statuses(await library.respond(*signed_batch(database, "aab"))) == [204] * 3
-    assert database.execute("SELECT count(*) FROM ledger GROUP BY xmin ORDER BY 1").fetchall() == [(1,), (2,)]
+    assert database.execute("SELECT count(*) FROM ledger GROUP BY xmin").fetchall() == [(1,)] * 3
 
 
-async def test_an_ended_run_records_nothing_more(library, database):
+async def test_an_ended_transaction_records_nothing_more(library, database):
     library.handle_with(lambda: library.execute("ROLLBACK"))
     assert statuses(await library.respond(*signed_batch(database, "aa"))) == [500, None]
     assert is_untouched(database)
@@ -32,12 +32,20 @@ async def test_a_refused_key_fails_its_own_message(library, database):
     library.handle_with()
     request = signed_batch(database, "aa")
     database.execute("DELETE FROM inbox.outbox WHERE id = (SELECT max(id) FROM inbox.outbox)")
-    assert statuses(await library.respond(*request)) == [None, 500]
+    assert statuses(await library.respond(*request)) == [204, 500]
 
 
-def test_a_failure_stops_only_its_aggregate(inbox, database):
-    inbox.on(PAID)(book_but_the_second)
-    assert statuses(inbox.respond(*signed_batch(database, "aaba"))) == [None, 500, 204, None]
+@pytest.mark.parametrize(
+    ("error", "status"), [(KeyError(), 500), (PermanentError("no"), 422), (Deferral("later", delay=timedelta(1)), 409)]
+)
+def test_a_failure_ends_the_batch(inbox, database, error, status):
+    @inbox.on(PAID)
+    def fail_the_second(event, tx):
+        tx.execute(BOOK)
+        if event.payload.cents == 2:
+            raise error
+
+    assert statuses(inbox.respond(*signed_batch(database, "aaba"))) == [204, status, None, None]
     assert count(database, "ledger") == 1
 
 
@@ -53,6 +61,11 @@ def test_a_late_batch_commits_what_it_applied(inbox, database, monkeypatch):
     assert count(database, "ledger") == 1
 
 
+def test_no_message_starts_after_half_the_timeout(inbox, database, clock):
+    inbox.on(PAID)(lambda event, tx: clock.advance(3))
+    assert statuses(inbox.respond(*signed_batch(database, "abc"))) == [204, 204, None]
+
+
 async def test_a_timeout_keeps_earlier_results(url, database):
     async with await psycopg.AsyncConnection.connect(url) as connection:
         inbox = AsyncInbox(lambda: nullcontext(connection), secrets=SECRET, timeout=timedelta(seconds=1))
@@ -62,7 +75,7 @@ async def test_a_timeout_keeps_earlier_results(url, database):
             if event.payload.cents == 3:
                 await asyncio.Future()
 
-        assert statuses(await inbox.respond(*signed_batch(database, "abbc"))) == [204, None, 500, None]
+        assert statuses(await inbox.respond(*signed_batch(database, "abbc"))) == [204, 204, 500, None]
 
 
 @pytest.mark.parametrize(("batching", "header"), [(True, "100"), (False, None)])
@@ -71,7 +84,7 @@ def test_batching_is_announced_unless_off(url, database, batching, header):
     assert inbox.respond(*signed_request(database)).headers.get("Outbox-Batch") == header
 
 
-def test_unbatched_messages_commit_separately(url, database):
+def test_a_batch_is_handled_with_batching_off(url, database):
     inbox = Inbox(lambda: psycopg.connect(url), secrets=SECRET, batching=False)
     inbox.on(PAID)(book_but_the_second)
     assert statuses(inbox.respond(*signed_batch(database, "aaa"))) == [204, 500, None]

@@ -129,7 +129,7 @@ def test_a_failed_callback_spares_other_messages(inbox, database, robust, expect
     assert (statuses(inbox.respond(*signed_batch(database, "aaa"))), calls) == ([204] * 3, expected)
 
 
-def test_a_failed_run_calls_no_callback(inbox, database):
+def test_a_failed_message_calls_no_callback(inbox, database):
     calls = []
 
     @inbox.on(PAID)
@@ -137,7 +137,7 @@ def test_a_failed_run_calls_no_callback(inbox, database):
         transaction.on_commit(lambda: calls.append(event.payload.cents))
         transaction.set_rollback(event.payload.cents == 2)
 
-    assert (statuses(inbox.respond(*signed_batch(database, "aaab"))), calls) == ([None, 500, None, 204], [4])
+    assert (statuses(inbox.respond(*signed_batch(database, "aaab"))), calls) == ([204, 500, None, None], [1])
 
 
 def test_a_callback_has_its_messages_trace(inbox, database):

@@ -108,9 +108,35 @@ def test_a_parsed_body_is_refused(inbox, database):
         inbox.respond(json.loads(body), headers)
 
 
+def assert_blames_the_pool(response):
+    assert (response.status, response.headers["Outbox-Failure"]) == (503, "no-connection")
+    assert b"pool" in response.body
+    assert b"timeout" not in response.body.lower()
+
+
 def test_no_connection_is_an_outage(url, database):
     inbox = Inbox(lambda: psycopg.connect(url + "_missing"), secrets=SECRET)
-    assert inbox.respond(*signed_request(database)).status == 503
+    assert_blames_the_pool(inbox.respond(*signed_request(database)))
+
+
+def time_out(url, database, clock, connection_wait):
+    def connect():
+        clock.advance(connection_wait)
+        return psycopg.connect(url)
+
+    inbox = Inbox(connect, secrets=SECRET, timeout=timedelta(seconds=10))
+    inbox.on(PAID)(lambda event, tx: clock.advance(10))
+    return inbox.respond(*signed_request(database))
+
+
+@pytest.mark.parametrize("wait", [6, 11])
+def test_a_timeout_after_a_long_wait_blames_the_pool(url, database, clock, wait):
+    assert_blames_the_pool(time_out(url, database, clock, wait))
+
+
+def test_a_timeout_after_a_short_wait_blames_the_handler(url, database, clock):
+    response = time_out(url, database, clock, 4)
+    assert (response.status, response.headers.get("Outbox-Failure")) == (500, None)
 
 
 def test_a_missing_schema_is_an_outage(url, database):
@@ -149,4 +175,4 @@ async def test_waiting_for_a_connection_times_out(database):
         yield await asyncio.Future()
 
     response = await AsyncInbox(exhausted_pool, secrets=SECRET, timeout=SHORT).respond(*signed_request(database))
-    assert response.status == 503
+    assert_blames_the_pool(response)

@@ -275,7 +275,7 @@ def batch_statuses(engine, database, aggregates, function, **listeners):
     return statuses(inbox.respond(*signed_batch(database, aggregates)))
 
 
-def test_a_run_forgets_loaded_objects(engine, database):
+def test_a_batch_forgets_loaded_objects(engine, database):
     database.execute(BOOK)
     loaded = []
 
@@ -290,10 +290,10 @@ def test_a_failed_flush_fails_its_own_message(engine, database):
     def book(event, tx):
         tx.add(Entry(cents=2**70 if event.payload.cents == 2 else 1))
 
-    assert (batch_statuses(engine, database, "aaa", book), is_untouched(database)) == ([None, 500, None], True)
+    assert (batch_statuses(engine, database, "aaa", book), count(database, "ledger")) == ([204, 500, None], 1)
 
 
-def test_a_run_keeps_a_flush_listeners_changes(engine, database):
+def test_a_batch_keeps_a_flush_listeners_changes(engine, database):
     def book(event, tx):
         tx.add(Entry(cents=event.payload.cents))
         listen(tx, "after_flush_postexec", lambda *_: tx.add(Entry(cents=-event.payload.cents)), once=True)
@@ -320,12 +320,3 @@ def test_a_commit_listener_sees_every_message(engine, database, name):
 
     results = batch_statuses(engine, database, "aaa", book, **{name: lambda session: seen.extend(session)})
     assert (results, seen) == ([204] * 3, entries)
-
-
-@pytest.mark.parametrize("name", ["after_begin", "after_rollback", "after_transaction_end"])
-def test_an_early_commit_survives_a_later_failure(engine, database, name):
-    def book(event, tx):
-        tx.add(Entry(cents=2**70 if event.payload.cents == 2 else event.payload.cents))
-
-    results = batch_statuses(engine, database, "aaab", book, **{name: lambda *_: None})
-    assert (results, count(database, "ledger")) == ([204, 500, None, 204], 2)

@@ -1,19 +1,18 @@
-"""Divides a request's messages into runs, and collects their results. A single message is a run of one."""
+"""Applies a request's messages in order, and collects their results."""
 
 import json
 import math
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from itertools import groupby
 
 from ._envelope import Envelope
 from ._http import Response
 
 BATCH_SECONDS = 0.25
-"""A request starts no further message after this time, since a run keeps its locks until it commits."""
+"""A request starts no further message after this time, so that the dispatcher learns its results soon."""
 
 Results = list[Response | None]
-"""None stands for a message that was not started, or was rolled back for another's failure."""
+"""None stands for a message that was not started."""
 
 
 class Clock:
@@ -27,36 +26,20 @@ class Clock:
         return math.inf if self.timeout is None else self._started + self.timeout - time.monotonic()
 
     def allows_another(self) -> bool:
-        return time.monotonic() - self._started < BATCH_SECONDS and self.remaining() > 0
+        """Whether the request has taken less than `BATCH_SECONDS`, and less than half of its timeout."""
+        elapsed = time.monotonic() - self._started
+        return elapsed < BATCH_SECONDS and elapsed < self.remaining()
 
 
-async def apply_runs(
-    envelopes: Sequence[Envelope],
-    clock: Clock,
-    apply: Callable[[Sequence[Envelope], Clock], Awaitable[tuple[int, Response]]],
-    *,
-    batching: bool,
+async def apply_each(
+    envelopes: Sequence[Envelope], clock: Clock, apply: Callable[[Envelope, Clock], Awaitable[Response]]
 ) -> Results:
-    """`apply` returns how many messages of a run it has started, and the response to the last of them."""
     results: Results = [None] * len(envelopes)
-    failed: set[str] = set()
-    for _, group in groupby(range(len(envelopes)), lambda at: envelopes[at].event.aggregate_id if batching else at):
-        places = list(group)
-        aggregate = envelopes[places[0]].event.aggregate_id
-        # A run that commits early continues in a new transaction.
-        while places and aggregate not in failed:
-            if places[0] > 0 and not clock.allows_another():
-                return results
-            started, response = await apply([envelopes[place] for place in places], clock)
-            if response.status == 204:
-                for place in places[:started]:
-                    results[place] = response
-            else:
-                results[places[started - 1]] = response
-                failed.add(aggregate)
-            if response.status == 503:
-                return results
-            places = places[started:]
+    for place, envelope in enumerate(envelopes):
+        response = results[place] = await apply(envelope, clock)
+        # A later message could hang, and the dispatcher would then never learn of this failure.
+        if response.status != 204 or not clock.allows_another():
+            break
     return results
 
 

@@ -4,15 +4,14 @@ import asyncio
 import dataclasses
 import inspect
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, asynccontextmanager, nullcontext
 from datetime import timedelta
-from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar, cast
 
 from . import _sync
 from ._attempt import Attempt
-from ._batch import Clock, apply_runs, batch_response
+from ._batch import Clock, apply_each, batch_response
 from ._drivers import Driver, driver_for
 from ._envelope import MAX_BATCH, Envelope, RequestError, Verifier, is_batch, read_envelopes
 from ._errors import TransactionError, UnknownEventTypeError
@@ -108,12 +107,12 @@ class BaseInbox(ABC, Generic[Tx, Result]):
             envelopes = read_envelopes(body)
         except RequestError as error:
             return failure(error.status, str(error), announcement)
-        results = await apply_runs(envelopes, clock, self._transact, batching=self._batching)
+        results = await apply_each(envelopes, clock, self._transact)
         # The first message always starts, so a single one has a result.
         response = batch_response(results) if is_batch(body) else cast(Response, results[0])
         return response._replace(headers=response.headers | announcement)
 
-    async def _transact(self, run: Sequence[Envelope], clock: Clock) -> tuple[int, Response]:
+    async def _transact(self, envelope: Envelope, clock: Clock) -> Response:
         attempt = Attempt(self._schema, clock)
         limit = asyncio.timeout(clock.remaining()) if self._is_async else nullcontext()
         try:
@@ -124,13 +123,15 @@ class BaseInbox(ABC, Generic[Tx, Result]):
                         "engine.connect instead of engine.begin, and exempt its route from transaction middleware. "
                         "In a test, use ordered_outbox.testing"
                     )
-                await self._apply(attempt, tx, run)
+                await self._apply(attempt, tx, envelope)
         except Exception as error:
-            return attempt.started, attempt.response(error)
-        return attempt.started, attempt.response(None)
+            return attempt.response(error)
+        return attempt.response(None)
 
-    async def _apply(self, attempt: Attempt, tx: Tx, run: Sequence[Envelope]) -> None:
-        await attempt.apply(self._driver(tx), run, partial(self._handle, tx=tx), partial(in_trace_of, tx=tx))
+    async def _apply(self, attempt: Attempt, tx: Tx, envelope: Envelope) -> None:
+        # The trace lasts through the commit, whose flush, listeners and callbacks can enqueue.
+        with in_trace_of(envelope.event, tx):
+            await attempt.apply(self._driver(tx), envelope.key, lambda: self._handle(envelope.event, tx))
 
     async def _handle(self, event: Event[Any], tx: Tx) -> None:
         route = self._routes.get((event.type, event.aggregate_type))
@@ -164,8 +165,8 @@ class Inbox(BaseInbox[Tx, None]):
     `secrets` verify the signature; a string may have several, separated by whitespace. After
     `timeout`, nothing is committed. Keep it at or below the dispatcher's `--publish-timeout`.
 
-    With `batching`, a request can have several events, and consecutive ones of an aggregate share a
-    transaction. `timeout` covers the whole request.
+    With `batching`, a request can have several events. Each has a transaction of its own, and
+    `timeout` covers the whole request.
     """
 
     _is_async = False

@@ -96,7 +96,7 @@ async def _deliver(inbox: BaseInbox[Any, Any], tx: object, message: Message, has
         if not message._ordered:
             event = dataclasses.replace(envelope.event, aggregate_id=f"{message.aggregate_id}#{envelope.event.id}")
             envelope = dataclasses.replace(envelope, event=event)
-        await inbox._apply(Attempt(inbox._schema, Clock(timeout=None)), tx, [envelope])
+        await inbox._apply(Attempt(inbox._schema, Clock(timeout=None)), tx, envelope)
 
     if has_check:
         async with _rollback_check(driver):

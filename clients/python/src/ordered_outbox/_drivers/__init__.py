@@ -53,13 +53,6 @@ class Driver(ABC):
     async def autoflush(self) -> None:  # noqa: B027
         """`flush`, if the ORM would do that before a query."""
 
-    def can_share_transaction(self) -> bool:
-        """Whether the run's next message may join the open transaction. If not, it begins another."""
-        return True
-
-    async def end_message(self, trace: AbstractContextManager[None]) -> None:  # noqa: B027
-        """Keeps a message's ORM state from the next one of its run. Its after-commit callbacks will run in `trace`."""
-
     def forbid_commit(self, reason: str) -> Callable[[], None]:
         """Makes the open transaction's commit fail until the result is called, if the library has a commit hook."""
         return lambda: None

@@ -1,6 +1,6 @@
 import logging
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from typing import Any
 
 from django.db import connections, transaction
@@ -11,8 +11,6 @@ from .._writes import Unit, Writes
 from . import Driver, Rows, with_names
 
 log = logging.getLogger("ordered_outbox")
-
-_CALLBACK_FAILED = "an on_commit callback failed after the event was applied"
 
 
 def wrap(tx: object) -> Driver | None:
@@ -27,7 +25,6 @@ class Django(Driver):
     def __init__(self, connection: BaseDatabaseWrapper) -> None:
         self.connection = connection
         self._raw: Any = None
-        self._earlier_callbacks = 0
 
     async def fetch(self, sql: str, *parameters: str) -> Rows:
         with self.connection.cursor() as cursor:
@@ -60,34 +57,12 @@ class Django(Driver):
                 self._raw = self.connection.connection
                 if is_outermost:
                     self.connection.on_commit(note_commit)
-                self._earlier_callbacks = len(self.connection.run_on_commit)
                 yield
         except Exception:
             if not is_committed:
                 raise
             # A failure response would contradict the committed record, and block the aggregate.
-            log.exception(_CALLBACK_FAILED)
-
-    async def end_message(self, trace: AbstractContextManager[None]) -> None:
-        """Django drops all callbacks after one that raises. That must affect only those of the same message."""
-        # Undocumented, but TestCase.captureOnCommitCallbacks reads it in the same way.
-        pending: list[Any] = self.connection.run_on_commit
-        callbacks = pending[self._earlier_callbacks :]
-
-        def call_all() -> None:
-            with trace:
-                for _, callback, is_robust in callbacks:
-                    try:
-                        callback()
-                    except Exception:
-                        log.exception(_CALLBACK_FAILED)
-                        if not is_robust:
-                            return
-
-        if callbacks:
-            del pending[self._earlier_callbacks :]
-            self.connection.on_commit(call_all)
-            self._earlier_callbacks += 1
+            log.exception("an on_commit callback failed after the event was applied")
 
     def is_lost(self) -> bool:
         return self._raw is not None and bool(self._raw.closed)

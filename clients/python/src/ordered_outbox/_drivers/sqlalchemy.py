@@ -1,13 +1,12 @@
 import logging
 import weakref
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, contextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from functools import partial
 from typing import Any, TypeVar
 
 from sqlalchemy import Connection, Engine, MetaData, Table, event, text
 from sqlalchemy.orm import Session, SessionTransaction, SessionTransactionOrigin, scoped_session
-from sqlalchemy.orm.exc import FlushError
 
 from .._errors import TransactionError
 from .._writes import Unit, Writes
@@ -19,16 +18,6 @@ log = logging.getLogger("ordered_outbox")
 
 _A_WRITE = Table("outbox", MetaData()).update()
 _PENDING = "ordered_outbox.pending"
-_MAX_FLUSHES = 100
-_TRANSACTION_EVENTS = (
-    "after_transaction_create",
-    "after_begin",
-    "before_commit",
-    "after_commit",
-    "after_rollback",
-    "after_soft_rollback",
-    "after_transaction_end",
-)
 
 # While a test records writes: the sessions' transactions on each connection. With a test's outer
 # transaction they are only savepoints, but in production each commits by itself.
@@ -86,18 +75,6 @@ class SqlAlchemy(Driver):
         # A listener of the flush can enqueue too.
         if isinstance(self.tx, Session) and self.tx.autoflush and not self.tx._flushing:
             await self.flush()
-
-    def can_share_transaction(self) -> bool:
-        # An application's listener would fire once, and see only the last message's objects, cause and trace.
-        return not isinstance(self.tx, Session) or all(
-            getattr(listener, "__module__", None) == __name__
-            for name in _TRANSACTION_EVENTS
-            for listener in getattr(self.tx.dispatch, name)
-        )
-
-    async def end_message(self, trace: AbstractContextManager[None]) -> None:
-        if isinstance(self.tx, Session):
-            await self._call(partial(_forget_objects, self.tx))
 
     def forbid_commit(self, reason: str) -> Callable[[], None]:
         transaction = self.tx.get_transaction()
@@ -210,16 +187,6 @@ class SqlAlchemy(Driver):
                 yield
             finally:
                 self._is_lost = connection.invalidated
-
-
-def _forget_objects(session: Session) -> None:
-    # A listener of a flush can make further changes. A commit would flush those too, up to the same limit.
-    for _ in range(_MAX_FLUSHES):
-        if not (session.new or session.dirty or session.deleted):
-            session.expunge_all()
-            return
-        session.flush()
-    raise FlushError(f"the session has changes after {_MAX_FLUSHES} flushes: check its after_flush listeners")
 
 
 def _writer(session: Session) -> Engine | Connection:
