@@ -48,9 +48,14 @@ export function pgAdapter(pool: Pool): Adapter<ClientBase> {
 
 /** Only a simple query can have two statements, and it takes no parameters. */
 async function begin(client: ClientBase, opening: Opening | undefined): Promise<void> {
-    if (!opening) return void (await client.query("BEGIN"));
+    if (!opening || !isIdle(client)) return void (await client.query("BEGIN"));
     const [text, ...parameters] = opening.statement();
     const statement = text.replace(/\$(\d+)/g, (_, place) => client.escapeLiteral(parameters[place - 1] as string));
     const [, { rows }] = (await client.query(`BEGIN; ${statement}`)) as unknown as [QueryResult, QueryResult];
     opening.row = rows[0];
+}
+
+/** Never true for a client of `pg.native`, which cannot escape a literal, or pipeline two statements. */
+function isIdle(client: ClientBase): boolean {
+    return (client as { readyForQuery?: boolean }).readyForQuery === true;
 }
