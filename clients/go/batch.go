@@ -8,46 +8,31 @@ import (
 
 const (
 	maxBatch = 100
-	// A request starts no further message after this time, since a run keeps its locks until it commits.
+	// A request starts no further message after this time, so that slow messages do not add up to a timeout.
 	batchTime = 250 * time.Millisecond
 )
 
-// SetBatching controls whether the inbox asks the dispatcher for several messages per request, of
-// which consecutive ones of an aggregate share a transaction. That is the default. Without batching,
-// each message has a transaction of its own.
+// SetBatching controls whether the inbox asks the dispatcher for several messages per request, which
+// is the default. Either way, each message has a transaction of its own.
 func (in *Inbox[Tx]) SetBatching(enabled bool) {
 	in.isUnbatched.Store(!enabled)
 }
 
-// handle applies the events of a request in order. A result is nil if its event was not started, or
-// was rolled back for another's failure.
+// handle applies the events of a request in order. A result is nil if its event was not started.
 func (in *Inbox[Tx]) handle(ctx context.Context, events []*envelope) []*result {
 	ctx, cancel := context.WithTimeout(ctx, in.timeout)
 	defer cancel()
-	began := time.Now()
-	hasTime := func() bool { return time.Since(began) < in.batchTime && expiry(ctx) == nil }
+	lastStart := time.Now().Add(min(in.batchTime, in.timeout/2))
 
-	results, failed := make([]*result, len(events)), map[string]bool{}
-	for first, end := 0, 0; first < len(events) && (first == 0 || hasTime()); first = end {
-		aggregate := events[first].Subject
-		end = first + 1
-		for end < len(events) && events[end].Subject == aggregate && !in.isUnbatched.Load() {
-			end++
+	results := make([]*result, len(events))
+	for i, e := range events {
+		if err := in.transact(ctx, e); err != nil {
+			// A later event could hang, and the dispatcher would then never learn of this failure.
+			results[i] = in.report(ctx, err, e)
+			break
 		}
-		if failed[aggregate] {
-			continue
-		}
-		r := &run{events: events[first:end], hasTime: hasTime}
-		err := in.transact(ctx, r)
-		last := first + int(r.current.Load())
-		if err == nil {
-			for i := first; i <= last; i++ {
-				results[i] = &result{Status: http.StatusNoContent}
-			}
-			continue
-		}
-		results[last], failed[aggregate] = in.report(ctx, err, events[last]), true
-		if results[last].Status == http.StatusServiceUnavailable {
+		results[i] = &result{Status: http.StatusNoContent}
+		if !time.Now().Before(lastStart) || ctx.Err() != nil {
 			break
 		}
 	}

@@ -15,11 +15,9 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
 	outbox "github.com/ordered-outbox/ordered-outbox/clients/go"
-	"github.com/ordered-outbox/ordered-outbox/clients/go/outboxpgx"
 )
 
 // newBatch returns a body with a payment of each aggregate.
@@ -77,10 +75,10 @@ func secondCall(t *testing.T, finish func(context.Context, pgx.Tx) error) *outbo
 	})
 }
 
-func TestRunSharesATransaction(t *testing.T) {
+func TestEachMessageHasItsOwnTransaction(t *testing.T) {
 	id := newID()
 	batchResponds(t, newInbox(t, pgxDB, outbox.InboxConfig{}, book), newBatch(t, id, id), 204, 204)
-	equal(t, transactions(t, id), 1)
+	equal(t, transactions(t, id), 2)
 }
 
 func TestBatchingIsAnnouncedUnlessOff(t *testing.T) {
@@ -90,17 +88,23 @@ func TestBatchingIsAnnouncedUnlessOff(t *testing.T) {
 	equal(t, responds(t, inbox, newRequest(t, newID()), 204, "").Get("Outbox-Batch"), "")
 }
 
-func TestUnbatchedMessagesCommitSeparately(t *testing.T) {
-	id, inbox := newID(), secondCall(t, returning(errors.New("no account")))
+func TestBatchIsHandledWhileBatchingIsOff(t *testing.T) {
+	id, inbox := newID(), newInbox(t, pgxDB, outbox.InboxConfig{}, book)
 	inbox.SetBatching(false)
+	batchResponds(t, inbox, newBatch(t, id, id), 204, 204)
+	equal(t, bookings(t, pool, id), 2)
+}
+
+func TestFailureKeepsTheEarlierMessages(t *testing.T) {
+	id, inbox := newID(), secondCall(t, returning(errors.New("no account")))
 	batchResponds(t, inbox, newBatch(t, id, id, id), 204, 500, 0)
 	equal(t, bookings(t, pool, id), 1)
 }
 
-func TestPanicFailsOnlyItsAggregate(t *testing.T) {
-	id, inbox := newID(), secondCall(t, func(context.Context, pgx.Tx) error { panic("no account") })
-	equal(t, batchResponds(t, inbox, newBatch(t, id, id, newID(), id), 0, 500, 204, 0), "panic: no account")
-	equal(t, bookings(t, pool, id), 0)
+func TestNothingStartsAfterAPanic(t *testing.T) {
+	other, inbox := newID(), secondCall(t, func(context.Context, pgx.Tx) error { panic("no account") })
+	equal(t, batchResponds(t, inbox, newBatch(t, newID(), newID(), other), 204, 500, 0), "panic: no account")
+	equal(t, bookings(t, pool, other), 0)
 }
 
 func TestOpenRowsFailTheirOwnMessage(t *testing.T) {
@@ -108,7 +112,7 @@ func TestOpenRowsFailTheirOwnMessage(t *testing.T) {
 		_, err := tx.Query(ctx, "SELECT generate_series(1, 3)")
 		return err
 	})
-	contains(t, batchResponds(t, inbox, newBatch(t, id, id, id, newID()), 0, 500, 0, 204), "close the rows")
+	contains(t, batchResponds(t, inbox, newBatch(t, id, id, id), 204, 500, 0), "close the rows")
 }
 
 func TestEarlyCommitRecordsNoLaterMessage(t *testing.T) {
@@ -133,23 +137,12 @@ func TestLongResultIsCut(t *testing.T) {
 	equal(t, batchResponds(t, inbox, newBatch(t, newID(), newID()), 204, 422), strings.Repeat("é", 2000))
 }
 
-type statementCounter struct{ count int }
-
-func (c *statementCounter) TraceQueryStart(ctx context.Context, _ *pgx.Conn, _ pgx.TraceQueryStartData) context.Context {
-	c.count++
-	return ctx
-}
-
-func (*statementCounter) TraceQueryEnd(context.Context, *pgx.Conn, pgx.TraceQueryEndData) {}
-
-func TestRunAddsOneStatementPerMessage(t *testing.T) {
-	config, counter := pool.Config(), &statementCounter{}
-	config.ConnConfig.Tracer = counter
-	counted, err := pgxpool.NewWithConfig(t.Context(), config)
-	must(t, err)
-	defer counted.Close()
-	id, inbox := newID(), newInbox(t, outboxpgx.New(counted), outbox.InboxConfig{}, book)
-	batchResponds(t, inbox, newBatch(t, id, id, id), 204, 204, 204)
-	const fixed = 4 // BEGIN, the schema's version, the last check and COMMIT
-	equal(t, counter.count, fixed+3*2)
+func TestNothingStartsAfterHalfOfTheTimeout(t *testing.T) {
+	const timeout = 2 * time.Second
+	inbox := newInbox(t, pgxDB, outbox.InboxConfig{Timeout: timeout}, func(ctx context.Context, _ paidEvent, _ pgx.Tx) error {
+		deadline, _ := ctx.Deadline()
+		<-time.After(time.Until(deadline) - timeout/2 + 10*time.Millisecond)
+		return nil
+	})
+	batchResponds(t, inbox, newBatch(t, newID(), newID()), 204, 0)
 }

@@ -67,9 +67,8 @@ func (e *DeferredError) Error() string {
 func (e *DeferredError) Unwrap() error { return e.Reason }
 
 const (
-	checkViolation      = "23514"
-	inFailedTransaction = "25P02"
-	lockNotAvailable    = "55P03"
+	checkViolation   = "23514"
+	lockNotAvailable = "55P03"
 )
 
 // sqlState is empty unless the error came from PostgreSQL, through pgx or lib/pq.

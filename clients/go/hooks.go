@@ -87,7 +87,7 @@ func (in *Inbox[Tx]) applyInSavepoint(ctx context.Context, e *envelope, tx Tx, k
 	err = inSavepoint(ctx, in.db.Join(tx), keeps, func() (err error) {
 		limited, cancel := context.WithTimeout(ctx, in.timeout)
 		defer cancel()
-		isNew, err = in.apply(limited, &run{events: []*envelope{e}}, tx, "")
+		isNew, err = in.apply(limited, e, tx, "")
 		return cmp.Or(err, expiry(limited))
 	})
 	return isNew, err

@@ -101,11 +101,12 @@ func (in *Inbox[Tx]) read(w http.ResponseWriter, r *http.Request) ([]byte, error
 
 // statusError is a failure of the inbox that has a status other than 500.
 type statusError struct {
-	status int
-	cause  error
+	status  int
+	headers map[string]string
+	cause   error
 }
 
-func withStatus(status int, cause error) error { return &statusError{status, cause} }
+func withStatus(status int, cause error) error { return &statusError{status: status, cause: cause} }
 
 func (e *statusError) Error() string { return e.cause.Error() }
 func (e *statusError) Unwrap() error { return e.cause }
@@ -121,7 +122,7 @@ func describe(err error) *result {
 	text := fmt.Sprint(err)
 	switch {
 	case errors.As(err, &own):
-		return &result{own.status, nil, text}
+		return &result{own.status, own.headers, text}
 	case errors.Is(err, ErrInvalidPayload):
 		return &result{http.StatusUnprocessableEntity, map[string]string{"outbox-failure": "invalid"}, text}
 	case errors.As(err, &permanent):

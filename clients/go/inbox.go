@@ -91,8 +91,7 @@ func NewInbox[Tx any](db Driver[Tx], config InboxConfig) (*Inbox[Tx], error) {
 // The function writes only through tx, and does not end it. If it returns nil, the inbox commits its
 // changes with the record that the message was applied. An error or a panic rolls both back, and
 // the message is retried; see also [Permanent] and [Defer]. At the timeout, ctx is canceled and
-// tx is rolled back, even if the function is still running. Consecutive messages of an aggregate
-// can share tx; see [Inbox.SetBatching].
+// tx is rolled back, even if the function is still running.
 func Handle[T, Tx any](inbox *Inbox[Tx], definition Definition[T], apply func(ctx context.Context, event Event[T], tx Tx) error) {
 	if apply == nil {
 		panic("outbox: the function for " + definition.eventType + " is nil: to drop the type, call Ignore")

@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	outbox "github.com/ordered-outbox/ordered-outbox/clients/go"
+	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/driver"
 	"github.com/ordered-outbox/ordered-outbox/clients/go/outboxpgx"
 	"github.com/ordered-outbox/ordered-outbox/clients/go/outboxtest"
 )
@@ -194,7 +195,36 @@ func TestNoConnectionIsAnOutage(t *testing.T) {
 	closed, err := pgxpool.New(t.Context(), databaseURL)
 	must(t, err)
 	closed.Close()
-	responds(t, newInbox(t, outboxpgx.New(closed), outbox.InboxConfig{}, book), newRequest(t, newID()), 503, "no connection")
+	inbox := newInbox(t, outboxpgx.New(closed), outbox.InboxConfig{}, book)
+	equal(t, responds(t, inbox, newRequest(t, newID()), 503, "no connection").Get("Outbox-Failure"), "no-connection")
+}
+
+// slowPool hands out a connection only after a wait.
+type slowPool struct {
+	outbox.Driver[pgx.Tx]
+	wait time.Duration
+}
+
+func (p slowPool) Begin(ctx context.Context) (driver.Transaction[pgx.Tx], error) {
+	transaction, err := p.Driver.Begin(ctx)
+	<-time.After(p.wait)
+	return transaction, err
+}
+
+func hang(ctx context.Context, _ paidEvent, _ pgx.Tx) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestTimeoutAfterALongWaitNamesThePool(t *testing.T) {
+	inbox := newInbox(t, slowPool{pgxDB, 600 * time.Millisecond}, outbox.InboxConfig{Timeout: time.Second}, hang)
+	header := responds(t, inbox, newRequest(t, newID()), 503, "the pool's size: the request waited")
+	equal(t, header.Get("Outbox-Failure"), "no-connection")
+}
+
+func TestTimeoutAfterAShortWaitBelongsToTheFunction(t *testing.T) {
+	inbox := newInbox(t, pgxDB, outbox.InboxConfig{Timeout: time.Second}, hang)
+	equal(t, responds(t, inbox, newRequest(t, newID()), 500, "exceeded its timeout").Get("Outbox-Failure"), "")
 }
 
 func TestConsumedBodyIsNamed(t *testing.T) {

@@ -8,7 +8,6 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/driver"
@@ -16,10 +15,7 @@ import (
 
 const (
 	transactionIDSQL = `SELECT pg_current_xact_id()::text`
-	applyFirstSQL    = transactionIDSQL + `, %s.outbox_apply($1)::text`
-	// This saves the round trip that would check the previous function.
-	applyNextSQL = transactionIDSQL + `,
-CASE WHEN pg_current_xact_id()::text = $2 THEN %s.outbox_apply($1)::text ELSE '' END`
+	applySQL         = transactionIDSQL + `, %s.outbox_apply($1)::text`
 	// With these, PostgreSQL ends the transaction even if this process is stuck.
 	limitsSQL = `,
 set_config('statement_timeout', $2, true), set_config('idle_in_transaction_session_timeout', $2, true)`
@@ -27,29 +23,21 @@ set_config('statement_timeout', $2, true), set_config('idle_in_transaction_sessi
 
 var errEnded = errors.New("the function ended the transaction: remove its commit or rollback, and return an error to roll back")
 
-// A run is consecutive events of one aggregate, which share a transaction.
-type run struct {
-	events []*envelope
-	// hasTime reports whether an event after the first may start.
-	hasTime func() bool
-	// current is the index of the last event that was started, to which a failure belongs. After a
-	// timeout, it is read while the run's goroutine is still alive.
-	current atomic.Int64
-}
-
-// transact applies a run in a transaction of its own, before the deadline of ctx.
-func (in *Inbox[Tx]) transact(ctx context.Context, r *run) error {
+// transact applies an event in a transaction of its own, before the deadline of ctx.
+func (in *Inbox[Tx]) transact(ctx context.Context, e *envelope) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	began := time.Now()
 	transaction, err := in.db.Begin(ctx)
 	if err != nil {
-		return unavailable("no connection; check the database and the pool's size", err)
+		return noConnection(err)
 	}
+	waited := time.Since(began)
 
 	// In a goroutine, so that a function that ignores its context cannot keep the connection.
 	done := make(chan error, 1)
 	go in.protect(ctx, done, func() error {
-		_, err := in.apply(ctx, r, transaction.Tx(), strconv.FormatInt(in.timeout.Milliseconds(), 10))
+		_, err := in.apply(ctx, e, transaction.Tx(), strconv.FormatInt(in.timeout.Milliseconds(), 10))
 		return err
 	})
 	select {
@@ -60,6 +48,10 @@ func (in *Inbox[Tx]) transact(ctx context.Context, r *run) error {
 	if late := expiry(ctx); late != nil {
 		cancel()
 		transaction.Abandon()
+		if errors.Is(late, context.DeadlineExceeded) && waited > in.timeout/2 {
+			return noConnection(fmt.Errorf("the request waited %s of its %s for one, and was rolled back",
+				waited.Round(time.Millisecond), in.timeout))
+		}
 		return fmt.Errorf("the request was canceled or exceeded its timeout of %s, and was rolled back: %w", in.timeout, late)
 	}
 	if err == nil {
@@ -72,48 +64,30 @@ func (in *Inbox[Tx]) transact(ctx context.Context, r *run) error {
 	return err
 }
 
-// apply records each event, and calls its function unless it is a duplicate. It reports whether the
-// last one was new. The limit is PostgreSQL's timeout in milliseconds, or empty for none.
-func (in *Inbox[Tx]) apply(ctx context.Context, r *run, tx Tx, limit string) (isNew bool, err error) {
+// apply records the event, and calls its function unless it is a duplicate. The limit is PostgreSQL's
+// timeout in milliseconds, or empty for none.
+func (in *Inbox[Tx]) apply(ctx context.Context, e *envelope, tx Tx, limit string) (isNew bool, err error) {
 	query := in.db.Join(tx)
 	if err := in.schema.check(ctx, query, handleVersion); err != nil {
 		return false, withStatus(http.StatusServiceUnavailable, err)
 	}
-	statement, arguments := applyFirstSQL, []any{}
+	statement, arguments := applySQL, []any{e.IdempotencyKey}
 	if limit != "" {
-		statement, arguments = applyFirstSQL+limitsSQL, []any{limit}
+		statement, arguments = applySQL+limitsSQL, append(arguments, limit)
 	}
-	var transactionID string
-	var failure error
-	for i, e := range r.events {
-		if failure != nil || i > 0 && !r.hasTime() {
-			break
-		}
-		rows, err := query(ctx, in.schema.qualify(statement), append([]any{e.IdempotencyKey}, arguments...)...)
-		// PostgreSQL's other errors come from outbox_apply, so the previous function has passed the check.
-		state := sqlState(err)
-		if i > 0 && (state == "" || state == inFailedTransaction) {
-			if err := checkFunction(nil, transactionID, rows, err); err != nil {
-				return true, err
-			}
-		}
-		r.current.Store(int64(i))
-		switch {
-		case state == lockNotAvailable:
-			return false, withStatus(http.StatusConflict, err)
-		case err != nil:
-			return false, fmt.Errorf("outbox_apply: %w", err)
-		}
-		transactionID, isNew = rows[0][0], rows[0][1] == "true"
-		statement, arguments = applyNextSQL, []any{transactionID}
-		if isNew {
-			failure = failIfAborted(in.db, tx, func() error { return in.call(ctx, e, tx) })
-		}
+	rows, err := query(ctx, in.schema.qualify(statement), arguments...)
+	switch {
+	case sqlState(err) == lockNotAvailable:
+		return false, withStatus(http.StatusConflict, err)
+	case err != nil:
+		return false, fmt.Errorf("outbox_apply: %w", err)
 	}
+	transactionID, isNew := rows[0][0], rows[0][1] == "true"
 	if !isNew {
 		return false, nil
 	}
-	rows, err := query(ctx, transactionIDSQL)
+	failure := failIfAborted(in.db, tx, func() error { return in.call(ctx, e, tx) })
+	rows, err = query(ctx, transactionIDSQL)
 	return true, checkFunction(failure, transactionID, rows, err)
 }
 
@@ -159,6 +133,15 @@ func expiry(ctx context.Context) error {
 
 func unavailable(what string, cause error) error {
 	return withStatus(http.StatusServiceUnavailable, fmt.Errorf("%s: %w", what, cause))
+}
+
+// noConnection marks an outage for which a longer timeout is no remedy.
+func noConnection(cause error) error {
+	return &statusError{
+		status:  http.StatusServiceUnavailable,
+		headers: map[string]string{"outbox-failure": "no-connection"},
+		cause:   fmt.Errorf("no connection; check the database and the pool's size: %w", cause),
+	}
 }
 
 type panicError struct{ value any }
