@@ -1,17 +1,30 @@
+import cProfile
+import re
 from dataclasses import dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
 from typing import Annotated, Any, Literal, NewType
-from uuid import UUID
+from unittest.mock import ANY
+from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
 import pytest
-from pydantic import BaseModel, ConfigDict, Field, PlainSerializer, SecretStr, create_model
+from pydantic import (
+    AfterValidator,
+    AliasChoices,
+    BaseModel,
+    ConfigDict,
+    Field,
+    PlainSerializer,
+    SecretStr,
+    create_model,
+    model_validator,
+)
 from support import PAID, Paid, decode
 
-from ordered_outbox import EventType, InvalidMessageError, PermanentError
-from ordered_outbox.testing import deliver
+from ordered_outbox import EventType, InvalidMessageError, Outbox, PermanentError
+from ordered_outbox.testing import assert_enqueued, deliver
 
 AMOUNT = Decimal("12345678901234567890.10")
 
@@ -52,8 +65,57 @@ class Fee(Charge):
     pass
 
 
-def message_of(payload):
-    return EventType("T", aggregate_type="t", payload=type(payload))("t-1", payload)
+@dataclass
+class Penalty(Charge):
+    days: int = 3
+
+
+class UserOut(BaseModel):
+    name: str
+
+
+class UserInDb(UserOut):
+    password: SecretStr
+
+
+class Admin(UserOut):
+    pass
+
+
+class Detail(BaseModel):
+    pass
+
+
+class Damage(Detail):
+    cents: int
+
+
+class OneWay(BaseModel):
+    cents: int = Field(0, serialization_alias="amount")
+
+
+class TwoWay(BaseModel):
+    euros: Annotated[float, PlainSerializer(round)] = Field(
+        serialization_alias="amount", validation_alias=AliasChoices("euros", "amount")
+    )
+
+
+class Renamed(BaseModel):
+    euros: Annotated[float, PlainSerializer(round)] = Field(serialization_alias="amount")
+
+    @model_validator(mode="before")
+    @classmethod
+    def rename(cls, members: dict[str, float]) -> dict[str, float]:
+        return {"euros": members.get("amount", members.get("euros"))}
+
+
+@dataclass
+class Stamped:
+    id: UUID = field(init=False, default_factory=uuid4)
+
+
+def message_of(payload, **options):
+    return EventType("T", aggregate_type="t", payload=type(payload), **options)("t-1", payload)
 
 
 def dataclass_of(hint):
@@ -186,24 +248,105 @@ def test_an_untyped_fraction_is_a_float_if_it_fits(box):
     ]
 
 
+@pytest.mark.parametrize("exact", [True, False])
 @pytest.mark.parametrize(
-    ("box", "hint", "value"),
+    ("box", "hint", "value", "problem"),
     [
-        (dataclass_of, Charge | Fee, Fee(1999)),
-        (model_of, Charge | Fee, Fee(1999)),
-        (dataclass_of, list[Charge] | list[Refund], [Refund(1999)]),
-        (dataclass_of, dict[str, Charge], {"1999": Fee(1)}),
-        (dataclass_of, Decimal | str, "001999"),
-        (lambda hint: create_model("Box", value=(hint, Field(0, serialization_alias="cents"))), int, 1999),
-        (model_of, SecretStr, "1999"),
-        (model_of, dict[str, Any], {"card": SecretStr("1999")}),
-        (model_of, Annotated[Decimal, PlainSerializer(round)], Decimal("1999.5")),
+        (dataclass_of, list[Charge] | list[Refund], [Refund(1999)], "value[0].reason would reach no handler"),
+        (dataclass_of, dict[str, Charge], {"1999": Penalty(1)}, "value.*.days would reach no handler"),
+        (dataclass_of, Charge, {"cents": 1, "1999": 1}, "value.* would reach no handler"),
+        (model_of, OneWay, OneWay(cents=1999), "value.cents would reach no handler"),
+        (model_of, dict[int, OneWay], {1999: OneWay(cents=1)}, "value.*.cents would reach no handler"),
+        (model_of, SecretStr, "1999", "value would reach the handler as asterisks"),
+        (model_of, set[SecretStr], {"1999"}, "value[0] would reach the handler as asterisks"),
+        (model_of, dict[str, Any], {"card": SecretStr("1999")}, "value.* would reach the handler as asterisks"),
+        (model_of, Detail, Damage(cents=1999), "value would reach the handler without any of its fields"),
     ],
 )
-def test_a_value_that_would_change_is_refused(box, hint, value):
-    with pytest.raises(InvalidMessageError, match=r"payload\.value\S* would reach") as raised:
-        message_of(box(hint)(value=value))
+def test_an_unasked_loss_is_refused(box, hint, value, problem, exact):
+    with pytest.raises(InvalidMessageError, match=re.escape(f"payload.{problem}")) as raised:
+        message_of(box(hint)(value=value), exact=exact)
     assert "1999" not in str(raised.value)
+
+
+def test_a_conversion_hides_no_loss():
+    box = create_model("Box", price=(ROUNDED, ...), fee=(OneWay, ...))
+    with pytest.raises(InvalidMessageError, match=r"payload\.fee\.cents would reach no handler"):
+        message_of(box(price=Decimal("1.5"), fee=OneWay(cents=1)))
+
+
+def test_an_unread_member_that_equals_its_default_is_accepted():
+    box = create_model("Box", price=(ROUNDED, ...), fee=(OneWay, ...))
+    assert message_of(box(price=Decimal("1.5"), fee=OneWay()))._json == '{"price":2,"fee":{"amount":0}}'
+
+
+MOMENT = datetime(2026, 1, 2, 3, 4, 5, 678901, tzinfo=UTC)
+ROUNDED = Annotated[Decimal, PlainSerializer(round)]
+SECONDS = Annotated[datetime, PlainSerializer(lambda time: int(time.timestamp()))]
+MILLISECONDS = Annotated[datetime, PlainSerializer(lambda time: time.isoformat(timespec="milliseconds"))]
+CARD = Annotated[str, PlainSerializer(lambda number: "*" * 12 + number[-4:])]
+SECRET_CARD = Annotated[SecretStr, PlainSerializer(lambda number: number.get_secret_value()[-4:])]
+
+# Each has a payload, and the value that a handler gets.
+CONVERSIONS = {
+    "seconds": (model_of(SECONDS)(value=MOMENT), MOMENT.replace(microsecond=0)),
+    "milliseconds": (model_of(MILLISECONDS)(value=MOMENT), MOMENT.replace(microsecond=678000)),
+    "masked card": (model_of(CARD)(value="4242424242421999"), "************1999"),
+    "shortened secret": (model_of(SECRET_CARD)(value="4242424242421999"), SecretStr("1999")),
+    "subclass": (dataclass_of(Charge)(Fee(1999)), Charge(1999)),
+    "subclass in a union": (model_of(Charge | Fee)(value=Fee(1999)), Charge(1999)),
+    "submodel": (model_of(UserOut)(value=Admin(name="ann")), UserOut(name="ann")),
+    "narrower model": (model_of(UserOut)(value=UserInDb(name="ann", password="1999")), UserOut(name="ann")),
+    "hexadecimal UUID": (dataclass_of(UUID)(UUID(int=1999).hex), UUID(int=1999)),
+    "text as a number": (dataclass_of(Decimal | str)("001999"), Decimal(1999)),
+    "rounding": (model_of(ROUNDED)(value=Decimal("1999.5")), Decimal(2000)),
+    "validator": (model_of(Annotated[int, AfterValidator(lambda cents: cents + 1)])(value=1999), 2001),
+    "alias choices": (model_of(TwoWay)(value=TwoWay(euros=1.9)), TwoWay(euros=2)),
+    "renaming validator": (model_of(Renamed)(value=Renamed(euros=1.9)), Renamed(euros=2)),
+    "generated field": (dataclass_of(Stamped)(Stamped()), ANY),
+}
+
+
+@pytest.mark.parametrize(("payload", "expected"), CONVERSIONS.values(), ids=CONVERSIONS)
+def test_a_deliberate_conversion_is_enqueued(tx, payload, expected):
+    Outbox().enqueue(tx, message_of(payload))
+    [(body,)] = tx.execute("SELECT payload::text FROM outbox")
+    assert decode(type(payload), body).value == expected
+
+
+@pytest.mark.parametrize("name", CONVERSIONS)
+def test_deliver_reports_a_conversion(inbox, tx, name):
+    with pytest.raises(AssertionError, match=r"payload\.value\S* would reach .* exact=False") as raised:
+        deliver(inbox, tx, message_of(CONVERSIONS[name][0]))
+    assert "1999" not in str(raised.value)
+
+
+def test_assert_enqueued_reports_a_conversion(tx):
+    box = model_of(ROUNDED)
+    expected = message_of(box(value=2))
+    with pytest.raises(AssertionError, match="exact=False"), assert_enqueued(Outbox(), tx, expected):
+        Outbox().enqueue(tx, message_of(box(value=Decimal("1.9"))))
+
+
+def test_an_inexact_type_passes_the_test_helpers(inbox, tx):
+    message = message_of(model_of(ROUNDED)(value=Decimal("1.9")), exact=False)
+    inbox.on(message.type)(lambda event, tx: Outbox().enqueue(tx, message) and None)
+    with assert_enqueued(Outbox(), tx, message):
+        deliver(inbox, tx, message)
+
+
+@pytest.mark.parametrize(
+    ("hint", "item"), [(list[TwoWay], lambda euros: TwoWay(euros=euros)), (frozenset[ROUNDED], Decimal)]
+)
+def test_the_check_takes_linear_time(hint, item):
+    def calls_for(size):
+        payload = model_of(hint)(value=[item(f"{number}.1") for number in range(size)])
+        event_type = EventType("T", aggregate_type="t", payload=type(payload))
+        with cProfile.Profile() as profile:
+            event_type("t-1", payload)
+        return sum(entry.callcount for entry in profile.getstats())
+
+    assert calls_for(1000) < 11 * calls_for(100)
 
 
 @pytest.mark.parametrize("box", [dataclass_of, model_of])
@@ -220,7 +363,7 @@ def test_a_value_that_would_change_is_refused(box, hint, value):
     ],
 )
 def test_a_value_with_the_same_meaning_is_accepted(box, hint, value):
-    assert message_of(box(hint)(value=value)).aggregate_id == "t-1"
+    assert message_of(box(hint)(value=value))._changed_field is None
 
 
 def test_a_models_other_types_are_accepted():
@@ -231,7 +374,7 @@ def test_a_models_other_types_are_accepted():
         cache: int = Field(0, exclude=True)
 
     job = Job(tags=set("abcdef"), wait=timedelta(1), data={"a": {1: {2}, "b": timedelta(1)}}, cache=1)
-    assert message_of(job).aggregate_id == "t-1"
+    assert message_of(job)._changed_field is None
 
 
 def test_a_dataclass_keeps_its_json_form():

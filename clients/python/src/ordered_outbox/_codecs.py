@@ -4,24 +4,32 @@ import dataclasses
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping
 from decimal import Decimal
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from pydantic import BaseModel, PydanticUndefinedAnnotation, PydanticUserError, TypeAdapter, ValidationError
 from pydantic_core import ErrorDetails
 
 from . import _json
-from ._binary import BinaryCodec
+from ._binary import BinaryBody, BinaryCodec
 from ._dataclasses import OWN_ERROR, UNION_LABEL, validator_for
 from ._equality import changed_field
 from ._json import PayloadError
+from ._losses import losses
 
 _MAX_PROBLEMS = 5
 
 
-class Codec(Protocol):
-    """Both methods raise PayloadError. `encode` also refuses what a handler would reject, or read differently."""
+class Encoded(NamedTuple):
+    body: str | BinaryBody | None
+    """None stands for a Kafka tombstone."""
+    changed_field: str | None = None
+    """The path of a field that a handler gets with another value. Only the test helpers object to that."""
 
-    def encode(self, payload: Any) -> str: ...
+
+class Codec(Protocol):
+    """Both methods raise PayloadError. `encode` also refuses what a handler would reject, or what would be lost."""
+
+    def encode(self, payload: Any) -> Encoded: ...
 
     def decode(self, body: str) -> Any: ...
 
@@ -50,8 +58,8 @@ def codec_for(
 
 
 class TextCodec:
-    def encode(self, payload: str) -> str:
-        return payload
+    def encode(self, payload: str) -> Encoded:
+        return Encoded(payload)
 
     def decode(self, body: str) -> str:
         return body
@@ -67,14 +75,13 @@ class JsonCodec(ABC):
     @abstractmethod
     def _validate(self, body: str) -> Any: ...
 
-    def encode(self, payload: object) -> str:
+    def encode(self, payload: object) -> Encoded:
         body = self._dump(payload)
-        if path := changed_field(payload, self.decode(body)):
-            raise PayloadError(
-                f"{path} would reach the handler with another value: use a type that is read as it is written. "
-                "Give a union's classes a Literal field, a field one alias for both directions, and a secret as str"
-            )
-        return body
+        received = self.decode(body)
+        changed = changed_field(payload, received)
+        if changed and (loss := next(losses(payload, _json.loads(body), received), None)):
+            raise PayloadError(loss)
+        return Encoded(body, changed)
 
     def decode(self, body: str) -> Any:
         try:

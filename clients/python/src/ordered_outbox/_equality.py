@@ -10,10 +10,11 @@ from enum import Enum
 from typing import Any
 
 from pydantic import BaseModel, RootModel
+from pydantic.fields import FieldInfo
 from pydantic_core import to_jsonable_python
 
 _Number = int | float | Decimal
-_COLLECTIONS = (list, tuple, set, frozenset, deque)
+COLLECTIONS = (list, tuple, set, frozenset, deque)
 
 
 def changed_field(sent: object, received: object) -> str | None:
@@ -22,47 +23,47 @@ def changed_field(sent: object, received: object) -> str | None:
     return _in_members(sent, received, "payload")
 
 
-def _difference(sent: Any, received: Any, path: str) -> str | None:
+def difference(sent: Any, received: Any, path: str) -> str | None:
     if isinstance(sent, RootModel) != isinstance(received, RootModel):
         sent, received = (side.root if isinstance(side, RootModel) else side for side in (sent, received))
-    if _members(sent) is not None and _members(received) is not None:
+    if members_of(sent) is not None and members_of(received) is not None:
         is_untyped = isinstance(sent, Mapping) or isinstance(received, Mapping)
         return _in_members(sent, received, path) if is_untyped or isinstance(received, type(sent)) else path
     if isinstance(sent, set | frozenset) and sent == received:
         return None
-    if isinstance(sent, _COLLECTIONS) and isinstance(received, _COLLECTIONS):
+    if isinstance(sent, COLLECTIONS) and isinstance(received, COLLECTIONS):
         if len(sent) != len(received):
             return path
         pairs = enumerate(zip(sent, received, strict=True))
-        return next(filter(None, (_difference(*pair, f"{path}[{index}]") for index, pair in pairs)), None)
+        return next(filter(None, (difference(*pair, f"{path}[{index}]") for index, pair in pairs)), None)
     if isinstance(sent, Enum) != isinstance(received, Enum):
-        return _difference(_enum_value(sent), _enum_value(received), path)
+        return difference(_enum_value(sent), _enum_value(received), path)
     return None if _is_same(sent, received) else path
 
 
 def _in_members(sent: Any, received: Any, path: str) -> str | None:
     """What only `received` has is a default."""
-    members = _members(received) or {}
-    for key, value in (_members(sent) or {}).items():
-        place = f"{path}.{key if key in _field_names(sent) else '*'}"
-        name = key if key in members else _stored_key(sent, key)
+    members, names = members_of(received) or {}, field_names(sent)
+    for key, value in (members_of(sent) or {}).items():
+        place = f"{path}.{key if key in names else '*'}"
+        name = key if key in members else stored_key(sent, key)
         if name not in members:
             return place
-        if difference := _difference(value, members[name], place):
-            return difference
+        if found := difference(value, members[name], place):
+            return found
     return None
 
 
-def _members(value: object) -> Mapping[Any, Any] | None:
+def members_of(value: object) -> Mapping[Any, Any] | None:
     if isinstance(value, Mapping):
         return value
     if isinstance(value, BaseModel) or dataclasses.is_dataclass(value):
         extra = getattr(value, "__pydantic_extra__", None) or {}
-        return {name: getattr(value, name, None) for name in _field_names(value)} | extra
+        return {name: getattr(value, name, None) for name in field_names(value)} | extra
     return None
 
 
-def _field_names(value: object) -> list[str]:
+def field_names(value: object) -> list[str]:
     """Without those that the class itself excludes."""
     if isinstance(value, BaseModel):
         return [name for name, field in type(value).model_fields.items() if not field.exclude]
@@ -71,10 +72,16 @@ def _field_names(value: object) -> list[str]:
     )
 
 
-def _stored_key(owner: object, key: object) -> object:
-    if isinstance(owner, BaseModel) and isinstance(key, str) and (field := type(owner).model_fields.get(key)):
-        return field.serialization_alias
-    return next(iter(to_jsonable_python({key: None}, serialize_unknown=True)))
+def pydantic_fields(value: object) -> Mapping[Any, FieldInfo]:
+    """Empty unless the value is a model, or one of Pydantic's own dataclasses."""
+    return type(value).model_fields if isinstance(value, BaseModel) else getattr(type(value), "__pydantic_fields__", {})
+
+
+def stored_key(owner: object, key: object) -> object:
+    """The name that Pydantic writes for a field, or for a key of a dict."""
+    if field := pydantic_fields(owner).get(key):
+        return field.serialization_alias or key
+    return key if type(key) is str else next(iter(to_jsonable_python({key: None}, serialize_unknown=True)))
 
 
 def _enum_value(value: object) -> object:

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import Any, Generic, TypeVar, cast
 
 from ._binary import BINARY_HEADER, BinaryBody, BinaryCodec
-from ._codecs import codec_for
+from ._codecs import Encoded, codec_for
 from ._errors import InvalidMessageError, InvalidPayloadError
 from ._json import PayloadError
 
@@ -31,6 +31,9 @@ class EventType(Generic[P]):
     With `content_type`, the body is binary. `payload` is then `bytes`, or any class that `encode` and
     `decode` convert, such as a Protobuf message with its `SerializeToString` and `FromString`. An
     exception from either makes the payload invalid.
+
+    The test helpers fail if a handler would get another value than the one that was passed. If the
+    payload's type converts values on purpose, pass `exact=False`. It has no effect in production.
     """
 
     def __init__(
@@ -42,12 +45,14 @@ class EventType(Generic[P]):
         content_type: str | None = None,
         encode: Callable[[P], bytes] | None = None,
         decode: Callable[[bytes], P] | None = None,
+        exact: bool = True,
     ) -> None:
         self.name = name
         self.aggregate_type = aggregate_type
         self.payload_type = payload
         self._codec = codec_for(payload, content_type, encode, decode)
         self._accepts_tombstone = False
+        self._exact = exact
 
     def __call__(
         self,
@@ -59,7 +64,7 @@ class EventType(Generic[P]):
         available_at: datetime | None = None,
         ordered: bool = True,
     ) -> "Message":
-        """Returns a message for `Outbox.enqueue`, unless the payload is invalid or would arrive changed.
+        """Returns a message for `Outbox.enqueue`, unless the payload is invalid or a part of it would be lost.
 
         With `delay` or `available_at`, later messages of the aggregate wait too. With `ordered=False`,
         the message waits for no other.
@@ -67,7 +72,7 @@ class EventType(Generic[P]):
         headers = dict(headers or {})
         try:
             _check_options(aggregate_id, headers, delay, available_at)
-            body = self._write(payload)
+            body, changed_field = self._write(payload)
         except PayloadError as problem:
             raise InvalidMessageError(f"invalid {self.name}: {problem}") from None
         stored, markers = self._stored(body)
@@ -80,6 +85,7 @@ class EventType(Generic[P]):
             _available_at=available_at,
             _ordered=ordered,
             _is_tombstone=body is None,
+            _changed_field=changed_field if self._exact else None,
         )
 
     def or_tombstone(self) -> "EventType[P | None]":
@@ -102,11 +108,13 @@ class EventType(Generic[P]):
             raise InvalidPayloadError(f"invalid {self.name}: {problem}") from None
         return payload
 
-    def _write(self, payload: P) -> Body:
+    def _write(self, payload: P) -> Encoded:
         if payload is None and self._accepts_tombstone:
-            return None
+            return Encoded(None)
         if not isinstance(payload, self.payload_type):
             raise PayloadError(f"the payload must be a {self.payload_type.__name__}")
+        if isinstance(self._codec, BinaryCodec):
+            return Encoded(self._codec.encode(payload))
         return self._codec.encode(payload)
 
     def _read(self, body: Body) -> Any:
@@ -163,6 +171,7 @@ class Message:
     _available_at: datetime | None = field(repr=False)
     _ordered: bool = field(repr=False)
     _is_tombstone: bool = field(repr=False)
+    _changed_field: str | None = field(repr=False)
 
     @property
     def _is_binary(self) -> bool:

@@ -123,7 +123,9 @@ class Outbox:
                 driver.expect_commit(_NOT_COMMITTED.format(messages[0].type.name))
             for writes in list(recordings):
                 note = Enqueued(await driver.unit(), handled_event(tx) is not None, allow_no_transaction)
-                writes.messages.update({(self._schema.identifier, message_id): note for message_id in ids})
+                for message_id, message in zip(ids, messages, strict=True):
+                    writes.messages[self._schema.identifier, message_id] = note
+                    writes.sent[self._schema.identifier, message_id] = message
         return ids
 
 
