@@ -19,15 +19,21 @@ export interface Adapter<Tx> {
     guard(tx: Tx, guard: Guard): Tx;
 }
 
+export type Statement = [text: string, ...parameters: string[]];
+
 /**
- * A transaction's first statement, which an adapter may send with `BEGIN` to save a round trip. It is a
- * member of `body`, so an application that wraps `body` to run statements of its own still comes first.
+ * Lets an adapter send the inbox's statements with `BEGIN` and `COMMIT`, which saves two round trips. It
+ * is a member of `body`, so an application that wraps `body` to run statements of its own turns it off.
  */
-export interface Opening {
-    /** Call it once there is a connection. */
-    statement(): [text: string, ...parameters: string[]];
-    /** Set by an adapter that has run the statement. */
-    row?: object;
+export interface Shortcuts {
+    /** The statement that may follow `BEGIN`. Call it once there is a connection. */
+    firstStatement(): Statement | undefined;
+    /** The result of the first statement, set by an adapter that has run it. */
+    firstRow?: object;
+    /** Whether no statement is running, set by an adapter that promises to run `lastStatement`. */
+    isIdle?: () => boolean;
+    /** The statement that must precede `COMMIT` and succeed, set by `body`. */
+    lastStatement?: Statement;
 }
 
 /** How the inbox watches a handler's use of its transaction. */

@@ -1,5 +1,5 @@
-import { setTimeout as sleep } from "node:timers/promises";
-import { type Adapter, type Opening, Session } from "./adapter.js";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
+import { type Adapter, Session, type Shortcuts, type Statement } from "./adapter.js";
 import { databaseError, describe, isConnectionClosing, isConnectionLost } from "./database-error.js";
 import type { Deadline } from "./deadline.js";
 import {
@@ -25,6 +25,14 @@ const GRACE_MS = 1000;
 
 const CHECK_THE_POOL = "check the database, and the size of the pool";
 
+const ENDED_BY_HANDLER = "the handler ended the transaction itself: return to commit, or throw to roll back";
+
+/** Fails in any transaction but $1. Plain SQL cannot raise an error, but a failed cast quotes its input. */
+const REQUIRE_TRANSACTION = `SELECT (CASE pg_current_xact_id()::text WHEN $1 THEN '1' ELSE '${ENDED_BY_HANDLER}' END)::int`;
+
+/** A copy, so that fake timers in an application's tests cannot stop a commit. */
+const nextTurn = setImmediate;
+
 type Recorded = [isNew: string, transactionId: string, ...limits: string[]];
 
 /** An outage is no fault of the message. */
@@ -35,12 +43,14 @@ export class Attempt<Tx> {
     #phase: "connecting" | "recording" | "handling" | "committing" = "connecting";
     /** The first failure. A rollback on a broken connection fails too, and would hide it. */
     #failure: { error: unknown; kind: FailureKind } | undefined;
-    #mayUseTx = true;
+    #mayUseTx = false;
     #usedTxLate = false;
     readonly #startedAt = performance.now();
     /** When the transaction had begun. A pooler such as PgBouncer assigns its connection only then. */
     #connectedAt: number | undefined;
-    readonly #opening: Opening = { statement: () => this.#firstStatement() };
+    readonly #shortcuts: Shortcuts = {
+        firstStatement: () => (this.schema.isKnownToHave(NEEDED_VERSION.handle) ? this.#firstStatement() : undefined),
+    };
 
     constructor(
         readonly adapter: Adapter<Tx>,
@@ -58,11 +68,12 @@ export class Attempt<Tx> {
         try {
             // The inner race starts the rollback. The outer one responds without waiting for it.
             const body = (tx: Tx) => Promise.race([expired, this.#inTransaction(tx)]);
-            if (this.schema.isKnownToHave(NEEDED_VERSION.handle)) body.opening = this.#opening;
+            body.shortcuts = this.#shortcuts;
             await Promise.race([expired, this.adapter.transaction(body, this.deadline.timeoutMs + GRACE_MS)]);
             return { reply: APPLIED };
         } catch (last) {
-            const { error, kind } = this.#fail(last, this.#kindOfAdapterError(last));
+            const explained = this.#shortcuts.lastStatement ? explainCheck(last) : last;
+            const { error, kind } = this.#fail(explained, this.#kindOfAdapterError(last));
             return { reply: this.#reply(error, kind), error };
         } finally {
             this.#mayUseTx = false;
@@ -99,13 +110,13 @@ export class Attempt<Tx> {
 
     async #record(session: Session<Tx>): Promise<Recorded> {
         this.#phase = "recording";
-        if (this.#opening.row) return Object.values(this.#opening.row) as Recorded;
+        if (this.#shortcuts.firstRow) return Object.values(this.#shortcuts.firstRow) as Recorded;
         await this.schema.check(session, NEEDED_VERSION.handle);
         return session.row(...this.#firstStatement());
     }
 
     /** Records the message, and limits the transaction. */
-    #firstStatement(): [text: string, ...parameters: string[]] {
+    #firstStatement(): Statement {
         this.#assertAlive();
         this.#phase = "recording";
         const remainingMs = Math.max(1, this.deadline.remainingMs());
@@ -122,6 +133,7 @@ export class Attempt<Tx> {
     async #call(tx: Tx): Promise<void> {
         this.#assertAlive();
         this.#phase = "handling";
+        this.#mayUseTx = true;
         const writes: (() => boolean)[] = [];
         const guarded = this.adapter.guard(tx, {
             assertOpen: () => this.#assertUsable(),
@@ -140,12 +152,22 @@ export class Attempt<Tx> {
 
     /** COMMIT reports success after a swallowed error, and after the transaction has ended. */
     async #assertIntact(session: Session<Tx>, transactionId: string): Promise<void> {
-        if (transactionId !== (await session.transactionId().catch(explainAbort))) {
-            throw new OutboxError("the handler ended the transaction itself: return to commit, or throw to roll back");
+        if (await this.#canCheckWithCommit()) {
+            this.#shortcuts.lastStatement = [REQUIRE_TRANSACTION, transactionId];
+            return;
         }
+        const currentId = await session.transactionId().catch((error) => Promise.reject(explainCheck(error)));
+        if (currentId !== transactionId) throw new OutboxError(ENDED_BY_HANDLER);
         if (this.#usedTxLate) {
             throw new OutboxError("the handler returned while it was still using tx: add the missing await");
         }
+    }
+
+    /** Work that the handler did not await must get the chance to use `tx`, and so to prevent the commit. */
+    async #canCheckWithCommit(): Promise<boolean> {
+        if (!this.#shortcuts.isIdle?.()) return false;
+        await nextTurn();
+        return !this.#usedTxLate;
     }
 
     #assertUsable(): void {
@@ -216,10 +238,12 @@ function isVerdict(error: unknown): boolean {
     return error instanceof PermanentError || error instanceof DeferError;
 }
 
-/** Rethrows the error of the first statement after a handler. */
-function explainAbort(error: unknown): never {
-    if (databaseError(error)?.sqlstate !== "25P02") throw error;
-    throw new OutboxError(
+/** Explains why the check after a handler has failed. Returns any other error unchanged. */
+function explainCheck(error: unknown): unknown {
+    const { sqlstate, message } = databaseError(error) ?? {};
+    if (message?.includes(ENDED_BY_HANDLER)) return new OutboxError(ENDED_BY_HANDLER);
+    if (sqlstate !== "25P02") return error;
+    return new OutboxError(
         "the handler caught a database error, which ends the transaction: rethrow it, or use a savepoint",
     );
 }

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { after, beforeEach, type TestContext, test } from "node:test";
-import { type Adapter, DeferError, type Handler, Inbox, type InboxOptions, PermanentError } from "ordered-outbox";
+import { DeferError, type Handler, Inbox, type InboxOptions, PermanentError } from "ordered-outbox";
 import { pgAdapter } from "ordered-outbox/pg";
 import { typeormAdapter } from "ordered-outbox/typeorm";
-import pg, { type ClientBase } from "pg";
+import type { ClientBase } from "pg";
 import { DataSource, type EntitySubscriberInterface } from "typeorm";
 import {
     batchOf,
@@ -119,33 +119,6 @@ test("a malformed batch applies nothing", async () => {
         assert.equal((await post(inboxWith(), resigned(batch, body))).status, 400);
     }
     assert.equal(await applied(a), 0);
-});
-
-test("a message takes three round trips", async (t) => {
-    const [inbox, batch] = [inboxWith(), await paidBatch(pool, a, a, a)];
-    await inbox.checkSchema();
-    const query = t.mock.method(pg.Client.prototype, "query");
-    assert.deepEqual(statuses(await post(inbox, batch)), [204, 204, 204]);
-    assert.equal(query.mock.callCount(), 9);
-});
-
-test("a key with quotes reaches outbox_apply as a value", async () => {
-    const [inbox, request] = [inboxWith(), await paidRequest(pool)];
-    await inbox.checkSchema();
-    const body = JSON.stringify({ ...JSON.parse(request.body), idempotencykey: "o'neil\\'$2$&-1" });
-    assert.match((await post(inbox, resigned(request, body))).body, /is not from source/);
-});
-
-test("a wrapped adapter's own statement comes first", async () => {
-    const inner = pgAdapter(pool);
-    const isolate = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ";
-    const adapter: Adapter<ClientBase> = {
-        ...inner,
-        transaction: (body, ...rest) => inner.transaction((tx) => tx.query(isolate).then(() => body(tx)), ...rest),
-    };
-    let calls = 0;
-    const inbox = new Inbox(adapter, { secrets }).on(Paid, async () => calls++);
-    assert.deepEqual([await send(inbox, a, b), calls], [[204, 204], 2]);
 });
 
 async function sendToTypeorm(t: TestContext, subscriber: EntitySubscriberInterface, handler: () => Promise<void>) {

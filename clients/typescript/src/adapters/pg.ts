@@ -4,9 +4,11 @@
  * @module ordered-outbox/pg
  */
 import type { ClientBase, Pool, QueryResult } from "pg";
-import type { Adapter, Opening } from "../adapter.js";
+import type { Adapter, Shortcuts, Statement } from "../adapter.js";
 import { NoTransactionError } from "../errors.js";
 import { guardCalls, surviveDisconnect } from "./shared.js";
+
+type TwoResults = [QueryResult, QueryResult];
 
 /** `tx` is a client on which `BEGIN` has run. */
 export function pgAdapter(pool: Pool): Adapter<ClientBase> {
@@ -27,12 +29,12 @@ export function pgAdapter(pool: Pool): Adapter<ClientBase> {
         async transaction(body) {
             const client = await pool.connect();
             surviveDisconnect(client);
+            const { shortcuts } = body as { shortcuts?: Shortcuts };
             let isBroken = false;
             try {
-                await begin(client, (body as { opening?: Opening }).opening);
+                await begin(client, shortcuts);
                 const result = await body(client);
-                const { command } = await client.query("COMMIT");
-                if (command !== "COMMIT") throw new Error("the transaction was rolled back after a caught error");
+                await commit(client, shortcuts?.lastStatement);
                 return result;
             } catch (error) {
                 await client.query("ROLLBACK").catch(() => {
@@ -46,13 +48,25 @@ export function pgAdapter(pool: Pool): Adapter<ClientBase> {
     };
 }
 
+async function begin(client: ClientBase, shortcuts: Shortcuts | undefined): Promise<void> {
+    if (!shortcuts || !isIdle(client)) return void (await client.query("BEGIN"));
+    shortcuts.isIdle = () => isIdle(client);
+    const first = shortcuts.firstStatement();
+    if (!first) return void (await client.query("BEGIN"));
+    const [, { rows }] = (await client.query(`BEGIN; ${inline(client, first)}`)) as unknown as TwoResults;
+    shortcuts.firstRow = rows[0];
+}
+
+async function commit(client: ClientBase, last: Statement | undefined): Promise<void> {
+    // If the first statement fails, PostgreSQL skips the second.
+    if (last) return void (await client.query(`${inline(client, last)}; COMMIT`));
+    const { command } = await client.query("COMMIT");
+    if (command !== "COMMIT") throw new Error("the transaction was rolled back after a caught error");
+}
+
 /** Only a simple query can have two statements, and it takes no parameters. */
-async function begin(client: ClientBase, opening: Opening | undefined): Promise<void> {
-    if (!opening || !isIdle(client)) return void (await client.query("BEGIN"));
-    const [text, ...parameters] = opening.statement();
-    const statement = text.replace(/\$(\d+)/g, (_, place) => client.escapeLiteral(parameters[place - 1] as string));
-    const [, { rows }] = (await client.query(`BEGIN; ${statement}`)) as unknown as [QueryResult, QueryResult];
-    opening.row = rows[0];
+function inline(client: ClientBase, [text, ...parameters]: Statement): string {
+    return text.replace(/\$(\d+)/g, (_, place) => client.escapeLiteral(parameters[place - 1] as string));
 }
 
 /** Never true for a client of `pg.native`, which cannot escape a literal, or pipeline two statements. */
