@@ -13,8 +13,8 @@ import (
 
 // A Definition is a kind of event with a payload of type T. Producer and handler share it.
 type Definition[T any] struct {
-	aggregateType, eventType string
-	isText, acceptsTombstone bool
+	aggregateType, eventType            string
+	isText, acceptsTombstone, isInexact bool
 	// contentType is empty unless the body is binary.
 	contentType string
 }
@@ -25,9 +25,9 @@ type Definition[T any] struct {
 // omitzero. A payload in which a required field is missing, null or of another type never reaches
 // the handler's function. Unknown fields are ignored.
 //
-// Enqueue rejects a payload that would arrive changed, such as one with a value in an unexported
-// field, or a MarshalJSON that drops something. The tag json:"-" leaves a field out, and a type's
-// Equal or Cmp method decides which values are the same.
+// Enqueue accepts whatever your own types convert. It rejects only a loss by accident, such as of a
+// struct that has no exported field. The test helpers also fail if a value would arrive changed; see
+// [Definition.Inexact].
 //
 // Define panics if a name is empty, or if T has only unexported fields.
 func Define[T any](aggregateType, eventType string) Definition[T] {
@@ -62,6 +62,14 @@ func DefineBinary(aggregateType, eventType, contentType string) Definition[[]byt
 // [Event.IsTombstone]. For any other function, a tombstone is an invalid payload.
 func (d Definition[T]) OrTombstone() Definition[T] {
 	d.acceptsTombstone = true
+	return d
+}
+
+// Inexact returns the same event, for a payload that arrives changed on purpose, such as a time that
+// is written in seconds. The test helpers then do not compare its decoded value with the original.
+// It changes nothing in production.
+func (d Definition[T]) Inexact() Definition[T] {
+	d.isInexact = true
 	return d
 }
 

@@ -26,6 +26,8 @@ type Message struct {
 	isUnordered bool
 	// writeOnly is the path of a value that the definition cannot decode, or empty.
 	writeOnly string
+	// change describes a value that would not arrive equal. Only the test helpers report it.
+	change error
 	// err is reported by Enqueue, so that a message can be written in its argument list.
 	err error
 }
@@ -33,12 +35,16 @@ type Message struct {
 // Message returns a message for [Outbox.Enqueue]. The aggregate id is the unit of ordering, and
 // must be unique across aggregate types: "order-42", not "42".
 //
-// The message is invalid if its JSON does not decode to an equal value; see [Define].
+// The message is invalid if its JSON would lose data by accident; see [Define].
 func (d Definition[T]) Message(aggregateID string, value T, options ...Option) Message {
 	m := Message{aggregateType: d.aggregateType, aggregateID: aggregateID, eventType: d.eventType, isText: d.isText}
 	m.headers = map[string]string{}
 	if d.contentType == "" {
-		m.payload, m.writeOnly, m.err = payload.Encode(value)
+		encoded, err := payload.Encode(value)
+		m.payload, m.writeOnly, m.err = encoded.JSON, encoded.WriteOnly, err
+		if !d.isInexact {
+			m.change = encoded.Change
+		}
 	} else {
 		m.isText, m.contentType = true, d.contentType
 		m.payload, m.err = json.Marshal(textBody(any(value).([]byte)))

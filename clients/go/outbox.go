@@ -140,7 +140,7 @@ func (o *Outbox[Tx]) warnIfWriteOnly(ctx context.Context, m Message) {
 	}
 	if _, isRepeated := o.warned.LoadOrStore(m.eventType, true); !isRepeated {
 		slog.WarnContext(ctx, "outbox: a handler with this definition cannot get the value back: "+
-			"use a concrete type that has an UnmarshalJSON for its MarshalJSON", "event_type", m.eventType, "field", m.writeOnly)
+			"use a concrete type whose UnmarshalJSON accepts what it writes", "event_type", m.eventType, "field", m.writeOnly)
 	}
 }
 

@@ -1,6 +1,9 @@
 // Package outboxtest tests producers and handlers against PostgreSQL, without the program.
 //
 // The test database needs the migrations, and the test's role must own their tables.
+//
+// Each helper fails for a message whose payload would arrive changed, unless its event is
+// [outbox.Definition.Inexact].
 package outboxtest
 
 import (
@@ -63,7 +66,7 @@ func require(t testing.TB, box any, scope hook.Scope, messages []outbox.Message)
 	t.Helper()
 	got, want, err := hook.Describe(t.Context(), box, scope, messages)
 	if err != nil {
-		t.Fatalf("read the outbox: %v", err)
+		t.Fatalf("compare the outbox: %v", err)
 	}
 	if !slices.Equal(got, want) {
 		t.Fatalf("enqueued %d:\n\t%s\nwant %d:\n\t%s", len(got), strings.Join(got, "\n\t"), len(want), strings.Join(want, "\n\t"))

@@ -14,6 +14,9 @@ import (
 	"time"
 )
 
+// Each interface around a value has it decoded once more, so this limit keeps the time linear.
+const maxNestedInterfaces = 8
+
 // comparer finds where a decoded payload differs from the value that was encoded.
 //
 // Its methods take addressable values of one type.
@@ -23,7 +26,11 @@ type comparer struct {
 	writeOnly string
 	// visited ends the cycles inside a type that has its own format.
 	visited map[[2]any]bool
+	// nesting counts the interfaces around the current value whose contents are decoded separately.
+	nesting int
 }
+
+func newComparer() *comparer { return &comparer{visited: map[[2]any]bool{}} }
 
 // roundTrip decodes data, which is the JSON of sent, and compares the two.
 func (c *comparer) roundTrip(sent reflect.Value, data []byte, path string) error {
@@ -39,10 +46,11 @@ func (c *comparer) roundTrip(sent reflect.Value, data []byte, path string) error
 		return nil
 	}
 	difference := c.compare(sent, got.Elem(), path)
-	if c.writeOnly != "" {
+	if c.writeOnly != "" || failure == nil {
 		return difference
 	}
-	return cmp.Or(failure, difference)
+	c.writeOnly = path
+	return failure
 }
 
 func (c *comparer) compare(sent, got reflect.Value, path string) error {
@@ -95,6 +103,9 @@ func (c *comparer) dynamic(sent, got reflect.Value, path string) error {
 	if sent.NumMethod() > 0 && !got.IsNil() {
 		return changed(path)
 	}
+	if c.nesting == maxNestedInterfaces {
+		return nil
+	}
 	if sent.NumMethod() == 0 && isPlain(value) {
 		return changedUnless(isSameJSON(sent, got), path)
 	}
@@ -105,21 +116,20 @@ func (c *comparer) dynamic(sent, got reflect.Value, path string) error {
 	// JSON does not name the type, so only a handler that does can get the value back.
 	data, err := marshal(value, path)
 	if err == nil {
+		c.nesting++
 		err = c.roundTrip(value, data, path)
+		c.nesting--
 	}
 	c.writeOnly = path
 	return err
 }
 
 func (c *comparer) structure(sent, got reflect.Value, path string) error {
-	// Nobody can tag the bookkeeping in a generated Protocol Buffers message.
-	isGenerated := sent.Addr().MethodByName("ProtoReflect").IsValid()
 	for i := range sent.NumField() {
 		f := sent.Type().Field(i)
-		tag := f.Tag.Get("json")
-		name, options, _ := strings.Cut(tag, ",")
+		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		a, b, at := exposed(sent.Field(i)), exposed(got.Field(i)), path+"."+cmp.Or(name, f.Name)
-		if tag == "-" || f.Name == "_" || isGenerated && !f.IsExported() || isLock(f.Type) || isUnset(a) {
+		if isLeftOut(f) || !f.IsExported() && isGenerated(sent.Type()) || isUnset(a) {
 			continue
 		}
 		if f.Type.Kind() == reflect.Pointer && b.IsNil() {
@@ -226,6 +236,17 @@ func isPlain(v reflect.Value) bool {
 		}
 	}
 	return true
+}
+
+// isLeftOut reports a field that nobody expects to arrive.
+func isLeftOut(f reflect.StructField) bool {
+	return f.Tag.Get("json") == "-" || f.Name == "_" || isLock(f.Type)
+}
+
+// isGenerated reports a Protocol Buffers message, whose unexported bookkeeping nobody can tag.
+func isGenerated(t reflect.Type) bool {
+	_, isMessage := reflect.PointerTo(t).MethodByName("ProtoReflect")
+	return isMessage
 }
 
 // isLock reports a mutex or its like, whose state is no data.

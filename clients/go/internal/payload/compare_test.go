@@ -111,9 +111,9 @@ func TestHiddenFieldsAreNotLost(t *testing.T) {
 	cases{
 		{encoded(private{"EUR", 1999}), "error: payload.cents is unexported"},
 		{encoded(map[string][]private{"s3cret": {{"EUR", 1}}}), "error: payload.*[0].cents is unexported"},
-		{encoded(one[struct{ rank level }]{struct{ rank level }{1}}), "error: payload.v.rank is unexported"},
+		{encoded(one[struct{ rank level }]{struct{ rank level }{1}}), "error: payload.v would be written as {}"},
 		{encoded(shadowing{item: item{1999}}), "error: payload.item.cents does not come back equal"},
-		{encoded(stamped{noon, 1999}), "error: payload.Cents does not come back equal"},
+		{encoded(stamped{noon, 1999}), "error: payload.Cents would be lost"},
 		{encoded(private{Currency: "EUR"}), `{"currency":"EUR"}`},
 		{encoded(skipping{1, "x"}), `{"Cents":1}`},
 		{encoded(generated{1, 2}), `{"Cents":1}`},
@@ -121,7 +121,7 @@ func TestHiddenFieldsAreNotLost(t *testing.T) {
 	}.check(t)
 }
 
-func TestLossyMarshalersAreRejected(t *testing.T) {
+func TestLossyMarshalersAreFound(t *testing.T) {
 	type patch struct {
 		Note **string `json:"note,omitempty"`
 	}
@@ -133,12 +133,12 @@ func TestLossyMarshalersAreRejected(t *testing.T) {
 		{encoded(patch{new(*string)}), "error: payload.note does not come back equal"},
 		{encoded(one[state]{"s3cret"}), "error: payload.v does not have the format"},
 		{encoded(one[state]{}), "error: payload.v does not have the format"},
-		{encoded(map[string]big.Int{"s3cret": *big.NewInt(1)}), "error: payload.* does not have the format"},
+		{encoded(map[string]big.Int{"s3cret": *big.NewInt(1)}), "error: payload.* would be written as {}"},
 		{encoded(json.RawMessage("\"\xff\"")), "error: a string in the payload is not UTF-8"},
 	}.check(t)
 }
 
-func TestAnyWarnsOfALostTypeAndRejectsALostValue(t *testing.T) {
+func TestAnyWarnsOfALostTypeAndFindsALostValue(t *testing.T) {
 	cents := int64(1<<53 + 1)
 	cases{
 		{encoded(one[any]{item{1}}), `warning: payload.v {"v":{"cents":1}}`},
@@ -147,7 +147,7 @@ func TestAnyWarnsOfALostTypeAndRejectsALostValue(t *testing.T) {
 		{encoded(map[string]any{"lines": []item{{1}}}), `warning: payload.* {"lines":[{"cents":1}]}`},
 		{encoded(one[any]{[]any{private{"EUR", 1}}}), "error: payload.v[0].cents is unexported"},
 		{encoded(one[any]{masked("s3cret")}), "error: payload.v does not come back equal"},
-		{encoded(one[any]{*big.NewInt(1)}), "error: payload.v does not come back equal"},
+		{encoded(one[any]{*big.NewInt(1)}), "error: payload.v would be written as {}"},
 		{encoded([]any{0.1, &cents, "a", true, nil, (*item)(nil)}), `[0.1,9007199254740993,"a",true,null,null]`},
 		{encoded([]any{[]string{"a"}, []int(nil), map[string]int{"a": 1}}), `[["a"],null,{"a":1}]`},
 		{encoded(one[any]{json.RawMessage(`{"b": 1, "a": 2}`)}), `{"v":{"a":2,"b":1}}`},

@@ -10,19 +10,31 @@ import (
 	"unicode/utf8"
 )
 
-// Encode returns JSON from which [Decode] gets an equal value. A nil slice or map is empty, not null.
-//
-// The exception is a type that cannot be decoded at all. Then writeOnly is the path of such a value.
-func Encode[T any](value T) (data []byte, writeOnly string, err error) {
+// Encoded is a payload's JSON, and what [Decode] would make of it.
+type Encoded struct {
+	JSON []byte
+	// WriteOnly is the path of a value that its own type cannot decode, or empty.
+	WriteOnly string
+	// Change describes a value that would not come back equal. It may be a deliberate conversion.
+	Change error
+}
+
+// Encode writes a nil slice or map as empty, not as null. It accepts what the value's types convert,
+// and fails for a loss that none of them has asked for.
+func Encode[T any](value T) (Encoded, error) {
 	sent := reflect.ValueOf(&value).Elem()
-	if data, err = marshal(sent, root); err != nil {
-		return nil, "", err
+	data, err := marshal(sent, root)
+	if err != nil {
+		return Encoded{}, err
 	}
-	c := comparer{visited: map[[2]any]bool{}}
-	if err := c.roundTrip(sent, data, root); err != nil {
-		return nil, "", err
+	c := newComparer()
+	change := c.roundTrip(sent, data, root)
+	if change != nil {
+		if err := findLoss(sent, root); err != nil {
+			return Encoded{}, err
+		}
 	}
-	return data, c.writeOnly, nil
+	return Encoded{JSON: data, WriteOnly: c.writeOnly, Change: change}, nil
 }
 
 // Decode fails where encoding/json would leave a zero value or round an integer.

@@ -1,6 +1,7 @@
 package payload
 
 import (
+	"cmp"
 	"database/sql"
 	"encoding/json"
 	"fmt"
@@ -50,15 +51,23 @@ func decoded[T any](data string) string {
 	return encoded(value)
 }
 
+// encoded returns the verdict of the test helpers, to which a change is an error.
 func encoded[T any](value T) string {
-	data, writeOnly, err := Encode(value)
+	result, err := Encode(value)
+	return verdict(result, cmp.Or(err, result.Change))
+}
+
+// enqueued returns the verdict of production.
+func enqueued[T any](value T) string { return verdict(Encode(value)) }
+
+func verdict(result Encoded, err error) string {
 	if err != nil {
 		return "error: " + err.Error()
 	}
-	if writeOnly != "" {
-		return "warning: " + writeOnly + " " + string(data)
+	if result.WriteOnly != "" {
+		return "warning: " + result.WriteOnly + " " + string(result.JSON)
 	}
-	return string(data)
+	return string(result.JSON)
 }
 
 type cases []struct{ got, want string }
