@@ -1,35 +1,40 @@
-"""Makes Alembic's autogeneration, and so `alembic check`, find a missing revision.
+"""Makes Alembic's autogeneration write the call that upgrades a schema, and `alembic check` mention it.
 
 It reads the revisions, since the database may have other services' schemas, and `outbox dev` upgrades it.
 """
 
 import ast
 import inspect
+import logging
 from collections.abc import Iterator
-from dataclasses import dataclass
 from types import ModuleType
 from typing import Any
 
 from alembic.autogenerate import comparators, renderers
 from alembic.autogenerate.api import AutogenContext
 from alembic.operations import MigrateOperation
-from alembic.operations.ops import UpgradeOps
+from alembic.operations.ops import OpContainer, UpgradeOps
 
 from ._schema import FIRST_VERSION, Installation, newest_version, outdated
+
+# The usual alembic.ini shows Alembic's loggers, and disables the others.
+log = logging.getLogger("alembic.ordered_outbox")
 
 _DEFAULT_SCHEMAS = {"migrate_outbox": "public", "migrate_inbox": "inbox"}
 
 
-@dataclass
-class _Upgrade(MigrateOperation):
-    function: str
-    call: str
+class _Upgrade(OpContainer):
+    """As an empty container, it is written to a new revision, but is no difference for `alembic check`.
+
+    The check must pass, because the package works with every version that a revision can install.
+    """
+
+    def __init__(self, function: str, call: str) -> None:
+        super().__init__()
+        self.function, self.call = function, call
 
     def reverse(self) -> "_Downgrade":
         return _Downgrade()
-
-    def to_diff_tuple(self) -> tuple[str, str]:
-        return "add_revision", self.call
 
 
 class _Downgrade(MigrateOperation):
@@ -51,9 +56,11 @@ def _render_downgrade(context: AutogenContext, operation: _Downgrade) -> str:
 def _compare(context: AutogenContext, operations: UpgradeOps, schemas: object) -> Any:
     if scripts := context.migration_context.script:
         installed = (found for revision in scripts.walk_revisions() for found in _installed_by(revision.module))
-        for kind, name, _ in outdated(installed):
+        for kind, name, version in outdated(installed):
             function = f"migrate_{kind}"
-            operations.ops.append(_Upgrade(function, f"{function}({name!r}, version={newest_version()})"))
+            call = f"{function}({name!r}, version={newest_version()})"
+            log.warning("the revisions install version %d of schema %r: for the newest, add %s", version, name, call)
+            operations.ops.append(_Upgrade(function, call))
 
 
 def _installed_by(revision: ModuleType) -> Iterator[Installation]:

@@ -1,7 +1,7 @@
 """Call these in the `upgrade()` of an Alembic revision. To upgrade the schema, call them in a new one.
 
-If this package has a newer version of a schema than your revisions install, `alembic check` fails, and
-`alembic revision --autogenerate` writes the missing call.
+If this package has a newer version of a schema than your revisions install, `alembic check` logs a
+warning, and `alembic revision --autogenerate` writes the missing call.
 """
 
 from alembic import op
