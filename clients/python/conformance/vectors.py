@@ -71,7 +71,7 @@ KINDS = {
     ),
     "enum": (Status, Status, lambda status: status.name),
     "union": (Charge | Refund, movement, lambda value: " ".join(map(str, vars(value).values()))),
-    "untyped": (dict[str, Any], json.loads, lambda value: json.dumps(value, separators=(",", ":"))),
+    "untyped": (dict[str, Any], json.loads, lambda value: json.dumps(value, separators=(",", ":"), default=float)),
 }
 
 

@@ -1,6 +1,6 @@
 import cProfile
 import re
-from dataclasses import dataclass, field, make_dataclass
+from dataclasses import InitVar, astuple, dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -14,13 +14,16 @@ from pydantic import (
     AfterValidator,
     AliasChoices,
     BaseModel,
+    BeforeValidator,
     ConfigDict,
     Field,
     PlainSerializer,
     SecretStr,
     create_model,
     model_validator,
+    with_config,
 )
+from pydantic.dataclasses import dataclass as pydantic_dataclass
 from support import PAID, Paid, decode
 
 from ordered_outbox import EventType, InvalidMessageError, Outbox, PermanentError
@@ -237,9 +240,91 @@ def test_an_unsupported_type_fails_at_definition(payload_type):
         EventType("T", aggregate_type="t", payload=payload_type)
 
 
-@pytest.mark.parametrize("box", [dataclass_of, model_of])
-def test_an_untyped_fraction_is_a_float_if_it_fits(box):
-    value = decode(box(dict[str, Any]), f'{{"value": {{"a": [0.1, 19.90, 0.0000001, {AMOUNT}]}}}}').value
+@pytest.mark.parametrize("box", [dataclass_of, lambda hint: pydantic_dataclass(dataclass_of(hint))])
+@pytest.mark.parametrize("written", ["19.99", "19.90", "0.1", str(AMOUNT)])
+def test_an_untyped_fraction_in_a_dataclass_is_a_decimal(box, written):
+    value = decode(dataclass_of(box(dict[str, Any])), f'{{"value": {{"value": {{"a": [{written}]}}}}}}').value.value
+    assert repr(value) == repr({"a": [Decimal(written)]})
+
+
+def test_a_constructor_gets_an_untyped_fraction_as_a_decimal():
+    @dataclass
+    class Price:
+        amount: Any
+
+        def __post_init__(self):
+            self.cents = int(self.amount * 100)
+
+    assert decode(Price, '{"amount": 19.99}').cents == 1999
+
+
+@dataclass
+class Payment:
+    cents: int
+
+    def __init__(self, cents: int) -> None:
+        if cents < 0:
+            raise ValueError(cents)
+        self.cents = cents
+
+
+@pytest.mark.parametrize(("hint", "written"), [(Payment, '{"cents": -1}'), (list[Payment] | None, '[{"cents": -1}]')])
+def test_a_handwritten_init_can_reject_a_payload(hint, written):
+    with pytest.raises(PermanentError, match="value_error"):
+        decode(dataclass_of(hint), f'{{"value": {written}}}')
+
+
+def test_an_init_with_other_parameters_is_not_called():
+    @dataclass
+    class Price:
+        cents: int
+
+        def __init__(self, euros: int) -> None:
+            self.cents = euros * 100
+
+    assert decode(Price, '{"cents": 200}') == Price(2)
+
+
+def test_a_fields_setter_runs_once():
+    assigned = []
+
+    @dataclass
+    class Price:
+        cents: int
+
+    Price.cents = property(lambda price: assigned[-1], lambda price, cents: assigned.append(cents))
+    decode(Price, '{"cents": 1}')
+    assert assigned == [1]
+
+
+def test_every_kind_of_field_is_initialized():
+    @dataclass(frozen=True, slots=True)
+    class Price:
+        euros: int
+        rate: InitVar[int] = 100
+        cents: int = field(init=False, default=0)
+        tags: list[str] = field(default_factory=list, kw_only=True)
+
+        def __post_init__(self, rate):
+            object.__setattr__(self, "cents", self.euros * rate)
+
+    assert astuple(decode(Price, '{"euros": 2, "rate": 10, "cents": 1}')) == (2, 20, [])
+
+
+def test_a_validator_can_build_a_dataclass():
+    assert decode(
+        dataclass_of(Annotated[Payment, BeforeValidator(lambda cents: Payment(cents))]), '{"value": 1}'
+    ).value == Payment(1)
+
+
+def test_a_dataclass_keeps_its_pydantic_settings():
+    closed = with_config(ConfigDict(extra="forbid"))(dataclass_of(int))
+    with pytest.raises(PermanentError, match="unexpected_keyword_argument"):
+        decode(closed, '{"value": 1, "added": 2}')
+
+
+def test_a_model_of_any_gets_a_float_if_that_fits():
+    value = decode(model_of(dict[str, Any]), f'{{"value": {{"a": [0.1, 19.90, 0.0000001, {AMOUNT}]}}}}').value
     assert [(number, type(number)) for number in value["a"]] == [
         (0.1, float),
         (19.9, float),

@@ -108,8 +108,8 @@ class DataclassCodec(JsonCodec):
         return _json.dumps(payload)
 
     def _validate(self, body: str) -> Any:
-        exact = _json.loads(body, _json.exact_number)
-        return _json.without_digits(self._validator.validate_python(exact, strict=False))
+        exact = _json.loads(body, _json.marked_number)
+        return _json.without_digits(self._validator.validate_python(exact, strict=False), Decimal)
 
 
 class PydanticCodec(JsonCodec):
@@ -136,7 +136,7 @@ class PydanticCodec(JsonCodec):
             return payload
         # Pydantic reads a fraction as a float, even for a Decimal field. That changes its digits, so
         # build the model again. Strictness has been checked, and would now reject dates as strings.
-        return _json.without_digits(self._cls.model_validate(exact, strict=False))
+        return _json.without_digits(self._cls.model_validate(exact, strict=False), float)
 
 
 def _describe(problem: ErrorDetails, names: set[str]) -> str:

@@ -3,8 +3,11 @@
 Pydantic's strict mode needs JSON text, from which it reads every fraction as a float. Its lax mode
 takes exact numbers, but reads `true` as 1 and "20260131" as a Unix time. So this uses the lax mode,
 and converts each single value before Pydantic sees it.
+
+Pydantic would also fill an instance without calling its `__init__`, and so skip the class's own checks.
 """
 
+import inspect
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import date, datetime
@@ -14,9 +17,10 @@ from functools import partial
 from typing import Any
 from uuid import UUID
 
+from pydantic.dataclasses import is_pydantic_dataclass
 from pydantic_core import PydanticCustomError, SchemaValidator, core_schema
 
-from ._json import Digits, fits_float
+from ._json import Digits, fits_float, without_digits
 
 UNION_LABEL = "|"
 """Stands for a union's member in the location of an error."""
@@ -27,6 +31,9 @@ OWN_ERROR = "ordered_outbox"
 # The keys under which a schema has other schemas.
 _CHILDREN = {"choices", "definitions", "fields", "items_schema", "schema", "steps", "values_schema"}
 _CHILDREN |= {"json_schema", "python_schema", "lax_schema", "strict_schema"}
+
+# The types of schema that can stand for a dataclass.
+_CLASSES = ("dataclass", "definition-ref")
 
 
 def validator_for(schema: core_schema.CoreSchema) -> SchemaValidator:
@@ -91,15 +98,22 @@ def _adapted(node: Any) -> Any:
     kind = node.get("type")
     if not isinstance(kind, str):
         return {name: _adapted(child) for name, child in node.items()}
-    node = {
-        key: _adapted(child) if key in _CHILDREN else child
-        for key, child in node.items()
-        # A dataclass is written with the names of its fields.
-        if key != "validation_alias"
-    }
+    original, node = (
+        node,
+        {
+            key: _adapted(child) if key in _CHILDREN else child
+            for key, child in node.items()
+            # A dataclass is written with the names of its fields.
+            if key != "validation_alias"
+        },
+    )
     if kind == "union":
-        return node | {"choices": _with_best_dataclass(node["choices"]), "mode": "left_to_right"}
-    if kind in _SCALARS:
+        return node | {"choices": _with_best_dataclass(original["choices"], node["choices"]), "mode": "left_to_right"}
+    if kind == "dataclass":
+        return _with_constructor(node)
+    if kind == "any":
+        read = partial(without_digits, number_type=Decimal)
+    elif kind in _SCALARS:
         read = partial(_read_scalar, *_SCALARS[kind])
     elif kind in ("enum", "literal"):
         read = partial(_read_choice, node["members" if kind == "enum" else "expected"])
@@ -109,13 +123,61 @@ def _adapted(node: Any) -> Any:
     return core_schema.no_info_before_validator_function(read, node, ref=reference)
 
 
-def _with_best_dataclass(choices: list[Any]) -> list[Any]:
+def _with_best_dataclass(originals: list[Any], choices: list[Any]) -> list[Any]:
     """The first member that fits is chosen, but among dataclasses the one that takes the most of the JSON."""
-    members = [(choice[0] if isinstance(choice, tuple) else choice, UNION_LABEL) for choice in choices]
-    classes = [member for member in members if member[0]["type"] in ("dataclass", "definition-ref")]
-    if len(classes) < 2:
+    members = [(_without_label(choice), UNION_LABEL) for choice in choices]
+    places = [at for at, choice in enumerate(originals) if _without_label(choice)["type"] in _CLASSES]
+    if len(places) < 2:
         return members
-    best = (core_schema.union_schema(list(classes), mode="smart"), UNION_LABEL)
-    others = [member for member in members if not any(member is other for other in classes)]
-    others.insert(members.index(classes[0]), best)
+    others = [member for at, member in enumerate(members) if at not in places]
+    others.insert(places[0], (core_schema.union_schema([members[at] for at in places], mode="smart"), UNION_LABEL))
     return others
+
+
+def _without_label(choice: Any) -> Any:
+    return choice[0] if isinstance(choice, tuple) else choice
+
+
+class _Arguments:
+    """Pydantic fills this in place of a dataclass. Its attributes are the arguments for `__init__`."""
+
+
+class _Instance(_Arguments):
+    """Carries an instance that a validator has built already."""
+
+    def __init__(self, instance: object) -> None:
+        self.instance = instance
+
+
+def _with_constructor(node: dict[str, Any]) -> Any:
+    cls, arguments = node["cls"], node["schema"]
+    while arguments["type"] != "dataclass-args":
+        arguments = arguments["schema"]
+    names = [field["name"] for field in arguments["fields"] if field.get("init", True)]
+    # The `__init__` of Pydantic's own dataclass would only validate again.
+    if is_pydantic_dataclass(cls) or not _takes(cls, names):
+        return node
+
+    def keep_instance(value: object) -> object:
+        return _Instance(value) if isinstance(value, cls) else value
+
+    def construct(values: _Arguments) -> object:
+        if isinstance(values, _Instance):
+            return values.instance
+        return cls(**{name: getattr(values, name) for name in names})
+
+    # An InitVar is an argument like any other.
+    arguments["fields"] = [field | {"init_only": False} for field in arguments["fields"]]
+    arguments["collect_init_only"] = False
+    reference = node.pop("ref", None)
+    node |= {"cls": _Arguments, "post_init": False, "slots": False, "revalidate_instances": "never"}
+    filled = core_schema.no_info_before_validator_function(keep_instance, node)
+    return core_schema.no_info_after_validator_function(construct, filled, ref=reference)
+
+
+def _takes(cls: type, names: list[str]) -> bool:
+    try:
+        inspect.signature(cls).bind(**dict.fromkeys(names))
+    except (TypeError, ValueError):
+        return False
+    return True

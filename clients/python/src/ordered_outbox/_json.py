@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import operator
 from collections.abc import Callable, Mapping
 from datetime import date
 from decimal import Decimal
@@ -17,7 +18,7 @@ class PayloadError(Exception):
 
 
 class Digits(float):
-    """A float that was written in another way than Python's, as 19.90. Pydantic makes a Decimal from its `str`."""
+    """A float that remembers how it was written, as 19.90. Pydantic makes a Decimal from its `str`."""
 
     text: str
 
@@ -31,8 +32,11 @@ def fits_float(number: Decimal) -> bool:
 
 def exact_number(text: str) -> float | Decimal:
     """A float if that loses no digit. After validation, `without_digits` makes it a plain one."""
-    if repr(float(text)) == text:
-        return float(text)
+    return float(text) if repr(float(text)) == text else marked_number(text)
+
+
+def marked_number(text: str) -> Digits | Decimal:
+    """Never a plain float, so `without_digits` finds every fraction that no typed field has taken."""
     if not fits_float(Decimal(text)):
         return Decimal(text)
     number = Digits(text)
@@ -40,23 +44,26 @@ def exact_number(text: str) -> float | Decimal:
     return number
 
 
-def without_digits(value: Any) -> Any:
+def without_digits(value: Any, number_type: type[float | Decimal]) -> Any:
     """Replaces each `Digits` that an untyped field has kept, in place where possible."""
     if isinstance(value, Digits):
-        return float(value)
+        return number_type(value.text)
     if type(value) in (tuple, set, frozenset):
-        return type(value)(map(without_digits, value))
+        items = [without_digits(item, number_type) for item in value]
+        return value if all(map(operator.is_, items, value)) else type(value)(items)
     if isinstance(value, list):
-        value[:] = map(without_digits, value)
+        value[:] = [without_digits(item, number_type) for item in value]
     elif isinstance(value, dict):
         for key, item in value.items():
-            value[key] = without_digits(item)
+            value[key] = without_digits(item, number_type)
     elif isinstance(value, BaseModel):
-        without_digits([vars(value), value.model_extra])
+        without_digits([vars(value), value.model_extra], number_type)
     elif dataclasses.is_dataclass(value):
         for field in dataclasses.fields(value):
-            if field.init:
-                object.__setattr__(value, field.name, without_digits(getattr(value, field.name)))
+            old = getattr(value, field.name) if field.init else None
+            # A field can be a property, whose setter must not run again.
+            if (new := without_digits(old, number_type)) is not old:
+                object.__setattr__(value, field.name, new)
     return value
 
 
