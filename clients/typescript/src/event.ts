@@ -27,6 +27,8 @@ export interface EventDefinition<Input, Output> {
     readonly payload: StandardSchemaV1<Input, Output> | "text" | "binary";
     /** Only a binary event has one. */
     readonly contentType?: string;
+    /** False if the test helpers accept a payload that arrives with another value. */
+    readonly exact?: boolean;
     /** @internal */
     readonly acceptsTombstone: boolean;
     /** Makes a message. The aggregate id is the unit of ordering: `order-42`, not `42`. */
@@ -74,6 +76,11 @@ export function defineEvent<Input, Output>(definition: {
     type: string;
     aggregateType: string;
     payload: StandardSchemaV1<Input, Output>;
+    /**
+     * The test helpers fail if a payload would arrive with another value. Pass false if that is
+     * deliberate, as for a masked card number. It has no effect in production.
+     */
+    exact?: boolean;
 }): EventDefinition<Input, Output>;
 /** Defines an event whose body is text. */
 export function defineEvent(definition: {
@@ -88,7 +95,13 @@ export function defineEvent(definition: {
     payload: "binary";
     contentType: string;
 }): EventDefinition<Uint8Array, Uint8Array>;
-export function defineEvent({ type, aggregateType, payload, contentType }: Fields): EventDefinition<unknown, unknown> {
+export function defineEvent({
+    type,
+    aggregateType,
+    payload,
+    contentType,
+    exact,
+}: Fields): EventDefinition<unknown, unknown> {
     if (![type, aggregateType].every((name) => typeof name === "string" && name !== "")) {
         throw new TypeError("an event needs a type and an aggregateType");
     }
@@ -103,10 +116,13 @@ export function defineEvent({ type, aggregateType, payload, contentType }: Field
     if (payload !== "binary" && contentType !== undefined) {
         throw new TypeError(`${type} has a contentType: remove it, or use payload: "binary"`);
     }
-    return define({ type, aggregateType, payload, ...(contentType && { contentType }) }, false);
+    return define(
+        { type, aggregateType, payload, ...(contentType && { contentType }), ...(exact === false && { exact }) },
+        false,
+    );
 }
 
-type Fields = Pick<EventDefinition<unknown, unknown>, "type" | "aggregateType" | "payload" | "contentType">;
+type Fields = Pick<EventDefinition<unknown, unknown>, "type" | "aggregateType" | "payload" | "contentType" | "exact">;
 
 function define(fields: Fields, acceptsTombstone: boolean): EventDefinition<unknown, unknown> {
     const event: EventDefinition<unknown, unknown> = {

@@ -1,12 +1,8 @@
-import { isDeepStrictEqual } from "node:util";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import { parse } from "./json.js";
-import { isObject, nameOf, type Path, pairs, samples, valueAt, withValueAt } from "./path.js";
+import { isObject, nameOf, type Path } from "./path.js";
 
 export type Decoded<T> = { value: T } | { problem: string };
-
-/** What `Number`, `BigInt`, `Boolean`, `String` and `Date` make of null. */
-const COERCED_NULLS = [0, 0n, false, "null", new Date(0)];
 
 /**
  * Parses and validates a payload. `input` is what the schema got. A problem names members only:
@@ -26,8 +22,7 @@ export async function decode<T>(
         const names = [...new Set(result.issues.map((issue) => nameOf(pathOf(issue))))];
         return { problem: `does not match its schema at ${names.slice(0, 5).join(", ")}` };
     }
-    const problem = await coercion(schema, root.payload, result.value);
-    return problem ? { problem } : { value: result.value, input: root.payload };
+    return { value: result.value, input: root.payload };
 }
 
 /** Validates a value that the schema may not expect. Returns nothing if it fails or throws. */
@@ -38,26 +33,6 @@ export async function probe(schema: StandardSchemaV1, input: unknown): Promise<{
     } catch {
         return undefined;
     }
-}
-
-/** Finds a null that the schema has coerced to a value, or an integer that it has rounded. */
-async function coercion(schema: StandardSchemaV1, input: unknown, output: unknown): Promise<string | undefined> {
-    const suspects: Path[] = [];
-    for (const [path, sent, read] of pairs(input, output)) {
-        if (typeof sent === "bigint" && read === Number(sent) && !(Number.isFinite(read) && BigInt(read) === sent)) {
-            return `has an integer at ${nameOf(path)} that its schema rounds: declare a bigint`;
-        }
-        if (sent === null && COERCED_NULLS.some((value) => isDeepStrictEqual(value, read))) suspects.push(path);
-    }
-    for (const path of samples(suspects)) {
-        // A default for null is deliberate. Only a coercion also makes another value of an array.
-        const other = await probe(schema, withValueAt(input, path, [1]));
-        const value = valueAt(other?.value, path);
-        if (other && !Array.isArray(value) && !isDeepStrictEqual(value, valueAt(output, path))) {
-            return `has null at ${nameOf(path)}, which its schema coerces to a value: send one, or make it nullable`;
-        }
-    }
-    return undefined;
 }
 
 function pathOf(issue: StandardSchemaV1.Issue): Path {

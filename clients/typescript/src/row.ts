@@ -3,7 +3,7 @@ import { TOMBSTONE_HEADER } from "./envelope.js";
 import { InvalidMessageError } from "./errors.js";
 import type { Message } from "./event.js";
 import { stringify } from "./json.js";
-import { roundTripProblem } from "./round-trip.js";
+import { changeProblem, lossProblem } from "./round-trip.js";
 import { withTraceContext } from "./trace.js";
 
 /** A message as the SQL functions take it. */
@@ -77,13 +77,24 @@ function isTombstone({ event, payload }: Message): boolean {
     return event.acceptsTombstone && payload === null;
 }
 
-/** Throws unless a handler with the same definition would get this payload. */
+/** Throws unless a handler with the same definition would accept this payload, and lose nothing unasked. */
 export async function validate(message: Message, row: Row): Promise<void> {
     const { event } = message;
     if (isTombstone(message)) {
         throw new InvalidMessageError(`${event.type}: a tombstone cannot be enqueued: pass a payload`);
     }
     if (event.payload === "text" || event.payload === "binary") return;
-    const problem = await roundTripProblem(event.payload, message.payload, row.payload);
+    const problem = await lossProblem(event.payload, message.payload, row.payload);
     if (problem) throw new InvalidMessageError(`${event.type}, as JSON, ${problem}`);
+}
+
+/** For the test helpers. Throws if a handler with the same definition would get another value. */
+export async function assertExact(message: Message): Promise<void> {
+    const { event, payload } = message;
+    if (event.exact === false || event.payload === "text" || event.payload === "binary" || isTombstone(message)) return;
+    const problem = await changeProblem(event.payload, payload, stringify(payload));
+    if (!problem) return;
+    throw new InvalidMessageError(
+        `${event.type}, as JSON, ${problem}. If the conversion is deliberate, define the event with exact: false`,
+    );
 }

@@ -11,7 +11,7 @@ import { NoTransactionError, OutboxError } from "./errors.js";
 import type { Message } from "./event.js";
 import type { Inbox } from "./inbox.js";
 import type { Outbox } from "./outbox.js";
-import { toRow } from "./row.js";
+import { assertExact, toRow } from "./row.js";
 import { versionFor } from "./schema.js";
 import { checkRollback } from "./testing/rollback-check.js";
 import { rollingBack, Savepoints } from "./testing/savepoints.js";
@@ -33,6 +33,8 @@ const currentObserver = shared("currentObserver", () => new AsyncLocalStorage<Ob
  * ```ts
  * assert.deepEqual(await enqueuedBy(outbox, () => pay(42)), [OrderPaid.message("order-42", { cents: 1999 })]);
  * ```
+ *
+ * @throws `InvalidMessageError` if a handler would get another value, unless the event has `exact: false`.
  */
 export async function enqueuedBy<Tx>(outbox: Outbox<Tx>, action: () => unknown, tx?: NoInfer<Tx>): Promise<Message[]> {
     const seen = new Map<string, { message: Message; transactionId: string }>();
@@ -57,7 +59,9 @@ WHERE $3::text = 'true' OR pg_xact_status(nullif(m.xact, '')::xid8) IS DISTINCT 
         String(tx !== undefined),
     );
     const ids = new Set(kept.flat());
-    return [...seen].filter(([id]) => ids.has(id)).map(([, { message }]) => message);
+    const messages = [...seen].filter(([id]) => ids.has(id)).map(([, { message }]) => message);
+    for (const message of messages) await assertExact(message);
+    return messages;
 }
 
 /** The options of {@link deliver}. */
@@ -76,6 +80,8 @@ const running = shared("deliveries", () => new Set<{ hasCompany: boolean }>());
  * Delivers a message to its handler twice, as a signed request, and throws what the handler throws.
  * With `tx`, each delivery is a savepoint in that transaction. Without it, the handler commits.
  * A delivery that is rolled back comes first: see {@link DeliverOptions.rollbackCheck}.
+ *
+ * @throws `InvalidMessageError` if a handler would get another value, unless the event has `exact: false`.
  */
 export async function deliver<Tx>(
     inbox: Inbox<Tx>,
@@ -118,6 +124,7 @@ async function testRequest<Tx>(
     tx: Tx | undefined,
 ): Promise<{ id: string; body: Uint8Array }> {
     const row = toRow(message, tx);
+    await assertExact(message);
     const session = new Session(inbox.adapter, tx);
     if (tx !== undefined && !(await isInTransaction(session))) {
         throw new NoTransactionError("deliver got no open transaction: use withRollback, or omit tx to commit");

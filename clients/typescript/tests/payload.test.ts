@@ -3,7 +3,7 @@ import { after, test } from "node:test";
 import type { StandardSchemaV1 } from "@standard-schema/spec";
 import { defineEvent, Inbox, InvalidMessageError, Outbox } from "ordered-outbox";
 import { pgAdapter } from "ordered-outbox/pg";
-import { deliver } from "ordered-outbox/testing";
+import { deliver, enqueuedBy } from "ordered-outbox/testing";
 import * as v from "valibot";
 import { z } from "zod";
 import { migratedDatabase, newId, paidRequest, post, resigned, secrets } from "./support.js";
@@ -25,8 +25,8 @@ async function roundTrip(schema: StandardSchemaV1, payload: unknown): Promise<un
 }
 
 /** What a handler gets for JSON that another language wrote. */
-async function read(json: string): Promise<unknown> {
-    const { inbox, received } = receiver(z.unknown());
+async function read(json: string, schema: StandardSchemaV1 = z.unknown()): Promise<unknown> {
+    const { inbox, received } = receiver(schema);
     const request = await paidRequest(pool);
     await post(inbox, resigned(request, request.body.replace('{"cents": 1}', json)));
     return received[0];
@@ -104,7 +104,7 @@ const enqueue = (schema: StandardSchemaV1, payload: unknown) =>
     new Outbox(adapter).enqueueWithoutTransaction(receiver(schema).event.message(newId(), payload));
 
 for (const [name, schema] of Object.entries(z.coerce)) {
-    test(`z.coerce.${name} does not read null`, () =>
+    test(`deliver finds a null that z.coerce.${name} converts`, () =>
         assert.rejects(roundTrip(z.object({ rows: z.array(schema()) }), { rows: [1, null] }), {
             message: / at payload.rows.1\b/,
         }));
@@ -124,13 +124,20 @@ test("null can have a default", async () => {
     assert.deepEqual(await roundTrip(schema, nulls), { fee: 0, paid: false, note: false, at: null });
 });
 
-test("a coercion does not round an integer", () =>
+test("deliver finds an integer that a coercion rounds", () =>
     assert.rejects(roundTrip(z.coerce.number(), 2n ** 53n + 1n), /integer at payload that its schema rounds/));
 
 class Price {
     readonly #cents = 1999;
     get cents(): number {
         return this.#cents;
+    }
+}
+
+class UnderscoredPrice {
+    readonly _cents = 1999;
+    get cents(): number {
+        return this._cents;
     }
 }
 
@@ -143,10 +150,19 @@ const method = z.union([z.object({ card: z.string().optional() }), z.object({ ib
 const valibotMethod = v.union([v.object({ card: v.optional(v.string()) }), v.object({ iban: v.string() })]);
 
 const changing: Record<string, [StandardSchemaV1, unknown, string]> = {
-    "a getter": [price, Object.assign(new Price(), { currency: "EUR" }), "at payload.cents:"],
+    "a getter of a renamed field": [price, new UnderscoredPrice(), "at payload.cents:"],
+    "an object with only getters": [
+        z.object({ price }),
+        { price: Object.create({ cents: 1999 }) },
+        "at payload.price.cents:",
+    ],
     "private fields": [z.unknown(), { price: new Price() }, "member price is"],
     "a renaming toJSON": [price, { cents: 1999, toJSON: () => ({ amount: 1999 }) }, "at payload.cents:"],
-    "a masking toJSON": [z.coerce.string(), { toString: () => "1999", toJSON: () => "***" }, "at payload:"],
+    "a toJSON that renames and converts": [
+        price,
+        { cents: 1999, toJSON: () => ({ euros: 19.99 }) },
+        "at payload.cents:",
+    ],
     "an ambiguous Zod union": [z.array(movement), [{ cents: 1 }, refund], "lose payload.1.reason"],
     "an ambiguous Valibot union": [valibotMovement, refund, "lose payload.reason"],
     "a Zod union of optional members": [method, { iban: "1999" }, "lose payload.iban"],
@@ -170,6 +186,19 @@ const unchanged: Record<string, [StandardSchemaV1, unknown]> = {
     "a random default": [z.object({ at: z.coerce.date(), id: z.number().default(Math.random) }), { at }],
     "a random transform": [z.object({ at: z.coerce.date(), n: z.int().transform(Math.random) }), { at, n: 1 }],
     "a renaming transform": [charge.transform(({ cents }) => ({ amount: cents })), { cents: 1 }],
+    "a union whose first alternative renames a member": [
+        z.union([
+            charge.extend({ reason: z.string() }).transform((r) => ({ note: r.reason })),
+            z.object({ reason: z.string() }),
+        ]),
+        refund,
+    ],
+    "a subclass with no new field": [
+        price,
+        new (class extends class {
+            cents = 1;
+        } {})(),
+    ],
     "a transform that drops nulls": [
         z.object({ note: z.unknown() }).transform(({ note }) => (note === null ? {} : { note })),
         { note: null },
@@ -194,4 +223,67 @@ test("a payload can be reused at once", async () => {
     const enqueuing = enqueue(z.object({ at: z.coerce.date() }), payload);
     payload.at.setTime(1);
     await assert.doesNotReject(enqueuing);
+});
+
+const timeIn = (unitMs: number) => z.union([z.date(), z.int().transform((units) => new Date(units * unitMs))]);
+const writtenIn = (unitMs: number) => Object.assign(new Date(1999), { toJSON: () => Math.floor(1999 / unitMs) });
+const zeroForNull = z.coerce
+    .number()
+    .nullish()
+    .transform((n) => n ?? 0);
+
+/** Each has a schema, the producer's value, and the handler's. */
+const conversions: Record<string, [StandardSchemaV1, unknown, unknown]> = {
+    "a time in seconds": [timeIn(1000), writtenIn(1000), new Date(1000)],
+    "a masked card number": [z.coerce.string(), { toString: () => "1999", toJSON: () => "**99" }, "**99"],
+    "a member that toJSON omits": [
+        z.object({ id: z.int(), pin: z.int().optional() }),
+        { id: 1, pin: 1999, note: "", toJSON: () => ({ id: 1, note: "" }) },
+        { id: 1 },
+    ],
+    "a private field beside public ones": [price, Object.assign(new Price(), { currency: "EUR" }), { cents: 0 }],
+    "a coerced null": [z.object({ fee: zeroForNull }), { fee: null }, { fee: 0 }],
+    "a rounded integer": [z.bigint().transform(Number), 2n ** 53n + 1n, 2 ** 53],
+};
+for (const [name, [schema, payload, arriving]] of Object.entries(conversions)) {
+    const outbox = new Outbox(adapter);
+    const inexact = defineEvent({ type: "Paid", aggregateType: "order", payload: schema, exact: false });
+    const listed = (event: typeof inexact) =>
+        enqueuedBy(outbox, () => outbox.enqueueWithoutTransaction(event.message(newId(), payload)));
+    const namesTheOption = (error: unknown) =>
+        error instanceof InvalidMessageError &&
+        /at payload.*exact: false$/.test(error.message) &&
+        !/99/.test(error.message);
+
+    test(`enqueue accepts ${name}`, () => assert.doesNotReject(enqueue(schema, payload)));
+
+    test(`deliver finds ${name}`, () => assert.rejects(roundTrip(schema, payload), namesTheOption));
+
+    test(`enqueuedBy finds ${name}`, () => assert.rejects(listed(receiver(schema).event), namesTheOption));
+
+    test(`with exact: false, enqueuedBy accepts ${name}`, async () => assert.equal((await listed(inexact)).length, 1));
+
+    test(`with exact: false, deliver passes on ${name}`, async () => {
+        const { inbox, received } = receiver(schema);
+        await deliver(inbox, inexact.orTombstone().message(newId(), payload), undefined, { rollbackCheck: false });
+        assert.deepEqual(received, [arriving]);
+    });
+}
+
+test("enqueue accepts a time in milliseconds", () => assert.doesNotReject(enqueue(timeIn(1), writtenIn(1))));
+
+test("a handler gets the null that its schema converts", async () => assert.equal(await read("null", zeroForNull), 0));
+
+test("a larger payload is not validated more often", async () => {
+    const validations = async (length: number) => {
+        let count = 0;
+        const rows = z.array(z.object({ at: z.coerce.date(), fee: zeroForNull }));
+        const counting = z.preprocess((value) => ++count && value, rows);
+        await enqueue(
+            counting,
+            Array.from({ length }, () => ({ at, fee: null, unknown: 1 })),
+        );
+        return count;
+    };
+    assert.equal(await validations(5000), await validations(1));
 });
