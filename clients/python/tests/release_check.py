@@ -3,62 +3,22 @@
 It also runs the tests against the wheel, with the oldest and the newest supported libraries.
 """
 
-import http.client
-import json
 import os
-import shlex
 import shutil
-import socket
 import subprocess
 import sys
-import time
 import tomllib
 import zipfile
-from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
-import psycopg
 import pytest
-from support import new_database
+from examples import EXAMPLES, assert_books_a_payment
 
 [WHEEL] = Path(os.environ["OUTBOX_DIST"]).glob("*.whl")
 
 ROOT = Path(__file__).parents[1]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 EXTRAS = [requirement for extra in PROJECT["optional-dependencies"].values() for requirement in extra]
-
-EXAMPLES = {
-    "django": {
-        "schema": "public",
-        "prepare": "python manage.py migrate && python manage.py test",
-        "serve": "python manage.py runserver --noreload 127.0.0.1:{port}",
-    },
-    "fastapi": {
-        "schema": "messages",
-        "prepare": "alembic upgrade head && pytest -q",
-        "serve": "uvicorn shop:app --host 127.0.0.1 --port {port}",
-    },
-}
-
-
-def eventually(probe):
-    deadline = time.monotonic() + 60
-    while not (result := probe()):
-        assert time.monotonic() < deadline
-        time.sleep(0.1)
-    return result
-
-
-def pay(port):
-    with suppress(ConnectionRefusedError), closing(http.client.HTTPConnection("127.0.0.1", port, timeout=30)) as client:
-        client.request("POST", "/orders/42/pay")
-        return client.getresponse().status
-
-
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
 
 
 def install(folder, *requirements):
@@ -97,27 +57,6 @@ def test_the_wheel_has_its_data_files():
 
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_an_example_applies_its_message(name, tmp_path):
-    example, port = EXAMPLES[name], free_port()
     folder = shutil.copytree(ROOT / f"example-{name}", tmp_path / name)
     scripts = install(tmp_path, "-r", folder / "requirements.txt")
-
-    with ExitStack() as cleanup:
-        url = cleanup.enter_context(new_database())
-        env = {**os.environ, "DATABASE_URL": url, "PATH": f"{scripts}:{os.environ['PATH']}"}
-
-        def start(script, **options):
-            process = cleanup.enter_context(subprocess.Popen(["bash", "-ec", script], cwd=folder, env=env, **options))
-            cleanup.callback(process.terminate)
-            return process
-
-        # Before the program, which would otherwise install the schemas itself.
-        assert start(f"export WEBHOOK_SECRET=whsec_dGVzdA==; {example['prepare']}").wait(120) == 0
-        options = f"--json --schema {example['schema']} --webhook http://127.0.0.1:{port}/events"
-        program = start(f"exec {shlex.quote(os.environ['OUTBOX_PROGRAM'])} dev {options}", stdout=subprocess.PIPE)
-        assert json.loads(program.stdout.readline())
-        start(f". .outbox/env; exec {example['serve'].format(port=port)}")
-
-        assert eventually(lambda: pay(port)) == 204
-        database = cleanup.enter_context(psycopg.connect(url, autocommit=True))
-        eventually(lambda: database.execute("SELECT 1 FROM inbox.outbox WHERE status = 'done'").fetchone())
-        assert database.execute('SELECT "order", cents FROM shop_booking').fetchall() == [("order-42", 1999)]
+    assert_books_a_payment(EXAMPLES[name], folder, scripts)
