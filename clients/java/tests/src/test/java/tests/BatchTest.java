@@ -3,6 +3,7 @@ package tests;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.catchThrowable;
 
+import io.github.orderedoutbox.DeferralException;
 import io.github.orderedoutbox.Event;
 import io.github.orderedoutbox.Handler;
 import io.github.orderedoutbox.Inbox;
@@ -11,6 +12,7 @@ import io.github.orderedoutbox.PermanentFailureException;
 import io.github.orderedoutbox.TransactionRunner;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 
@@ -34,27 +36,26 @@ class BatchTest extends Fixture {
     }
 
     @Test
-    void onlyARunSharesATransaction() throws Exception {
+    void everyMessageHasItsOwnTransaction() throws Exception {
         assertThat(send("a1 a2 b3 a4", inbox(this::noteTransaction))).containsExactly(204, 204, 204, 204);
-        assertThat(batch.seen).map(batch.seen::indexOf).containsExactly(0, 0, 2, 3);
+        assertThat(batch.seen).hasSize(4).doesNotHaveDuplicates();
     }
 
     @Test
-    void withoutBatchingNothingIsShared() throws Exception {
-        send(
-                "a1 a2",
-                builder()
-                        .batching(false)
-                        .handler(Handler.of(PAID, this::noteTransaction))
-                        .build());
-        assertThat(batch.seen).hasSize(2).doesNotHaveDuplicates();
+    void withoutBatchingABatchIsStillHandled() throws Exception {
+        Inbox inbox =
+                builder().batching(false).handler(Handler.ignoring("Paid")).build();
+        assertThat(send("a1 a2", inbox)).containsExactly(204, 204);
     }
 
     @Test
-    void aRunnerNeedNotAdvance() throws Exception {
+    @SuppressWarnings("deprecation")
+    void aRunnerThatAdvancesSharesNothing() throws Exception {
         TransactionRunner runner = work -> {
             try (Connection tx = begin()) {
-                work.apply(tx);
+                do {
+                    work.apply(tx);
+                } while (work.advance(tx));
                 work.verify(tx);
                 tx.commit();
             }
@@ -69,11 +70,19 @@ class BatchTest extends Fixture {
     }
 
     @Test
-    void aFailureStopsOnlyItsAggregate() throws Exception {
+    void aFailureEndsTheBatchAndKeepsEarlierMessages() throws Exception {
         // The second booking violates the primary key.
-        assertThat(send("a1 a2 a3 b4 a5", inbox(Fixture::book))).containsExactly(null, 500, null, 204, null);
-        assertThat(Database.ledger(batch.account("a"))).isEmpty();
-        assertThat(Database.ledger(batch.account("b"))).containsExactly(4L);
+        assertThat(send("a1 a2 a3 b4", inbox(Fixture::book))).containsExactly(204, 500, null, null);
+        assertThat(Database.ledger(batch.account("a"))).containsExactly(1L);
+        assertThat(Database.ledger(batch.account("b"))).isEmpty();
+    }
+
+    @Test
+    void aDeferralEndsTheBatch() throws Exception {
+        Inbox inbox = inbox((event, tx) -> {
+            throw new DeferralException("not yet", Duration.ofSeconds(30));
+        });
+        assertThat(send("a1 b2", inbox)).containsExactly(409, null);
     }
 
     @Test
@@ -88,13 +97,24 @@ class BatchTest extends Fixture {
     }
 
     @Test
-    void aSlowRunCommitsWhatItHas() throws Exception {
+    void aSlowMessageEndsTheBatch() throws Exception {
         var response = Batches.signed(batch.body("a1 a2 b3")).sendTo(inbox((event, tx) -> {
             book(event, tx);
             Thread.sleep(260);
         }));
         assertThat(response.body()).isEqualTo("{\"results\":[{\"status\":204},null,null]}");
         assertThat(Database.ledger(batch.account("a"))).containsExactly(1L);
+    }
+
+    @Test
+    void noMessageStartsAfterHalfOfTheTimeout() throws Exception {
+        Handler slow = Handler.of(PAID, (event, tx) -> {
+            batch.seen.add(event.payload().cents());
+            Thread.sleep(130);
+        });
+        Inbox inbox = builder().timeout(Duration.ofMillis(250)).handler(slow).build();
+        Batches.signed(batch.body("a1 b2")).sendTo(inbox);
+        assertThat(batch.seen).doesNotContain(2L);
     }
 
     @Test

@@ -9,6 +9,7 @@ import io.github.orderedoutbox.Handler;
 import io.github.orderedoutbox.Inbox;
 import io.github.orderedoutbox.NoTransactionException;
 import io.github.orderedoutbox.Response;
+import io.github.orderedoutbox.TransactionRunner;
 import java.io.IOException;
 import java.sql.Connection;
 import java.time.Duration;
@@ -21,6 +22,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.NullAndEmptySource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 
 class InboxTest extends Fixture {
     @Test
@@ -125,7 +127,50 @@ class InboxTest extends Fixture {
         var inbox = Inbox.builder(new DriverManagerDataSource("jdbc:none:"))
                 .secrets(SECRET)
                 .build();
-        assertThat(request().sendTo(inbox).status()).isEqualTo(503);
+        assertBlamesThePool(request().sendTo(inbox));
+    }
+
+    @Test
+    void aLazyDataSourceWithoutAConnectionIsAnOutage() throws IOException {
+        var lazy = new LazyConnectionDataSourceProxy(new DriverManagerDataSource("jdbc:none:"));
+        lazy.setDefaultAutoCommit(true);
+        lazy.setDefaultTransactionIsolation(Connection.TRANSACTION_READ_COMMITTED);
+        assertBlamesThePool(request().sendTo(Inbox.builder(lazy).secrets(SECRET).build()));
+    }
+
+    @ParameterizedTest
+    @ValueSource(longs = {600, 1100})
+    void aTimeoutAfterALongWaitBlamesThePool(long waitMillis) throws IOException {
+        assertBlamesThePool(timeOutAfterWaiting(waitMillis));
+    }
+
+    @Test
+    void aTimeoutAfterAShortWaitBlamesTheHandler() throws IOException {
+        Response response = timeOutAfterWaiting(10);
+        assertThat(response.status()).isEqualTo(500);
+        assertThat(response.headers()).doesNotContainKey("Outbox-Failure");
+    }
+
+    /** The timeout is one second. */
+    private Response timeOutAfterWaiting(long waitMillis) throws IOException {
+        TransactionRunner slowPool = work -> {
+            try (Connection tx = begin()) {
+                Thread.sleep(waitMillis);
+                work.apply(tx);
+            }
+        };
+        return request()
+                .sendTo(Inbox.builder(slowPool)
+                        .secrets(SECRET)
+                        .timeout(Duration.ofSeconds(1))
+                        .handler(Handler.of(PAID, (event, tx) -> value(tx, "SELECT pg_sleep(30)")))
+                        .build());
+    }
+
+    private static void assertBlamesThePool(Response response) {
+        assertThat(response.status()).isEqualTo(503);
+        assertThat(response.headers()).containsEntry("Outbox-Failure", "no-connection");
+        assertThat(response.body()).contains("connection pool").doesNotContainIgnoringCase("timeout");
     }
 
     @Test

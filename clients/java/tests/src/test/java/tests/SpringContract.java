@@ -152,12 +152,11 @@ abstract class SpringContract extends Fixture {
     }
 
     @Test
-    void aRunSharesATransaction() throws Exception {
+    void everyMessageHasItsOwnTransaction() throws Exception {
         postBatch(
                 "a1 a2 b3",
                 (event, tx) -> service.run(() -> outbox.enqueue(PAID.message(event.aggregateId(), event.payload()))));
-        List<String> transactions = batch.written("created_at");
-        assertThat(transactions).map(transactions::indexOf).containsExactly(0, 0, 2);
+        assertThat(batch.written("created_at")).hasSize(3).doesNotHaveDuplicates();
     }
 
     @Test
@@ -167,7 +166,7 @@ abstract class SpringContract extends Fixture {
                 swallowFailureOfService();
             }
         });
-        assertThat(statuses).containsExactly(null, 500, null, 204);
+        assertThat(statuses).containsExactly(204, 500, null, null);
     }
 
     @Test

@@ -58,9 +58,9 @@ class SpringJpaTest extends SpringContract {
     void aFailedFlushFailsItsOwnMessage() throws Exception {
         // The second entry violates the primary key.
         var statuses = postBatch("a1 a2 a3 b4", (event, tx) -> entities.persist(new Entry(event.aggregateId(), 5)));
-        assertThat(statuses).containsExactly(null, 500, null, 204);
-        assertThat(Database.ledger(batch.account("a"))).isEmpty();
-        assertThat(Database.ledger(batch.account("b"))).containsExactly(5L);
+        assertThat(statuses).containsExactly(204, 500, null, null);
+        assertThat(Database.ledger(batch.account("a"))).containsExactly(5L);
+        assertThat(Database.ledger(batch.account("b"))).isEmpty();
     }
 
     @Test
@@ -93,7 +93,7 @@ class SpringJpaTest extends SpringContract {
     }
 
     @Test
-    void aRunKeepsItsOptimisticLocks() throws Exception {
+    void aBatchKeepsItsOptimisticLocks() throws Exception {
         postBatch("a1 a2 a3", (event, tx) -> {
             jdbc.update("INSERT INTO versioned VALUES (?, 0) ON CONFLICT DO NOTHING", event.aggregateId());
             batch.seen.add(entities.find(Versioned.class, event.aggregateId(), LockModeType.OPTIMISTIC_FORCE_INCREMENT)

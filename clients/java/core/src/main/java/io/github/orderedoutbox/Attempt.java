@@ -3,9 +3,10 @@ package io.github.orderedoutbox;
 import java.lang.System.Logger.Level;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.time.Duration;
 import java.util.Map;
 
-/** One transaction of a batch, from its current message on. A failure belongs to the last message that it started. */
+/** Runs one message in its own transaction, within the request's timeout, and makes its response. */
 final class Attempt implements TransactionRunner.Work {
     // PostgreSQL then ends the transaction even if this process is stuck.
     static final String LIMIT = """
@@ -19,18 +20,21 @@ final class Attempt implements TransactionRunner.Work {
     }
 
     private final Batch batch;
-    private final Delivery first;
-    private Tracing.Scope trace;
+    private final Delivery delivery;
+    private final boolean isFirstOfRequest;
+    private final long start = System.nanoTime();
     private Phase phase = Phase.CONNECTING;
+    private Duration connectionWait = Duration.ZERO;
     private boolean isDisconnected;
 
-    Attempt(Batch batch) {
+    Attempt(Batch batch, Delivery delivery, boolean isFirstOfRequest) {
         this.batch = batch;
-        first = batch.current();
+        this.delivery = delivery;
+        this.isFirstOfRequest = isFirstOfRequest;
     }
 
     Response run(TransactionRunner transactions) {
-        trace = first.enterTrace();
+        Tracing.Scope trace = delivery.enterTrace();
         try {
             transactions.run(this);
             if (phase != Phase.COMMITTING) {
@@ -41,7 +45,7 @@ final class Attempt implements TransactionRunner.Work {
         } catch (Throwable error) {
             Response response = respondTo(new Failure(error));
             Level level = response.status() == 409 ? Level.DEBUG : Level.WARNING;
-            Inbox.LOG.log(level, () -> batch.current() + " failed with the status " + response.status(), error);
+            Inbox.LOG.log(level, () -> delivery + " failed with the status " + response.status(), error);
             if (error instanceof InterruptedException) {
                 Thread.currentThread().interrupt();
             }
@@ -53,21 +57,21 @@ final class Attempt implements TransactionRunner.Work {
 
     @Override
     public boolean isFirstOfRequest() {
-        return batch.isAtFirst();
+        return isFirstOfRequest;
     }
 
     @Override
     public void apply(Connection connection) throws Exception {
-        phase = Phase.APPLYING;
         requireTime();
         var watchdog = new Watchdog(connection, batch.remaining());
         try {
-            if (batch.current() == first) {
-                // Rounded up: 0 turns a timeout off, and one that fires early would not be recognized.
-                String millis = Long.toString(Math.max(batch.remaining().toMillis(), 0) + 1);
-                Sql.rows(connection, LIMIT, millis, millis);
-            }
-            batch.current().apply(connection);
+            // Rounded up: 0 turns a timeout off, and one that fires early would not be recognized.
+            String millis = Long.toString(Math.max(batch.remaining().toMillis(), 0) + 1);
+            Sql.rows(connection, LIMIT, millis, millis);
+            // A lazy DataSource asks its pool only at the first statement.
+            connectionWait = Duration.ofNanos(System.nanoTime() - start);
+            phase = Phase.APPLYING;
+            delivery.apply(connection);
         } finally {
             watchdog.stop();
             isDisconnected = connection.isClosed();
@@ -75,37 +79,21 @@ final class Attempt implements TransactionRunner.Work {
     }
 
     @Override
-    public boolean advance(Connection connection) throws SQLException {
-        if (!batch.runContinues()) {
-            return false;
-        }
-        batch.current().verify(connection);
-        requireTime();
-        batch.advance();
-        trace.close();
-        trace = batch.current().enterTrace();
-        return true;
-    }
-
-    @Override
     public void verify(Connection connection) throws SQLException {
-        batch.current().verify(connection);
+        delivery.verify(connection);
         requireTime();
         phase = Phase.COMMITTING;
     }
 
     private Response respondTo(Failure failure) {
         if (phase == Phase.CONNECTING) {
-            return Response.failure(503, failure.describe());
+            return noConnection("the handler got no connection (" + failure.describe() + ")");
         }
         if (phase == Phase.COMMITTING) {
             return Response.failure(failure.isRejectedByDatabase() ? 500 : 503, failure.describe());
         }
         if (batch.remaining().isNegative()) {
-            return Response.failure(
-                    500,
-                    "Timeout: the handler took more than " + batch.timeout().toMillis()
-                            + " ms, and was rolled back: make it faster, or raise its timeout and --publish-timeout");
+            return timedOut();
         }
         if (isDisconnected
                 || failure.isLostConnection()
@@ -115,8 +103,26 @@ final class Attempt implements TransactionRunner.Work {
         return failure.find(PermanentFailureException.class)
                 .map(Attempt::permanent)
                 .or(() -> failure.find(DeferralException.class).map(Attempt::deferred))
-                .orElseGet(() ->
-                        Response.failure(batch.current().isBehindEarlierRequest() ? 409 : 500, failure.describe()));
+                .orElseGet(() -> Response.failure(delivery.isBehindEarlierRequest() ? 409 : 500, failure.describe()));
+    }
+
+    private Response timedOut() {
+        long limit = batch.timeout().toMillis();
+        if (connectionWait.compareTo(batch.timeout().dividedBy(2)) > 0) {
+            return noConnection("the handler waited " + connectionWait.toMillis() + " ms of its " + limit
+                    + " ms for a connection, and was rolled back");
+        }
+        return Response.failure(
+                500,
+                "Timeout: the handler took more than " + limit
+                        + " ms, and was rolled back: make it faster, or raise its timeout and --publish-timeout");
+    }
+
+    private static Response noConnection(String cause) {
+        return Response.failure(
+                503,
+                Map.of("Outbox-Failure", "no-connection"),
+                cause + ": check that the database is up, and that the connection pool is not exhausted");
     }
 
     private static Response permanent(PermanentFailureException failure) {

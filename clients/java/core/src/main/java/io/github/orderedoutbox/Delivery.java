@@ -80,10 +80,6 @@ final class Delivery implements TransactionRunner.Work {
                 new Envelope(envelope.idempotencyKey(), envelope.event().asUnordered()));
     }
 
-    String aggregateId() {
-        return envelope.event().aggregateId();
-    }
-
     boolean isBehindEarlierRequest() {
         return isBehindEarlierRequest;
     }

@@ -36,7 +36,7 @@ public final class Inbox {
         handlers = Map.copyOf(builder.handlers);
     }
 
-    /** Starts an inbox that takes a connection from this pool for each request. Do not pass a transaction-aware proxy. */
+    /** Starts an inbox that takes a connection from this pool for each event. Do not pass a transaction-aware proxy. */
     public static Builder builder(DataSource dataSource) {
         return builder(new JdbcTransactionRunner(Objects.requireNonNull(dataSource, "dataSource")));
     }
@@ -71,7 +71,7 @@ public final class Inbox {
 
     private Response apply(String body) {
         try {
-            List<Response> results = new Batch(deliveries(body), timeout, isBatching).run(transactions);
+            List<Response> results = new Batch(deliveries(body), timeout).run(transactions);
             return Envelope.isBatch(body) ? Response.ofBatch(results) : results.get(0);
         } catch (BadRequestException error) {
             return Response.failure(error.status(), error.getMessage());
@@ -161,8 +161,8 @@ public final class Inbox {
         }
 
         /**
-         * Sets whether the inbox asks for several events per request, of which consecutive ones of an aggregate share a
-         * transaction. The default is true. With false, each event has a transaction of its own.
+         * Sets whether the inbox asks for several events per request. The default is true. Each event has its own
+         * transaction either way.
          */
         public Builder batching(boolean isEnabled) {
             isBatching = isEnabled;

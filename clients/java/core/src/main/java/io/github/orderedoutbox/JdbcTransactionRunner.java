@@ -13,9 +13,7 @@ record JdbcTransactionRunner(DataSource dataSource) implements TransactionRunner
             boolean wasAutoCommit = connection.getAutoCommit();
             connection.setAutoCommit(false);
             try {
-                do {
-                    work.apply(connection);
-                } while (work.advance(connection));
+                work.apply(connection);
                 work.verify(connection);
                 connection.commit();
                 isCommitted = true;

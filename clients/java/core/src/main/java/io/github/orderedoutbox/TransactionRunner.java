@@ -8,7 +8,7 @@ import java.sql.SQLException;
 public interface TransactionRunner {
     /**
      * Begins a new transaction, calls {@link Work#apply} and {@link Work#verify}, and commits. Returns only if the
-     * commit succeeded. After any exception, it rolls back and rethrows. A request with a batch calls it repeatedly.
+     * commit succeeded. After any exception, it rolls back and rethrows. A batch calls it once for each event.
      */
     void run(Work work) throws Exception;
 
@@ -26,10 +26,11 @@ public interface TransactionRunner {
         void apply(Connection connection) throws Exception;
 
         /**
-         * Moves on to the next event of a batch, if that may share the transaction. Call it after an ORM has flushed.
-         * If it returns true, clear the ORM and call {@link #apply} again. A runner that never calls this method gives
-         * each event a transaction of its own.
+         * Returns false.
+         *
+         * @deprecated Every event has its own transaction. Call {@link #apply} once, and remove this call.
          */
+        @Deprecated
         default boolean advance(Connection connection) throws SQLException {
             return false;
         }

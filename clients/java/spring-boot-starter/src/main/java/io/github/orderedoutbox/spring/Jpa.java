@@ -4,7 +4,6 @@ import jakarta.persistence.EntityManager;
 import javax.sql.DataSource;
 import org.hibernate.FlushMode;
 import org.hibernate.Session;
-import org.hibernate.engine.spi.SessionImplementor;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -28,15 +27,6 @@ final class Jpa {
         if (hasContext(manager)) {
             Context.of(manager).entities().clear();
         }
-    }
-
-    /**
-     * Returns whether the provider may have left work for the commit, such as the version check of an optimistic lock,
-     * which {@link #clear} would cancel. Only Hibernate can be asked.
-     */
-    static boolean hasBeforeCommitWork(PlatformTransactionManager manager) {
-        return hasContext(manager)
-                && (!Context.of(manager).isHibernate() || Hibernate.hasBeforeCommitWork(Context.of(manager)));
     }
 
     /** Returns whether the commit would flush, and a flush is possible now. In an entity listener, it is not. */
@@ -96,19 +86,6 @@ final class Jpa {
     private static final class Hibernate {
         static boolean flushesManually(Context context) {
             return context.entities().unwrap(Session.class).getHibernateFlushMode() == FlushMode.MANUAL;
-        }
-
-        @SuppressWarnings("removal") // Hibernate 6 has no other way to ask.
-        static boolean hasBeforeCommitWork(Context context) {
-            try {
-                return context.entities()
-                        .unwrap(SessionImplementor.class)
-                        .getActionQueue()
-                        .hasBeforeTransactionActions();
-            } catch (LinkageError changed) {
-                // This SPI can change in any release of Hibernate, and committing now is always safe.
-                return true;
-            }
         }
 
         static Runnable useChildSession(Context context) {

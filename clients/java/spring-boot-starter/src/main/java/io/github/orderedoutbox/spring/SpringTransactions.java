@@ -120,18 +120,16 @@ final class SpringTransactions implements TransactionRunner {
         TransactionStatus status = begin(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
         var commit = new Commit(work, status);
         try {
-            do {
-                // With open-session-in-view, the persistence context even outlives a transaction.
-                // Before the first event, it can have the unflushed changes of a filter or a controller.
-                if (!work.isFirstOfRequest()) {
-                    Jpa.clear(manager);
-                }
-                work.apply(connection());
-                if (status.isRollbackOnly()) {
-                    throw markedRollbackOnly();
-                }
-                status.flush();
-            } while (canShare(status) && work.advance(connection()));
+            // With open-session-in-view, the persistence context outlives a transaction.
+            // Before the first event, it can have the unflushed changes of a filter or a controller.
+            if (!work.isFirstOfRequest()) {
+                Jpa.clear(manager);
+            }
+            work.apply(connection());
+            if (status.isRollbackOnly()) {
+                throw markedRollbackOnly();
+            }
+            status.flush();
             TransactionSynchronizationManager.registerSynchronization(commit);
         } catch (Throwable error) {
             rollBack(status, error);
@@ -146,16 +144,6 @@ final class SpringTransactions implements TransactionRunner {
             // Reporting a failure would contradict the record, and make a gate.
             LOG.log(Level.ERROR, "the event is applied, but an after-commit callback failed and is not retried", error);
         }
-    }
-
-    /**
-     * An event that has registered a callback must be the last of its transaction. Otherwise the callback would run
-     * after later events and with their cause and trace, and its exception would make Spring skip their callbacks.
-     */
-    private boolean canShare(TransactionStatus status) {
-        return !status.isRollbackOnly()
-                && TransactionSynchronizationManager.getSynchronizations().isEmpty()
-                && !Jpa.hasBeforeCommitWork(manager);
     }
 
     void rollBack(TransactionStatus status, Throwable cause) {
