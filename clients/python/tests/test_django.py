@@ -111,6 +111,16 @@ def test_ending_the_transaction_is_no_success(inbox, database, end):
     assert (post(database).status_code, is_untouched(database)) == (500, True)
 
 
+def test_a_slow_reconnection_is_no_timeout(inbox, database, clock, monkeypatch):
+    @inbox.on(PAID)
+    def disconnect(event, tx):
+        connect = tx.connect
+        monkeypatch.setattr(tx, "connect", lambda: clock.advance(30) or connect())
+        tx.cursor().execute("SELECT pg_terminate_backend(pg_backend_pid())")
+
+    assert inbox.respond(*signed_request(database)).status == 503
+
+
 def test_a_failed_on_commit_callback_is_logged(inbox, database, caplog):
     inbox.on(PAID)(lambda event, tx: transaction.on_commit(lambda: 1 / 0))
     assert (post(database).status_code, "ZeroDivisionError" in caplog.text) == (204, True)

@@ -50,6 +50,7 @@ class Attempt:
         self._schema, self._clock = schema, clock
         self._stage = Stage.CONNECTING
         self._is_lost = False
+        self._failed_in_time = False
         self._started = time.monotonic()
         self._connection_wait = 0.0
 
@@ -59,17 +60,12 @@ class Attempt:
             async with driver.transaction():
                 # A SQLAlchemy session has its connection only once the transaction has begun.
                 self._connection_wait = time.monotonic() - self._started
-                if not await driver.in_transaction():
-                    raise TransactionError("the inbox needs transactions: give it an engine without AUTOCOMMIT")
-                self._enter(Stage.RECORDING)
-                await self._schema.check(driver, HANDLE)
-                is_new, transaction_id = await self._record(driver, key)
-                self._enter(Stage.HANDLING)
-                if is_new:
-                    await handle()
-                    await driver.flush()
-                    await _require_transaction(driver, transaction_id)
-                self._enter(Stage.COMMITTING)
+                try:
+                    await self._record_and_handle(driver, key, handle)
+                except Exception:
+                    # The rollback can outlast the timeout, because Django replaces a lost connection there.
+                    self._failed_in_time = self._clock.remaining() > 0
+                    raise
         except Exception:
             self._is_lost = driver.is_lost()
             raise
@@ -77,6 +73,19 @@ class Attempt:
             # The block has swallowed an exception, as psycopg does with Rollback.
             raise TransactionError(_BROKEN)
         self._stage = Stage.COMMITTED
+
+    async def _record_and_handle(self, driver: Driver, key: str, handle: Callable[[], Awaitable[None]]) -> None:
+        if not await driver.in_transaction():
+            raise TransactionError("the inbox needs transactions: give it an engine without AUTOCOMMIT")
+        self._enter(Stage.RECORDING)
+        await self._schema.check(driver, HANDLE)
+        is_new, transaction_id = await self._record(driver, key)
+        self._enter(Stage.HANDLING)
+        if is_new:
+            await handle()
+            await driver.flush()
+            await _require_transaction(driver, transaction_id)
+        self._enter(Stage.COMMITTING)
 
     def _enter(self, stage: Stage) -> None:
         if self._clock.remaining() <= 0:
@@ -122,7 +131,7 @@ class Attempt:
                 return failure(500, reason)
             is_expired = isinstance(error, TimeoutError) and self._clock.remaining() <= 0
             return _no_connection(f"none was available within {timeout:g} s" if is_expired else reason)
-        if timeout is not None and self._clock.remaining() <= 0:
+        if timeout is not None and self._clock.remaining() <= 0 and not (is_lost and self._failed_in_time):
             if self._connection_wait > timeout / 2:
                 return _no_connection(
                     f"the wait for one took {self._connection_wait:.1f} of the request's {timeout:g} s"
