@@ -58,5 +58,8 @@ function toText(name: string, value: string | Uint8Array): string {
     if (/\p{Surrogate}/u.test(value)) {
         throw new InvalidMessageError(`${name} has half of a surrogate pair: cut strings only between code points`);
     }
+    // pg.native would cut the text there.
+    if (value.includes("\0"))
+        throw new InvalidMessageError(`${name} has a NUL, which PostgreSQL cannot store: remove it`);
     return value;
 }
