@@ -40,9 +40,10 @@ export function drizzleAdapter<Tx extends DrizzleLike<Tx>>(db: DrizzleLike<Tx> &
             return isPg ? (result as { rows: object[] }).rows : (result as object[]);
         },
         transaction(body) {
-            if (!isPg) return whileConnected((callback) => db.transaction(callback), body);
+            const clientOf = (tx: Tx) => (tx as unknown as Internals).session.client;
+            if (!isPg) return whileConnected((callback) => db.transaction(callback), body, clientOf);
             return db.transaction((tx) => {
-                surviveDisconnect((tx as unknown as Internals).session.client);
+                surviveDisconnect(clientOf(tx));
                 return body(tx);
             });
         },

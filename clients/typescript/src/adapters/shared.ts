@@ -75,12 +75,51 @@ export function expectWrites(guard: Guard, writes: RegExp): AfterCall {
 export async function whileConnected<Tx, T>(
     begin: (callback: (tx: Tx) => Promise<T>) => Promise<unknown>,
     body: (tx: Tx) => Promise<T>,
+    sqlOf: (tx: Tx) => unknown = (tx) => tx,
 ): Promise<T> {
     let hasEnded = false;
     try {
-        return (await begin((tx) => body(tx).finally(() => hasEnded && new Promise(() => {})))) as T;
+        const callback = (tx: Tx) =>
+            keepingConnection(sqlOf(tx) as TransactionSql, () => body(tx)).finally(
+                () => hasEnded && new Promise(() => {}),
+            );
+        return (await begin(callback)) as T;
     } finally {
         hasEnded = true;
+    }
+}
+
+/** A connection of postgres.js 3 stays reserved outside a transaction if it awaits a call of `release`. */
+type Reservation = { release?: boolean };
+
+interface TransactionSql {
+    unsafe(
+        text: string,
+        parameters: [],
+        options: { onexecute(connection: { reserved?: Reservation }): boolean },
+    ): Promise<unknown>;
+}
+
+/**
+ * If `body` ends the transaction itself, postgres.js 3 returns the connection to the pool at once, and its
+ * own ROLLBACK then ends the next user's transaction. So this marks the connection as `sql.reserve` does.
+ */
+async function keepingConnection<T>(sql: TransactionSql, body: () => Promise<T>): Promise<T> {
+    // Only version 4 has this method, and it keeps the connection by itself.
+    if ("rollback" in sql) return body();
+    let reservation: Reservation = {};
+    let isNeeded = true;
+    const onexecute = ({ reserved }: { reserved?: Reservation }) => {
+        reservation = Object.assign(reserved ?? {}, { release: isNeeded });
+        return true;
+    };
+    // Only a statement can reach the connection. This one is pipelined, and the next one reports an error.
+    sql.unsafe("-- ordered-outbox keeps this connection", [], { onexecute }).catch(() => {});
+    try {
+        return await body();
+    } finally {
+        isNeeded = false;
+        reservation.release = false;
     }
 }
 
