@@ -14,6 +14,8 @@ final class BinaryCodec<T> implements Codec<T> {
 
     private static final Pattern CONTENT_TYPE = Pattern.compile("([\\w.+-]+/[\\w.+-]+) *(?:;[ -~]*)?");
 
+    private record Encoded<T>(byte[] bytes, T copy) {}
+
     private final PayloadFields fields = new PayloadFields(JsonCodec.DEFAULT_MAPPER);
     private final String contentType;
     private final EventType.Converter<T, byte[]> encoder;
@@ -32,19 +34,18 @@ final class BinaryCodec<T> implements Codec<T> {
     /** Reads the result back, so that the producer fails instead of its consumers. */
     @Override
     public String encode(T payload) {
-        String text;
-        T copy;
-        try {
-            byte[] bytes = encoder.convert(payload);
-            text = Base64.getEncoder().encodeToString(bytes);
-            copy = read(bytes);
-        } catch (Exception error) {
-            throw new InvalidMessageException("the payload cannot be encoded and decoded again ("
-                    + error.getClass().getSimpleName() + "): correct it, or the event's converters");
-        }
-        RoundTrip.requireSame(payload, copy, fields, "correct the event's converters, or mark the field transient");
+        String text = Base64.getEncoder().encodeToString(roundTrip(payload).bytes());
         // A body cannot be empty.
         return JsonMapper.shared().writeValueAsString(text.isEmpty() ? "\n" : text);
+    }
+
+    @Override
+    public void requireExact(T payload) {
+        RoundTrip.requireSame(
+                payload,
+                roundTrip(payload).copy(),
+                fields,
+                "correct the event's converters, or mark the field transient");
     }
 
     @Override
@@ -65,6 +66,17 @@ final class BinaryCodec<T> implements Codec<T> {
     @Override
     public Map<String, String> headers(T payload) {
         return Map.of(TextCodec.HEADER, "text", HEADER, contentType);
+    }
+
+    private Encoded<T> roundTrip(T payload) {
+        try {
+            byte[] bytes = Objects.requireNonNull(encoder.convert(payload));
+            // The decoder gets a copy, because it may work in place.
+            return new Encoded<>(bytes, read(bytes.clone()));
+        } catch (Exception error) {
+            throw new InvalidMessageException("the payload cannot be encoded and decoded again ("
+                    + error.getClass().getSimpleName() + "): correct it, or the event's converters");
+        }
     }
 
     private T read(byte[] bytes) throws Exception {

@@ -7,6 +7,9 @@ interface Codec<T> {
     /** Returns the JSON for the column {@code payload}. */
     String encode(T payload);
 
+    /** Throws {@link InvalidMessageException} if the payload would arrive changed. Only the test helpers ask. */
+    default void requireExact(T payload) {}
+
     /** Throws {@link InvalidPayloadException} if the body is invalid. */
     T decode(Body body);
 

@@ -25,20 +25,27 @@ public final class EventType<T> {
     private final String name;
     private final String aggregateType;
     private final Codec<T> codec;
+    private final boolean isExact;
 
     private EventType(String name, String aggregateType, Codec<T> codec) {
+        this(name, aggregateType, codec, true);
+    }
+
+    private EventType(String name, String aggregateType, Codec<T> codec, boolean isExact) {
         if (name.isEmpty() || aggregateType.isEmpty()) {
             throw new IllegalArgumentException("the event type or the aggregate type is empty: provide a name");
         }
         this.name = name;
         this.aggregateType = aggregateType;
         this.codec = codec;
+        this.isExact = isExact;
     }
 
     /**
      * Defines an event with a JSON payload. Every component of a record is required unless it is an
      * {@link Optional}. Unknown members are ignored, and no value is coerced to another type, except that a
-     * {@code BigDecimal} may be a string. A payload that would arrive changed cannot be enqueued.
+     * {@code BigDecimal} may be a string. A payload cannot be enqueued if the decoder would ignore one of its
+     * fields, or if it has a bean without properties.
      */
     public static <T> EventType<T> json(String name, String aggregateType, Class<T> payloadType) {
         return new EventType<>(name, aggregateType, new JsonCodec<>(payloadType, JsonCodec.DEFAULT_MAPPER));
@@ -77,7 +84,16 @@ public final class EventType<T> {
      * tombstone is invalid. A message with an empty payload can be delivered in a test, but not enqueued.
      */
     public EventType<Optional<T>> orTombstone() {
-        return new EventType<>(name, aggregateType, new TombstoneCodec<>(codec));
+        return new EventType<>(name, aggregateType, new TombstoneCodec<>(codec), isExact);
+    }
+
+    /**
+     * Returns the same event, with or without the test helpers' check that a payload arrives unchanged. The default is
+     * true. Pass false if the event's types round, mask or otherwise convert a value on purpose. It has no effect in
+     * production.
+     */
+    public EventType<T> exact(boolean isOn) {
+        return new EventType<>(name, aggregateType, codec, isOn);
     }
 
     /** Returns a message to enqueue. The aggregate id, such as {@code order-42}, is the unit of ordering. */
@@ -93,6 +109,10 @@ public final class EventType<T> {
     /** Returns the aggregate type, which selects the route. */
     public String aggregateType() {
         return aggregateType;
+    }
+
+    boolean isExact() {
+        return isExact;
     }
 
     Codec<T> codec() {

@@ -79,12 +79,17 @@ final class JsonCodec<T> implements Codec<T> {
     public String encode(T payload) {
         try {
             String json = mapper.writeValueAsString(payload);
-            RoundTrip.requireSame(payload, read(json), fields, REMEDY);
+            Losses.requireNone(payload, read(json), fields, new WrittenJson(payload, mapper, this::read));
             return json;
         } catch (JacksonException error) {
             throw new InvalidMessageException("a handler could not read this " + type.getSimpleName() + place(error)
                     + ": avoid NaN and infinity, and use Optional instead of null");
         }
+    }
+
+    @Override
+    public void requireExact(T payload) {
+        RoundTrip.requireSame(payload, read(encode(payload)), fields, REMEDY);
     }
 
     @Override

@@ -45,7 +45,7 @@ public final class Outbox {
      * commit soon. After any exception, roll back.
      *
      * @throws NoTransactionException if the connection is in auto-commit mode or read-only
-     * @throws InvalidMessageException if the message could never be delivered, or its payload would arrive changed
+     * @throws InvalidMessageException if the message could never be delivered, or its payload would lose a field
      * @throws LockTimeoutException if {@code lock_timeout} expires
      * @throws OutdatedSchemaException if the schema needs a migration
      */

@@ -11,7 +11,10 @@ import java.util.function.Supplier;
 import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.json.JsonMapper;
 
-/** Helpers for any test framework. They need no running program, but a role that owns the tables. */
+/**
+ * Helpers for any test framework. They need no running program, but a role that owns the tables. They throw
+ * {@link InvalidMessageException} if a message's payload would arrive changed: see {@link EventType#exact}.
+ */
 public final class OutboxTesting {
     private static final String DESCRIBE = """
             SELECT concat_ws(' ', aggregate_type, aggregate_id, event_type, payload::jsonb,
@@ -74,7 +77,7 @@ public final class OutboxTesting {
         } else {
             flushed.run();
         }
-        List<Row> rows = Arrays.stream(expected).map(Row::of).toList();
+        List<Row> rows = Arrays.stream(expected).map(Row::toTest).toList();
         List<String> wanted = describe(connection, Row.TABLE, Row.toJson(rows));
         List<String> actual = hasTransaction
                 ? describe(connection, WRITTEN.formatted(schema, IN_TESTS_TRANSACTION), lastId, start[1])
@@ -164,7 +167,7 @@ public final class OutboxTesting {
     }
 
     private static Supplier<Delivery> request(Connection tx, Inbox inbox, Message<?> message) throws SQLException {
-        Row row = Row.of(message);
+        Row row = Row.toTest(message);
         String[] request = Sql.rows(
                         tx,
                         "SELECT body, headers FROM " + inbox.schema().identifier()

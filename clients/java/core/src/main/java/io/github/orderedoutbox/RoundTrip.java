@@ -1,6 +1,5 @@
 package io.github.orderedoutbox;
 
-import java.lang.reflect.Array;
 import java.lang.reflect.Field;
 import java.math.BigDecimal;
 import java.sql.Timestamp;
@@ -8,21 +7,16 @@ import java.time.Instant;
 import java.time.OffsetDateTime;
 import java.time.ZonedDateTime;
 import java.time.temporal.Temporal;
-import java.util.ArrayList;
 import java.util.Calendar;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.Date;
 import java.util.IdentityHashMap;
-import java.util.LinkedHashMap;
-import java.util.LinkedList;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
-import java.util.function.Predicate;
-import java.util.stream.IntStream;
 import tools.jackson.core.JacksonException;
 import tools.jackson.databind.JsonNode;
 import tools.jackson.databind.exc.InvalidTypeIdException;
@@ -38,20 +32,35 @@ final class RoundTrip {
 
     private final JsonMapper mapper;
     private final PayloadFields fields;
+    private final Elements elements;
     // Back references form cycles.
     private final Set<Object> ancestors = Collections.newSetFromMap(new IdentityHashMap<>());
 
     private RoundTrip(PayloadFields fields) {
         this.mapper = fields.mapper();
         this.fields = fields;
+        this.elements = new Elements(mapper, this::difference);
     }
 
     /** Throws {@link InvalidMessageException}, which names the first field that differs, but not its value. */
     static void requireSame(Object sent, Object read, PayloadFields fields, String remedy) {
         new RoundTrip(fields).difference(sent, read).ifPresent(path -> {
-            throw new InvalidMessageException("this " + sent.getClass().getSimpleName() + " would arrive changed"
-                    + path.replaceFirst("^\\.", " at ") + ": " + remedy);
+            throw changed(sent, path, remedy + ". If the change is intended, define the event with exact(false)");
         });
+    }
+
+    static boolean differ(Object sent, Object read, PayloadFields fields) {
+        return new RoundTrip(fields).difference(sent, read).isPresent();
+    }
+
+    static InvalidMessageException changed(Object payload, String path, String remedy) {
+        return new InvalidMessageException("this " + typeOf(payload).getSimpleName() + " would arrive changed"
+                + path.replaceFirst("^\\.", " at ") + ": " + remedy);
+    }
+
+    /** An anonymous subclass only initializes its superclass. */
+    static Class<?> typeOf(Object value) {
+        return value.getClass().isAnonymousClass() ? value.getClass().getSuperclass() : value.getClass();
     }
 
     private Optional<String> difference(Object original, Object copy) {
@@ -75,14 +84,13 @@ final class RoundTrip {
         } else if (sent instanceof Number && read instanceof Number) {
             return ofNumbers(sent, read);
         } else if (sent instanceof Map<?, ?> left && read instanceof Map<?, ?> right) {
-            return ofMaps(left, right);
-        } else if (isSequence(sent) && isSequence(read)) {
-            return ofSequences(items(sent), items(read), read instanceof Collection && !(read instanceof List));
+            return elements.ofMaps(left, right);
+        } else if (Elements.areSequences(sent, read)) {
+            return Elements.size(sent) == Elements.size(read) ? elements.ofSequences(sent, read) : HERE;
         } else if (sent instanceof JsonNode && read instanceof JsonNode) {
             return difference(mapper.convertValue(sent, Object.class), mapper.convertValue(read, Object.class));
         }
-        // An anonymous subclass only initializes its superclass.
-        Class<?> type = sent.getClass().isAnonymousClass() ? sent.getClass().getSuperclass() : sent.getClass();
+        Class<?> type = typeOf(sent);
         if (type != read.getClass()) {
             return isPlainJson(read) ? ofUntyped(sent, read, type) : HERE;
         } else if (sent instanceof Enum || withoutZone(sent) instanceof Instant || sent instanceof Temporal) {
@@ -98,42 +106,6 @@ final class RoundTrip {
         } catch (NumberFormatException noDecimal) {
             return sameIf(sent.toString().equals(read.toString()));
         }
-    }
-
-    /** The keys of a map are data, so they are hidden. */
-    private Optional<String> ofMaps(Map<?, ?> sent, Map<?, ?> read) {
-        var rest = new LinkedHashMap<Object, Object>(read);
-        for (var entry : sent.entrySet()) {
-            Optional<String> found = rest.containsKey(entry.getKey())
-                    ? difference(entry.getValue(), rest.remove(entry.getKey()))
-                    : sameIf(removeFirst(
-                            rest.entrySet(),
-                            other -> difference(entry.getKey(), other.getKey()).isEmpty()
-                                    && difference(entry.getValue(), other.getValue())
-                                            .isEmpty()));
-            if (found.isPresent()) {
-                return found.map(path -> ".*" + path);
-            }
-        }
-        return SAME;
-    }
-
-    private Optional<String> ofSequences(List<?> sent, List<?> read, boolean isUnordered) {
-        if (sent.size() != read.size()) {
-            return HERE;
-        }
-        var rest = new LinkedList<Object>(read);
-        for (Object item : sent) {
-            if (isUnordered
-                    && removeFirst(rest, other -> difference(item, other).isEmpty())) {
-                continue;
-            }
-            Optional<String> found = difference(item, rest.removeFirst());
-            if (found.isPresent()) {
-                return found.map(path -> ".*" + path);
-            }
-        }
-        return SAME;
     }
 
     private Optional<String> ofFields(Object sent, Object read, List<Field> state) {
@@ -172,7 +144,7 @@ final class RoundTrip {
         }
     }
 
-    private static Object unwrap(Object value) {
+    static Object unwrap(Object value) {
         return value instanceof Optional<?> optional ? unwrap(optional.orElse(null)) : value;
     }
 
@@ -199,28 +171,6 @@ final class RoundTrip {
                 || value instanceof Boolean
                 || value instanceof Map
                 || value instanceof List;
-    }
-
-    private static boolean isSequence(Object value) {
-        return value instanceof Collection || value.getClass().isArray();
-    }
-
-    private static List<?> items(Object sequence) {
-        return sequence instanceof Collection<?> collection
-                ? new ArrayList<>(collection)
-                : IntStream.range(0, Array.getLength(sequence))
-                        .mapToObj(index -> Array.get(sequence, index))
-                        .toList();
-    }
-
-    private static <T> boolean removeFirst(Collection<T> items, Predicate<T> condition) {
-        for (var iterator = items.iterator(); iterator.hasNext(); ) {
-            if (condition.test(iterator.next())) {
-                iterator.remove();
-                return true;
-            }
-        }
-        return false;
     }
 
     private static Optional<String> sameIf(boolean condition) {

@@ -37,7 +37,11 @@ record Row(
         }
     }
 
-    static <T> Row of(Message<T> message) {
+    /** For the test helpers, which also check that the payload arrives unchanged. */
+    static <T> Row toTest(Message<T> message) {
+        if (message.type().isExact()) {
+            message.type().codec().requireExact(message.payload());
+        }
         return of(message, (headers, content) -> headers);
     }
 

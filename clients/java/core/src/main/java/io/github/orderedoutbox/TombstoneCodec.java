@@ -11,6 +11,11 @@ record TombstoneCodec<T>(Codec<T> other) implements Codec<Optional<T>> {
     }
 
     @Override
+    public void requireExact(Optional<T> payload) {
+        payload.ifPresent(other::requireExact);
+    }
+
+    @Override
     public Optional<T> decode(Body body) {
         return body instanceof Body.Tombstone ? Optional.empty() : Optional.of(other.decode(body));
     }
