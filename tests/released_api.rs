@@ -55,6 +55,8 @@ macro_rules! members {
 mod v0_3;
 #[path = "released_api/v0_4.rs"]
 mod v0_4;
+#[path = "released_api/v0_5.rs"]
+mod v0_5;
 
 #[path = "released_api/deprecated.rs"]
 mod deprecated;
