@@ -253,14 +253,16 @@ def test_each_message_has_its_own_cause_and_trace(system, scenario, batch):
     traces = [new_trace(), {}, new_trace()]
     query = """SELECT c.producer_id::text, o.headers - 'outbox-cause' AS headers
                FROM messages.outbox AS o LEFT JOIN messages.outbox_cause AS c ON c.message_id = o.id
-               WHERE o.aggregate_id = %s ORDER BY o.id"""
+               WHERE o.aggregate_id = ANY (%s) ORDER BY o.id"""
 
     @scenario
-    def _(a, _):
-        envelopes = [scripted(a, "enqueue", trace) for trace in traces]
+    def _(a, b):
+        # In one aggregate, what the first function enqueues could arrive before the third message.
+        accounts = [a, b, Aggregate(system)]
+        envelopes = [scripted(account, "enqueue", trace) for account, trace in zip(accounts, traces, strict=True)]
         assert statuses(batch(*envelopes)) == [204] * 3
         causes = [json.loads(envelope)["id"] for envelope in envelopes]
-        assert system.rows(query, a.id) == list(zip(causes, traces, strict=True))
+        assert system.rows(query, [account.id for account in accounts]) == list(zip(causes, traces, strict=True))
 
 
 def send_backlog(system, backlog):
