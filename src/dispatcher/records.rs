@@ -201,7 +201,9 @@ fn classify(outcome: &Outcome) -> Option<Response> {
     match outcome {
         Outcome::Published { .. } => Some(Response::Success),
         Outcome::Permanent { .. } => Some(Response::Refusal),
-        Outcome::Defer { .. } if outcome.is_invalid_payload() => Some(Response::Refusal),
+        Outcome::Defer { .. } if outcome.is_invalid_payload() || outcome.is_marked_deferral() => {
+            Some(Response::Refusal)
+        }
         Outcome::Defer { .. } | Outcome::Unavailable { trouble: Trouble::Throttled, .. } => Some(Response::Conflict),
         Outcome::TimedOut { .. } => Some(Response::Timeout),
         Outcome::Unavailable { trouble: Trouble::Internal, error } => {

@@ -138,7 +138,7 @@ pub(crate) enum Response {
     Unrecorded,
     /// The handler's own failure.
     Refusal,
-    /// A refusal that another running request can explain: 409 or 429.
+    /// A refusal that another running request can explain: an unmarked 409, or 429.
     Conflict,
     /// There was no response, and the request may still be running.
     Timeout,

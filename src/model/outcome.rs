@@ -36,6 +36,9 @@ pub(crate) const INVALID_PAYLOAD: &str = "InvalidPayload";
 /// Follows a status that gateways also use, if this response cannot stand for a lost one.
 pub(crate) const DELIBERATE: &str = " with Retry-After";
 
+/// Follows the status of a handler that waited in vain for a database connection.
+pub(crate) const NO_CONNECTION: &str = " for lack of a database connection";
+
 /// The kind of a destination failure. Also used as a metric label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Trouble {
@@ -167,6 +170,12 @@ impl Outcome {
     /// See [`INVALID_PAYLOAD`].
     pub(crate) fn is_invalid_payload(&self) -> bool {
         matches!(self, Self::Defer { reason, .. } if reason.starts_with(INVALID_PAYLOAD))
+    }
+
+    /// Whether the handler's function chose to defer the message. An unmarked 409 may instead come
+    /// from a request that waited for another one.
+    pub(crate) fn is_marked_deferral(&self) -> bool {
+        matches!(self, Self::Defer { reason, .. } if reason.starts_with(NOT_READY))
     }
 
     /// The outcome's name in metrics and logs.

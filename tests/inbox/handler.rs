@@ -157,10 +157,11 @@ async fn handle(pool: PgPool, state: Arc<Mutex<State>>, event: Value) -> sqlx::R
     Ok(respond(status))
 }
 
-/// 1503 is a 503 with `Retry-After`.
+/// 1409 is a marked deferral, and 1503 a 503 with `Retry-After`.
 fn respond(status: u16) -> Response {
     let header = match status {
         422 => ("Outbox-Failure", "permanent"),
+        1409 => ("Outbox-Failure", "deferred"),
         1503 => ("Retry-After", "0"),
         _ => ("Server", "test"),
     };

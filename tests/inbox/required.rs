@@ -57,6 +57,27 @@ async fn a_refusal_after_an_outage_is_a_gate() {
     ledger.reaches(&["dead"]).await;
 }
 
+/// The timeout may be that of a batch in which the message was never started.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_timeout_does_not_excuse_a_marked_deferral_with_a_record() {
+    let ledger = ledger().await;
+    ledger.script(1, Act::Fail(504));
+    ledger.script(1, Act::RecordAndFail(1409));
+    ledger.receive("a", &[1, 2]).await;
+    ledger.reaches(&["dead", "pending"]).await;
+    assert_eq!(ledger.inbox.error_codes().await, ["RefusedButRecorded", ""]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_marked_deferral_does_not_gate_what_an_earlier_request_applied() {
+    let ledger = ledger().await;
+    ledger.script(1, Act::BookAndFail(504));
+    ledger.script(1, Act::Fail(1409));
+    ledger.receive("a", &[1, 2]).await;
+    ledger.reaches(&["done", "done"]).await;
+    assert_eq!((ledger.entries().await, ledger.contradictions()), (vec![1, 2], vec![]));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plain_retry_rejects_a_refused_message() {
     let ledger = refused(422).await;

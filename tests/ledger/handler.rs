@@ -71,21 +71,13 @@ type End = (Point, Response);
 impl Request {
     async fn handle(&self, events: &[Event]) -> Vec<Option<Response>> {
         let mut responses = Vec::new();
-        for run in events.chunk_by(|one, next| one.data.account == next.data.account) {
-            let (first, mut started) = (responses.len(), Vec::new());
-            let failure = self.transact(run, first == 0, &mut started).await.unwrap_or_else(|it| Some(failure(&it)));
-            let is_mistaken = matches!(failure, Some((Point::Mistaken, _)));
-            let ends: Vec<_> = match failure {
-                Some(end) => (1..started.len()).map(|_| None).chain([Some(end)]).collect(),
-                None => started.iter().map(|point| Some((*point, StatusCode::NO_CONTENT.into_response()))).collect(),
-            };
-            for (event, end) in run.iter().zip(ends) {
-                self.tap.pass(end.as_ref().map_or(Point::RolledBack, |(point, _)| *point), event.data).await;
-                responses.push(end.map(|(_, response)| response));
-            }
-            responses.resize_with(first + run.len(), || None);
-            // A stall of a later message would take the response that reveals a mistake.
-            if is_mistaken || self.started.elapsed() > TIME_LIMIT {
+        for (place, event) in events.iter().enumerate() {
+            let is_in_run = place > 0 && events[place - 1].data.account == event.data.account;
+            let (point, response) = self.transact(event, is_in_run).await.unwrap_or_else(|error| failure(&error));
+            self.tap.pass(point, event.data).await;
+            let has_failed = response.status() != StatusCode::NO_CONTENT;
+            responses.push(Some(response));
+            if has_failed || self.started.elapsed() > TIME_LIMIT {
                 break;
             }
         }
@@ -93,38 +85,27 @@ impl Request {
         responses
     }
 
-    /// Applies a run in one transaction. `Some` is the failure of the last message that was started.
-    async fn transact(&self, run: &[Event], may_err: bool, started: &mut Vec<Point>) -> sqlx::Result<Option<End>> {
-        let (Self { pool, tap, .. }, mut open) = (self, None);
-        for (place, Event { idempotencykey: key, data }) in run.iter().enumerate() {
-            started.push(Point::Fenced);
-            if place > 0 && !tap.pass(Point::Joined, *data).await || !tap.pass(Point::Requested, *data).await {
-                let marker = [("Outbox-Failure", "permanent")];
-                let rejection = (StatusCode::UNPROCESSABLE_ENTITY, marker, "injected rejection");
-                return Ok(Some((Point::Rejected, rejection.into_response())));
-            }
-            if may_err
-                && place == 0
-                && let Some(mistake) = tap.mistake(*data).await
-                && let Some(response) = mistake.make(pool, key, *data, self.started).await?
-            {
-                return Ok(Some((Point::Mistaken, response)));
-            }
-            let tx = match &mut open {
-                Some(tx) => tx,
-                None => open.insert(pool.begin().await?),
-            };
-            if sqlx::query_scalar("SELECT billing.outbox_apply($1)").bind(key).fetch_one(&mut **tx).await? {
-                // The row gets its position after a stall, so the ledger shows whatever overtook it.
-                tap.pass(Point::Applying, *data).await;
-                data.insert(tx).await?;
-                started[place] = Point::Committed;
-            }
-            if self.started.elapsed() > TIME_LIMIT {
-                break;
-            }
+    async fn transact(&self, Event { idempotencykey: key, data }: &Event, is_in_run: bool) -> sqlx::Result<End> {
+        let Self { pool, tap, started } = self;
+        if is_in_run && !tap.pass(Point::Joined, *data).await || !tap.pass(Point::Requested, *data).await {
+            let marker = [("Outbox-Failure", "permanent")];
+            let rejection = (StatusCode::UNPROCESSABLE_ENTITY, marker, "injected rejection");
+            return Ok((Point::Rejected, rejection.into_response()));
         }
-        open.expect("a run has a message").commit().await.map(|()| None)
+        if let Some(mistake) = tap.mistake(*data).await
+            && let Some(response) = mistake.make(pool, key, *data, *started).await?
+        {
+            return Ok((Point::Mistaken, response));
+        }
+        let mut tx = pool.begin().await?;
+        let is_new = sqlx::query_scalar("SELECT billing.outbox_apply($1)").bind(key).fetch_one(&mut *tx).await?;
+        if is_new {
+            // The row gets its position after a stall, so the ledger shows whatever overtook it.
+            tap.pass(Point::Applying, *data).await;
+            data.insert(&mut tx).await?;
+        }
+        tx.commit().await?;
+        Ok((if is_new { Point::Committed } else { Point::Fenced }, StatusCode::NO_CONTENT.into_response()))
     }
 }
 

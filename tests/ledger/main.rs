@@ -120,8 +120,7 @@ async fn the_ledger_survives_chaos() {
         received.iter().max().unwrap_or(&0),
         fenced.iter().sum::<usize>(),
     );
-    let [joined, undone] = [Point::Joined, Point::RolledBack].map(|point| system.tap.counts(point).len());
-    println!("{joined} messages joined their predecessor's transaction, {undone} were rolled back for another");
+    println!("{} messages followed their predecessor in one request", system.tap.counts(Point::Joined).len());
     println!("{} committed, {} applied: {findings}, {dead_letters} dead letters", produced.len(), applied.len());
     run.assert_none(&violations);
 }

@@ -34,7 +34,7 @@ pub(crate) enum Mistake {
     FailsAfterCommit,
     /// A permanent 422 is returned, not raised: Django's `ATOMIC_REQUESTS` and a `with` block commit.
     RecordsAndRejects,
-    /// The same with 409.
+    /// The same with a deferral.
     RecordsAndDefers,
     /// Spring's `@Transactional` commits after a checked exception.
     RecordsAndFails,
@@ -66,14 +66,15 @@ impl Mistake {
             _ => {}
         }
         let mut tx = pool.begin().await?;
-        // After an expired lease or a timeout, an earlier request may be running, and gets the benefit of
-        // the doubt. That includes a batch in which the handler has never started this message.
-        let apply = "SELECT billing.outbox_apply($1), (
-                         SELECT lease_expired_at IS NULL AND NOT EXISTS (
-                             SELECT FROM billing.outbox_response AS s WHERE (s.message_id, s.kind) = (o.id, 'timeout'))
-                         FROM billing.outbox AS o WHERE id = split_part($1, '-', 2)::bigint)";
-        let (is_new, is_alone): (bool, bool) = sqlx::query_as(apply).bind(key).fetch_one(&mut *tx).await?;
-        if !is_new || self.loses_effect() && (!is_alone || started.elapsed() > PROMPTLY) {
+        // After an expired lease, an earlier request may be running, and gets the benefit of the doubt.
+        // After a timeout, so does a transaction that is still open. No package responds before its end.
+        let apply = "SELECT billing.outbox_apply($1), lease_expired_at IS NULL, EXISTS (
+                         SELECT FROM billing.outbox_response AS s WHERE (s.message_id, s.kind) = (o.id, 'timeout'))
+                     FROM billing.outbox AS o WHERE id = split_part($1, '-', 2)::bigint";
+        let (is_new, is_alone, has_timed_out): (bool, bool, bool) =
+            sqlx::query_as(apply).bind(key).fetch_one(&mut *tx).await?;
+        let is_undetectable = !is_alone || has_timed_out && self == Self::FailsAndRecordsLate;
+        if !is_new || self.loses_effect() && (is_undetectable || started.elapsed() > PROMPTLY) {
             tx.rollback().await?;
             return Ok(None);
         }
@@ -95,7 +96,7 @@ impl Mistake {
             Self::RecordsAndRejects => {
                 (StatusCode::UNPROCESSABLE_ENTITY, [("Outbox-Failure", "permanent")]).into_response()
             }
-            Self::RecordsAndDefers => StatusCode::CONFLICT.into_response(),
+            Self::RecordsAndDefers => (StatusCode::CONFLICT, [("Outbox-Failure", "deferred")]).into_response(),
             Self::FailsAfterCommit | Self::RecordsAndFails | Self::FailsAndRecordsLate => {
                 StatusCode::INTERNAL_SERVER_ERROR.into_response()
             }

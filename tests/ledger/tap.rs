@@ -28,7 +28,7 @@ pub(crate) enum Point {
     Received,
     /// The receiver has stored it, and the queue has not seen the delete yet.
     Deleting,
-    /// It is next in a transaction that has handled its predecessor.
+    /// It is next in a request that has handled its predecessor.
     Joined,
     /// The handler has not called `outbox_apply` yet.
     Requested,
@@ -44,8 +44,6 @@ pub(crate) enum Point {
     Failed,
     /// The handler was told to reject it.
     Rejected,
-    /// A later message of its transaction failed.
-    RolledBack,
 }
 
 #[derive(Default)]
