@@ -86,8 +86,11 @@ struct Webhook {
 }
 
 impl Webhook {
-    fn suspend_batches(&self, status: Option<StatusCode>) {
-        lock(&self.announcement).suspend(Instant::now());
+    /// Notes a batch without results. `None`: it got no response.
+    fn refused_batch(&self, status: Option<StatusCode>) {
+        if !lock(&self.announcement).refuse(Instant::now()) {
+            return;
+        }
         repeated!(
             REFUSED_BATCH,
             warn,
@@ -135,7 +138,8 @@ impl WebhookPublisher {
     async fn post(&self, webhook: &Webhook, messages: &[Message]) -> Vec<Outcome> {
         let Shared { config, source, timeout, .. } = &*self.0;
         let Webhook { endpoint, pool, paused_until, announcement } = webhook;
-        let (is_batch, for_all) = (messages.len() != 1, |outcome| vec![outcome; messages.len()]);
+        let is_batch = messages.len() != 1;
+        let for_all = |outcome| vec![outcome; messages.len()];
         let deadline = Instant::now() + timeout.saturating_sub(TIMEOUT_MARGIN.min(*timeout / 10));
         let (secrets, fixed) = config.credentials(endpoint).await;
         let request = match messages {
@@ -152,8 +156,8 @@ impl WebhookPublisher {
         }
         headers.extend(fixed.to_map());
         let lost = |outcome| {
-            if is_batch && lock(announcement).lose() {
-                webhook.suspend_batches(None);
+            if is_batch {
+                webhook.refused_batch(None);
             }
             for_all(outcome)
         };
@@ -163,15 +167,15 @@ impl WebhookPublisher {
             Ok(Ok(reply)) => response::read(reply, is_batch, deadline).await,
             Ok(Err(error)) => return lost(client::outcome(endpoint, error)),
             Err(_) => {
-                let (timeout, via) = (humantime::format_duration(*timeout), endpoint.via());
-                let error =
-                    format!("no response within {timeout}{via}: check the handler, or raise the publish timeout");
+                let error = format!(
+                    "no response within {}{}: check the handler and its connection pool; a longer publish \
+                     timeout helps only if one message needs that long",
+                    humantime::format_duration(*timeout),
+                    endpoint.via()
+                );
                 return for_all(Outcome::TimedOut { error });
             }
         };
-        if config.format == Format::CloudEvents {
-            lock(announcement).update(&head, is_batch);
-        }
         let judge = |head: &Head, body: &[u8]| {
             if head.status.is_success() {
                 return Outcome::published();
@@ -185,14 +189,23 @@ impl WebhookPublisher {
         };
         let outcome = judge(&head, &body);
         if !is_batch {
+            if outcome.is_published() && config.format == Format::CloudEvents {
+                lock(announcement).update(&head, false);
+            }
             return vec![outcome];
         } else if response::is_lost(&head) {
             return lost(outcome);
+        } else if response::is_throttling(&head) {
+            // A gateway counts requests, so the others stay together. The first one shows the error.
+            let mut outcomes = for_all(Outcome::Untried);
+            outcomes[0] = outcome;
+            return outcomes;
         }
         let Some(results) = batch::results(&head, &body, messages.len()) else {
-            webhook.suspend_batches(Some(head.status));
+            webhook.refused_batch(Some(head.status));
             return for_all(Outcome::Untried);
         };
+        lock(announcement).update(&head, true);
         results
             .iter()
             .map(|it| it.as_ref().map_or(Outcome::Untried, |(head, body)| judge(head, body.as_bytes())))

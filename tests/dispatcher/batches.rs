@@ -146,7 +146,22 @@ async fn a_response_without_results_acknowledges_nothing() {
     ];
     for reply in replies {
         let (batch, later) = Delivery::after_one(reply).await;
-        assert_eq!(later, singly(batch[0]..=MESSAGES));
+        assert_eq!(later[0], [batch[0]]);
+        assert_eq!(later.concat(), (batch[0]..=MESSAGES).collect::<Vec<_>>());
+    }
+}
+
+#[tokio::test]
+async fn throttling_leaves_batches_on() {
+    let replies: [fn() -> Reply; 2] = [|| Reply::status(429), || Reply::status(503).header("retry-after", "0")];
+    for reply in replies {
+        let mut throttled = 0;
+        let script = move |ids: &[i64]| {
+            throttled += u32::from(ids.len() > 1);
+            if ids.len() > 1 && throttled <= 3 { reply() } else { applied(ids) }
+        };
+        let requests = Delivery::start(Format::CloudEvents, script).await.finish().await;
+        assert!(requests.iter().filter(|request| ids(request).len() > 1).count() > 3);
     }
 }
 
@@ -160,8 +175,11 @@ async fn a_lost_response_is_retried_singly() {
 }
 
 #[tokio::test]
-async fn batches_end_if_a_proxy_drops_each() {
-    let script = |ids: &[i64]| if ids.len() > 1 { Reply::disconnect() } else { applied(ids) };
-    let requests = Delivery::start(Format::CloudEvents, script).await.finish().await;
-    assert_eq!(requests.iter().filter(|request| ids(request).len() > 1).count(), 3);
+async fn batches_end_if_each_is_dropped_or_refused() {
+    let replies: [fn() -> Reply; 3] = [Reply::disconnect, || Reply::status(415), || announcing(204)];
+    for reply in replies {
+        let script = move |ids: &[i64]| if ids.len() > 1 { reply() } else { applied(ids) };
+        let requests = Delivery::start(Format::CloudEvents, script).await.finish().await;
+        assert_eq!(requests.iter().filter(|request| ids(request).len() > 1).count(), 3);
+    }
 }

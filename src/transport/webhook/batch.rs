@@ -12,20 +12,20 @@ use tokio::time::Instant;
 
 use super::response::{Head, header};
 
-/// After a refused batch, a webhook gets single messages for this long. An older instance or a proxy
-/// may refuse what other instances announce.
+/// While batches are refused, a webhook gets single messages for this long.
 const SUSPENSION: Duration = Duration::from_mins(1);
 
-/// After this many batches without a response, with a success before each, something drops batches.
-const MAX_LOST: u32 = 3;
+/// After this many batches without results, with a success before each, something refuses batches. An
+/// older instance or a proxy may refuse what other instances announce.
+const MAX_REFUSALS: u32 = 3;
 
 /// How many messages a webhook takes in one request.
 #[derive(Debug, Default)]
 pub(super) struct Announcement {
     max_messages: Option<usize>,
     suspended_until: Option<Instant>,
-    /// Since the last batch that had a response.
-    lost: u32,
+    /// Since the last batch that had results.
+    refusals: u32,
     has_succeeded_since: bool,
 }
 
@@ -34,27 +34,25 @@ impl Announcement {
         self.max_messages.filter(|_| self.suspended_until.is_none_or(|until| now >= until)).unwrap_or(1).max(1)
     }
 
-    /// Only a success counts, since an error may be a proxy's.
+    /// Notes a single message's success, or the results of a batch. An error may be a proxy's.
     pub(super) fn update(&mut self, response: &Head, is_batch: bool) {
-        if response.status.is_success() {
-            self.max_messages = header(response, "outbox-batch").and_then(|value| value.parse().ok());
-            self.has_succeeded_since = true;
-            if is_batch {
-                self.lost = 0;
-            }
+        self.max_messages = header(response, "outbox-batch").and_then(|value| value.parse().ok());
+        self.has_succeeded_since = true;
+        if is_batch {
+            self.refusals = 0;
         }
     }
 
-    /// Notes a batch without a response, and returns whether that amounts to a refusal. An outage takes
+    /// Notes a batch without results, and returns whether batches are now suspended. An outage takes
     /// single messages too, so it counts once.
-    pub(super) fn lose(&mut self) -> bool {
-        self.lost += u32::from(std::mem::take(&mut self.has_succeeded_since));
-        self.lost >= MAX_LOST
-    }
-
-    pub(super) fn suspend(&mut self, now: Instant) {
-        self.lost = 0;
-        self.suspended_until = Some(now + SUSPENSION);
+    pub(super) fn refuse(&mut self, now: Instant) -> bool {
+        self.refusals += u32::from(std::mem::take(&mut self.has_succeeded_since));
+        let is_suspended = self.refusals >= MAX_REFUSALS;
+        if is_suspended {
+            self.refusals = 0;
+            self.suspended_until = Some(now + SUSPENSION);
+        }
+        is_suspended
     }
 }
 
@@ -100,9 +98,10 @@ mod tests {
 
     #[test]
     fn a_suspension_ends_after_a_minute() {
-        let (mut announcement, now) =
-            (Announcement { max_messages: Some(7), ..Announcement::default() }, Instant::now());
-        announcement.suspend(now);
+        let now = Instant::now();
+        let mut announcement =
+            Announcement { max_messages: Some(7), refusals: 2, has_succeeded_since: true, suspended_until: None };
+        assert!(announcement.refuse(now));
         assert_eq!([59, 60].map(|seconds| announcement.max_messages(now + Duration::from_secs(seconds))), [1, 7]);
     }
 }

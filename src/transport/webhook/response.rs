@@ -9,7 +9,9 @@ use reqwest::{Response, StatusCode};
 use tokio::time::{Instant, timeout_at};
 
 use super::endpoint::Endpoint;
-use crate::model::outcome::{DELIBERATE, INVALID_PAYLOAD, MIN_DEFER, NOT_READY, Outcome, RESPONSE, Trouble};
+use crate::model::outcome::{
+    DELIBERATE, INVALID_PAYLOAD, MIN_DEFER, NO_CONNECTION, NOT_READY, Outcome, RESPONSE, Trouble,
+};
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 const MAX_RESULTS_BYTES: usize = 4 << 20;
@@ -51,12 +53,23 @@ pub(super) fn is_lost(response: &Head) -> bool {
     is_of_a_gateway && header(response, "outbox-failure").is_none()
 }
 
+/// Whether the response asks for fewer requests, whatever they contain.
+pub(super) fn is_throttling(response: &Head) -> bool {
+    let is_deliberate = match response.status.as_u16() {
+        429 => true,
+        503 => header(response, "retry-after").is_some(),
+        _ => false,
+    };
+    is_deliberate && header(response, "outbox-failure").is_none()
+}
+
 /// The outcome of a status other than 2xx. The dispatcher then decides whose fault it is (P7).
 pub(super) fn failure(endpoint: &Endpoint, response: &Head, excerpt: &str, now: SystemTime) -> Outcome {
     let code = response.status.as_u16();
     let reason = response.status.canonical_reason().map(|reason| format!(" {reason}")).unwrap_or_default();
     let remark = match code {
         300..=399 => " (not followed: use the final URL)",
+        503 if is_marked(response, "no-connection") => NO_CONNECTION,
         503 if header(response, "retry-after").is_some() => DELIBERATE,
         _ => "",
     };
