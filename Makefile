@@ -235,6 +235,14 @@ bench-handler: up ## Compare the way to a handler with pg-boss and River [QUICK=
 	@$(if $(PROGRAM),,cargo build --release --bin outbox)
 	@$(WITH_SERVICES) exec benches/peers/handler/run "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
 
+.PHONY: bench-capacity
+bench-capacity: up ## Compare the adaptive concurrency with fixed ones [PARTS=1s POOLS=4 DISPATCHERS=1 ROUNDS= PROGRAM=]
+	@benches/peers/install
+	@$(MAKE) --silent -C clients/typescript dist/.built
+	@$(if $(PROGRAM),,cargo build --release --bin outbox)
+	@$(WITH_SERVICES) PATH="$(CURDIR)/benches/peers/node_modules/.bin:$$PATH" \
+		node benches/peers/capacity/main.mjs "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
+
 .PHONY: bench-consumer
 bench-consumer: up ## Measure a consumer's deduplication cost per message
 	@$(WITH_SERVICES) benches/consumer.py
@@ -329,9 +337,12 @@ check-semver: ## Check that the API is compatible with the latest release [BASEL
 	@cargo semver-checks --package ordered-outbox --all-features --baseline-rev $(BASELINE) --release-type minor
 
 .PHONY: check-upgrade
-check-upgrade: up ## Upgrade each released program under load, roll back, and upgrade again
+check-upgrade: up ## Upgrade each released program under load, and run released tests on the packages [CLIENTS=]
 	@cargo build --all-features --bin outbox --test project
 	@$(WITH_SERVICES) .ci/upgrade
+	@$(WITH_SERVICES) for client in $(CLIENTS); do \
+		$(MAKE) --no-print-directory -C clients/$$client check-upgrade PROGRAM="$(abspath target/debug/outbox)" || exit; \
+	done
 
 .PHONY: check-resend
 check-resend: up ## Check that a resend waits out SQS's five-minute deduplication window

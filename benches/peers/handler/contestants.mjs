@@ -85,8 +85,7 @@ export const ours = (path) => async (rig) => {
   await inbox.run('migrate', '--inbox', '--require-apply')
   const worker = await startWorker(rig, 'ours', { WEBHOOK_SECRET: secret })
   outbox.start('run', '--queue-url=inbox:inbox')
-  // As the manual recommends: one request for each of the handler's connections.
-  inbox.start('run', '--concurrency=10', `--webhook=${worker.address}`, `--webhook-secret-file=${join(folder, 'secret')}`)
+  inbox.start('run', `--webhook=${worker.address}`, `--webhook-secret-file=${join(folder, 'secret')}`)
   rig.defer(() => Promise.all([outbox.stop(), inbox.stop()]))
   const enqueue = `SELECT outbox_enqueue('order', id, 'OrderChanged', payload)
     FROM unnest($1::text[], $2::jsonb[]) AS event (id, payload)`
