@@ -208,7 +208,7 @@ impl<P: Publisher> Dispatcher<P> {
             tasks.repeat(Purger::new(store.clone(), retention), &stop);
         }
         // Requests in flight need these two during the shutdown as well.
-        tasks.repeat(Renewer::new(Arc::clone(&routes)), &CancellationToken::new());
+        tasks.repeat(Renewer::new(Arc::clone(&routes), Arc::clone(&destinations)), &CancellationToken::new());
         tasks.start("record reader", |pulse| reader.run(store.clone(), pulse));
 
         let capacity = Capacity::new(config.batch_size, config.batch_bytes);

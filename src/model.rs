@@ -1,6 +1,7 @@
 //! Types and rules without I/O, shared by the store, the dispatcher and the publishers.
 
 pub mod backoff;
+pub(crate) mod bottleneck;
 pub(crate) mod cause;
 pub mod check;
 pub mod config;

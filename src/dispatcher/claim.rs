@@ -81,7 +81,7 @@ fn record_metrics(messages: &[Message], ended: bool, sent: Instant) {
 }
 
 /// What the claimer remembers between statements.
-struct State {
+struct ClaimerState {
     polling: Polling,
     cursor: Cursor,
     /// The types of full destinations that `cursor` excludes, and the cursors for other such sets.
@@ -100,7 +100,7 @@ struct State {
     sleep_failed: Repeated,
 }
 
-impl State {
+impl ClaimerState {
     /// A slow destination is full after every claim. A single cursor would rewind each time that it has
     /// room again, and never reach the messages behind its backlog.
     fn switch_cursor(&mut self, full: &TypeSet, rows: u32) {
@@ -119,7 +119,7 @@ impl State {
 impl Claimer {
     /// Returns how many messages were claimed. Dropping `lanes` then ends the publish stage.
     pub(super) async fn run(mut self, stop: CancellationToken) -> u64 {
-        let mut state = State {
+        let mut state = ClaimerState {
             polling: Polling::new(self.drain),
             cursor: Cursor::new(self.capacity.claim_rows(), Instant::now()),
             excluded: TypeSet::default(),
@@ -141,7 +141,9 @@ impl Claimer {
         while let Some(room) = self.room(&stop).await {
             let started = Instant::now();
             // Not cancelled by `stop`, which could leave messages leased and unknown.
-            match self.step(room, &mut state, &stop).await {
+            let next = self.step(room, &mut state, &stop).await;
+            state.limiter.set_claiming(matches!(next, Ok(Next::Scan | Next::Rewind) | Err(_)));
+            match next {
                 Ok(Next::Scan) => {}
                 Ok(Next::Rewind) => state.cursor.rewind(),
                 Ok(Next::End) => break,
@@ -173,11 +175,17 @@ impl Claimer {
     }
 
     /// Claims or extends once, or waits until routes and breakers allow it.
-    async fn step(&mut self, room: Room, state: &mut State, stop: &CancellationToken) -> Result<Next, StoreError> {
+    async fn step(
+        &mut self,
+        room: Room,
+        state: &mut ClaimerState,
+        stop: &CancellationToken,
+    ) -> Result<Next, StoreError> {
         let permit = self.routes.permit().await?;
         let Some(in_conflict) = &permit.except else {
             self.pulse.report(None);
             self.session.rest();
+            state.limiter.set_claiming(false);
             self.wait(stop, self.wakeup.wait_until(permit.until)).await;
             return Ok(Next::Scan);
         };
@@ -188,6 +196,7 @@ impl Claimer {
                 return Ok(Next::Scan);
             }
         };
+        state.limiter.set_claiming(true);
         let budget = state.limiter.budget(&self.config);
         if budget.full.is_all() {
             self.wait(stop, self.wakeup.pause(self.config.poll_interval)).await;
@@ -225,7 +234,7 @@ impl Claimer {
         budget: &Budget,
         room: Room,
         permit: &Permit,
-        state: &mut State,
+        state: &mut ClaimerState,
     ) -> Result<(Vec<Lane>, Next), StoreError> {
         request.batch_size = request.batch_size.min(budget.rows);
         request.run_length = request.run_length.min(budget.run_length);
@@ -239,12 +248,12 @@ impl Claimer {
             claim.inspect_err(|_| self.lost.add(request.owner.clone()))?;
         state.claimed += messages.len() as u64;
         record_metrics(&messages, window.ended, sent);
-        let heads = messages.chunk_by(|one, next| one.aggregate_id == next.aggregate_id).count() as f64;
+        let heads = messages.chunk_by(|one, next| one.aggregate_id == next.aggregate_id).count();
         let is_filled = messages.len() == request.batch_size as usize
-            || heads * (1.0 + state.options.successors_per_head) >= f64::from(request.batch_size);
+            || heads as f64 * (1.0 + state.options.successors_per_head) >= f64::from(request.batch_size);
         // In a wide backlog, heads alone would fill every claim, and no request would ever have a run.
         let wanted = messages.iter().filter(|it| continued.contains(&it.id) && state.sent_in_runs.contains(it));
-        state.options.successors_per_head = wanted.count() as f64 / heads.max(1.0);
+        state.options.successors_per_head = wanted.count() as f64 / heads.max(1) as f64;
         self.capacity.adapt(is_filled && request.batch_size < budget.rows, self.load());
         let at_end = state.cursor.saw(&window, is_filled, sent.elapsed(), Instant::now());
         let found = !messages.is_empty();
@@ -263,7 +272,7 @@ impl Claimer {
         state.options.expects_lone = is_caught_up;
         let may_delay_results = is_caught_up && !self.drain;
         self.may_delay_results.send_if_modified(|was| std::mem::replace(was, may_delay_results) != may_delay_results);
-        for message in messages.iter().filter(|message| state.limiter.is_slow(message)) {
+        for message in messages.iter().filter(|message| !state.limiter.may_extend(message, heads)) {
             continued.remove(&message.id);
         }
         let mut held = room.hold(messages);
@@ -282,7 +291,7 @@ impl Claimer {
         request: ClaimRequest,
         room: Room,
         permit: &Permit,
-        state: &mut State,
+        state: &mut ClaimerState,
     ) -> Result<Vec<Lane>, StoreError> {
         let request = ClaimRequest { owner: LostClaims::owner(""), ..request };
         let sent = Instant::now();
@@ -308,7 +317,7 @@ impl Claimer {
     }
 
     /// Reports a failed claim, and waits before the next one.
-    async fn back_off(&self, error: &StoreError, sent: Instant, state: &mut State, stop: &CancellationToken) {
+    async fn back_off(&self, error: &StoreError, sent: Instant, state: &mut ClaimerState, stop: &CancellationToken) {
         state.extender.clear();
         state.failures += 1;
         let failures = state.failures;

@@ -8,19 +8,25 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use self::attribution::{Attribution, Call, History};
+use self::bottleneck::Meter;
 use self::breaker::{Access, Breaker, Signal, Transition};
+use self::limit::{Ending, Limit};
 use self::outages::{Outage, Outages};
-use self::policy::{Policy, TypeSet};
+use self::policy::{Concurrency, Policy, TypeSet};
 use crate::message::Message;
 use crate::model::backoff::Backoff;
+use crate::model::bottleneck::{Bottleneck, HandlerLoad};
 use crate::model::config::DispatcherConfig;
-use crate::model::outcome::{Outcome, without_response};
+use crate::model::outcome::{Outcome, Trouble, without_response};
 use crate::model::target::HoldKind;
 use crate::publisher::{Destination, Publisher};
 use crate::telemetry::metrics;
+use crate::telemetry::repeated::{Repeated, repeated};
 
 mod attribution;
+mod bottleneck;
 pub(super) mod breaker;
+mod limit;
 pub(super) mod outages;
 mod pace;
 pub(crate) mod policy;
@@ -40,6 +46,7 @@ pub(super) struct Destinations {
     /// Between two probes.
     pause: Backoff,
     max_concurrency: u32,
+    publish_timeout: Duration,
     max_defer_age: Duration,
     targets: Mutex<HashMap<Destination, Arc<Target>>>,
     pub(super) outages: Arc<Outages>,
@@ -52,14 +59,20 @@ pub(super) struct Target {
     pub(super) policy: Policy,
     /// The aggregate types that go there.
     pub(super) types: TypeSet,
-    state: Mutex<State>,
+    state: Mutex<TargetState>,
     outages: Arc<Outages>,
+    overloaded: Repeated,
 }
 
 #[derive(Debug)]
-struct State {
+struct TargetState {
     breaker: Breaker,
     attribution: Attribution,
+    /// Only with [`Concurrency::Adaptive`].
+    limit: Option<Limit>,
+    /// Whether the claimer has more to claim for it.
+    awaits_claim: bool,
+    bottleneck: Meter,
     /// The destination asked for no requests before this.
     paused_until: Option<Instant>,
 }
@@ -88,6 +101,7 @@ pub(super) struct RequestStart {
     pub(super) started: Instant,
     is_probe: bool,
     before: History,
+    met_overload: bool,
 }
 
 /// No panic can leave these values half changed.
@@ -101,6 +115,7 @@ impl Destinations {
         let destinations = Self {
             pause: config.breaker,
             max_concurrency: config.concurrency,
+            publish_timeout: config.publish_timeout,
             max_defer_age: config.patience.max_defer_age,
             targets: Mutex::default(),
             outages: Arc::default(),
@@ -115,17 +130,26 @@ impl Destinations {
     pub(super) fn target(&self, destination: &Destination, publisher: &impl Publisher) -> Arc<Target> {
         let mut targets = lock(&self.targets);
         let target = targets.entry(destination.clone()).or_insert_with(|| {
-            let (policy, now) = (Policy::of(publisher, destination), Instant::now());
-            let breaker = Breaker::new(self.pause, self.max_concurrency, now);
+            let policy = Policy::of(publisher, destination);
+            let now = Instant::now();
+            let state = TargetState {
+                breaker: Breaker::new(self.pause, self.max_concurrency, now),
+                attribution: Attribution::new(policy.attribution, self.pause, self.max_defer_age, now),
+                limit: (policy.concurrency == Concurrency::Adaptive)
+                    .then(|| Limit::new(self.max_concurrency as usize, self.publish_timeout, now)),
+                awaits_claim: false,
+                bottleneck: Meter::new(now),
+                paused_until: None,
+            };
             metrics::queue_known(destination.label());
-            export(destination, &breaker);
-            let attribution = Attribution::new(policy.attribution, self.pause, self.max_defer_age, now);
+            state.export(destination, now);
             Arc::new(Target {
                 destination: destination.clone(),
                 policy,
                 types: TypeSet::new(publisher.aggregate_types(destination)),
-                state: Mutex::new(State { breaker, attribution, paused_until: None }),
+                state: Mutex::new(state),
                 outages: Arc::clone(&self.outages),
+                overloaded: Repeated::default(),
             })
         });
         Arc::clone(target)
@@ -133,6 +157,21 @@ impl Destinations {
 
     pub(super) fn all(&self) -> Vec<Arc<Target>> {
         lock(&self.targets).values().cloned().collect()
+    }
+
+    /// The limit and the bottleneck of each destination whose concurrency is adaptive.
+    pub(super) fn handler_loads(&self) -> Vec<HandlerLoad> {
+        let now = Instant::now();
+        let load = |target: Arc<Target>| {
+            let state = lock(&target.state);
+            state.limit.is_some().then(|| HandlerLoad {
+                handler: target.destination.label().to_owned(),
+                limit: state.slots(now),
+                maximum: self.max_concurrency,
+                time_shares: state.bottleneck.shares(now),
+            })
+        };
+        self.all().into_iter().filter_map(load).collect()
     }
 
     /// The aggregate types whose destination has such a policy.
@@ -153,7 +192,7 @@ impl Destinations {
             if state.paused_until.is_none() && state.breaker.admits(now) {
                 if was_open {
                     admission.probes = true;
-                    export(&target.destination, &state.breaker);
+                    state.export(&target.destination, now);
                 }
             } else if target.types.is_all() {
                 nothing_before = nothing_before.max(state.admits_again_at());
@@ -181,9 +220,41 @@ impl Destinations {
     }
 }
 
-impl State {
+impl TargetState {
     fn admits_again_at(&self) -> Option<Instant> {
         self.paused_until.or(self.breaker.admits_again_at())
+    }
+
+    /// How many requests may be in flight.
+    fn slots(&self, now: Instant) -> usize {
+        self.breaker.concurrency_limit().min(self.limit.as_ref().map_or(usize::MAX, |limit| limit.slots(now)))
+    }
+
+    fn access(&self, now: Instant) -> Access {
+        match self.breaker.access(now) {
+            Access::Concurrency(_) => Access::Concurrency(self.slots(now)),
+            other => other,
+        }
+    }
+
+    fn update_bottleneck(&mut self, now: Instant) {
+        let Some(limit) = &self.limit else { return };
+        let has_room = matches!(self.access(now), Access::Concurrency(slots) if limit.in_flight() < slots);
+        let bottleneck = if has_room && self.paused_until.is_none() {
+            self.awaits_claim.then_some(Bottleneck::Database)
+        } else {
+            Some(Bottleneck::Handler)
+        };
+        self.bottleneck.set(bottleneck, now);
+    }
+
+    fn export(&self, destination: &Destination, now: Instant) {
+        let breaker = match () {
+            () if self.breaker.is_closed() => 0.0,
+            () if self.breaker.is_open() => 2.0,
+            () => 1.0,
+        };
+        metrics::breaker(destination.label(), breaker, self.slots(now));
     }
 }
 
@@ -198,7 +269,14 @@ impl Target {
     }
 
     pub(super) fn access(&self, now: Instant) -> Access {
-        lock(&self.state).breaker.access(now)
+        lock(&self.state).access(now)
+    }
+
+    /// Notes whether the claimer has more to claim for it.
+    pub(super) fn set_awaits_claim(&self, awaits_claim: bool) {
+        let mut state = lock(&self.state);
+        state.awaits_claim = awaits_claim;
+        state.update_bottleneck(Instant::now());
     }
 
     /// Whether this message must have a request of its own, so that a failure is clearly its own.
@@ -224,7 +302,7 @@ impl Target {
         let state = lock(&self.state);
         let is_down = !state.breaker.is_closed();
         state.admits_again_at().is_none_or(|at| at <= now).then(|| Demand {
-            slots: if is_down { PROBE_ROWS as usize } else { state.breaker.concurrency_limit() },
+            slots: if is_down { PROBE_ROWS as usize } else { state.slots(now) },
             latency: state.attribution.latency(now).filter(|_| !is_down),
             prefers_untried: state.attribution.prefers_untried(is_down, now),
         })
@@ -232,7 +310,31 @@ impl Target {
 
     pub(super) fn request_starts(&self, now: Instant) -> RequestStart {
         let mut state = lock(&self.state);
-        RequestStart { started: now, is_probe: state.breaker.request_starts(), before: state.attribution.history() }
+        if let Some(limit) = &mut state.limit {
+            limit.request_starts(now);
+        }
+        let is_probe = state.breaker.request_starts();
+        state.update_bottleneck(now);
+        RequestStart { started: now, is_probe, before: state.attribution.history(), met_overload: false }
+    }
+
+    /// Frees the request's slot, and lets the limit learn from it. That does not wait for its records,
+    /// since a slow database is no reason to send less.
+    pub(super) fn responded(&self, start: &mut RequestStart, outcomes: &[Outcome]) {
+        let mut state = lock(&self.state);
+        let now = Instant::now();
+        let Some(limit) = &mut state.limit else { return };
+        start.met_overload = limit.request_ends(start.started, Ending::of(outcomes), now);
+        if start.met_overload {
+            repeated!(
+                target: LOG, self.overloaded,
+                warn,
+                destination = %self.destination,
+                limit = limit.slots(now),
+                "requests time out together, so the handler gets fewer at once; check its connection pool"
+            );
+        }
+        state.update_bottleneck(now);
     }
 
     /// Attributes the request's failures, and updates the breaker.
@@ -242,13 +344,23 @@ impl Target {
         sent: &[Message],
         outcomes: Vec<Outcome>,
     ) -> (Vec<Outcome>, Option<Transition>) {
-        let (State { breaker, attribution, .. }, now) = (&mut *lock(&self.state), Instant::now());
-        let call = Call { started: start.started, ended: now, before: start.before, is_down: !breaker.is_closed() };
-        let (outcomes, signal) = attribution.judge(sent, outcomes, call);
-        let down_since = breaker.down_since().unwrap_or(start.started);
-        let transition = breaker.request_ends(signal, start.is_probe, start.started, now);
+        let RequestStart { started, is_probe, before, met_overload } = start;
+        let mut state = lock(&self.state);
+        let now = Instant::now();
+        let call = Call { started, ended: now, before, is_down: !state.breaker.is_closed(), met_overload };
+        let (outcomes, signal) = state.attribution.judge(sent, outcomes, call);
+        if let (Signal::Failure(Trouble::Throttled), Some(limit)) = (signal, &state.limit) {
+            let slots = limit.slots(now);
+            state.breaker.lower_concurrency_to(slots);
+        }
+        let down_since = state.breaker.down_since().unwrap_or(started);
+        let transition = state.breaker.request_ends(signal, is_probe, started, now);
+        if let (Some(Transition::Closed), Some(limit)) = (transition, &mut state.limit) {
+            limit.restart(now);
+        }
         self.report(signal, transition, &outcomes, down_since);
-        export(&self.destination, breaker);
+        state.update_bottleneck(now);
+        state.export(&self.destination, now);
         (outcomes, transition)
     }
 
@@ -292,15 +404,6 @@ impl Target {
         let outage = Outage { trouble, error: error.unwrap_or_default().to_owned(), since };
         self.outages.observe(HoldKind::Queue, destination.label(), outage);
     }
-}
-
-fn export(destination: &Destination, breaker: &Breaker) {
-    let state = match () {
-        () if breaker.is_closed() => 0.0,
-        () if breaker.is_open() => 2.0,
-        () => 1.0,
-    };
-    metrics::breaker(destination.label(), state, breaker.concurrency_limit());
 }
 
 #[cfg(test)]

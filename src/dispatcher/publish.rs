@@ -185,7 +185,8 @@ impl<P: Publisher> PublishStage<P> {
             self.verdicts.release_lanes([lane]).await;
         }
         // One instant for both calls: a pause that ended between them would wake nobody.
-        let (now, group_batching) = (Instant::now(), self.config.group_batching as usize);
+        let now = Instant::now();
+        let group_batching = self.config.group_batching as usize;
         let access = |target: &Target| target.access(now);
         while let Some(batch) = self.ready.take(self.publisher.as_ref(), access, group_batching) {
             self.start(batch);
@@ -240,6 +241,7 @@ impl<P: Publisher> PublishStage<P> {
     /// Frees the request's slot. In an inbox, a response counts only together with its record.
     async fn take_response(&mut self, mut ended: EndedRequest) {
         self.ready.ended_request(&ended.target, ended.taken_at);
+        ended.target.responded(&mut ended.start, &ended.outcomes);
         let is_recorded = ended.target.policy.identity == Identity::Recorded;
         if !(is_recorded && ended.outcomes.iter().any(|outcome| self.records.can_change(outcome))) {
             return self.conclude(ended).await;

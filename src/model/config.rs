@@ -61,7 +61,8 @@ pub struct DispatcherConfig {
     /// one message and accepts a later one, the order gap is logged and counted, and the rejected
     /// message is sent before any new ones.
     pub group_batching: u32,
-    /// Maximum publish requests in flight per destination, at least 1. Default 64.
+    /// Maximum publish requests in flight per destination, at least 1. Default 64. A
+    /// [handler](crate::Publisher::is_handler) gets only as many as it can work on.
     pub concurrency: u32,
     /// How long this dispatcher owns claimed rows, 2 s to 1 h. Default 60 s. At most 150 s if a
     /// destination has a [deduplication window](crate::Publisher::has_deduplication_window), as SQS does.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use sqlx::types::Json;
 
+use crate::model::bottleneck::HandlerLoad;
 use crate::store::{Store, StoreError, failed};
 
 /// The destination of each aggregate type; `None` if it is not sent. The key `""` is the default.
@@ -16,7 +17,7 @@ pub(crate) fn destination<'r>(routes: &'r RouteTable, aggregate_type: &str) -> O
 }
 
 /// The routes that one dispatcher may use.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct RouteLease {
     /// Unique, also among dispatchers that share a name.
     pub(crate) key: String,
@@ -28,6 +29,8 @@ pub(crate) struct RouteLease {
     pub(crate) conflict: Option<String>,
     /// Set if it runs beside a receiver.
     pub(crate) consumer: Option<Consumer>,
+    /// Only for operators. Dispatchers before 0.6.0 report none.
+    pub(crate) handlers: Vec<HandlerLoad>,
 }
 
 /// Where a process takes an inbox's messages from, and where it sends them.
@@ -75,6 +78,7 @@ pub(crate) async fn route_leases(store: &Store) -> Result<Vec<RouteLease>, Store
             labels: row.labels.unwrap_or_default().0,
             conflict: row.conflict,
             consumer: row.source_queue.zip(row.webhooks).map(|(queue, Json(webhooks))| Consumer { queue, webhooks }),
+            handlers: Vec::new(),
         })
         .fetch_all(store.executor())
         .await

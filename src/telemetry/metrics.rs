@@ -158,7 +158,13 @@ pub(crate) const CONCURRENCY: Metric = own(
     "outbox_publish_concurrency",
     Kind::Gauge,
     &[QUEUE],
-    "Current limit on publish requests in flight; throttling lowers it",
+    "Current limit on publish requests in flight; it follows a handler's capacity, and throttling lowers it",
+);
+pub(crate) const BOTTLENECK: Metric = own(
+    "outbox_bottleneck_ratio",
+    Kind::Gauge,
+    &[QUEUE, Label { name: "bottleneck", values: Values::Known(&["handler", "database"]) }],
+    "Share of the last seconds in which a handler's messages waited for the handler, or for the database",
 );
 pub(crate) const PUBLISH_DURATION: Metric = own(
     "outbox_publish_duration_seconds",
@@ -466,6 +472,7 @@ pub const CATALOG: &[Metric] = &[
     REQUEST_BYTES,
     IN_FLIGHT,
     CONCURRENCY,
+    BOTTLENECK,
     PUBLISH_DURATION,
     OUTCOMES,
     ATTEMPTS_SPENT_TOTAL,

@@ -16,6 +16,7 @@ use test_support::{Database, Postgres, eventually};
 
 mod capacity;
 mod outages;
+mod overload;
 mod poison;
 mod revisions;
 

@@ -11,9 +11,10 @@ use crate::inbox::gaps::Gap;
 use crate::inspect::gates::GateFilter;
 use crate::inspect::guard_waits::GuardWait;
 use crate::inspect::stats::{Failing, Stats};
+use crate::model::bottleneck::{Bottleneck, HandlerLoad};
 use crate::model::check::Check;
 use crate::model::target::HoldKind;
-use crate::registry::lease::RouteConflict;
+use crate::registry::lease::{RouteConflict, RouteLease};
 use crate::registry::{InTrouble, WaitsForRoute};
 use crate::resend::records::Resend;
 use crate::{display, inbox, inspect, registry, resend, without_inbox};
@@ -28,8 +29,10 @@ struct Document {
     /// The ten largest.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     blocked_causes: Vec<Cause>,
-    /// Where nothing goes, or of what.
+    /// Destinations that are down, and aggregate types without a route.
     troubles: Vec<InTrouble>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    handlers: Vec<HandlerReport>,
     /// The ten oldest that fail at a handler.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     failing_messages: Vec<Failing>,
@@ -68,6 +71,28 @@ struct Document {
     unfinished_resends: Vec<Resend>,
 }
 
+/// What one running dispatcher last reported about one handler.
+#[derive(Serialize)]
+struct HandlerReport {
+    dispatcher: String,
+    #[serde(flatten)]
+    load: HandlerLoad,
+    bottleneck: Option<Bottleneck>,
+}
+
+fn handler_reports(leases: &[RouteLease]) -> Vec<HandlerReport> {
+    let of_all = leases.iter().flat_map(|lease| {
+        lease.handlers.iter().map(|load| HandlerReport {
+            dispatcher: lease.dispatcher.clone(),
+            load: load.clone(),
+            bottleneck: load.time_shares.bottleneck(),
+        })
+    });
+    let mut reports: Vec<_> = of_all.collect();
+    reports.sort_by_key(|report| (report.load.handler.clone(), report.dispatcher.clone()));
+    reports
+}
+
 /// Prints the state of the outbox.
 pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open().await?;
@@ -81,11 +106,13 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
     let broken_adoptions = inspect::broken_adoptions(&store).await?;
     let causes = blocked::causes(&store, &GateFilter::default()).await?;
     let stats = inspect::stats(&store).await?;
+    let leases = registry::route_leases(&store).await?;
     let document = Document {
         blocked_aggregates: causes.iter().map(|cause| cause.aggregates).sum(),
         waiting_behind_blocked: causes.iter().map(|cause| cause.waiting).sum(),
         blocked_causes: causes.into_iter().take(10).map(Cause::without_response).collect(),
         troubles,
+        handlers: handler_reports(&leases),
         failing_messages: inspect::failing(&store, None).await?,
         blocking_sessions: inbox::blockers(&store).await?,
         guard_waits: inspect::guard_waits(&store).await?,
@@ -103,8 +130,7 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
             .filter(|resend| resend.finished_at.is_none())
             .collect(),
         event_types: inbox::subscription::read(&store).await?.names(),
-        lacks_dispatcher: stats.oldest_undelivered_seconds.is_some()
-            && registry::lease::route_leases(&store).await?.is_empty(),
+        lacks_dispatcher: stats.oldest_undelivered_seconds.is_some() && leases.is_empty(),
         stats,
     };
     output.write(&document, || text(&document))
@@ -117,6 +143,7 @@ fn text(
         waiting_behind_blocked,
         blocked_causes,
         troubles,
+        handlers,
         failing_messages,
         blocking_sessions,
         guard_waits,
@@ -162,6 +189,9 @@ fn text(
     if !troubles.is_empty() {
         parts.push(failures(troubles));
     }
+    if !handlers.is_empty() {
+        parts.push(handlers_text(handlers));
+    }
     if !failing_messages.is_empty() {
         parts.push(failing(failing_messages));
     }
@@ -191,6 +221,18 @@ fn failures(troubles: &[InTrouble]) -> String {
         ]
     });
     text::wrapped(["failing", "for", "reported by", "cause", "error"], rows)
+}
+
+fn handlers_text(reports: &[HandlerReport]) -> String {
+    let rows = reports.iter().map(|HandlerReport { dispatcher, load, bottleneck }| {
+        [
+            exact_name(&load.handler),
+            one_line(dispatcher),
+            format!("{} of {}", load.limit, load.maximum),
+            bottleneck.map_or("none", Bottleneck::as_str).to_owned(),
+        ]
+    });
+    text::table(["handler", "dispatcher", "concurrency limit", "bottleneck"], rows)
 }
 
 fn failing(messages: &[Failing]) -> String {

@@ -45,7 +45,7 @@ pub(crate) struct SettingsArgs {
     #[arg(long, env = "OUTBOX_GROUP_BATCHING", hide_env_values = true, value_name = "MESSAGES")]
     #[arg(value_parser = number, default_value_t = default(|c| c.group_batching))]
     group_batching: u32,
-    /// Maximum publish requests in flight per destination
+    /// Maximum publish requests in flight per destination; a handler gets only as many as it can take
     #[arg(long, env = "OUTBOX_CONCURRENCY", hide_env_values = true, value_name = "REQUESTS")]
     #[arg(value_parser = number, default_value_t = default(|c| c.concurrency))]
     concurrency: u32,

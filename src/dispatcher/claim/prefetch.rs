@@ -14,8 +14,8 @@ use crate::dispatcher::lane::Lane;
 use crate::message::Message;
 use crate::model::config::DispatcherConfig;
 
-/// Lanes for this long wait for a slot, which covers the time to finalize and claim.
-const PREFETCH: Duration = Duration::from_millis(250);
+/// Work for this long is claimed ahead. Half of it covers a batch, and the time to finalize and claim.
+const PREFETCH: Duration = Duration::from_millis(500);
 
 /// A claim gives a lane messages for this long.
 const RUN: Duration = Duration::from_millis(600);
@@ -33,7 +33,8 @@ struct Limited {
     lanes: Arc<()>,
     /// The last claim found only messages of other destinations, so its limits must not slow those.
     is_idle: bool,
-    is_slow: bool,
+    /// A claim of more heads than this keeps it busy without extensions. With 0, it is too slow for them.
+    max_extended_lanes: usize,
 }
 
 /// The limits of one claim.
@@ -51,29 +52,33 @@ impl Limiter {
         let targets = destinations.all();
         let is_only_destination = targets.len() == 1;
         let limited = targets.into_iter().filter(|target| target.policy.prefetch == Prefetch::Slots);
-        let each = limited.map(|target| Limited { target, lanes: Arc::default(), is_idle: false, is_slow: false });
+        let each =
+            limited.map(|target| Limited { target, lanes: Arc::default(), is_idle: false, max_extended_lanes: 0 });
         Self { each: each.collect(), is_only_destination }
     }
 
     pub(super) fn budget(&mut self, config: &DispatcherConfig) -> Budget {
-        let (full, untried_first) = Default::default();
-        let mut budget = Budget { rows: u32::MAX, run_length: u32::MAX, full, untried_first };
+        let mut budget = Budget {
+            rows: u32::MAX,
+            run_length: u32::MAX,
+            full: TypeSet::default(),
+            untried_first: TypeSet::default(),
+        };
         for limited in &mut self.each {
             let Some(Demand { slots, latency, prefers_untried }) = limited.target.demand(Instant::now()) else {
                 continue;
             };
             let latency = latency.unwrap_or(RUN).max(Duration::from_millis(1));
-            // Behind slow requests, a lane could wait for most of its lease.
-            let rounds_ahead = if latency < RUN { PREFETCH.div_duration_f64(latency) } else { 0.0 };
-            let wanted = slots as f64 * (1.0 + rounds_ahead);
-            let free = (wanted as u32).saturating_sub(Arc::strong_count(&limited.lanes) as u32 - 1);
+            let ahead = slots * PREFETCH.div_duration_f64(latency) as usize;
+            let free = (slots + ahead).saturating_sub(Arc::strong_count(&limited.lanes) - 1);
             let within_lease = (config.start_within() / 2).div_duration_f64(latency + PREFETCH);
             let run_length = RUN.div_duration_f64(latency).min(within_lease) as u32;
-            limited.is_slow = run_length < 2;
-            if free == 0 {
+            limited.max_extended_lanes = if run_length < 2 { 0 } else { slots };
+            // A small claim costs nearly as much as a large one.
+            if free <= ahead / 2 {
                 budget.full.add(&limited.target.types);
             } else if !limited.is_idle {
-                budget.rows = budget.rows.min(free);
+                budget.rows = budget.rows.min(u32::try_from(free).unwrap_or(u32::MAX));
                 // With 1, the lanes of other destinations would not be extended.
                 budget.run_length = budget.run_length.min(run_length.max(if self.is_only_destination { 1 } else { 2 }));
                 if prefers_untried {
@@ -84,9 +89,16 @@ impl Limiter {
         budget
     }
 
-    /// Whether a lane of this message must not be extended.
-    pub(super) fn is_slow(&self, message: &Message) -> bool {
-        self.each.iter().any(|limited| limited.is_slow && limited.target.types.contains(message))
+    /// Whether the lane of this message is worth extending, if its claim has this many heads.
+    pub(super) fn may_extend(&self, message: &Message, heads: usize) -> bool {
+        self.each.iter().all(|limited| heads <= limited.max_extended_lanes || !limited.target.types.contains(message))
+    }
+
+    /// Tells the destinations whether more is about to be claimed for them.
+    pub(super) fn set_claiming(&self, is_claiming: bool) {
+        for limited in &self.each {
+            limited.target.set_awaits_claim(is_claiming && !limited.is_idle);
+        }
     }
 
     /// Notes whose messages a claim found.

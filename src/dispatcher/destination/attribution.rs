@@ -5,7 +5,8 @@
 //! success in flight at either edge of an outage proves nothing, and one success costs each message
 //! at most one attempt. Until then the message is a *suspect*, and is sent alone.
 //!
-//! A status that usually means an outage, such as 502, must first lose this comparison twice.
+//! A status that usually means an outage, such as 502, must first lose this comparison twice. A
+//! failure that a handler's overload explains takes no part in it.
 //!
 //! Every other failure is the destination's. Where one message can cause it, an outage is declared
 //! only after several aggregates have failed for a while, and none has succeeded.
@@ -20,7 +21,7 @@ use tokio::time::Instant;
 use super::breaker::Signal;
 use crate::message::{Message, MessageId};
 use crate::model::backoff::Backoff;
-use crate::model::outcome::{DELIBERATE, Outcome, Trouble, without_response};
+use crate::model::outcome::{DELIBERATE, NO_CONNECTION, Outcome, Trouble, without_response};
 
 /// This many failures in a row suggest an outage.
 const SEVERAL: usize = 3;
@@ -124,6 +125,8 @@ pub(super) struct Call {
     pub(super) before: History,
     /// The breaker is open or half open.
     pub(super) is_down: bool,
+    /// It may have spent its time waiting for other requests.
+    pub(super) met_overload: bool,
 }
 
 /// An ambiguous failure.
@@ -139,7 +142,7 @@ enum Culprit {
     Either,
     /// Usually. But a gateway also responds with 502 if a function throws.
     Destination,
-    /// The destination asked for a pause, which is throttling.
+    /// The destination asked for a pause, or had no connection.
     NeverMessage,
 }
 
@@ -224,8 +227,9 @@ impl Attribution {
                 (Trouble::Internal, format!("deferred past the maximum age: {reason}"), Culprit::Either)
             }
             Outcome::Unavailable { trouble, error } if ![Trouble::Throttled, Trouble::Network].contains(&trouble) => {
+                let status = without_response(&error);
                 let suggests = match trouble {
-                    _ if without_response(&error).ends_with(DELIBERATE) => Culprit::NeverMessage,
+                    _ if status.ends_with(DELIBERATE) || status.ends_with(NO_CONNECTION) => Culprit::NeverMessage,
                     Trouble::Access | Trouble::Queue | Trouble::Timeout => Culprit::Either,
                     _ => Culprit::Destination,
                 };
@@ -263,6 +267,7 @@ impl Attribution {
         });
         let (since, strikes) = suspect.map_or((call.ended, 0), |suspect| (suspect.since, suspect.strikes));
         let is_healthy = !call.is_down
+            && !call.met_overload
             && self.streak.witnesses.len() < SEVERAL
             && suspect.is_some_and(|suspect| !self.is_brownout(suspect.last_try.before));
         if suggests != Culprit::NeverMessage && is_alone && is_healthy && call.before.last_success > Some(since) {
@@ -359,7 +364,7 @@ mod tests {
 
         fn start(&mut self) -> Call {
             self.1 += SECOND;
-            Call { started: self.1, ended: self.1, before: self.0.history(), is_down: false }
+            Call { started: self.1, ended: self.1, before: self.0.history(), is_down: false, met_overload: false }
         }
 
         /// Who is blamed for the first of these messages.
@@ -423,6 +428,16 @@ mod tests {
         assert!((1..20).all(|id| time.fail(id, 2) == "unknown"));
         time.1 += QUIET;
         assert!((1..20).any(|id| time.fail(id, 2) == "destination"));
+    }
+
+    // P7
+    #[test]
+    fn no_message_is_blamed_for_overload() {
+        let mut time = Timeline::new(Policy::HANDLER);
+        time.hang(&[1]);
+        time.succeed(99);
+        let call = Call { met_overload: true, ..time.start() };
+        assert_eq!([time.end(call, &[1], 1, timeout()), time.hang(&[1])], ["unknown", "message"]);
     }
 
     #[test]

@@ -52,7 +52,7 @@ pub(crate) enum Access {
 }
 
 #[derive(Debug)]
-enum State {
+enum BreakerState {
     Closed,
     Open {
         until: Instant,
@@ -68,7 +68,7 @@ enum State {
 
 #[derive(Debug)]
 pub(crate) struct Breaker {
-    state: State,
+    state: BreakerState,
     pause: Backoff,
     max_concurrency: u32,
     pace: Pace,
@@ -79,79 +79,84 @@ pub(crate) struct Breaker {
 impl Breaker {
     pub(crate) fn new(pause: Backoff, max_concurrency: u32, now: Instant) -> Self {
         let pace = Pace::new(max_concurrency, now);
-        Self { state: State::Closed, pause, max_concurrency, pace, last_success: None, down_since: None }
+        Self { state: BreakerState::Closed, pause, max_concurrency, pace, last_success: None, down_since: None }
     }
 
     /// Whether messages for the destination may be claimed. Turns half open when the pause is over.
     pub(crate) fn admits(&mut self, now: Instant) -> bool {
-        if let State::Open { until, probes } = self.state
+        if let BreakerState::Open { until, probes } = self.state
             && now >= until
         {
-            self.state = State::HalfOpen { probes, candidates_until: None, is_probing: false };
+            self.state = BreakerState::HalfOpen { probes, candidates_until: None, is_probing: false };
         }
         match self.state {
-            State::Closed => true,
-            State::Open { .. } => false,
-            State::HalfOpen { candidates_until, .. } => candidates_until.is_none_or(|until| now >= until),
+            BreakerState::Closed => true,
+            BreakerState::Open { .. } => false,
+            BreakerState::HalfOpen { candidates_until, .. } => candidates_until.is_none_or(|until| now >= until),
         }
     }
 
     /// When [`admits`](Self::admits) can change without a response.
     pub(crate) const fn admits_again_at(&self) -> Option<Instant> {
         match self.state {
-            State::Closed => None,
-            State::Open { until, .. } => Some(until),
-            State::HalfOpen { candidates_until, .. } => candidates_until,
+            BreakerState::Closed => None,
+            BreakerState::Open { until, .. } => Some(until),
+            BreakerState::HalfOpen { candidates_until, .. } => candidates_until,
         }
     }
 
     /// Whether it is half open and has no candidate for the probe.
     pub(crate) const fn wants_candidates(&self) -> bool {
-        matches!(self.state, State::HalfOpen { candidates_until: None, .. })
+        matches!(self.state, BreakerState::HalfOpen { candidates_until: None, .. })
     }
 
     /// Messages for the destination were claimed, to be sent or released by `until`.
     pub(crate) const fn claimed(&mut self, until: Instant) {
-        if let State::HalfOpen { candidates_until, .. } = &mut self.state {
+        if let BreakerState::HalfOpen { candidates_until, .. } = &mut self.state {
             *candidates_until = Some(until);
         }
     }
 
     /// The candidates for a probe were released unsent.
     pub(crate) const fn released(&mut self) {
-        if let State::HalfOpen { candidates_until, is_probing: false, .. } = &mut self.state {
+        if let BreakerState::HalfOpen { candidates_until, is_probing: false, .. } = &mut self.state {
             *candidates_until = None;
         }
     }
 
     pub(crate) fn access(&self, now: Instant) -> Access {
         match self.state {
-            State::Closed if now < self.pace.not_before() => Access::NotBefore(self.pace.not_before()),
-            State::Closed => Access::Concurrency(self.pace.concurrency_limit()),
-            State::HalfOpen { is_probing: false, .. } => Access::Probe,
-            State::HalfOpen { .. } | State::Open { .. } => Access::Denied,
+            BreakerState::Closed if now < self.pace.not_before() => Access::NotBefore(self.pace.not_before()),
+            BreakerState::Closed => Access::Concurrency(self.pace.concurrency_limit()),
+            BreakerState::HalfOpen { is_probing: false, .. } => Access::Probe,
+            BreakerState::HalfOpen { .. } | BreakerState::Open { .. } => Access::Denied,
         }
     }
 
     pub(crate) const fn is_open(&self) -> bool {
-        matches!(self.state, State::Open { .. })
+        matches!(self.state, BreakerState::Open { .. })
     }
 
     pub(crate) const fn is_closed(&self) -> bool {
-        matches!(self.state, State::Closed)
+        matches!(self.state, BreakerState::Closed)
     }
 
     pub(crate) fn concurrency_limit(&self) -> usize {
         match self.state {
-            State::Closed => self.pace.concurrency_limit(),
-            State::HalfOpen { .. } => 1,
-            State::Open { .. } => 0,
+            BreakerState::Closed => self.pace.concurrency_limit(),
+            BreakerState::HalfOpen { .. } => 1,
+            BreakerState::Open { .. } => 0,
         }
+    }
+
+    /// See [`Pace::lower_to`].
+    pub(crate) fn lower_concurrency_to(&mut self, limit: usize) {
+        self.pace.lower_to(limit);
     }
 
     /// Returns whether the request is the probe.
     pub(crate) const fn request_starts(&mut self) -> bool {
-        if let State::HalfOpen { is_probing, .. } = &mut self.state {
+        if let BreakerState::HalfOpen { is_probing, .. } = &mut self.state {
             *is_probing = true;
             return true;
         }
@@ -179,7 +184,7 @@ impl Breaker {
             }
             Signal::Failure(trouble) => self.failed(trouble, is_probe, started, now),
             Signal::Inconclusive => {
-                if is_probe && let State::HalfOpen { candidates_until, is_probing, .. } = &mut self.state {
+                if is_probe && let BreakerState::HalfOpen { candidates_until, is_probing, .. } = &mut self.state {
                     (*candidates_until, *is_probing) = (None, false);
                 }
                 None
@@ -198,7 +203,7 @@ impl Breaker {
         if self.is_closed() {
             return None;
         }
-        self.state = State::Closed;
+        self.state = BreakerState::Closed;
         self.down_since = None;
         self.pace = Pace::slow_start(self.max_concurrency, now);
         Some(Transition::Closed)
@@ -206,14 +211,14 @@ impl Breaker {
 
     fn failed(&mut self, trouble: Trouble, is_probe: bool, started: Instant, now: Instant) -> Option<Transition> {
         let (probes, transition) = match self.state {
-            State::Closed if self.had_success(trouble, started, now) => return None,
-            State::Closed => (0, Transition::Opened),
-            State::HalfOpen { probes, .. } if is_probe => (probes.saturating_add(1), Transition::StaysOpen),
+            BreakerState::Closed if self.had_success(trouble, started, now) => return None,
+            BreakerState::Closed => (0, Transition::Opened),
+            BreakerState::HalfOpen { probes, .. } if is_probe => (probes.saturating_add(1), Transition::StaysOpen),
             // The request started before the breaker opened.
-            State::HalfOpen { .. } | State::Open { .. } => return None,
+            BreakerState::HalfOpen { .. } | BreakerState::Open { .. } => return None,
         };
         self.down_since.get_or_insert(started);
-        self.state = State::Open { until: now + self.pause.full_jitter(probes), probes };
+        self.state = BreakerState::Open { until: now + self.pause.full_jitter(probes), probes };
         Some(transition)
     }
 

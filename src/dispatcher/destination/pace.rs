@@ -70,6 +70,11 @@ impl Pace {
         }
     }
 
+    /// Lets the next decrease start from a lower limit that is in effect.
+    pub(super) fn lower_to(&mut self, limit: usize) {
+        self.concurrency_limit = self.concurrency_limit.min(limit as f64);
+    }
+
     /// Requests that were in flight together count once.
     pub(super) fn throttled(&mut self, started: Instant, now: Instant) {
         if self.shrunk_at.is_some_and(|shrunk_at| started < shrunk_at) {

@@ -13,6 +13,7 @@ const MAX_GATHER: Duration = Duration::from_millis(15);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Policy {
     pub(crate) packing: Packing,
+    pub(crate) concurrency: Concurrency,
     /// In steady traffic, new messages gather at least this long before they are claimed.
     min_gather: Duration,
     /// How a failure is attributed to the message or the destination (P7).
@@ -40,6 +41,15 @@ impl Packing {
     pub(crate) const fn has_runs(self) -> bool {
         matches!(self, Self::Runs | Self::TimedRuns)
     }
+}
+
+/// How many requests are in flight, unless the destination throttles them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Concurrency {
+    /// The configured maximum.
+    Fixed,
+    /// As many as the destination can work on, up to that maximum.
+    Adaptive,
 }
 
 /// How an attributed failure is retried.
@@ -84,6 +94,7 @@ pub(crate) enum Identity {
 impl Policy {
     pub(crate) const BROKER: Self = Self {
         packing: Packing::Heads,
+        concurrency: Concurrency::Fixed,
         min_gather: Duration::from_millis(1),
         attribution: Rules {
             ambiguous: Ambiguous::Timeouts,
@@ -99,6 +110,7 @@ impl Policy {
 
     pub(crate) const HANDLER: Self = Self {
         packing: Packing::Single,
+        concurrency: Concurrency::Adaptive,
         min_gather: Duration::from_millis(5),
         attribution: Rules {
             ambiguous: Ambiguous::Failures,

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rand::RngExt as _;
 use tokio::time::Instant;
@@ -12,10 +13,13 @@ use super::runs::Size;
 use crate::dispatcher::capacity::Load;
 use crate::dispatcher::destination::Target;
 use crate::dispatcher::destination::breaker::Access;
-use crate::dispatcher::destination::policy::Packing;
+use crate::dispatcher::destination::policy::{Concurrency, Packing};
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
 use crate::publisher::{Limits, Publisher};
+
+/// An adaptive limit rises without a response when requests hang. Waiting lanes look for that this often.
+const RECHECK_LIMIT: Duration = Duration::from_millis(250);
 
 /// One queue of lanes per destination.
 #[derive(Debug, Default)]
@@ -159,12 +163,15 @@ impl Ready {
         Some(Batch { target, shares, taken_at })
     }
 
-    /// When the next pause or linger ends that delays a lane.
+    /// When a waiting lane may be able to start, even if no request ends.
     pub(super) fn later(&self, access: impl Fn(&Target) -> Access) -> Option<Instant> {
         let waiting = self.queues.iter().filter(|queue| !queue.lanes.is_empty());
         waiting
             .filter_map(|queue| match access(&queue.target) {
                 Access::NotBefore(at) => Some(at),
+                Access::Concurrency(_) if queue.target.policy.concurrency == Concurrency::Adaptive => {
+                    Some(Instant::now() + RECHECK_LIMIT)
+                }
                 Access::Concurrency(_) | Access::Probe | Access::Denied => queue.lingers_until,
             })
             .min()
@@ -243,7 +250,6 @@ impl Ready {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-    use std::time::Duration;
 
     use proptest::collection::vec;
     use proptest::prelude::*;

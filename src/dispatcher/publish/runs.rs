@@ -1,9 +1,10 @@
 //! The rules for a request with runs: how large it is, and what a failure in it proves. No I/O.
 //!
-//! Messages that share a transaction fail together, and any of them may be the cause. So a failure
-//! stands only for the first unsent message of its aggregate. The others that took part are released
-//! as *tried*, and a tried message is sent alone. That mark is in the row, so it holds for every
-//! dispatcher. The retry also has a new lease, which tells its record from this request's (P10).
+//! An inbox stores a request in one transaction, and so do the packages of 0.5.0 with a run. Its
+//! messages then fail together, and any of them may be the cause. So a failure stands only for the
+//! first unsent message of its aggregate. The others that took part are released as *tried*, and a
+//! tried message is sent alone. That mark is in the row, so it holds for every dispatcher. The retry
+//! also has a new lease, which tells its record from this request's (P10).
 
 use std::time::Duration;
 

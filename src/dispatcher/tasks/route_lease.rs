@@ -15,6 +15,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{DATABASE_BACKOFF, Task};
+use crate::dispatcher::destination::Destinations;
 use crate::dispatcher::wakeup::{Reason, Wakeup};
 use crate::model::config::DispatcherConfig;
 use crate::publisher::Destination;
@@ -32,6 +33,9 @@ const LOG: &str = "ordered_outbox::dispatcher::routes";
 
 /// The maximum interval between renewals during a conflict.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The maximum interval between renewals, which also report the load of the handlers.
+const MAX_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long a shutdown waits for the release. After that, the lease expires by itself.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -196,16 +200,17 @@ fn log(conflicts: &[String]) {
 /// Renews the lease until it is released, also while the claimer waits.
 pub(in crate::dispatcher) struct Renewer {
     keeper: Arc<RouteKeeper>,
+    destinations: Arc<Destinations>,
     conflict: Option<String>,
 }
 
 impl Renewer {
-    pub(in crate::dispatcher) const fn new(keeper: Arc<RouteKeeper>) -> Self {
-        Self { keeper, conflict: None }
+    pub(in crate::dispatcher) const fn new(keeper: Arc<RouteKeeper>, destinations: Arc<Destinations>) -> Self {
+        Self { keeper, destinations, conflict: None }
     }
 
     fn interval(&self) -> Duration {
-        let interval = self.keeper.duration / 3;
+        let interval = MAX_INTERVAL.min(self.keeper.duration / 3);
         if self.conflict.is_some() { interval.min(RETRY_INTERVAL) } else { interval }
     }
 }
@@ -214,7 +219,10 @@ impl Task for Renewer {
     const NAME: &'static str = "route keeper";
 
     async fn step(&mut self) -> Result<Duration, StoreError> {
+        let handlers = self.destinations.handler_loads();
+        handlers.iter().for_each(metrics::handler_load);
         let mut renewal = self.keeper.renewal.lock().await;
+        renewal.own.handlers = handlers;
         let renewed = if renewal.is_released { Ok(()) } else { self.keeper.renew(&mut renewal).await };
         self.conflict.clone_from(&renewal.own.conflict);
         renewed.map(|()| self.interval())

@@ -5,13 +5,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 
 use super::{
-    ATTEMPTS_SPENT_TOTAL, BREAKER_OPENINGS, BREAKER_STATE, BUILD_INFO, CATALOG, CLAIM_DURATION, CLAIMED, CLAIMS,
-    CONCURRENCY, CONNECTIONS, CONNECTIONS_MAX, DEDUP_WINDOW_EXCEEDED, DESTINATION_TROUBLE, END_TO_END,
+    ATTEMPTS_SPENT_TOTAL, BOTTLENECK, BREAKER_OPENINGS, BREAKER_STATE, BUILD_INFO, CATALOG, CLAIM_DURATION, CLAIMED,
+    CLAIMS, CONCURRENCY, CONNECTIONS, CONNECTIONS_MAX, DEDUP_WINDOW_EXCEEDED, DESTINATION_TROUBLE, END_TO_END,
     FINALIZE_DURATION, FINALIZE_ROWS, HELD, IN_FLIGHT, Kind, LAST_PUBLISH, LEASE_LOST, MAX_ATTEMPTS, MESSAGE_ATTEMPTS,
     Metric, ORDER_GAPS, ORDER_INVERSIONS, OUTCOMES, PARKED, PUBLISH_DURATION, REAPED, RECONCILE_DIFFERENCES,
     RECONCILE_INTERVAL, RECONCILE_MESSAGES, RECONCILED_AT, RELEASED, REQUEST_BYTES, REQUEST_ENTRIES, ROUTE_CONFLICTS,
     SOURCE_INFO, STRANDED_HEADS, Values, WAKEUPS,
 };
+use crate::model::bottleneck::{Bottleneck, HandlerLoad};
 use crate::model::outcome::Trouble;
 
 /// Every series that does not depend on the queues, at zero.
@@ -244,6 +245,13 @@ pub(crate) fn order_inversion() {
 pub(crate) fn breaker(queue: &str, state: f64, concurrency: usize) {
     gauge!(BREAKER_STATE.name, "queue" => queue.to_owned()).set(state);
     gauge!(CONCURRENCY.name, "queue" => queue.to_owned()).set(concurrency as f64);
+}
+
+pub(crate) fn handler_load(HandlerLoad { handler, time_shares, .. }: &HandlerLoad) {
+    let shares = [(Bottleneck::Handler, time_shares.handler), (Bottleneck::Database, time_shares.database)];
+    for (bottleneck, share) in shares {
+        gauge!(BOTTLENECK.name, "queue" => handler.clone(), "bottleneck" => bottleneck.as_str()).set(share);
+    }
 }
 
 pub(crate) fn breaker_opened(queue: &str, trouble: Trouble) {

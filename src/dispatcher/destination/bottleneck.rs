@@ -1,0 +1,57 @@
+//! Measures what a handler's messages wait for: the handler, or the database. No I/O.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::model::bottleneck::{Bottleneck, Shares};
+
+/// The time constant of the moving averages.
+const MEMORY: Duration = Duration::from_secs(5);
+
+/// The recent shares of time with each bottleneck.
+#[derive(Debug)]
+pub(super) struct Meter {
+    current: Option<Bottleneck>,
+    since: Instant,
+    shares: Shares,
+}
+
+impl Meter {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { current: None, since: now, shares: Shares::default() }
+    }
+
+    pub(super) fn set(&mut self, bottleneck: Option<Bottleneck>, now: Instant) {
+        if bottleneck != self.current {
+            *self = Self { current: bottleneck, since: now, shares: self.shares(now) };
+        }
+    }
+
+    pub(super) fn shares(&self, now: Instant) -> Shares {
+        let kept = (-(now - self.since).div_duration_f64(MEMORY)).exp();
+        let average = |before: f64, of| before * kept + if self.current == Some(of) { 1.0 - kept } else { 0.0 };
+        Shares {
+            handler: average(self.shares.handler, Bottleneck::Handler),
+            database: average(self.shares.database, Bottleneck::Database),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bottleneck_is_what_took_most_of_the_recent_time() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut meter = Meter::new(start);
+        meter.set(Some(Bottleneck::Handler), at(0));
+        meter.set(Some(Bottleneck::Database), at(60));
+        assert_eq!(meter.shares(at(61)).bottleneck(), Some(Bottleneck::Handler));
+        meter.set(None, at(70));
+        assert_eq!(meter.shares(at(70)).bottleneck(), Some(Bottleneck::Database));
+        assert_eq!(meter.shares(at(80)).bottleneck(), None);
+    }
+}

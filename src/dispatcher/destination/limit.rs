@@ -1,0 +1,315 @@
+//! Lets the number of requests in flight follow a handler's capacity. No I/O: it is given the time.
+//!
+//! Requests beyond that capacity only wait inside the handler, until they time out. So the limit
+//! grows while it is used, and falls when requests queue. It is judged once per *round*, which is as
+//! many successes as the limit allows at once.
+//!
+//! * **A queue delays every request.** So the sign of one is that even the fastest request of a round
+//!   is slower than the *baseline*, the best mean of any round. A slow event type cannot cause that.
+//! * **A decrease empties the queue.** That corrects a baseline which was measured under the load of
+//!   other dispatchers. Only if the delay outlasts several rounds at a lower limit has the handler
+//!   itself become slower, and the baseline rises.
+//! * **A timeout is overload unless a later request has overtaken it.** Then the message itself hangs,
+//!   and its request does not count against the limit.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::model::outcome::{Outcome, Trouble};
+
+const INITIAL_LIMIT: usize = 4;
+
+/// A shorter round would take a pause of the handler's process for a queue.
+const MIN_ROUND: Duration = Duration::from_millis(100);
+const MIN_SUCCESSES: u32 = 3;
+
+/// Fewer successes can all be slow by chance.
+const SUCCESSES_FOR_A_QUEUE: u32 = 6;
+
+/// A shorter wait per message is never a queue.
+const MIN_WAIT: Duration = Duration::from_millis(5);
+
+/// A queue is noticed at 1.5 times the capacity, so this factor leaves a little less than that capacity.
+const DECREASE: f64 = 0.6;
+const INCREASE: f64 = 0.125;
+
+/// Another dispatcher that fills the queue empties it within this many rounds.
+const RETREAT_ROUNDS: u32 = 6;
+
+/// After this many increases in a row, the capacity is unknown again, and the limit doubles.
+const SLOW_START_AFTER: u32 = 8;
+
+/// A request is overdue after this time plus three times the baseline.
+const OVERDUE_AFTER: Duration = Duration::from_secs(1);
+
+/// How long the limit stays below a level at which all requests timed out. The time doubles whenever
+/// that happens again.
+const MIN_CEILING_TIME: Duration = Duration::from_secs(30);
+const MAX_CEILING_TIME: Duration = Duration::from_mins(16);
+
+/// How a request ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ending {
+    /// The handler applied this many messages, and none failed.
+    Applied(u32),
+    TimedOut,
+    /// An error of the handler or a gateway. If it was overdue, it may stand for a timeout of theirs.
+    Failed,
+    /// It says nothing about the handler's capacity.
+    Other,
+}
+
+impl Ending {
+    pub(super) fn of(outcomes: &[Outcome]) -> Self {
+        let tried = outcomes.iter().filter(|outcome| **outcome != Outcome::Untried);
+        match tried.clone().find(|outcome| !outcome.is_published()) {
+            None if outcomes.iter().any(Outcome::is_published) => Self::Applied(tried.count() as u32),
+            Some(Outcome::TimedOut { .. }) => Self::TimedOut,
+            Some(Outcome::Unavailable { trouble: Trouble::Throttled, .. }) => Self::Other,
+            Some(Outcome::Backoff { .. } | Outcome::Unavailable { .. }) => Self::Failed,
+            _ => Self::Other,
+        }
+    }
+}
+
+/// The adaptive concurrency limit of one handler.
+#[derive(Debug)]
+pub(super) struct Limit {
+    current: usize,
+    max: usize,
+    timeout: Duration,
+    in_flight: Vec<Request>,
+    /// The latest start of a request that succeeded.
+    last_success: Option<Instant>,
+    /// When the last success ended.
+    progressed_at: Option<Instant>,
+    /// Time per message.
+    baseline: Option<Duration>,
+    /// A moving average of all successes. A round ends before its slowest requests do.
+    recent_duration: Duration,
+    round: Round,
+    increases: u32,
+    retreat: Option<Retreat>,
+    /// Requests that time out together are judged once, by the first of them.
+    judged_at: Option<Instant>,
+    /// When the limit last fell because of timeouts.
+    overloaded_at: Option<Instant>,
+    ceiling: Option<Ceiling>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    started: Instant,
+    /// Others were in flight when it started, so it may have waited for them.
+    is_behind_others: bool,
+}
+
+/// The successes of the requests that have started since the last decision. Times are per message.
+#[derive(Debug)]
+struct Round {
+    began: Instant,
+    successes: u32,
+    total: Duration,
+    fastest: Duration,
+    has_reached_limit: bool,
+}
+
+/// Consecutive rounds with a queue.
+#[derive(Clone, Copy, Debug)]
+struct Retreat {
+    rounds: u32,
+    best_mean: Duration,
+}
+
+/// A function that takes a second connection from its pool deadlocks at the pool's size, without any
+/// warning from its latency. Each try of that level costs a whole timeout.
+#[derive(Clone, Copy, Debug)]
+struct Ceiling {
+    limit: usize,
+    since: Instant,
+    lasts: Duration,
+}
+
+impl Round {
+    const fn new(began: Instant) -> Self {
+        Self { began, successes: 0, total: Duration::ZERO, fastest: Duration::MAX, has_reached_limit: false }
+    }
+}
+
+impl Limit {
+    pub(super) fn new(max: usize, timeout: Duration, now: Instant) -> Self {
+        Self {
+            current: INITIAL_LIMIT.min(max),
+            max,
+            timeout,
+            in_flight: Vec::new(),
+            last_success: None,
+            progressed_at: None,
+            baseline: None,
+            recent_duration: Duration::ZERO,
+            round: Round::new(now),
+            increases: SLOW_START_AFTER,
+            retreat: None,
+            judged_at: None,
+            overloaded_at: None,
+            ceiling: None,
+        }
+    }
+
+    /// Starts over after an outage, whose timeouts say nothing about the handler's capacity.
+    pub(super) fn restart(&mut self, now: Instant) {
+        self.current = self.current.max(INITIAL_LIMIT).min(self.max);
+        self.round = Round::new(now);
+        self.increases = SLOW_START_AFTER;
+        self.retreat = None;
+        self.ceiling = None;
+    }
+
+    /// How many requests may be in flight. That can rise with time alone.
+    pub(super) fn slots(&self, now: Instant) -> usize {
+        let (mut hanging, mut stalled) = (0, 0);
+        for request in self.in_flight.iter().filter(|request| self.is_overdue(now - request.started)) {
+            if self.is_overtaken(request.started) {
+                hanging += 1;
+            } else if !self.is_judged(request.started) {
+                stalled += 1;
+            }
+        }
+        // If all have stalled, one more request finds out whether they hang or queue.
+        (self.current + hanging + usize::from(stalled >= self.current)).min(self.max)
+    }
+
+    pub(super) const fn in_flight(&self) -> usize {
+        self.in_flight.len()
+    }
+
+    pub(super) fn request_starts(&mut self, now: Instant) {
+        self.in_flight.push(Request { started: now, is_behind_others: !self.in_flight.is_empty() });
+        self.round.has_reached_limit |= self.in_flight.len() >= self.slots(now);
+    }
+
+    /// Returns whether overload explains the request's failure.
+    pub(super) fn request_ends(&mut self, started: Instant, ending: Ending, now: Instant) -> bool {
+        let Some(place) = self.in_flight.iter().position(|request| request.started == started) else { return false };
+        let request = self.in_flight.remove(place);
+        match ending {
+            Ending::Applied(messages) => {
+                self.succeeded(started, messages, now);
+                false
+            }
+            Ending::TimedOut => self.timed_out(request, now),
+            Ending::Failed if self.is_overdue(now - started) => self.timed_out(request, now),
+            Ending::Failed | Ending::Other => false,
+        }
+    }
+
+    fn is_overdue(&self, took: Duration) -> bool {
+        took >= OVERDUE_AFTER + 3 * self.baseline.unwrap_or_default()
+    }
+
+    fn is_overtaken(&self, started: Instant) -> bool {
+        self.last_success > Some(started)
+    }
+
+    fn is_judged(&self, started: Instant) -> bool {
+        self.judged_at > Some(started)
+    }
+
+    fn succeeded(&mut self, started: Instant, messages: u32, now: Instant) {
+        self.last_success = self.last_success.max(Some(started));
+        self.progressed_at = Some(now);
+        self.recent_duration = (self.recent_duration * 15 + (now - started)) / 16;
+        let round = &mut self.round;
+        if started < round.began {
+            return;
+        }
+        let per_message = (now - started) / messages.max(1);
+        round.successes += 1;
+        round.total += per_message;
+        round.fastest = round.fastest.min(per_message);
+        if round.successes >= MIN_SUCCESSES.max(self.current as u32) && now - round.began >= MIN_ROUND {
+            self.judge_round(now);
+        }
+    }
+
+    fn judge_round(&mut self, now: Instant) {
+        let mean = self.round.total / self.round.successes;
+        let baseline = self.baseline.map_or(mean, |baseline| baseline.min(mean));
+        let has_queue = self.round.fastest > baseline + MIN_WAIT.max(mean / 3);
+        if has_queue && self.round.successes < SUCCESSES_FOR_A_QUEUE {
+            return;
+        }
+        self.baseline = Some(baseline);
+        let round = std::mem::replace(&mut self.round, Round::new(now));
+        let retreat = self.retreat.take().unwrap_or(Retreat { rounds: 0, best_mean: mean });
+        match (round.has_reached_limit, has_queue) {
+            (true, true) => self.decrease(retreat, mean),
+            (true, false) => self.increase(mean, baseline, now),
+            (false, _) => {}
+        }
+    }
+
+    fn decrease(&mut self, before: Retreat, mean: Duration) {
+        self.increases = 0;
+        let retreat = Retreat { rounds: before.rounds + 1, best_mean: before.best_mean.min(mean) };
+        if retreat.rounds > RETREAT_ROUNDS {
+            // A little less than was measured, so that dispatchers cannot raise each other's baselines.
+            self.baseline = self.baseline.max(Some(retreat.best_mean.mul_f64(0.8)));
+            return;
+        }
+        self.retreat = Some(retreat);
+        let has_helped = mean < before.best_mean.mul_f64(0.8);
+        if retreat.rounds <= 2 || has_helped {
+            self.current = ((self.current as f64 * DECREASE).round() as usize).max(1);
+        }
+    }
+
+    fn increase(&mut self, mean: Duration, baseline: Duration, now: Instant) {
+        let doubles = self.increases >= SLOW_START_AFTER && mean <= baseline.mul_f64(1.3);
+        // Even if all further requests queue, they should stay clear of the timeout.
+        let headroom = (self.timeout.div_duration_f64(mean) - 1.0) / 2.0;
+        let share = headroom.min(if doubles { 1.0 } else { INCREASE });
+        let ceiling = self.ceiling.filter(|ceiling| now < ceiling.since + ceiling.lasts);
+        let wanted = self.current + ((self.current as f64 * share) as usize).max(1);
+        let allowed = wanted.min(ceiling.map_or(self.max, |ceiling| ceiling.limit));
+        self.increases += u32::from(allowed > self.current);
+        self.current = allowed;
+    }
+
+    fn timed_out(&mut self, request: Request, now: Instant) -> bool {
+        let halfway = request.started + (now - request.started) / 2;
+        let is_stalled = !self.is_overtaken(request.started) || self.progressed_at < Some(halfway);
+        if !self.is_judged(request.started) {
+            self.judged_at = Some(now);
+            // A pool that serves its waiters in random order lets some pass, while others time out.
+            let are_others_slow = self.recent_duration > self.baseline.unwrap_or_default() + self.timeout / 10;
+            let was_alone = self.in_flight.is_empty() && !request.is_behind_others;
+            if (is_stalled || are_others_slow) && !was_alone && self.current > 1 {
+                let level = (self.in_flight.len() + 1).clamp(2, self.current);
+                if is_stalled && level == self.current {
+                    self.ceiling = Some(self.ceiling_below(level, now));
+                }
+                self.halve(level, now);
+            }
+        }
+        self.overloaded_at > Some(request.started) || is_stalled && request.is_behind_others
+    }
+
+    fn ceiling_below(&self, level: usize, now: Instant) -> Ceiling {
+        let recent = self.ceiling.filter(|ceiling| now < ceiling.since + 2 * ceiling.lasts + self.timeout);
+        let lasts = recent.map_or(MIN_CEILING_TIME, |ceiling| MAX_CEILING_TIME.min(2 * ceiling.lasts));
+        Ceiling { limit: level - 1, since: now, lasts }
+    }
+
+    fn halve(&mut self, level: usize, now: Instant) {
+        self.current = level / 2;
+        self.round = Round::new(now);
+        self.increases = 0;
+        self.retreat = None;
+        self.overloaded_at = Some(now);
+    }
+}
+
+#[cfg(test)]
+mod simulation;

@@ -1,0 +1,255 @@
+//! Dispatchers with an endless backlog in front of a handler with a pool, in simulated time.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use tokio::time::Instant;
+
+use super::{Ending, Limit};
+
+const MS: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(10);
+const MAX: usize = 64;
+
+/// The time that a call of the function takes.
+type Work = Box<dyn Fn(&mut StdRng) -> Duration>;
+
+fn about(time: Duration) -> Work {
+    Box::new(move |random| time.mul_f64(random.random_range(0.95..1.05)))
+}
+
+fn mixed(share_of_slow: f64, fast: Duration, slow: Duration) -> Work {
+    Box::new(move |random| about(if random.random_bool(share_of_slow) { slow } else { fast })(random))
+}
+
+#[derive(Clone, Copy)]
+struct Request {
+    dispatcher: usize,
+    started: Instant,
+}
+
+#[derive(Debug, Default)]
+struct Figures {
+    /// Applied messages per second.
+    rate: f64,
+    timeouts: u32,
+    /// Timeouts that overload did not explain.
+    blamed: u32,
+    /// For a connection. The service's other requests would wait as long.
+    longest_wait: Duration,
+}
+
+struct System {
+    pool: usize,
+    work: Work,
+    is_pool_fair: bool,
+    /// The function needs a second connection, and so deadlocks if it fills the pool.
+    is_nested: bool,
+    limits: Vec<Limit>,
+    waiting: VecDeque<Request>,
+    /// By the time at which each ends, which a serial number makes unique.
+    running: BTreeMap<(Instant, u64), Request>,
+    calls: u64,
+    now: Instant,
+    random: StdRng,
+}
+
+impl System {
+    fn new(dispatchers: usize, pool: usize, work: Work) -> Self {
+        let now = Instant::now();
+        Self {
+            pool,
+            work,
+            is_pool_fair: true,
+            is_nested: false,
+            limits: (0..dispatchers).map(|_| Limit::new(MAX, TIMEOUT, now)).collect(),
+            waiting: VecDeque::new(),
+            running: BTreeMap::new(),
+            calls: 0,
+            now,
+            random: StdRng::seed_from_u64(7),
+        }
+    }
+
+    fn run(&mut self, seconds: u32) -> Figures {
+        let end = self.now + seconds * SECOND;
+        let mut figures = Figures::default();
+        while self.now < end {
+            self.send();
+            self.connect(&mut figures);
+            let next_end = self.running.keys().next().map(|(at, _)| *at);
+            let next_timeout = self.waiting.front().map(|request| request.started + TIMEOUT);
+            self.now = [next_end, next_timeout].into_iter().flatten().fold(self.now + 250 * MS, Instant::min);
+            let request = if next_end == Some(self.now) {
+                self.running.pop_first().map(|(_, request)| request)
+            } else {
+                self.waiting.pop_front_if(|_| next_timeout == Some(self.now))
+            };
+            let Some(Request { dispatcher, started }) = request else { continue };
+            let ending = if self.now < started + TIMEOUT { Ending::Applied(1) } else { Ending::TimedOut };
+            let is_overload = self.limits[dispatcher].request_ends(started, ending, self.now);
+            if ending == Ending::TimedOut {
+                figures.timeouts += 1;
+                figures.blamed += u32::from(!is_overload);
+            } else {
+                figures.rate += 1.0 / f64::from(seconds);
+            }
+        }
+        figures
+    }
+
+    fn send(&mut self) {
+        for (dispatcher, limit) in self.limits.iter_mut().enumerate() {
+            while limit.in_flight() < limit.slots(self.now) {
+                limit.request_starts(self.now);
+                self.waiting.push_back(Request { dispatcher, started: self.now });
+            }
+        }
+    }
+
+    fn connect(&mut self, figures: &mut Figures) {
+        // What ends now frees its connection before a waiting request gets one.
+        if self.running.keys().next().is_some_and(|(at, _)| *at == self.now) {
+            return;
+        }
+        while self.running.len() < self.pool && !self.waiting.is_empty() {
+            let place = if self.is_pool_fair { 0 } else { self.random.random_range(0..self.waiting.len()) };
+            let request = self.waiting.remove(place).unwrap();
+            figures.longest_wait = figures.longest_wait.max(self.now - request.started);
+            let ends = (self.now + (self.work)(&mut self.random)).min(request.started + TIMEOUT);
+            self.calls += 1;
+            self.running.insert((ends, self.calls), request);
+        }
+        if self.is_nested && self.running.len() == self.pool {
+            let stuck = Vec::from_iter(std::mem::take(&mut self.running)).into_iter();
+            let frees_at = stuck.as_slice().iter().map(|(_, request)| request.started + TIMEOUT).min().unwrap();
+            self.running = stuck.map(|((_, call), request)| ((frees_at, call), request)).collect();
+        }
+    }
+}
+
+/// Each pool with one and with three dispatchers.
+fn sizes() -> impl Iterator<Item = (usize, usize)> {
+    [4, 10, 50].into_iter().flat_map(|pool| [(1, pool), (3, pool)])
+}
+
+#[test]
+fn the_rate_reaches_the_capacity_without_timeouts() {
+    for (dispatchers, pool) in sizes() {
+        let mut system = System::new(dispatchers, pool, about(SECOND));
+        let figures = system.run(120);
+        assert!(figures.rate >= 0.9 * pool as f64 && figures.timeouts == 0, "{dispatchers}, {pool}: {figures:?}");
+    }
+}
+
+#[test]
+fn dispatchers_do_not_raise_each_others_baselines() {
+    let mut system = System::new(3, 10, about(SECOND));
+    system.run(1_000);
+    let figures = system.run(1_000);
+    assert!(figures.longest_wait < 2 * SECOND, "{figures:?}");
+}
+
+#[test]
+fn the_rate_follows_a_larger_pool_within_a_minute() {
+    for (dispatchers, pool) in sizes() {
+        let mut system = System::new(dispatchers, pool / 2, about(SECOND));
+        system.run(60);
+        system.pool = pool;
+        system.run(40);
+        let figures = system.run(20);
+        assert!(figures.rate >= 0.9 * pool as f64, "{dispatchers}, {pool}: {figures:?}");
+    }
+}
+
+#[test]
+fn the_queue_follows_a_smaller_pool_within_a_minute() {
+    let mut system = System::new(1, 50, about(SECOND));
+    system.run(60);
+    system.pool = 10;
+    system.run(40);
+    let figures = system.run(20);
+    assert!(figures.rate >= 9.0 && figures.longest_wait < 2 * SECOND, "{figures:?}");
+}
+
+#[test]
+fn a_slower_function_is_not_taken_for_a_queue() {
+    let mut system = System::new(1, 50, about(SECOND / 10));
+    system.run(10);
+    system.work = about(SECOND);
+    system.run(40);
+    let figures = system.run(20);
+    assert!(figures.rate >= 45.0, "{figures:?}");
+}
+
+#[test]
+fn a_slow_event_type_does_not_throttle_the_others() {
+    for share in [0.05, 0.5, 0.95] {
+        let mut system = System::new(1, 10, mixed(share, MS, SECOND));
+        let figures = system.run(120);
+        assert!(figures.rate >= 0.9 * 10.0 / share, "{share}: {figures:?}");
+    }
+}
+
+#[test]
+fn a_hanging_message_is_blamed_and_throttles_no_other() {
+    let mut system = System::new(1, 10, mixed(0.001, 100 * MS, 2 * TIMEOUT));
+    let figures = system.run(120);
+    assert!(figures.timeouts > 0 && figures.blamed == figures.timeouts && figures.rate > 80.0, "{figures:?}");
+}
+
+// P7
+#[test]
+fn timeouts_of_a_queue_are_blamed_on_no_message() {
+    let mut system = System::new(1, 50, about(SECOND));
+    system.run(60);
+    system.pool = 2;
+    let figures = system.run(60);
+    assert!(figures.timeouts > 0 && figures.blamed == 0, "{figures:?}");
+    assert_eq!(system.run(60).timeouts, 0);
+}
+
+// P7
+#[test]
+fn an_unfair_pool_times_out_few_messages() {
+    let mut system = System { is_pool_fair: false, ..System::new(1, 4, about(SECOND)) };
+    let figures = system.run(1_000);
+    assert!(f64::from(figures.timeouts) < 0.05 * figures.rate * 1_000.0 && figures.blamed == 0, "{figures:?}");
+}
+
+#[test]
+fn a_deadlock_is_tried_ever_more_rarely() {
+    for pool in [4, 10] {
+        let mut system = System { is_nested: true, ..System::new(1, pool, about(SECOND / 10)) };
+        system.run(120);
+        let figures = system.run(600);
+        assert!(figures.rate >= 0.9 * 10.0 * (pool - 1) as f64 && figures.blamed == 0, "{pool}: {figures:?}");
+    }
+}
+
+#[test]
+fn light_traffic_does_not_raise_the_limit() {
+    let mut now = Instant::now();
+    let mut limit = Limit::new(MAX, TIMEOUT, now);
+    for _ in 0..100 {
+        limit.request_starts(now);
+        limit.request_ends(now, Ending::Applied(1), now + SECOND);
+        now += SECOND;
+    }
+    assert_eq!(limit.slots(now), 4);
+}
+
+#[test]
+fn hanging_requests_give_up_their_slots_once_another_succeeds() {
+    let start = Instant::now();
+    let mut limit = Limit::new(MAX, TIMEOUT, start);
+    (0..4).for_each(|_| limit.request_starts(start));
+    let later = start + SECOND;
+    assert_eq!([limit.slots(start), limit.slots(later)], [4, 5]);
+    limit.request_starts(later);
+    limit.request_ends(later, Ending::Applied(1), later + MS);
+    assert_eq!(limit.slots(later + MS), 8);
+}

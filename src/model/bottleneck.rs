@@ -1,0 +1,49 @@
+//! What limits the rate at which a dispatcher delivers to a handler.
+
+use serde::{Deserialize, Serialize};
+
+/// What a handler's next message waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Bottleneck {
+    /// The handler has as many requests as its limit allows, has asked for a pause, or is down.
+    Handler,
+    /// The handler could take a request, but the dispatcher waits for a statement.
+    Database,
+}
+
+impl Bottleneck {
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Handler => "handler",
+            Self::Database => "database",
+        }
+    }
+}
+
+/// The shares of the last seconds with each bottleneck, from 0 to 1. In the rest, no message waited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Shares {
+    pub(crate) handler: f64,
+    pub(crate) database: f64,
+}
+
+impl Shares {
+    /// The larger of the two, unless the dispatcher has kept up most of the time.
+    pub(crate) fn bottleneck(self) -> Option<Bottleneck> {
+        let larger = if self.handler >= self.database { Bottleneck::Handler } else { Bottleneck::Database };
+        (self.handler + self.database > 0.5).then_some(larger)
+    }
+}
+
+/// One dispatcher's view of one handler.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct HandlerLoad {
+    /// The destination's label.
+    pub(crate) handler: String,
+    /// The requests that may be in flight now.
+    pub(crate) limit: usize,
+    /// The value of `--concurrency`.
+    pub(crate) maximum: u32,
+    pub(crate) time_shares: Shares,
+}
