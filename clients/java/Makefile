@@ -1,7 +1,7 @@
 MVN := mvn --batch-mode --no-transfer-progress
 DIST := $(abspath ../../target/dist/clients/java)
 DOCS := $(abspath ../../target/docs/java)
-SOURCES := pom.xml $(wildcard */pom.xml ../sql/*) $(shell find core/src spring-boot-starter/src conformance/src tests/src)
+SOURCES := pom.xml $(wildcard */pom.xml ../go/sql/*) $(shell find core/src spring-boot-starter/src conformance/src tests/src)
 VERSION := $(shell sed -n 's|^    <version>\(.*\)</version>|\1|p' pom.xml)
 
 # $(call copy,ARTIFACT,MODULE,JARS)

@@ -37,7 +37,7 @@ check-upgrade: $(VENV)/ready
 	OUTBOX_PROGRAM=$(abspath $(PROGRAM)) $(BIN)/pytest -q tests/upgrade_check.py
 
 # The editable install also copies the migration SQL.
-$(VENV)/ready: requirements-dev.txt pyproject.toml hatch_build.py $(wildcard ../sql/*) src/ordered_outbox/sql
+$(VENV)/ready: requirements-dev.txt pyproject.toml hatch_build.py $(wildcard ../go/sql/*) src/ordered_outbox/sql
 	[ -x $(BIN)/pip ] || python3 -m venv $(VENV)
 	$(PIP) --requirement requirements-dev.txt
 	$(PIP) --no-build-isolation --editable .

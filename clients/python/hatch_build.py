@@ -12,4 +12,4 @@ class CopySql(BuildHookInterface):  # type: ignore[type-arg]
         root = Path(self.root)
         is_source_distribution = (root / "PKG-INFO").exists()
         if not is_source_distribution:
-            shutil.copytree(root / "../sql", root / "src/ordered_outbox/sql", dirs_exist_ok=True)
+            shutil.copytree(root / "../go/sql", root / "src/ordered_outbox/sql", dirs_exist_ok=True)

@@ -61,7 +61,7 @@ extras/generated/client.ts: extras/prisma/schema.prisma extras/node_modules/.ins
 	cd extras && $(BIN)/prisma generate
 	touch $@
 
-src/sql.generated.ts: scripts/embed-sql.js $(wildcard ../sql/*.sql)
+src/sql.generated.ts: scripts/embed-sql.js $(wildcard ../go/sql/*.sql)
 	node $<
 
 dist/.built: node_modules/.installed src/sql.generated.ts tsconfig.base.json $(wildcard src/*.* src/*/*.ts)

@@ -2,7 +2,8 @@
 
 use ordered_outbox::migrate::Script;
 
-/// `make schema` regenerates them. A Go module can embed only its own files, so it has a copy.
+/// `make schema` regenerates them. A Go module can embed only its own files, so the other
+/// packages copy them from there.
 #[test]
 fn their_schema_sql_is_current() {
     let script = Script::new(Some("OUTBOX_SCHEMA"), false);
@@ -13,12 +14,11 @@ fn their_schema_sql_is_current() {
     let [outbox, inbox] = migrations;
     let table_states = std::fs::read_to_string("src/inbox/sql/table_states.sql").unwrap();
     for (name, sql) in [("outbox", outbox), ("inbox", inbox), ("table_states", table_states)] {
-        for path in [format!("clients/sql/{name}.sql"), format!("clients/go/sql/{name}.sql")] {
-            if std::env::var_os("UPDATE_SCHEMA").is_some() {
-                std::fs::write(&path, &sql).unwrap();
-            }
-            assert!(std::fs::read_to_string(&path).unwrap() == sql, "{path} is stale: run `make schema`");
+        let path = format!("clients/go/sql/{name}.sql");
+        if std::env::var_os("UPDATE_SCHEMA").is_some() {
+            std::fs::write(&path, &sql).unwrap();
         }
+        assert!(std::fs::read_to_string(&path).unwrap() == sql, "{path} is stale: run `make schema`");
     }
 }
 

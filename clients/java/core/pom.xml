@@ -35,7 +35,7 @@
     <build>
         <resources>
             <resource>
-                <directory>${checkout}/clients/sql</directory>
+                <directory>${checkout}/clients/go/sql</directory>
                 <targetPath>io/github/orderedoutbox</targetPath>
             </resource>
             <resource>

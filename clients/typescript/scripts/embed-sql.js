@@ -1,7 +1,7 @@
 // Turns the generated SQL into modules, which bundlers can follow.
 import { readFileSync, writeFileSync } from "node:fs";
 
-const read = (name) => readFileSync(new URL(`../../sql/${name}.sql`, import.meta.url), "utf8");
+const read = (name) => readFileSync(new URL(`../../go/sql/${name}.sql`, import.meta.url), "utf8");
 const write = (name, text) => writeFileSync(new URL(`../src/${name}.generated.ts`, import.meta.url), text);
 const constant = (name) => `export const ${name.toUpperCase()}_SQL: string = ${JSON.stringify(read(name))};\n`;
 

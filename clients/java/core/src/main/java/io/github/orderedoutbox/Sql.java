@@ -38,7 +38,7 @@ final class Sql {
         return String.valueOf(error.getMessage()).lines().findFirst().orElse("");
     }
 
-    /** Returns a file of {@code clients/sql}, which the build copies. */
+    /** Returns a file of {@code clients/go/sql}, which the build copies. */
     static String resource(String file) {
         try (InputStream text = Sql.class.getResourceAsStream(file)) {
             return new String(text.readAllBytes(), StandardCharsets.UTF_8);
