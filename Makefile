@@ -197,6 +197,11 @@ check-sqlx: up ## Fail if .sqlx/ is stale
 schema: up ## Regenerate schema.sql and the packages' SQL; `make test` fails if they are stale
 	@$(WITH_SERVICES) UPDATE_SCHEMA=1 cargo test --all-features --test store --test project schema_sql_is_current
 
+.PHONY: migration
+migration: up ## Write the changed SQL functions into the newest migration, or into a new one [NAME=]
+	@$(WITH_SERVICES) .ci/functions $(call named,NAME)
+	@$(MAKE) --no-print-directory schema reference
+
 .PHONY: reference
 reference: ## Regenerate the generated pages in docs/reference; `make test` fails if they are stale
 	@UPDATE_REFERENCE=1 cargo test --all-features --test project reference::

@@ -27,29 +27,6 @@ BEGIN
 END
 $$;
 
--- PostgreSQL lets everybody call a new function.
-REVOKE ALL ON FUNCTION outbox_audit_is_kept, outbox_guard_in_time, outbox_guard_insert, outbox_new_message_insert, outbox_other_server,
-    outbox_recover, outbox_refusal, outbox_truncate, outbox_unordered, outbox_wake,
-    outbox_advance_ids, outbox_audit_advance_ids, outbox_server_key FROM PUBLIC;
-REVOKE ALL ON FUNCTION outbox_delete_replaced, outbox_enqueue_or_gate, outbox_erase,
-    outbox_move_refusal, outbox_parse, outbox_raise_horizon, outbox_reopen, outbox_repair,
-    outbox_repaired FROM PUBLIC;
-REVOKE ALL ON FUNCTION outbox_apply, outbox_keep_identity, outbox_purge_records, outbox_receive,
-    outbox_receive_json, outbox_receive_parse, outbox_receive_verdict, outbox_unapplied FROM PUBLIC;
-REVOKE ALL ON FUNCTION outbox_forget_traits, outbox_receive_body, outbox_receive_by_body,
-    outbox_receive_by_id, outbox_receive_lock, outbox_receive_may_precede, outbox_receive_sources
-    FROM PUBLIC;
-REVOKE ALL ON FUNCTION outbox_percent_encode, outbox_receive_is_behind_move, outbox_test_request FROM PUBLIC;
-REVOKE ALL ON FUNCTION outbox_purge_resends, outbox_resend_copy, outbox_resend_obstacle FROM PUBLIC;
-REVOKE ALL ON FUNCTION outbox_keep_schedule, outbox_raise_ids, outbox_record_failure, outbox_record_reconciliation FROM PUBLIC;
-REVOKE ALL ON FUNCTION outbox_apply_again, outbox_apply_lock, outbox_compare, outbox_compare_done,
-    outbox_effects, outbox_refused_gates, outbox_require_apply, outbox_requires_apply,
-    outbox_statement_sees_record FROM PUBLIC;
-REVOKE ALL ON FUNCTION outbox_percent_decode, outbox_receive_replay, outbox_record_cause, outbox_with_cause
-    FROM PUBLIC;
-REVOKE ALL ON FUNCTION outbox_advance_positions, outbox_receive_alias, outbox_receive_kafka, outbox_store,
-    outbox_receive_event FROM PUBLIC;
-
 -- Every insert reads these, whoever writes it. A dump that was restored without rights has lost that.
 GRANT SELECT ON SEQUENCE outbox_horizon, outbox_server, outbox_sleep TO PUBLIC;
 GRANT SELECT ON outbox_identity TO PUBLIC;
@@ -62,8 +39,6 @@ GRANT SELECT (version, success) ON outbox_migrations
 GRANT INSERT (aggregate_type, aggregate_id, event_type, payload, headers, available_at, ordered), SELECT (id) ON outbox
     TO outbox_producer;
 GRANT SELECT, INSERT, UPDATE ON outbox_guard TO outbox_producer;
--- Everybody may call outbox_enqueue_text and outbox_enqueue_bytes, which work for who may call this.
-GRANT EXECUTE ON FUNCTION outbox_enqueue, outbox_enqueue_or_gate TO outbox_producer;
 GRANT SELECT, INSERT ON outbox_new_message TO outbox_producer;
 
 -- Dispatchers: where a message stands, never what it says. `outbox run`, `check`, `verify`
@@ -71,7 +46,6 @@ GRANT SELECT, UPDATE (status, available_at, attempts, first_tried_at, lease_owne
                       last_error, died_at, newest_at_death, done_at, broker_message_id, broker_sequence, queue,
                       done_below, lease_expired_at, error_code) ON outbox TO outbox_dispatcher;
 GRANT SELECT ON outbox_reopened TO outbox_dispatcher;
-GRANT EXECUTE ON FUNCTION outbox_raise_horizon TO outbox_dispatcher;
 GRANT SELECT, UPDATE (held_at) ON outbox_hold TO outbox_dispatcher;
 GRANT SELECT, UPDATE ON outbox_sample TO outbox_dispatcher;
 GRANT SELECT, INSERT, UPDATE, DELETE ON outbox_destination TO outbox_dispatcher;
@@ -87,7 +61,6 @@ GRANT SELECT, INSERT (answered_by, action, kind, name, aggregate_id, reason, bef
     TO outbox_operator;
 GRANT SELECT, INSERT ON outbox_replaced TO outbox_operator;
 GRANT SELECT ON outbox_destination, outbox_sample TO outbox_operator;
-GRANT EXECUTE ON FUNCTION outbox_erase, outbox_recover, outbox_repair TO outbox_operator;
 
 -- People and programs who only read: everything but payloads and headers. `outbox status`, `gates`, `show`, `history`,
 -- `holds`, `audit`, `verify`
@@ -109,14 +82,7 @@ GRANT SELECT ON outbox_applied, outbox_received_expired
 GRANT SELECT (message_id, received_at, outbox_id, source, producer_id, aggregate_id) ON outbox_received
     TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT SELECT (digest) ON outbox_received TO outbox_dispatcher, outbox_operator;
-GRANT EXECUTE ON FUNCTION outbox_unapplied
-    TO outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
-GRANT EXECUTE ON FUNCTION outbox_purge_records TO outbox_housekeeper;
 GRANT SELECT ON outbox_response TO outbox_dispatcher, outbox_operator, outbox_reader;
-GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_effects, outbox_refused_gates, outbox_requires_apply
-    TO outbox_dispatcher, outbox_operator, outbox_reader;
-GRANT EXECUTE ON FUNCTION outbox_compare, outbox_compare_done TO outbox_dispatcher;
-GRANT EXECUTE ON FUNCTION outbox_apply_again TO outbox_operator;
 
 -- `outbox resend`
 GRANT SELECT ON outbox_resend, outbox_resend_item, outbox_source_period
@@ -124,12 +90,9 @@ GRANT SELECT ON outbox_resend, outbox_resend_item, outbox_source_period
 GRANT INSERT, UPDATE ON outbox_source_period TO outbox_dispatcher;
 GRANT INSERT, UPDATE ON outbox_resend, outbox_resend_item TO outbox_operator;
 GRANT INSERT (resend_id) ON outbox_hold TO outbox_operator;
-GRANT EXECUTE ON FUNCTION outbox_resend_copy, outbox_resend_obstacle TO outbox_operator;
-GRANT EXECUTE ON FUNCTION outbox_purge_resends TO outbox_housekeeper;
 
 -- `outbox move`
 GRANT INSERT (moving_from, moved_to) ON outbox_hold TO outbox_operator;
-GRANT EXECUTE ON FUNCTION outbox_raise_ids TO outbox_operator;
 
 -- The plots of `outbox console`
 GRANT SELECT ON outbox_sample_history TO outbox_dispatcher, outbox_operator, outbox_reader;
@@ -137,7 +100,6 @@ GRANT INSERT, UPDATE ON outbox_sample_history TO outbox_dispatcher;
 
 -- The history of failures, and the last result of `outbox reconcile --every`
 GRANT SELECT ON outbox_failure, outbox_reconciliation TO outbox_dispatcher, outbox_operator, outbox_reader;
-GRANT EXECUTE ON FUNCTION outbox_record_reconciliation TO outbox_dispatcher, outbox_operator, outbox_reader;
 
 -- When a message became due, and which aggregate's guard a session waits for
 GRANT SELECT (scheduled_at) ON outbox TO outbox_reader;
@@ -152,7 +114,6 @@ GRANT DELETE ON outbox_topic TO outbox_operator;
 GRANT SELECT ON outbox_cause TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT SELECT (message_id, original_id, handling, key, place, is_dropped, sender, source, producer_id)
     ON outbox_received_cause TO outbox_dispatcher, outbox_operator, outbox_reader;
-GRANT EXECUTE ON FUNCTION outbox_with_cause TO outbox_operator;
 
 -- An inbox's positions in Kafka, and its gaps, which `outbox acknowledge` deletes
 GRANT SELECT (source, partition, next_offset, first_offset, unread_from, last_offset) ON outbox_position
@@ -201,3 +162,34 @@ BEGIN
     END IF;
 END
 $$;
+
+-- `make migration` generates the rest from migrations/functions. Do not edit it here.
+REVOKE ALL ON FUNCTION outbox_advance_ids, outbox_advance_positions, outbox_apply,
+    outbox_apply_again, outbox_apply_lock, outbox_audit_advance_ids, outbox_audit_is_kept,
+    outbox_compare, outbox_compare_done, outbox_delete_replaced, outbox_effects,
+    outbox_enqueue_or_gate, outbox_erase, outbox_forget_traits, outbox_guard_in_time,
+    outbox_guard_insert, outbox_keep_identity, outbox_keep_schedule, outbox_move_refusal,
+    outbox_new_message_insert, outbox_other_server, outbox_parse, outbox_percent_decode,
+    outbox_percent_encode, outbox_purge_records, outbox_purge_resends, outbox_raise_horizon,
+    outbox_raise_ids, outbox_receive, outbox_receive_alias, outbox_receive_body,
+    outbox_receive_by_body, outbox_receive_by_id, outbox_receive_event,
+    outbox_receive_is_behind_move, outbox_receive_json, outbox_receive_kafka, outbox_receive_lock,
+    outbox_receive_may_precede, outbox_receive_parse, outbox_receive_replay, outbox_receive_sources,
+    outbox_receive_verdict, outbox_record_cause, outbox_record_failure,
+    outbox_record_reconciliation, outbox_recover, outbox_refusal, outbox_refused_gates,
+    outbox_reopen, outbox_repair, outbox_repaired, outbox_require_apply, outbox_requires_apply,
+    outbox_resend_copy, outbox_resend_obstacle, outbox_server_key, outbox_statement_sees_record,
+    outbox_store, outbox_test_request, outbox_truncate, outbox_unapplied, outbox_unordered,
+    outbox_wake, outbox_with_cause FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION outbox_enqueue, outbox_enqueue_or_gate TO outbox_producer;
+GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_compare, outbox_compare_done, outbox_effects,
+    outbox_raise_horizon, outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply,
+    outbox_unapplied TO outbox_dispatcher;
+GRANT EXECUTE ON FUNCTION outbox_apply_again, outbox_apply_lock, outbox_effects, outbox_erase,
+    outbox_raise_ids, outbox_record_reconciliation, outbox_recover, outbox_refused_gates,
+    outbox_repair, outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle,
+    outbox_unapplied, outbox_with_cause TO outbox_operator;
+GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_effects, outbox_record_reconciliation,
+    outbox_refused_gates, outbox_requires_apply, outbox_unapplied TO outbox_reader;
+GRANT EXECUTE ON FUNCTION outbox_purge_records, outbox_purge_resends, outbox_unapplied TO
+    outbox_housekeeper;

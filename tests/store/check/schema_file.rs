@@ -1,6 +1,7 @@
-//! Generates `schema.sql`, which `check` compares databases with.
+//! Generates `schema.sql`, which `check` compares databases with, and checks the functions' files.
 
 use std::fmt::Write as _;
+use std::process::Command;
 
 use ordered_outbox::Store;
 use sqlx::AssertSqlSafe;
@@ -40,6 +41,16 @@ async fn generate(postgres: Postgres) -> String {
         }
     }
     file
+}
+
+#[tokio::test]
+async fn the_migrations_install_the_files_of_the_functions() {
+    for (postgres, major) in Postgres::all() {
+        let database = Database::on(postgres).await;
+        let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.ci/functions"));
+        let output = command.arg("--check").env("DATABASE_URL", database.url()).output().unwrap();
+        assert!(output.status.success(), "PostgreSQL {major}: {}", String::from_utf8_lossy(&output.stderr));
+    }
 }
 
 #[tokio::test]

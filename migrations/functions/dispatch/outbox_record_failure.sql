@@ -1,0 +1,29 @@
+-- This trigger function writes the history of failed attempts.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_record_failure() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off AS $$
+DECLARE
+    has_failed CONSTANT boolean :=
+        OLD.status = 'processing' AND NEW.status IN ('pending', 'dead') AND NEW.last_error IS NOT NULL;
+    is_retried CONSTANT boolean := has_failed AND NEW.status = 'pending';
+    next_number bigint;
+BEGIN
+    -- The lock on the message serializes these writes.
+    UPDATE outbox_failure AS f SET is_open = is_retried
+    WHERE (f.message_id, f.number) = (NEW.id, 1) AND f.is_open <> is_retried;
+    IF has_failed THEN
+        next_number := 1 + coalesce(
+            (SELECT f.number FROM outbox_failure AS f WHERE f.message_id = NEW.id
+             ORDER BY f.number DESC LIMIT 1), 0);
+        INSERT INTO outbox_failure (message_id, number, is_open, error_code, error)
+        VALUES (NEW.id, next_number, is_retried AND next_number = 1, NEW.error_code,
+                left(NEW.last_error, 500))
+        ON CONFLICT DO NOTHING;
+        IF next_number > 20 THEN
+            DELETE FROM outbox_failure AS f WHERE (f.message_id, f.number) = (NEW.id, next_number - 19);
+        END IF;
+    END IF;
+    RETURN NULL;
+END
+$$;

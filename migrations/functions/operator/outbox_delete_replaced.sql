@@ -1,0 +1,22 @@
+-- This trigger function deletes what belongs to a deleted message.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_delete_replaced() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    IF TG_OP = 'TRUNCATE' THEN
+        DELETE FROM outbox_replaced WHERE true;
+        DELETE FROM outbox_failure WHERE true;
+        DELETE FROM outbox_cause WHERE true;
+        RETURN NULL;
+    END IF;
+    IF EXISTS (SELECT FROM outbox_replaced) THEN
+        DELETE FROM outbox_replaced AS r WHERE r.message_id IN (SELECT d.id FROM deleted AS d);
+    END IF;
+    IF EXISTS (SELECT FROM outbox_failure) THEN
+        DELETE FROM outbox_failure AS f WHERE f.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    DELETE FROM outbox_cause AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    RETURN NULL;
+END
+$$;

@@ -1,0 +1,24 @@
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_resend_obstacle(message_id bigint, as_copy boolean) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    m outbox;
+BEGIN
+    SELECT * INTO m FROM outbox AS o WHERE o.id = message_id;
+    RETURN CASE
+        WHEN NOT FOUND THEN 'purged'
+        WHEN m.headers ->> 'outbox:body' = 'erased' THEN 'erased'
+        WHEN m.status <> 'done' OR m.skip_reason IS NOT NULL THEN 'unsendable'
+        WHEN NOT as_copy THEN NULL
+        -- A copy needs room for one more header. The limits of SQS do not apply to a handler.
+        WHEN m.size_bytes > 4194000 THEN 'unsendable'
+        WHEN m.headers ? 'outbox:id' OR starts_with(m.queue, 'webhook:') THEN NULL
+        WHEN outbox_refusal(m.aggregate_type, 'any', m.event_type, m.payload,
+                            m.headers - 'outbox-cause'
+                                || jsonb_build_object('outbox-original-id', m.id::text),
+                            true) IS NOT NULL THEN 'unsendable' END;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_resend_obstacle IS
+    'Internal: why a message cannot be resent, or NULL';

@@ -1,0 +1,22 @@
+-- Execute: dispatcher, operator, reader, housekeeper
+CREATE OR REPLACE FUNCTION outbox_unapplied(ids bigint[]) RETURNS bigint[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    IF (SELECT max(a.message_id) FROM outbox_applied AS a) IS NULL THEN
+        RETURN NULL;
+    END IF;
+    RETURN ARRAY(
+        SELECT e.message_id
+        -- Nearly all have a record and no response. Leaving them out here is several times faster.
+        FROM outbox_effects(ARRAY(
+            SELECT m.id FROM unnest(ids) AS m (id)
+            WHERE (SELECT a.message_id FROM outbox_applied AS a WHERE a.message_id = m.id) IS NULL
+               OR (SELECT s.kind FROM outbox_response AS s WHERE s.message_id = m.id LIMIT 1) IS NOT NULL
+        )) AS e
+        WHERE e.effect IN ('unapplied', 'refused')
+          AND (SELECT o.status FROM outbox AS o WHERE o.id = e.message_id) = 'done');
+END
+$$;
+
+COMMENT ON FUNCTION outbox_unapplied IS
+    'Those of the ids that are done, although response and record disagree. NULL if no handler records';
