@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::outbox::{Outbox, Ran, filtered};
+use crate::outbox::{Outbox, Ran, filtered, with_newest};
 use test_support::queue::Queue;
 use test_support::sqs::{Fault, Sqs};
 use test_support::{Database, Postgres, execute, rows, seed};
@@ -28,7 +28,8 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
     seed(&store, &[("order-1", "a")]).await;
     let before = rows(&store).await;
     stable(|| {
-        insta::assert_snapshot!(check(&database, &queue, &["--listen=127.0.0.1:9464", "--drain"]), @r"
+        let ran = check(&database, &queue, &["--listen=127.0.0.1:9464", "--drain"]);
+        insta::assert_snapshot!(with_newest(&ran.to_string()), @r"
         state  check                found
         ok     lease                publish timeout 10s, lease 1m, SQS drops duplicates for 5m
         ok     settings             500 rows per claim, 64 requests in flight
@@ -39,7 +40,7 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
         ok     planner settings     set as required
         ok     pool size            4 connections: one for claims, one for results, the rest for maintenance; N more are free
         ok     clock skew           N apart, accurate to N
-        ok     schema version       41, in schema public
+        ok     schema version       NEWEST, in schema public
         ok     privileges           the role has all privileges that a dispatcher needs
         ok     indexes              8 present and valid
         ok     schema drift         none

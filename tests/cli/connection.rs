@@ -1,6 +1,6 @@
 //! The way to the database, and what is refused there. A password is never printed.
 
-use crate::outbox::{Outbox, TempFile, filtered};
+use crate::outbox::{Outbox, TempFile, filtered, with_newest};
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, execute};
 
@@ -155,8 +155,9 @@ fn a_url_file_that_is_missing_or_empty_is_reported() {
 async fn an_unmigrated_database_is_refused_until_it_is_migrated() {
     let database = Database::unmigrated(Postgres::Latest).await;
     let queue = Queue::fifo().await;
-    let outbox =
-        |args: &[&str]| Outbox::on(&database).with_aws().run(args).to_string().replace(database.name(), "DATABASE");
+    let outbox = |args: &[&str]| {
+        with_newest(&Outbox::on(&database).with_aws().run(args).to_string()).replace(database.name(), "DATABASE")
+    };
     insta::assert_snapshot!(
         [
             outbox(&["status"]),
@@ -172,11 +173,11 @@ async fn an_unmigrated_database_is_refused_until_it_is_migrated() {
     exit 1
     stderr: outbox: database DATABASE has no outbox in schema public: run `outbox migrate` first
     exit 1
-    migrated the schema from version 0 to 41
+    migrated the schema from version 0 to NEWEST
     exit 0
-    the schema is up to date at version 41
+    the schema is up to date at version NEWEST
     exit 0
-    {"from":41,"to":41}
+    {"from":NEWEST,"to":NEWEST}
     exit 0
     no gates: no aggregate needs an operator
     exit 0
@@ -191,11 +192,11 @@ async fn a_newer_schema_is_refused_even_by_migrate() {
                  VALUES (99, 'newer', true, '', 0)";
     execute(&database.store().await, newer).await;
     execute(&database.store().await, "DROP FUNCTION outbox_oldest_program").await;
-    let outbox = |args: &[&str]| Outbox::on(&database).run(args).to_string();
+    let outbox = |args: &[&str]| with_newest(&Outbox::on(&database).run(args).to_string());
     insta::assert_snapshot!([outbox(&["status"]), outbox(&["migrate"])].join("\n"), @r"
-    stderr: outbox: the database has schema version 99, this program supports up to 41: use the newer program
+    stderr: outbox: the database has schema version 99, this program supports up to NEWEST: use the newer program
     exit 1
-    stderr: outbox: the database has schema version 99, this program supports up to 41: use the newer program, migrations only go forward
+    stderr: outbox: the database has schema version 99, this program supports up to NEWEST: use the newer program, migrations only go forward
     exit 1
     ");
 }

@@ -107,6 +107,14 @@ pub(crate) fn filtered(assert: impl FnOnce()) {
     settings.bind(assert);
 }
 
+/// Writes `NEWEST` for the newest schema version, so that a new migration changes no snapshot.
+pub(crate) fn with_newest(output: &str) -> String {
+    let newest = ordered_outbox::migrate::known_version();
+    let contexts = ["version ", "version       ", " to ", r#""from":"#, r#""to":"#];
+    let replace = |text: String, before: &&str| text.replace(&format!("{before}{newest}"), &format!("{before}NEWEST"));
+    contexts.iter().fold(output.to_owned(), replace)
+}
+
 /// A dead message of each aggregate, its head.
 pub(crate) async fn die(store: &Store, error: &str) -> Vec<MessageId> {
     kill(store, |_| error.to_owned()).await

@@ -9,7 +9,7 @@ use serde_json::json;
 use sqlx::Row as _;
 
 use crate::logins::{Logins, ROLES};
-use crate::outbox::{Outbox, TempFile, die, publish_heads};
+use crate::outbox::{Outbox, TempFile, die, publish_heads, with_newest};
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, execute, ids, message, request, rows, seed, untried};
 
@@ -291,8 +291,8 @@ async fn who_may_not_create_roles_learns_what_an_administrator_has_to_run() {
         let (_, rest) = refused.stderr.split_once('`').unwrap();
         logins.execute(rest.split_once('`').unwrap().0).await;
         insta::allow_duplicates! {
-            insta::assert_snapshot!(migrate().to_string().replace(prefix, "PREFIX"), @r"
-            the schema is up to date at version 41
+            insta::assert_snapshot!(with_newest(&migrate().to_string()).replace(prefix, "PREFIX"), @r"
+            the schema is up to date at version NEWEST
             privileges are up to date; GRANT these roles to your login roles: PREFIX_producer, PREFIX_dispatcher, PREFIX_operator, PREFIX_reader, PREFIX_housekeeper
             the optional role PREFIX_responder is not set up: to use it, ask an administrator to create it as a member of PREFIX_reader, and repeat this command
             exit 0

@@ -1,6 +1,6 @@
 //! TLS to PostgreSQL: who is believed, and what is reported of who is not.
 
-use crate::outbox::{Outbox, TempFile, filtered};
+use crate::outbox::{Outbox, TempFile, filtered, with_newest};
 use crate::tls_server::{Authority, TlsServer};
 
 #[tokio::test]
@@ -11,7 +11,7 @@ async fn a_server_is_believed_by_a_certificate_for_its_name_from_a_known_authori
     let migrate = |host: &str, parameters: &str| {
         let url = format!("postgres://outbox:hunter2@{host}:{}/postgres?{parameters}", server.port);
         let told = Outbox::new().env("DATABASE_URL", &url).run(&["migrate"]).to_string();
-        told.replace(&format!("localhost:{}", server.port), "localhost:PORT")
+        with_newest(&told.replace(&format!("localhost:{}", server.port), "localhost:PORT"))
     };
     let verified =
         |host: &str, file: &TempFile| migrate(host, &format!("sslmode=verify-full&sslrootcert={}", file.path()));
@@ -27,7 +27,7 @@ async fn a_server_is_believed_by_a_certificate_for_its_name_from_a_known_authori
             ]
             .join("\n"),
             @r#"
-        migrated the schema from version 0 to 41
+        migrated the schema from version 0 to NEWEST
         exit 0
         stderr: outbox: cannot connect to PostgreSQL at outbox@HOST:PORT/postgres: error communicating with database: invalid peer certificate: certificate not valid for name "127.0.0.1"; certificate is only valid for DnsName("localhost"); use the host name in the server's certificate, and set sslrootcert to the CA that signed it
         exit 1
@@ -59,12 +59,12 @@ async fn a_client_shows_a_certificate_where_the_server_wants_one() {
     let shown = format!("{as_ann}&sslcert={}&sslkey={}", certificate.path(), key.path());
     let migrate = |url: &str| {
         let told = Outbox::new().env("DATABASE_URL", url).run(&["migrate"]).to_string();
-        told.replace(&server.port.to_string(), "PORT")
+        with_newest(&told.replace(&server.port.to_string(), "PORT"))
     };
     insta::assert_snapshot!([migrate(&as_ann), migrate(&shown)].join("\n"), @r"
     stderr: outbox: cannot connect to PostgreSQL at ann@localhost:PORT/postgres: connection requires a valid client certificate; provide one with sslcert and sslkey
     exit 1
-    migrated the schema from version 0 to 41
+    migrated the schema from version 0 to NEWEST
     exit 0
     ");
 }
