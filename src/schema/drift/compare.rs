@@ -84,6 +84,10 @@ impl Catalog {
                 ("row", _) => {}
                 ("index" | "constraint", found) => drift.extend(self.index_or_constraint(object, found)),
                 ("table", Some(found)) => drift.extend(table(object, found)),
+                ("type", Some(found)) if found != object.definition => {
+                    let fault = format!("{} was changed ({})", object.title, difference(object.definition, found));
+                    drift.push(Drift::manual(fault, "use ALTER TYPE to define it as in schema.sql"));
+                }
                 (_, Some(found)) if found != object.definition => {
                     let fault = format!("{} was changed ({})", object.title, difference(object.definition, found));
                     let fault = fault.replace(":\"schema\"", self.tables.first().map_or("", |table| &table.schema));

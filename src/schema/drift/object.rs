@@ -20,8 +20,8 @@ pub(crate) struct Object<'a> {
 pub(crate) fn expected() -> Vec<Object<'static>> {
     let blocks = SCHEMA.split("\n--- ").skip(1).filter_map(|block| block.split_once('\n'));
     let mut objects: Vec<_> = blocks.map(|(heading, ddl)| Object::new(heading, ddl.trim_end())).collect();
-    // Column defaults call functions.
-    objects.sort_by_key(|object| object.kind != "function");
+    // Column defaults call functions, whose arguments have types.
+    objects.sort_by_key(|object| !["type", "function"].contains(&object.kind));
     objects
 }
 
@@ -34,7 +34,7 @@ impl<'a> Object<'a> {
     }
 
     pub(crate) fn is_relation(&self) -> bool {
-        self.parent.is_empty() && self.kind != "function"
+        self.parent.is_empty() && !["type", "function"].contains(&self.kind)
     }
 
     /// Whether it is an index that the statements of a dispatcher are written for.

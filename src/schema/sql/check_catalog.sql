@@ -1,4 +1,4 @@
--- Called by schema::drift. The relations $1 and the functions as DDL; with NULL, all of schema.sql.
+-- Called by schema::drift. The relations $1, the types and the functions as DDL; with NULL, all of schema.sql.
 -- Locks the relations in ACCESS SHARE mode.
 -- Zero rows: there is no outbox.
 --
@@ -31,6 +31,21 @@ WITH home AS MATERIALIZED (
       ON (d.refclassid, d.refobjid, d.refobjsubid) = ('pg_class'::regclass, r.oid, a.attnum)
     WHERE d.classid = 'pg_class'::regclass AND d.deptype = 'i'
 ), object (section, place, kind, parent, name, definition) AS (
+    -- An enum comes first, since a composite type may use it.
+    SELECT CASE t.typtype WHEN 'e' THEN -1 ELSE 0 END, 1, 'type', '', t.typname::text,
+           format(E'CREATE TYPE %s AS %s(\n    %s\n);', t.typname,
+               CASE t.typtype WHEN 'e' THEN 'ENUM ' END,
+               coalesce(
+                   (SELECT string_agg(quote_literal(e.enumlabel), E',\n    ' ORDER BY e.enumsortorder)
+                    FROM pg_enum AS e WHERE e.enumtypid = t.oid),
+                   (SELECT string_agg(format('%I %s', a.attname, format_type(a.atttypid, a.atttypmod)),
+                                      E',\n    ' ORDER BY a.attnum)
+                    FROM pg_attribute AS a WHERE a.attrelid = t.typrelid AND NOT a.attisdropped)))
+    FROM pg_type AS t
+    JOIN home AS h ON h.oid = t.typnamespace
+    LEFT JOIN pg_class AS c ON c.oid = t.typrelid
+    WHERE t.typname LIKE 'outbox%' AND (t.typtype = 'e' OR c.relkind = 'c')
+    UNION ALL
     SELECT 1, 1, 'table', '', r.name,
            format(E'CREATE %sTABLE %s (\n%s\n)%s%s;',
                CASE r.relpersistence WHEN 'u' THEN 'UNLOGGED ' END, r.name,
