@@ -2,6 +2,42 @@
 -- `outbox check` compares a database with this file, and `outbox migrate` repairs from it.
 -- It is not an installer: use `outbox migrate`. :"schema" stands for the schema of the outbox.
 
+--- type outbox_action
+CREATE TYPE outbox_action AS ENUM (
+    'store',
+    'drop',
+    'gate'
+);
+
+--- type outbox_incoming
+CREATE TYPE outbox_incoming AS (
+    source text,
+    producer_id text,
+    outbox_id bigint,
+    aggregate_type text,
+    aggregate_id text,
+    event_type text,
+    payload jsonb,
+    headers jsonb,
+    written_at timestamp with time zone,
+    digest bytea,
+    body_hash bigint,
+    envelope_id text,
+    deduplication_id text,
+    is_escaped boolean,
+    original text,
+    kafka jsonb,
+    id bigint,
+    last_error text
+);
+
+--- type outbox_verdict
+CREATE TYPE outbox_verdict AS (
+    action outbox_action,
+    code text,
+    detail text
+);
+
 --- table outbox
 CREATE TABLE outbox (
     id bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
@@ -938,17 +974,10 @@ DECLARE
     applied record;
     is_earlier_statement boolean;
     callers text;
-    problem text;
 BEGIN
     IF (starts_with(key, own_source || '-') AND suffix ~ '^[0-9]{1,18}(?:-r[0-9]{1,9})?$') IS NOT TRUE
     THEN
-        RAISE EXCEPTION USING ERRCODE = 'invalid_parameter_value', MESSAGE = CASE
-            WHEN key ~ '.-[0-9]{1,18}(?:-r[0-9]{1,9})?$'
-            THEN format('the idempotency key is not from source %s: call outbox_apply in the schema '
-                        'of the inbox that sent the request; in a test, get the request from '
-                        'outbox_test_request', own_source)
-            ELSE 'the idempotency key is missing or malformed: pass the idempotencykey of the event '
-                 'unchanged; in a test, get the request from outbox_test_request' END;
+        PERFORM outbox_apply_reject_key(key, own_source);
     END IF;
     wanted := split_part(suffix, '-r', 1);
     key_revision := '0' || split_part(suffix, '-r', 2);
@@ -957,14 +986,7 @@ BEGIN
            (SELECT l.message_id FROM outbox_applied_last AS l WHERE l.aggregate_id = o.aggregate_id)
     INTO lock_key, last_applied FROM outbox AS o WHERE o.id = wanted;
     IF NOT pg_try_advisory_xact_lock(lock_key) THEN
-        -- Briefly: each waiting request occupies one of the handler's connections.
-        BEGIN
-            PERFORM pg_advisory_xact_lock(lock_key);
-        EXCEPTION WHEN lock_not_available THEN
-            RAISE EXCEPTION 'message % waits for an earlier request of its aggregate, whose '
-                'transaction is still open: roll back; `outbox status` names its session', wanted
-                USING ERRCODE = 'lock_not_available';
-        END;
+        PERFORM outbox_apply_wait(wanted, lock_key);
     END IF;
     -- If another handler has committed since a REPEATABLE READ snapshot, this is a serialization
     -- failure.
@@ -992,81 +1014,58 @@ BEGIN
     INTO message FROM outbox AS o WHERE o.id = wanted;
     revisions := array_remove(message.actions, 'reapply');
     IF NOT FOUND THEN
-        problem := 'is unknown or was purged: roll back, and check that the handler uses the '
-                   'database of the inbox';
+        PERFORM outbox_apply_reject(wanted, 'is unknown or was purged: roll back, and check that the '
+            'handler uses the database of the inbox');
     ELSIF message.skip_reason IS NOT NULL THEN
-        problem := 'was skipped by an operator: roll back';
+        PERFORM outbox_apply_reject(wanted, 'was skipped by an operator: roll back');
     ELSIF cardinality(revisions) <> key_revision THEN
-        problem := 'was retried or replaced by an operator, so this request is stale: roll back';
-    ELSIF is_next THEN
-        IF message.predecessor IS NOT NULL THEN
-            IF outbox_requires_apply()
-                AND (SELECT e.effect FROM outbox_effects(ARRAY[message.predecessor]) AS e) <> 'applied'
-            THEN
-                problem := format('is behind message %s, which is not applied: roll back',
-                                  message.predecessor);
-            END IF;
-        END IF;
-        IF problem IS NULL THEN
-            INSERT INTO outbox_applied (message_id, revision, aggregate_id, lease_version, transaction_id)
-            VALUES (wanted, key_revision, message.aggregate_id, message.lease_version,
-                    pg_current_xact_id());
-            -- The dispatcher trusts the response, so a crash must not undo the commit.
-            IF current_setting('synchronous_commit') = 'off' THEN
-                PERFORM set_config('synchronous_commit', 'on', true);
-            END IF;
-            -- P11. `identity` is what a restore does not change. A message that has a cause may be
-            -- a replay with a new id, so it is known by that cause. Two inboxes are two consumers,
-            -- and `--apply-again` is a deliberate repeat.
-            PERFORM set_config('outbox.cause', jsonb_build_object(
-                'source', message.source, 'id', message.producer_id,
-                'identity', jsonb_build_array(
-                    current_schema(),
-                    coalesce(message.first_identity,
-                             jsonb_build_array(message.source, message.producer_id)),
-                    cardinality(message.actions) - key_revision),
-                'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text, true);
-            RETURN true;
-        END IF;
-    ELSE
-        SELECT a.revision, a.transaction_id, a.applied_at INTO applied
-        FROM outbox_applied AS a WHERE a.message_id = wanted;
-        IF NOT FOUND THEN
-            problem := 'was not applied, but a later message of its aggregate was: roll back, and '
-                       'run `outbox verify` on this schema';
-        ELSIF applied.transaction_id = pg_current_xact_id_if_assigned() THEN
-            -- A statement calls this once for each row, and again after it has waited for a row.
-            is_earlier_statement := outbox_statement_sees_record(wanted);
-            -- A wrapper function runs a statement of its own for each row, so all rows but the first
-            -- would get false. That looks like a function that is given one message twice, as in a
-            -- test. So it is an error only while a statement that writes is calling the wrapper.
-            GET DIAGNOSTICS callers = PG_CONTEXT;
-            IF is_earlier_statement AND applied.applied_at >= statement_timestamp() AND strpos(callers, E'\n') > 0 THEN
-                problem := format('message %s was passed to outbox_apply again through a function, where only '
-                                  'the first call is true: call that function once, not for each row', wanted);
-                -- Each statement of the call stack is quoted after "SQL", from the innermost outward.
-                IF concat(current_query(), regexp_replace(callers, '^.*\moutbox_apply\M', '')) ~*
-                    ('(^|\nSQL[^"\n]*")(\s|/\*([^*]|\*+[^*/])*\*+/|--[^\n]*\n|(begin|start|set)\M[^;]*;)*'
-                     || '(with|insert|update|delete|merge)\M')
-                THEN
-                    RAISE EXCEPTION '%', problem USING ERRCODE = 'object_not_in_prerequisite_state';
-                END IF;
-                RAISE WARNING 'outbox: %', problem;
-            END IF;
-            RETURN NOT is_earlier_statement;
-        ELSIF 'replace' = ANY (revisions[applied.revision + 1:]) THEN
-            problem := 'was applied before an operator replaced it, so the new contents cannot be '
-                       'applied: roll back, and skip it';
-        ELSIF (key_revision > applied.revision OR outbox_requires_apply())
-            AND (SELECT e.effect FROM outbox_effects(ARRAY[wanted]) AS e) = 'refused'
-        THEN
-            problem := 'was recorded by a request that then failed, so its effect may be missing: '
-                       'roll back, and see `outbox status`';
-        ELSE
-            RETURN false;
-        END IF;
+        PERFORM outbox_apply_reject(wanted, 'was retried or replaced by an operator, so this request is '
+            'stale: roll back');
     END IF;
-    RAISE EXCEPTION 'message % %', wanted, problem USING ERRCODE = 'object_not_in_prerequisite_state';
+
+    -- In the usual case, the message is later than all that its aggregate has applied.
+    IF is_next THEN
+        IF message.predecessor IS NOT NULL THEN
+            IF outbox_requires_apply() THEN
+                PERFORM outbox_apply_check_predecessor(wanted, message.predecessor);
+            END IF;
+        END IF;
+        INSERT INTO outbox_applied (message_id, revision, aggregate_id, lease_version, transaction_id)
+        VALUES (wanted, key_revision, message.aggregate_id, message.lease_version,
+                pg_current_xact_id());
+        -- The dispatcher trusts the response, so a crash must not undo the commit.
+        IF current_setting('synchronous_commit') = 'off' THEN
+            PERFORM set_config('synchronous_commit', 'on', true);
+        END IF;
+        -- P11. `identity` is what a restore does not change. A message that has a cause may be
+        -- a replay with a new id, so it is known by that cause. Two inboxes are two consumers,
+        -- and `--apply-again` is a deliberate repeat.
+        PERFORM set_config('outbox.cause', jsonb_build_object(
+            'source', message.source, 'id', message.producer_id,
+            'identity', jsonb_build_array(
+                current_schema(),
+                coalesce(message.first_identity,
+                         jsonb_build_array(message.source, message.producer_id)),
+                cardinality(message.actions) - key_revision),
+            'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text, true);
+        RETURN true;
+    END IF;
+
+    SELECT a.revision, a.transaction_id, a.applied_at INTO applied
+    FROM outbox_applied AS a WHERE a.message_id = wanted;
+    IF applied.transaction_id = pg_current_xact_id_if_assigned() THEN
+        -- A statement calls this once for each row, and again after it has waited for a row. Only
+        -- this function has that statement's snapshot, so the next line cannot move into another.
+        is_earlier_statement := outbox_statement_sees_record(wanted);
+        GET DIAGNOSTICS callers = PG_CONTEXT;
+        IF is_earlier_statement AND applied.applied_at >= statement_timestamp()
+            AND strpos(callers, E'\n') > 0
+        THEN
+            PERFORM outbox_apply_check_wrapper(wanted, callers);
+        END IF;
+        RETURN NOT is_earlier_statement;
+    END IF;
+    RETURN outbox_apply_duplicate(wanted, applied.revision, revisions);
 END
 $function$;
 
@@ -1121,6 +1120,62 @@ BEGIN
 END
 $function$;
 
+--- function outbox_apply_check_predecessor(bigint, bigint)
+CREATE OR REPLACE FUNCTION outbox_apply_check_predecessor(wanted bigint, predecessor bigint)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    IF (SELECT e.effect FROM outbox_effects(ARRAY[predecessor]) AS e) <> 'applied' THEN
+        PERFORM outbox_apply_reject(wanted, format(
+            'is behind message %s, which is not applied: roll back', predecessor));
+    END IF;
+END
+$function$;
+
+--- function outbox_apply_check_wrapper(bigint, text)
+CREATE OR REPLACE FUNCTION outbox_apply_check_wrapper(wanted bigint, callers text)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    problem CONSTANT text := format('message %s was passed to outbox_apply again through a function, '
+        'where only the first call is true: call that function once, not for each row', wanted);
+BEGIN
+    -- Each statement of the call stack is quoted after "SQL", from the innermost outward.
+    IF concat(current_query(), regexp_replace(callers, '^.*\moutbox_apply\M', '')) ~*
+        ('(^|\nSQL[^"\n]*")(\s|/\*([^*]|\*+[^*/])*\*+/|--[^\n]*\n|(begin|start|set)\M[^;]*;)*'
+         || '(with|insert|update|delete|merge)\M')
+    THEN
+        RAISE EXCEPTION '%', problem USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    RAISE WARNING 'outbox: %', problem;
+END
+$function$;
+
+--- function outbox_apply_duplicate(bigint, integer, text[])
+CREATE OR REPLACE FUNCTION outbox_apply_duplicate(wanted bigint, applied_revision integer, revisions text[])
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    IF applied_revision IS NULL THEN
+        PERFORM outbox_apply_reject(wanted, 'was not applied, but a later message of its aggregate was: '
+            'roll back, and run `outbox verify` on this schema');
+    ELSIF 'replace' = ANY (revisions[applied_revision + 1:]) THEN
+        PERFORM outbox_apply_reject(wanted, 'was applied before an operator replaced it, so the new '
+            'contents cannot be applied: roll back, and skip it');
+    ELSIF cardinality(revisions) > applied_revision OR outbox_requires_apply() THEN
+        PERFORM FROM outbox_effects(ARRAY[wanted]) AS e WHERE e.effect = 'refused';
+        IF FOUND THEN
+            PERFORM outbox_apply_reject(wanted, 'was recorded by a request that then failed, so its '
+                'effect may be missing: roll back, and see `outbox status`');
+        END IF;
+    END IF;
+    RETURN false;
+END
+$function$;
+
 --- function outbox_apply_lock(text)
 CREATE OR REPLACE FUNCTION outbox_apply_lock(aggregate_id text)
  RETURNS bigint
@@ -1128,6 +1183,46 @@ CREATE OR REPLACE FUNCTION outbox_apply_lock(aggregate_id text)
  STABLE
 AS $function$
     SELECT hashtextextended(aggregate_id, 'outbox'::regclass::oid::bigint)
+$function$;
+
+--- function outbox_apply_reject(bigint, text)
+CREATE OR REPLACE FUNCTION outbox_apply_reject(wanted bigint, problem text)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    RAISE EXCEPTION 'message % %', wanted, problem USING ERRCODE = 'object_not_in_prerequisite_state';
+END
+$function$;
+
+--- function outbox_apply_reject_key(text, text)
+CREATE OR REPLACE FUNCTION outbox_apply_reject_key(key text, own_source text)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    RAISE EXCEPTION USING ERRCODE = 'invalid_parameter_value', MESSAGE = CASE
+        WHEN key ~ '.-[0-9]{1,18}(?:-r[0-9]{1,9})?$'
+        THEN format('the idempotency key is not from source %s: call outbox_apply in the schema '
+                    'of the inbox that sent the request; in a test, get the request from '
+                    'outbox_test_request', own_source)
+        ELSE 'the idempotency key is missing or malformed: pass the idempotencykey of the event '
+             'unchanged; in a test, get the request from outbox_test_request' END;
+END
+$function$;
+
+--- function outbox_apply_wait(bigint, bigint)
+CREATE OR REPLACE FUNCTION outbox_apply_wait(wanted bigint, lock_key bigint)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    PERFORM pg_advisory_xact_lock(lock_key);
+EXCEPTION WHEN lock_not_available THEN
+    RAISE EXCEPTION 'message % waits for an earlier request of its aggregate, whose '
+        'transaction is still open: roll back; `outbox status` names its session', wanted
+        USING ERRCODE = 'lock_not_available';
+END
 $function$;
 
 --- function outbox_audit_advance_ids()
@@ -1219,6 +1314,419 @@ BEGIN
     RAISE EXCEPTION 'new row for relation "outbox" violates check constraint "%"', violated
         USING ERRCODE = 'check_violation', TABLE = 'outbox', CONSTRAINT = violated,
               DETAIL = format('The failing row has id %s.', id);
+END
+$function$;
+
+--- function outbox_classify(outbox_incoming)
+CREATE OR REPLACE FUNCTION outbox_classify(message outbox_incoming)
+ RETURNS outbox_verdict
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    no_source CONSTANT text := 'outbox:unknown';
+    verdict outbox_verdict;
+BEGIN
+    -- An ordinary message resembles no record, and has the highest id so far. Five probes show that.
+    IF message.outbox_id IS NOT NULL AND message.source <> no_source
+        AND NOT message.headers ? 'outbox:moved-to'
+    THEN
+        PERFORM FROM outbox_received AS r WHERE r.producer_id = message.producer_id
+        UNION ALL
+        SELECT FROM outbox_received_traits AS t WHERE t.is_foreign AND t.body_hash = message.body_hash
+        UNION ALL
+        SELECT FROM outbox_received_expired AS e
+        WHERE e.aggregate_id = message.aggregate_id AND e.outbox_id >= message.outbox_id
+        UNION ALL
+        SELECT FROM outbox_received AS r
+        WHERE r.aggregate_id = message.aggregate_id AND r.source = message.source
+          AND r.outbox_id > message.outbox_id
+        UNION ALL
+        SELECT FROM outbox_received AS r
+        WHERE r.aggregate_id = message.aggregate_id AND r.source = no_source
+          AND r.outbox_id > message.outbox_id
+        LIMIT 1;
+        IF NOT FOUND THEN
+            RETURN ('store', NULL, NULL)::outbox_verdict;
+        END IF;
+    END IF;
+
+    verdict := outbox_classify_by_id(message);
+    IF verdict.action = 'store' THEN
+        verdict := outbox_classify_by_body(message);
+    END IF;
+    IF verdict.action <> 'store' THEN
+        RETURN verdict;
+    ELSIF message.outbox_id IS NULL THEN
+        RETURN outbox_classify_by_age(message);
+    END IF;
+    RETURN outbox_classify_by_order(message);
+END
+$function$;
+
+--- function outbox_classify_by_age(outbox_incoming)
+CREATE OR REPLACE FUNCTION outbox_classify_by_age(message outbox_incoming)
+ RETURNS outbox_verdict
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    PERFORM FROM outbox_received_horizon AS h
+    WHERE h.source = message.source AND h.written_at >= message.written_at;
+    IF FOUND THEN
+        RETURN ('gate', 'PossibleDuplicate',
+                'the record of messages this old has expired, so it may have been applied')::outbox_verdict;
+    END IF;
+    RETURN ('store', NULL, NULL)::outbox_verdict;
+END
+$function$;
+
+--- function outbox_classify_by_body(outbox_incoming)
+CREATE OR REPLACE FUNCTION outbox_classify_by_body(message outbox_incoming)
+ RETURNS outbox_verdict
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    hash CONSTANT bigint := message.body_hash;
+    -- A Kafka record without an id of its own is known by its partition, offset and timestamp.
+    by_position CONSTANT text := '^[0-9]+-[0-9]+-[0-9]+$';
+    alike bigint;
+BEGIN
+    IF starts_with(message.source, 'kafka:') AND message.outbox_id IS NULL
+        AND message.producer_id !~ by_position
+    THEN
+        RETURN ('store', NULL, NULL)::outbox_verdict;
+    END IF;
+    SELECT t.message_id INTO alike
+    FROM (SELECT * FROM outbox_received_traits AS t
+          -- With `=`, the planner could read the primary key backward instead.
+          WHERE t.is_foreign = (message.outbox_id IS NOT NULL) AND t.body_hash BETWEEN hash AND hash
+          ORDER BY t.body_hash DESC, t.message_id DESC LIMIT 100) AS t
+    CROSS JOIN LATERAL (
+        SELECT * FROM outbox_received AS r WHERE r.message_id = t.message_id LIMIT 1) AS r
+    WHERE coalesce(t.type_hash = hashtext(nullif(message.event_type, 'unknown')), true)
+      AND NOT (starts_with(r.source, 'kafka:') AND t.is_foreign AND r.producer_id !~ by_position)
+      -- A copy must not stop every later message with a common body such as {}. It arrived after
+      -- its original was written, and in another group it is taken for a copy of only one.
+      AND (NOT t.is_foreign
+           OR coalesce(message.written_at <= r.received_at, true)
+              AND (SELECT o.skip_reason FROM outbox AS o WHERE o.id = t.message_id) IS NULL
+              AND (message.written_at IS NOT NULL AND r.aggregate_id = message.aggregate_id
+                   OR t.message_id > ALL (
+                       SELECT own.message_id FROM outbox_received_traits AS own
+                       WHERE NOT own.is_foreign AND own.body_hash BETWEEN hash AND hash
+                       ORDER BY own.body_hash DESC, own.message_id DESC LIMIT 1)))
+    LIMIT 1;
+    IF FOUND THEN
+        RETURN ('gate', 'PossibleDuplicate', format('message %s has the same body, and one of the two may '
+            'be a copy that lost its attributes; compare the two', alike))::outbox_verdict;
+    END IF;
+    RETURN ('store', NULL, NULL)::outbox_verdict;
+END
+$function$;
+
+--- function outbox_classify_by_id(outbox_incoming)
+CREATE OR REPLACE FUNCTION outbox_classify_by_id(message outbox_incoming)
+ RETURNS outbox_verdict
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    no_source CONSTANT text := 'outbox:unknown';
+    -- A redriven foreign message has its first MessageId as its deduplication id.
+    own_ids CONSTANT text[] := ARRAY[
+        message.producer_id, CASE WHEN message.outbox_id IS NULL THEN message.deduplication_id END];
+    ids text[] := own_ids;
+    known outbox_received;
+    is_same_id boolean;
+    is_same_group boolean;
+    may_be_same_id boolean;
+    is_same_time boolean;
+    is_same_body boolean;
+    conflicting bigint;
+    alike bigint;
+BEGIN
+    IF message.outbox_id IS NULL THEN
+        ids := ids || ARRAY[message.envelope_id, split_part(message.deduplication_id, '-', -1)];
+    END IF;
+    FOR known IN SELECT r.* FROM outbox_received AS r WHERE r.producer_id = ANY (ids) LOOP
+        is_same_id := (known.source, known.producer_id) = (message.source, message.producer_id);
+        is_same_group := known.aggregate_id = message.aggregate_id;
+        may_be_same_id := known.producer_id = ANY (own_ids)
+            AND (known.source = message.source OR no_source IN (known.source, message.source));
+        IF is_same_id AND is_same_group AND coalesce(known.digest = message.digest, true) THEN
+            RETURN ('drop', NULL, NULL)::outbox_verdict;
+        -- Without the time of writing, equal contents could come from two outboxes.
+        ELSIF may_be_same_id AND known.digest = message.digest AND message.headers ? 'outbox:time'
+            AND (is_same_group OR message.aggregate_id = 'no-group:' || message.outbox_id)
+        THEN
+            RETURN ('drop', NULL, NULL)::outbox_verdict;
+        ELSIF is_same_id AND message.source <> no_source THEN
+            conflicting := known.message_id;
+        ELSIF known.digest = message.digest THEN
+            alike := known.message_id;
+        ELSIF may_be_same_id AND is_same_group THEN
+            conflicting := known.message_id;
+        ELSIF message.outbox_id IS NULL THEN
+            IF message.deduplication_id = known.source || '-' || known.outbox_id
+                OR known.producer_id = message.envelope_id
+            THEN
+                alike := known.message_id;
+            END IF;
+        ELSIF known.outbox_id IS NOT NULL AND (may_be_same_id OR is_same_group) THEN
+            -- One of the two may have lost or gained attributes, or was erased.
+            SELECT t.written_at = message.written_at, t.body_hash = message.body_hash
+            INTO is_same_time, is_same_body
+            FROM outbox_received_traits AS t WHERE t.message_id = known.message_id;
+            IF coalesce(is_same_time AND is_same_body, is_same_time, is_same_body) THEN
+                alike := known.message_id;
+            END IF;
+        END IF;
+    END LOOP;
+    IF conflicting IS NOT NULL THEN
+        RETURN ('gate', 'ConflictingId', format('message %s has the same producer''s id, but another '
+            'group, source or content; compare the two', conflicting))::outbox_verdict;
+    ELSIF alike IS NOT NULL THEN
+        RETURN ('gate', 'PossibleDuplicate', format('message %s has the same id, and one of the two was '
+            'probably redriven or copied; compare the two', alike))::outbox_verdict;
+    END IF;
+    RETURN ('store', NULL, NULL)::outbox_verdict;
+END
+$function$;
+
+--- function outbox_classify_by_order(outbox_incoming)
+CREATE OR REPLACE FUNCTION outbox_classify_by_order(message outbox_incoming)
+ RETURNS outbox_verdict
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    no_source CONSTANT text := 'outbox:unknown';
+    sources text[] := ARRAY[message.source];
+    is_late boolean;
+BEGIN
+    -- A message without a source may be from any outbox.
+    IF message.source = no_source THEN
+        sources := outbox_receive_sources(message.aggregate_id);
+    END IF;
+    PERFORM FROM outbox_received_expired AS e
+    WHERE e.aggregate_id = message.aggregate_id AND e.outbox_id >= message.outbox_id
+      AND CASE WHEN e.source = ANY (sources) THEN true
+               WHEN e.source <> no_source THEN false
+               WHEN e.outbox_id = message.outbox_id THEN true
+               -- No record expires sooner.
+               ELSE outbox_may_precede(message, e.outbox_id, 0, now() - interval '30 days') END;
+    IF FOUND THEN
+        RETURN ('gate', 'PossibleDuplicate',
+                'the record of ids this old has expired, so it may have been applied')::outbox_verdict;
+    END IF;
+
+    is_late := EXISTS (
+        SELECT FROM unnest(sources) AS s (source) CROSS JOIN LATERAL (
+            SELECT FROM outbox_received AS r
+            WHERE r.aggregate_id = message.aggregate_id AND r.source = s.source
+              AND r.outbox_id > message.outbox_id
+              -- The id of a replay is not its place in the order.
+              AND (SELECT c.original_id FROM outbox_received_cause AS c
+                   WHERE c.message_id = r.message_id) IS NULL
+            LIMIT 1) AS later
+    ) OR EXISTS (
+        SELECT FROM (SELECT * FROM outbox_received AS r
+                     WHERE r.aggregate_id = message.aggregate_id AND r.source = no_source
+                       AND r.outbox_id > message.outbox_id
+                     ORDER BY r.outbox_id LIMIT 10) AS r
+        -- The time is the start of the producer's transaction, so a later id can have an earlier one.
+        WHERE outbox_may_precede(message, r.outbox_id, r.message_id, least(
+            r.received_at, (SELECT t.written_at + interval '1 minute'
+                            FROM outbox_received_traits AS t WHERE t.message_id = r.message_id))));
+    IF NOT is_late AND message.headers ? 'outbox:moved-to' THEN
+        is_late := outbox_is_behind_move(message);
+    END IF;
+    IF is_late THEN
+        RETURN ('gate', 'LateArrival', 'it arrived after a later message of its aggregate')::outbox_verdict;
+    END IF;
+    RETURN ('store', NULL, NULL)::outbox_verdict;
+END
+$function$;
+
+--- function outbox_classify_kafka(outbox_incoming)
+CREATE OR REPLACE FUNCTION outbox_classify_kafka(message outbox_incoming)
+ RETURNS outbox_verdict
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    event CONSTANT integer := hashtext(nullif(message.event_type, 'unknown'));
+    alias CONSTANT text COLLATE "C" := message.kafka ->> 'alias';
+    known_id bigint;
+    is_same boolean;
+    verdict outbox_verdict;
+BEGIN
+    -- Two records of one identity are the same if their key, value and event type are.
+    SELECT r.message_id,
+           r.aggregate_id = message.aggregate_id
+           AND (coalesce(r.digest = message.digest, true) OR EXISTS (
+               SELECT FROM outbox_received_traits AS t
+               WHERE t.message_id = r.message_id AND t.body_hash + 0 = message.body_hash
+                 AND t.type_hash IS NOT DISTINCT FROM event
+                 -- Two outboxes may have one source by mistake.
+                 AND (message.outbox_id IS NULL OR t.written_at IS NOT DISTINCT FROM message.written_at)))
+           AND NOT EXISTS (SELECT FROM outbox_received_alias AS a
+                           WHERE a.message_id = r.message_id AND a.producer_id <> alias)
+    INTO known_id, is_same
+    FROM (SELECT * FROM outbox_received AS r WHERE r.producer_id = message.producer_id OFFSET 0) AS r
+    WHERE r.source = message.source ORDER BY 2 DESC LIMIT 1;
+
+    -- Two relays encode a row differently, so between them only the key is compared.
+    IF known_id IS NULL AND message.outbox_id IS NULL THEN
+        SELECT r.message_id, r.aggregate_id = message.aggregate_id INTO known_id, is_same
+        FROM outbox_received_alias AS a CROSS JOIN LATERAL (
+            SELECT * FROM outbox_received AS r WHERE r.message_id = a.message_id LIMIT 1) AS r
+        WHERE a.producer_id = message.producer_id AND a.source = message.source ORDER BY 2 DESC LIMIT 1;
+    ELSIF known_id IS NULL AND alias IS NOT NULL THEN
+        SELECT r.message_id, r.aggregate_id = message.aggregate_id INTO known_id, is_same
+        FROM (SELECT * FROM outbox_received AS r WHERE r.producer_id = alias OFFSET 0) AS r
+        WHERE r.source = message.kafka ->> 'source' ORDER BY 2 DESC, 1 LIMIT 1;
+        IF is_same THEN
+            -- The other relay's copy becomes this message, so that `outbox reconcile` finds it.
+            PERFORM outbox_store_alias(message, known_id);
+            UPDATE outbox_received AS r
+            SET source = message.source, producer_id = message.producer_id, outbox_id = message.outbox_id,
+                digest = CASE WHEN r.digest IS NOT NULL THEN message.digest END
+            WHERE r.message_id = known_id;
+            UPDATE outbox_received_traits AS t
+            SET is_foreign = false, written_at = message.written_at, type_hash = event,
+                body_hash = CASE WHEN t.body_hash IS NOT NULL THEN message.body_hash END
+            WHERE t.message_id = known_id;
+        END IF;
+    END IF;
+
+    IF is_same THEN
+        RETURN ('drop', NULL, NULL)::outbox_verdict;
+    ELSIF known_id IS NOT NULL THEN
+        RETURN ('gate', 'ConflictingId', format('message %s has the same producer''s id, but another key, '
+            'value or type; compare the two', known_id))::outbox_verdict;
+    ELSIF message.outbox_id IS NOT NULL THEN
+        RETURN outbox_classify(message);
+    END IF;
+    verdict := outbox_classify_by_body(message);
+    IF verdict.action = 'store' AND NOT message.kafka @> '{"isUnread": true}' THEN
+        verdict := outbox_classify_by_age(message);
+    END IF;
+    RETURN verdict;
+END
+$function$;
+
+--- function outbox_classify_ordinary(outbox_incoming[])
+CREATE OR REPLACE FUNCTION outbox_classify_ordinary(messages outbox_incoming[])
+ RETURNS integer[]
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    no_source CONSTANT text := 'outbox:unknown';
+BEGIN
+    RETURN ARRAY(
+        SELECT m.place
+        FROM (SELECT u.*, max(u.outbox_id) OVER (PARTITION BY u.aggregate_id ORDER BY u.place) AS highest
+              FROM (SELECT (unnest(messages)).aggregate_id COLLATE "C", (unnest(messages)).outbox_id,
+                           generate_subscripts(messages, 1) AS place) AS u) AS m
+        WHERE m.outbox_id = m.highest
+          AND array_position(ARRAY(SELECT (unnest(messages)).outbox_id), m.outbox_id) = m.place
+          AND NOT messages[m.place].headers ? 'outbox:moved-to'
+          AND (messages[m.place].kafka ? 'alias') IS NOT TRUE
+          AND NOT EXISTS (
+              SELECT FROM outbox_received AS r WHERE r.producer_id = messages[m.place].producer_id
+              UNION ALL
+              SELECT FROM outbox_received_traits AS t
+              WHERE t.is_foreign AND t.body_hash = messages[m.place].body_hash
+              UNION ALL
+              SELECT FROM outbox_received_expired AS e
+              WHERE e.aggregate_id = m.aggregate_id AND e.outbox_id >= m.outbox_id
+              UNION ALL
+              SELECT FROM outbox_received AS r
+              WHERE r.aggregate_id = m.aggregate_id AND r.source = messages[m.place].source
+                AND r.outbox_id > m.outbox_id
+              UNION ALL
+              SELECT FROM outbox_received AS r
+              WHERE r.aggregate_id = m.aggregate_id AND r.source = no_source
+                AND r.outbox_id > m.outbox_id));
+END
+$function$;
+
+--- function outbox_classify_replay(outbox_incoming)
+CREATE OR REPLACE FUNCTION outbox_classify_replay(message outbox_incoming)
+ RETURNS outbox_verdict
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    no_source CONSTANT text := 'outbox:unknown';
+    header CONSTANT text COLLATE "C" := message.headers ->> 'outbox-cause';
+    suffix CONSTANT text := '#' || message.producer_id;
+    own outbox_received_cause;
+    original_sender text;
+BEGIN
+    IF message.outbox_id IS NULL OR length(header) > 8000
+        OR split_part(header, ';', 5) <> message.producer_id
+        OR header !~ '^[^/;]+/[^/;]+;[0-9a-f]{32};[0-9]{1,9};[0-9]{1,18};'
+    THEN
+        RETURN ('store', NULL, NULL)::outbox_verdict;
+    END IF;
+    own.key := split_part(header, ';', 2);
+    own.place := split_part(header, ';', 3);
+    own.handling := split_part(header, ';', 4);
+    -- The digest omits what differs in every replay: the id, also in an unordered message's aggregate
+    -- id, the time, the trace context, and the headers that a tracer or a replicator has added.
+    own.digest := sha256(convert_to(jsonb_build_array(
+        own.key, message.aggregate_type, message.event_type, message.payload,
+        CASE WHEN right(message.aggregate_id, length(suffix)) = suffix
+             THEN left(message.aggregate_id, 1 - length(suffix)) ELSE message.aggregate_id END,
+        (SELECT jsonb_object_agg(h.key, h.value) FROM jsonb_each(message.headers) AS h
+         WHERE lower(h.key COLLATE "C") NOT IN ('outbox-cause', 'traceparent', 'tracestate')
+           AND (message.kafka -> 'added' ? h.key) IS NOT TRUE
+           AND NOT starts_with(h.key, 'outbox:')))::text, getdatabaseencoding()));
+
+    -- The two can be of different aggregates, and so be stored concurrently. The unique index makes
+    -- the second wait, and it then decides again.
+    FOR round IN 1..2 LOOP
+        -- The contents are compared first, since a handler can enqueue in another order. Each original
+        -- accounts for one message of a handling, so equal messages are counted.
+        SELECT coalesce(c.original_id, c.message_id), c.sender INTO own.original_id, original_sender
+        FROM outbox_received_cause AS c
+        WHERE c.digest = own.digest AND c.handling <> own.handling
+          AND c.sender = message.source AND message.source <> no_source
+          AND NOT EXISTS (SELECT FROM outbox_received_cause AS r
+                          WHERE r.original_id = c.message_id AND r.handling = own.handling
+                            AND r.is_dropped OFFSET 0)
+        ORDER BY c.place <> own.place, c.place LIMIT 1;
+        own.is_dropped := FOUND;
+        IF own.is_dropped THEN
+            -- If earlier versions differ, it may equal the one that an operator has rejected.
+            own.is_dropped := NOT EXISTS (
+                SELECT FROM outbox_received_cause AS r
+                WHERE r.original_id = own.original_id AND NOT r.is_dropped AND r.handling <> own.handling);
+        ELSE
+            SELECT c.message_id, c.sender INTO own.original_id, original_sender
+            FROM outbox_received_cause AS c
+            WHERE c.key = own.key AND c.place = own.place AND c.original_id IS NULL
+              AND c.handling <> own.handling
+              AND (c.sender = message.source OR no_source IN (c.sender, message.source))
+            ORDER BY c.sender <> message.source LIMIT 1;
+        END IF;
+        INSERT INTO outbox_received_cause (message_id, original_id, handling, key, place, is_dropped,
+                                           sender, source, producer_id, digest)
+        VALUES (message.id, own.original_id, own.handling, own.key, own.place, own.is_dropped,
+                message.source, outbox_percent_decode(split_part(header, '/', 1)),
+                outbox_percent_decode(split_part(split_part(header, ';', 1), '/', 2)),
+                CASE WHEN NOT own.is_dropped THEN own.digest END)
+        ON CONFLICT DO NOTHING;
+        EXIT WHEN FOUND;
+    END LOOP;
+    IF own.is_dropped THEN
+        RETURN ('drop', NULL, NULL)::outbox_verdict;
+    ELSIF own.original_id IS NULL THEN
+        RETURN ('store', NULL, NULL)::outbox_verdict;
+    ELSIF no_source IN (original_sender, message.source) THEN
+        RETURN ('gate', 'PossibleDuplicate', format('message %s has the same cause, and one of the two has '
+            'lost its source; compare the two', own.original_id))::outbox_verdict;
+    END IF;
+    RETURN ('gate', 'ChangedReplay', format('its cause was handled again, and the versions differ or one '
+        'was erased; `outbox show` compares it with the first, message %s',
+        own.original_id))::outbox_verdict;
 END
 $function$;
 
@@ -1321,6 +1829,31 @@ BEGIN
                    OR e.effect = 'unverified' AND s.kind <> 'success')
             FOR UPDATE SKIP LOCKED) AS own));
     RETURN true;
+END
+$function$;
+
+--- function outbox_compat_incoming(record)
+CREATE OR REPLACE FUNCTION outbox_compat_incoming(m record)
+ RETURNS outbox_incoming
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    body CONSTANT record := outbox_receive_body(m.payload);
+BEGIN
+    RETURN jsonb_populate_record(NULL::outbox_incoming, to_jsonb(m) || jsonb_build_object(
+        'written_at', m.headers -> 'outbox:time', 'body_hash', body.hash, 'envelope_id', body.envelope_id));
+END
+$function$;
+
+--- function outbox_compat_verdict(outbox_verdict)
+CREATE OR REPLACE FUNCTION outbox_compat_verdict(verdict outbox_verdict)
+ RETURNS text
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    RETURN CASE verdict.action
+        WHEN 'drop' THEN 'duplicate'
+        WHEN 'gate' THEN verdict.code || ': ' || verdict.detail END;
 END
 $function$;
 
@@ -1678,6 +2211,35 @@ BEGIN
 END
 $function$;
 
+--- function outbox_is_behind_move(outbox_incoming)
+CREATE OR REPLACE FUNCTION outbox_is_behind_move(message outbox_incoming)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    -- A move makes ids rise across shards, also across further moves that the sender cannot know.
+    RETURN EXISTS (
+        SELECT FROM unnest(outbox_receive_sources(message.aggregate_id)) AS s (source)
+        LEFT JOIN LATERAL (
+            SELECT r.outbox_id,
+                   (SELECT t.written_at FROM outbox_received_traits AS t
+                    WHERE t.message_id = r.message_id) AS written_at
+            FROM outbox_received AS r
+            WHERE r.aggregate_id = message.aggregate_id AND r.source = s.source AND r.outbox_id > 0
+            ORDER BY r.outbox_id DESC LIMIT 1) AS last ON true
+        WHERE s.source <> message.source
+          AND (CASE WHEN s.source = message.headers ->> 'outbox:moved-to'
+                    -- The id fails after `--allow lower-ids`, the time if the clocks differ.
+                    THEN last.outbox_id > message.outbox_id OR last.written_at > message.written_at
+                    -- An outbox that takes no part in the move has unrelated ids.
+                    ELSE last.outbox_id > message.outbox_id
+                         AND coalesce(last.written_at >= message.written_at, true)
+               END
+               OR message.outbox_id < (SELECT e.outbox_id FROM outbox_received_expired AS e
+                                 WHERE e.aggregate_id = message.aggregate_id AND e.source = s.source)));
+END
+$function$;
+
 --- function outbox_is_other_server(regclass, regclass)
 CREATE OR REPLACE FUNCTION outbox_is_other_server(server regclass, messages regclass)
  RETURNS boolean
@@ -1738,6 +2300,46 @@ BEGIN
         cluster_id,
         (SELECT d.oid FROM pg_database AS d WHERE d.datname = current_database()),
         'outbox'::regclass::oid)), 12);
+END
+$function$;
+
+--- function outbox_may_precede(outbox_incoming, bigint, bigint, timestamp with time zone)
+CREATE OR REPLACE FUNCTION outbox_may_precede(message outbox_incoming, later_id bigint, later_row bigint, written_by timestamp with time zone)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    own_last bigint;
+BEGIN
+    IF message.written_at > written_by THEN
+        RETURN false;
+    ELSIF message.written_at IS NULL THEN
+        -- Without a time, nothing else would end the gates of an outbox whose ids are lower. So an
+        -- operator who admits one of them decides for the rest.
+        SELECT r.message_id INTO own_last FROM outbox_received AS r
+        WHERE r.aggregate_id = message.aggregate_id AND r.source = message.source AND r.outbox_id > 0
+        ORDER BY r.outbox_id DESC LIMIT 1;
+        IF own_last > later_row AND NOT EXISTS (
+            SELECT FROM outbox AS o
+            WHERE o.id = own_last AND (o.status = 'dead' OR o.skip_reason IS NOT NULL))
+        THEN
+            RETURN false;
+        END IF;
+    END IF;
+    -- It is attributed to the source that has the nearest id.
+    RETURN NOT EXISTS (
+        SELECT FROM unnest(outbox_receive_sources(message.aggregate_id)) AS s (source)
+        CROSS JOIN LATERAL (
+            (SELECT FROM outbox_received AS r
+             WHERE r.aggregate_id = message.aggregate_id AND r.source = s.source
+               AND r.outbox_id > message.outbox_id AND r.outbox_id < 2 * later_id - message.outbox_id
+             LIMIT 1)
+            UNION ALL
+            SELECT FROM outbox_received_expired AS e
+            WHERE e.aggregate_id = message.aggregate_id AND e.source = s.source
+              AND e.outbox_id > message.outbox_id
+              AND e.outbox_id < 2 * later_id - message.outbox_id) AS nearer
+        WHERE s.source NOT IN (message.source, 'outbox:unknown'));
 END
 $function$;
 
@@ -2089,10 +2691,7 @@ CREATE OR REPLACE FUNCTION outbox_receive_alias(m record, id bigint)
  LANGUAGE plpgsql
 AS $function$
 BEGIN
-    INSERT INTO outbox_received_alias (message_id, source, producer_id)
-    VALUES (id, m.kafka ->> 'source', m.kafka ->> 'alias')
-    -- A test cleaner may have restarted the ids without emptying this table.
-    ON CONFLICT (message_id) DO UPDATE SET source = excluded.source, producer_id = excluded.producer_id;
+    PERFORM outbox_store_alias(outbox_compat_incoming(m), id);
 END
 $function$;
 
@@ -2126,36 +2725,10 @@ CREATE OR REPLACE FUNCTION outbox_receive_by_body(m record, hash bigint)
  LANGUAGE plpgsql
 AS $function$
 DECLARE
-    written CONSTANT timestamptz := m.headers ->> 'outbox:time';
-    -- The id of a Kafka record that has none of its own: its partition, offset and timestamp.
-    by_position CONSTANT text := '^[0-9]+-[0-9]+-[0-9]+$';
-    alike bigint;
+    message outbox_incoming := outbox_compat_incoming(m);
 BEGIN
-    IF starts_with(m.source, 'kafka:') AND m.outbox_id IS NULL AND m.producer_id !~ by_position THEN
-        RETURN NULL;
-    END IF;
-    SELECT t.message_id INTO alike
-    FROM (SELECT * FROM outbox_received_traits AS t
-          -- With `=`, the planner could read the primary key backward instead.
-          WHERE t.is_foreign = (m.outbox_id IS NOT NULL) AND t.body_hash BETWEEN hash AND hash
-          ORDER BY t.body_hash DESC, t.message_id DESC LIMIT 100) AS t
-    CROSS JOIN LATERAL (
-        SELECT * FROM outbox_received AS r WHERE r.message_id = t.message_id LIMIT 1) AS r
-    WHERE coalesce(t.type_hash = hashtext(nullif(m.event_type, 'unknown')), true)
-      AND NOT (starts_with(r.source, 'kafka:') AND t.is_foreign AND r.producer_id !~ by_position)
-      -- A copy must not stop every later message with a common body such as {}. It arrived after
-      -- its original was written, and in another group it is taken for a copy of only one.
-      AND (NOT t.is_foreign
-           OR coalesce(written <= r.received_at, true)
-              AND (SELECT o.skip_reason FROM outbox AS o WHERE o.id = t.message_id) IS NULL
-              AND (written IS NOT NULL AND r.aggregate_id = m.aggregate_id
-                   OR t.message_id > ALL (
-                       SELECT own.message_id FROM outbox_received_traits AS own
-                       WHERE NOT own.is_foreign AND own.body_hash BETWEEN hash AND hash
-                       ORDER BY own.body_hash DESC, own.message_id DESC LIMIT 1)))
-    LIMIT 1;
-    RETURN 'PossibleDuplicate: message ' || alike || ' has the same body, and one of the two may be '
-        'a copy that lost its attributes; compare the two';
+    message.body_hash := hash;
+    RETURN outbox_compat_verdict(outbox_classify_by_body(message));
 END
 $function$;
 
@@ -2165,64 +2738,11 @@ CREATE OR REPLACE FUNCTION outbox_receive_by_id(m record, body record)
  LANGUAGE plpgsql
 AS $function$
 DECLARE
-    no_source CONSTANT text := 'outbox:unknown';
-    -- A redriven foreign message has its first MessageId as its deduplication id.
-    own_ids CONSTANT text[] :=
-        ARRAY[m.producer_id, CASE WHEN m.outbox_id IS NULL THEN m.deduplication_id END];
-    ids text[] := own_ids;
-    known record;
-    is_same_id boolean;
-    is_same_group boolean;
-    may_be_same_id boolean;
-    is_same_time boolean;
-    is_same_body boolean;
-    conflicting bigint;
-    alike bigint;
+    message outbox_incoming := outbox_compat_incoming(m);
 BEGIN
-    IF m.outbox_id IS NULL THEN
-        ids := ids || ARRAY[body.envelope_id, split_part(m.deduplication_id, '-', -1)];
-    END IF;
-    FOR known IN SELECT r.* FROM outbox_received AS r WHERE r.producer_id = ANY (ids) LOOP
-        is_same_id := (known.source, known.producer_id) = (m.source, m.producer_id);
-        is_same_group := known.aggregate_id = m.aggregate_id;
-        may_be_same_id := known.producer_id = ANY (own_ids)
-            AND (known.source = m.source OR no_source IN (known.source, m.source));
-        IF is_same_id AND is_same_group AND coalesce(known.digest = m.digest, true) THEN
-            RETURN 'duplicate';
-        -- Without the time of writing, equal contents could come from two outboxes.
-        ELSIF may_be_same_id AND known.digest = m.digest AND m.headers ? 'outbox:time'
-            AND (is_same_group OR m.aggregate_id = 'no-group:' || m.outbox_id)
-        THEN
-            RETURN 'duplicate';
-        ELSIF is_same_id AND m.source <> no_source THEN
-            conflicting := known.message_id;
-        ELSIF known.digest = m.digest THEN
-            alike := known.message_id;
-        ELSIF may_be_same_id AND is_same_group THEN
-            conflicting := known.message_id;
-        ELSIF m.outbox_id IS NULL THEN
-            IF m.deduplication_id = known.source || '-' || known.outbox_id
-                OR known.producer_id = body.envelope_id
-            THEN
-                alike := known.message_id;
-            END IF;
-        ELSIF known.outbox_id IS NOT NULL AND (may_be_same_id OR is_same_group) THEN
-            -- One of the two may have lost or gained attributes, or was erased.
-            SELECT t.written_at = (m.headers ->> 'outbox:time')::timestamptz, t.body_hash = body.hash
-            INTO is_same_time, is_same_body
-            FROM outbox_received_traits AS t WHERE t.message_id = known.message_id;
-            IF coalesce(is_same_time AND is_same_body, is_same_time, is_same_body) THEN
-                alike := known.message_id;
-            END IF;
-        END IF;
-    END LOOP;
-    RETURN CASE
-        WHEN conflicting IS NOT NULL
-        THEN format('ConflictingId: message %s has the same producer''s id, but another group, '
-                    'source or content; compare the two', conflicting)
-        WHEN alike IS NOT NULL
-        THEN format('PossibleDuplicate: message %s has the same id, and one of the two was probably '
-                    'redriven or copied; compare the two', alike) END;
+    message.body_hash := body.hash;
+    message.envelope_id := body.envelope_id;
+    RETURN outbox_compat_verdict(outbox_classify_by_id(message));
 END
 $function$;
 
@@ -2265,28 +2785,8 @@ CREATE OR REPLACE FUNCTION outbox_receive_is_behind_move(m record)
  RETURNS boolean
  LANGUAGE plpgsql
 AS $function$
-DECLARE
-    written CONSTANT timestamptz := m.headers ->> 'outbox:time';
 BEGIN
-    -- A move makes ids rise across shards, also across further moves that the sender cannot know.
-    RETURN EXISTS (
-        SELECT FROM unnest(outbox_receive_sources(m.aggregate_id)) AS s (source)
-        LEFT JOIN LATERAL (
-            SELECT r.outbox_id,
-                   (SELECT t.written_at FROM outbox_received_traits AS t
-                    WHERE t.message_id = r.message_id) AS written_at
-            FROM outbox_received AS r
-            WHERE r.aggregate_id = m.aggregate_id AND r.source = s.source AND r.outbox_id > 0
-            ORDER BY r.outbox_id DESC LIMIT 1) AS last ON true
-        WHERE s.source <> m.source
-          AND (CASE WHEN s.source = m.headers ->> 'outbox:moved-to'
-                    -- The id fails after `--allow lower-ids`, the time if the clocks differ.
-                    THEN last.outbox_id > m.outbox_id OR last.written_at > written
-                    -- An outbox that takes no part in the move has unrelated ids.
-                    ELSE last.outbox_id > m.outbox_id AND coalesce(last.written_at >= written, true)
-               END
-               OR m.outbox_id < (SELECT e.outbox_id FROM outbox_received_expired AS e
-                                 WHERE e.aggregate_id = m.aggregate_id AND e.source = s.source)));
+    RETURN outbox_is_behind_move(outbox_compat_incoming(m));
 END
 $function$;
 
@@ -2315,65 +2815,8 @@ CREATE OR REPLACE FUNCTION outbox_receive_kafka(m record)
  RETURNS text
  LANGUAGE plpgsql
 AS $function$
-DECLARE
-    hash CONSTANT bigint := (outbox_receive_body(m.payload)).hash;
-    event CONSTANT integer := hashtext(nullif(m.event_type, 'unknown'));
-    written CONSTANT timestamptz := m.headers ->> 'outbox:time';
-    alias CONSTANT text COLLATE "C" := m.kafka ->> 'alias';
-    known_id bigint;
-    is_same boolean;
 BEGIN
-    -- Two records of one identity are the same if their key, value and event type are.
-    SELECT r.message_id,
-           r.aggregate_id = m.aggregate_id
-           AND (coalesce(r.digest = m.digest, true) OR EXISTS (
-               SELECT FROM outbox_received_traits AS t
-               WHERE t.message_id = r.message_id AND t.body_hash + 0 = hash
-                 AND t.type_hash IS NOT DISTINCT FROM event
-                 -- Two outboxes may have one source by mistake.
-                 AND (m.outbox_id IS NULL OR t.written_at IS NOT DISTINCT FROM written)))
-           AND NOT EXISTS (SELECT FROM outbox_received_alias AS a
-                           WHERE a.message_id = r.message_id AND a.producer_id <> alias)
-    INTO known_id, is_same
-    FROM (SELECT * FROM outbox_received AS r WHERE r.producer_id = m.producer_id OFFSET 0) AS r
-    WHERE r.source = m.source ORDER BY 2 DESC LIMIT 1;
-
-    -- Two relays encode a row differently, so between them only the key is compared.
-    IF known_id IS NULL AND m.outbox_id IS NULL THEN
-        SELECT r.message_id, r.aggregate_id = m.aggregate_id INTO known_id, is_same
-        FROM outbox_received_alias AS a CROSS JOIN LATERAL (
-            SELECT * FROM outbox_received AS r WHERE r.message_id = a.message_id LIMIT 1) AS r
-        WHERE a.producer_id = m.producer_id AND a.source = m.source ORDER BY 2 DESC LIMIT 1;
-    ELSIF known_id IS NULL AND alias IS NOT NULL THEN
-        SELECT r.message_id, r.aggregate_id = m.aggregate_id INTO known_id, is_same
-        FROM (SELECT * FROM outbox_received AS r WHERE r.producer_id = alias OFFSET 0) AS r
-        WHERE r.source = m.kafka ->> 'source' ORDER BY 2 DESC, 1 LIMIT 1;
-        IF is_same THEN
-            -- The other relay's copy becomes this message, so that `outbox reconcile` finds it.
-            PERFORM outbox_receive_alias(m, known_id);
-            UPDATE outbox_received AS r
-            SET source = m.source, producer_id = m.producer_id, outbox_id = m.outbox_id,
-                digest = CASE WHEN r.digest IS NOT NULL THEN m.digest END
-            WHERE r.message_id = known_id;
-            UPDATE outbox_received_traits AS t
-            SET is_foreign = false, written_at = written, type_hash = event,
-                body_hash = CASE WHEN t.body_hash IS NOT NULL THEN hash END
-            WHERE t.message_id = known_id;
-        END IF;
-    END IF;
-
-    IF is_same THEN
-        RETURN 'duplicate';
-    ELSIF known_id IS NOT NULL THEN
-        RETURN format('ConflictingId: message %s has the same producer''s id, but another key, value '
-                      'or type; compare the two', known_id);
-    ELSIF m.outbox_id IS NOT NULL THEN
-        RETURN outbox_receive_verdict(m);
-    END IF;
-    RETURN coalesce(outbox_receive_by_body(m, hash), (
-        SELECT 'PossibleDuplicate: the record of messages this old has expired, so it may have been applied'
-        FROM outbox_received_horizon AS h
-        WHERE h.source = m.source AND h.written_at >= written AND NOT m.kafka @> '{"isUnread": true}'));
+    RETURN outbox_compat_verdict(outbox_classify_kafka(outbox_compat_incoming(m)));
 END
 $function$;
 
@@ -2404,38 +2847,8 @@ CREATE OR REPLACE FUNCTION outbox_receive_may_precede(m record, later_id bigint,
  RETURNS boolean
  LANGUAGE plpgsql
 AS $function$
-DECLARE
-    written CONSTANT timestamptz := m.headers ->> 'outbox:time';
-    own_last bigint;
 BEGIN
-    IF written > written_by THEN
-        RETURN false;
-    ELSIF written IS NULL THEN
-        -- Without a time, nothing else would end the gates of an outbox whose ids are lower. So an
-        -- operator who admits one of them decides for the rest.
-        SELECT r.message_id INTO own_last FROM outbox_received AS r
-        WHERE r.aggregate_id = m.aggregate_id AND r.source = m.source AND r.outbox_id > 0
-        ORDER BY r.outbox_id DESC LIMIT 1;
-        IF own_last > later_row AND NOT EXISTS (
-            SELECT FROM outbox AS o
-            WHERE o.id = own_last AND (o.status = 'dead' OR o.skip_reason IS NOT NULL))
-        THEN
-            RETURN false;
-        END IF;
-    END IF;
-    -- It is attributed to the source that has the nearest id.
-    RETURN NOT EXISTS (
-        SELECT FROM unnest(outbox_receive_sources(m.aggregate_id)) AS s (source)
-        CROSS JOIN LATERAL (
-            (SELECT FROM outbox_received AS r
-             WHERE r.aggregate_id = m.aggregate_id AND r.source = s.source
-               AND r.outbox_id > m.outbox_id AND r.outbox_id < 2 * later_id - m.outbox_id
-             LIMIT 1)
-            UNION ALL
-            SELECT FROM outbox_received_expired AS e
-            WHERE e.aggregate_id = m.aggregate_id AND e.source = s.source
-              AND e.outbox_id > m.outbox_id AND e.outbox_id < 2 * later_id - m.outbox_id) AS nearer
-        WHERE s.source NOT IN (m.source, 'outbox:unknown'));
+    RETURN outbox_may_precede(outbox_compat_incoming(m), later_id, later_row, written_by);
 END
 $function$;
 
@@ -2559,74 +2972,10 @@ CREATE OR REPLACE FUNCTION outbox_receive_replay(m record, new_id bigint)
  LANGUAGE plpgsql
 AS $function$
 DECLARE
-    no_source CONSTANT text := 'outbox:unknown';
-    header CONSTANT text COLLATE "C" := m.headers ->> 'outbox-cause';
-    suffix CONSTANT text := '#' || m.producer_id;
-    own outbox_received_cause;
-    original_sender text;
+    message outbox_incoming := outbox_compat_incoming(m);
 BEGIN
-    IF m.outbox_id IS NULL OR length(header) > 8000 OR split_part(header, ';', 5) <> m.producer_id
-        OR header !~ '^[^/;]+/[^/;]+;[0-9a-f]{32};[0-9]{1,9};[0-9]{1,18};'
-    THEN
-        RETURN NULL;
-    END IF;
-    own.key := split_part(header, ';', 2);
-    own.place := split_part(header, ';', 3);
-    own.handling := split_part(header, ';', 4);
-    -- Without what differs in every replay: the id, also in an unordered message's aggregate id,
-    -- the time, and the trace context.
-    own.digest := sha256(convert_to(jsonb_build_array(
-        own.key, m.aggregate_type, m.event_type, m.payload,
-        CASE WHEN right(m.aggregate_id, length(suffix)) = suffix
-             THEN left(m.aggregate_id, 1 - length(suffix)) ELSE m.aggregate_id END,
-        (SELECT jsonb_object_agg(h.key, h.value) FROM jsonb_each(m.headers) AS h
-         WHERE lower(h.key COLLATE "C") NOT IN ('outbox-cause', 'traceparent', 'tracestate')
-           AND NOT starts_with(h.key, 'outbox:')))::text, getdatabaseencoding()));
-
-    -- The two can be of different aggregates, and so be stored concurrently. The unique index makes
-    -- the second wait, and it then decides again.
-    FOR round IN 1..2 LOOP
-        -- By contents first, since a handler can enqueue in another order. Each original accounts
-        -- for one message of a handling, so equal messages are counted.
-        SELECT coalesce(c.original_id, c.message_id), c.sender INTO own.original_id, original_sender
-        FROM outbox_received_cause AS c
-        WHERE c.digest = own.digest AND c.handling <> own.handling
-          AND c.sender = m.source AND m.source <> no_source
-          AND NOT EXISTS (SELECT FROM outbox_received_cause AS r
-                          WHERE r.original_id = c.message_id AND r.handling = own.handling
-                            AND r.is_dropped OFFSET 0)
-        ORDER BY c.place <> own.place, c.place LIMIT 1;
-        own.is_dropped := FOUND;
-        IF own.is_dropped THEN
-            -- If earlier versions differ, it may equal the one that an operator has rejected.
-            own.is_dropped := NOT EXISTS (
-                SELECT FROM outbox_received_cause AS r
-                WHERE r.original_id = own.original_id AND NOT r.is_dropped AND r.handling <> own.handling);
-        ELSE
-            SELECT c.message_id, c.sender INTO own.original_id, original_sender
-            FROM outbox_received_cause AS c
-            WHERE c.key = own.key AND c.place = own.place AND c.original_id IS NULL
-              AND c.handling <> own.handling
-              AND (c.sender = m.source OR no_source IN (c.sender, m.source))
-            ORDER BY c.sender <> m.source LIMIT 1;
-        END IF;
-        INSERT INTO outbox_received_cause (message_id, original_id, handling, key, place, is_dropped,
-                                           sender, source, producer_id, digest)
-        VALUES (new_id, own.original_id, own.handling, own.key, own.place, own.is_dropped, m.source,
-                outbox_percent_decode(split_part(header, '/', 1)),
-                outbox_percent_decode(split_part(split_part(header, ';', 1), '/', 2)),
-                CASE WHEN NOT own.is_dropped THEN own.digest END)
-        ON CONFLICT DO NOTHING;
-        EXIT WHEN FOUND;
-    END LOOP;
-    RETURN CASE
-        WHEN own.is_dropped THEN 'duplicate'
-        WHEN own.original_id IS NULL THEN NULL
-        WHEN no_source IN (original_sender, m.source)
-        THEN format('PossibleDuplicate: message %s has the same cause, and one of the two has lost its '
-                    'source; compare the two', own.original_id)
-        ELSE format('ChangedReplay: its cause was handled again, and the versions differ or one was '
-                    'erased; `outbox show` compares it with the first, message %s', own.original_id) END;
+    message.id := new_id;
+    RETURN outbox_compat_verdict(outbox_classify_replay(message));
 END
 $function$;
 
@@ -2657,77 +3006,8 @@ CREATE OR REPLACE FUNCTION outbox_receive_verdict(m record)
  RETURNS text
  LANGUAGE plpgsql
 AS $function$
-DECLARE
-    -- A message without a source may be from any outbox.
-    no_source CONSTANT text := 'outbox:unknown';
-    body CONSTANT record := outbox_receive_body(m.payload);
-    sources text[] := ARRAY[m.source];
-    verdict text;
-    is_late boolean;
 BEGIN
-    -- An ordinary message resembles no record, and has the highest id so far. Five probes show that.
-    IF m.outbox_id IS NOT NULL AND m.source <> no_source AND NOT m.headers ? 'outbox:moved-to' THEN
-        PERFORM FROM outbox_received AS r WHERE r.producer_id = m.producer_id
-        UNION ALL
-        SELECT FROM outbox_received_traits AS t WHERE t.is_foreign AND t.body_hash = body.hash
-        UNION ALL
-        SELECT FROM outbox_received_expired AS e
-        WHERE e.aggregate_id = m.aggregate_id AND e.outbox_id >= m.outbox_id
-        UNION ALL
-        SELECT FROM outbox_received AS r
-        WHERE r.aggregate_id = m.aggregate_id AND r.source = m.source AND r.outbox_id > m.outbox_id
-        UNION ALL
-        SELECT FROM outbox_received AS r
-        WHERE r.aggregate_id = m.aggregate_id AND r.source = no_source AND r.outbox_id > m.outbox_id
-        LIMIT 1;
-        IF NOT FOUND THEN
-            RETURN NULL;
-        END IF;
-    END IF;
-
-    verdict := coalesce(outbox_receive_by_id(m, body), outbox_receive_by_body(m, body.hash));
-    IF verdict IS NOT NULL THEN
-        RETURN verdict;
-    ELSIF m.outbox_id IS NULL THEN
-        RETURN (SELECT 'PossibleDuplicate: the record of messages this old has expired, so it may '
-                       'have been applied'
-                FROM outbox_received_horizon AS h
-                WHERE h.source = m.source AND h.written_at >= (m.headers ->> 'outbox:time')::timestamptz);
-    ELSIF m.source = no_source THEN
-        sources := outbox_receive_sources(m.aggregate_id);
-    END IF;
-    PERFORM FROM outbox_received_expired AS e
-    WHERE e.aggregate_id = m.aggregate_id AND e.outbox_id >= m.outbox_id
-      AND CASE WHEN e.source = ANY (sources) THEN true
-               WHEN e.source <> no_source THEN false
-               WHEN e.outbox_id = m.outbox_id THEN true
-               -- No record expires sooner.
-               ELSE outbox_receive_may_precede(m, e.outbox_id, 0, now() - interval '30 days') END;
-    IF FOUND THEN
-        RETURN 'PossibleDuplicate: the record of ids this old has expired, so it may have been applied';
-    END IF;
-
-    is_late := EXISTS (
-        SELECT FROM unnest(sources) AS s (source) CROSS JOIN LATERAL (
-            SELECT FROM outbox_received AS r
-            WHERE r.aggregate_id = m.aggregate_id AND r.source = s.source AND r.outbox_id > m.outbox_id
-              -- The id of a replay is not its place in the order.
-              AND (SELECT c.original_id FROM outbox_received_cause AS c
-                   WHERE c.message_id = r.message_id) IS NULL
-            LIMIT 1) AS later
-    ) OR EXISTS (
-        SELECT FROM (SELECT * FROM outbox_received AS r
-                     WHERE r.aggregate_id = m.aggregate_id AND r.source = no_source
-                       AND r.outbox_id > m.outbox_id
-                     ORDER BY r.outbox_id LIMIT 10) AS r
-        -- The time is the start of the producer's transaction, so a later id can have an earlier one.
-        WHERE outbox_receive_may_precede(m, r.outbox_id, r.message_id, least(
-            r.received_at, (SELECT t.written_at + interval '1 minute'
-                            FROM outbox_received_traits AS t WHERE t.message_id = r.message_id))));
-    IF NOT is_late AND m.headers ? 'outbox:moved-to' THEN
-        is_late := outbox_receive_is_behind_move(m);
-    END IF;
-    RETURN CASE WHEN is_late THEN 'LateArrival: it arrived after a later message of its aggregate' END;
+    RETURN outbox_compat_verdict(outbox_classify(outbox_compat_incoming(m)));
 END
 $function$;
 
@@ -3298,26 +3578,21 @@ CREATE OR REPLACE FUNCTION outbox_store(sources text[], producer_ids text[], out
  SET search_path TO :"schema", 'pg_temp'
 AS $function$
 DECLARE
-    no_source CONSTANT text := 'outbox:unknown';
-    ids CONSTANT regclass := pg_get_serial_sequence('outbox', 'id');
-    has_sourceless CONSTANT boolean := no_source = ANY (sources);
+    has_sourceless CONSTANT boolean := 'outbox:unknown' = ANY (sources);
     has_foreign CONSTANT boolean := array_position(outbox_ids, NULL) IS NOT NULL;
-    subscribed CONSTANT text[] := ARRAY(SELECT s.event_type FROM outbox_subscription AS s);
-    wanted integer[];
-    hashes bigint[];
-    ordinary integer[] := '{}';
-    m record;
-    next_row outbox;
-    next_record outbox_received;
-    next_traits outbox_received_traits;
-    new_rows outbox[];
-    new_records outbox_received[];
-    new_traits outbox_received_traits[];
-    verdict text;
-    replay text;
+    is_inbox boolean;
+    subscribed text[];
+    body record;
+    message outbox_incoming;
+    messages outbox_incoming[] := '{}';
+    ordinary integer[];
+    admitted outbox_incoming[] := '{}';
 BEGIN
-    IF NOT EXISTS (SELECT FROM pg_trigger AS t
-                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox') THEN
+    SELECT EXISTS (SELECT FROM pg_trigger AS t
+                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox'),
+           ARRAY(SELECT s.event_type FROM outbox_subscription AS s)
+    INTO is_inbox, subscribed;
+    IF NOT is_inbox THEN
         RAISE EXCEPTION 'schema % is an outbox, which would send received messages again: create '
             'an inbox with `outbox migrate --inbox --schema NAME`', current_schema()
             USING ERRCODE = 'object_not_in_prerequisite_state';
@@ -3336,193 +3611,250 @@ BEGIN
     IF current_setting('synchronous_commit') = 'off' THEN
         PERFORM set_config('synchronous_commit', 'on', true);
     END IF;
-    stored := 0;
-    duplicates := 0;
-    gated := 0;
-    FOR place IN 1 .. coalesce(cardinality(sources), 0) LOOP
-        -- A message without a type may have lost it on its way. Nothing could resend an external one.
-        CONTINUE WHEN subscribed <> '{}' AND NOT are_external
-            AND regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '')
-                <> ALL (subscribed || 'unknown'::text);
-        wanted := array_append(wanted, place);
-        CONTINUE WHEN are_external;
-        hashes[place] := (outbox_receive_body(to_jsonb(bodies[place]))).hash;
-    END LOOP;
-    IF wanted IS NULL THEN
-        RETURN;
-    END IF;
 
-    -- All locks come first, so that the next statement sees what their holders have committed.
-    PERFORM outbox_receive_lock(has_sourceless, has_foreign AND NOT are_external);
+    FOR place IN 1 .. coalesce(cardinality(sources), 0) LOOP
+        IF subscribed <> '{}' THEN
+            -- A message without a type may have lost it on its way. Nothing could resend an external one.
+            CONTINUE WHEN NOT are_external
+                AND regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '')
+                    <> ALL (subscribed || 'unknown'::text);
+        END IF;
+        message.source := sources[place];
+        message.producer_id := producer_ids[place];
+        message.outbox_id := outbox_ids[place];
+        message.aggregate_type := aggregate_types[place];
+        message.aggregate_id := aggregate_ids[place];
+        message.event_type := event_types[place];
+        message.payload := to_jsonb(bodies[place]);
+        message.headers := message_headers[place] || jsonb_build_object(
+            'outbox:body', 'text', 'outbox:source', message.source, 'outbox:id', message.producer_id);
+        message.written_at := message.headers ->> 'outbox:time';
+        message.deduplication_id := deduplication_ids[place];
+        message.is_escaped := are_escaped[place];
+        message.original := originals[place];
+        message.kafka := from_kafka[place];
+        -- The default is the digest that outbox_receive_parse gives the same message from a queue.
+        message.digest := coalesce(digests[place], sha256(convert_to((
+            message_headers[place] - '{traceparent,tracestate,outbox:time,outbox:moved-to}'::text[]
+            || jsonb_strip_nulls(jsonb_build_object(
+                'aggregate-type', message.aggregate_type, 'event-type', message.event_type,
+                'created-at', message.headers -> 'outbox:time')))::text
+            || bodies[place], getdatabaseencoding())));
+        IF are_external IS NOT TRUE THEN
+            body := outbox_receive_body(message.payload);
+            message.body_hash := body.hash;
+            message.envelope_id := body.envelope_id;
+        END IF;
+        messages := array_append(messages, message);
+    END LOOP;
+
+    gated := 0;
+    IF cardinality(messages) > 0 THEN
+        -- All locks come first, so that the next statement sees what their holders have committed.
+        PERFORM outbox_store_lock(messages, has_sourceless, has_foreign AND NOT are_external);
+        -- For a single message, a verdict costs less than this shortcut.
+        IF cardinality(messages) > 1 AND NOT (has_sourceless OR has_foreign) THEN
+            ordinary := outbox_classify_ordinary(messages);
+        END IF;
+        admitted := outbox_store_admit(messages, ordinary, are_external);
+    END IF;
+    IF cardinality(admitted) > 0 THEN
+        gated := outbox_store_insert(admitted);
+    END IF;
+    stored := cardinality(admitted) - gated;
+    duplicates := cardinality(messages) - cardinality(admitted);
+END
+$function$;
+
+--- function outbox_store_admit(outbox_incoming[], integer[], boolean)
+CREATE OR REPLACE FUNCTION outbox_store_admit(messages outbox_incoming[], ordinary integer[], are_external boolean)
+ RETURNS outbox_incoming[]
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    no_source CONSTANT text := 'outbox:unknown';
+    ids CONSTANT regclass := pg_get_serial_sequence('outbox', 'id');
+    message outbox_incoming;
+    verdict outbox_verdict;
+    replay outbox_verdict;
+    has_taken_id boolean;
+    admitted outbox_incoming[] := '{}';
+    recorded integer := 0;
+    unused_id bigint;
+BEGIN
+    FOR place IN 1 .. cardinality(messages) LOOP
+        message := messages[place];
+        IF place = ANY (ordinary) THEN
+            verdict := ('store', NULL, NULL)::outbox_verdict;
+        ELSE
+            -- A verdict reads the records of earlier messages.
+            IF recorded < cardinality(admitted) THEN
+                recorded := recorded + outbox_store_records(admitted[recorded + 1:]);
+            END IF;
+            IF are_external THEN
+                verdict := outbox_classify_by_id(message);
+            ELSIF message.kafka IS NULL OR message.source = no_source THEN
+                verdict := outbox_classify(message);
+            ELSE
+                verdict := outbox_classify_kafka(message);
+            END IF;
+            CONTINUE WHEN verdict.action = 'drop';
+        END IF;
+
+        message.id := nextval(ids);
+        IF message.kafka ? 'alias' THEN
+            PERFORM outbox_store_alias(message, message.id);
+        END IF;
+        has_taken_id := false;
+        IF verdict.action = 'gate' OR message.source = no_source THEN
+            has_taken_id := EXISTS (
+                SELECT FROM (SELECT r.source FROM outbox_received AS r
+                             WHERE r.producer_id = message.producer_id OFFSET 0) AS known
+                WHERE known.source = message.source);
+        END IF;
+        IF has_taken_id THEN
+            -- A handler may deduplicate by source and id, so two stored messages never share them. Such a
+            -- message is not the one that its cause header describes.
+            message.headers := message.headers || jsonb_build_object(
+                'outbox:id', message.producer_id || '-conflict-' || message.id);
+        ELSIF message.headers ? 'outbox-cause' THEN
+            replay := outbox_classify_replay(message);
+            IF replay.action = 'drop' THEN
+                -- The record shows `outbox reconcile` that it arrived, and drops its next delivery.
+                INSERT INTO outbox_received (message_id, outbox_id, source, producer_id, aggregate_id)
+                VALUES (message.id, message.outbox_id, message.source, message.producer_id,
+                        message.aggregate_id);
+                CONTINUE;
+            ELSIF replay.action = 'gate' THEN
+                verdict := replay;
+            END IF;
+        END IF;
+        IF verdict.action = 'gate' OR message.is_escaped OR message.original IS NOT NULL
+            OR message.kafka ? 'omitted'
+        THEN
+            message := outbox_store_gate(message, verdict);
+        END IF;
+        admitted := array_append(admitted, message);
+    END LOOP;
+
+    IF recorded < cardinality(admitted) THEN
+        recorded := recorded + outbox_store_records(admitted[recorded + 1:]);
+    END IF;
+    IF recorded > 0 THEN
+        -- The order guard, if installed, would replace the id that was drawn last.
+        unused_id := nextval(ids);
+    END IF;
+    RETURN admitted;
+END
+$function$;
+
+--- function outbox_store_alias(outbox_incoming, bigint)
+CREATE OR REPLACE FUNCTION outbox_store_alias(message outbox_incoming, id bigint)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    INSERT INTO outbox_received_alias (message_id, source, producer_id)
+    VALUES (id, message.kafka ->> 'source', message.kafka ->> 'alias')
+    -- A test cleaner may have restarted the ids without emptying this table.
+    ON CONFLICT (message_id) DO UPDATE SET source = excluded.source, producer_id = excluded.producer_id;
+END
+$function$;
+
+--- function outbox_store_gate(outbox_incoming, outbox_verdict)
+CREATE OR REPLACE FUNCTION outbox_store_gate(message outbox_incoming, verdict outbox_verdict)
+ RETURNS outbox_incoming
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    is_too_large CONSTANT boolean := message.kafka ? 'omitted' OR message.original IS NOT NULL
+        AND octet_length(message.payload::text) + octet_length(message.headers::text) > 4194304;
+    reasons text := verdict.code || ': ' || verdict.detail;
+BEGIN
+    IF message.is_escaped THEN
+        reasons := concat_ws('. ', reasons, 'EscapedContent: it has characters that this database '
+            'cannot store, so they were kept as JSON escapes or Base64');
+    END IF;
+    IF is_too_large THEN
+        message.payload := 'null';
+        message.headers := jsonb_build_object(
+            'outbox:body', 'invalid', 'outbox:source', message.source,
+            'outbox:id', message.headers -> 'outbox:id');
+        message.last_error := concat_ws('. ', format('InvalidContent: %s: replace or skip it',
+            coalesce(message.kafka ->> 'omitted', 'it exceeds 4 MiB as JSON')), reasons);
+    ELSE
+        message.last_error := reasons || ': retry admits it, skip dismisses it';
+    END IF;
+    IF message.is_escaped OR is_too_large THEN
+        INSERT INTO outbox_replaced (message_id, audit_id, original_payload, original_fields)
+        VALUES (message.id, 0, message.original, '{}');
+    END IF;
+    RETURN message;
+END
+$function$;
+
+--- function outbox_store_insert(outbox_incoming[])
+CREATE OR REPLACE FUNCTION outbox_store_insert(messages outbox_incoming[])
+ RETURNS integer
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    gates integer := 0;
+BEGIN
+    INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload, headers,
+                        last_error, status, died_at, newest_at_death)
+    OVERRIDING SYSTEM VALUE
+    SELECT m.id, m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers,
+           m.last_error, CASE WHEN m.last_error IS NULL THEN 'pending' ELSE 'dead' END,
+           CASE WHEN m.last_error IS NOT NULL THEN now() END,
+           CASE WHEN m.last_error IS NOT NULL THEN 0 END
+    FROM unnest(messages) AS m;
+    FOR place IN 1 .. cardinality(messages) LOOP
+        gates := gates + (messages[place].last_error IS NOT NULL)::integer;
+    END LOOP;
+    RETURN gates;
+END
+$function$;
+
+--- function outbox_store_lock(outbox_incoming[], boolean, boolean)
+CREATE OR REPLACE FUNCTION outbox_store_lock(messages outbox_incoming[], has_sourceless boolean, has_foreign boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    is_locked boolean;
+BEGIN
+    -- An assignment costs less than PERFORM.
+    is_locked := outbox_receive_lock(has_sourceless, has_foreign);
     INSERT INTO outbox_guard (aggregate_id)
-    SELECT DISTINCT aggregate_ids[place] COLLATE "C" FROM unnest(wanted) AS place ORDER BY 1
+    SELECT DISTINCT (unnest(messages)).aggregate_id COLLATE "C" ORDER BY 1
     ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
-    -- As any INSERT does before it draws ids: lock the table, and advance the ids after a restart.
+    -- Any INSERT locks the table before it draws ids, and advances the ids after a restart.
     LOCK TABLE outbox IN ROW EXCLUSIVE MODE;
     IF outbox_is_other_server('outbox_server', 'outbox') THEN
         INSERT INTO outbox (aggregate_id) SELECT '' WHERE false;
     END IF;
+END
+$function$;
 
-    -- An ordinary message is from an outbox, resembles no record and no earlier message of this call,
-    -- and has its aggregate's highest id so far. One query shows that for all, and they need no verdict.
-    IF NOT (has_sourceless OR has_foreign) THEN
-        ordinary := ARRAY(
-            SELECT a.place
-            FROM (SELECT u.*, max(u.outbox_id) OVER (PARTITION BY u.aggregate_id ORDER BY u.place) AS highest
-                  FROM (SELECT unnest(aggregate_ids) COLLATE "C" AS aggregate_id,
-                               unnest(outbox_ids) AS outbox_id,
-                               generate_subscripts(outbox_ids, 1) AS place) AS u) AS a
-            WHERE a.outbox_id = a.highest AND array_position(outbox_ids, a.outbox_id) = a.place
-              AND NOT message_headers[a.place] ? 'outbox:moved-to'
-              AND (from_kafka[a.place] ? 'alias') IS NOT TRUE
-              AND NOT EXISTS (
-                  SELECT FROM outbox_received AS r WHERE r.producer_id = producer_ids[a.place]
-                  UNION ALL
-                  SELECT FROM outbox_received_traits AS t
-                  WHERE t.is_foreign AND t.body_hash = hashes[a.place]
-                  UNION ALL
-                  SELECT FROM outbox_received_expired AS e
-                  WHERE e.aggregate_id = a.aggregate_id AND e.outbox_id >= a.outbox_id
-                  UNION ALL
-                  SELECT FROM outbox_received AS r
-                  WHERE r.aggregate_id = a.aggregate_id AND r.source = sources[a.place]
-                    AND r.outbox_id > a.outbox_id
-                  UNION ALL
-                  SELECT FROM outbox_received AS r
-                  WHERE r.aggregate_id = a.aggregate_id AND r.source = no_source
-                    AND r.outbox_id > a.outbox_id));
-    END IF;
-
-    FOR m IN
-        SELECT place, nth, sources[place] AS source, producer_ids[place] AS producer_id,
-               outbox_ids[place] AS outbox_id, aggregate_types[place] AS aggregate_type,
-               aggregate_ids[place] AS aggregate_id, event_types[place] AS event_type,
-               to_jsonb(bodies[place]) AS payload, message_headers[place] AS headers,
-               digests[place] AS digest, deduplication_ids[place] AS deduplication_id,
-               are_escaped[place] AS is_escaped, originals[place] AS original, from_kafka[place] AS kafka
-        FROM unnest(wanted) WITH ORDINALITY AS w (place, nth)
-    LOOP
-        <<message>>
-        BEGIN
-            -- The digest that outbox_receive_parse gives the same message if it comes through a queue.
-            m.digest := coalesce(m.digest, sha256(convert_to((
-                m.headers - '{traceparent,tracestate,outbox:time,outbox:moved-to}'::text[]
-                || jsonb_strip_nulls(jsonb_build_object(
-                    'aggregate-type', m.aggregate_type, 'event-type', m.event_type,
-                    'created-at', m.headers -> 'outbox:time')))::text
-                || bodies[m.place], getdatabaseencoding())));
-            m.headers := m.headers || jsonb_build_object(
-                'outbox:body', 'text', 'outbox:source', m.source, 'outbox:id', m.producer_id);
-            IF m.place = ANY (ordinary) THEN
-                verdict := NULL;
-            ELSIF are_external THEN
-                verdict := outbox_receive_by_id(m, outbox_receive_body('""'));
-            ELSIF m.kafka IS NULL OR m.source = no_source THEN
-                verdict := outbox_receive_verdict(m);
-            ELSE
-                verdict := outbox_receive_kafka(m);
-            END IF;
-            EXIT message WHEN verdict = 'duplicate';
-
-            next_row.id := nextval(ids);
-            next_row.aggregate_type := m.aggregate_type;
-            next_row.aggregate_id := m.aggregate_id;
-            next_row.event_type := m.event_type;
-            next_row.payload := m.payload;
-            next_row.headers := m.headers;
-            -- A handler may deduplicate by source and id, so two stored messages never share them.
-            IF verdict IS NOT NULL OR m.source = no_source THEN
-                PERFORM FROM (SELECT r.source FROM outbox_received AS r
-                              WHERE r.producer_id = m.producer_id OFFSET 0) AS known
-                WHERE known.source = m.source;
-                IF FOUND THEN
-                    next_row.headers := m.headers || jsonb_build_object(
-                        'outbox:id', m.producer_id || '-conflict-' || next_row.id);
-                END IF;
-            END IF;
-            IF m.kafka ? 'alias' THEN
-                PERFORM outbox_receive_alias(m, next_row.id);
-            END IF;
-            -- A message with a conflicting id is not the one that its header describes.
-            IF m.headers ? 'outbox-cause' AND next_row.headers -> 'outbox:id' = m.headers -> 'outbox:id' THEN
-                -- What a tracer or a replicator has added differs in every replay.
-                m.headers := m.headers - ARRAY(SELECT jsonb_array_elements_text(m.kafka -> 'added'));
-                replay := outbox_receive_replay(m, next_row.id);
-                IF replay = 'duplicate' THEN
-                    -- The record shows `outbox reconcile` that it arrived, and drops its next delivery.
-                    INSERT INTO outbox_received (message_id, outbox_id, source, producer_id, aggregate_id)
-                    VALUES (next_row.id, m.outbox_id, m.source, m.producer_id, m.aggregate_id);
-                    EXIT message;
-                END IF;
-                verdict := coalesce(replay, verdict);
-            END IF;
-            IF m.is_escaped THEN
-                verdict := concat_ws('. ', verdict, 'EscapedContent: it has characters that this '
-                    'database cannot store, so they were kept as JSON escapes or Base64');
-            END IF;
-            next_row.last_error := verdict || ': retry admits it, skip dismisses it';
-            IF m.kafka ? 'omitted' OR m.original IS NOT NULL
-                AND octet_length(m.payload::text) + octet_length(m.headers::text) > 4194304
-            THEN
-                next_row.payload := 'null';
-                next_row.headers := jsonb_build_object(
-                    'outbox:body', 'invalid', 'outbox:source', m.source,
-                    'outbox:id', next_row.headers -> 'outbox:id');
-                next_row.last_error := concat_ws('. ', format('InvalidContent: %s: replace or skip it',
-                    coalesce(m.kafka ->> 'omitted', 'it exceeds 4 MiB as JSON')), verdict);
-            END IF;
-            IF m.is_escaped OR next_row.payload = 'null' THEN
-                INSERT INTO outbox_replaced (message_id, audit_id, original_payload, original_fields)
-                VALUES (next_row.id, 0, m.original, '{}');
-            END IF;
-
-            next_record.message_id := next_row.id;
-            next_record.outbox_id := m.outbox_id;
-            next_record.source := m.source;
-            next_record.producer_id := m.producer_id;
-            next_record.aggregate_id := m.aggregate_id;
-            next_record.digest := m.digest;
-            next_traits.message_id := next_row.id;
-            next_traits.written_at := m.headers ->> 'outbox:time';
-            next_traits.body_hash := hashes[m.place];
-            next_traits.type_hash := hashtext(nullif(m.event_type, 'unknown'));
-            next_traits.is_foreign := m.outbox_id IS NULL;
-            new_rows := array_append(new_rows, next_row);
-            new_records := array_append(new_records, next_record);
-            new_traits := array_append(new_traits, next_traits);
-            gated := gated + (next_row.last_error IS NOT NULL)::integer;
-        END;
-
-        -- Records are written at the end, and before a verdict, which reads those of earlier messages.
-        CONTINUE WHEN wanted[m.nth + 1] = ANY (ordinary) OR new_records IS NULL;
-        WITH traits AS (
-            INSERT INTO outbox_received_traits (message_id, written_at, body_hash, type_hash, is_foreign)
-            SELECT t.message_id, t.written_at, t.body_hash, t.type_hash, t.is_foreign
-            FROM unnest(new_traits) AS t
-            -- A test cleaner may have restarted the ids without emptying this table.
-            ON CONFLICT (message_id) DO NOTHING
-        )
-        INSERT INTO outbox_received (message_id, outbox_id, source, producer_id, aggregate_id, digest)
-        SELECT r.message_id, r.outbox_id, r.source, r.producer_id, r.aggregate_id, r.digest
-        FROM unnest(new_records) AS r;
-        new_records := NULL;
-        new_traits := NULL;
-    END LOOP;
-
-    IF new_rows IS NOT NULL THEN
-        -- The order guard, if installed, would replace the id that was drawn last.
-        next_row.id := nextval(ids);
-        INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload, headers,
-                            last_error, status, died_at, newest_at_death)
-        OVERRIDING SYSTEM VALUE
-        SELECT n.id, n.aggregate_type, n.aggregate_id, n.event_type, n.payload, n.headers,
-               n.last_error, CASE WHEN n.last_error IS NULL THEN 'pending' ELSE 'dead' END,
-               CASE WHEN n.last_error IS NOT NULL THEN now() END,
-               CASE WHEN n.last_error IS NOT NULL THEN 0 END
-        FROM unnest(new_rows) AS n;
-        stored := cardinality(new_rows) - gated;
-    END IF;
-    duplicates := cardinality(wanted) - stored - gated;
+--- function outbox_store_records(outbox_incoming[])
+CREATE OR REPLACE FUNCTION outbox_store_records(messages outbox_incoming[])
+ RETURNS integer
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    WITH traits AS (
+        INSERT INTO outbox_received_traits (message_id, written_at, body_hash, type_hash, is_foreign)
+        SELECT m.id, m.written_at, m.body_hash, hashtext(nullif(m.event_type, 'unknown')),
+               m.outbox_id IS NULL
+        FROM unnest(messages) AS m
+        -- A test cleaner may have restarted the ids without emptying this table.
+        ON CONFLICT (message_id) DO NOTHING
+    )
+    INSERT INTO outbox_received (message_id, outbox_id, source, producer_id, aggregate_id, digest)
+    SELECT m.id, m.outbox_id, m.source, m.producer_id, m.aggregate_id, m.digest
+    FROM unnest(messages) AS m;
+    RETURN cardinality(messages);
 END
 $function$;
 
@@ -3920,8 +4252,26 @@ REVOKE EXECUTE ON FUNCTION outbox_apply(text) FROM PUBLIC;
 --- revoke EXECUTE on outbox_apply_again(bigint[], bigint[], text, text)
 REVOKE EXECUTE ON FUNCTION outbox_apply_again(bigint[], bigint[], text, text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_apply_check_predecessor(bigint, bigint)
+REVOKE EXECUTE ON FUNCTION outbox_apply_check_predecessor(bigint, bigint) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_apply_check_wrapper(bigint, text)
+REVOKE EXECUTE ON FUNCTION outbox_apply_check_wrapper(bigint, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_apply_duplicate(bigint, integer, text[])
+REVOKE EXECUTE ON FUNCTION outbox_apply_duplicate(bigint, integer, text[]) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_apply_lock(text)
 REVOKE EXECUTE ON FUNCTION outbox_apply_lock(text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_apply_reject(bigint, text)
+REVOKE EXECUTE ON FUNCTION outbox_apply_reject(bigint, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_apply_reject_key(text, text)
+REVOKE EXECUTE ON FUNCTION outbox_apply_reject_key(text, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_apply_wait(bigint, bigint)
+REVOKE EXECUTE ON FUNCTION outbox_apply_wait(bigint, bigint) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_audit_advance_ids()
 REVOKE EXECUTE ON FUNCTION outbox_audit_advance_ids() FROM PUBLIC;
@@ -3929,11 +4279,41 @@ REVOKE EXECUTE ON FUNCTION outbox_audit_advance_ids() FROM PUBLIC;
 --- grant EXECUTE on outbox_check_row(bigint, text, text, text, jsonb, integer, text, integer, text, text, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone)
 GRANT EXECUTE ON FUNCTION outbox_check_row(bigint, text, text, text, jsonb, integer, text, integer, text, text, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone) TO PUBLIC;
 
+--- revoke EXECUTE on outbox_classify(outbox_incoming)
+REVOKE EXECUTE ON FUNCTION outbox_classify(outbox_incoming) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_classify_by_age(outbox_incoming)
+REVOKE EXECUTE ON FUNCTION outbox_classify_by_age(outbox_incoming) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_classify_by_body(outbox_incoming)
+REVOKE EXECUTE ON FUNCTION outbox_classify_by_body(outbox_incoming) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_classify_by_id(outbox_incoming)
+REVOKE EXECUTE ON FUNCTION outbox_classify_by_id(outbox_incoming) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_classify_by_order(outbox_incoming)
+REVOKE EXECUTE ON FUNCTION outbox_classify_by_order(outbox_incoming) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_classify_kafka(outbox_incoming)
+REVOKE EXECUTE ON FUNCTION outbox_classify_kafka(outbox_incoming) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_classify_ordinary(outbox_incoming[])
+REVOKE EXECUTE ON FUNCTION outbox_classify_ordinary(outbox_incoming[]) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_classify_replay(outbox_incoming)
+REVOKE EXECUTE ON FUNCTION outbox_classify_replay(outbox_incoming) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_compare(bigint[], bigint[], text[])
 REVOKE EXECUTE ON FUNCTION outbox_compare(bigint[], bigint[], text[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_compare_done(bigint)
 REVOKE EXECUTE ON FUNCTION outbox_compare_done(bigint) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_compat_incoming(record)
+REVOKE EXECUTE ON FUNCTION outbox_compat_incoming(record) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_compat_verdict(outbox_verdict)
+REVOKE EXECUTE ON FUNCTION outbox_compat_verdict(outbox_verdict) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_delete_replaced()
 REVOKE EXECUTE ON FUNCTION outbox_delete_replaced() FROM PUBLIC;
@@ -3971,6 +4351,9 @@ GRANT SELECT ON outbox_horizon TO PUBLIC;
 --- grant SELECT on outbox_identity
 GRANT SELECT ON outbox_identity TO PUBLIC;
 
+--- revoke EXECUTE on outbox_is_behind_move(outbox_incoming)
+REVOKE EXECUTE ON FUNCTION outbox_is_behind_move(outbox_incoming) FROM PUBLIC;
+
 --- grant EXECUTE on outbox_is_other_server(regclass, regclass)
 GRANT EXECUTE ON FUNCTION outbox_is_other_server(regclass, regclass) TO PUBLIC;
 
@@ -3982,6 +4365,9 @@ REVOKE EXECUTE ON FUNCTION outbox_keep_schedule() FROM PUBLIC;
 
 --- grant EXECUTE on outbox_location()
 GRANT EXECUTE ON FUNCTION outbox_location() TO PUBLIC;
+
+--- revoke EXECUTE on outbox_may_precede(outbox_incoming, bigint, bigint, timestamp with time zone)
+REVOKE EXECUTE ON FUNCTION outbox_may_precede(outbox_incoming, bigint, bigint, timestamp with time zone) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_move_refusal(record, text)
 REVOKE EXECUTE ON FUNCTION outbox_move_refusal(record, text) FROM PUBLIC;
@@ -4102,6 +4488,24 @@ REVOKE EXECUTE ON FUNCTION outbox_statement_sees_record(bigint) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_store(text[], text[], bigint[], text[], text[], text[], text[], jsonb[], bytea[], text[], boolean[], text[], jsonb[], boolean)
 REVOKE EXECUTE ON FUNCTION outbox_store(text[], text[], bigint[], text[], text[], text[], text[], jsonb[], bytea[], text[], boolean[], text[], jsonb[], boolean) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_store_admit(outbox_incoming[], integer[], boolean)
+REVOKE EXECUTE ON FUNCTION outbox_store_admit(outbox_incoming[], integer[], boolean) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_store_alias(outbox_incoming, bigint)
+REVOKE EXECUTE ON FUNCTION outbox_store_alias(outbox_incoming, bigint) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_store_gate(outbox_incoming, outbox_verdict)
+REVOKE EXECUTE ON FUNCTION outbox_store_gate(outbox_incoming, outbox_verdict) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_store_insert(outbox_incoming[])
+REVOKE EXECUTE ON FUNCTION outbox_store_insert(outbox_incoming[]) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_store_lock(outbox_incoming[], boolean, boolean)
+REVOKE EXECUTE ON FUNCTION outbox_store_lock(outbox_incoming[], boolean, boolean) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_store_records(outbox_incoming[])
+REVOKE EXECUTE ON FUNCTION outbox_store_records(outbox_incoming[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_test_request(text, text, text, jsonb, jsonb, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_test_request(text, text, text, jsonb, jsonb, text, text) FROM PUBLIC;

@@ -18,7 +18,7 @@ const COMPLETE: &str = "nothing is lost";
 const NO_FALSE_GATE: &str = "an equal replay needs no operator";
 const CHANGE_IS_SEEN: &str = "a changed replay is not dropped";
 
-/// A rule of `outbox_apply` or `outbox_receive_replay`.
+/// A rule of `outbox_apply` or `outbox_classify_replay`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Rule {
     DropsEqualReplay,
@@ -131,7 +131,7 @@ impl Chain {
         self.without != Some(rule)
     }
 
-    /// `outbox_receive_replay`
+    /// `outbox_classify_replay`
     fn verdict(&self, inbox: &[(Message, Status)], new: &Message) -> Status {
         let others = || {
             inbox.iter().enumerate().filter(|(_, (known, status))| {

@@ -1,4 +1,5 @@
--- Applying a message makes it the cause of what its transaction enqueues from then on.
+-- This function locks the message's aggregate and records the message (P10). It also makes the message
+-- the cause of what the transaction enqueues from then on (P11).
 --
 -- Execute: handler
 CREATE OR REPLACE FUNCTION outbox_apply(idempotency_key text) RETURNS boolean
@@ -20,17 +21,10 @@ DECLARE
     applied record;
     is_earlier_statement boolean;
     callers text;
-    problem text;
 BEGIN
     IF (starts_with(key, own_source || '-') AND suffix ~ '^[0-9]{1,18}(?:-r[0-9]{1,9})?$') IS NOT TRUE
     THEN
-        RAISE EXCEPTION USING ERRCODE = 'invalid_parameter_value', MESSAGE = CASE
-            WHEN key ~ '.-[0-9]{1,18}(?:-r[0-9]{1,9})?$'
-            THEN format('the idempotency key is not from source %s: call outbox_apply in the schema '
-                        'of the inbox that sent the request; in a test, get the request from '
-                        'outbox_test_request', own_source)
-            ELSE 'the idempotency key is missing or malformed: pass the idempotencykey of the event '
-                 'unchanged; in a test, get the request from outbox_test_request' END;
+        PERFORM outbox_apply_reject_key(key, own_source);
     END IF;
     wanted := split_part(suffix, '-r', 1);
     key_revision := '0' || split_part(suffix, '-r', 2);
@@ -39,14 +33,7 @@ BEGIN
            (SELECT l.message_id FROM outbox_applied_last AS l WHERE l.aggregate_id = o.aggregate_id)
     INTO lock_key, last_applied FROM outbox AS o WHERE o.id = wanted;
     IF NOT pg_try_advisory_xact_lock(lock_key) THEN
-        -- Briefly: each waiting request occupies one of the handler's connections.
-        BEGIN
-            PERFORM pg_advisory_xact_lock(lock_key);
-        EXCEPTION WHEN lock_not_available THEN
-            RAISE EXCEPTION 'message % waits for an earlier request of its aggregate, whose '
-                'transaction is still open: roll back; `outbox status` names its session', wanted
-                USING ERRCODE = 'lock_not_available';
-        END;
+        PERFORM outbox_apply_wait(wanted, lock_key);
     END IF;
     -- If another handler has committed since a REPEATABLE READ snapshot, this is a serialization
     -- failure.
@@ -74,81 +61,58 @@ BEGIN
     INTO message FROM outbox AS o WHERE o.id = wanted;
     revisions := array_remove(message.actions, 'reapply');
     IF NOT FOUND THEN
-        problem := 'is unknown or was purged: roll back, and check that the handler uses the '
-                   'database of the inbox';
+        PERFORM outbox_apply_reject(wanted, 'is unknown or was purged: roll back, and check that the '
+            'handler uses the database of the inbox');
     ELSIF message.skip_reason IS NOT NULL THEN
-        problem := 'was skipped by an operator: roll back';
+        PERFORM outbox_apply_reject(wanted, 'was skipped by an operator: roll back');
     ELSIF cardinality(revisions) <> key_revision THEN
-        problem := 'was retried or replaced by an operator, so this request is stale: roll back';
-    ELSIF is_next THEN
-        IF message.predecessor IS NOT NULL THEN
-            IF outbox_requires_apply()
-                AND (SELECT e.effect FROM outbox_effects(ARRAY[message.predecessor]) AS e) <> 'applied'
-            THEN
-                problem := format('is behind message %s, which is not applied: roll back',
-                                  message.predecessor);
-            END IF;
-        END IF;
-        IF problem IS NULL THEN
-            INSERT INTO outbox_applied (message_id, revision, aggregate_id, lease_version, transaction_id)
-            VALUES (wanted, key_revision, message.aggregate_id, message.lease_version,
-                    pg_current_xact_id());
-            -- The dispatcher trusts the response, so a crash must not undo the commit.
-            IF current_setting('synchronous_commit') = 'off' THEN
-                PERFORM set_config('synchronous_commit', 'on', true);
-            END IF;
-            -- P11. `identity` is what a restore does not change. A message that has a cause may be
-            -- a replay with a new id, so it is known by that cause. Two inboxes are two consumers,
-            -- and `--apply-again` is a deliberate repeat.
-            PERFORM set_config('outbox.cause', jsonb_build_object(
-                'source', message.source, 'id', message.producer_id,
-                'identity', jsonb_build_array(
-                    current_schema(),
-                    coalesce(message.first_identity,
-                             jsonb_build_array(message.source, message.producer_id)),
-                    cardinality(message.actions) - key_revision),
-                'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text, true);
-            RETURN true;
-        END IF;
-    ELSE
-        SELECT a.revision, a.transaction_id, a.applied_at INTO applied
-        FROM outbox_applied AS a WHERE a.message_id = wanted;
-        IF NOT FOUND THEN
-            problem := 'was not applied, but a later message of its aggregate was: roll back, and '
-                       'run `outbox verify` on this schema';
-        ELSIF applied.transaction_id = pg_current_xact_id_if_assigned() THEN
-            -- A statement calls this once for each row, and again after it has waited for a row.
-            is_earlier_statement := outbox_statement_sees_record(wanted);
-            -- A wrapper function runs a statement of its own for each row, so all rows but the first
-            -- would get false. That looks like a function that is given one message twice, as in a
-            -- test. So it is an error only while a statement that writes is calling the wrapper.
-            GET DIAGNOSTICS callers = PG_CONTEXT;
-            IF is_earlier_statement AND applied.applied_at >= statement_timestamp() AND strpos(callers, E'\n') > 0 THEN
-                problem := format('message %s was passed to outbox_apply again through a function, where only '
-                                  'the first call is true: call that function once, not for each row', wanted);
-                -- Each statement of the call stack is quoted after "SQL", from the innermost outward.
-                IF concat(current_query(), regexp_replace(callers, '^.*\moutbox_apply\M', '')) ~*
-                    ('(^|\nSQL[^"\n]*")(\s|/\*([^*]|\*+[^*/])*\*+/|--[^\n]*\n|(begin|start|set)\M[^;]*;)*'
-                     || '(with|insert|update|delete|merge)\M')
-                THEN
-                    RAISE EXCEPTION '%', problem USING ERRCODE = 'object_not_in_prerequisite_state';
-                END IF;
-                RAISE WARNING 'outbox: %', problem;
-            END IF;
-            RETURN NOT is_earlier_statement;
-        ELSIF 'replace' = ANY (revisions[applied.revision + 1:]) THEN
-            problem := 'was applied before an operator replaced it, so the new contents cannot be '
-                       'applied: roll back, and skip it';
-        ELSIF (key_revision > applied.revision OR outbox_requires_apply())
-            AND (SELECT e.effect FROM outbox_effects(ARRAY[wanted]) AS e) = 'refused'
-        THEN
-            problem := 'was recorded by a request that then failed, so its effect may be missing: '
-                       'roll back, and see `outbox status`';
-        ELSE
-            RETURN false;
-        END IF;
+        PERFORM outbox_apply_reject(wanted, 'was retried or replaced by an operator, so this request is '
+            'stale: roll back');
     END IF;
-    RAISE EXCEPTION 'message % %', wanted, problem USING ERRCODE = 'object_not_in_prerequisite_state';
+
+    -- In the usual case, the message is later than all that its aggregate has applied.
+    IF is_next THEN
+        IF message.predecessor IS NOT NULL THEN
+            IF outbox_requires_apply() THEN
+                PERFORM outbox_apply_check_predecessor(wanted, message.predecessor);
+            END IF;
+        END IF;
+        INSERT INTO outbox_applied (message_id, revision, aggregate_id, lease_version, transaction_id)
+        VALUES (wanted, key_revision, message.aggregate_id, message.lease_version,
+                pg_current_xact_id());
+        -- The dispatcher trusts the response, so a crash must not undo the commit.
+        IF current_setting('synchronous_commit') = 'off' THEN
+            PERFORM set_config('synchronous_commit', 'on', true);
+        END IF;
+        -- P11. `identity` is what a restore does not change. A message that has a cause may be
+        -- a replay with a new id, so it is known by that cause. Two inboxes are two consumers,
+        -- and `--apply-again` is a deliberate repeat.
+        PERFORM set_config('outbox.cause', jsonb_build_object(
+            'source', message.source, 'id', message.producer_id,
+            'identity', jsonb_build_array(
+                current_schema(),
+                coalesce(message.first_identity,
+                         jsonb_build_array(message.source, message.producer_id)),
+                cardinality(message.actions) - key_revision),
+            'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text, true);
+        RETURN true;
+    END IF;
+
+    SELECT a.revision, a.transaction_id, a.applied_at INTO applied
+    FROM outbox_applied AS a WHERE a.message_id = wanted;
+    IF applied.transaction_id = pg_current_xact_id_if_assigned() THEN
+        -- A statement calls this once for each row, and again after it has waited for a row. Only
+        -- this function has that statement's snapshot, so the next line cannot move into another.
+        is_earlier_statement := outbox_statement_sees_record(wanted);
+        GET DIAGNOSTICS callers = PG_CONTEXT;
+        IF is_earlier_statement AND applied.applied_at >= statement_timestamp()
+            AND strpos(callers, E'\n') > 0
+        THEN
+            PERFORM outbox_apply_check_wrapper(wanted, callers);
+        END IF;
+        RETURN NOT is_earlier_statement;
+    END IF;
+    RETURN outbox_apply_duplicate(wanted, applied.revision, revisions);
 END
 $$;
 

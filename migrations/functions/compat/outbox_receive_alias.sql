@@ -1,12 +1,10 @@
 -- Execute: owner
-CREATE OR REPLACE FUNCTION outbox_receive_alias(m record, id bigint) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION outbox_receive_alias(m record, id bigint) RETURNS void
+LANGUAGE plpgsql AS $$
 BEGIN
-    INSERT INTO outbox_received_alias (message_id, source, producer_id)
-    VALUES (id, m.kafka ->> 'source', m.kafka ->> 'alias')
-    -- A test cleaner may have restarted the ids without emptying this table.
-    ON CONFLICT (message_id) DO UPDATE SET source = excluded.source, producer_id = excluded.producer_id;
+    PERFORM outbox_store_alias(outbox_compat_incoming(m), id);
 END
 $$;
 
 COMMENT ON FUNCTION outbox_receive_alias IS
-    'Internal: records the id header of an outbox''s message';
+    'Deprecated: use outbox_store_alias';

@@ -1,29 +1,10 @@
 -- Execute: owner
-CREATE OR REPLACE FUNCTION outbox_receive_is_behind_move(m record) RETURNS boolean LANGUAGE plpgsql AS $$
-DECLARE
-    written CONSTANT timestamptz := m.headers ->> 'outbox:time';
+CREATE OR REPLACE FUNCTION outbox_receive_is_behind_move(m record) RETURNS boolean
+LANGUAGE plpgsql AS $$
 BEGIN
-    -- A move makes ids rise across shards, also across further moves that the sender cannot know.
-    RETURN EXISTS (
-        SELECT FROM unnest(outbox_receive_sources(m.aggregate_id)) AS s (source)
-        LEFT JOIN LATERAL (
-            SELECT r.outbox_id,
-                   (SELECT t.written_at FROM outbox_received_traits AS t
-                    WHERE t.message_id = r.message_id) AS written_at
-            FROM outbox_received AS r
-            WHERE r.aggregate_id = m.aggregate_id AND r.source = s.source AND r.outbox_id > 0
-            ORDER BY r.outbox_id DESC LIMIT 1) AS last ON true
-        WHERE s.source <> m.source
-          AND (CASE WHEN s.source = m.headers ->> 'outbox:moved-to'
-                    -- The id fails after `--allow lower-ids`, the time if the clocks differ.
-                    THEN last.outbox_id > m.outbox_id OR last.written_at > written
-                    -- An outbox that takes no part in the move has unrelated ids.
-                    ELSE last.outbox_id > m.outbox_id AND coalesce(last.written_at >= written, true)
-               END
-               OR m.outbox_id < (SELECT e.outbox_id FROM outbox_received_expired AS e
-                                 WHERE e.aggregate_id = m.aggregate_id AND e.source = s.source)));
+    RETURN outbox_is_behind_move(outbox_compat_incoming(m));
 END
 $$;
 
 COMMENT ON FUNCTION outbox_receive_is_behind_move IS
-    'Whether the inbox has a message from a shard that the aggregate moved to after this message';
+    'Deprecated: use outbox_is_behind_move';

@@ -88,8 +88,18 @@ async fn functions_and_the_view_are_repaired() {
             "outbox_unordered() was changed (another body)",
         ),
         ("DROP FUNCTION outbox_enqueue, outbox_recover, outbox_location CASCADE", "outbox_recover() is missing"),
+        ("DROP TYPE outbox_action, outbox_verdict, outbox_incoming CASCADE", "type outbox_verdict is missing"),
         ("DROP VIEW outbox_new_message", "view outbox_new_message is missing"),
     ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_changed_type_is_a_problem() {
+    each_outbox(async |_, store| {
+        run(store, "ALTER TYPE outbox_verdict DROP ATTRIBUTE detail").await;
+        problem(store, "type outbox_verdict was changed").await;
+    })
     .await;
 }
 
