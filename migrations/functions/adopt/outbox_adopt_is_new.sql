@@ -1,4 +1,5 @@
--- Whether a row event yields a message. The state of a row is '' if it is not to be forwarded,
+-- This function says whether a row event yields a message.
+-- The state of a row is '' if it is not to be forwarded,
 -- otherwise its key and fingerprint, or '?' if they cannot be computed.
 --
 -- Execute: owner

@@ -1,4 +1,4 @@
--- Evaluates expressions on a row of `source`, given as text. One that fails yields NULL.
+-- This function evaluates expressions on a row of `source`, given as text. One that fails yields NULL.
 -- Nothing is written inside an EXCEPTION block, so no subtransaction takes a transaction id.
 --
 -- Execute: owner

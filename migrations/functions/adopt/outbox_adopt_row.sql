@@ -1,5 +1,5 @@
--- Enqueues a row, as a gate if it cannot be sent. The expressions are the first eight arguments of
--- outbox_enqueue_or_gate, and then whether the row is to be forwarded.
+-- This function enqueues a row, as a gate if it cannot be sent. The expressions are the first eight
+-- arguments of outbox_enqueue_or_gate, and then whether the row is to be forwarded.
 --
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_adopt_row(source regclass, written text, expressions text[]) RETURNS bigint

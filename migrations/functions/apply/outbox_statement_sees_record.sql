@@ -1,4 +1,4 @@
--- It reads a table, and is declared IMMUTABLE on purpose: PL/pgSQL takes no new snapshot for an
+-- This function reads a table, and is IMMUTABLE on purpose: PL/pgSQL takes no new snapshot for an
 -- immutable expression. So this sees what the statement that called outbox_apply sees, which excludes
 -- that statement's own writes. Nothing else tells the statements of one query string apart.
 --
