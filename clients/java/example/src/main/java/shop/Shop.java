@@ -15,12 +15,12 @@ class Shop {
 
     @Bean
     FlywayMigration outboxMigration() {
-        return FlywayMigration.outbox("2", "public", 41);
+        return FlywayMigration.outbox("2", "public", 42);
     }
 
     @Bean
     FlywayMigration inboxMigration() {
-        return FlywayMigration.inbox("3", "inbox", 41);
+        return FlywayMigration.inbox("3", "inbox", 42);
     }
 
     @Bean
