@@ -252,7 +252,8 @@ CREATE TABLE outbox_destination (
     routes_until timestamp with time zone,
     source_queue text,
     webhooks jsonb,
-    labels jsonb
+    labels jsonb,
+    handlers jsonb
 );
 
 --- constraint outbox_destination_kind_known on outbox_destination

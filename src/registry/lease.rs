@@ -78,7 +78,7 @@ pub(crate) async fn route_leases(store: &Store) -> Result<Vec<RouteLease>, Store
             labels: row.labels.unwrap_or_default().0,
             conflict: row.conflict,
             consumer: row.source_queue.zip(row.webhooks).map(|(queue, Json(webhooks))| Consumer { queue, webhooks }),
-            handlers: Vec::new(),
+            handlers: row.handlers.unwrap_or_default().0,
         })
         .fetch_all(store.executor())
         .await
@@ -102,7 +102,8 @@ pub(crate) async fn renew_route_lease(
         source,
         lease.consumer.as_ref().map(|consumer| consumer.queue.as_str()),
         lease.consumer.as_ref().map(|consumer| Json(&consumer.webhooks)) as _,
-        Json(&lease.labels) as _
+        Json(&lease.labels) as _,
+        Json(&lease.handlers) as _
     );
     query.execute(store.executor()).await.map(drop).map_err(failed("renew the route lease"))
 }

@@ -106,8 +106,12 @@ impl Ledger {
             .await;
     }
 
+    pub(crate) async fn metrics(&self) -> String {
+        self.dispatcher.metrics().await
+    }
+
     pub(crate) async fn exports(&self, line: &str) {
-        eventually(line, || async { self.dispatcher.metrics().await.lines().any(|found| found == line) }).await;
+        eventually(line, || async { self.metrics().await.lines().any(|found| found == line) }).await;
     }
 
     /// The effect of each message that `status` and `verify` list. They must agree.

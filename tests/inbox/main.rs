@@ -2,6 +2,7 @@
 
 mod applying;
 mod binary;
+mod bottleneck;
 mod causes;
 mod commands;
 mod conflicts;

@@ -123,6 +123,7 @@ async fn the_lease_limit_follows_the_dispatchers() {
         .bind(None::<&str>)
         .bind(None::<serde_json::Value>)
         .bind(None::<serde_json::Value>)
+        .bind(None::<serde_json::Value>)
         .execute(store.pool())
         .await
         .unwrap();

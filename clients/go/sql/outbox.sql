@@ -101,8 +101,8 @@ BEGIN
         RAISE EXCEPTION 'outbox_migrations is empty, and schema % matches no version of the '
             'outbox: load a complete dump, including functions, or copy the rows of '
             'outbox_migrations from the original database', current_schema();
-    ELSIF installed > 42 THEN
-        RAISE EXCEPTION 'outbox_migrations is empty, and schema version % is newer than 42: '
+    ELSIF installed > 43 THEN
+        RAISE EXCEPTION 'outbox_migrations is empty, and schema version % is newer than 43: '
             'migrate with the newer program', installed;
     END IF;
 
@@ -150,7 +150,8 @@ BEGIN
         (39, 'waits', '54097707c4457fdf3be7b0b46f8105656e06418743fbe8865a3ea920d19fa382f5b79b30b1ad67763251bfef783bf8a7'),
         (40, 'positions', 'ded03846b62dcaea61c5bfe678f0fae8e20215f0d2035cc3f1448aec3f247bfb244584768a8d3a2dcf8f41be900d7836'),
         (41, 'store', '87265bc6849a1367b8c7f5088092201eeecd47caf686c58b8a5786445676eff6eb3e984c2b77ce94321bb9f8f02441f9'),
-        (42, 'typed store', 'fe71b95a6a5d979c33d091a3f8cffc13b90388c81d925c043c604db645075765c89ee9f0f4e4ceed571ec702b5936faa')
+        (42, 'typed store', 'fe71b95a6a5d979c33d091a3f8cffc13b90388c81d925c043c604db645075765c89ee9f0f4e4ceed571ec702b5936faa'),
+        (43, 'handler load', '4d838fea968c651c4378608fd823f85c596a5f90524c61a59fd9f4de04dc898d42a79773a9915027acaa1b07aa05932a')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -226,7 +227,7 @@ END IF;
 -- Apply the missing migrations, and record them as `outbox migrate` does.
 DECLARE
     -- A client package lowers this, so that a committed migration always installs the same version.
-    last_version CONSTANT integer := 42;
+    last_version CONSTANT integer := 43;
     migration record;
     is_intact boolean;
 BEGIN
@@ -8840,6 +8841,16 @@ REVOKE ALL ON FUNCTION outbox_apply_check_predecessor, outbox_apply_check_wrappe
     outbox_classify_replay, outbox_compat_incoming, outbox_compat_verdict, outbox_is_behind_move,
     outbox_may_precede, outbox_store_admit, outbox_store_alias, outbox_store_gate,
     outbox_store_insert, outbox_store_lock, outbox_store_records FROM PUBLIC;
+$outbox_sql$),
+
+(43, 'handler load', '4d838fea968c651c4378608fd823f85c596a5f90524c61a59fd9f4de04dc898d42a79773a9915027acaa1b07aa05932a',
+'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 43;',
+$outbox_sql$-- Lets `outbox status` show each handler's concurrency limit and bottleneck.
+-- Neither scans nor rewrites a table.
+
+ALTER TABLE outbox_destination ADD COLUMN handlers jsonb;
+COMMENT ON COLUMN outbox_destination.handlers IS
+    'For a dispatcher: the concurrency limit of each of its handlers, and what their messages wait for';
 $outbox_sql$)
 
         ) AS known (version, description, checksum, stamp, body)

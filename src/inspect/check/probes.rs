@@ -148,7 +148,8 @@ fn dispatcher() -> Vec<Probe> {
         None::<&str>,
         "",
         json!({}),
-        json!({})
+        json!({}),
+        json!([])
     );
     vec![
         essential("claim", claim),

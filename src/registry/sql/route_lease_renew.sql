@@ -2,6 +2,7 @@
 -- Locks that row, which no other dispatcher writes, and the period of its source $6, SKIP LOCKED.
 -- Never zero rows: it is written. $4 explains a route conflict, for operators.
 -- Beside a receiver, $7 is its queue and $8 has the webhooks. $9 names the destinations as holds do.
+-- $10 is the load of its handlers.
 WITH current_period AS MATERIALIZED (
     -- A period continues over a restart, unless another source was used in between.
     SELECT max(p.started_at) AS started_at
@@ -22,11 +23,12 @@ WITH current_period AS MATERIALIZED (
     ON CONFLICT DO NOTHING
 )
 INSERT INTO outbox_destination (kind, name, reported_by, routes, error, routes_until,
-                                source_queue, webhooks, labels)
+                                source_queue, webhooks, labels, handlers)
 VALUES ('dispatcher', $1::text, $2::text, $3::jsonb, $4::text,
-        now() + make_interval(secs => $5::double precision), $7::text, $8::jsonb, $9::jsonb)
+        now() + make_interval(secs => $5::double precision), $7::text, $8::jsonb, $9::jsonb, $10::jsonb)
 ON CONFLICT (kind, name) DO UPDATE
 SET reported_at = now(),
     routes = excluded.routes,
     error = excluded.error,
+    handlers = excluded.handlers,
     routes_until = excluded.routes_until

@@ -5,5 +5,5 @@ down_revision = "0001"
 
 
 def upgrade():
-    migrate_outbox("messages", version=42)
-    migrate_inbox(version=42)
+    migrate_outbox("messages", version=43)
+    migrate_inbox(version=43)
