@@ -6,7 +6,7 @@ import { failure, settle } from '../sizing/program.mjs'
 import { Server, postgresBin } from '../sizing/server.mjs'
 import { Inbox } from './rig.mjs'
 
-/** @import { Delivery, Setup } from './rig.mjs' */
+/** @import { Service, Setup } from './rig.mjs' */
 /** @import { Profile } from './service.mjs' */
 
 const words = (text = '') => text.match(/[^\s,]+/g)
@@ -63,16 +63,22 @@ async function inTurns(server, workMs, totals) {
     for (const dispatchers of DISPATCHERS) {
       const inbox = await Inbox.create(server, program)
       const order = [...setups(dispatchers, totals(pool)).entries()]
-      const rounds = []
-      for (let round = 0; round < ROUNDS; round++) {
-        const results = []
-        for (const [place, setup] of order) {
-          await inbox.fill(Math.min(12_000, (8000 * pool) / workMs))
-          results[place] = await inbox.deliver({ pool, workMs }, setup, (delivery) => delivery.measure(2, 3))
+      const rounds = await inbox.serve({ pool, workMs }, async (service) => {
+        const run = async (/** @type {Setup} */ setup) => {
+          await inbox.fill(Math.min(16_000, (9000 * pool) / workMs))
+          return service.deliver(setup, () => service.measure(3, 5))
         }
-        rounds.push(results)
-        order.reverse()
-      }
+        // The first run warms up the service and its connections.
+        await run(order[0][1])
+        const all = []
+        for (let round = 0; round < ROUNDS; round++) {
+          const results = []
+          for (const [place, setup] of order) results[place] = await run(setup)
+          all.push(results)
+          order.reverse()
+        }
+        return all
+      })
       report(`${workMs} ms, pool of ${pool}, ${dispatchers} dispatchers`, rounds)
     }
   }
@@ -85,12 +91,12 @@ async function inTurns(server, workMs, totals) {
  * @param {number} backlog
  * @param {Profile} profile
  * @param {Setup} setup
- * @param {(delivery: Delivery, inbox: Inbox) => Promise<T>} scenario
+ * @param {(service: Service, inbox: Inbox) => Promise<T>} scenario
  */
 async function alone(server, backlog, profile, setup, scenario) {
   const inbox = await Inbox.create(server, program)
   await inbox.fill(backlog)
-  const result = await inbox.deliver(profile, setup, (delivery) => scenario(delivery, inbox))
+  const result = await inbox.serve(profile, (service) => service.deliver(setup, () => scenario(service, inbox)))
   return { ...result, blamed: await inbox.blamed() }
 }
 
@@ -112,10 +118,10 @@ async function sideBySide(server, title, profile, dispatchers, maxRate) {
  */
 async function changingCapacity(server, dispatchers) {
   const title = `1000 ms, ${dispatchers} dispatchers`
-  const result = await alone(server, 3000, { pool: 20, workMs: 1000 }, { program, dispatchers }, async (delivery) => {
+  const result = await alone(server, 3000, { pool: 20, workMs: 1000 }, { program, dispatchers }, async (service) => {
     for (const [change, pool] of /** @type {const} */ ([['at first', 10], ['doubled', 20], ['halved', 10]])) {
-      await delivery.command({ withhold: 20 - pool })
-      const { rate } = await delivery.measure(40, 20)
+      await service.command({ withhold: 20 - pool })
+      const { rate } = await service.measure(40, 20)
       record(`${title}, pool ${change}`, 'rate in seconds 40 to 60 / capacity', rate / pool, 'x', MIN_RATIO)
     }
     return {}
@@ -139,7 +145,7 @@ async function nestedConnection(server) {
 
 /** @type {Record<string, (server: Server) => Promise<unknown>>} */
 const PARTS = {
-  '1ms': (server) => inTurns(server, 1, () => [4, 10, 24]),
+  '1ms': (server) => inTurns(server, 1, () => [6, 12]),
   '20ms': (server) => inTurns(server, 20, (pool) => [pool, 2 * pool]),
   async '1s'(server) {
     for (const dispatchers of DISPATCHERS) {

@@ -85,50 +85,63 @@ export class Inbox {
   }
 
   /**
-   * Runs `scenario` while the backlog is delivered. Also returns the calls per applied message.
+   * Starts a service, which stays for as long as `use` runs.
    * @template T
    * @param {Profile} profile
-   * @param {Setup} setup
-   * @param {(delivery: Delivery) => Promise<T>} scenario
+   * @param {(service: Service) => Promise<T>} use
    */
-  async deliver(profile, { program, dispatchers, concurrency }, scenario) {
+  async serve(profile, use) {
     const folder = mkdtempSync(join(tmpdir(), 'outbox-capacity-'))
     const secret = `whsec_${randomBytes(32).toString('base64')}`
     writeFileSync(join(folder, 'secret'), secret, { mode: 0o600 })
     const env = { DATABASE_URL: this.#url, WEBHOOK_SECRET: secret }
-    const service = fork(join(import.meta.dirname, 'service.mjs'), [JSON.stringify(profile)], { env })
-    service.on('exit', (code) => code && failure.abort(new Error(`the service exited: ${code}`)))
-    const programs = Array.from({ length: dispatchers }, () => new Program(program, this.#url, 'inbox'))
-    const stop = () => Promise.all(programs.map((each) => each.stop()))
+    const child = fork(join(import.meta.dirname, 'service.mjs'), [JSON.stringify(profile)], { env })
+    child.on('exit', (code) => code && failure.abort(new Error(`the service exited: ${code}`)))
     try {
-      const [address] = await once(service, 'message', { signal: failure.signal })
-      const before = await this.applied()
+      const [address] = await once(child, 'message', { signal: failure.signal })
       const options = [`--webhook=${address}`, `--webhook-secret-file=${join(folder, 'secret')}`]
-      if (concurrency) options.push(`--concurrency=${concurrency}`)
-      for (const each of programs) each.start('run', ...options)
-      const delivery = new Delivery(this, service)
-      const result = await scenario(delivery)
-      await stop()
-      return { ...result, calls: (await delivery.command({})).calls / ((await this.applied()) - before) }
+      return await use(new Service(this, this.#url, child, options))
     } finally {
-      await stop()
-      service.kill()
+      child.kill()
       rmSync(folder, { recursive: true })
     }
   }
 }
 
-export class Delivery {
+export class Service {
   #inbox
-  #service
+  #url
+  #child
+  #options
 
   /**
    * @param {Inbox} inbox
-   * @param {import('node:child_process').ChildProcess} service
+   * @param {string} url
+   * @param {import('node:child_process').ChildProcess} child
+   * @param {string[]} options With these, a dispatcher reaches it.
    */
-  constructor(inbox, service) {
+  constructor(inbox, url, child, options) {
     this.#inbox = inbox
-    this.#service = service
+    this.#url = url
+    this.#child = child
+    this.#options = options
+  }
+
+  /**
+   * Runs `scenario` while new dispatchers deliver the backlog. Also returns the calls per applied message.
+   * @template T
+   * @param {Setup} setup
+   * @param {() => Promise<T>} scenario
+   */
+  async deliver({ program, dispatchers, concurrency }, scenario) {
+    const count = async () => ({ applied: await this.#inbox.applied(), ...(await this.command({})) })
+    const before = await count()
+    const programs = Array.from({ length: dispatchers }, () => new Program(program, this.#url, 'inbox'))
+    const limit = concurrency ? [`--concurrency=${concurrency}`] : []
+    for (const each of programs) each.start('run', ...this.#options, ...limit)
+    const result = await scenario().finally(() => Promise.all(programs.map((each) => each.stop())))
+    const after = await count()
+    return { ...result, calls: (after.calls - before.calls) / (after.applied - before.applied) }
   }
 
   /**
@@ -136,8 +149,8 @@ export class Delivery {
    * @returns {Promise<Counts>}
    */
   async command(command) {
-    this.#service.send(command)
-    return (await once(this.#service, 'message', { signal: failure.signal }))[0]
+    this.#child.send(command)
+    return (await once(this.#child, 'message', { signal: failure.signal }))[0]
   }
 
   /**
