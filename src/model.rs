@@ -8,5 +8,6 @@ pub mod config;
 pub mod fingerprint;
 pub(crate) mod moment;
 pub mod outcome;
+pub(crate) mod reply;
 pub(crate) mod target;
 pub(crate) mod unordered;

@@ -18,6 +18,7 @@ use crate::model::backoff::Backoff;
 use crate::model::bottleneck::{Bottleneck, HandlerLoad};
 use crate::model::config::DispatcherConfig;
 use crate::model::outcome::{Outcome, Trouble, without_response};
+use crate::model::reply::Reply;
 use crate::model::target::HoldKind;
 use crate::publisher::{Destination, Publisher};
 use crate::telemetry::metrics;
@@ -343,12 +344,13 @@ impl Target {
         start: RequestStart,
         sent: &[Message],
         outcomes: Vec<Outcome>,
+        replies: &[Reply],
     ) -> (Vec<Outcome>, Option<Transition>) {
         let RequestStart { started, is_probe, before, met_overload } = start;
         let mut state = lock(&self.state);
         let now = Instant::now();
         let call = Call { started, ended: now, before, is_down: !state.breaker.is_closed(), met_overload };
-        let (outcomes, signal) = state.attribution.judge(sent, outcomes, call);
+        let (outcomes, signal) = state.attribution.judge(sent, outcomes, replies, call);
         if let (Signal::Failure(Trouble::Throttled), Some(limit)) = (signal, &state.limit) {
             let slots = limit.slots(now);
             state.breaker.lower_concurrency_to(slots);
@@ -448,7 +450,12 @@ pub(super) mod tests {
 
     /// Ends a request that had only this message.
     pub(in crate::dispatcher) fn respond(target: &Target, id: MessageId, outcome: Outcome) {
-        target.request_ends(target.request_starts(Instant::now()), &[held("a", id).message], vec![outcome]);
+        target.request_ends(
+            target.request_starts(Instant::now()),
+            &[held("a", id).message],
+            vec![outcome],
+            &[Reply::None],
+        );
     }
 
     pub(in crate::dispatcher) fn open(target: &Target) {

@@ -28,6 +28,7 @@ use super::records::Records;
 use super::wakeup::{Reason, Wakeup};
 use crate::model::config::{DEDUPLICATION_WINDOW, DispatcherConfig};
 use crate::model::outcome::{Outcome, Trouble};
+use crate::model::reply::Reply;
 use crate::model::target::HoldKind;
 use crate::publisher::Publisher;
 use crate::telemetry::metrics;
@@ -168,7 +169,8 @@ impl<P: Publisher> PublishStage<P> {
         }
         // Older messages are retried less often, since only an operator can help them.
         let wait = message.age.max(self.config.patience.backoff.base);
-        let tried = vec![Tried { message, permit, outcome: Outcome::Unavailable { trouble: Trouble::Route, error } }];
+        let outcome = Outcome::Unavailable { trouble: Trouble::Route, error };
+        let tried = vec![Tried { message, permit, outcome, reply: Reply::None }];
         let _ended = self.verdicts.conclude(tried, lane, None, Policy::BROKER.retry, wait, false).await;
     }
 
@@ -210,16 +212,29 @@ impl<P: Publisher> PublishStage<P> {
         if target.policy.identity == Identity::Windowed {
             self.count_late_copies(&shares);
         }
-        let (mut sent, label) = (Vec::new(), target.destination.label());
+        let label = target.destination.label();
+        let mut sent = Vec::new();
         let rests = shares.into_iter().map(|share| share.take_into(&mut sent)).collect();
         metrics::request_starts(label, sent.len(), sent.iter().map(|message| self.publisher.size(message)).sum());
         let system = self.publisher.system_of(&target.destination);
         let spans = sent.iter().map(|message| Span::start(message, label, system)).collect();
         let start = target.request_starts(Instant::now());
-        let (publisher, timeout) = (Arc::clone(&self.publisher), self.config.publish_timeout);
+        let publisher = Arc::clone(&self.publisher);
+        let timeout = self.config.publish_timeout;
         self.requests.spawn(async move {
-            let outcomes = request::send(publisher.as_ref(), &target.destination, &sent, timeout).await;
-            EndedRequest { target, start, taken_at, took: start.started.elapsed(), sent, rests, spans, outcomes }
+            let results = request::send(publisher.as_ref(), &target.destination, &sent, timeout).await;
+            let (outcomes, replies) = results.into_iter().unzip();
+            EndedRequest {
+                target,
+                start,
+                taken_at,
+                took: start.started.elapsed(),
+                sent,
+                rests,
+                spans,
+                outcomes,
+                replies,
+            }
         });
     }
 
@@ -243,20 +258,22 @@ impl<P: Publisher> PublishStage<P> {
         self.ready.ended_request(&ended.target, ended.taken_at);
         ended.target.responded(&mut ended.start, &ended.outcomes);
         let is_recorded = ended.target.policy.identity == Identity::Recorded;
-        if !(is_recorded && ended.outcomes.iter().any(|outcome| self.records.can_change(outcome))) {
+        let can_change = |(outcome, reply): (&Outcome, &Reply)| self.records.can_change(outcome, *reply);
+        if !(is_recorded && ended.outcomes.iter().zip(&ended.replies).any(can_change)) {
             return self.conclude(ended).await;
         }
         let records = self.records.clone();
         self.comparisons.spawn(async move {
-            let responses = ended.sent.iter().zip(std::mem::take(&mut ended.outcomes));
-            ended.outcomes = join_all(responses.map(|(message, outcome)| records.settle(message, outcome))).await;
+            let responses = ended.sent.iter().zip(std::mem::take(&mut ended.outcomes)).zip(&ended.replies);
+            let settled = responses.map(|((message, outcome), reply)| records.settle(message, outcome, *reply));
+            ended.outcomes = join_all(settled).await;
             ended
         });
     }
 
     /// Attributes the request's failures, settles its messages, and continues or ends their lanes.
     async fn conclude(&mut self, ended: EndedRequest) {
-        let EndedRequest { target, start, took, mut sent, rests, spans, mut outcomes, .. } = ended;
+        let EndedRequest { target, start, took, mut sent, rests, spans, mut outcomes, replies, .. } = ended;
         let label = target.destination.label();
         metrics::request_ends(label, request::result(&outcomes), took);
         let has_runs = target.policy.packing.has_runs() && sent.len() > 1;
@@ -265,7 +282,7 @@ impl<P: Publisher> PublishStage<P> {
                 self.verdicts.log_shared_failure(message, failure);
             });
         }
-        let (outcomes, transition) = target.request_ends(start, &sent, outcomes);
+        let (outcomes, transition) = target.request_ends(start, &sent, outcomes, &replies);
         spans.into_iter().zip(&outcomes).for_each(|(span, outcome)| span.end(outcome));
         match transition {
             Some(Transition::Opened | Transition::StaysOpen) => {
@@ -281,7 +298,8 @@ impl<P: Publisher> PublishStage<P> {
         if outcomes.iter().any(Outcome::is_published) {
             accepted.request();
         }
-        let (queue, mut responses) = (label.into(), sent.into_iter().zip(outcomes));
+        let queue = label.into();
+        let mut responses = sent.into_iter().zip(outcomes.into_iter().zip(replies));
         // A broker's responses are large enough without gathering, and its claims wait for their capacity.
         let has_backlog = target.policy.prefetch == Prefetch::Slots && self.ready.has_backlog(&target);
         for rest in rests {

@@ -21,7 +21,8 @@ use super::tasks::DATABASE_BACKOFF;
 use crate::inbox;
 use crate::inbox::effects::{COMMIT_GRACE, Effect, Response};
 use crate::message::{Message, MessageId};
-use crate::model::outcome::{DELIBERATE, Outcome, RESPONSE, Trouble, without_response};
+use crate::model::outcome::{Outcome, Trouble};
+use crate::model::reply::Reply;
 use crate::store::{Session, Store, StoreError};
 use crate::telemetry::health::{Obstacle, Pulse};
 use crate::telemetry::metrics;
@@ -42,11 +43,6 @@ const MODE_MAX_AGE: Duration = Duration::from_secs(1);
 const FIRST_POLL: Duration = Duration::from_millis(2);
 /// Without a response for this long, the connection returns to the pool.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
-
-/// The statuses with which a gateway reports that it gave up waiting for the handler.
-const GATEWAY_TIMEOUTS: [&str; 3] = ["HTTP 408", "HTTP 504", "HTTP 524"];
-/// Besides 502 and 503, Cloudflare reports a lost connection with 520 to 529.
-const GATEWAY_ERRORS: &str = "HTTP 52";
 
 #[derive(Clone, Copy, Debug)]
 enum Mode {
@@ -84,8 +80,8 @@ pub(super) fn open() -> (Records, Reader) {
 
 impl Records {
     /// Whether this outcome has to go through [`settle`](Self::settle).
-    pub(super) fn can_change(&self, outcome: &Outcome) -> bool {
-        classify(outcome).is_some_and(|response| match *self.mode.borrow() {
+    pub(super) fn can_change(&self, outcome: &Outcome, reply: Reply) -> bool {
+        classify(outcome, reply).is_some_and(|response| match *self.mode.borrow() {
             Mode::Outbox => false,
             Mode::Optional { read_at } => response != Response::Success || read_at.elapsed() >= MODE_MAX_AGE,
             Mode::Unknown | Mode::Required => true,
@@ -93,11 +89,12 @@ impl Records {
     }
 
     /// The outcome that response and record give together. Waits while the database is down.
-    pub(super) async fn settle(&self, message: &Message, outcome: Outcome) -> Outcome {
-        let Some(response) = classify(&outcome) else { return outcome };
+    pub(super) async fn settle(&self, message: &Message, outcome: Outcome, reply: Reply) -> Outcome {
+        let Some(response) = classify(&outcome, reply) else { return outcome };
         let ask = |response| self.ask((message.id, message.lease_version, response));
         let deadline = Instant::now() + COMMIT_GRACE;
-        let (mut effect, mut pause) = (ask(response).await, FIRST_POLL);
+        let mut effect = ask(response).await;
+        let mut pause = FIRST_POLL;
         let lacks_record = |effect| {
             response == Response::Success
                 && self.is_required()
@@ -105,7 +102,8 @@ impl Records {
         };
         while (effect.is_none() || lacks_record(effect)) && Instant::now() < deadline {
             sleep(pause.min(deadline - Instant::now())).await;
-            (effect, pause) = (ask(response).await, pause * 2);
+            effect = ask(response).await;
+            pause *= 2;
         }
         if lacks_record(effect) && lacks_record(ask(Response::Unrecorded).await) {
             metrics::contradiction("unapplied");
@@ -143,7 +141,9 @@ impl Records {
 impl Reader {
     /// Runs until every handle is dropped.
     pub(super) async fn run(mut self, store: Store, pulse: Pulse) {
-        let (mut session, failed, mut batch) = (store.session(), Repeated::default(), Vec::new());
+        let mut session = store.session();
+        let failed = Repeated::default();
+        let mut batch = Vec::new();
         loop {
             let received = timeout(IDLE_AFTER, self.questions.recv_many(&mut batch, MAX_BATCH)).await;
             if received.is_err() {
@@ -197,26 +197,17 @@ impl Reader {
 }
 
 /// `None` if the handler's response may have been lost, so that a record would contradict nothing.
-fn classify(outcome: &Outcome) -> Option<Response> {
-    match outcome {
-        Outcome::Published { .. } => Some(Response::Success),
-        Outcome::Permanent { .. } => Some(Response::Refusal),
-        Outcome::Defer { .. } if outcome.is_invalid_payload() || outcome.is_marked_deferral() => {
-            Some(Response::Refusal)
+const fn classify(outcome: &Outcome, reply: Reply) -> Option<Response> {
+    match (outcome, reply) {
+        (Outcome::Published { .. }, _) => Some(Response::Success),
+        (Outcome::TimedOut { .. }, _) | (_, Reply::GatewayTimeout) => Some(Response::Timeout),
+        (Outcome::Unclassified { .. } | Outcome::Untried, _) => None,
+        (_, Reply::Deferral | Reply::InvalidPayload) => Some(Response::Refusal),
+        (Outcome::Defer { .. } | Outcome::Unavailable { trouble: Trouble::Throttled, .. }, _) => {
+            Some(Response::Conflict)
         }
-        Outcome::Defer { .. } | Outcome::Unavailable { trouble: Trouble::Throttled, .. } => Some(Response::Conflict),
-        Outcome::TimedOut { .. } => Some(Response::Timeout),
-        Outcome::Unavailable { trouble: Trouble::Internal, error } => {
-            without_response(error).ends_with(DELIBERATE).then_some(Response::Refusal)
-        }
-        Outcome::Unclassified { .. } | Outcome::Untried => None,
-        Outcome::Backoff { error } | Outcome::Unavailable { error, .. } => {
-            if GATEWAY_TIMEOUTS.iter().any(|status| error.starts_with(status)) {
-                Some(Response::Timeout)
-            } else {
-                (error.contains(RESPONSE) && !error.starts_with(GATEWAY_ERRORS)).then_some(Response::Refusal)
-            }
-        }
+        (Outcome::Permanent { .. }, _) | (_, Reply::FromHandler | Reply::Pause) => Some(Response::Refusal),
+        (_, Reply::None | Reply::FromGateway | Reply::NoConnection) => None,
     }
 }
 

@@ -36,6 +36,7 @@ use crate::binary::{self, BINARY_HEADER};
 use crate::database_error::describe;
 use crate::message::Message;
 use crate::model::outcome::{Outcome, Trouble};
+use crate::model::reply::Reply;
 use crate::model::unordered;
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::schema;
@@ -119,7 +120,7 @@ impl<F: for<'t> HandlerFn<'t>> Handler<F> {
         })
     }
 
-    async fn handle(&self, message: &Message) -> Outcome {
+    async fn handle(&self, message: &Message) -> (Outcome, Reply) {
         let connection = tokio::time::timeout(self.acquire_timeout, self.pool.acquire()).await;
         let mut checkout = match connection.unwrap_or(Err(sqlx::Error::PoolTimedOut)) {
             Ok(connection) => Checkout { connection, is_reusable: false },
@@ -128,14 +129,14 @@ impl<F: for<'t> HandlerFn<'t>> Handler<F> {
                 let is_busy = matches!(error, sqlx::Error::PoolTimedOut) && Arc::strong_count(&self.calls) > 1;
                 let trouble = if is_busy { Trouble::Throttled } else { Trouble::Network };
                 let error = format!("no connection: {}; check the database and the pool size", describe(&error));
-                return Outcome::Unavailable { trouble, error };
+                return (Outcome::Unavailable { trouble, error }, Reply::NoConnection);
             }
         };
         let _call = Arc::clone(&self.calls);
         let result = self.transact(message, &mut checkout.connection).await;
         // the ping also sends the rollback
         checkout.is_reusable = result.is_ok() || checkout.connection.ping().await.is_ok();
-        result.map_or_else(|error| error.into_outcome(!checkout.is_reusable), |()| Outcome::published())
+        result.map_or_else(|error| error.into_outcome(!checkout.is_reusable), |()| (Outcome::published(), Reply::None))
     }
 
     async fn transact(&self, message: &Message, connection: &mut PgConnection) -> Result<(), HandlerError> {
@@ -184,12 +185,16 @@ impl<F: for<'t> HandlerFn<'t>> Publisher for Handler<F> {
         true
     }
 
-    async fn publish(&self, _destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
-        let mut outcomes: Vec<Outcome> = Vec::with_capacity(messages.len());
+    async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
+        self.publish_with_replies(destination, messages).await.into_iter().map(|(outcome, _)| outcome).collect()
+    }
+
+    async fn publish_with_replies(&self, _destination: &Destination, messages: &[Message]) -> Vec<(Outcome, Reply)> {
+        let mut outcomes: Vec<(Outcome, Reply)> = Vec::with_capacity(messages.len());
         for message in messages {
             let is_blocked = std::iter::zip(messages, &outcomes)
-                .any(|(earlier, outcome)| earlier.aggregate_id == message.aggregate_id && !outcome.is_published());
-            outcomes.push(if is_blocked { Outcome::Untried } else { self.handle(message).await });
+                .any(|(earlier, (outcome, _))| earlier.aggregate_id == message.aggregate_id && !outcome.is_published());
+            outcomes.push(if is_blocked { (Outcome::Untried, Reply::None) } else { self.handle(message).await });
         }
         outcomes
     }

@@ -25,20 +25,6 @@ pub(crate) const RESPONSE: &str = "; response: ";
 /// The minimum delay of a handler's deferral.
 pub(crate) const MIN_DEFER: Duration = Duration::from_secs(1);
 
-/// Starts the reason of a deferral that a handler marked as such.
-pub(crate) const NOT_READY: &str = "the handler is not ready for it";
-
-/// Starts the reason of a deferral that stands for a payload which the handler cannot read. During a
-/// rolling deployment its next release can, so the message must not become a gate. But nobody chose
-/// this wait, so it is stored and reported as a failure.
-pub(crate) const INVALID_PAYLOAD: &str = "InvalidPayload";
-
-/// Follows a status that gateways also use, if this response cannot stand for a lost one.
-pub(crate) const DELIBERATE: &str = " with Retry-After";
-
-/// Follows the status of a handler that waited in vain for a database connection.
-pub(crate) const NO_CONNECTION: &str = " for lack of a database connection";
-
 /// The kind of a destination failure. Also used as a metric label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Trouble {
@@ -167,17 +153,6 @@ impl Outcome {
         matches!(self, Self::Published { .. })
     }
 
-    /// See [`INVALID_PAYLOAD`].
-    pub(crate) fn is_invalid_payload(&self) -> bool {
-        matches!(self, Self::Defer { reason, .. } if reason.starts_with(INVALID_PAYLOAD))
-    }
-
-    /// Whether the handler's function chose to defer the message. An unmarked 409 may instead come
-    /// from a request that waited for another one.
-    pub(crate) fn is_marked_deferral(&self) -> bool {
-        matches!(self, Self::Defer { reason, .. } if reason.starts_with(NOT_READY))
-    }
-
     /// The outcome's name in metrics and logs.
     #[must_use]
     pub const fn class(&self) -> &'static str {
@@ -207,9 +182,9 @@ pub(crate) enum ErrorCode {
 }
 
 impl ErrorCode {
-    pub(crate) fn of(outcome: &Outcome) -> Self {
+    pub(crate) const fn of(outcome: &Outcome, is_invalid_payload: bool) -> Self {
         match outcome {
-            _ if outcome.is_invalid_payload() => Self::HandlerFailed,
+            Outcome::Defer { .. } if is_invalid_payload => Self::HandlerFailed,
             Outcome::Defer { .. } => Self::Deferred,
             Outcome::Unavailable { .. } | Outcome::TimedOut { .. } => Self::Unavailable,
             _ => Self::Failed,
@@ -316,16 +291,21 @@ impl Patience {
     }
 
     /// The verdict on a message that went to a handler, once its failure has been attributed.
-    pub(crate) fn handler_verdict(&self, message: &Message, outcome: Outcome, wait: Duration) -> Option<Verdict> {
+    pub(crate) fn handler_verdict(
+        &self,
+        message: &Message,
+        outcome: Outcome,
+        is_invalid_payload: bool,
+        wait: Duration,
+    ) -> Option<Verdict> {
         // grows with the time that it has been failing, which survives restarts
         let growing = message.first_tried.unwrap_or_default().max(self.backoff.base).min(self.backoff.cap);
         let uncounted = |wait: Duration, error| {
             let wait = wait.min(MAX_OUTAGE_WAIT);
             Verdict::Defer { delay: wait / 2 + jitter(wait / 2), error }
         };
-        let is_invalid = outcome.is_invalid_payload();
         let mut verdict = match outcome {
-            Outcome::Defer { reason, .. } if is_invalid => uncounted(growing, reason),
+            Outcome::Defer { reason, .. } if is_invalid_payload => uncounted(growing, reason),
             Outcome::Defer { .. } => return self.verdict(message, outcome, wait),
             Outcome::Unavailable { trouble: Trouble::Network, error } => uncounted(wait, error),
             Outcome::Unavailable { error, .. } => uncounted(growing, error),
@@ -452,7 +432,7 @@ mod tests {
         for (failing_for, most) in [(0, 1), (8, 8), (86_400, 30)] {
             let message = Message { first_tried: Some(Duration::from_secs(failing_for)), ..message(1, Duration::ZERO) };
             let outcome = Outcome::Unavailable { trouble: Trouble::Internal, error: String::new() };
-            let verdict = Patience::default().handler_verdict(&message, outcome, Duration::ZERO);
+            let verdict = Patience::default().handler_verdict(&message, outcome, false, Duration::ZERO);
             let most = Duration::from_secs(most);
             assert!(matches!(verdict, Some(Verdict::Defer { delay, .. }) if (most / 2..=most).contains(&delay)));
         }

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 
 use crate::message::Message;
 use crate::model::outcome::Outcome;
+use crate::model::reply::Reply;
 use crate::publisher::{Destination, Limits, Publisher};
 
 /// What the program needs from a transport besides publishing.
@@ -35,7 +36,11 @@ pub(super) trait AnyClient: Send + Sync {
     fn is_handler(&self, destination: &Destination) -> bool;
     fn has_deduplication_window(&self, destination: &Destination) -> bool;
     fn retry_after(&self, destination: &Destination) -> Option<Duration>;
-    fn publish<'a>(&'a self, destination: &'a Destination, messages: &'a [Message]) -> BoxFuture<'a, Vec<Outcome>>;
+    fn publish<'a>(
+        &'a self,
+        destination: &'a Destination,
+        messages: &'a [Message],
+    ) -> BoxFuture<'a, Vec<(Outcome, Reply)>>;
     fn connect(&self) -> BoxFuture<'_, Result<(), String>>;
     fn disconnect(&self) -> BoxFuture<'_, ()>;
 }
@@ -74,8 +79,12 @@ impl<C: Client> AnyClient for C {
         Publisher::source_name(self)
     }
 
-    fn publish<'a>(&'a self, destination: &'a Destination, messages: &'a [Message]) -> BoxFuture<'a, Vec<Outcome>> {
-        Box::pin(Publisher::publish(self, destination, messages))
+    fn publish<'a>(
+        &'a self,
+        destination: &'a Destination,
+        messages: &'a [Message],
+    ) -> BoxFuture<'a, Vec<(Outcome, Reply)>> {
+        Box::pin(Publisher::publish_with_replies(self, destination, messages))
     }
 
     fn connect(&self) -> BoxFuture<'_, Result<(), String>> {
@@ -141,6 +150,10 @@ impl Publisher for Clients {
     }
 
     async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
+        self.publish_with_replies(destination, messages).await.into_iter().map(|(outcome, _)| outcome).collect()
+    }
+
+    async fn publish_with_replies(&self, destination: &Destination, messages: &[Message]) -> Vec<(Outcome, Reply)> {
         self.of(destination).publish(destination, messages).await
     }
 }

@@ -30,6 +30,7 @@ use super::Kind;
 use super::client::Client;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
+use crate::model::reply::Reply;
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::telemetry::repeated::{Repeated, repeated};
 
@@ -135,11 +136,11 @@ impl WebhookPublisher {
         try_join_all(config.endpoints().into_iter().map(|to| client::probe(to, &config.certificates))).await.map(drop)
     }
 
-    async fn post(&self, webhook: &Webhook, messages: &[Message]) -> Vec<Outcome> {
+    async fn post(&self, webhook: &Webhook, messages: &[Message]) -> Vec<(Outcome, Reply)> {
         let Shared { config, source, timeout, .. } = &*self.0;
         let Webhook { endpoint, pool, paused_until, announcement } = webhook;
         let is_batch = messages.len() != 1;
-        let for_all = |outcome| vec![outcome; messages.len()];
+        let for_all = |outcome| vec![(outcome, Reply::None); messages.len()];
         let deadline = Instant::now() + timeout.saturating_sub(TIMEOUT_MARGIN.min(*timeout / 10));
         let (secrets, fixed) = config.credentials(endpoint).await;
         let request = match messages {
@@ -155,17 +156,17 @@ impl WebhookPublisher {
             request::quote_key(&mut headers);
         }
         headers.extend(fixed.to_map());
-        let lost = |outcome| {
+        let lost = |outcome, reply| {
             if is_batch {
                 webhook.refused_batch(None);
             }
-            for_all(outcome)
+            vec![(outcome, reply); messages.len()]
         };
         let sending = pool.client().await.post(endpoint.url.clone()).headers(headers).body(body).send();
         let (head, body) = match timeout_at(deadline, sending).await {
             // Also after a success: only a connection whose response was read can be reused.
-            Ok(Ok(reply)) => response::read(reply, is_batch, deadline).await,
-            Ok(Err(error)) => return lost(client::outcome(endpoint, error)),
+            Ok(Ok(response)) => response::read(response, is_batch, deadline).await,
+            Ok(Err(error)) => return lost(client::outcome(endpoint, error), Reply::None),
             Err(_) => {
                 let error = format!(
                     "no response within {}{}: check the handler and its connection pool; a longer publish \
@@ -178,27 +179,27 @@ impl WebhookPublisher {
         };
         let judge = |head: &Head, body: &[u8]| {
             if head.status.is_success() {
-                return Outcome::published();
+                return (Outcome::published(), Reply::None);
             }
             if let Some(pause) = response::pause(head, now()) {
                 let mut until = lock(paused_until);
                 *until = (*until).max(Some(Instant::now() + pause));
             }
             let sensitive = [endpoint.sensitive(), secrets.sensitive(), fixed.sensitive()].concat();
-            response::failure(endpoint, head, &response::excerpt(body, sensitive), now())
+            (response::failure(endpoint, head, &response::excerpt(body, sensitive), now()), response::reply(head))
         };
-        let outcome = judge(&head, &body);
+        let (outcome, reply) = judge(&head, &body);
         if !is_batch {
             if outcome.is_published() && config.format == Format::CloudEvents {
                 lock(announcement).update(&head, false);
             }
-            return vec![outcome];
-        } else if response::is_lost(&head) {
-            return lost(outcome);
+            return vec![(outcome, reply)];
+        } else if matches!(reply, Reply::FromGateway | Reply::GatewayTimeout) {
+            return lost(outcome, reply);
         } else if response::is_throttling(&head) {
             // A gateway counts requests, so the others stay together. The first one shows the error.
             let mut outcomes = for_all(Outcome::Untried);
-            outcomes[0] = outcome;
+            outcomes[0] = (outcome, reply);
             return outcomes;
         }
         let Some(results) = batch::results(&head, &body, messages.len()) else {
@@ -208,7 +209,7 @@ impl WebhookPublisher {
         lock(announcement).update(&head, true);
         results
             .iter()
-            .map(|it| it.as_ref().map_or(Outcome::Untried, |(head, body)| judge(head, body.as_bytes())))
+            .map(|it| it.as_ref().map_or((Outcome::Untried, Reply::None), |(head, body)| judge(head, body.as_bytes())))
             .collect()
     }
 }
@@ -266,13 +267,17 @@ impl Publisher for WebhookPublisher {
     }
 
     async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
+        self.publish_with_replies(destination, messages).await.into_iter().map(|(outcome, _)| outcome).collect()
+    }
+
+    async fn publish_with_replies(&self, destination: &Destination, messages: &[Message]) -> Vec<(Outcome, Reply)> {
         let Some(webhook) = self.0.webhooks.get(destination) else {
             let error = format!("{destination} is not among the routes");
-            return vec![Outcome::Unclassified { error }; messages.len()];
+            return vec![(Outcome::Unclassified { error }, Reply::None); messages.len()];
         };
         // The handler may have withdrawn its announcement since this request was assembled.
         if !(1..=self.limits(destination).entries).contains(&messages.len()) {
-            return vec![Outcome::Untried; messages.len()];
+            return vec![(Outcome::Untried, Reply::None); messages.len()];
         }
         self.post(webhook, messages).await
     }

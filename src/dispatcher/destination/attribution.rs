@@ -21,7 +21,8 @@ use tokio::time::Instant;
 use super::breaker::Signal;
 use crate::message::{Message, MessageId};
 use crate::model::backoff::Backoff;
-use crate::model::outcome::{DELIBERATE, NO_CONNECTION, Outcome, Trouble, without_response};
+use crate::model::outcome::{Outcome, Trouble};
+use crate::model::reply::Reply;
 
 /// This many failures in a row suggest an outage.
 const SEVERAL: usize = 3;
@@ -183,7 +184,13 @@ impl Attribution {
     }
 
     /// Returns each message's attributed outcome, and what to tell the breaker.
-    pub(super) fn judge(&mut self, sent: &[Message], outcomes: Vec<Outcome>, call: Call) -> (Vec<Outcome>, Signal) {
+    pub(super) fn judge(
+        &mut self,
+        sent: &[Message],
+        outcomes: Vec<Outcome>,
+        replies: &[Reply],
+        call: Call,
+    ) -> (Vec<Outcome>, Signal) {
         let tried = outcomes.iter().filter(|outcome| **outcome != Outcome::Untried).count().max(1) as u32;
         let took = (call.ended - call.started) / tried;
         self.latency = Some(self.latency.map_or(took, |before| (before * 7 + took * tried) / (7 + tried)));
@@ -191,7 +198,12 @@ impl Attribution {
         self.probed_untried = call.is_down && is_untried && !self.probed_untried;
 
         let has_success = outcomes.iter().any(Outcome::is_published);
-        let classified: Vec<_> = sent.iter().zip(outcomes).map(|(message, it)| self.classify(message, it)).collect();
+        let classified: Vec<_> = sent
+            .iter()
+            .zip(outcomes)
+            .zip(replies)
+            .map(|((message, outcome), reply)| self.classify(message, outcome, *reply))
+            .collect();
         if classified.iter().any(Result::is_err) {
             self.history.failures += 1;
             self.streak.failures += 1;
@@ -217,7 +229,7 @@ impl Attribution {
     }
 
     /// `Err` if the outcome does not show who caused it.
-    fn classify(&self, message: &Message, outcome: Outcome) -> Result<Outcome, Failure> {
+    fn classify(&self, message: &Message, outcome: Outcome, reply: Reply) -> Result<Outcome, Failure> {
         let (trouble, error, suggests) = match outcome {
             Outcome::TimedOut { error } => (Trouble::Timeout, error, Culprit::Either),
             outcome if self.rules.ambiguous == Ambiguous::Timeouts => return Ok(outcome),
@@ -227,9 +239,8 @@ impl Attribution {
                 (Trouble::Internal, format!("deferred past the maximum age: {reason}"), Culprit::Either)
             }
             Outcome::Unavailable { trouble, error } if ![Trouble::Throttled, Trouble::Network].contains(&trouble) => {
-                let status = without_response(&error);
                 let suggests = match trouble {
-                    _ if status.ends_with(DELIBERATE) || status.ends_with(NO_CONNECTION) => Culprit::NeverMessage,
+                    _ if matches!(reply, Reply::Pause | Reply::NoConnection) => Culprit::NeverMessage,
                     Trouble::Access | Trouble::Queue | Trouble::Timeout => Culprit::Either,
                     _ => Culprit::Destination,
                 };
@@ -371,7 +382,12 @@ mod tests {
         fn end(&mut self, call: Call, ids: &[MessageId], attempts: i32, outcome: Outcome) -> &'static str {
             self.1 += SECOND;
             let sent: Vec<_> = ids.iter().map(|id| Message { attempts, ..held("a", *id).message }).collect();
-            let (outcomes, signal) = self.0.judge(&sent, vec![outcome; ids.len()], Call { ended: self.1, ..call });
+            let (outcomes, signal) = self.0.judge(
+                &sent,
+                vec![outcome; ids.len()],
+                &vec![Reply::None; ids.len()],
+                Call { ended: self.1, ..call },
+            );
             match (&outcomes[0], signal) {
                 (Outcome::Backoff { .. }, _) => "message",
                 (_, Signal::Failure(_)) => "destination",

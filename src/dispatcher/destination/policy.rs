@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::attribution::{Ambiguous, Rules};
 use crate::message::Message;
 use crate::model::outcome::{ErrorCode, Outcome, Patience, Verdict};
+use crate::model::reply::Reply;
 use crate::publisher::{Destination, Publisher};
 
 const MAX_GATHER: Duration = Duration::from_millis(15);
@@ -56,7 +57,7 @@ pub(crate) enum Concurrency {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Retry {
     /// Its last argument is the maximum delay after a failure of the destination.
-    pub(crate) verdict: fn(&Patience, &Message, Outcome, Duration) -> Option<Verdict>,
+    pub(crate) verdict: fn(&Patience, &Message, Outcome, Reply, Duration) -> Option<Verdict>,
     /// Stored with every failure that is retried, except a deferral. `None`: the outcome decides.
     pub(crate) error_code: Option<ErrorCode>,
     /// A throttled message waits first in line, which saves a release and a claim. That is wrong
@@ -102,7 +103,11 @@ impl Policy {
             max_evidence_age: Duration::from_mins(10),
             corroborates_outages: false,
         },
-        retry: Retry { verdict: Patience::verdict, error_code: None, keeps_throttled: true },
+        retry: Retry {
+            verdict: |patience, message, outcome, _, wait| patience.verdict(message, outcome, wait),
+            error_code: None,
+            keeps_throttled: true,
+        },
         expiry: Expiry::SpendsAttempt,
         prefetch: Prefetch::Capacity,
         identity: Identity::Windowed,
@@ -119,7 +124,9 @@ impl Policy {
             corroborates_outages: true,
         },
         retry: Retry {
-            verdict: Patience::handler_verdict,
+            verdict: |patience, message, outcome, reply, wait| {
+                patience.handler_verdict(message, outcome, reply == Reply::InvalidPayload, wait)
+            },
             error_code: Some(ErrorCode::HandlerFailed),
             keeps_throttled: false,
         },

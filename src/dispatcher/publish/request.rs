@@ -12,6 +12,7 @@ use crate::dispatcher::destination::{RequestStart, Target};
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
+use crate::model::reply::Reply;
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::telemetry::span::Span;
 
@@ -26,6 +27,8 @@ pub(super) struct EndedRequest {
     pub(super) spans: Vec<Span>,
     /// One for each of `sent`.
     pub(super) outcomes: Vec<Outcome>,
+    /// One for each of `sent`.
+    pub(super) replies: Vec<Reply>,
 }
 
 /// Returns one outcome per message, in order, whatever the publisher does.
@@ -34,10 +37,11 @@ pub(super) async fn send(
     destination: &Destination,
     messages: &[Message],
     timeout: Duration,
-) -> Vec<Outcome> {
+) -> Vec<(Outcome, Reply)> {
     // Includes the timeout, since a future can also panic when it is dropped.
-    let publish =
-        AssertUnwindSafe(async { tokio::time::timeout(timeout, publisher.publish(destination, messages)).await });
+    let publish = AssertUnwindSafe(async {
+        tokio::time::timeout(timeout, publisher.publish_with_replies(destination, messages)).await
+    });
     let outcome = match publish.catch_unwind().await {
         Ok(Ok(outcomes)) if outcomes.len() == messages.len() => return outcomes,
         Ok(Ok(outcomes)) => {
@@ -50,7 +54,7 @@ pub(super) async fn send(
         }
         Err(_panic) => Outcome::Unclassified { error: "the publisher panicked".into() },
     };
-    vec![outcome; messages.len()]
+    vec![(outcome, Reply::None); messages.len()]
 }
 
 /// The request's result as a metric label.
@@ -97,10 +101,15 @@ pub(super) struct Rest {
 
 impl Rest {
     /// Takes its own outcomes from the front of a request's, and returns the lane.
-    pub(super) fn with_outcomes(self, responses: &mut impl Iterator<Item = (Message, Outcome)>) -> (Vec<Tried>, Lane) {
+    pub(super) fn with_outcomes(
+        self,
+        responses: &mut impl Iterator<Item = (Message, (Outcome, Reply))>,
+    ) -> (Vec<Tried>, Lane) {
         let own = responses.by_ref().take(self.permits.len());
-        let tried =
-            own.zip(self.permits).map(|((message, outcome), permit)| Tried { message, permit, outcome }).collect();
+        let tried = own
+            .zip(self.permits)
+            .map(|((message, (outcome, reply)), permit)| Tried { message, permit, outcome, reply })
+            .collect();
         (tried, self.lane)
     }
 }
@@ -111,6 +120,7 @@ pub(super) struct Tried {
     pub(super) message: Message,
     pub(super) permit: Permit,
     pub(super) outcome: Outcome,
+    pub(super) reply: Reply,
 }
 
 impl Tried {
@@ -212,7 +222,7 @@ mod tests {
     async fn only_an_accepted_message_is_published() {
         for (outcome, is_published) in [(Outcome::published(), true), (Outcome::Untried, false)] {
             let Held { message, permit } = held("order-1", 1);
-            assert_eq!(Tried { message, permit, outcome }.is_published(), is_published);
+            assert_eq!(Tried { message, permit, outcome, reply: Reply::None }.is_published(), is_published);
         }
     }
 
@@ -255,7 +265,7 @@ mod tests {
         assert_eq!(request.iter().map(|message| message.id).collect::<Vec<_>>(), [1, 2, 11, 21, 22]);
         let mut responses = request.into_iter().map(|message| {
             let error = message.id.to_string();
-            (message, Outcome::Backoff { error })
+            (message, (Outcome::Backoff { error }, Reply::None))
         });
         let met = rests.into_iter().map(|rest| {
             let (tried, lane) = rest.with_outcomes(&mut responses);

@@ -14,6 +14,7 @@ use crate::dispatcher::finalizer::statements::Settlement;
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
 use crate::model::outcome::{ErrorCode, Outcome, Patience, Trouble, Verdict, without_response};
+use crate::model::reply::Reply;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
 
@@ -76,8 +77,14 @@ impl Verdicts {
         finalizer: mpsc::Sender<(Settlement, Permit)>,
         observer: Option<Observer>,
     ) -> Self {
-        let (summary, log, counted) = (Summary::default(), Log::default(), metrics::Outcomes::new());
-        Self { observer, patience, finalizer, summary, log, counted }
+        Self {
+            observer,
+            patience,
+            finalizer,
+            summary: Summary::default(),
+            log: Log::default(),
+            counted: metrics::Outcomes::new(),
+        }
     }
 
     /// Settles a lane's part of a request, in order. `wait` is the maximum delay after an outage.
@@ -104,7 +111,7 @@ impl Verdicts {
         for tried in tried {
             let published = tried.is_published();
             match tried {
-                Tried { message, permit, outcome: Outcome::Untried } if has_runs || !unbroken => {
+                Tried { message, permit, outcome: Outcome::Untried, .. } if has_runs || !unbroken => {
                     self.release(Held { message, permit }).await;
                 }
                 tried => self.settle(tried, queue, retry, wait, !continues).await,
@@ -123,7 +130,7 @@ impl Verdicts {
 
     /// Applies the retry policy to one outcome, and passes the result on.
     async fn settle(&mut self, tried: Tried, queue: Option<&Arc<str>>, retry: Retry, wait: Duration, ends_lane: bool) {
-        let Tried { message, permit, outcome } = tried;
+        let Tried { message, permit, outcome, reply } = tried;
         let outcome = match outcome {
             // If it were released, it would return like this at once, for ever.
             Outcome::Untried => Outcome::Unclassified {
@@ -131,11 +138,12 @@ impl Verdicts {
             },
             outcome => outcome,
         };
-        let (class, code) = (outcome.class(), ErrorCode::of(&outcome));
+        let class = outcome.class();
+        let code = ErrorCode::of(&outcome, reply == Reply::InvalidPayload);
         if let Outcome::Unclassified { error } = &outcome {
             self.log.unclassified(&message, error);
         }
-        let verdict = (retry.verdict)(&self.patience, &message, outcome, wait);
+        let verdict = (retry.verdict)(&self.patience, &message, outcome, reply, wait);
         let is_spent = !matches!(verdict, Some(Verdict::Defer { .. }));
         self.counted.message(class, is_spent.then_some(message.attempts));
         let Some(verdict) = verdict else {

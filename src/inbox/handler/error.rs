@@ -6,7 +6,8 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::database_error::describe;
-use crate::model::outcome::{INVALID_PAYLOAD, MIN_DEFER, NOT_READY, Outcome, RESPONSE, Trouble};
+use crate::model::outcome::{MIN_DEFER, Outcome, RESPONSE, Trouble};
+use crate::model::reply::{INVALID_PAYLOAD, NOT_READY, Reply};
 
 type Cause = Box<dyn Error + Send + Sync>;
 
@@ -27,6 +28,7 @@ pub struct HandlerError {
 enum Retry {
     WithBackoff,
     After(Duration),
+    WithNextRelease,
     Never,
 }
 
@@ -40,7 +42,7 @@ impl HandlerError {
     /// failing, and is retried without spending an attempt until
     /// [`max_defer_age`](crate::config::Patience::max_defer_age).
     pub fn invalid_payload(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        Self { summary: INVALID_PAYLOAD, cause: error.into(), retry: Retry::After(MIN_DEFER) }
+        Self { summary: INVALID_PAYLOAD, cause: error.into(), retry: Retry::WithNextRelease }
     }
 
     /// The message must wait, for example for an event of another aggregate. It is retried after
@@ -59,16 +61,17 @@ impl HandlerError {
     }
 
     /// An outage takes precedence over the permanent marker (P7).
-    pub(super) fn into_outcome(self, is_disconnected: bool) -> Outcome {
+    pub(super) fn into_outcome(self, is_disconnected: bool) -> (Outcome, Reply) {
         if is_disconnected || self.chain().filter_map(|error| error.downcast_ref()).any(is_outage) {
             let error = format!("the database is unavailable{RESPONSE}{self}");
-            return Outcome::Unavailable { trouble: Trouble::Internal, error };
+            return (Outcome::Unavailable { trouble: Trouble::Internal, error }, Reply::None);
         }
         let error = format!("{}{RESPONSE}{self}", self.summary);
         match self.retry {
-            Retry::WithBackoff => Outcome::Backoff { error },
-            Retry::After(delay) => Outcome::Defer { delay, reason: error },
-            Retry::Never => Outcome::Permanent { error },
+            Retry::WithBackoff => (Outcome::Backoff { error }, Reply::FromHandler),
+            Retry::After(delay) => (Outcome::Defer { delay, reason: error }, Reply::Deferral),
+            Retry::WithNextRelease => (Outcome::Defer { delay: MIN_DEFER, reason: error }, Reply::InvalidPayload),
+            Retry::Never => (Outcome::Permanent { error }, Reply::FromHandler),
         }
     }
 

@@ -9,9 +9,8 @@ use reqwest::{Response, StatusCode};
 use tokio::time::{Instant, timeout_at};
 
 use super::endpoint::Endpoint;
-use crate::model::outcome::{
-    DELIBERATE, INVALID_PAYLOAD, MIN_DEFER, NO_CONNECTION, NOT_READY, Outcome, RESPONSE, Trouble,
-};
+use crate::model::outcome::{MIN_DEFER, Outcome, RESPONSE, Trouble};
+use crate::model::reply::{INVALID_PAYLOAD, NO_CONNECTION, NOT_READY, Reply, WITH_RETRY_AFTER};
 
 const MAX_BODY_BYTES: usize = 64 << 10;
 const MAX_RESULTS_BYTES: usize = 4 << 20;
@@ -43,46 +42,42 @@ pub(super) async fn read(mut response: Response, is_batch: bool, deadline: Insta
     (Head { status: response.status(), headers: std::mem::take(response.headers_mut()) }, body)
 }
 
-/// Whether a gateway reports that it got no response, so that the handler may have committed anything.
-pub(super) fn is_lost(response: &Head) -> bool {
-    let is_of_a_gateway = match response.status.as_u16() {
-        408 | 502 | 504 | 520..=529 => true,
-        503 => header(response, "retry-after").is_none(),
-        _ => false,
-    };
-    is_of_a_gateway && header(response, "outbox-failure").is_none()
+/// Who sent a status other than 2xx, and what it is marked as.
+pub(super) fn reply(response: &Head) -> Reply {
+    match response.status.as_u16() {
+        _ if is_marked(response, "deferred") => Reply::Deferral,
+        _ if is_marked(response, "invalid") => Reply::InvalidPayload,
+        _ if is_marked(response, "permanent") => Reply::FromHandler,
+        503 if is_marked(response, "no-connection") => Reply::NoConnection,
+        503 if header(response, "retry-after").is_some() => Reply::Pause,
+        status => Reply::of_status(status),
+    }
 }
 
 /// Whether the response asks for fewer requests, whatever they contain.
 pub(super) fn is_throttling(response: &Head) -> bool {
-    let is_deliberate = match response.status.as_u16() {
-        429 => true,
-        503 => header(response, "retry-after").is_some(),
-        _ => false,
-    };
-    is_deliberate && header(response, "outbox-failure").is_none()
+    let is_unmarked = header(response, "outbox-failure").is_none();
+    is_unmarked && (response.status == StatusCode::TOO_MANY_REQUESTS || reply(response) == Reply::Pause)
 }
 
 /// The outcome of a status other than 2xx. The dispatcher then decides whose fault it is (P7).
 pub(super) fn failure(endpoint: &Endpoint, response: &Head, excerpt: &str, now: SystemTime) -> Outcome {
     let code = response.status.as_u16();
     let reason = response.status.canonical_reason().map(|reason| format!(" {reason}")).unwrap_or_default();
-    let remark = match code {
-        300..=399 => " (not followed: use the final URL)",
-        503 if is_marked(response, "no-connection") => NO_CONNECTION,
-        503 if header(response, "retry-after").is_some() => DELIBERATE,
+    let remark = match reply(response) {
+        Reply::Deferral => {
+            let delay = retry_after(response, now).unwrap_or(DEFAULT_DEFER).max(MIN_DEFER);
+            return Outcome::Defer { delay, reason: format!("{NOT_READY}: HTTP {code}{RESPONSE}{excerpt}") };
+        }
+        Reply::InvalidPayload => {
+            let reason = format!("{INVALID_PAYLOAD}: HTTP {code}{RESPONSE}{excerpt}");
+            return Outcome::Defer { delay: MIN_DEFER, reason };
+        }
+        Reply::NoConnection => NO_CONNECTION,
+        Reply::Pause => WITH_RETRY_AFTER,
+        _ if response.status.is_redirection() => " (not followed: use the final URL)",
         _ => "",
     };
-    if is_marked(response, "deferred") {
-        let delay = retry_after(response, now).unwrap_or(DEFAULT_DEFER).max(MIN_DEFER);
-        return Outcome::Defer { delay, reason: format!("{NOT_READY}: HTTP {code}{RESPONSE}{excerpt}") };
-    }
-    if is_marked(response, "invalid") {
-        return Outcome::Defer {
-            delay: MIN_DEFER,
-            reason: format!("{INVALID_PAYLOAD}: HTTP {code}{RESPONSE}{excerpt}"),
-        };
-    }
     let is_permanent = is_marked(response, "permanent");
     // A proxy can respond in the handler's place, unless it only tunnels TLS.
     let via = if is_permanent || endpoint.is_https() { String::new() } else { endpoint.via() };
@@ -161,4 +156,24 @@ pub(super) fn excerpt(body: &[u8], mut secrets: Vec<String>) -> String {
 /// Whitespace, control characters, byte-order marks and bidirectional overrides.
 fn is_blank(c: char) -> bool {
     c.is_whitespace() || c.is_control() || matches!(c, '\u{feff}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    // P10
+    #[test]
+    fn a_wrapping_publisher_can_read_each_reply_from_its_outcome() {
+        let endpoint = Endpoint::parse("http://127.0.0.1:1/events").unwrap();
+        let markers = ["deferred", "invalid", "permanent", "no-connection"].map(|kind| ("outbox-failure", kind));
+        for status in 300..600 {
+            for (name, value) in markers.into_iter().chain([("retry-after", "1"), ("server", "test")]) {
+                let headers = HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())]);
+                let head = Head { status: StatusCode::from_u16(status).unwrap(), headers };
+                let outcome = failure(&endpoint, &head, "body", SystemTime::UNIX_EPOCH);
+                assert_eq!(Reply::parse(&outcome), reply(&head), "{status} with {name}: {value}");
+            }
+        }
+    }
 }
