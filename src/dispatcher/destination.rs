@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
@@ -110,6 +110,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+#[expect(clippy::disallowed_methods, reason = "it only lets dispatchers measure at the same time")]
+fn since_epoch() -> Duration {
+    SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
+}
+
 impl Destinations {
     /// Registers those that the publisher knows in advance, so that their metrics exist.
     pub(super) fn new(config: &DispatcherConfig, publisher: &impl Publisher) -> Self {
@@ -137,7 +142,7 @@ impl Destinations {
                 breaker: Breaker::new(self.pause, self.max_concurrency, now),
                 attribution: Attribution::new(policy.attribution, self.pause, self.max_defer_age, now),
                 limit: (policy.concurrency == Concurrency::Adaptive)
-                    .then(|| Limit::new(self.max_concurrency as usize, self.publish_timeout, now)),
+                    .then(|| Limit::new(self.max_concurrency as usize, self.publish_timeout, now, since_epoch())),
                 awaits_claim: false,
                 bottleneck: Meter::new(now),
                 paused_until: None,

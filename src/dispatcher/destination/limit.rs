@@ -6,9 +6,11 @@
 //!
 //! * **A queue delays every request.** So the sign of one is that even the fastest request of a round
 //!   is slower than the *baseline*, the best mean of any round. A slow event type cannot cause that.
-//! * **A decrease empties the queue.** That corrects a baseline which was measured under the load of
-//!   other dispatchers. Only if the delay outlasts several rounds at a lower limit has the handler
-//!   itself become slower, and the baseline rises.
+//! * **A baseline may have been measured under load**, such as that of other dispatchers. So now and
+//!   then, one round runs at a quarter of the limit. Only all dispatchers together can empty the queue,
+//!   so they do that at the same times of the system clock.
+//! * **A delay that outlasts several rounds at a lower limit is no queue.** The handler itself has
+//!   become slower, and the baseline rises.
 //! * **A timeout is overload unless a later request has overtaken it.** Then the message itself hangs,
 //!   and its request does not count against the limit.
 
@@ -39,6 +41,11 @@ const RETREAT_ROUNDS: u32 = 6;
 
 /// After this many increases in a row, the capacity is unknown again, and the limit doubles.
 const SLOW_START_AFTER: u32 = 8;
+
+/// The baseline is checked at intervals of at least this many requests' durations, and seconds. Each
+/// interval is a power of two, so that the checks of a longer one coincide with those of a shorter.
+const CHECK_INTERVAL_REQUESTS: u32 = 48;
+const MIN_CHECK_INTERVAL_SECONDS: u64 = 4;
 
 /// A request is overdue after this time plus three times the baseline.
 const OVERDUE_AFTER: Duration = Duration::from_secs(1);
@@ -90,6 +97,10 @@ pub(super) struct Limit {
     recent_duration: Duration,
     round: Round,
     increases: u32,
+    /// Whether the last round reached the limit.
+    is_in_use: bool,
+    clock: Clock,
+    check_at: Instant,
     retreat: Option<Retreat>,
     /// Requests that time out together are judged once, by the first of them.
     judged_at: Option<Instant>,
@@ -113,6 +124,8 @@ struct Round {
     total: Duration,
     fastest: Duration,
     has_reached_limit: bool,
+    /// It runs below the limit, and only measures the baseline.
+    is_check: bool,
 }
 
 /// Consecutive rounds with a queue.
@@ -131,14 +144,38 @@ struct Ceiling {
     lasts: Duration,
 }
 
+/// One moment, by both clocks.
+#[derive(Clone, Copy, Debug)]
+struct Clock {
+    at: Instant,
+    since_epoch: Duration,
+}
+
+impl Clock {
+    /// When the system clock next reaches a multiple of this interval.
+    fn next_multiple(self, seconds: u64, now: Instant) -> Instant {
+        let since_epoch = self.since_epoch + (now - self.at);
+        let next = Duration::from_secs((since_epoch.as_secs() / seconds + 1) * seconds);
+        now + next.saturating_sub(since_epoch)
+    }
+}
+
 impl Round {
     const fn new(began: Instant) -> Self {
-        Self { began, successes: 0, total: Duration::ZERO, fastest: Duration::MAX, has_reached_limit: false }
+        Self {
+            began,
+            successes: 0,
+            total: Duration::ZERO,
+            fastest: Duration::MAX,
+            has_reached_limit: false,
+            is_check: false,
+        }
     }
 }
 
 impl Limit {
-    pub(super) fn new(max: usize, timeout: Duration, now: Instant) -> Self {
+    /// `since_epoch` is `now` by the system clock.
+    pub(super) fn new(max: usize, timeout: Duration, now: Instant, since_epoch: Duration) -> Self {
         Self {
             current: INITIAL_LIMIT.min(max),
             max,
@@ -150,6 +187,9 @@ impl Limit {
             recent_duration: Duration::ZERO,
             round: Round::new(now),
             increases: SLOW_START_AFTER,
+            is_in_use: false,
+            clock: Clock { at: now, since_epoch },
+            check_at: now,
             retreat: None,
             judged_at: None,
             overloaded_at: None,
@@ -177,7 +217,12 @@ impl Limit {
             }
         }
         // If all have stalled, one more request finds out whether they hang or queue.
-        (self.current + hanging + usize::from(stalled >= self.current)).min(self.max)
+        let limit = self.in_effect();
+        (limit + hanging + usize::from(stalled >= limit)).min(self.max)
+    }
+
+    const fn in_effect(&self) -> usize {
+        if self.round.is_check { self.current.div_ceil(4) } else { self.current }
     }
 
     pub(super) const fn in_flight(&self) -> usize {
@@ -219,16 +264,22 @@ impl Limit {
     fn succeeded(&mut self, started: Instant, messages: u32, now: Instant) {
         self.last_success = self.last_success.max(Some(started));
         self.progressed_at = Some(now);
-        self.recent_duration = (self.recent_duration * 15 + (now - started)) / 16;
+        let took = now - started;
+        self.recent_duration =
+            if self.recent_duration.is_zero() { took } else { (self.recent_duration * 15 + took) / 16 };
+        if now >= self.check_at {
+            self.check_baseline(now);
+        }
+        let needed = MIN_SUCCESSES.max(self.in_effect() as u32);
         let round = &mut self.round;
         if started < round.began {
             return;
         }
-        let per_message = (now - started) / messages.max(1);
+        let per_message = took / messages.max(1);
         round.successes += 1;
         round.total += per_message;
         round.fastest = round.fastest.min(per_message);
-        if round.successes >= MIN_SUCCESSES.max(self.current as u32) && now - round.began >= MIN_ROUND {
+        if round.successes >= needed && now - round.began >= MIN_ROUND {
             self.judge_round(now);
         }
     }
@@ -237,16 +288,32 @@ impl Limit {
         let mean = self.round.total / self.round.successes;
         let baseline = self.baseline.map_or(mean, |baseline| baseline.min(mean));
         let has_queue = self.round.fastest > baseline + MIN_WAIT.max(mean / 3);
-        if has_queue && self.round.successes < SUCCESSES_FOR_A_QUEUE {
+        if has_queue && self.round.successes < SUCCESSES_FOR_A_QUEUE && !self.round.is_check {
             return;
         }
         self.baseline = Some(baseline);
         let round = std::mem::replace(&mut self.round, Round::new(now));
+        if round.is_check {
+            // The next requests find an empty queue, whatever the limit is.
+            self.round.began += self.recent_duration;
+            return;
+        }
+        self.is_in_use = round.has_reached_limit;
         let retreat = self.retreat.take().unwrap_or(Retreat { rounds: 0, best_mean: mean });
         match (round.has_reached_limit, has_queue) {
             (true, true) => self.decrease(retreat, mean),
             (true, false) => self.increase(mean, baseline, now),
             (false, _) => {}
+        }
+    }
+
+    fn check_baseline(&mut self, now: Instant) {
+        let seconds = (self.recent_duration * CHECK_INTERVAL_REQUESTS).as_secs().max(MIN_CHECK_INTERVAL_SECONDS);
+        // After a pause in the traffic, the other dispatchers' check is long over.
+        let is_on_time = !self.is_overdue(now - self.check_at);
+        self.check_at = self.clock.next_multiple(seconds.next_power_of_two(), now);
+        if self.is_in_use && is_on_time {
+            self.round = Round { is_check: true, ..Round::new(now) };
         }
     }
 

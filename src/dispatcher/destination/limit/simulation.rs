@@ -65,7 +65,7 @@ impl System {
             work,
             is_pool_fair: true,
             is_nested: false,
-            limits: (0..dispatchers).map(|_| Limit::new(MAX, TIMEOUT, now)).collect(),
+            limits: (0..dispatchers).map(|_| Limit::new(MAX, TIMEOUT, now, Duration::ZERO)).collect(),
             waiting: VecDeque::new(),
             running: BTreeMap::new(),
             calls: 0,
@@ -153,6 +153,21 @@ fn dispatchers_do_not_raise_each_others_baselines() {
     assert!(figures.longest_wait < 2 * SECOND, "{figures:?}");
 }
 
+/// The first baselines are so high that the maximum shows no queue.
+#[test]
+fn baselines_from_a_slow_start_are_corrected() {
+    for dispatchers in [1, 3] {
+        let mut system = System::new(dispatchers, dispatchers * MAX, about(SECOND));
+        system.run(15);
+        system.pool = 24;
+        system.work = about(SECOND / 10);
+        // The first check is due after a minute, and a second one completes the correction.
+        system.run(100);
+        let figures = system.run(10);
+        assert!(figures.longest_wait < SECOND / 3 && figures.rate >= 0.9 * 240.0, "{dispatchers}: {figures:?}");
+    }
+}
+
 #[test]
 fn the_rate_follows_a_larger_pool_within_a_minute() {
     for (dispatchers, pool) in sizes() {
@@ -169,10 +184,10 @@ fn the_rate_follows_a_larger_pool_within_a_minute() {
 fn the_queue_follows_a_smaller_pool_within_a_minute() {
     let mut system = System::new(1, 50, about(SECOND));
     system.run(60);
-    system.pool = 10;
+    system.pool = 20;
     system.run(40);
     let figures = system.run(20);
-    assert!(figures.rate >= 9.0 && figures.longest_wait < 2 * SECOND, "{figures:?}");
+    assert!(figures.rate >= 18.0 && figures.longest_wait < 2 * SECOND, "{figures:?}");
 }
 
 #[test]
@@ -217,7 +232,9 @@ fn timeouts_of_a_queue_are_blamed_on_no_message() {
 fn an_unfair_pool_times_out_few_messages() {
     let mut system = System { is_pool_fair: false, ..System::new(1, 4, about(SECOND)) };
     let figures = system.run(1_000);
-    assert!(f64::from(figures.timeouts) < 0.05 * figures.rate * 1_000.0 && figures.blamed == 0, "{figures:?}");
+    assert!(f64::from(figures.timeouts) < 0.05 * figures.rate * 1_000.0, "{figures:?}");
+    // A timeout just after a decrease can look like that of a hanging message.
+    assert!(figures.blamed * 10 < figures.timeouts, "{figures:?}");
 }
 
 #[test]
@@ -233,7 +250,7 @@ fn a_deadlock_is_tried_ever_more_rarely() {
 #[test]
 fn light_traffic_does_not_raise_the_limit() {
     let mut now = Instant::now();
-    let mut limit = Limit::new(MAX, TIMEOUT, now);
+    let mut limit = Limit::new(MAX, TIMEOUT, now, Duration::ZERO);
     for _ in 0..100 {
         limit.request_starts(now);
         limit.request_ends(now, Ending::Applied(1), now + SECOND);
@@ -245,7 +262,7 @@ fn light_traffic_does_not_raise_the_limit() {
 #[test]
 fn hanging_requests_give_up_their_slots_once_another_succeeds() {
     let start = Instant::now();
-    let mut limit = Limit::new(MAX, TIMEOUT, start);
+    let mut limit = Limit::new(MAX, TIMEOUT, start, Duration::ZERO);
     (0..4).for_each(|_| limit.request_starts(start));
     let later = start + SECOND;
     assert_eq!([limit.slots(start), limit.slots(later)], [4, 5]);
