@@ -1,4 +1,4 @@
-# `make help` lists the targets. Each one starts the servers that it needs.
+# `make help` lists the usual targets, and `make help-all` the rest too. Each one starts the servers that it needs.
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 SHELL := /bin/bash -o pipefail
@@ -26,8 +26,14 @@ missing = { echo "NOT TESTED with $(1): it is not installed; run 'make tools'" >
 BUILD_PROGRAM := $(if $(PROGRAM),,cargo build --all-features --bin outbox --test project)
 DEBUG_PROGRAM := $(or $(PROGRAM),target/debug/outbox)
 
+USUAL_TARGETS := down demo shop tools quick test clients conformance lint prepare migration help-all
+
 .PHONY: help
-help: ## List the targets
+help: ## List the usual targets
+	@$(MAKE) --no-print-directory help-all | grep $(foreach target,$(USUAL_TARGETS),-e '^  $(target) ')
+
+.PHONY: help-all
+help-all: ## List all targets
 	@awk -F ':.*## ' '/^##@/ { print "\n" substr($$0, 5) } \
 		/^[a-z-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
