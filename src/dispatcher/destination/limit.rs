@@ -58,7 +58,7 @@ const MAX_CEILING_TIME: Duration = Duration::from_mins(16);
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
-    /// The handler applied this many messages, and none failed.
+    /// The handler worked on this many messages, and applied at least one.
     Applied(u32),
     TimedOut,
     /// An error of the handler or a gateway. If it was overdue, it may stand for a timeout of theirs.
@@ -69,9 +69,12 @@ pub(super) enum Ending {
 
 impl Ending {
     pub(super) fn of(outcomes: &[Outcome]) -> Self {
-        let tried = outcomes.iter().filter(|outcome| **outcome != Outcome::Untried);
-        match tried.clone().find(|outcome| !outcome.is_published()) {
-            None if outcomes.iter().any(Outcome::is_published) => Self::Applied(tried.count() as u32),
+        let mut tried = outcomes.iter().filter(|outcome| **outcome != Outcome::Untried);
+        // If a few messages in a hundred fail, most batches end with one.
+        if outcomes.iter().any(Outcome::is_published) {
+            return Self::Applied(tried.count() as u32);
+        }
+        match tried.next() {
             Some(Outcome::TimedOut { .. }) => Self::TimedOut,
             Some(Outcome::Unavailable { trouble: Trouble::Throttled, .. }) => Self::Other,
             Some(Outcome::Backoff { .. } | Outcome::Unavailable { .. }) => Self::Failed,
@@ -208,7 +211,8 @@ impl Limit {
 
     /// How many requests may be in flight. That can rise with time alone.
     pub(super) fn slots(&self, now: Instant) -> usize {
-        let (mut hanging, mut stalled) = (0, 0);
+        let mut hanging = 0;
+        let mut stalled = 0;
         for request in self.in_flight.iter().filter(|request| self.is_overdue(now - request.started)) {
             if self.is_overtaken(request.started) {
                 hanging += 1;

@@ -8,6 +8,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::Instant;
 
 use super::{Ending, Limit};
+use crate::model::outcome::Outcome;
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -269,4 +270,10 @@ fn hanging_requests_give_up_their_slots_once_another_succeeds() {
     limit.request_starts(later);
     limit.request_ends(later, Ending::Applied(1), later + MS);
     assert_eq!(limit.slots(later + MS), 8);
+}
+
+#[test]
+fn a_batch_that_ends_with_a_failure_is_measured_too() {
+    let outcomes = [Outcome::published(), Outcome::Backoff { error: String::new() }, Outcome::Untried];
+    assert_eq!(Ending::of(&outcomes), Ending::Applied(2));
 }
