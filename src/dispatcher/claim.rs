@@ -238,7 +238,8 @@ impl Claimer {
     ) -> Result<(Vec<Lane>, Next), StoreError> {
         request.batch_size = request.batch_size.min(budget.rows);
         request.run_length = request.run_length.min(budget.run_length);
-        let nothing_held = self.capacity.is_all_in(&room) && budget.full.is_empty();
+        // A claim that has just failed may still lock its rows, so this one could skip them.
+        let nothing_held = self.capacity.is_all_in(&room) && budget.full.is_empty() && state.failures == 0;
         // Read first: the lease starts before the response arrives (P6).
         let sent = Instant::now();
         state.options.untried_first.clone_from(&budget.untried_first);
