@@ -326,18 +326,18 @@ impl Target {
 
     /// Frees the request's slot, and lets the limit learn from it. That does not wait for its records,
     /// since a slow database is no reason to send less.
-    pub(super) fn responded(&self, start: &mut RequestStart, outcomes: &[Outcome]) {
+    pub(super) fn responded(&self, start: &mut RequestStart, outcomes: &[Outcome], replies: &[Reply]) {
         let mut state = lock(&self.state);
         let now = Instant::now();
         let Some(limit) = &mut state.limit else { return };
-        start.met_overload = limit.request_ends(start.started, Ending::of(outcomes), now);
+        start.met_overload = limit.request_ends(start.started, Ending::of(outcomes, replies), now);
         if start.met_overload {
             repeated!(
                 target: LOG, self.overloaded,
                 warn,
                 destination = %self.destination,
                 limit = limit.slots(now),
-                "requests time out together, so the handler gets fewer at once; check its connection pool"
+                "the handler is overloaded, and gets fewer requests at once"
             );
         }
         state.update_bottleneck(now);

@@ -256,7 +256,7 @@ impl<P: Publisher> PublishStage<P> {
     /// Frees the request's slot. In an inbox, a response counts only together with its record.
     async fn take_response(&mut self, mut ended: EndedRequest) {
         self.ready.ended_request(&ended.target, ended.taken_at);
-        ended.target.responded(&mut ended.start, &ended.outcomes);
+        ended.target.responded(&mut ended.start, &ended.outcomes, &ended.replies);
         let is_recorded = ended.target.policy.identity == Identity::Recorded;
         let can_change = |(outcome, reply): (&Outcome, &Reply)| self.records.can_change(outcome, *reply);
         if !(is_recorded && ended.outcomes.iter().zip(&ended.replies).any(can_change)) {

@@ -207,7 +207,7 @@ const fn classify(outcome: &Outcome, reply: Reply) -> Option<Response> {
             Some(Response::Conflict)
         }
         (Outcome::Permanent { .. }, _) | (_, Reply::FromHandler | Reply::Pause) => Some(Response::Refusal),
-        (_, Reply::None | Reply::FromGateway | Reply::NoConnection) => None,
+        (_, Reply::None | Reply::FromGateway | Reply::ServiceUnavailable | Reply::NoConnection) => None,
     }
 }
 

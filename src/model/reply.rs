@@ -23,6 +23,8 @@ pub enum Reply {
     FromHandler,
     /// A gateway got no response, so the handler may have committed anything.
     FromGateway,
+    /// A plain 503. It may stand for a lost response too, or come from a server that sheds load.
+    ServiceUnavailable,
     /// A gateway gave up waiting, so the handler may still be running.
     GatewayTimeout,
     /// A 503 with `Retry-After`. Gateways use that status too, but not for a lost response.
@@ -42,8 +44,9 @@ impl Reply {
     pub(crate) const fn of_status(status: u16) -> Self {
         match status {
             408 | 504 | 524 => Self::GatewayTimeout,
+            503 => Self::ServiceUnavailable,
             // Cloudflare reports a lost connection with 520 to 529.
-            502 | 503 | 520..=529 => Self::FromGateway,
+            502 | 520..=529 => Self::FromGateway,
             _ => Self::FromHandler,
         }
     }
@@ -58,6 +61,9 @@ impl Reply {
             Outcome::Unavailable { error, .. } if without_response(error).ends_with(WITH_RETRY_AFTER) => Self::Pause,
             Outcome::Unavailable { error, .. } if without_response(error).ends_with(NO_CONNECTION) => {
                 Self::NoConnection
+            }
+            Outcome::Unavailable { trouble: Trouble::Internal, error } if error.starts_with("HTTP 503") => {
+                Self::ServiceUnavailable
             }
             Outcome::Unavailable { trouble: Trouble::Internal, .. } => Self::FromGateway,
             Outcome::Unavailable { error, .. } | Outcome::Backoff { error } => {

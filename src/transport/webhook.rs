@@ -194,7 +194,7 @@ impl WebhookPublisher {
                 lock(announcement).update(&head, false);
             }
             return vec![(outcome, reply)];
-        } else if matches!(reply, Reply::FromGateway | Reply::GatewayTimeout) {
+        } else if matches!(reply, Reply::FromGateway | Reply::ServiceUnavailable | Reply::GatewayTimeout) {
             return lost(outcome, reply);
         } else if response::is_throttling(&head) {
             // A gateway counts requests, so the others stay together. The first one shows the error.

@@ -13,12 +13,15 @@
 //!   become slower, and the baseline rises.
 //! * **A timeout is overload unless a later request has overtaken it.** Then the message itself hangs,
 //!   and its request does not count against the limit.
+//! * **A server without a queue sheds load with 503.** That is overload if the request took the last
+//!   slot, unless the server refuses single requests too.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use crate::model::outcome::{Outcome, Trouble};
+use crate::model::reply::Reply;
 
 const INITIAL_LIMIT: usize = 4;
 
@@ -37,7 +40,7 @@ const DECREASE: f64 = 0.6;
 const INCREASE: f64 = 0.125;
 
 /// Another dispatcher that fills the queue empties it within this many rounds.
-const RETREAT_ROUNDS: u32 = 6;
+const RETREAT_ROUNDS: u32 = 4;
 
 /// After this many increases in a row, the capacity is unknown again, and the limit doubles.
 const SLOW_START_AFTER: u32 = 8;
@@ -55,26 +58,32 @@ const OVERDUE_AFTER: Duration = Duration::from_secs(1);
 const MIN_CEILING_TIME: Duration = Duration::from_secs(30);
 const MAX_CEILING_TIME: Duration = Duration::from_mins(16);
 
+/// After a 503 to a request that was alone, that status says nothing about the load for this long.
+const UNRELATED_503_TIME: Duration = Duration::from_mins(1);
+
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
     /// The handler worked on this many messages, and applied at least one.
     Applied(u32),
     TimedOut,
-    /// An error of the handler or a gateway. If it was overdue, it may stand for a timeout of theirs.
+    /// A 503, which a server may send instead of letting the request wait.
+    Refused,
+    /// Another error of the handler or a gateway. If it was overdue, it may stand for a timeout of theirs.
     Failed,
     /// It says nothing about the handler's capacity.
     Other,
 }
 
 impl Ending {
-    pub(super) fn of(outcomes: &[Outcome]) -> Self {
+    pub(super) fn of(outcomes: &[Outcome], replies: &[Reply]) -> Self {
         let mut tried = outcomes.iter().filter(|outcome| **outcome != Outcome::Untried);
         // If a few messages in a hundred fail, most batches end with one.
         if outcomes.iter().any(Outcome::is_published) {
             return Self::Applied(tried.count() as u32);
         }
         match tried.next() {
+            _ if matches!(replies.first(), Some(Reply::ServiceUnavailable | Reply::NoConnection)) => Self::Refused,
             Some(Outcome::TimedOut { .. }) => Self::TimedOut,
             Some(Outcome::Unavailable { trouble: Trouble::Throttled, .. }) => Self::Other,
             Some(Outcome::Backoff { .. } | Outcome::Unavailable { .. }) => Self::Failed,
@@ -110,6 +119,8 @@ pub(super) struct Limit {
     /// When the limit last fell because of timeouts.
     overloaded_at: Option<Instant>,
     ceiling: Option<Ceiling>,
+    /// When a request last got a 503 although it was alone.
+    refused_alone_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -117,6 +128,7 @@ struct Request {
     started: Instant,
     /// Others were in flight when it started, so it may have waited for them.
     is_behind_others: bool,
+    took_last_slot: bool,
 }
 
 /// The successes of the requests that have started since the last decision. Times are per message.
@@ -197,6 +209,7 @@ impl Limit {
             judged_at: None,
             overloaded_at: None,
             ceiling: None,
+            refused_alone_at: None,
         }
     }
 
@@ -234,8 +247,9 @@ impl Limit {
     }
 
     pub(super) fn request_starts(&mut self, now: Instant) {
-        self.in_flight.push(Request { started: now, is_behind_others: !self.in_flight.is_empty() });
-        self.round.has_reached_limit |= self.in_flight.len() >= self.slots(now);
+        let took_last_slot = self.in_flight.len() + 1 >= self.slots(now);
+        self.round.has_reached_limit |= took_last_slot;
+        self.in_flight.push(Request { started: now, is_behind_others: !self.in_flight.is_empty(), took_last_slot });
     }
 
     /// Returns whether overload explains the request's failure.
@@ -248,7 +262,8 @@ impl Limit {
                 false
             }
             Ending::TimedOut => self.timed_out(request, now),
-            Ending::Failed if self.is_overdue(now - started) => self.timed_out(request, now),
+            Ending::Refused | Ending::Failed if self.is_overdue(now - started) => self.timed_out(request, now),
+            Ending::Refused => self.refused(request, now),
             Ending::Failed | Ending::Other => false,
         }
     }
@@ -326,7 +341,8 @@ impl Limit {
         let retreat = Retreat { rounds: before.rounds + 1, best_mean: before.best_mean.min(mean) };
         if retreat.rounds > RETREAT_ROUNDS {
             // A little less than was measured, so that dispatchers cannot raise each other's baselines.
-            self.baseline = self.baseline.max(Some(retreat.best_mean.mul_f64(0.8)));
+            self.baseline = self.baseline.max(Some(retreat.best_mean.mul_f64(0.85)));
+            self.increases = SLOW_START_AFTER;
             return;
         }
         self.retreat = Some(retreat);
@@ -346,6 +362,21 @@ impl Limit {
         let allowed = wanted.min(ceiling.map_or(self.max, |ceiling| ceiling.limit));
         self.increases += u32::from(allowed > self.current);
         self.current = allowed;
+    }
+
+    fn refused(&mut self, request: Request, now: Instant) -> bool {
+        if !request.is_behind_others && self.in_flight.is_empty() {
+            // For example, one instance behind a load balancer is down.
+            self.refused_alone_at = Some(now);
+            self.increases = SLOW_START_AFTER;
+        }
+        let is_unrelated = self.refused_alone_at.is_some_and(|at| now < at + UNRELATED_503_TIME);
+        let is_overload = request.is_behind_others && request.took_last_slot && !is_unrelated;
+        if is_overload {
+            self.current = (self.current - 1).max(1);
+            self.increases = 0;
+        }
+        is_overload
     }
 
     fn timed_out(&mut self, request: Request, now: Instant) -> bool {

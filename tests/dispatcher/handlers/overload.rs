@@ -81,3 +81,19 @@ async fn a_message_that_gets_no_connection_spends_no_attempt() {
     let Summary { published, unavailable, backoff, .. } = summary.await;
     assert_eq!((published, unavailable, backoff), (300, 20, 0));
 }
+
+// P7
+#[tokio::test]
+async fn a_server_that_sheds_load_gets_few_requests_too_many() {
+    let workers = Arc::new(Semaphore::new(4));
+    let summary = deliver(100, move |_| match Arc::clone(&workers).try_acquire_owned() {
+        Err(_) => Reply::status(503),
+        Ok(worker) => Reply::status(204).after(async move {
+            tokio::time::sleep(100 * MS).await;
+            drop(worker);
+        }),
+    });
+    let Summary { published, unavailable, backoff, .. } = summary.await;
+    assert_eq!((published, backoff), (100, 0));
+    assert!(unavailable < 50, "{unavailable} refusals");
+}

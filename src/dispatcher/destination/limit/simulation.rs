@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::{Ending, Limit};
 use crate::model::outcome::Outcome;
+use crate::model::reply::Reply;
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -196,7 +197,7 @@ fn a_slower_function_is_not_taken_for_a_queue() {
     let mut system = System::new(1, 50, about(SECOND / 10));
     system.run(10);
     system.work = about(SECOND);
-    system.run(40);
+    system.run(25);
     let figures = system.run(20);
     assert!(figures.rate >= 45.0, "{figures:?}");
 }
@@ -273,7 +274,20 @@ fn hanging_requests_give_up_their_slots_once_another_succeeds() {
 }
 
 #[test]
+fn a_503_to_single_requests_too_does_not_lower_the_limit() {
+    let now = Instant::now();
+    let refuse_last_of = |limit: &mut Limit, count: u32| {
+        (1..=count).for_each(|nth| limit.request_starts(now + nth * MS));
+        let is_overload = limit.request_ends(now + count * MS, Ending::Refused, now + count * MS);
+        (1..count).for_each(|nth| _ = limit.request_ends(now + nth * MS, Ending::Other, now + count * MS));
+        (is_overload, limit.slots(now))
+    };
+    let mut limit = Limit::new(MAX, TIMEOUT, now, Duration::ZERO);
+    assert_eq!([4, 1, 3].map(|count| refuse_last_of(&mut limit, count)), [(true, 3), (false, 3), (false, 3)]);
+}
+
+#[test]
 fn a_batch_that_ends_with_a_failure_is_measured_too() {
     let outcomes = [Outcome::published(), Outcome::Backoff { error: String::new() }, Outcome::Untried];
-    assert_eq!(Ending::of(&outcomes), Ending::Applied(2));
+    assert_eq!(Ending::of(&outcomes, &[Reply::None; 3]), Ending::Applied(2));
 }
