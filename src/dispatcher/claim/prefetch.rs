@@ -15,7 +15,7 @@ use crate::message::Message;
 use crate::model::config::DispatcherConfig;
 
 /// Work for this long is claimed ahead. Half of it covers a batch, and the time to finalize and claim.
-const PREFETCH: Duration = Duration::from_millis(500);
+const MAX_PREFETCH: Duration = Duration::from_millis(500);
 
 /// A claim gives a lane messages for this long.
 const RUN: Duration = Duration::from_millis(600);
@@ -64,14 +64,16 @@ impl Limiter {
             full: TypeSet::default(),
             untried_first: TypeSet::default(),
         };
+        // Each message of a lane may wait this long for a slot, so a short lease would allow no runs.
+        let prefetch = MAX_PREFETCH.min(config.start_within() / 10);
         for limited in &mut self.each {
             let Some(Demand { slots, latency, prefers_untried }) = limited.target.demand(Instant::now()) else {
                 continue;
             };
             let latency = latency.unwrap_or(RUN).max(Duration::from_millis(1));
-            let ahead = slots * PREFETCH.div_duration_f64(latency) as usize;
+            let ahead = slots * prefetch.div_duration_f64(latency) as usize;
             let free = (slots + ahead).saturating_sub(Arc::strong_count(&limited.lanes) - 1);
-            let within_lease = (config.start_within() / 2).div_duration_f64(latency + PREFETCH);
+            let within_lease = (config.start_within() / 2).div_duration_f64(latency + prefetch);
             let run_length = RUN.div_duration_f64(latency).min(within_lease) as u32;
             limited.max_extended_lanes = if run_length < 2 { 0 } else { slots };
             // A small claim costs nearly as much as a large one.
