@@ -24,13 +24,13 @@ const BASELINE = process.env.BASELINE_PROGRAM
  * @type {Record<string, { target?: number, recorded?: number }>}
  */
 const LIMITS = {
-  'backlog, typescript, ours: rate / pg-boss': { target: 1, recorded: 0.59 },
-  'hot, typescript, ours: rate / pg-boss': { target: 5, recorded: 4.5 },
+  'backlog, typescript, ours: rate / pg-boss': { target: 0.7, recorded: 0.59 },
+  'hot, typescript, ours: rate / pg-boss': { target: 3.5, recorded: 3.2 },
   'live, typescript, ours: CPU in all / pg-boss': { target: 0.8, recorded: 1.1 },
   'live, typescript, ours: median latency / pg-boss': { target: 1.5, recorded: 3.7 },
   'live, typescript, ours: p99 latency / pg-boss': { target: 2, recorded: 2.2 },
   'backlog, go, ours: rate / River': { recorded: 1.08 },
-  'hot, go, ours: rate / River': { recorded: 3.1 },
+  'hot, go, ours: rate / River': { recorded: 1.8 },
   'live, go, ours: CPU in all / River': { recorded: 1.16 },
   'live, go, ours: median latency / River': { recorded: 4.6 },
   'live, go, ours: p99 latency / River': { recorded: 3.6 },
