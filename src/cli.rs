@@ -1,7 +1,7 @@
 //! The program `outbox`.
 //!
-//! `args` parses the command line, and `commands` has a module per subcommand. They use `resolve`,
-//! `options`, `failure` and `output`. `system` runs them for the services of `outbox.toml`.
+//! `args` parses the command line, and `config` reads it and `outbox.toml` into a `system`. `commands`
+//! has a module per subcommand. They use `resolve`, `options`, `failure` and `output`.
 //! Results go to standard output, everything else to standard error.
 
 use std::process::ExitCode;
@@ -13,6 +13,7 @@ use self::output::Output;
 
 pub(crate) mod args;
 mod commands;
+pub(crate) mod config;
 mod execute;
 mod failure;
 mod help;
@@ -22,7 +23,7 @@ mod output;
 mod progress;
 mod resolve;
 mod signals;
-pub(crate) mod system;
+mod system;
 #[cfg(feature = "opentelemetry")]
 mod traces;
 
@@ -49,10 +50,8 @@ fn start(cli: Cli, matches: &ArgMatches, output: Output) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     let result = runtime.block_on(async {
         signals::end_process_1()?;
-        match system::path(&cli, matches) {
-            Some(path) => Box::pin(system::execute(&path, cli, matches)).await,
-            None => Box::pin(execute::execute(cli, output)).await,
-        }
+        let system = config::system(&cli, matches)?;
+        Box::pin(execute::execute(cli.command, &system, output)).await
     });
     // Do not wait for tasks that outlived the dispatcher's grace period.
     runtime.shutdown_background();

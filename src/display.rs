@@ -5,4 +5,5 @@ pub(crate) mod gaps;
 pub(crate) mod inbox;
 pub(crate) mod resend;
 pub(crate) mod sentence;
+pub(crate) mod suggestion;
 pub(crate) mod text;

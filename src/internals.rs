@@ -188,5 +188,5 @@ pub fn kafka_error_class(code: rdkafka::error::RDKafkaErrorCode) -> &'static str
 #[cfg(feature = "cli")]
 #[must_use]
 pub fn system_schema() -> serde_json::Value {
-    crate::cli::system::keys::json_schema()
+    crate::cli::config::keys::json_schema()
 }

@@ -6,6 +6,8 @@ pub(crate) mod cause;
 pub mod check;
 pub mod config;
 pub mod fingerprint;
+#[cfg(feature = "cli")]
+pub(crate) mod locator;
 pub(crate) mod moment;
 pub mod outcome;
 pub(crate) mod reply;

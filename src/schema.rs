@@ -28,6 +28,8 @@ pub(crate) use install::installation;
 pub(crate) use install::{
     check_schema, install_guard, install_roles, migrate, migrate_consumer, migrate_inbox, require_apply,
 };
+#[cfg(feature = "cli")]
+pub(crate) use script::{Membership, grant_memberships};
 pub(crate) use source::{check_identity, set_source, source};
 
 pub use install::{create_consumer, guard_inserts};

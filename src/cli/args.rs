@@ -73,7 +73,7 @@ pub(crate) struct Global {
     /// File that describes the services [default: outbox.toml, with --service or if no database is given]
     #[arg(long, global = true, env = "OUTBOX_CONFIG", hide_env_values = true, value_name = "PATH")]
     pub(crate) config: Option<PathBuf>,
-    /// The service of outbox.toml to work on
+    /// The service of outbox.toml to work on, or one of its outboxes and inboxes as SERVICE.SCHEMA
     #[arg(long, global = true, env = "OUTBOX_SERVICE", hide_env_values = true, value_name = "NAME")]
     pub(crate) service: Option<String>,
     /// Where the database is.

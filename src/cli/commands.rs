@@ -28,6 +28,7 @@ pub(super) mod resend;
 pub(super) mod restore;
 pub(super) mod retry;
 pub(super) mod run;
+pub(super) mod service;
 pub(super) mod show;
 pub(super) mod skip;
 pub(super) mod source;

@@ -1,49 +1,78 @@
-//! Runs a subcommand on one outbox or inbox.
+//! Runs a subcommand on the parts of the system that it is for.
 
-use super::args::{Cli, Command};
+use super::args::Command;
 use super::commands::{
     acknowledge, adopt, audit, blocked, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves,
-    purge, reconcile, recover, repartition, replace, resend, restore, retry, run, show, skip, source, status, unhold,
-    verify,
+    purge, reconcile, recover, repartition, replace, resend, restore, retry, run, service, show, skip, source, status,
+    unhold, verify,
 };
+use super::options::database::DatabaseArgs;
 use super::output::Output;
+use super::system::{Part, System};
 
-pub(super) async fn execute(cli: Cli, output: Output) -> anyhow::Result<()> {
-    let database = &cli.global.database;
-    match cli.command {
+pub(super) async fn execute(command: Command, system: &System, output: Output) -> anyhow::Result<()> {
+    let on = On { system, output };
+    match command {
+        // These choose their parts themselves.
         #[cfg(feature = "console")]
-        Command::Dev(args) => Box::pin(super::commands::dev::execute(args, None, database, output)).await,
-        Command::Migrate(args) => migrate::execute(args, database, output).await,
-        Command::Adopt(args) => Box::pin(adopt::execute(args, database, output)).await,
-        Command::Check(args) => check::execute(args, database, output).await,
-        Command::Run(args) => Box::pin(run::execute(args.job(None, database), output)).await,
-        Command::Receive(args) => Box::pin(run::execute(args.job(database)?, output)).await,
-        Command::Enqueue(args) => enqueue::execute(args, database, output).await,
-        Command::Status => status::execute(database, output).await,
+        Command::Dev(args) => Box::pin(super::commands::dev::execute(args, system, output)).await,
         #[cfg(feature = "console")]
-        Command::Console(args) => super::commands::console::execute(args, database, output).await,
-        Command::Blocked(args) => blocked::execute(args, database, output).await,
-        Command::Gates(args) => gates::execute(args, database, output).await,
-        Command::Show(args) => show::execute(args, database, output).await,
-        Command::History(args) => history::execute(args, database, output).await,
-        Command::Retry(args) => retry::execute(args, database, output).await,
-        Command::Replace(args) => replace::execute(args, database, output).await,
-        Command::Skip(args) => skip::execute(args, database, output).await,
-        Command::Hold(args) => hold::execute(args, database, output).await,
-        Command::Unhold(args) => unhold::execute(args, database, output).await,
-        Command::Holds(args) => holds::execute(args, database, output).await,
-        Command::Audit(args) => audit::execute(args, database, output).await,
-        Command::Verify(args) => verify::execute(args, database, output).await,
-        Command::Reconcile(args) => Box::pin(reconcile::execute(args, database, output)).await,
-        Command::Resend(args) => Box::pin(resend::execute(args, database, output)).await,
-        Command::Acknowledge(args) => acknowledge::execute(args, database, output).await,
-        Command::Restore(args) => Box::pin(restore::execute(args, database, output)).await,
-        Command::Move(args) => Box::pin(moves::execute(args, database, output)).await,
-        Command::Repartition(args) => repartition::execute(args, database, output).await,
-        Command::Purge(args) => purge::execute(args, database, output).await,
-        Command::Erase(args) => erase::execute(args, database, output).await,
-        Command::Source(args) => source::execute(args, database, output).await,
-        Command::Recover(args) => recover::execute(args, database, output).await,
-        Command::Consumer(args) => consumer::execute(args, database, output).await,
+        Command::Console(args) => Box::pin(super::commands::console::execute(args, system, output)).await,
+        Command::Migrate(args) => Box::pin(migrate::execute(args, system, output)).await,
+        Command::Check(args) => Box::pin(check::system::execute(args, system, output)).await,
+        Command::Run(_) | Command::Receive(_) if system.has_file => Box::pin(service::execute(system, output)).await,
+        Command::Run(args) => Box::pin(run::execute(args.job(None, &system.database), output)).await,
+        Command::Receive(args) => Box::pin(run::execute(args.job(&system.database)?, output)).await,
+        Command::Show(args) => Box::pin(show::execute(args, system, output)).await,
+        Command::History(args) => Box::pin(history::execute(args, system, output)).await,
+        Command::Hold(args) => Box::pin(hold::execute(args, system, output)).await,
+        Command::Unhold(args) => Box::pin(unhold::execute(args, system, output)).await,
+        Command::Reconcile(args) => Box::pin(reconcile::execute(args, system, output)).await,
+        Command::Resend(args) => Box::pin(resend::execute(args, system, output)).await,
+        Command::Restore(args) => Box::pin(restore::execute(args, system, output)).await,
+
+        // These only read, so they cover every selected part.
+        Command::Status => system.each(on.all(&()), output, async |(), it, out| status::execute(it, out).await).await,
+        Command::Blocked(args) => system.each(on.all(&args), output, blocked::execute).await,
+        Command::Gates(args) => system.each(on.all(&args), output, gates::execute).await,
+        Command::Holds(args) => system.each(on.all(&args), output, holds::execute).await,
+        Command::Audit(args) => system.one_or_each(on.all(&args), output, audit::execute).await,
+        Command::Verify(args) => system.one_or_each(on.all(&args), output, verify::execute).await,
+
+        // These change one part, and do not guess which.
+        Command::Adopt(args) => on.one(args, adopt::execute).await,
+        Command::Enqueue(args) => on.one(args, enqueue::execute).await,
+        Command::Retry(args) => on.one(args, retry::execute).await,
+        Command::Replace(args) => on.one(args, replace::execute).await,
+        Command::Skip(args) => on.one(args, skip::execute).await,
+        Command::Acknowledge(args) => on.one(args, acknowledge::execute).await,
+        Command::Move(args) => on.one(args, moves::execute).await,
+        Command::Repartition(args) => on.one(args, repartition::execute).await,
+        Command::Purge(args) => on.one(args, purge::execute).await,
+        Command::Erase(args) => on.one(args, erase::execute).await,
+        Command::Source(args) => on.one(args, source::execute).await,
+        Command::Recover(args) => on.one(args, recover::execute).await,
+        Command::Consumer(args) => on.one(args, consumer::execute).await,
+    }
+}
+
+/// Where a command that knows only one database runs.
+struct On<'s> {
+    system: &'s System,
+    output: Output,
+}
+
+impl On<'_> {
+    fn all<T: Clone>(&self, args: &T) -> Vec<(&Part, T)> {
+        self.system.selected().into_iter().map(|part| (part, args.clone())).collect()
+    }
+
+    async fn one<T>(
+        &self,
+        args: T,
+        command: impl AsyncFn(T, &DatabaseArgs, Output) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let part = self.system.one_part()?;
+        Box::pin(self.system.on(part, command(args, &part.database, self.output))).await
     }
 }

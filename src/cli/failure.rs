@@ -8,8 +8,8 @@ use clap::ValueEnum as _;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::output::{self, LogFormat};
-use crate::display;
 use crate::display::sentence::{safe, sentence};
+use crate::display::suggestion;
 use crate::model::config::ConfigError;
 use crate::store::StoreError;
 use crate::telemetry::scope;
@@ -99,7 +99,7 @@ fn wanted_format(arguments: &[String], variable: &str) -> LogFormat {
 }
 
 fn print(sentence: &str, format: LogFormat) {
-    let sentence = display::inbox::with_schema(safe(sentence));
+    let sentence = suggestion::completed(safe(sentence));
     let sentence = scope::current().map(|name| format!("{name}: ")).unwrap_or_default() + &sentence;
     let line = match format {
         LogFormat::Json => serde_json::json!({ "error": sentence }).to_string(),

@@ -15,5 +15,6 @@ mod rds_iam;
 pub(super) mod routing;
 mod settings;
 pub(super) mod target;
+pub(super) mod transports;
 mod url_file;
 pub(super) mod webhook;

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::ValueEnum;
 use serde::Serialize;
 
-use crate::display::inbox;
+use crate::display::suggestion;
 use crate::telemetry::scope;
 
 /// How a result is written.
@@ -38,9 +38,14 @@ impl Output {
         self.json
     }
 
+    /// Separates the results of a system's parts. JSON has no headings.
+    pub(crate) fn heading(self, text: &str) -> anyhow::Result<()> {
+        if self.json { Ok(()) } else { self.write_verbatim(&(), || format!("\n== {text}")) }
+    }
+
     /// Writes the document as JSON, or else the text.
     pub(crate) fn write(self, document: &impl Serialize, text: impl FnOnce() -> String) -> anyhow::Result<()> {
-        self.write_verbatim(document, || inbox::with_schema(text()))
+        self.write_verbatim(document, || suggestion::completed(text()))
     }
 
     /// Like [`write`](Self::write). A warning replaces the text, and is added to the document as `warnings`.

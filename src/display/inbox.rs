@@ -1,10 +1,10 @@
 //! What output gains on an inbox: the producer's ids, and `--schema` in suggested commands.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 
 use serde::Serialize;
 
+use super::suggestion;
 use super::text::one_line;
 use crate::inbox::Receipt;
 use crate::message::MessageId;
@@ -14,9 +14,6 @@ use crate::{inbox, inspect};
 
 pub(crate) type Receipts = BTreeMap<MessageId, Receipt>;
 
-/// The start of a command for this process's inbox. Without `--schema`, it would act on the outbox.
-static COMMAND: OnceLock<String> = OnceLock::new();
-
 /// Returns whether the store is an inbox. If so, suggested commands name its schema from now on.
 pub(crate) async fn detect(store: &Store) -> Result<bool, StoreError> {
     let is_inbox = inbox::is_inbox(store).await?;
@@ -24,27 +21,9 @@ pub(crate) async fn detect(store: &Store) -> Result<bool, StoreError> {
         && scope::current().is_none()
         && let Some(schema) = inspect::surroundings(store).await?.schema
     {
-        let is_plain = schema.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        let word = if is_plain { schema } else { one_line(&format!("'{}'", schema.replace('\'', r"'\''"))) };
-        COMMAND.get_or_init(|| format!("`outbox --schema={word} "));
+        suggestion::repeat_schema(&schema);
     }
     Ok(is_inbox)
-}
-
-pub(crate) fn with_schema(text: String) -> String {
-    if let Some((service, schema)) = scope::current().as_deref().and_then(|name| name.split_once('.')) {
-        let selected = |part: &str| match part.strip_prefix("outbox ") {
-            // One that names a schema is about another outbox or inbox.
-            Some(rest) if !rest.contains("--schema") => format!("outbox --service={service} --schema={schema} {rest}"),
-            _ => part.to_owned(),
-        };
-        let mut parts = text.split('`');
-        return parts.next().map(str::to_owned).into_iter().chain(parts.map(selected)).collect::<Vec<_>>().join("`");
-    }
-    match COMMAND.get() {
-        Some(command) => text.replace("`outbox ", command),
-        None => text,
-    }
 }
 
 /// In the form that commands accept.

@@ -4,9 +4,9 @@ use anyhow::bail;
 
 use super::values::{bare, message_id};
 use crate::display::inbox::identity;
-use crate::inbox;
 use crate::message::MessageId;
-use crate::store::Store;
+use crate::store::{Store, StoreError};
+use crate::{inbox, inspect};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MessageRef {
@@ -32,11 +32,7 @@ impl MessageRef {
 
     /// Every row that a search for this text could mean. In an inbox, any text can be a producer's id.
     #[cfg(feature = "console")]
-    pub(crate) async fn search(
-        text: &str,
-        store: &Store,
-        is_inbox: bool,
-    ) -> Result<Vec<MessageId>, crate::store::StoreError> {
+    pub(crate) async fn search(text: &str, store: &Store, is_inbox: bool) -> Result<Vec<MessageId>, StoreError> {
         let (row, source, id) = match Self::parse(text) {
             Ok(Self::Row(id)) => return Ok(vec![id]),
             Ok(Self::Number(id)) => (Some(id), None, bare(text).trim_start_matches(['#', '\'']).to_owned()),
@@ -45,6 +41,14 @@ impl MessageRef {
         };
         let received = if is_inbox { inbox::find_received(store, source.as_deref(), &id).await? } else { Vec::new() };
         Ok(row.into_iter().chain(received.iter().map(|receipt| receipt.message_id)).collect())
+    }
+
+    /// Whether this outbox or inbox has the message. A number counts as a row id.
+    pub(crate) async fn is_in(&self, store: &Store) -> Result<bool, StoreError> {
+        match self {
+            Self::Number(id) | Self::Row(id) => Ok(inspect::show(store, *id).await?.is_some()),
+            Self::Producer { source, id } => Ok(!inbox::find_received(store, source.as_deref(), id).await?.is_empty()),
+        }
     }
 
     /// The row id. Fails if more than one message could be meant.

@@ -88,8 +88,8 @@ impl Sides {
 fn ensure_taken(wanted: &BTreeSet<String>, subscription: &Subscription) -> Result<(), ReconcileError> {
     if let Some(other) = wanted.iter().find(|name| !subscription.takes(name)) {
         return Err(Mismatch(format!(
-            "the inbox does not take the event type {other:?}: leave it out, or add it with `outbox migrate --inbox \
-             --event-type`"
+            "the inbox does not take the event type {other:?}: leave it out, or add it to the inbox's \
+             `event-type` list"
         )));
     }
     Ok(())

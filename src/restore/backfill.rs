@@ -157,8 +157,10 @@ impl Backfill {
         if let (None, Some(problem)) = (resend.finished_at, problems.first()) {
             return Err(at(subject)(format!(
                 "message {} could not be stored ({}), and its aggregate may stay held: fix the cause and repeat the \
-                 command, or run `outbox resend cancel {id} --reason TEXT` at the producer",
-                problem.id, problem.cause
+                 command, or run {}",
+                problem.id,
+                problem.cause,
+                self.link.producer_locator.command(&format!("resend cancel {id} --reason TEXT"))
             )));
         }
         self.report.resent += resend.resent as u64;

@@ -5,14 +5,16 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use super::backfill::Backfill;
 use super::link::{Comparison, Link};
 use super::report::{Decision, Topic, listed};
+use crate::model::locator::option;
 use crate::reconcile::{Reason, Totals};
 
 /// The remedy for messages that only the consumer has.
 fn lost(link: &Link) -> String {
     format!(
-        "list them with `outbox reconcile`. For each, restore its change at the producer without enqueueing it \
+        "list them with {}. For each, restore its change at the producer without enqueueing it \
          again, or reverse its effect at the consumer. Once all are settled, add `since=` to `{}`, with a time \
          after the last one was received",
+        link.producer_locator.reconcile(&link.consumer_locator, " --older-than=0s"),
         link.option
     )
 }
@@ -57,24 +59,20 @@ pub(super) fn of_plan(backfill: &Backfill) -> Vec<Decision> {
 pub(super) fn of_inbox(backfill: &Backfill) -> Vec<Decision> {
     let Comparison { survey, totals } = &backfill.comparison;
     let missing = if backfill.report.is_blocked { 0 } else { survey.counts().missing };
+    let unsent = format!(
+        "attempted by the producer, but not recorded as sent, so they can still be lost as duplicates: repeat this \
+         command once they are sent. {} shows what stops them",
+        backfill.link.producer_locator.command("status")
+    );
     let open = counted([
         (Topic::Missing, missing, "sent, and still not in the inbox: repeat this command"),
-        (
-            Topic::Unsent,
-            survey.unsent(),
-            "attempted by the producer, but not recorded as sent, so they can still be lost as duplicates: repeat \
-             this command once they are sent. `outbox status` at the producer shows what stops them",
-        ),
+        (Topic::Unsent, survey.unsent(), &unsent),
     ]);
     let lost = lost(&backfill.link);
     let unknown = format!("in the inbox, but the producer has lost them too, or a copy of it sent them: {lost}");
     about(
         &backfill.link,
-        open.chain(stuck(totals, Some(&backfill.report.inbox))).chain(counted([(
-            Topic::Unknown,
-            totals.unknown,
-            &*unknown,
-        )])),
+        open.chain(stuck(totals, &backfill.link)).chain(counted([(Topic::Unknown, totals.unknown, &*unknown)])),
     )
 }
 
@@ -104,7 +102,8 @@ pub(super) fn unprotected(link: &Link) -> String {
 
 /// `is_catching_up`: the restored database has messages that are still to be handled or sent.
 pub(super) fn of_consumer(link: &Link, comparison: &Comparison, is_catching_up: bool) -> Vec<Decision> {
-    let (Comparison { survey, totals }, lost) = (comparison, lost(link));
+    let Comparison { survey, totals } = comparison;
+    let lost = lost(link);
     let missing = "sent, but not received yet: repeat this command once the consumer has emptied its queue. If they \
                    stay, resend them as docs/operations/repairing.md describes";
     let (kind, unknown) = if is_catching_up || survey.counts().missing > 0 {
@@ -121,25 +120,23 @@ pub(super) fn of_consumer(link: &Link, comparison: &Comparison, is_catching_up: 
         (Topic::Unknown, text)
     };
     let open = counted([(Topic::Missing, survey.counts().missing, missing), (kind, totals.unknown, &unknown)]);
-    [of_consumer_selection(link, comparison), about(link, open.chain(stuck(totals, None)))].concat()
+    [of_consumer_selection(link, comparison), about(link, open.chain(stuck(totals, link)))].concat()
 }
 
-/// Messages that wait for an operator. `schema` is that of a restored inbox, or `None` for a consumer.
-fn stuck(totals: &Totals, schema: Option<&str>) -> impl Iterator<Item = (Topic, String)> + use<> {
-    let [list, verify] = ["gates", "verify"].map(|command| match schema {
-        Some(schema) => format!("`outbox {command} --schema {schema}`"),
-        None => format!("`outbox {command}` in the consumer's inbox"),
-    });
-    let list = if schema.is_some() { list } else { format!("{list}, or without one, `outbox consumer late`") };
-    let late = format!(
-        "stored as gates behind a later message: list them with {list}. `retry` admits one, and \
-         `skip` dismisses it; for many, add --include-blocked"
-    );
+/// Messages that wait for an operator at the consumer.
+fn stuck(totals: &Totals, link: &Link) -> impl Iterator<Item = (Topic, String)> + use<> {
+    let consumer = &link.consumer_locator;
+    let list = consumer.command(if link.has_inbox { "gates" } else { "consumer late" });
+    let list = format!("{list} lists each once those ahead of it are handled, and says what to check");
+    let late = format!("stored as gates behind a later message: {list}");
     let gated = format!(
-        "stored as gates: list them with {list}. A ChangedReplay differs from what the same cause enqueued before \
-         the restore: decide which version stands, as docs/guides/chains.md describes"
+        "stored as gates: {list}. A ChangedReplay differs from what the same cause enqueued before the restore, \
+         so applying it can book the same thing twice"
     );
-    let unapplied = format!("done, but the handler's response and its record disagree: run {verify} for the remedy");
+    let unapplied = format!(
+        "done, but the handler's response and its record disagree: run {} for the remedy",
+        consumer.command("verify")
+    );
     let kinds = [
         (Topic::Late, totals.late, late),
         (Topic::Gated, totals.gated, gated),
@@ -149,8 +146,8 @@ fn stuck(totals: &Totals, schema: Option<&str>) -> impl Iterator<Item = (Topic, 
 }
 
 pub(super) fn held(backfill: &Backfill, destination: &str) -> Decision {
-    let text =
-        format!("the inbox is ready for new messages: run `outbox unhold --queue {destination}` at the producer");
+    let unhold = backfill.link.producer_locator.command(&format!("unhold {}", option("queue", destination)));
+    let text = format!("the inbox is ready for new messages: run {unhold}");
     Decision::new(Topic::Held, &backfill.link.subject, text)
 }
 

@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::error::{RestoreError, at};
 use super::request::Filter;
 use super::survey::Survey;
+use crate::model::locator::Locator;
 use crate::reconcile::{Observation, ReconcileError, Reconciliation, Scope, Totals};
 use crate::store::Store;
 
@@ -24,6 +25,11 @@ pub(super) struct Link {
     pub(super) local: usize,
     pub(super) producer: Store,
     pub(super) consumer: Store,
+    /// How suggested commands name the two sides.
+    pub(super) producer_locator: Locator,
+    pub(super) consumer_locator: Locator,
+    /// If not, the consumer only has a deduplication record.
+    pub(super) has_inbox: bool,
     pub(super) source: String,
     pub(super) marks_name: Option<String>,
     pub(super) filter: Filter,

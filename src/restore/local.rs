@@ -3,6 +3,7 @@
 use super::error::{RestoreError, at};
 use super::report::{Decision, Kind, SchemaReport, Topic};
 use super::request::{Mandate, Request};
+use crate::model::locator::Locator;
 use crate::schema::SchemaError;
 use crate::schema::source::NewSource;
 use crate::store::{Login, Store, StoreError, failed};
@@ -17,6 +18,7 @@ pub(super) struct Local {
     /// Such as `inbox billing`.
     pub(super) subject: String,
     pub(super) login: Login,
+    pub(super) locator: Locator,
     pub(super) store: Store,
     pub(super) report: SchemaReport,
     /// Empty for an outbox.
@@ -76,7 +78,7 @@ pub(super) async fn find(request: &Request) -> Result<(Vec<Local>, Vec<Decision>
                         stopped, and backfill it as docs/operations/restoring.md describes";
             decisions.push(Decision::new(Topic::NoInbox, &format!("schema {}", schema.name), text.to_owned()));
         } else {
-            locals.push(Local::open(&request.database, schema).await?);
+            locals.push(Local::open(request, schema).await?);
         }
     }
     if locals.is_empty() && decisions.is_empty() {
@@ -87,7 +89,7 @@ pub(super) async fn find(request: &Request) -> Result<(Vec<Local>, Vec<Decision>
 }
 
 impl Local {
-    async fn open(database: &Login, Schema { name, kind, is_usable }: Schema) -> Result<Self, RestoreError> {
+    async fn open(request: &Request, Schema { name, kind, is_usable }: Schema) -> Result<Self, RestoreError> {
         let is_inbox = kind == Kind::Inbox;
         let subject = format!("{} {name}", if is_inbox { "inbox" } else { "outbox" });
         let roles = if is_inbox { "operator and receiver roles" } else { "operator role" };
@@ -100,13 +102,15 @@ impl Local {
         if !is_usable {
             return Err(denied());
         }
-        let login = database.clone().in_schema(&name);
+        let login = request.database.clone().in_schema(&name);
+        let locator = request.locator.in_schema(&name);
         let store = Store::log_in_by(login.clone(), 1).await.map_err(at(&subject))?;
         match schema::check_schema(&store).await {
             Err(SchemaError::Older { found, known }) => {
                 return Err(at(&subject)(format!(
-                    "the backup has schema version {found}, and this program needs {known}: run `outbox migrate \
-                     --schema {name}` before any handler runs, or consumers cannot recognize its replays"
+                    "the backup has schema version {found}, and this program needs {known}: run {} before any \
+                     handler runs, or consumers cannot recognize its replays",
+                    locator.command("migrate")
                 )));
             }
             checked => checked.map_err(at(&subject))?,
@@ -125,7 +129,15 @@ impl Local {
             is_backfilled: None,
         };
         let senders = if is_inbox { senders(&store).await.map_err(at(&subject))? } else { Vec::new() };
-        Ok(Self { subject, login, store, report, senders, lacks_owner: has_moved && !privileges.may_keep_source })
+        Ok(Self {
+            subject,
+            login,
+            locator,
+            store,
+            report,
+            senders,
+            lacks_owner: has_moved && !privileges.may_keep_source,
+        })
     }
 
     pub(super) fn is_inbox(&self) -> bool {
@@ -161,15 +173,13 @@ impl Local {
         let ids = ids.map(|check| Decision::new(Topic::Ids, &self.subject, check.finding));
         let source = self.lacks_owner.then(|| {
             let text = format!(
-                "only the owner of its tables may confirm its source: as that role, run `outbox source --keep \
-                 --schema {} --reason TEXT`",
-                self.report.schema
+                "only the owner of its tables may confirm its source: as that role, run {}",
+                self.locator.command("source --keep --reason TEXT")
             );
             Decision::new(Topic::Source, &self.subject, text)
         });
         let gaps = inbox::gaps::gaps(&self.store).await.map_err(at(&self.subject))?.into_iter().map(|gap| {
-            let schema = &self.report.schema;
-            let text = format!("records may have left {} unread: see `outbox status --schema {schema}`", gap.source);
+            let text = format!("records may have left {} unread: see {}", gap.source, self.locator.command("status"));
             Decision::new(Topic::Gap, &self.subject, text)
         });
         Ok(ids.into_iter().chain(source).chain(gaps).collect())

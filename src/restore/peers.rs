@@ -7,6 +7,7 @@ use super::link::Link;
 use super::local::{self, Local};
 use super::report::{Decision, Kind, Topic, listed};
 use super::request::{Filter, Peer, Request};
+use crate::model::locator::Locator;
 use crate::schema::SchemaError;
 use crate::store::{Login, Store};
 use crate::{inbox, inspect, schema, transport};
@@ -62,6 +63,7 @@ fn own(outbox: &Local) -> Peer {
     Peer {
         name: outbox.subject.clone(),
         login: outbox.login.clone(),
+        locator: outbox.locator.clone(),
         has_schema: true,
         local_schema: None,
         source: None,
@@ -81,6 +83,9 @@ fn inbound(peer: &Peer, (store, source): (&Store, &str), locals: &[Local], index
         local: index,
         producer: store.clone(),
         consumer: inbox.store.clone(),
+        producer_locator: peer.locator.clone(),
+        consumer_locator: inbox.locator.clone(),
+        has_inbox: true,
         source: source.to_owned(),
         marks_name: None,
         filter: peer.filter.clone(),
@@ -144,6 +149,9 @@ pub(super) async fn consumers(request: &Request, locals: &[Local]) -> Result<Vec
         let store = open_consumer(peer, &subject).await?;
         let schema = inspect::surroundings(&store).await.map_err(at(&subject))?.schema;
         links.push(Link {
+            producer_locator: outbox.locator.clone(),
+            consumer_locator: Locator { schema: schema.clone(), ..peer.locator.clone() },
+            has_inbox: inbox::is_inbox(&store).await.map_err(at(&subject))?,
             subject,
             peer: peer.name.clone(),
             option: format!("--consumer {}", peer.name),
@@ -162,18 +170,21 @@ pub(super) async fn consumers(request: &Request, locals: &[Local]) -> Result<Vec
 /// Without a schema, it takes the only inbox or record that the database has.
 async fn open_consumer(peer: &Peer, subject: &str) -> Result<Store, RestoreError> {
     let mut store = connect(peer, None, subject).await?;
+    let mut locator = peer.locator.clone();
     let mut found = local::schemas(&store).await.map_err(at(subject))?;
     found.retain(|schema| schema.kind != Kind::Outbox);
     if let ([only], false) = (&found[..], peer.has_schema) {
         store.close().await;
         store = connect(peer, Some(&only.name), subject).await?;
+        locator = locator.in_schema(&only.name);
     }
     if inbox::is_inbox(&store).await.map_err(at(subject))?
         && let Err(SchemaError::Older { found, known }) = schema::check_schema(&store).await
     {
         return Err(at(subject)(format!(
-            "its inbox has schema version {found}, and this program needs {known}: run `outbox migrate` on it before \
-             the backfill, so that it recognizes replays"
+            "its inbox has schema version {found}, and this program needs {known}: run {} before the \
+             backfill, so that it recognizes replays",
+            locator.command("migrate")
         )));
     }
     Ok(store)
@@ -183,21 +194,23 @@ async fn open_consumer(peer: &Peer, subject: &str) -> Result<Store, RestoreError
 pub(super) fn uncovered<'a>(request: &Request, inbox: &Local, links: impl Iterator<Item = &'a Link>) -> Vec<Decision> {
     let covered: BTreeSet<_> = links.map(|link| &link.source).collect();
     let is_open = |source| !covered.contains(source) && !request.ignored_sources.contains(source);
-    let decisions = inbox.senders.iter().filter(|sender| !sender.has_position && is_open(&sender.source)).map(|sender| {
-        let source = &sender.source;
-        let kind = if sender.is_outbox { Topic::NoProducer } else { Topic::ForeignSource };
-        let remedy = if sender.is_outbox {
-            "name its outbox with --producer (`outbox source` there prints this name). If it has sent nothing since \
+    let decisions =
+        inbox.senders.iter().filter(|sender| !sender.has_position && is_open(&sender.source)).map(|sender| {
+            let source = &sender.source;
+            let kind = if sender.is_outbox { Topic::NoProducer } else { Topic::ForeignSource };
+            let remedy = if sender.is_outbox {
+                "name its outbox with --producer (its `source` command prints this name). If it has sent nothing since \
              the backup"
-        } else if transport::Kind::Kafka.matches(source) {
-            "the backup is from before this inbox stored its positions, so rewind the stopped receivers' group to \
+            } else if transport::Kind::Kafka.matches(source) {
+                "the backup is from before this inbox stored its positions, so rewind the stopped receivers' group to \
              that time with `kafka-consumer-groups.sh --reset-offsets`. After that"
-        } else {
-            "no outbox sent them, so ask their producer to repeat what it has sent since the backup. After that"
-        };
-        let text = format!("messages of source {source} are not backfilled: {remedy}, pass `--ignore-source {source}`");
-        Decision::new(kind, &inbox.subject, text)
-    });
+            } else {
+                "no outbox sent them, so ask their producer to repeat what it has sent since the backup. After that"
+            };
+            let text =
+                format!("messages of source {source} are not backfilled: {remedy}, pass `--ignore-source {source}`");
+            Decision::new(kind, &inbox.subject, text)
+        });
     let mut decisions: Vec<_> = decisions.collect();
     if inbox.senders.is_empty() && covered.is_empty() {
         let schema = &inbox.report.schema;

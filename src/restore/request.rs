@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 
 use chrono::{DateTime, Utc};
 
+use crate::model::locator::Locator;
 use crate::model::moment::Moment;
 use crate::store::Login;
 
@@ -13,6 +14,8 @@ use crate::store::Login;
 pub(crate) struct Request {
     /// Its schema is ignored: a restore affects all.
     pub(crate) database: Login,
+    /// How suggested commands name it.
+    pub(crate) locator: Locator,
     pub(crate) producers: Vec<Peer>,
     pub(crate) consumers: Vec<Peer>,
     /// Only tells whether a purge can have deleted a lost message. It selects nothing.
@@ -27,6 +30,8 @@ pub(crate) struct Request {
 pub(crate) struct Peer {
     pub(crate) name: String,
     pub(crate) login: Login,
+    /// How suggested commands name it.
+    pub(crate) locator: Locator,
     /// Whether the login names a schema. If not, a consumer's is searched for.
     pub(crate) has_schema: bool,
     /// The restored inbox that it feeds, or the restored outbox that feeds it.

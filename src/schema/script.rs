@@ -15,13 +15,32 @@ pub struct Script<'a> {
     allows_another: bool,
     requires_apply: Option<bool>,
     event_types: Option<&'a [String]>,
+    memberships: &'a [Membership],
+}
+
+/// A login, and a role that it is to have.
+#[derive(Clone, Debug, serde::Serialize)]
+#[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the program grants roles to logins"))]
+pub(crate) struct Membership {
+    pub(crate) role: String,
+    pub(crate) login: String,
+}
+
+/// Grants all of these, or none. An error has the statements for an administrator.
+#[cfg(feature = "cli")]
+pub(crate) async fn grant_memberships(
+    store: &crate::store::Store,
+    memberships: &[Membership],
+) -> Result<(), crate::store::StoreError> {
+    let statement = sqlx::AssertSqlSafe(format!("DO {}", verbatim(&grant(memberships))));
+    sqlx::raw_sql(statement).execute(store.pool()).await.map(drop).map_err(crate::store::failed("grant the roles"))
 }
 
 impl<'a> Script<'a> {
     /// Without a schema, the `search_path` of the session that runs the script decides.
     #[must_use]
     pub const fn new(schema: Option<&'a str>, allows_another: bool) -> Self {
-        Self { schema, allows_another, requires_apply: None, event_types: None }
+        Self { schema, allows_another, requires_apply: None, event_types: None, memberships: &[] }
     }
 
     /// Makes [`inbox`](Self::inbox) set whether `outbox_apply` is required. `None` keeps the setting.
@@ -34,6 +53,12 @@ impl<'a> Script<'a> {
     #[cfg(feature = "cli")]
     pub(crate) const fn event_types(self, names: Option<&'a [String]>) -> Self {
         Self { event_types: names, ..self }
+    }
+
+    /// Also grants roles to logins.
+    #[cfg(feature = "cli")]
+    pub(crate) const fn memberships(self, memberships: &'a [Membership]) -> Self {
+        Self { memberships, ..self }
     }
 
     /// Installs or upgrades an outbox.
@@ -72,6 +97,9 @@ impl<'a> Script<'a> {
             steps.push(format!(include_str!("script/create_roles.sql"), roles = names.join(", ")));
             steps.push(execute(&roles::with_prefix(prefix, is_inbox)));
         }
+        if !self.memberships.is_empty() {
+            steps.push(grant(self.memberships));
+        }
         self.frame(defaults::OUTBOX, &steps.join("\n"))
     }
 
@@ -97,6 +125,12 @@ impl<'a> Script<'a> {
 
 fn execute(sql: &str) -> String {
     format!("EXECUTE replace({}, carriage_return, '');\n", verbatim(sql))
+}
+
+fn grant(memberships: &[Membership]) -> String {
+    let roles: Vec<_> = memberships.iter().map(|membership| literal(&membership.role)).collect();
+    let logins: Vec<_> = memberships.iter().map(|membership| literal(&membership.login)).collect();
+    format!(include_str!("script/grant_logins.sql"), roles = roles.join(", "), logins = logins.join(", "))
 }
 
 fn subscribe(event_types: &[String]) -> String {

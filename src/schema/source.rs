@@ -86,11 +86,11 @@ pub(crate) async fn check_identity(store: &Store, configured: Option<&str>) -> C
         (Err(error), _) => return Check::new(CHECK, State::Unknown, error.to_string()),
         (Ok(Identity { source, .. }), Some(configured)) if configured != source => format!(
             "--source {configured} overrides the stored source {source}, so consumers would take a dispatcher without \
-             that option for another outbox: store the name with `outbox source --set`"
+             that option for another outbox: store the name with `outbox source --set NAME --reason TEXT`"
         ),
         (Ok(Identity { source, has_moved: true }), _) => format!(
-            "source {source} was set in another database: run `outbox source --renew` if this is a copy, or \
-             `outbox source --keep` if it replaces the original"
+            "source {source} was set in another database: run `outbox source --renew --reason TEXT` if this is a \
+             copy, or `outbox source --keep --reason TEXT` if it replaces the original"
         ),
         (Ok(_), _) => return Check::ok(CHECK, "the source was set in this database"),
     };

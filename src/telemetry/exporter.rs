@@ -3,9 +3,7 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use metrics::{
-    Counter, Gauge, Histogram, Key, KeyName, Label, Metadata, Recorder, SetRecorderError, SharedString, Unit,
-};
+use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SetRecorderError, SharedString, Unit};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 use metrics_process::Collector;
 
@@ -78,12 +76,12 @@ impl std::fmt::Debug for Exporter {
     }
 }
 
-/// Adds the label `outbox` in a process that has several.
+/// Adds the labels `outbox` and `consumer` in a process that has several.
 struct Scoped(PrometheusRecorder);
 
 fn scoped(key: &Key) -> Cow<'_, Key> {
-    let labelled = |name| Cow::Owned(key.with_extra_labels(vec![Label::new("outbox", name)]));
-    scope::current().map_or(Cow::Borrowed(key), labelled)
+    let labels = scope::labels();
+    if labels.is_empty() { Cow::Borrowed(key) } else { Cow::Owned(key.with_extra_labels(labels)) }
 }
 
 impl Recorder for Scoped {

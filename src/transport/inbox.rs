@@ -22,6 +22,7 @@ use crate::publisher::routes::{Routes, Targets};
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::store::{Login, Store, StoreError, is_refused};
 use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::scope;
 use crate::validation::{MAX_BYTES, preflight};
 
 mod storing;
@@ -159,16 +160,17 @@ impl Inbox {
         if let Err(error) = self.store("", &[]).await {
             return Check::problem("inbox", &classify(name, &error).1);
         }
-        let schema = schema_of(name);
         let warning = match async { has_dispatcher(self.connect().await?).await }.await {
             Ok(true) => return Check::ok("inbox", format!("{name} accepts messages, and has a dispatcher")),
-            Ok(false) => format!(
-                "{name} has no dispatcher, so messages wait there: start `outbox run --schema {schema} --webhook URL` \
-                 on its database, or its service of outbox.toml"
-            ),
+            Ok(false) => {
+                format!(
+                    "{name} has no dispatcher, so messages wait there: start {}",
+                    command(name, "run", "--webhook URL")
+                )
+            }
             Err(_) => format!(
-                "this login cannot see whether {name} has a dispatcher: repeat `outbox migrate --inbox --schema \
-                 {schema} --roles PREFIX` on its database"
+                "this login cannot see whether {name} has a dispatcher: repeat {}",
+                command(name, "migrate", "--inbox --roles PREFIX")
             ),
         };
         Check::new("inbox", State::Warning, warning)
@@ -290,6 +292,16 @@ fn schema_of(inbox: &Destination) -> &str {
     InboxName::parse(inbox.as_str()).map_or("SCHEMA", |name| name.schema)
 }
 
+/// A command to suggest for this inbox. With `outbox.toml`, the name of its service replaces `options`.
+fn command(inbox: &Destination, subcommand: &str, options: &str) -> String {
+    let Some(outbox) = scope::current() else {
+        return format!("`outbox {subcommand} --schema {} {options}` on its database", schema_of(inbox));
+    };
+    let own_service = outbox.split('.').next();
+    let service = InboxName::parse(inbox.as_str()).ok().and_then(|name| name.database).or(own_service);
+    format!("`outbox {subcommand} --service={}`", service.unwrap_or("NAME"))
+}
+
 /// An inbox rejects no content, so every failure is the destination's (P7).
 fn classify(inbox: &Destination, error: &StoreError) -> (Trouble, String) {
     const GRANT: &str = "grant the inbox's role PREFIX_receiver to this login";
@@ -303,9 +315,8 @@ fn classify(inbox: &Destination, error: &StoreError) -> (Trouble, String) {
         Some(UNDEFINED_FUNCTION) => (
             Trouble::Queue,
             format!(
-                "{inbox} does not exist, or is not accessible: correct its name, {GRANT}, or create it with `outbox \
-                 migrate --inbox --schema {}`",
-                schema_of(inbox)
+                "{inbox} does not exist, or is not accessible: correct its name, {GRANT}, or create it with {}",
+                command(inbox, "migrate", "--inbox")
             ),
         ),
         Some(INSUFFICIENT_PRIVILEGE) => (Trouble::Access, format!("{inbox} denied access: {GRANT}")),

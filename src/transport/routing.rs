@@ -10,9 +10,6 @@ use crate::model::check::{Check, State};
 use crate::publisher::{Destination, Routes};
 use crate::store::Store;
 
-/// Shorter than the lease of a resend.
-const RESEND_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// Where the messages of one aggregate type go.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Route {
@@ -98,18 +95,8 @@ impl fmt::Display for Routing {
 }
 
 impl Transports {
-    /// With the settings of a resend, and no further options.
-    pub(crate) const fn new(routing: Routing) -> Self {
-        Self {
-            routing,
-            publish_timeout: RESEND_TIMEOUT,
-            expected_rate: None,
-            sns_safe_attributes: false,
-            inboxes: None,
-            webhooks: None,
-            kafka: None,
-        }
-    }
+    /// Shorter than the lease of a resend.
+    pub(crate) const RESEND_TIMEOUT: Duration = Duration::from_secs(10);
 
     /// Contacts no destination. `store` is the outbox.
     pub(crate) async fn open(&self, source: &str, store: &Store) -> Result<Clients, String> {

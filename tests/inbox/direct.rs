@@ -154,7 +154,7 @@ async fn check_names_what_is_wrong() {
     let (_outbox, inbox) = pair().await;
     for (options, code, finding) in [
         ("--queue-url=inbox:ledger", 0, "inbox:ledger has no dispatcher"),
-        ("--queue-url=inbox:leger", 1, "create it with `outbox migrate --inbox --schema leger`"),
+        ("--queue-url=inbox:leger", 1, "create it with `outbox migrate --schema leger --inbox`"),
         ("--queue-url=inbox:public", 1, "schema public is an outbox"),
         ("--queue-url=inbox:ledger@bank", 1, "BANK_DATABASE_URL is not set"),
         ("--queue-url=inbox:ledger --schema=ledger", 1, "an inbox cannot be sent to"),

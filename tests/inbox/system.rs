@@ -7,6 +7,8 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use crate::fixture::{Inbox, assert_has};
 use crate::outbox::{Outbox, Ran, TempFile};
 
+mod logins;
+
 const FILE: &str = r#"
 listen = "off"
 
@@ -109,10 +111,8 @@ async fn an_ambiguous_command_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_cover_the_whole_system() {
     let system = System::new("").await;
-    for list in ["blocked", "gates", "holds"] {
-        let name = |line| serde_json::from_str::<serde_json::Value>(line).unwrap()["name"].take();
-        let lines = system.ok(&format!("{list} --json")).stdout;
-        assert_eq!(lines.lines().map(name).collect::<Vec<_>>(), ["shop.public", "bank.public", "bank.ledger"]);
+    for list in ["blocked", "gates", "holds", "audit", "verify"] {
+        assert_eq!(names(&system.ok(&format!("{list} --json"))), ["shop.public", "bank.public", "bank.ledger"]);
     }
 }
 
@@ -244,4 +244,116 @@ async fn leftover_variables_hide_nothing() {
     ] {
         assert_has(&system.program().env(name, value).run(&command), shown);
     }
+}
+
+/// The `name` of each line of JSON.
+fn names(ran: &Ran) -> Vec<serde_json::Value> {
+    ran.stdout.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()["name"].take()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn history_covers_the_parts_that_have_the_aggregate() {
+    let system = System::new("").await;
+    system.ok("run --service=shop --drain");
+    assert_eq!(names(&system.ok("history a --json")), ["shop.public", "bank.ledger"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn show_finds_the_part_that_has_the_message() {
+    let system = System::new("").await;
+    system.ok("run --service=shop --drain");
+    for (id, name) in [("1", "shop.public"), ("101", "bank.ledger"), ("shop/1", "bank.ledger")] {
+        assert_eq!(names(&system.ok(&format!("show {id} --json"))), [name]);
+    }
+    assert_has(&system.run("show 7"), "no outbox or inbox has this message");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unreachable_part_is_not_taken_for_empty() {
+    let system = System::new("").await;
+    let ran = system.program().env("BANK_DATABASE_URL", "postgres://127.0.0.1:1/bank").run(&["history", "a"]);
+    assert_has(&ran.stdout, "Placed");
+    assert_has(&ran.stderr, "bank.ledger: ");
+    assert_eq!(ran.code, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_inbox_is_held_at_each_of_its_producers() {
+    let system = System::new("").await;
+    let held = system.ok("hold --queue=inbox:ledger@bank --reason=restore");
+    assert_has(&held, "== shop.public\nqueue inbox:ledger@bank is held");
+    assert_has(&held, "== bank.public\nqueue inbox:ledger is held");
+    system.ok("unhold --queue=inbox:ledger@bank");
+    assert!(!system.ok("holds").stdout.contains("restore"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn holding_an_unknown_inbox_gets_a_warning() {
+    let system = System::new("").await;
+    let ran = system.ok("hold --service=shop --queue=inbox:legder@bank --in-advance --reason=restore");
+    assert_has(&ran.stderr, "the file has no such inbox");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_route_without_traffic_has_no_difference() {
+    let system = System::new("").await;
+    system.ok("run --service=shop --drain");
+    assert_has(&system.ok("reconcile --older-than=0s"), "nothing was sent on this route");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_that_are_all_in_flight_give_no_verdict() {
+    let system = System::new("").await;
+    system.ok("run --service=shop --drain");
+    system.bank.sql("DELETE FROM outbox; DELETE FROM outbox_received").await;
+    assert_eq!(system.run("reconcile --service=shop").code, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bare_roles_option_keeps_the_prefix_of_the_file() {
+    let system = System::new("roles = 'books'").await;
+    assert_has(&system.ok("migrate --service=bank.ledger --roles --print"), "books_handler");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resend_uses_the_source_of_the_file() {
+    let mut system = System::new("").await;
+    system.file = TempFile::new(FILE.replace("route.order", "source = 'store'\nroute.order"));
+    system.ok("run --service=shop --drain");
+    system.ok("resend missing --service=shop --queue-url=inbox:ledger@bank --aggregate=a --reason=test --yes");
+    assert_eq!(system.bank.each("event_type").await, ["Placed", "Paid"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_reconciles_on_its_schedule() {
+    let mut system = System::new("").await;
+    system.ok("run --service=shop --drain");
+    system.bank.sql("DELETE FROM outbox WHERE id = 102; DELETE FROM outbox_received WHERE outbox_id = 2").await;
+    system.file = TempFile::new(format!("reconcile-every = '1h'\nreconcile-older-than = '0s'\n{FILE}"));
+    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_outbox"));
+    command.args(["run", "--service=shop", "--listen=127.0.0.1:0", "--json"]).envs(system.variables());
+    command.stdout(std::process::Stdio::null()).stderr(std::process::Stdio::piped());
+    let mut running = command.kill_on_drop(true).spawn().unwrap();
+    let mut log = BufReader::new(running.stderr.take().unwrap()).lines();
+    let address = loop {
+        let line: serde_json::Value = serde_json::from_str(&log.next_line().await.unwrap().unwrap()).unwrap();
+        if let Some(address) = line["listen"].as_str() {
+            break address.to_owned();
+        }
+    };
+    let _installed_before = rustls::crypto::ring::default_provider().install_default();
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    let missing = r#"outbox_reconcile_differences{kind="missing",outbox="shop.public",consumer="bank.ledger"} 1"#;
+    eventually("the difference is exported", || async {
+        let metrics = client.get(format!("http://{address}/metrics")).send().await.unwrap().text().await.unwrap();
+        metrics.contains(missing)
+    })
+    .await;
+}
+
+#[test]
+fn an_unset_variable_still_links_two_services() {
+    let file = TempFile::new("service.a.outbox.route.order = '${QUEUE}'\nservice.b.inbox.queue-url = '${QUEUE}'");
+    let ran = Outbox::new().run(&["reconcile", "--config", file.path()]);
+    assert_has(&ran, "A_DATABASE_URL is not set");
 }

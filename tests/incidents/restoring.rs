@@ -263,6 +263,6 @@ async fn mistakes_change_nothing() {
     assert!(denied.code == 3 && denied.stderr.contains("lacks its operator and receiver roles"), "{denied:?}");
 
     sql(&chain.billing, "DELETE FROM outbox_migrations WHERE version > 36").await;
-    rejects("--producer orders", 3, "run `outbox migrate --schema public` before").await;
+    rejects("--producer orders", 3, "run `outbox --schema=public migrate` before").await;
     assert_eq!((count(&chain.billing, INBOX).await, count(&chain.billing, "ledger.outbox_audit").await), (2, 0));
 }

@@ -65,7 +65,7 @@ async fn a_gap_is_shown_until_it_is_acknowledged() {
     assert_has(&it.inbox.ok("status"), "partition 0: records expired before they were read, at most 2");
 
     assert_has(&found(&it.ok("--json check RECEIVE"), "gaps"), "warning: records may have left kafka:");
-    assert_has(&it.run("restore --yes --reason=test"), "unread: see `outbox status --schema ledger`");
+    assert_has(&it.run("restore --yes --reason=test"), "unread: see `outbox --schema=ledger status`");
 
     it.ok("acknowledge kafka:TOPIC --schema=ledger --reason=resent");
     assert_has(&it.inbox.ok("audit"), "acknowledge");

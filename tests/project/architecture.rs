@@ -83,7 +83,7 @@ fn every_background_task_is_watched() {
         "src/cli/signals",
         "src/cli/commands/run/listen",
         // A thread for each outbox and inbox, whose result is awaited.
-        "src/cli/system/invocation",
+        "src/cli/commands/service",
         "src/cli/commands/console",
         "src/console",
         // A process, whose end stops `outbox dev`.

@@ -12,7 +12,7 @@ use crate::inspect;
 use crate::inspect::audit::{Answered, AuditFilter};
 
 /// Which audit entries to list.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct AuditArgs {
     /// Only entries for this message
     #[arg(long, value_name = "ID", value_parser = MessageRef::parse, allow_negative_numbers = true)]

@@ -23,7 +23,7 @@ const CAUSE_CHARS: usize = 100;
 const WAITING: &str = "no retry is needed: end the hold in `outbox holds`, or the failure in `outbox status`";
 
 /// Which blocked aggregates to list.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 #[command(mut_arg("fingerprint", |arg| arg.hide(true)))]
 pub(crate) struct BlockedArgs {
     /// Group by cause: the error message without ids, numbers and quoted strings

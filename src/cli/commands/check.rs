@@ -15,6 +15,8 @@ use crate::display::text;
 use crate::input::values::bare;
 use crate::model::check::{Check, State};
 
+pub(crate) mod system;
+
 /// The options of the `run` to check. Roles other than the dispatcher's do not need them.
 #[derive(Args, Debug)]
 pub(crate) struct CheckArgs {

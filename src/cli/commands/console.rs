@@ -18,16 +18,16 @@ use crate::cli::failure::BadUsage;
 use crate::cli::options::by::By;
 use crate::cli::options::connect::Connect;
 use crate::cli::options::database::DatabaseArgs;
-use crate::cli::options::kafka::KafkaArgs;
+use crate::cli::options::transports::TransportArgs;
 use crate::cli::output::Output;
 use crate::cli::signals::stop_token;
+use crate::cli::system::System;
 use crate::console::access::{Policy, Proxy, Token};
 use crate::console::app::App;
 use crate::console::connection::{Connection, Target};
 use crate::console::jobs::Jobs;
 use crate::console::server;
 use crate::input::values::{bare, name};
-use crate::transport::Transports;
 use crate::transport::inbox::{InboxName, Logins};
 use crate::transport::routing::Routing;
 
@@ -44,7 +44,7 @@ pub(crate) struct ConsoleArgs {
     /// An outbox or inbox to show; repeatable. Keys: `schema`; `url-file` or `url-env` for its database
     /// URL; `queue-url` to resend missing messages to an inbox [default: that of the global options]
     #[arg(long, value_name = "NAME[,KEY=VALUE]...", value_parser = Connect::parse)]
-    pub(crate) connect: Vec<Connect>,
+    connect: Vec<Connect>,
     #[command(flatten)]
     by: By,
     /// Accept requests, with their identity headers, only from this address or network; repeatable
@@ -68,7 +68,7 @@ pub(crate) struct ConsoleArgs {
     #[arg(requires = "trusted_proxy")]
     groups_header: HeaderName,
     #[command(flatten)]
-    kafka: KafkaArgs,
+    transports: TransportArgs,
 }
 
 impl ConsoleArgs {
@@ -83,7 +83,8 @@ impl ConsoleArgs {
             if targets.iter().any(|other| other.name == *name) {
                 return Err(BadUsage::new(format!("--connect {name} is given twice: choose another name")).into());
             }
-            let (schema, queue_url) = (connect.get("schema"), connect.get("queue-url"));
+            let schema = connect.get("schema");
+            let queue_url = connect.get("queue-url");
             let inbox = queue_url.and_then(|name| InboxName::parse(name).ok());
             if let Some(inbox) = inbox.filter(|inbox| schema != Some(inbox.schema)) {
                 let remedy = format!("set schema={}, or correct queue-url", inbox.schema);
@@ -93,7 +94,7 @@ impl ConsoleArgs {
             let feed = queue_url.map(|queue_url| {
                 let routing = Routing::for_resend(queue_url).map_err(BadUsage::new)?;
                 let inboxes = inbox.map(|_| Logins::only(queue_url, login.clone(), 1));
-                anyhow::Ok(Transports { inboxes, kafka: self.kafka.cluster_for(&routing)?, ..Transports::new(routing) })
+                self.transports.transports(routing, inboxes)
             });
             let feed = feed.transpose()?;
             targets.push(Target { name: name.clone(), login, feed });
@@ -166,8 +167,16 @@ const STARTUP_WAIT: Duration = Duration::from_secs(2);
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(15);
 
 /// Serves until SIGTERM or SIGINT.
-pub(crate) async fn execute(args: ConsoleArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
-    let (address, targets) = (args.listen, args.targets(database)?);
+pub(crate) async fn execute(mut args: ConsoleArgs, system: &System, output: Output) -> anyhow::Result<()> {
+    if system.has_file {
+        args.connect.extend(system.selected().into_iter().map(|part| {
+            // Straight into the inbox, a resend would overtake what waits at a broker.
+            let feed = (part.is_inbox() && !part.has_receiver()).then(|| part.address());
+            Connect::of_service(&part.service, &part.schema, feed)
+        }));
+    }
+    let address = args.listen;
+    let targets = args.targets(&system.database)?;
     let policy = args.policy()?;
     let listener = TcpListener::bind(address).await.map_err(|error| {
         BadUsage::new(format!("cannot listen on {address} ({error}): choose another address with --listen"))

@@ -19,10 +19,11 @@ use self::report::{Report, Welcome};
 use super::console;
 use crate::cli::failure::BadUsage;
 use crate::cli::options::by::By;
-use crate::cli::options::database::{DatabaseArgs, variable_of};
+use crate::cli::options::database::variable_of;
 use crate::cli::options::webhook::format;
 use crate::cli::output::Output;
 use crate::cli::signals;
+use crate::cli::system::{DEFAULT_INBOX, System};
 use crate::console::access::{Policy, Token};
 use crate::input::values::{Span, bare};
 use crate::store::{Login, StoreError};
@@ -34,7 +35,7 @@ mod binaries;
 mod chaos;
 mod folder;
 mod pipeline;
-pub(crate) mod plan;
+mod plan;
 mod postgres;
 mod report;
 
@@ -62,9 +63,9 @@ pub(crate) struct DevArgs {
     #[arg(long, value_name = "DURATION", value_parser = Span::positive, default_value = "10s")]
     #[arg(allow_hyphen_values = true)]
     publish_timeout: Span,
-    /// Schema of the inbox; the handler calls `SCHEMA.outbox_apply`
-    #[arg(long, value_name = "SCHEMA", default_value = "inbox", value_parser = schema)]
-    inbox: String,
+    /// Schema of the inbox; the handler calls `SCHEMA.outbox_apply` [default: inbox]
+    #[arg(long, value_name = "SCHEMA", value_parser = schema)]
+    inbox: Option<String>,
     /// Loopback address of the console [default: 127.0.0.1:9470, or a free port]
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = loopback)]
     listen: Option<SocketAddr>,
@@ -76,21 +77,31 @@ pub(crate) struct DevArgs {
     postgres_bin: Option<PathBuf>,
 }
 
-/// Runs until SIGTERM or SIGINT. `system` is the plan for `outbox.toml`.
-pub(crate) async fn execute(
-    args: DevArgs,
-    system: Option<Plan>,
-    database: &DatabaseArgs,
-    output: Output,
-) -> anyhow::Result<()> {
+impl DevArgs {
+    fn inbox(&self) -> &str {
+        self.inbox.as_deref().unwrap_or(DEFAULT_INBOX)
+    }
+}
+
+/// Runs until SIGTERM or SIGINT.
+pub(crate) async fn execute(args: DevArgs, system: &System, output: Output) -> anyhow::Result<()> {
+    let database = &system.database;
+    let has_part_options = args.webhook.is_some() || args.inbox.is_some();
+    if system.has_file && (has_part_options || system.selected().len() < system.parts().len()) {
+        let remedy = "remove --service, --schema, --webhook and --inbox";
+        return Err(BadUsage::new(format!("`outbox dev` runs all services of the file: {remedy}")).into());
+    }
     let webhook = args.webhook.as_deref().map(|url| WebhookConfig::new(bare(url))).transpose();
     let webhook = webhook.map_err(|error| BadUsage::new(error.to_string()))?;
     if args.publish_timeout.0 > Duration::from_mins(30) {
         return Err(BadUsage::new("--publish-timeout is too long: choose up to 30m").into());
     }
-    let given_url = if system.is_some() { None } else { database.optional_url()? };
-    let mut plan =
-        system.unwrap_or_else(|| Plan::single(&args.inbox, webhook.map(|it| it.with_format(args.webhook_format))));
+    let given_url = if system.has_file { None } else { database.optional_url()? };
+    let mut plan = if system.has_file {
+        Plan::of_system(system)?
+    } else {
+        Plan::single(args.inbox(), webhook.map(|it| it.with_format(args.webhook_format)))
+    };
     if plan.services.is_empty() && Path::new("outbox.toml").exists() {
         plan.warnings
             .push("outbox.toml is not used, since a database is given: unset DATABASE_URL to run it".to_owned());
@@ -170,7 +181,7 @@ async fn run(
     }
     let announced = CancellationToken::new();
     let announce = |link: &str, _| {
-        report.welcome(&Welcome { inbox_schema: args.inbox.clone(), console_url: link.to_owned(), ..welcome })?;
+        report.welcome(&Welcome { inbox_schema: args.inbox().to_owned(), console_url: link.to_owned(), ..welcome })?;
         for warning in &warnings {
             report.warning(warning);
         }

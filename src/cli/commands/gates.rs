@@ -22,7 +22,7 @@ use crate::{inbox, registry};
 const ERROR_CHARS: usize = 80;
 
 /// Which gates to list.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 #[command(mut_arg("cause", |arg| arg.hide(true)))]
 pub(crate) struct GatesArgs {
     /// Group by fingerprint: the error message without ids, numbers and quoted strings

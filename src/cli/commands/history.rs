@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
+use crate::cli::system::System;
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
 use crate::display::text::{self, one_line, precise_time};
 use crate::inbox::effects::Effect;
@@ -19,10 +20,11 @@ use crate::message::{MessageId, Status};
 use crate::model::moment::Moment;
 use crate::model::target::HoldKind;
 use crate::resend::records::Resent;
-use crate::{display, inbox, inspect, registry, resend};
+use crate::store::Store;
+use crate::{display, inbox, inspect, operator, registry, resend};
 
 /// Which messages to list.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct HistoryArgs {
     /// The aggregate id, for example order-42
     #[arg(value_parser = Name::parse)]
@@ -56,8 +58,23 @@ struct Document<'a> {
     passed_over: (),
 }
 
-/// Prints a page of it.
-pub(crate) async fn execute(args: HistoryArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+/// Prints a page of the history. Of several selected parts, those without the aggregate are left out.
+pub(crate) async fn execute(args: HistoryArgs, system: &System, output: Output) -> anyhow::Result<()> {
+    let mut parts = system.selected();
+    if parts.len() > 1 {
+        let has_aggregate = async |store: &Store| {
+            let aggregate = args.aggregate.resolve(HoldKind::Aggregate, store).await?;
+            operator::has_messages(store, HoldKind::Aggregate, &aggregate).await
+        };
+        let found = system.having(has_aggregate).await;
+        if !found.is_empty() {
+            parts = found;
+        }
+    }
+    system.one_or_each(parts.into_iter().map(|part| (part, args.clone())), output, print).await
+}
+
+async fn print(args: HistoryArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let HistoryArgs { aggregate, since, before, limit, within } = args;
     let part = HistoryPart { before, since: None, limit, within: within.0 };
     let store = database.open().await?;

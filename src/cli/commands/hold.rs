@@ -3,11 +3,13 @@
 use anyhow::anyhow;
 use clap::Args;
 use serde_json::json;
+use tracing::warn;
 
 use crate::cli::options::by::By;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::held::What;
 use crate::cli::output::Output;
+use crate::cli::system::System;
 use crate::display::text::{exact_name, one_line};
 use crate::input::values::not_blank;
 use crate::model::target::HoldKind;
@@ -15,7 +17,7 @@ use crate::operator::OperatorError;
 use crate::{inspect, registry};
 
 /// What to hold, and why.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct HoldArgs {
     #[command(flatten)]
     what: What,
@@ -30,7 +32,15 @@ pub(crate) struct HoldArgs {
 }
 
 /// Places a hold.
-pub(crate) async fn execute(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+pub(crate) async fn execute(args: HoldArgs, system: &System, output: Output) -> anyhow::Result<()> {
+    if let Some(inbox) = args.what.unknown_inbox(system) {
+        warn!(inbox, "the file has no such inbox, so this hold may stop nothing: check the spelling");
+    }
+    let places = args.what.clone().places(system)?.into_iter();
+    system.one_or_each(places.map(|(part, what)| (part, HoldArgs { what, ..args.clone() })), output, hold).await
+}
+
+async fn hold(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let HoldArgs { what, in_advance, reason, by } = args;
     let store = database.open_to_write().await?;
     let (target, by) = (what.target(&store).await?, by.name());

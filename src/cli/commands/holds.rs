@@ -13,7 +13,7 @@ use crate::operator::hold::Hold;
 const PAGE: u32 = 1_000;
 
 /// How many to list.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct HoldsArgs {
     /// Maximum holds to list, 1 to 10000
     #[arg(long, value_name = "HOLDS", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]

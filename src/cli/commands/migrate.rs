@@ -4,34 +4,36 @@ use anyhow::Context as _;
 use clap::Args;
 use serde_json::json;
 
+use self::grants::{Grants, RoleArgs};
 use super::consumer::warn_of_drift;
 use crate::cli::failure::BadUsage;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
+use crate::cli::system::{ALL_EVENT_TYPES, System};
 use crate::display::sentence::safe;
 use crate::inbox::subscription::{self, Subscription};
 use crate::input::values::{boolean, name};
 use crate::inspect::surroundings::Surroundings;
-use crate::schema::{RolePrefix, Script};
+use crate::schema::Script;
 use crate::store::Store;
 use crate::telemetry::scope;
 use crate::{inbox, inspect, schema, without_inbox};
+
+mod grants;
 
 /// What to do beside the tables.
 #[derive(Args, Debug)]
 #[allow(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub(crate) struct MigrateArgs {
-    /// Also create the roles `PREFIX_producer`, `_dispatcher`, `_operator`, `_responder`, `_reader`
-    /// and `_housekeeper`, or refresh their privileges; the default prefix is `outbox`
-    #[arg(long, value_name = "PREFIX", num_args = 0..=1, default_missing_value = "outbox")]
-    roles: Option<RolePrefix>,
+    #[command(flatten)]
+    roles: RoleArgs,
     /// Also install the order guard, a trigger that serializes plain INSERTs per aggregate, as the
     /// library and `outbox_enqueue` already do. Remove it with `DROP TRIGGER outbox_guard ON outbox`
     #[arg(long)]
     order_guard: bool,
     /// Install the consumer schema instead of an outbox: the function `outbox_deduplicate` and its
     /// tables
-    #[arg(long, conflicts_with_all = ["roles", "order_guard"])]
+    #[arg(long, conflicts_with = "order_guard")]
     consumer: bool,
     /// Install an inbox for `outbox receive`, in the schema given by --schema. With --roles, this adds
     /// `PREFIX_receiver` and `_handler`
@@ -46,9 +48,6 @@ pub(crate) struct MigrateArgs {
     /// repeatable. The inbox keeps the list until you pass another, or `*` for all types
     #[arg(long, requires = "inbox", value_name = "NAME", value_parser = event_type)]
     event_type: Vec<String>,
-    /// Set for a list from `outbox.toml`, whose older copy must not make an inbox discard a newer type.
-    #[arg(skip)]
-    pub(crate) keeps_event_types: bool,
     /// Install in this schema even if another schema of the database already has an installation
     #[arg(long)]
     another: bool,
@@ -58,7 +57,21 @@ pub(crate) struct MigrateArgs {
     print: bool,
 }
 
-pub(crate) const ALL_EVENT_TYPES: &str = "*";
+/// What to install in one schema.
+#[allow(clippy::struct_excessive_bools, reason = "command-line flags")]
+struct Installation {
+    is_inbox: bool,
+    is_consumer: bool,
+    has_order_guard: bool,
+    allows_another: bool,
+    /// `None` keeps the inbox's setting.
+    requires_apply: Option<bool>,
+    /// `None` keeps the inbox's list.
+    event_types: Option<Subscription>,
+    /// Set for a list from `outbox.toml`, whose older copy must not make an inbox discard a newer type.
+    keeps_event_types: bool,
+    grants: Option<Grants>,
+}
 
 /// A list or a pattern would match nothing, and the inbox would discard every message.
 fn event_type(text: &str) -> Result<String, String> {
@@ -78,7 +91,7 @@ async fn subscribe(store: &Store, mut wanted: Subscription, keeps_others: bool) 
     } else if keeps_others {
         wanted = Subscription::new(&[wanted.names(), others].concat());
         format!(
-            "\nit still takes {names}, which the file lacks: to discard a type, list the others with `outbox migrate --inbox --event-type`"
+            "\nit still takes {names}, which the file lacks: to discard a type, name each of the others in `outbox migrate --inbox --event-type=NAME`"
         )
     } else {
         format!("\nit no longer takes {names}")
@@ -87,29 +100,66 @@ async fn subscribe(store: &Store, mut wanted: Subscription, keeps_others: bool) 
     Ok(line)
 }
 
-/// Applies what is missing, and repairs drift.
-pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
-    if args.inbox && !database.has_schema() {
-        return Err(
-            BadUsage::new("an inbox needs a schema of its own: add --schema, for example --schema=billing").into()
-        );
+/// Migrates each selected part, or prints the script for one.
+pub(crate) async fn execute(typed: MigrateArgs, system: &System, output: Output) -> anyhow::Result<()> {
+    let prints = typed.print;
+    let wants_roles = typed.roles.wants_roles();
+    let keeps_event_types = system.has_file && typed.event_type.is_empty();
+    if prints {
+        system.one_part()?;
     }
-    let takes_all = args.event_type.iter().any(|name| name == ALL_EVENT_TYPES);
-    let wanted =
-        (!args.event_type.is_empty()).then(|| Subscription::new(if takes_all { &[] } else { &args.event_type }));
-    if args.print {
-        let names = wanted.as_ref().map(Subscription::names);
-        let script = Script::new(database.offline_schema()?, args.another);
-        let sql = if args.consumer {
-            script.consumer()
-        } else if args.inbox {
-            script.require_apply(args.require_apply).event_types(names.as_deref()).inbox(args.roles.as_ref())
-        } else {
-            script.outbox(args.order_guard, args.roles.as_ref())
+    let mut installations = Vec::new();
+    for (part, args) in system.with_options(typed)? {
+        if system.has_file && (args.consumer || args.inbox && !part.is_inbox()) {
+            return Err(BadUsage::new("the file says what each schema is: remove --inbox and --consumer").into());
+        }
+        if args.inbox && !part.database.has_schema() {
+            let problem = "an inbox needs a schema of its own: add --schema, for example --schema=billing";
+            return Err(BadUsage::new(problem).into());
+        }
+        if args.order_guard && part.is_inbox() {
+            return Err(BadUsage::new("--order-guard is for an outbox: remove it, or select one").into());
+        }
+        let is_inbox = args.inbox || part.is_inbox();
+        let takes_all = args.event_type.iter().any(|name| name == ALL_EVENT_TYPES);
+        // An inbox of the file that lists no types takes all.
+        let sets_event_types = part.is_inbox() || !args.event_type.is_empty();
+        let installation = Installation {
+            is_inbox,
+            is_consumer: args.consumer,
+            has_order_guard: args.order_guard,
+            allows_another: args.another,
+            requires_apply: args.require_apply.or(part.is_inbox().then_some(true)),
+            event_types: sets_event_types.then(|| Subscription::new(if takes_all { &[] } else { &args.event_type })),
+            keeps_event_types,
+            grants: args.roles.grants(system, part, is_inbox, wants_roles)?,
         };
-        return output.write(&json!({ "sql": sql }), || sql.trim_end().to_owned());
+        if prints {
+            return print(&installation, &part.database, output);
+        }
+        installations.push((part, installation));
     }
-    let store = if args.another || args.consumer {
+    system.each(installations, output, install).await
+}
+
+fn print(wanted: &Installation, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let event_types = wanted.event_types.as_ref().map(Subscription::names);
+    let prefix = wanted.grants.as_ref().map(|grants| &grants.prefix);
+    let memberships = wanted.grants.as_ref().map_or(&[][..], |grants| &grants.memberships);
+    let script = Script::new(database.offline_schema()?, wanted.allows_another).memberships(memberships);
+    let sql = if wanted.is_consumer {
+        script.consumer()
+    } else if wanted.is_inbox {
+        script.require_apply(wanted.requires_apply).event_types(event_types.as_deref()).inbox(prefix)
+    } else {
+        script.outbox(wanted.has_order_guard, prefix)
+    };
+    output.write_verbatim(&json!({ "sql": sql }), || sql.trim_end().to_owned())
+}
+
+/// Applies what is missing, and repairs drift.
+async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let store = if wanted.allows_another || wanted.is_consumer {
         database.open_to_install().await?
     } else {
         database.open_unchecked().await?
@@ -121,11 +171,11 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
         );
     }
     store.check_writable().await?;
-    if args.consumer {
-        return install_consumer(&store, args.another, output).await;
+    if wanted.is_consumer {
+        return install_consumer(&store, wanted.allows_another, output).await;
     }
-    check_place(&store, args.another || args.inbox).await?;
-    let migrated = if args.inbox { schema::migrate_inbox(&store).await? } else { schema::migrate(&store).await? };
+    check_place(&store, wanted.allows_another || wanted.is_inbox).await?;
+    let migrated = if wanted.is_inbox { schema::migrate_inbox(&store).await? } else { schema::migrate(&store).await? };
     let mut document = json!({ "from": migrated.from, "to": migrated.to });
     let mut text = if migrated.from == migrated.to {
         format!("the schema is up to date at version {}", migrated.to)
@@ -140,38 +190,28 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
     }
     // First: the order guard and the roles need the functions.
     let (mut repaired, mut remaining) = repair(&store).await;
-    if let Some(is_required) = args.require_apply {
+    if let Some(is_required) = wanted.requires_apply {
         schema::require_apply(&store, is_required).await?;
         text += requirement(&store, is_required).await?;
         document["require_apply"] = json!(is_required);
     }
-    if let Some(wanted) = wanted {
-        text += &subscribe(&store, wanted, args.keeps_event_types).await?;
+    if let Some(event_types) = wanted.event_types {
+        text += &subscribe(&store, event_types, wanted.keeps_event_types).await?;
     }
-    if args.inbox {
+    if wanted.is_inbox {
         let event_types = subscription::read(&store).await?.names();
         if !event_types.is_empty() {
             text = format!("{text}\nit discards all event types but {}", safe(&event_types.join(", ")));
             document["event_types"] = json!(event_types);
         }
     }
-    if args.order_guard {
+    if wanted.has_order_guard {
         schema::install_guard(&store).await.context("install the order guard")?;
         text = format!("{text}\norder guard installed: inserts are serialized per aggregate");
         document["order_guard"] = json!(true);
     }
-    if let Some(prefix) = args.roles {
-        let roles = schema::install_roles(&store, &prefix).await?;
-        text =
-            format!("{text}\nprivileges are up to date; GRANT these roles to your login roles: {}", roles.join(", "));
-        let (responder, reader) = (prefix.of("responder"), prefix.of("reader"));
-        if !roles.contains(&responder) {
-            text = format!(
-                "{text}\nthe optional role {responder} is not set up: to use it, ask an administrator to create it \
-                 as a member of {reader}, and repeat this command"
-            );
-        }
-        document["roles"] = json!(roles);
+    if let Some(grants) = &wanted.grants {
+        text += &grant(&store, grants, &mut document).await?;
         if !remaining.is_empty() {
             // Granting the roles also revokes privileges from PUBLIC.
             let (more, rest) = repair(&store).await;
@@ -186,6 +226,33 @@ pub(crate) async fn execute(args: MigrateArgs, database: &DatabaseArgs, output: 
         }
     }
     output.write(&document, || text)
+}
+
+/// Sets up the roles, and grants them to their logins. Returns lines about that, and adds it to `document`.
+async fn grant(store: &Store, grants: &Grants, document: &mut serde_json::Value) -> anyhow::Result<String> {
+    let Grants { prefix, memberships } = grants;
+    let roles = schema::install_roles(store, prefix).await?;
+    document["roles"] = json!(roles);
+    let mut text = "\nprivileges are up to date".to_owned();
+    if memberships.is_empty() {
+        text = format!("{text}; GRANT these roles to your login roles: {}", roles.join(", "));
+    } else {
+        schema::grant_memberships(store, memberships).await?;
+        document["grants"] = json!(memberships);
+    }
+    for of_login in memberships.chunk_by(|one, other| one.login == other.login) {
+        let roles: Vec<_> = of_login.iter().map(|membership| membership.role.as_str()).collect();
+        text = format!("{text}\nlogin {} has {}", safe(&of_login[0].login), roles.join(", "));
+    }
+    let responder = prefix.of("responder");
+    if !roles.contains(&responder) {
+        text = format!(
+            "{text}\nthe optional role {responder} is not set up: to use it, ask an administrator to create it as a \
+             member of {}, and repeat this command",
+            prefix.of("reader")
+        );
+    }
+    Ok(text)
 }
 
 /// Rejects a schema where an installation would be a mistake.

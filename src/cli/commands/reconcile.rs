@@ -5,25 +5,26 @@ use clap::Args;
 use self::job::Job;
 use super::run::listen::Listen;
 use crate::cli::failure::{BadUsage, NoVerdict};
-use crate::cli::options::database::{ConsumerDatabaseArgs, DatabaseArgs};
+use crate::cli::options::database::ConsumerDatabaseArgs;
 use crate::cli::output::Output;
+use crate::cli::system::{Link, System, conclude};
 use crate::display::text::messages;
 use crate::input::name::Name;
 use crate::input::time::moment;
-use crate::input::values::{Span, name, not_blank, unquoted};
+use crate::input::values::{Span, bare, name, not_blank, unquoted};
 use crate::model::moment::Moment;
 use crate::reconcile::Scope;
 
 mod job;
 mod report;
-mod schedule;
+pub(super) mod schedule;
 
 const FILTERS: &str = "Filters";
 const SCHEDULE: &str = "Schedule";
 
 const AFTER_HELP: &str = "\
 Databases: set DATABASE_URL to the producer's and CONSUMER_DATABASE_URL to the consumer's, or use the \
-options that name files. With --json, the report is JSON Lines.
+options that name files. With outbox.toml, it compares every outbox with each of its inboxes. With --json, the report is JSON Lines.
 
 Exit codes: 0 no difference; 1 a difference; 2 invalid command line or environment; 3 failed, or nothing \
 was compared.";
@@ -33,7 +34,7 @@ was compared.";
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct ReconcileArgs {
     #[command(flatten)]
-    pub(crate) consumer_database: ConsumerDatabaseArgs,
+    consumer_database: ConsumerDatabaseArgs,
     /// The name passed to `outbox_deduplicate`; required if the marks have several consumers
     #[arg(long, value_name = "NAME", value_parser = quotable_name)]
     consumer: Option<String>,
@@ -71,11 +72,18 @@ fn quotable_name(text: &str) -> Result<String, String> {
 }
 
 /// Reports the differences; fails if there are any.
-pub(crate) async fn execute(args: ReconcileArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+pub(crate) async fn execute(args: ReconcileArgs, system: &System, output: Output) -> anyhow::Result<()> {
     if matches!(args.since, Some(Moment::Ago(period)) if period <= args.older_than.0) {
         let limit = args.older_than;
         let problem = format!("no message could count as missing: make --since longer than --older-than ({limit})");
         return Err(BadUsage::new(problem).into());
+    }
+    if system.has_file && (args.consumer.is_some() || args.consumer_database.is_typed()) {
+        return Err(BadUsage::new(
+            "the file names the consumers: remove the --consumer options, or name both sides by DATABASE_URL and \
+             CONSUMER_DATABASE_URL, without --service and --config",
+        )
+        .into());
     }
     let scope = Scope {
         source: args.source,
@@ -86,17 +94,42 @@ pub(crate) async fn execute(args: ReconcileArgs, database: &DatabaseArgs, output
         older_than: args.older_than.0,
         ..Scope::default()
     };
-    let job = Job {
-        producer: database.login()?,
-        consumer: args.consumer_database.login(database)?,
-        aggregates: args.aggregate,
-        scope,
-        output,
-        every: args.every.map(|span| span.0),
+    let every = args.every.map(|span| span.0);
+    let jobs = if system.has_file {
+        // A leftover OUTBOX_SOURCE could belong to any outbox.
+        let is_typed = |source: &String| std::env::var("OUTBOX_SOURCE").ok().is_none_or(|it| bare(&it) != source);
+        let scope = Scope { source: scope.source.filter(is_typed), ..scope };
+        let job = |link| Job::of_link(&link, scope.clone(), args.aggregate.clone(), output, every);
+        selected_links(system)?.into_iter().map(job).collect::<anyhow::Result<_>>()?
+    } else {
+        let consumer = args.consumer_database.database(&system.database);
+        vec![Job::new(&system.database, &consumer, scope, args.aggregate, output, every)?]
     };
     if let Some(interval) = args.every {
-        return schedule::repeat(&job, interval, args.listen).await;
+        return schedule::serve(&jobs, interval, args.listen).await;
     }
+    let mut codes = Vec::new();
+    for job in &jobs {
+        if let Some(link) = &job.link {
+            output.heading(&format!("{} to {}", link.outbox.name(), link.inbox.name()))?;
+        }
+        codes.push(system.report(Box::pin(once(job)).await));
+    }
+    conclude(codes)
+}
+
+/// Each selected inbox with its producers, or else the selected outbox with its consumers.
+fn selected_links(system: &System) -> Result<Vec<Link<'_>>, BadUsage> {
+    let has_inbox = system.inboxes().any(|inbox| inbox.is_selected);
+    let mut links = system.links();
+    links.retain(|link| if has_inbox { link.inbox.is_selected } else { link.outbox.is_selected });
+    if links.is_empty() {
+        return Err(BadUsage::new("no route of the file connects this to another outbox or inbox: check --service"));
+    }
+    Ok(links)
+}
+
+async fn once(job: &Job) -> anyhow::Result<()> {
     match job.run().await.map_err(|error| error.context(NoVerdict))?.differences() {
         0 => Ok(()),
         count => Err(anyhow::anyhow!("the two sides differ in {}: see the report", messages(count))),

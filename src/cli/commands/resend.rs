@@ -8,17 +8,16 @@ use serde_json::json;
 use self::args::{Command, Common};
 use self::report::ReportFile;
 use crate::cli::failure::BadUsage;
-use crate::cli::options::database::DatabaseArgs;
-use crate::cli::options::kafka::KafkaArgs;
+use crate::cli::options::transports::TransportArgs;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::cli::resolve::confirm;
+use crate::cli::system::{Part, System};
 use crate::display::resend::{self, Plan};
 use crate::display::text::messages;
 use crate::input::values::Rate;
 use crate::resend::{Draft, Purpose, Selection};
 use crate::store::Store;
-use crate::transport::Transports;
 use crate::transport::client::Clients;
 use crate::transport::routing::Routing;
 use crate::{display, schema};
@@ -37,17 +36,32 @@ enum Input {
 }
 
 /// Starts, lists, resumes or cancels a resend.
-pub(crate) async fn execute(args: ResendArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+pub(crate) async fn execute(args: ResendArgs, system: &System, output: Output) -> anyhow::Result<()> {
+    let part = match args.command {
+        Command::Missing { .. } => system.one_outbox()?,
+        _ => system.one_part()?,
+    };
+    // A variable of the file that is not set matters only if the destination needs it, which says so itself.
+    let of_file = system.has_file.then(|| part.options().ok()).flatten();
+    system.on(part, resend(args, part, of_file, output)).await
+}
+
+/// `of_file` already has the typed options.
+async fn resend(args: ResendArgs, part: &Part, of_file: Option<TransportArgs>, output: Output) -> anyhow::Result<()> {
+    let database = &part.database;
     let store = if args.command.is_read_only() { database.open().await? } else { database.open_to_write().await? };
     match args.command {
-        Command::Missing { queue_url, from, no_hold, source, filters, common, kafka } => {
-            let source = source.unwrap_or(schema::source(&store).await?);
+        Command::Missing { queue_url, from, no_hold, source, filters, common, transports } => {
+            let source = match source {
+                Some(source) => source,
+                None => part.setting("source")?.map(str::to_owned).unwrap_or(schema::source(&store).await?),
+            };
             let input = match from {
                 Some(path) => Input::Report(ReportFile::open(&path, &source)?),
                 None => Input::Selection(filters.selection(&store).await?),
             };
             // Before anything is held.
-            let recipient = connect(&queue_url, database, &kafka, &store, &source).await?;
+            let recipient = connect(&queue_url, part, &of_file.unwrap_or(*transports), &store, &source).await?;
             let purpose = Purpose::Missing { queue_url: &queue_url, source: &source, hold: !no_hold };
             start(&store, purpose, input, common, Some(recipient), output).await
         }
@@ -59,10 +73,12 @@ pub(crate) async fn execute(args: ResendArgs, database: &DatabaseArgs, output: O
             let resends = crate::resend::resends(&store).await?;
             output.write(&json!({ "resends": resends }), || resend::list(&resends))
         }
-        Command::Resume { id, rate, kafka } => {
+        Command::Resume { id, rate, transports } => {
             let resend = crate::resend::unfinished(&store, id).await?;
             let recipient = match resend.queue_url.zip(resend.source) {
-                Some((queue_url, source)) => Some(connect(&queue_url, database, &kafka, &store, &source).await?),
+                Some((queue_url, source)) => {
+                    Some(connect(&queue_url, part, &of_file.unwrap_or(*transports), &store, &source).await?)
+                }
                 None => None,
             };
             run::execute(&store, id, rate.map(Rate::per_second), recipient, None, output).await
@@ -77,14 +93,14 @@ pub(crate) async fn execute(args: ResendArgs, database: &DatabaseArgs, output: O
 /// Fails unless the destination can be used.
 async fn connect(
     queue_url: &str,
-    database: &DatabaseArgs,
-    kafka: &KafkaArgs,
+    part: &Part,
+    options: &TransportArgs,
     store: &Store,
     source: &str,
 ) -> anyhow::Result<Clients> {
     let routing = Routing::for_resend(queue_url).map_err(BadUsage::new)?;
-    let (inboxes, kafka) = (database.inboxes(&routing, 1)?, kafka.cluster_for(&routing)?);
-    Transports { inboxes, kafka, ..Transports::new(routing) }.connect(source, store).await.map_err(anyhow::Error::msg)
+    let inboxes = part.database.inboxes(&routing, 1)?;
+    options.transports(routing, inboxes)?.connect(source, store).await.map_err(anyhow::Error::msg)
 }
 
 async fn start(

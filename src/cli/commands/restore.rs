@@ -10,12 +10,13 @@ use serde::Serialize;
 use super::resend::observer;
 use crate::cli::failure::{BadUsage, NoVerdict};
 use crate::cli::options::by::By;
-use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::peer::PeerArg;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::cli::resolve::confirm;
 use crate::cli::signals::stop_token;
+use crate::cli::system::{Link, System};
+use crate::display::suggestion::completed;
 use crate::display::text::messages;
 use crate::input::time::time;
 use crate::input::values::{Rate, name, not_blank};
@@ -24,7 +25,8 @@ use crate::restore::{Mandate, Report, Request, Restore, RestoreError};
 mod text;
 
 const AFTER_HELP: &str = "\
-Databases: set DATABASE_URL to the restored one. Each of its outboxes and inboxes is repaired, whatever \
+Databases: with outbox.toml, name the restored service with --service, and the file supplies its producers and \
+consumers. Otherwise set DATABASE_URL to the restored database. Each of its outboxes and inboxes is repaired, whatever \
 --schema says. The URL of the service `orders` is in ORDERS_DATABASE_URL, or in the file that \
 ORDERS_DATABASE_URL_FILE names.
 
@@ -41,11 +43,11 @@ environment; 3 failed or interrupted.";
 pub(crate) struct RestoreArgs {
     /// A service that sends to an inbox of this database; repeatable. The key `inbox` says to which
     #[arg(long, value_name = "NAME[,KEY=VALUE]...", value_parser = PeerArg::producer)]
-    pub(crate) producer: Vec<PeerArg>,
+    producer: Vec<PeerArg>,
     /// A service that receives from an outbox of this database; repeatable. The key `outbox` says from
     /// which, and `name` is what it passes to `outbox_deduplicate`, if it has no inbox
     #[arg(long, value_name = "NAME[,KEY=VALUE]...", value_parser = PeerArg::consumer)]
-    pub(crate) consumer: Vec<PeerArg>,
+    consumer: Vec<PeerArg>,
     /// The time of the last commit that survived, or earlier; shows whether a producer has purged too much
     #[arg(long, value_name = "TIME", value_parser = time)]
     backup_time: Option<DateTime<Utc>>,
@@ -80,12 +82,20 @@ struct Document<'a> {
 }
 
 /// Fails unless nothing is left to do.
-pub(crate) async fn execute(args: RestoreArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Output) -> anyhow::Result<()> {
+    let database = &if system.has_file {
+        let service = system.one_service()?;
+        add_peers(&mut args, system, service)?;
+        system.database.named(service, None)?
+    } else {
+        system.database.clone()
+    };
     let resolve = |option, peers: Vec<PeerArg>| {
         peers.into_iter().map(|peer| peer.resolve(option, database)).collect::<anyhow::Result<_>>()
     };
     let request = Request {
         database: database.login_with(None, None, None)?,
+        locator: database.locator(),
         producers: resolve("--producer", args.producer)?,
         consumers: resolve("--consumer", args.consumer)?,
         backup_time: args.backup_time,
@@ -101,12 +111,42 @@ pub(crate) async fn execute(args: RestoreArgs, database: &DatabaseArgs, output: 
         None => Ok(plan),
     };
     restore.close().await;
-    let (report, dry_run) = (report?, args.dry_run);
+    let report = report?;
+    let dry_run = args.dry_run;
     let document = Document { ok: report.decisions.is_empty(), dry_run, report: &report };
     output.write(&document, || if dry_run { text::plan(&report) } else { text::result(&report) })?;
     let verb = if dry_run { "would not be" } else { "is not" };
     ensure!(document.ok, "the restore {verb} complete: settle what is listed, and repeat the command");
     Ok(())
+}
+
+/// Adds the producers and consumers that the file has for the restored service.
+fn add_peers(args: &mut RestoreArgs, system: &System, service: &str) -> Result<(), BadUsage> {
+    let mut producers = Vec::new();
+    let mut consumers = Vec::new();
+    for Link { outbox, inbox, .. } in system.links() {
+        if inbox.service == service {
+            let source = outbox.setting("source")?;
+            producers.push(PeerArg::of_service(&outbox.service, &outbox.schema, &inbox.schema, source));
+        } else if outbox.service == service {
+            let source = outbox.setting("source")?;
+            consumers.push(PeerArg::of_service(&inbox.service, &inbox.schema, &outbox.schema, source));
+        }
+    }
+    merge(&mut args.producer, &producers);
+    merge(&mut args.consumer, &consumers);
+    Ok(())
+}
+
+/// A typed peer replaces those of the file that it can be. If that is only one, it gets that one's schemas.
+fn merge(typed: &mut Vec<PeerArg>, known: &[PeerArg]) {
+    let untyped: Vec<_> = known.iter().filter(|it| !typed.iter().any(|peer| peer.may_be(it))).cloned().collect();
+    for peer in typed.iter_mut() {
+        if let [only] = Vec::from_iter(known.iter().filter(|it| peer.may_be(it)))[..] {
+            peer.complete(only);
+        }
+    }
+    typed.extend(untyped);
 }
 
 async fn run(
@@ -117,7 +157,7 @@ async fn run(
     output: Output,
 ) -> anyhow::Result<Report> {
     if !output.is_json() {
-        writeln!(io::stderr(), "{}\n", text::plan(plan)).ok();
+        writeln!(io::stderr(), "{}\n", completed(text::plan(plan))).ok();
     }
     if !is_confirmed {
         let count = plan.backfills.iter().filter(|it| !it.is_blocked).map(|it| it.missing).sum();

@@ -10,7 +10,9 @@ use serde_json::value::RawValue;
 use crate::cli::options::connect::Connect;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
-use crate::display::inbox::{identity, with_schema};
+use crate::cli::system::{Part, System};
+use crate::display::inbox::identity;
+use crate::display::suggestion::completed;
 use crate::display::text::{self, one_line};
 use crate::inbox::Receipt;
 use crate::input::message_ref::MessageRef;
@@ -25,7 +27,7 @@ use crate::{display, inbox, inspect, operator, resend};
 mod links;
 
 /// Which message to show.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct ShowArgs {
     /// The message id; in an inbox also `SOURCE/ID` or `/ID` with the producer's id, or `row:ID`
     #[arg(value_parser = MessageRef::parse, allow_negative_numbers = true)]
@@ -101,8 +103,38 @@ struct Before<'a> {
     headers: Option<&'a RawValue>,
 }
 
-/// Prints one row.
-pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+/// Prints the message. Of several selected parts, each that has such a message prints its own.
+pub(crate) async fn execute(mut args: ShowArgs, system: &System, output: Output) -> anyhow::Result<()> {
+    let mut parts = system.selected();
+    if parts.len() > 1 {
+        // Each result has a heading, so a number cannot be mistaken for a producer's id.
+        if let MessageRef::Number(id) = args.id {
+            args.id = MessageRef::Row(id);
+        }
+        parts = system.having(async |store| args.id.is_in(store).await).await;
+        anyhow::ensure!(!parts.is_empty(), "no outbox or inbox has this message: check the id, and --service");
+    }
+    let parts = parts.into_iter().map(|part| {
+        let connect = [args.connect.clone(), linked(system, part)].concat();
+        (part, ShowArgs { connect, ..args.clone() })
+    });
+    system.one_or_each(parts, output, show).await
+}
+
+/// The producers and consumers of a part whose database URLs are known.
+fn linked(system: &System, part: &Part) -> Vec<Connect> {
+    let links = system.links().into_iter();
+    let others =
+        links.filter_map(|link| match (link.outbox.service == part.service, link.inbox.service == part.service) {
+            (true, false) => Some(link.inbox),
+            (false, true) => Some(link.outbox),
+            _ => None,
+        });
+    let reachable = others.filter(|other| other.database.url().is_ok());
+    reachable.map(|other| Connect::of_service(&other.service, &other.schema, None)).collect()
+}
+
+async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open().await?;
     let id = args.id.resolve(&store).await?;
     let receipts = inbox::receipts(&store, &[id]).await?;
@@ -160,7 +192,7 @@ pub(crate) async fn execute(args: ShowArgs, database: &DatabaseArgs, output: Out
             .chain(replaced.iter().flat_map(|old| old.payload.iter().chain(&old.headers)))
             .chain(written.iter().map(|(_, text)| text));
         let cut = if whole.any(|text| text::excerpt(text) != *text) {
-            with_schema(format!(
+            completed(format!(
                 "\n\ntruncated to fit this terminal: `outbox show {} --payload --json` prints everything",
                 row.id
             ))
@@ -219,7 +251,7 @@ fn replayed_text(id: MessageId, original: &Replayed, contents: Option<&Contents>
             fields.extend(texts.map(|(name, it)| (name, one_line(&text::excerpt(it)))));
         }
         None if original.message.is_none() => fields.push(("its payload", "purged".to_owned())),
-        None => fields.push(("its payload", with_schema(format!("`outbox show row:{id} --payload` prints both")))),
+        None => fields.push(("its payload", completed(format!("`outbox show row:{id} --payload` prints both")))),
     }
     format!("\n\n{}", text::fields(fields))
 }

@@ -7,11 +7,12 @@ use crate::cli::options::by::By;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::held::What;
 use crate::cli::output::Output;
+use crate::cli::system::System;
 use crate::display::text::exact_name;
 use crate::input::values::not_blank;
 
 /// What to release.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct UnholdArgs {
     #[command(flatten)]
     what: What,
@@ -26,7 +27,12 @@ pub(crate) struct UnholdArgs {
 }
 
 /// Releases a hold.
-pub(crate) async fn execute(args: UnholdArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+pub(crate) async fn execute(args: UnholdArgs, system: &System, output: Output) -> anyhow::Result<()> {
+    let places = args.what.clone().places(system)?.into_iter();
+    system.one_or_each(places.map(|(part, what)| (part, UnholdArgs { what, ..args.clone() })), output, unhold).await
+}
+
+async fn unhold(args: UnholdArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let UnholdArgs { what, abandon_move, reason, by } = args;
     let by = by.name();
     let store = database.open_to_write().await?;

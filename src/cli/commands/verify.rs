@@ -13,7 +13,7 @@ use crate::inspect::verify::{Finding, FoundOfAKind, QueueChanges, Verification};
 use crate::{display, inbox, inspect};
 
 /// How to check.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct VerifyArgs {
     /// Maximum findings to list per kind, 1 to 10000; all are counted
     #[arg(long, value_name = "FINDINGS", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]

@@ -5,7 +5,7 @@ use clap::Args;
 use crate::input::values::name;
 
 /// For the audit log.
-#[derive(Args, Debug, Default)]
+#[derive(Args, Clone, Debug, Default)]
 pub(crate) struct By {
     /// Operator name for the audit log [default: the operating system user]
     #[arg(long, env = "OUTBOX_BY", hide_env_values = true, value_name = "NAME", value_parser = name)]

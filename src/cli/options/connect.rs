@@ -50,7 +50,6 @@ impl Connect {
     }
 
     /// `feed` is where missing messages can be resent.
-    #[cfg(feature = "console")]
     pub(crate) fn of_service(service: &str, schema: &str, feed: Option<String>) -> Self {
         let keys = [("schema", schema.to_owned())].into_iter().chain(feed.map(|it| ("queue-url", it))).collect();
         Self { name: format!("{service}.{schema}"), keys, service: Some(service.to_owned()) }

@@ -15,6 +15,7 @@ use crate::display::inbox;
 use crate::display::sentence::sentence;
 use crate::display::text::one_line;
 use crate::input::values::{bare, database_url};
+use crate::model::locator::{Locator, UrlSource};
 use crate::publisher::Destination;
 use crate::schema::SchemaError;
 use crate::store::{Login, Store, StoreError};
@@ -48,6 +49,9 @@ pub(crate) struct DatabaseArgs {
     /// Set for a command's further databases.
     #[arg(skip)]
     origin: Option<Origin>,
+    /// Set for a database that `outbox.toml` names.
+    #[arg(skip)]
+    service: Option<String>,
     /// The databases that `outbox.toml` names.
     #[arg(skip)]
     services: Arc<BTreeMap<String, Location>>,
@@ -60,6 +64,8 @@ pub(crate) struct Location {
     pub(crate) variable: Option<String>,
     pub(crate) file: Option<String>,
     pub(crate) auth: Option<String>,
+    /// The typed options that a suggested command needs to find it.
+    pub(crate) options: Vec<String>,
 }
 
 /// The variable `NAME_DATABASE_ENDING` of a named database.
@@ -100,6 +106,10 @@ impl DatabaseArgs {
         let is_seen = io::stderr().is_terminal();
         if is_seen || matches!(checked, Err(SchemaError::Unmigrated)) {
             let surroundings = inspect::surroundings(&store).await?;
+            // The file says which schema is meant, so an outbox in another one is no remedy.
+            if self.service.is_some() && !surroundings.has_outbox {
+                anyhow::bail!("{} is not migrated yet: run `outbox migrate`", surroundings.place());
+            }
             if let Some(missing) = surroundings.missing() {
                 anyhow::bail!(missing);
             }
@@ -158,18 +168,40 @@ impl DatabaseArgs {
         url_variable: Option<&str>,
         schema: Option<&str>,
     ) -> anyhow::Result<Login> {
+        let database = self.other(url_file, url_variable, schema);
+        Login::check_url(&database.url()?).map_err(|error| {
+            BadUsage::new(error.to_string().replace("DATABASE_URL", url_variable.unwrap_or("DATABASE_URL")))
+        })?;
+        database.login()
+    }
+
+    /// The database of [`login_with`](Self::login_with).
+    pub(crate) fn other(&self, url_file: Option<&str>, url_variable: Option<&str>, schema: Option<&str>) -> Self {
         let mut database = self.clone();
         if url_file.or(url_variable).is_some() {
             database.database_url_file = url_file.map(OsString::from);
             database.origin =
                 url_variable.map(|name| Origin { variable: name.to_owned(), option: "url-file".to_owned() });
             database.schema = None;
+            database.service = None;
         }
         database.schema = schema.map(str::to_owned).or(database.schema);
-        Login::check_url(&database.url()?).map_err(|error| {
-            BadUsage::new(error.to_string().replace("DATABASE_URL", url_variable.unwrap_or("DATABASE_URL")))
-        })?;
-        database.login()
+        database
+    }
+
+    /// How a suggested command reaches this database and schema.
+    pub(crate) fn locator(&self) -> Locator {
+        let variable = self.origin.as_ref().map_or("DATABASE_URL", |origin| &origin.variable);
+        let file = self.url_file().map(|path| UrlSource::File(path.to_string_lossy().into_owned()));
+        let location = self.service.as_ref().and_then(|name| self.services.get(name));
+        Locator {
+            service: self.service.clone(),
+            service_options: location.map(|location| location.options.clone()).unwrap_or_default(),
+            url: file.unwrap_or_else(|| UrlSource::Variable(variable.to_owned())),
+            has_file_variable: std::env::var_os("DATABASE_URL_FILE").is_some_and(|path| !path.is_empty()),
+            uses_rds_iam: self.database_auth == Auth::RdsIam,
+            schema: self.schema().map(str::to_owned),
+        }
     }
 
     /// The logins of the inboxes that these routes lead to, if there are any.
@@ -209,6 +241,7 @@ impl DatabaseArgs {
             database_auth: method.map_err(|remedy| BadUsage::new(format!("{auth} is invalid: {remedy}")))?,
             schema: schema.map(str::to_owned),
             origin: Some(Origin { variable: location.variable.unwrap_or(url), option: file }),
+            service: self.services.contains_key(name).then(|| name.to_owned()),
             services: Arc::clone(&self.services),
         })
     }
@@ -298,15 +331,17 @@ pub(crate) struct ConsumerDatabaseArgs {
     /// Schema of the consumer's inbox or marks
     #[arg(long, value_name = "SCHEMA")]
     consumer_schema: Option<String>,
-    /// Set if the consumer is a service of `outbox.toml`.
-    #[arg(skip)]
-    pub(crate) service: Option<String>,
 }
 
 impl ConsumerDatabaseArgs {
-    /// The consumer's credentials.
-    pub(crate) fn login(self, producer: &DatabaseArgs) -> anyhow::Result<Login> {
-        let database = DatabaseArgs {
+    /// Whether an option names the consumer. A variable does not count, since it may be left over.
+    pub(crate) fn is_typed(&self) -> bool {
+        let has_typed_file = self.url_file.is_some() && self.url_file != std::env::var_os("CONSUMER_DATABASE_URL_FILE");
+        has_typed_file || self.consumer_database_auth.is_some() || self.consumer_schema.is_some()
+    }
+
+    pub(crate) fn database(self, producer: &DatabaseArgs) -> DatabaseArgs {
+        DatabaseArgs {
             database_url_file: self.url_file,
             database_auth: self.consumer_database_auth.unwrap_or(producer.database_auth),
             schema: self.consumer_schema,
@@ -314,15 +349,16 @@ impl ConsumerDatabaseArgs {
                 variable: CONSUMER_URL.to_owned(),
                 option: "--consumer-database-url-file".to_owned(),
             }),
+            service: None,
             services: Arc::default(),
-        };
-        let database = match &self.service {
-            Some(name) => producer.named(name, database.schema.as_deref())?,
-            None => database,
-        };
-        Login::check_url(&database.url()?).map_err(|error| BadUsage::new(about_consumer(&error)))?;
-        Ok(database.login()?.without_schema_fallback())
+        }
     }
+}
+
+/// The credentials of a consumer. A mistyped schema must not select another inbox.
+pub(crate) fn consumer_login(database: &DatabaseArgs) -> anyhow::Result<Login> {
+    Login::check_url(&database.url()?).map_err(|error| BadUsage::new(about_consumer(&error)))?;
+    Ok(database.login()?.without_schema_fallback())
 }
 
 /// A connection error whose remedy names the consumer's variable.
@@ -349,6 +385,7 @@ impl NewShardArgs {
             database_auth: old.database_auth,
             schema: self.to_schema,
             origin: Some(Origin { variable: NEW_SHARD_URL.to_owned(), option: "--to-url-file".to_owned() }),
+            service: None,
             services: Arc::default(),
         };
         let schema = database.schema.as_ref().map(|schema| format!(", schema {schema}")).unwrap_or_default();

@@ -5,10 +5,10 @@ use std::time::Duration;
 use clap::Args;
 
 use super::database::DatabaseArgs;
-use super::kafka::KafkaArgs;
 use super::mistakes::{check_file_name, check_route_names};
 use super::routing::{RoutingArgs, Target, To};
 use super::settings::SettingsArgs;
+use super::transports::TransportArgs;
 use super::webhook::WebhookArgs;
 use crate::cli::failure::BadUsage;
 use crate::display::inbox::detect;
@@ -56,7 +56,7 @@ pub(crate) struct DispatchArgs {
     #[command(flatten)]
     webhooks: WebhookArgs,
     #[command(flatten)]
-    kafka: KafkaArgs,
+    transports: TransportArgs,
     #[command(flatten)]
     settings: SettingsArgs,
     #[arg(skip)]
@@ -84,7 +84,7 @@ pub(crate) struct Setup {
     pub(crate) config: DispatcherConfig,
     /// `None` if the routes are invalid.
     pub(crate) target: Option<Target>,
-    /// Also `None` with `--to`.
+    /// Also `None` with `--to`, and if the options of a destination are invalid.
     pub(crate) transports: Option<Transports>,
     /// The name of the queue or topics to receive from.
     pub(crate) source_queue: Option<String>,
@@ -132,7 +132,8 @@ impl DispatchArgs {
     /// Checks the command line and the environment alone.
     pub(crate) fn read(mut self, database: &DatabaseArgs) -> Setup {
         let mut config = self.settings.config();
-        let routed = self.routing.add_debezium_routes(self.kafka.debezium()).and_then(|()| self.routing.target());
+        let routed =
+            self.routing.add_debezium_routes(self.transports.kafka.debezium()).and_then(|()| self.routing.target());
         let has_window = |routing: &Routing| routing.has(|kind| kind.traits().deduplication_window.is_some());
         let mut checks = match &routed {
             Ok((target, _)) if target.routing().is_some_and(has_window) => config.checks(),
@@ -156,26 +157,22 @@ impl DispatchArgs {
         for login in inboxes.iter_mut().flat_map(|inboxes| inboxes.by_name.values_mut()) {
             *login = pooled(login.clone());
         }
-        let kafka = match routing {
-            _ if self.subscription.is_some() => self.kafka.cluster().map(Some),
-            Some(routing) => self.kafka.cluster_for(routing),
-            None => Ok(None),
-        };
-        let kafka = kafka.map_err(|error| checks.push(problem("Kafka connection", error))).ok().flatten();
-        let subscription = kafka.clone().zip(self.subscription).map(|(cluster, mut subscription)| {
-            subscription.type_header.clone_from(&cluster.type_header);
-            (cluster, subscription)
-        });
-        let Self { source, source_queue, database_connections, expected_rate, sns_safe_attributes, .. } = self;
-        let transports = routing.cloned().map(|routing| Transports {
-            routing,
+        let transports = routing.map(|routing| self.transports.transports(routing.clone(), inboxes)).transpose();
+        let transports = transports.map_err(|error| checks.push(problem("Kafka connection", error))).ok().flatten();
+        let transports = transports.map(|transports| Transports {
             publish_timeout: config.publish_timeout,
-            expected_rate,
-            sns_safe_attributes,
-            inboxes,
+            expected_rate: self.expected_rate,
+            sns_safe_attributes: self.sns_safe_attributes,
             webhooks,
-            kafka,
+            ..transports
         });
+        let subscription = self.subscription.and_then(|mut subscription| {
+            let cluster = self.transports.kafka.cluster();
+            let cluster = cluster.map_err(|error| checks.push(problem("Kafka connection", error))).ok()?;
+            subscription.type_header.clone_from(&cluster.type_header);
+            Some((cluster, subscription))
+        });
+        let Self { source, source_queue, database_connections, .. } = self;
         Setup { checks, config, target, transports, source_queue, subscription, login, source, database_connections }
     }
 }
@@ -236,7 +233,8 @@ impl Setup {
         };
         let routing = self.target.as_ref().and_then(Target::routing);
         let forwards = routing.is_some_and(|routing| routing.has(|kind| kind != Kind::Webhook));
-        let (receives, writes_lines) = (self.source_queue.is_some(), matches!(self.target, Some(Target::Lines(_))));
+        let receives = self.source_queue.is_some();
+        let writes_lines = matches!(self.target, Some(Target::Lines(_)));
         let intent = Intent { receives, forwards, writes_lines, source: self.source.as_deref() };
         if let Some((mismatch, is_bad_usage)) = intent.check(&store).await {
             store.close().await;

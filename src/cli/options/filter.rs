@@ -18,7 +18,7 @@ const FILTERS: &str = "Filters";
 const MAX_SUGGESTIONS: usize = 5;
 
 /// Which gates.
-#[derive(Args, Debug, Default)]
+#[derive(Args, Clone, Debug, Default)]
 pub(crate) struct FilterArgs {
     /// Of this aggregate
     #[arg(long, help_heading = FILTERS, value_name = "ID", value_parser = Name::parse)]

@@ -14,7 +14,7 @@ use crate::transport::kafka::settings::{Cluster, Mechanism, Subscription, check_
 use crate::transport::routing::Routing;
 
 /// How to reach a cluster. They are ignored unless a route or a subscription needs them.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Kafka")]
 pub(crate) struct KafkaArgs {
     /// Bootstrap brokers, separated by commas
@@ -116,7 +116,7 @@ impl KafkaArgs {
     }
 
     /// The cluster, if a route leads to it.
-    pub(crate) fn cluster_for(&self, routing: &Routing) -> Result<Option<Cluster>, BadUsage> {
+    pub(super) fn cluster_for(&self, routing: &Routing) -> Result<Option<Cluster>, BadUsage> {
         routing.has(|kind| kind == Kind::Kafka).then(|| self.cluster()).transpose()
     }
 

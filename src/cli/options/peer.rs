@@ -71,15 +71,45 @@ impl PeerArg {
         Ok(single.replace(value.to_owned()).is_some())
     }
 
+    /// A service of `outbox.toml`, whose `schema` sends to or receives from the restored `local_schema`.
+    pub(crate) fn of_service(name: &str, schema: &str, local_schema: &str, source: Option<&str>) -> Self {
+        Self {
+            name: name.to_owned(),
+            schema: Some(schema.to_owned()),
+            local_schema: Some(local_schema.to_owned()),
+            source: source.map(str::to_owned),
+            ..Self::default()
+        }
+    }
+
+    /// Whether this typed peer can be that one of the file.
+    pub(crate) fn may_be(&self, other: &Self) -> bool {
+        let agrees = |typed: &Option<String>, known| typed.is_none() || typed == known;
+        self.name == other.name
+            && agrees(&self.schema, &other.schema)
+            && agrees(&self.local_schema, &other.local_schema)
+    }
+
+    /// Takes from the file what was not typed.
+    pub(crate) fn complete(&mut self, known: &Self) {
+        self.schema.clone_from(&known.schema);
+        self.local_schema.clone_from(&known.local_schema);
+        self.source = self.source.take().or_else(|| known.source.clone());
+    }
+
     /// Reads its URL. `option` names it in an error.
     pub(crate) fn resolve(self, option: &str, database: &DatabaseArgs) -> anyhow::Result<Peer> {
         let Self { name, url_variable, url_file, schema, local_schema, source, marks_name, filter } = self;
-        let login = match (url_file.as_deref(), url_variable.as_deref()) {
-            (None, None) => database.login_by_name(Some(&name), schema.as_deref()),
-            (file, variable) => database.login_with(file, variable, schema.as_deref()),
+        let (login, locator) = match (url_file.as_deref(), url_variable.as_deref(), schema.as_deref()) {
+            (None, None, schema) => {
+                (database.login_by_name(Some(&name), schema), database.named(&name, schema)?.locator())
+            }
+            (file, variable, schema) => {
+                (database.login_with(file, variable, schema), database.other(file, variable, schema).locator())
+            }
         };
         let login = login.with_context(|| format!("{option} {name}"))?;
-        Ok(Peer { name, login, has_schema: schema.is_some(), local_schema, source, marks_name, filter })
+        Ok(Peer { name, login, locator, has_schema: schema.is_some(), local_schema, source, marks_name, filter })
     }
 }
 

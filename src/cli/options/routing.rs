@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::mistakes::reject_destination_as_file;
 use crate::cli::failure::BadUsage;
-use crate::input::values::{bare, unquoted, words};
+use crate::input::values::{bare, entries, unquoted, words};
 use crate::publisher::routes::Routes;
 use crate::transport::kafka::settings::DEBEZIUM_TOPIC;
 use crate::transport::lines::LinePublisher;
@@ -96,6 +96,40 @@ impl To {
 /// reported later, because clap's error would echo a token in the URL.
 #[derive(Clone, Debug)]
 struct RouteList(Result<Vec<(String, String)>, &'static str>);
+
+/// A route as it is written. A webhook still has its URL, so this must not be logged.
+#[derive(Clone, Debug)]
+pub(crate) struct DeclaredRoute {
+    /// `None`: all types.
+    pub(crate) aggregate_type: Option<String>,
+    pub(crate) destination: String,
+}
+
+/// The routes that these values of `--queue-url`, `--webhook`, `--route` and `--kafka-debezium` describe.
+/// A contradiction is left to the command that sends, and a variable that is not set stays in its route.
+pub(crate) fn declared(
+    queue_url: Option<&str>,
+    webhook: Option<&str>,
+    lists: &[String],
+    debezium: &[String],
+) -> Vec<DeclaredRoute> {
+    let list = |text: &String| match text.split_once('=').filter(|_| text.contains("${")) {
+        Some((name, destination)) => Some(RouteList(Ok(vec![(name.to_owned(), destination.to_owned())]))),
+        None => routes(text).ok(),
+    };
+    let mut args = RoutingArgs {
+        queue_url: queue_url.map(|url| place(url).unwrap_or_else(|_| url.to_owned())),
+        webhook: webhook.map(|url| format!("{WEBHOOK_PREFIX}{}", bare(url))),
+        route: lists.iter().filter_map(list).collect(),
+        to: None,
+        is_receiving: false,
+    };
+    let _contradiction = args.add_debezium_routes(debezium.iter().flat_map(|list| entries(list)));
+    let for_all = args.queue_url.into_iter().chain(args.webhook).map(|destination| (None, destination));
+    let by_type = args.route.into_iter().flat_map(|list| list.0).flatten();
+    let all = for_all.chain(by_type.map(|(name, destination)| (Some(bare(&name).to_owned()), destination)));
+    all.map(|(aggregate_type, destination)| DeclaredRoute { aggregate_type, destination }).collect()
+}
 
 impl RoutingArgs {
     pub(crate) const fn has_queue_and_handler(&self) -> bool {

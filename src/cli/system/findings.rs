@@ -2,80 +2,106 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::invocation::Invocation;
-use super::topology::{System, Unit};
+use super::{Part, System};
 use crate::cli::failure::BadUsage;
-use crate::cli::options::database::DatabaseArgs;
 use crate::display::sentence::sentence;
 use crate::inbox::subscription::{self, Subscription, unversioned};
 use crate::model::check::{Check, State};
 use crate::store::Store;
 use crate::transport::Kind;
-use crate::transport::inbox::{InboxName, members};
+use crate::transport::inbox::InboxName;
 use crate::{inspect, schema};
 
 /// An outbox with more unconsumed types names only the first ones.
 const MAX_TYPES: usize = 20;
 
-/// The findings about these units that need no database.
-pub(super) fn of_file(system: &System, units: &[Unit]) -> Vec<Check> {
-    let findings = |unit: &Unit| if unit.is_inbox { sources(system, unit) } else { routes(system, unit) };
-    units.iter().flat_map(findings).collect()
+/// The findings about the selected parts that need no database.
+pub(crate) fn of_file(system: &System) -> Vec<Check> {
+    let findings = |part: &Part| {
+        if part.is_inbox() { [sources(system, part), literal_variables(part)].concat() } else { routes(system, part) }
+    };
+    system.selected().into_iter().flat_map(findings).collect()
 }
 
-fn sources(system: &System, inbox: &Unit) -> Vec<Check> {
-    let shared = [("queue-url", "queue"), ("kafka-group", "consumer group")].into_iter().filter_map(|(key, noun)| {
-        let value = |unit: &Unit| unit.values(key).first().map(|it| it.trim_end_matches('/').to_owned());
-        let (own, name) = (value(inbox)?, inbox.name());
-        let other = system.inboxes().find(|it| it.name() != name && value(it).as_ref() == Some(&own))?.name();
-        let finding =
-            format!("{name} shares its {noun} with {other}, so each gets only part of the messages: give it its own");
-        Some(Check::new("sources", State::Problem, finding))
-    });
-    let is_fed = inbox.has_receiver() || system.links().iter().any(|link| link.inbox.name() == inbox.name());
-    let finding = format!(
-        "nothing in the file sends to {}: add {} to a route, unless its events come from outside",
-        inbox.name(),
-        inbox.address()
-    );
-    shared.chain((!is_fed).then(|| Check::new("sources", State::Warning, finding))).collect()
+fn sources(system: &System, part: &Part) -> Vec<Check> {
+    let Some(inbox) = &part.inbox else { return Vec::new() };
+    let name = part.name();
+    let mut checks = Vec::new();
+    for (other, theirs) in system.parts().iter().filter_map(|other| Some((other.name(), other.inbox.as_ref()?))) {
+        let shares_queue = inbox.queue.is_some() && inbox.queue == theirs.queue;
+        let shares_group = inbox.kafka_group.is_some() && inbox.kafka_group == theirs.kafka_group;
+        if other != name && (shares_queue || shares_group) {
+            let noun = if shares_queue { "queue" } else { "consumer group" };
+            let finding = format!(
+                "{name} shares its {noun} with {other}, so each gets only part of the messages: give it its own"
+            );
+            checks.push(Check::new("sources", State::Problem, finding));
+        }
+    }
+    if inbox.kafka_group.is_some() && inbox.kafka_topics.is_empty() {
+        let finding = format!("{name} has a `kafka-group`, but reads no topic: add `kafka-topic`, or remove the group");
+        checks.push(Check::new("sources", State::Warning, finding));
+    }
+    let is_fed = |outbox: &Part| outbox.destinations().any(|destination| part.reads(outbox, destination));
+    if !inbox.has_receiver() && !system.outboxes().any(is_fed) {
+        let finding = format!(
+            "nothing in the file sends to {name}: add {} to a route, unless its events come from outside",
+            part.address()
+        );
+        checks.push(Check::new("sources", State::Warning, finding));
+    }
+    checks
+}
+
+/// `$NAME` is an event type's name, and the inbox would discard the type that was meant.
+fn literal_variables(inbox: &Part) -> Vec<Check> {
+    let names = inbox.event_types().iter().filter_map(|name| name.strip_prefix('$'));
+    let findings = names
+        .filter(|name| !name.starts_with('{'))
+        .map(|name| format!("{} takes an event type named ${name}: for a variable, write ${{{name}}}", inbox.name()));
+    findings.map(|finding| Check::new("event types", State::Warning, finding)).collect()
 }
 
 /// A copied URL would make two inboxes one, and the second would get nothing.
-pub(super) fn ensure_distinct(invocation: &Invocation, system: &System) -> Result<(), BadUsage> {
+pub(crate) fn ensure_distinct(system: &System) -> Result<(), BadUsage> {
     let mut places = BTreeMap::new();
-    for unit in &system.units {
+    for part in system.parts() {
         // A command needs only the URLs of what it works on.
-        let Ok(url) = invocation.database_of(unit)?.url() else { continue };
-        if let Some(other) = places.insert((url, &unit.schema), unit.name()) {
+        let Ok(url) = part.database.url() else { continue };
+        if let Some(other) = places.insert((url, &part.schema), part.name()) {
             let remedy = "give each service its own database, or its own schemas";
-            return Err(BadUsage::new(format!("{other} and {} have the same database URL: {remedy}", unit.name())));
+            return Err(BadUsage::new(format!("{other} and {} have the same database URL: {remedy}", part.name())));
         }
     }
     Ok(())
 }
 
 /// Fails if the inbox discards event types that the file wants, which nothing else would show.
-pub(super) async fn ensure_nothing_is_discarded(inbox: &Unit, database: &DatabaseArgs) -> anyhow::Result<()> {
-    let store = Store::log_in_by(database.login()?, 1).await?;
+pub(crate) async fn ensure_nothing_is_discarded(inbox: &Part) -> anyhow::Result<()> {
+    let store = Store::log_in_by(inbox.database.login()?, 1).await?;
     let taken = subscription::read(&store).await;
     store.close().await;
     anyhow::ensure!(
         taken?.covers(&Subscription::new(inbox.event_types())),
-        "{} discards event types that the file wants: run `outbox migrate`, and then `outbox reconcile`",
-        inbox.name()
+        "{} discards event types that the file wants: run {}, and then {}",
+        inbox.name(),
+        inbox.database.locator().command("migrate"),
+        inbox.database.locator().command("reconcile")
     );
     Ok(())
 }
 
-fn routes(system: &System, outbox: &Unit) -> Vec<Check> {
-    let (mut checks, name) = (Vec::new(), outbox.name());
-    let destinations: BTreeSet<_> = outbox.routes().into_iter().map(|(_, to)| to).collect();
-    for to in destinations.iter().filter(|to| !Kind::Webhook.matches(to)).flat_map(|to| members(to)) {
+fn routes(system: &System, outbox: &Part) -> Vec<Check> {
+    let name = outbox.name();
+    let mut checks = Vec::new();
+    let destinations: BTreeSet<_> = outbox.destinations().filter(|to| !Kind::Webhook.matches(to)).collect();
+    for to in destinations {
         let readers = system.readers(outbox, to);
         let service = InboxName::parse(to).ok().map(|inbox| inbox.database.unwrap_or(&outbox.service));
-        if readers.is_empty() && service.is_some_and(|service| system.services.contains_key(service)) {
-            let known: Vec<_> = system.inboxes().map(Unit::address).collect();
+        if readers.is_empty()
+            && service.is_some_and(|service| system.parts().iter().any(|part| part.service == service))
+        {
+            let known: Vec<_> = system.inboxes().map(Part::address).collect();
             let finding =
                 format!("{name} sends to {to}, which the file lacks: add it, or choose among [{}]", known.join(", "));
             checks.push(Check::new("consumers", State::Problem, finding));
@@ -96,22 +122,23 @@ fn routes(system: &System, outbox: &Unit) -> Vec<Check> {
     checks
 }
 
-/// Compares the file with the databases of these units.
-pub(super) async fn of_databases(invocation: &Invocation, system: &System, units: &[Unit]) -> Vec<Check> {
-    let (mut checks, mut sources) = (Vec::new(), BTreeMap::new());
-    for unit in units {
+/// Compares the file with the databases of the selected parts.
+pub(crate) async fn of_databases(system: &System) -> Vec<Check> {
+    let mut checks = Vec::new();
+    let mut sources = BTreeMap::new();
+    for part in system.selected() {
         let read = async {
-            let store = Store::log_in_by(invocation.database_of(unit)?.login()?, 1).await?;
-            let types = if unit.is_inbox {
-                stored_settings(unit, &store).await.map(Vec::from_iter)
+            let store = Store::log_in_by(part.database.login()?, 1).await?;
+            let types = if part.is_inbox() {
+                stored_settings(part, &store).await.map(Vec::from_iter)
             } else {
-                sent_types(system, unit, &store).await
+                sent_types(system, part, &store).await
             };
             let source = schema::source(&store).await;
             store.close().await;
             anyhow::Ok((types?, source?))
         };
-        let name = unit.name();
+        let name = part.name();
         match Box::pin(read).await {
             Ok((types, source)) => {
                 checks.extend(types);
@@ -127,20 +154,19 @@ pub(super) async fn of_databases(invocation: &Invocation, system: &System, units
     checks
 }
 
-async fn stored_settings(inbox: &Unit, store: &Store) -> anyhow::Result<Option<Check>> {
-    let (taken, wanted) = (subscription::read(store).await?, Subscription::new(inbox.event_types()));
+async fn stored_settings(inbox: &Part, store: &Store) -> anyhow::Result<Option<Check>> {
+    let taken = subscription::read(store).await?;
+    let wanted = Subscription::new(inbox.event_types());
     let difference = if !taken.covers(&wanted) || taken.takes_all() != wanted.takes_all() {
         "takes other event types"
-    } else if crate::inbox::requires_apply(store).await? != inbox.requires_apply() {
+    } else if crate::inbox::requires_apply(store).await? != inbox.inbox.as_ref().is_some_and(|it| it.requires_apply) {
         "has another `require-apply`"
     } else {
         let finding = format!(
-            "{} also takes {}: add that to the file, or list the other types with `outbox migrate --service={} \
-             --schema={} --inbox --event-type`",
+            "{} also takes {}: add that to the file, or name each of the other types in {}",
             inbox.name(),
             taken.beyond(&wanted).join(", "),
-            inbox.service,
-            inbox.schema
+            inbox.database.locator().command("migrate --inbox --event-type=NAME")
         );
         return Ok((taken != wanted).then(|| Check::new("inbox settings", State::Warning, finding)));
     };
@@ -148,13 +174,15 @@ async fn stored_settings(inbox: &Unit, store: &Store) -> anyhow::Result<Option<C
     Ok(Some(Check::new("inbox settings", State::Problem, finding)))
 }
 
-async fn sent_types(system: &System, outbox: &Unit, store: &Store) -> anyhow::Result<Vec<Check>> {
-    let (types, routes) = (inspect::lookup::recent_types(store).await?, outbox.routes());
+async fn sent_types(system: &System, outbox: &Part, store: &Store) -> anyhow::Result<Vec<Check>> {
+    let types = inspect::lookup::recent_types(store).await?;
     let sent: BTreeSet<_> = types.iter().map(|(_, event_type)| unversioned(event_type)).collect();
-    let (mut findings, mut unconsumed) = (BTreeSet::new(), Vec::new());
+    let mut findings = BTreeSet::new();
+    let mut unconsumed = Vec::new();
     for (aggregate_type, event_type) in &types {
-        let route = routes.iter().find(|(name, _)| name.as_ref().is_none_or(|name| name == aggregate_type));
-        let readers = route.map(|(_, to)| system.readers(outbox, to)).unwrap_or_default();
+        let route =
+            outbox.routes.iter().find(|route| route.aggregate_type.as_ref().is_none_or(|name| name == aggregate_type));
+        let readers = route.map(|route| system.readers(outbox, &route.destination)).unwrap_or_default();
         let (taking, discarding): (Vec<_>, Vec<_>) =
             readers.into_iter().partition(|inbox| Subscription::new(inbox.event_types()).takes(event_type));
         // A type without a route, and a destination without readers, have findings of their own.

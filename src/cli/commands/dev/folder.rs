@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
+use crate::model::locator::shell_word;
+
 const LOCK: &str = "dev.lock";
 const SECRET: &str = "secret";
 const DATABASE_URL: &str = "database-url";
@@ -79,11 +81,4 @@ impl Folder {
         write().with_context(|| format!("cannot write {}: choose another folder with --data-dir", path.display()))?;
         Ok(path)
     }
-}
-
-/// In quotes if a shell needs them.
-pub(super) fn shell_word(text: &str) -> String {
-    let is_plain =
-        !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./:@+=".contains(&byte));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }

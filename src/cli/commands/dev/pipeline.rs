@@ -13,6 +13,7 @@ use super::chaos::Chaos;
 use super::plan::{InboxPlan, OutboxPlan, Plan};
 use super::report::{Report, Success};
 use crate::cli::commands::migrate::check_place;
+use crate::cli::options::transports::TransportArgs;
 use crate::console::connection::Target;
 use crate::dispatcher::{Dispatcher, DispatcherError};
 use crate::inbox::handler::{Event, Handler, HandlerError};
@@ -210,7 +211,7 @@ impl Pipeline {
         let inboxes = self.inboxes.iter().filter(|(_, plan)| is_routed(&plan.address()));
         let by_name = inboxes.map(|(inbox, plan)| (Destination::new(&plan.address()), inbox.login.clone())).collect();
         let inboxes = Some(Logins { by_name, connections: CONNECTIONS });
-        Ok(Transports { inboxes, ..Transports::new(Routing::parse(routes)?) })
+        TransportArgs::default().transports(Routing::parse(routes)?, inboxes).map_err(|error| error.to_string())
     }
 
     /// What the console shows.

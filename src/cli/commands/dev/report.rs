@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use serde::Serialize;
 use serde_json::json;
 
-use super::folder::shell_word;
 use crate::cli::output::Output;
 use crate::display::text::{messages, one_line};
 use crate::inspect::gates::Gate;
 use crate::message::{Message, MessageId};
+use crate::model::locator::shell_word;
 use crate::model::outcome::{DEFERRED, Verdict, without_verdict};
 use crate::store::quoted;
 

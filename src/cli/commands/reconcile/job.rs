@@ -7,13 +7,16 @@ use indicatif::ProgressFinish;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::report::Report;
-use crate::cli::options::database::about_consumer;
+use super::report::{Advice, Report};
+use crate::cli::options::database::{DatabaseArgs, about_consumer, consumer_login};
 use crate::cli::output::Output;
 use crate::cli::progress;
+use crate::cli::system::{Link, Part, findings};
 use crate::input::name::Name;
-use crate::reconcile::{Reconciliation, Scope, Totals, schedule};
+use crate::input::values::Span;
+use crate::reconcile::{Reason, Reconciliation, Scope, Totals, schedule};
 use crate::store::{Login, Store};
+use crate::telemetry::metrics;
 
 /// The released log target.
 const LOG: &str = "outbox::commands::reconcile::job";
@@ -21,20 +24,93 @@ const LOG: &str = "outbox::commands::reconcile::job";
 /// The interval of progress lines where there is no terminal.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-pub(super) struct Job {
-    pub(super) producer: Login,
-    pub(super) consumer: Login,
+pub(crate) struct Job {
+    producer: Login,
+    consumer: Login,
     /// Resolved into the scope at each run.
-    pub(super) aggregates: Vec<Name>,
-    pub(super) scope: Scope,
-    pub(super) output: Output,
+    aggregates: Vec<Name>,
+    scope: Scope,
+    output: Output,
+    advice: Advice,
     /// On a schedule, only the summary is written, and it is also stored for the console.
     pub(super) every: Option<Duration>,
+    /// Set if `outbox.toml` connects the two sides.
+    pub(super) link: Option<Sides>,
+}
+
+pub(super) struct Sides {
+    pub(super) outbox: Part,
+    pub(super) inbox: Part,
+    /// The user has chosen aggregates or types, which may be misspelled.
+    is_filtered: bool,
 }
 
 impl Job {
+    pub(super) fn new(
+        producer: &DatabaseArgs,
+        consumer: &DatabaseArgs,
+        scope: Scope,
+        aggregates: Vec<Name>,
+        output: Output,
+        every: Option<Duration>,
+    ) -> anyhow::Result<Self> {
+        let advice = Advice {
+            producer: producer.locator(),
+            consumer: consumer.locator(),
+            destination: None,
+            is_repeatable: false,
+            older_than: Span(scope.older_than),
+        };
+        Ok(Self {
+            producer: producer.login()?,
+            consumer: consumer_login(consumer)?,
+            aggregates,
+            scope,
+            output,
+            advice,
+            every,
+            link: None,
+        })
+    }
+
+    /// What `scope` leaves open comes from the file.
+    pub(super) fn of_link(
+        link: &Link<'_>,
+        mut scope: Scope,
+        aggregates: Vec<Name>,
+        output: Output,
+        every: Option<Duration>,
+    ) -> anyhow::Result<Self> {
+        let is_filtered = !(aggregates.is_empty() && scope.aggregate_types.is_empty() && scope.event_types.is_empty());
+        // A wider report could resend what the consumer was never meant to get.
+        let is_repeatable = !is_filtered && scope.since.is_none() && scope.source.is_none();
+        if scope.aggregate_types.is_empty() {
+            scope.aggregate_types = link.aggregate_types.iter().cloned().collect();
+        }
+        if scope.source.is_none() {
+            scope.source = link.outbox.setting("source")?.map(str::to_owned);
+        }
+        let mut job = Self::new(&link.outbox.database, &link.inbox.database, scope, aggregates, output, every)?;
+        job.advice.destination = link.resend_destination().map(str::to_owned);
+        job.advice.is_repeatable = is_repeatable;
+        job.link = Some(Sides { outbox: link.outbox.clone(), inbox: link.inbox.clone(), is_filtered });
+        Ok(job)
+    }
+
+    /// Whether the route simply had no traffic. Only the file can vouch that the two sides belong together.
+    fn is_idle(&self, totals: &Totals) -> bool {
+        let was_not_sent_here =
+            |reason: &Reason| matches!(reason, Reason::Filtered | Reason::Unsent | Reason::Skipped | Reason::Purged);
+        self.link.as_ref().is_some_and(|link| !link.is_filtered)
+            && totals.compared == 0
+            && totals.not_compared.keys().all(was_not_sent_here)
+    }
+
     /// Fails unless the result is conclusive.
     pub(super) async fn run(&self) -> anyhow::Result<Totals> {
+        if let Some(link) = &self.link {
+            findings::ensure_nothing_is_discarded(&link.inbox).await?;
+        }
         let producer = Store::log_in_by(self.producer.clone(), 1).await.context("the producer's database")?;
         let consumer = Store::log_in_by(self.consumer.clone(), 1).await;
         let consumer = consumer.map_err(|error| anyhow!("the consumer's database: {}", about_consumer(&error)))?;
@@ -48,7 +124,7 @@ impl Job {
         scope.aggregates = Name::resolve_all(&self.aggregates, producer).await.context("the producer's database")?;
         let mut reconciliation = Reconciliation::start(producer, consumer, scope).await?;
         let parties = reconciliation.parties().clone();
-        let mut report = Report::new(self.output, parties.clone());
+        let mut report = Report::new(self.output, parties.clone(), &self.advice);
         if self.every.is_none() {
             report.start()?;
         }
@@ -66,12 +142,19 @@ impl Job {
         }
         drop(bar);
         let totals = reconciliation.finish().await?;
-        report.end(&totals)?;
+        let is_idle = self.is_idle(&totals);
+        report.end(&totals, is_idle)?;
         // A JSON report usually goes to a file, where nobody would see them.
         for warning in totals.warnings.iter().filter(|_| self.output.is_json()) {
             warn!(target: LOG, %warning, "the reconciliation may be misleading");
         }
-        ensure!(totals.is_conclusive(), "nothing was compared: check DATABASE_URL, the filters and --older-than");
+        if is_idle {
+            let none = totals.by_kind().map(|(kind, count)| (kind.as_str(), count));
+            metrics::reconciled(&none, 0, totals.not_compared.values().sum(), parties.started_at.timestamp());
+        } else {
+            let suspects = if self.link.is_some() { "the filters" } else { "DATABASE_URL, the filters" };
+            ensure!(totals.is_conclusive(), "nothing was compared: check {suspects} and --older-than");
+        }
         if let Some(every) = self.every
             && let Err(error) = schedule::record(producer, &parties, &totals, every).await
         {

@@ -4,6 +4,8 @@ use serde::Serialize;
 
 use crate::cli::output::Output;
 use crate::display::text::{exact_name, messages, one_line, precise_time};
+use crate::input::values::Span;
+use crate::model::locator::{Locator, option};
 use crate::reconcile::{Difference, Parties, Totals};
 
 /// Limits of the text form.
@@ -21,15 +23,27 @@ enum Line<'a> {
     },
 }
 
-pub(super) struct Report {
+/// What the suggested commands need to know.
+pub(super) struct Advice {
+    pub(super) producer: Locator,
+    pub(super) consumer: Locator,
+    /// Where missing messages can be resent, if the file says so.
+    pub(super) destination: Option<String>,
+    /// Whether the file and `older_than` describe the comparison completely.
+    pub(super) is_repeatable: bool,
+    pub(super) older_than: Span,
+}
+
+pub(super) struct Report<'a> {
     output: Output,
     parties: Parties,
+    advice: &'a Advice,
     lines: u64,
 }
 
-impl Report {
-    pub(super) const fn new(output: Output, parties: Parties) -> Self {
-        Self { output, parties, lines: 0 }
+impl<'a> Report<'a> {
+    pub(super) const fn new(output: Output, parties: Parties, advice: &'a Advice) -> Self {
+        Self { output, parties, advice, lines: 0 }
     }
 
     pub(super) fn start(&self) -> anyhow::Result<()> {
@@ -53,14 +67,15 @@ impl Report {
         Ok(())
     }
 
-    pub(super) fn end(&self, totals: &Totals) -> anyhow::Result<()> {
-        self.output.write(&Line::Summary { ok: totals.is_ok(), totals }, || {
+    /// `is_idle`: the route had no traffic, which is no failure.
+    pub(super) fn end(&self, totals: &Totals, is_idle: bool) -> anyhow::Result<()> {
+        self.output.write(&Line::Summary { ok: totals.is_ok() || is_idle, totals }, || {
             let mut lines = Vec::new();
             if self.lines > MAX_LINES {
                 lines.push(format!("  and {} more; --json lists all", self.lines - MAX_LINES));
             }
-            lines.extend(summary(totals));
-            lines.extend(remedies(totals, self.parties.inbox));
+            lines.extend(summary(totals, is_idle));
+            lines.extend(remedies(totals, self.parties.inbox, self.advice));
             lines.join("\n")
         })
     }
@@ -73,10 +88,11 @@ fn line(Difference { kind, aggregate_id, ids, overtaken, .. }: &Difference) -> S
     format!("  {:<9}  {}  {}{more}{note}", kind.as_str(), exact_name(aggregate_id), shown.join(", "))
 }
 
-fn summary(totals: &Totals) -> Vec<String> {
+fn summary(totals: &Totals, is_idle: bool) -> Vec<String> {
     let found = totals.by_kind().into_iter().filter(|(_, count)| *count > 0);
     let found: Vec<_> = found.map(|(kind, count)| format!("{count} {}", kind.as_str())).collect();
     let mut lines = vec![match totals.compared {
+        0 if is_idle => "nothing was sent on this route".to_owned(),
         0 => "nothing was compared".to_owned(),
         count if found.is_empty() => format!("{} compared: no difference", messages(count)),
         count => format!("{} compared: {}", messages(count), found.join(", ")),
@@ -95,23 +111,34 @@ fn summary(totals: &Totals) -> Vec<String> {
     lines
 }
 
-fn remedies(totals: &Totals, is_inbox: bool) -> Vec<String> {
+fn remedies(totals: &Totals, is_inbox: bool, advice: &Advice) -> Vec<String> {
+    let Advice { producer, consumer, destination, is_repeatable, older_than } = advice;
     let resolve = if is_inbox {
-        "In the consumer's database and schema, list them with `outbox gates`.\n  \
-         `outbox retry` admits one, and `outbox skip` dismisses it. For many, add --include-blocked."
+        format!("{} lists each once those ahead of it are handled, and says what to check.", consumer.command("gates"))
     } else {
-        "In the consumer's database, list them with `outbox consumer late`.\n  \
-         Then use `outbox consumer admit` or `outbox consumer dismiss`."
+        format!("{} lists them, and says how to admit or dismiss them.", consumer.command("consumer late"))
     };
+    let save = if *is_repeatable {
+        let options = format!(" {} --json > report.jsonl", option("older-than", &older_than.to_string()));
+        format!("run {}", producer.reconcile(consumer, &options))
+    } else {
+        "repeat this command with `--json > report.jsonl`".to_owned()
+    };
+    let destination = option("queue-url", destination.as_deref().unwrap_or("URL"));
+    let missing = format!(
+        "missing: check that the consumer takes these types, and that its queue has no backlog.\n  \
+         Then {save}, and run\n  {}.",
+        producer.command(&format!("resend missing --from report.jsonl {destination} --reason TEXT"))
+    );
+    let unapplied = format!(
+        "unapplied: a handler confirmed these without committing outbox_apply, or committed it and failed.\n  \
+         Run {} for the remedy.",
+        consumer.command("verify")
+    );
     let overtaken = format!("overtaken: {} will arrive behind a later one.\n  {resolve}", messages(totals.overtaken));
     let blocked = format!("late or gated: these wait for an operator.\n  {resolve}");
     let remedies = [
-        (
-            totals.missing,
-            "missing: check that the consumer takes these types, and that its queue has no backlog.\n  \
-             Then repeat this command with `--json > report.jsonl`, and run\n  \
-             `outbox resend missing --from report.jsonl --queue-url URL --reason TEXT`.",
-        ),
+        (totals.missing, missing.as_str()),
         (totals.overtaken, &overtaken),
         (totals.late + totals.gated, &blocked),
         (
@@ -120,11 +147,7 @@ fn remedies(totals: &Totals, is_inbox: bool) -> Vec<String> {
              Correct the business data as docs/operations/restoring.md describes.\n  \
              Then exclude them with `--since TIME`.",
         ),
-        (
-            totals.unapplied,
-            "unapplied: a handler confirmed these without committing outbox_apply, or committed it and failed.\n  \
-             In the consumer's database and schema, run `outbox verify` for the remedy.",
-        ),
+        (totals.unapplied, &unapplied),
     ];
     remedies.into_iter().filter(|(count, _)| *count > 0).map(|(_, remedy)| format!("\n{remedy}")).collect()
 }

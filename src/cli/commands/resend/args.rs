@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args, Subcommand};
 
 use crate::cli::options::by::By;
-use crate::cli::options::kafka::KafkaArgs;
+use crate::cli::options::transports::TransportArgs;
 use crate::input::name::Name;
 use crate::input::time::moment;
 use crate::input::values::{Rate, name, not_blank};
@@ -46,7 +46,7 @@ pub(super) enum Command {
         #[command(flatten)]
         common: Common,
         #[command(flatten)]
-        kafka: Box<KafkaArgs>,
+        transports: Box<TransportArgs>,
     },
     /// Append copies with new ids to an outbox or inbox; its consumers process them a second time
     #[command(group = selection())]
@@ -76,7 +76,7 @@ pub(super) enum Command {
         #[arg(long, value_name = "MESSAGES/s", value_parser = Rate::parse)]
         rate: Option<Rate>,
         #[command(flatten)]
-        kafka: Box<KafkaArgs>,
+        transports: Box<TransportArgs>,
     },
     /// End an unfinished resend, and release its holds
     Cancel {

@@ -54,6 +54,8 @@ struct Diagnostic {
 
 pub(super) struct ReportFile {
     input: Box<dyn BufRead>,
+    /// Records about other sources are passed over.
+    source: String,
     line: u64,
     has_ended: bool,
     /// The current record's aggregate, and its ids that no batch has taken yet.
@@ -67,7 +69,7 @@ pub(super) struct ReportFile {
 }
 
 impl ReportFile {
-    /// Rejects a report about another source.
+    /// Rejects a report that is only about other sources.
     pub(super) fn open(path: &Path, own_source: &str) -> anyhow::Result<Self> {
         let input: Box<dyn BufRead> = if path == Path::new("-") {
             Box::new(io::stdin().lock())
@@ -80,6 +82,7 @@ impl ReportFile {
     fn new(input: Box<dyn BufRead>, own_source: &str) -> anyhow::Result<Self> {
         let mut report = Self {
             input,
+            source: own_source.to_owned(),
             line: 0,
             has_ended: false,
             pending: Default::default(),
@@ -90,10 +93,31 @@ impl ReportFile {
         };
         let Some(Line::Start { source }) = report.next_line()? else { bail!("the report has no start line: {REMEDY}") };
         ensure!(
-            source == own_source,
+            source == own_source || report.find_own_start()?,
             "the report is about source {source}, not {own_source}: check DATABASE_URL, --schema and --source"
         );
         Ok(report)
+    }
+
+    /// Reads on until a comparison of this source starts. An inbox's report has one for each producer.
+    fn find_own_start(&mut self) -> anyhow::Result<bool> {
+        while let Some(line) = self.next_line()? {
+            if matches!(line, Line::Start { source } if source == self.source) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// After the summary, only comparisons of other sources may follow.
+    fn ensure_end(&mut self) -> anyhow::Result<()> {
+        let repeats_source = match self.next_line()? {
+            None => false,
+            Some(Line::Start { source }) => source == self.source || self.find_own_start()?,
+            Some(_) => bail!("the report continues after its summary: {REMEDY}"),
+        };
+        ensure!(!repeats_source, "the report continues after its summary, with another consumer: reconcile only one");
+        Ok(())
     }
 
     /// `None` once the summary has confirmed that nothing was left out.
@@ -118,7 +142,7 @@ impl ReportFile {
                 Some(Line::Summary { missing, compared, purged_before, warnings }) => {
                     let listed = self.missing;
                     ensure!(listed == missing, "the report lists {listed} of {missing} missing messages: {REMEDY}");
-                    ensure!(self.next_line()?.is_none(), "the report continues after its summary: {REMEDY}");
+                    self.ensure_end()?;
                     ensure!(
                         compared != Some(0),
                         "the report compared nothing: check the options of `outbox reconcile`, and run it again"

@@ -62,6 +62,18 @@ fn lines_of_standard_error_are_ignored() {
 }
 
 #[test]
+fn comparisons_of_other_sources_are_passed_over() {
+    let other = SAMPLE.replace("shop", "bank").replace("[1,3]", "[7,8]");
+    assert_eq!(read(format!("{other}{SAMPLE}{other}")).unwrap(), [("a".to_owned(), 1), ("a".to_owned(), 3)]);
+}
+
+#[test]
+fn a_second_consumer_of_the_source_is_rejected() {
+    let other = SAMPLE.replace("shop", "bank");
+    assert!(read(format!("{SAMPLE}{other}{SAMPLE}")).unwrap_err().contains("another consumer"));
+}
+
+#[test]
 fn a_report_in_an_array_is_named() {
     assert!(read(format!("{:#}", json!(records(&[])))).unwrap_err().contains("is a JSON array"));
 }

@@ -5,12 +5,13 @@ use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::error::Error as _;
 
-use clap::{Arg, ArgAction, Command, CommandFactory as _};
+use clap::{Arg, ArgAction, Args as _, Command, CommandFactory as _};
 
 use crate::cli::args::Cli;
+use crate::cli::system::Schedule;
 
 /// Options that describe one invocation, not the system.
-const NOT_KEYS: [&str; 12] = [
+pub(super) const NOT_KEYS: [&str; 12] = [
     "config",
     "consumer",
     "counter-lag",
@@ -40,7 +41,7 @@ impl Level {
             Self::Top => "the top of the file",
             Self::Service => "[service.NAME]",
             Self::Outbox => "[service.NAME.outbox]",
-            Self::Inbox => "[service.NAME.inbox.SCHEMA]",
+            Self::Inbox => "[service.NAME.inbox]",
         }
     }
 }
@@ -49,8 +50,9 @@ impl Level {
 pub(super) fn levels(key: &str) -> &'static [Level] {
     use Level::{Inbox, Outbox, Service, Top};
     match key {
-        "database-url-env" | "database-url-file" => &[Service],
+        "database-url-env" | "database-url-file" | "login" => &[Service],
         "listen" | "database-auth" => &[Top, Service],
+        "reconcile-every" | "reconcile-since" | "reconcile-older-than" => &[Top, Service, Outbox],
         "schema" | "source" | "kafka-debezium" | "order-guard" | "another" => &[Outbox],
         "event-type" | "kafka-topic" | "kafka-group" | "kafka-start-at" | "kafka-id-header" | "kafka-content-type"
         | "require-apply" | "subscribed-to" => &[Inbox],
@@ -107,6 +109,7 @@ impl Key {
 /// Every key of a kind of table, and those that belong in another.
 pub(super) fn all(level: Level) -> BTreeMap<String, Key> {
     let program = Cli::command();
+    let schedule = Schedule::augment_args(Command::new(""));
     let own = [
         Arg::new("database-url-env")
             .long("database-url-env")
@@ -120,7 +123,7 @@ pub(super) fn all(level: Level) -> BTreeMap<String, Key> {
     // Of two options with one name, the later one describes the key.
     let commands = if level == Level::Inbox { ["migrate", "run", "receive"] } else { ["migrate", "receive", "run"] };
     let commands = commands.into_iter().filter_map(|name| program.find_subcommand(name));
-    let options = commands.chain([&program]).flat_map(Command::get_arguments).chain(&own);
+    let options = commands.chain([&program, &schedule]).flat_map(Command::get_arguments).chain(&own);
     let keys = options.filter_map(|option| Some((option.get_long()?.to_owned(), Key(option.clone()))));
     keys.filter(|(name, _)| !NOT_KEYS.contains(&name.as_str())).collect()
 }
@@ -135,11 +138,14 @@ pub(super) fn variable(text: &str) -> Result<String, &'static str> {
 pub(crate) fn json_schema() -> serde_json::Value {
     use serde_json::{Value, json};
 
+    /// A number or a boolean is a string only if it comes from a variable.
+    const VARIABLE: &str = r"\$\{";
+
     let list = json!({ "type": ["string", "array"], "items": { "type": "string" }, "minItems": 1 });
     let property = |key: &Key| {
         let mut property = match key.shape() {
-            Shape::Boolean => json!({ "type": "boolean" }),
-            Shape::Integer => json!({ "type": "integer", "minimum": 0 }),
+            Shape::Boolean => json!({ "type": ["boolean", "string"], "pattern": VARIABLE }),
+            Shape::Integer => json!({ "type": ["integer", "string"], "minimum": 0, "pattern": VARIABLE }),
             Shape::Text => json!({ "type": "string" }),
             Shape::List => list.clone(),
             Shape::Routes => json!({ "type": "object", "additionalProperties": list }),
@@ -157,8 +163,18 @@ pub(crate) fn json_schema() -> serde_json::Value {
         json!({ "type": "object", "additionalProperties": false, "properties": own.chain(inner).collect::<Value>() })
     };
     let by_name = |each: Value| json!({ "type": "object", "additionalProperties": each });
-    let units = vec![("outbox", table(Level::Outbox, vec![])), ("inbox", by_name(table(Level::Inbox, vec![])))];
-    let mut schema = table(Level::Top, vec![("service", by_name(table(Level::Service, units)))]);
+    // Beside the keys of the default inbox, any table is an inbox in the schema of that name.
+    let inbox = json!({ "$ref": "#/definitions/inbox" });
+    let inbox_keys = table(Level::Inbox, vec![]);
+    let own_keys = inbox_keys["properties"].as_object().into_iter().flat_map(serde_json::Map::keys);
+    let key_or_inbox = |key: &String| {
+        (key.clone(), json!({ "anyOf": [{ "$ref": format!("#/definitions/inbox/properties/{key}") }, inbox] }))
+    };
+    let mut inboxes = by_name(inbox.clone());
+    inboxes["properties"] = own_keys.map(key_or_inbox).collect();
+    let parts = vec![("outbox", table(Level::Outbox, vec![])), ("inbox", inboxes)];
+    let mut schema = table(Level::Top, vec![("service", by_name(table(Level::Service, parts)))]);
+    schema["definitions"] = json!({ "inbox": inbox_keys });
     schema["$schema"] = "http://json-schema.org/draft-07/schema#".into();
     schema["title"] = "outbox.toml".into();
     schema

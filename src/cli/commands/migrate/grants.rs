@@ -1,0 +1,109 @@
+//! Which login gets which role of an outbox or inbox.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+
+use crate::cli::failure::BadUsage;
+use crate::cli::system::{Part, System};
+use crate::input::values::name;
+use crate::schema::{Membership, RolePrefix};
+
+/// What the application and `outbox run` need between them.
+const OUTBOX_SERVICE: &[&str] = &["producer", "dispatcher", "housekeeper"];
+const INBOX_SERVICE: &[&str] = &["handler", "receiver", "dispatcher", "housekeeper"];
+
+/// The roles, and the logins that get them.
+#[derive(Args, Debug)]
+pub(super) struct RoleArgs {
+    /// Also create the roles `PREFIX_producer`, `_dispatcher`, `_operator`, `_responder`, `_reader`
+    /// and `_housekeeper`, or refresh their privileges [default prefix: that of outbox.toml, or `outbox`]
+    #[arg(long, value_name = "PREFIX", num_args = 0..=1, conflicts_with = "consumer")]
+    #[allow(clippy::option_option, reason = "clap's type for an option whose value is optional")]
+    roles: Option<Option<RolePrefix>>,
+    /// Create the roles, and grant this login those that the application and `outbox run` need
+    #[arg(long, value_name = "ROLE", value_parser = login, conflicts_with = "consumer")]
+    login: Option<String>,
+    /// Create the roles, and grant this login those for every command but `migrate` and `purge`; repeatable
+    #[arg(long, value_name = "ROLE", value_parser = login, conflicts_with = "consumer")]
+    operator_login: Vec<String>,
+    /// Create the roles, and let this login inspect, retry and hold; repeatable
+    #[arg(long, value_name = "ROLE", value_parser = login, conflicts_with = "consumer")]
+    responder_login: Vec<String>,
+}
+
+/// PostgreSQL would silently shorten a longer name.
+fn login(text: &str) -> Result<String, String> {
+    let login = name(text)?;
+    if login.len() > 63 { Err("a role's name has at most 63 bytes".to_owned()) } else { Ok(login) }
+}
+
+/// What `migrate` sets up for one outbox or inbox.
+pub(super) struct Grants {
+    pub(super) prefix: RolePrefix,
+    pub(super) memberships: Vec<Membership>,
+}
+
+impl RoleArgs {
+    pub(super) const fn wants_roles(&self) -> bool {
+        self.roles.is_some()
+    }
+
+    /// `None` if neither roles nor logins are wanted. `wants_roles` is true after a typed `--roles`.
+    pub(super) fn grants(
+        self,
+        system: &System,
+        part: &Part,
+        is_inbox: bool,
+        wants_roles: bool,
+    ) -> Result<Option<Grants>, BadUsage> {
+        let mut wanted = of_producers(system, part)?;
+        let mut add = |logins: &[String], roles: &[&'static str]| {
+            wanted.extend(logins.iter().flat_map(|login| roles.iter().map(move |role| (login.clone(), *role))));
+        };
+        add(self.login.as_slice(), if is_inbox { INBOX_SERVICE } else { OUTBOX_SERVICE });
+        // A restore and a resend store messages in an inbox.
+        add(&self.operator_login, if is_inbox { &["operator", "receiver"] } else { &["operator"] });
+        add(&self.responder_login, &["responder"]);
+
+        let prefix = match self.roles.flatten() {
+            Some(prefix) => prefix,
+            None if system.has_file && !wanted.is_empty() => derived_prefix(system, part)?,
+            None if !wants_roles && wanted.is_empty() => return Ok(None),
+            None if system.selected().len() == 1 => RolePrefix::default(),
+            None => {
+                return Err(BadUsage::new(format!(
+                    "--roles would give all services the same roles: give service {} a `login` in the file",
+                    part.service
+                )));
+            }
+        };
+        let memberships = wanted.into_iter().map(|(login, role)| Membership { role: prefix.of(role), login });
+        Ok(Some(Grants { memberships: memberships.collect(), prefix }))
+    }
+}
+
+/// The logins of the services that store messages in this inbox or reconcile with it, each with its role.
+fn of_producers(system: &System, inbox: &Part) -> Result<BTreeSet<(String, &'static str)>, BadUsage> {
+    let mut wanted = BTreeSet::new();
+    for link in system.links().iter().filter(|link| link.inbox.name() == inbox.name()) {
+        let reconciles = link.outbox.has_setting("reconcile-every");
+        if !link.is_direct() && !reconciles {
+            continue;
+        }
+        let Some(login) = link.outbox.setting("login")? else { continue };
+        wanted.extend(link.is_direct().then(|| (login.to_owned(), "receiver")));
+        wanted.extend(reconciles.then(|| (login.to_owned(), "reader")));
+    }
+    Ok(wanted)
+}
+
+/// `SERVICE_SCHEMA`, since roles are shared by all databases of a server.
+fn derived_prefix(system: &System, part: &Part) -> Result<RolePrefix, BadUsage> {
+    let prefix_of = |part: &Part| part.name().to_ascii_lowercase().replace(['.', '-', '$'], "_");
+    let prefix = prefix_of(part);
+    let is_unique = system.parts().iter().filter(|other| prefix_of(other) == prefix).count() == 1;
+    prefix.parse().ok().filter(|_| is_unique).ok_or_else(|| {
+        BadUsage::new(format!("{prefix} cannot be the prefix of the roles of {}: set its `roles`", part.name()))
+    })
+}

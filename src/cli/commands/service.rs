@@ -1,0 +1,148 @@
+//! `outbox run --service`: all dispatchers and receivers of a service in one process.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+use tracing::error;
+
+use super::receive::ReceiveArgs;
+use super::reconcile::schedule;
+use super::run::listen::{Listen, listen};
+use super::run::{Job, RunArgs, dispatch};
+use crate::cli::failure::{self, BadUsage, StartupFailed};
+use crate::cli::output::{LogFormat, Output};
+use crate::cli::signals;
+use crate::cli::system::findings::{self, ensure_nothing_is_discarded};
+use crate::cli::system::{Part, System, conclude};
+use crate::model::check::{Check, State};
+use crate::monitor::Monitor;
+use crate::telemetry::scope;
+
+const RESTART_DELAY: Duration = Duration::from_secs(5);
+
+/// Runs until a signal. Nothing starts if the file or any options have a problem.
+pub(crate) async fn execute(system: &System, output: Output) -> anyhow::Result<()> {
+    system.one_service()?;
+    let parts = system.selected();
+    let mut jobs: Vec<_> = parts.iter().map(|part| job(part)).collect::<Result<_, _>>()?;
+    let is_drain = jobs[0].drain;
+    let reconciliations = if is_drain { Vec::new() } else { schedule::of_service(system, output)? };
+
+    let is_problem = |check: &&Check| check.state == State::Problem;
+    let of_file = findings::of_file(system);
+    let mut problems: Vec<_> = of_file.iter().filter(is_problem).map(|check| check.finding.clone()).collect();
+    for (part, job) in parts.iter().zip(&jobs) {
+        let own = job.setup.checks.iter().filter(is_problem);
+        problems.extend(own.map(|check| format!("{}: {}", part.name(), check.finding)));
+    }
+    if !problems.is_empty() {
+        return Err(StartupFailed { problems, is_bad_usage: true }.into());
+    }
+
+    let stop = signals::stop_token()?;
+    let server = listen(jobs[0].listen).await?;
+    let monitor = server.as_ref().map(|server| &*server.monitor);
+    for job in &mut jobs {
+        job.listen = server.as_ref().map_or(Listen::Off, |server| Listen::On(server.address));
+    }
+    let supervisor = Supervisor { monitor, stop: &stop, output: output.named(), log_format: system.log_format };
+    let runs = parts.iter().zip(&jobs).map(|(part, job)| supervisor.supervise(part, job));
+    if !is_drain {
+        let (codes, ()) = tokio::join!(join_all(runs), schedule::repeat_all(&reconciliations, &stop));
+        return conclude(codes);
+    }
+    // The outbox goes first, since it may fill the service's own inboxes.
+    let mut codes = Vec::new();
+    for run in runs {
+        codes.push(run.await);
+    }
+    conclude(codes)
+}
+
+fn job(part: &Part) -> Result<Job, BadUsage> {
+    if part.has_receiver() {
+        part.options::<ReceiveArgs>()?.job(&part.database)
+    } else {
+        Ok(part.options::<RunArgs>()?.job(None, &part.database))
+    }
+}
+
+/// What the parts of a service share.
+struct Supervisor<'a> {
+    monitor: Option<&'a Monitor>,
+    stop: &'a CancellationToken,
+    output: Output,
+    log_format: LogFormat,
+}
+
+impl Supervisor<'_> {
+    /// Starts the part again whenever it fails. Returns its last exit code.
+    async fn supervise(&self, part: &Part, job: &Job) -> u8 {
+        let name = part.name();
+        loop {
+            let monitor = self.monitor.map(|monitor| monitor.part(&name));
+            let own_job = job.clone();
+            let stop = self.stop.child_token();
+            let inbox = part.is_inbox().then(|| part.clone());
+            let output = self.output;
+            let work = move || async move {
+                // So that a part which never starts has a series to alert on.
+                ::metrics::gauge!("outbox_sample_timestamp_seconds").set(0);
+                if let Some(inbox) = inbox {
+                    stop.run_until_cancelled(ensure_nothing_is_discarded(&inbox)).await.transpose()?;
+                }
+                Box::pin(dispatch(own_job, monitor.as_deref(), stop, output)).await
+            };
+            let code = isolated(&name, self.log_format, work).await;
+            if job.drain || self.stop.is_cancelled() {
+                return code;
+            }
+            error!(outbox = name, "a part of the service has failed; it is started again, and the others keep running");
+            if let Some(monitor) = self.monitor {
+                monitor.part(&name).waits_for(Some("it has failed: see the log".to_owned()));
+            }
+            if self.stop.run_until_cancelled(sleep(RESTART_DELAY)).await.is_none() {
+                return code;
+            }
+        }
+    }
+}
+
+/// Runs `work` on threads of its own, whose metrics, logs and errors name the part. So it cannot block
+/// another part, and its end stops all of its tasks. Returns its exit code.
+async fn isolated<F>(name: &str, format: LogFormat, work: impl FnOnce() -> F + Send + 'static) -> u8
+where
+    F: Future<Output = anyhow::Result<()>>,
+{
+    /// As for a main thread.
+    const STACK_BYTES: usize = 8 << 20;
+
+    let name = Arc::from(name);
+    let (done, code) = oneshot::channel();
+    let started = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
+        scope::enter(&name);
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        builder
+            .worker_threads(2)
+            .enable_all()
+            .on_thread_start(move || scope::enter(&name))
+            .on_thread_stop(scope::leave);
+        let result = builder.build().map_err(anyhow::Error::new).and_then(|runtime| {
+            let result = runtime.block_on(Box::pin(work()));
+            runtime.shutdown_background();
+            result
+        });
+        let code = result.map_or_else(|error| failure::report(&error, format), |()| 0);
+        scope::leave();
+        done.send(code)
+    });
+    match started {
+        // A panic has printed its own message.
+        Ok(_) => code.await.unwrap_or(1),
+        Err(error) => failure::report(&anyhow::Error::new(error).context("start a thread"), format),
+    }
+}

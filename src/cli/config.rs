@@ -1,0 +1,198 @@
+//! Reads the [`System`] from the options, the variables and `outbox.toml`, in that order of precedence.
+
+use std::path::{Path, PathBuf};
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Args as _, CommandFactory as _};
+use tracing::warn;
+
+use self::keys::Level;
+use super::args::{Cli, Command, without_empty_variable};
+use super::failure::BadUsage;
+use super::options::transports::TransportArgs;
+use super::system::settings::{Setting, Settings};
+use super::system::{Declaration, Part, System, choices, findings};
+use crate::display::suggestion;
+use crate::input::values::bare;
+use crate::model::locator::option;
+
+mod file;
+pub(crate) mod keys;
+
+const DEFAULT_PATH: &str = "outbox.toml";
+
+/// The alternative ways to say where an inbox's messages go. An outbox has `queue-url` too.
+const HANDLER_KEYS: [&str; 3] = ["to", "route", "webhook"];
+
+pub(super) fn system(cli: &Cli, matches: &ArgMatches) -> Result<System, BadUsage> {
+    let global = &cli.global;
+    let typed = typed_options(matches);
+    // A leftover OUTBOX_SCHEMA would run half of a service, and hide the rest.
+    let schema = global.database.schema().filter(|_| is_typed(matches, "schema"));
+    let locating = typed_globals(matches, &["config", "database-url-file", "database-auth"]);
+    suggestion::repeat_options(&locating);
+    let Some(path) = path(cli, &typed) else {
+        if let Some(schema) = schema {
+            suggestion::repeat_schema(schema);
+        }
+        return Ok(System::of_options(global.database.clone(), global.log_format()));
+    };
+    let file::File { mut services, mut parts } = file::read(&path)?;
+    let selection = Selection::new(global.service.as_deref().map(bare), schema);
+    selection.ensure_any(&parts)?;
+    let mut selected: Vec<_> = parts.iter_mut().filter(|part| selection.has(part)).collect();
+    overlay(&mut selected, &cli.command, &typed)?;
+
+    for location in services.values_mut() {
+        location.options = typed_globals(matches, &["config", "database-auth"]);
+        if matches.value_source("database_auth") != Some(ValueSource::DefaultValue) {
+            location.auth = None;
+        }
+    }
+    if let Some(url_file) = global.database.url_file() {
+        let service = &selected[0].service;
+        if selected.iter().any(|part| part.service != *service) {
+            return Err(BadUsage::new("--database-url-file is for one service: add --service"));
+        }
+        let location = services.entry(service.clone()).or_default();
+        location.file = Some(url_file.to_string_lossy().into_owned());
+        location.options = locating;
+    }
+    let database = global.database.clone().with_services(services);
+    let parts = parts.into_iter().map(|part| {
+        let is_selected = selection.has(&part);
+        Part::new(part, &database, is_selected)
+    });
+    let system = System::of_file(parts.collect::<Result<_, _>>()?, database.clone(), global.log_format());
+    // `dev` has databases of its own.
+    if matches.subcommand_name() != Some("dev") {
+        findings::ensure_distinct(&system)?;
+    }
+    Ok(system)
+}
+
+/// The file that this command uses. One that is only lying around changes no command that has a database.
+fn path(cli: &Cli, typed: &Settings) -> Option<PathBuf> {
+    if cli.global.config.is_some() || cli.global.service.is_some() {
+        return Some(cli.global.config.clone().unwrap_or_else(|| DEFAULT_PATH.into()));
+    }
+    let needs_no_database = typed.contains_key("print") || typed.contains_key("connect");
+    let is_there = !needs_no_database && Path::new(DEFAULT_PATH).exists();
+    if is_there && cli.global.database.is_given() {
+        warn!("outbox.toml is not used, since a database is given: to use it, unset DATABASE_URL or pass --service");
+        return None;
+    }
+    is_there.then(|| DEFAULT_PATH.into())
+}
+
+/// What `--service` and `--schema` select.
+struct Selection<'a> {
+    service: Option<&'a str>,
+    schema: Option<&'a str>,
+}
+
+impl<'a> Selection<'a> {
+    /// `service` can also be a part's name, such as `billing.inbox`, as metrics and alerts have it.
+    fn new(service: Option<&'a str>, schema: Option<&'a str>) -> Self {
+        match service.and_then(|name| name.split_once('.')) {
+            Some((service, own_schema)) => Self { service: Some(service), schema: schema.or(Some(own_schema)) },
+            None => Self { service, schema },
+        }
+    }
+
+    fn has(&self, part: &Declaration) -> bool {
+        self.service.is_none_or(|name| name == part.service) && self.schema.is_none_or(|name| name == part.schema)
+    }
+
+    fn ensure_any(&self, parts: &[Declaration]) -> Result<(), BadUsage> {
+        if parts.iter().any(|part| self.has(part)) {
+            return Ok(());
+        }
+        let choices = choices(parts.iter().map(|part| (&*part.service, &*part.schema)));
+        Err(BadUsage::new(format!("the file has no such service or schema: choose {choices}")))
+    }
+}
+
+fn is_typed(matches: &ArgMatches, id: &str) -> bool {
+    matches.value_source(id) == Some(ValueSource::CommandLine)
+}
+
+/// Those of these global options that the user has typed, as a shell needs them.
+fn typed_globals(matches: &ArgMatches, names: &[&str]) -> Vec<String> {
+    let typed = names.iter().filter_map(|name| {
+        let id = name.replace('-', "_");
+        let value = matches.get_raw(&id).filter(|_| is_typed(matches, &id))?.next()?;
+        Some(option(name, &value.to_string_lossy()))
+    });
+    typed.collect()
+}
+
+/// The options of the innermost subcommand that the user has typed, without the global ones.
+fn typed_options(mut matches: &ArgMatches) -> Settings {
+    let program = Cli::command();
+    let mut command = &program;
+    while let Some((name, inner)) = matches.subcommand() {
+        command = command.find_subcommand(name).unwrap_or(command);
+        matches = inner;
+    }
+    let typed = command.get_arguments().filter(|option| is_typed(matches, option.get_id().as_str()));
+    let settings = typed.filter_map(|option| {
+        let values = matches.get_raw(option.get_id().as_str())?.map(|it| it.to_string_lossy().into_owned());
+        Some((option.get_long()?.to_owned(), Setting::new(values.collect())))
+    });
+    settings.collect()
+}
+
+/// The options of a dispatcher or a receiver whose variables are set.
+fn variables(is_inbox: bool) -> Settings {
+    let setting = |option: Arg| {
+        let value = std::env::var(option.get_env()?).ok()?;
+        Some((option.get_long()?.to_owned(), Setting::new(vec![value])))
+    };
+    let program = Cli::command();
+    let command = program.find_subcommand(if is_inbox { "receive" } else { "run" });
+    let options = command.into_iter().flat_map(clap::Command::get_arguments).cloned();
+    options.map(without_empty_variable).filter_map(setting).collect()
+}
+
+/// Whether this option of the command, or its variable, means the same as the key of its name.
+fn is_setting_of(command: &Command, key: &str) -> bool {
+    match command {
+        Command::Migrate(_) | Command::Check(_) | Command::Run(_) | Command::Receive(_) => true,
+        Command::Resend(_) => {
+            let options = TransportArgs::augment_args(clap::Command::new(""));
+            options.get_arguments().any(|option| option.get_long() == Some(key))
+        }
+        _ => false,
+    }
+}
+
+/// Lets variables and typed options take precedence over the file.
+fn overlay(parts: &mut [&mut Declaration], command: &Command, typed: &Settings) -> Result<(), BadUsage> {
+    let choices = choices(parts.iter().map(|part| (&*part.service, &*part.schema)));
+    let is_single = parts.len() == 1;
+    for part in parts {
+        let mut given: Settings = variables(part.is_inbox).into_iter().chain(typed.clone()).collect();
+        // An option without its value, such as a bare `--roles`, keeps the file's.
+        given.retain(|key, setting| is_setting_of(command, key) && !setting.values.is_empty());
+        for key in given.keys().filter(|key| !keys::levels(key).contains(&Level::Service)) {
+            if !is_single {
+                return Err(BadUsage::new(format!(
+                    "--{key} or its variable is set, which fits only one outbox or inbox: remove it, or choose {choices}"
+                )));
+            }
+            if !typed.contains_key(key) {
+                let outbox = format!("{}.{}", part.service, part.schema);
+                warn!(outbox, option = key, "a variable replaces a route or source of the file");
+            }
+        }
+        // These are alternatives, so one replaces them all.
+        let is_outbox = !part.is_inbox;
+        let is_destination = |key: &String| HANDLER_KEYS.contains(&key.as_str()) || is_outbox && key == "queue-url";
+        if given.keys().any(is_destination) {
+            part.settings.retain(|key, _| !is_destination(key));
+        }
+        part.settings.extend(given);
+    }
+    Ok(())
+}

@@ -1,0 +1,104 @@
+//! `outbox migrate` gives each service's login what that service needs, and no more.
+
+use sqlx::AssertSqlSafe;
+use test_support::handler::Handler;
+use test_support::{Database, Postgres};
+
+use crate::fixture::assert_has;
+use crate::outbox::{Outbox, Ran, TempFile};
+
+/// A shop that sends to a bank. Roles belong to the whole server, so the services have unique names.
+struct Services {
+    shop: String,
+    bank: String,
+    databases: [Database; 2],
+    handler: Handler,
+    file: TempFile,
+}
+
+impl Services {
+    /// The logins are named like their services.
+    async fn new() -> Self {
+        let id = rand::random::<u32>();
+        let [shop, bank] = ["shop", "bank"].map(|name| format!("{name}{id:08x}"));
+        let file = TempFile::new(format!(
+            "listen = 'off'
+             retention = '7d'
+             [service.{shop}]
+             login = '{shop}'
+             outbox.route.order = '{bank}'
+             outbox.reconcile-every = '1h'
+             [service.{bank}]
+             login = '{bank}'
+             inbox.webhook = '${{HANDLER}}'
+             inbox.require-apply = false"
+        ));
+        let databases = tokio::join!(Database::new(), Database::unmigrated(Postgres::Latest)).into();
+        let services = Self { shop, bank, databases, handler: Handler::start(), file };
+        for login in [&services.shop, &services.bank] {
+            services.sql(0, format!("CREATE ROLE {login} LOGIN PASSWORD 'secret'")).await;
+        }
+        services
+    }
+
+    async fn sql(&self, database: usize, sql: String) {
+        let store = self.databases[database].store().await;
+        sqlx::raw_sql(AssertSqlSafe(sql)).execute(store.pool()).await.unwrap();
+    }
+
+    /// Connects to both databases as `login`, or else as their owner.
+    fn run(&self, login: Option<&str>, command: &str) -> Ran {
+        let mut outbox = Outbox::new().env("OUTBOX_CONFIG", self.file.path()).env("HANDLER", &self.handler.url());
+        for (service, database) in [&self.shop, &self.bank].into_iter().zip(&self.databases) {
+            let mut url = url::Url::parse(database.url()).unwrap();
+            if let Some(login) = login {
+                url.set_username(login).unwrap();
+                url.set_password(Some("secret")).unwrap();
+            }
+            outbox = outbox.env(&format!("{}_DATABASE_URL", service.to_uppercase()), url.as_str());
+        }
+        outbox.run(&command.split(' ').collect::<Vec<_>>())
+    }
+
+    fn assert_delivery(&self) {
+        let Self { shop, bank, .. } = self;
+        let enqueue = "enqueue --aggregate-type=order --aggregate-id=a --event-type=Paid --payload={}";
+        for (login, command) in [(shop, enqueue), (shop, "run --drain"), (bank, "run --drain")] {
+            assert_has(&self.run(Some(login), &format!("{command} --service={login}")), "exit 0");
+        }
+        assert_eq!(self.handler.requests().len(), 1);
+        assert_has(&self.run(Some(shop), "reconcile --older-than=0s"), "1 message compared: no difference");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_login_runs_each_service() {
+    let services = Services::new().await;
+    assert_has(&services.run(None, "migrate"), "exit 0");
+    services.assert_delivery();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_printed_scripts_make_the_same_grants() {
+    let services = Services::new().await;
+    for (database, service) in [&services.shop, &services.bank].into_iter().enumerate() {
+        services.sql(database, services.run(None, &format!("migrate --print --service={service}")).stdout).await;
+    }
+    services.assert_delivery();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_cannot_use_its_producer_s_outbox() {
+    let services = Services::new().await;
+    services.run(None, "migrate");
+    let status = services.run(Some(&services.bank), &format!("status --service={}", services.shop));
+    assert_has(&status, "permission denied");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_missing_login_is_named() {
+    let services = Services::new().await;
+    let ran = services.run(None, "migrate --operator-login=no_such_login");
+    assert_has(&ran, "`CREATE ROLE no_such_login LOGIN`");
+    assert_eq!(ran.code, 1);
+}
