@@ -91,16 +91,20 @@ quick: ## Run the unit, model and store tests on one PostgreSQL, without the slo
 		env -u CI -u DATABASE_URL_PG15 DATABASE_URL="$$url" $(QUICK_SAMPLES) \
 		cargo test --all-features --no-fail-fast --lib --test model --test store -- --quiet $(addprefix --skip ,$(QUICK_SKIPS))
 
+# Tests of version-sensitive SQL repeat on PostgreSQL 15 in CI, and on request.
+ALSO_OLDEST := $(or $(CI),$(filter 15,$(POSTGRES)))
+WITH_TEST_SERVICES := $(WITH_SERVICES) $(if $(ALSO_OLDEST),,unset DATABASE_URL_PG15 &&)
+
 .PHONY: test
-test: ## Run the tests on PostgreSQL 15, PostgreSQL 18, LocalStack and Kafka
-	@localstack/up --with-postgres15 --without-fsync || { [ -z "$$CI" ] && localstack/up --without-fsync; }
+test: ## Run the tests on PostgreSQL 18, LocalStack and Kafka; also on 15 with [POSTGRES=15]
+	@localstack/up $(if $(ALSO_OLDEST),--with-postgres15) --without-fsync
 	@localstack/up --with-kafka --without-fsync || [ -z "$$CI" ]
-	@$(WITH_SERVICES) $(TEST_THREADS) cargo test --all-features --no-fail-fast
+	@$(WITH_TEST_SERVICES) $(TEST_THREADS) cargo test --all-features --no-fail-fast
 	@$(WITH_SERVICES) cargo test --all-features --test dispatcher -- --ignored
 	@$(WITH_SERVICES) tests/browser/run target/debug/outbox
 	@tests/helm/run
 	@if command -v node >/dev/null; then node --test benches/peers/*/*.test.mjs; else $(call missing,Node.js); fi
-	@$(WITH_SERVICES) [ -n "$$DATABASE_URL_PG15" ] || $(call missing,PostgreSQL 15)
+	@$(if $(ALSO_OLDEST),,echo "NOT TESTED with PostgreSQL 15: CI does that, and so does 'make test POSTGRES=15'" >&2)
 	@$(WITH_SERVICES) [ -n "$$KAFKA_BROKERS" ] || $(call missing,Kafka)
 	@$(WITH_SERVICES) [ -z "$$KAFKA_BROKERS" ] || [ -n "$$KAFKA_FILES" ] || { \
 		echo "NOT TESTED with Kafka's TLS and SASL: run 'make down', and set ORDERED_OUTBOX_NO_DOCKER=1" >&2; [ -z "$$CI" ]; }

@@ -22,8 +22,8 @@ pub enum Postgres {
 }
 
 impl Postgres {
-    /// The servers to test on, oldest first, with their major versions. PostgreSQL 15 is left out only on a developer's
-    /// machine that has none; `make test` says so at its end. Where no server is named, both are containers.
+    /// The servers to test on, oldest first, with their major versions. Outside CI, PostgreSQL 15 is left out
+    /// unless it is named; `make test` says so at its end. Where no server is named, both are containers.
     pub fn all() -> Vec<(Self, i32)> {
         let is_set = |name| std::env::var_os(name).is_some();
         let has_oldest = is_set("DATABASE_URL_PG15") || is_set("CI") || !is_set("DATABASE_URL");
