@@ -99,7 +99,7 @@ WITH_TEST_SERVICES := $(WITH_SERVICES) $(if $(ALSO_OLDEST),,unset DATABASE_URL_P
 test: ## Run the tests on PostgreSQL 18, LocalStack and Kafka; also on 15 with [POSTGRES=15]
 	@localstack/up $(if $(ALSO_OLDEST),--with-postgres15) --without-fsync
 	@localstack/up --with-kafka --without-fsync || [ -z "$$CI" ]
-	@$(WITH_TEST_SERVICES) $(TEST_THREADS) cargo test --all-features --no-fail-fast
+	@$(WITH_TEST_SERVICES) .ci/test
 	@$(WITH_SERVICES) cargo test --all-features --test dispatcher -- --ignored
 	@$(WITH_SERVICES) tests/browser/run target/debug/outbox
 	@tests/helm/run
