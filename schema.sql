@@ -28,7 +28,8 @@ CREATE TYPE outbox_incoming AS (
     original text,
     kafka jsonb,
     id bigint,
-    last_error text
+    last_error text,
+    error_code text
 );
 
 --- type outbox_verdict
@@ -2021,6 +2022,7 @@ DECLARE
     due timestamptz := coalesce(available_at, now());
     parsed record;
     error text;
+    codes text;
     new_id bigint;
     application name;
     setting text;
@@ -2033,11 +2035,13 @@ BEGIN
             || CASE WHEN key IS NULL AND is_ordered THEN ' and --set-aggregate-id' ELSE '' END,
         parsed.problem);
     IF error IS NOT NULL THEN
+        codes := 'InvalidContent';
         parsed.payload := 'null'::jsonb;
         parsed.headers := '{"outbox:body": "invalid"}'::jsonb;
     END IF;
     IF due < '0001-01-01 00:00:00+00' OR due >= '10000-01-01 00:00:00+00' THEN
         due := now();
+        codes := concat_ws(',', codes, 'InvalidTime');
         error := concat_ws('. ', error, 'InvalidTime: available_at is outside the years 1 to 9999: '
                                         '`outbox retry` or `replace` sends the message now');
     END IF;
@@ -2074,10 +2078,10 @@ BEGIN
 
     -- newest_at_death is 0: nothing can have overtaken a message that was never pending.
     INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, available_at,
-                        ordered, status, last_error, died_at, newest_at_death)
+                        ordered, status, last_error, error_code, died_at, newest_at_death)
     VALUES (coalesce(nullif(left(aggregate_type, 1048576), ''), '(missing)'), key,
             coalesce(nullif(left(event_type, 1048576), ''), '(missing)'),
-            parsed.payload, parsed.headers, due, is_ordered, 'dead', error, now(), 0)
+            parsed.payload, parsed.headers, due, is_ordered, 'dead', error, codes, now(), 0)
     RETURNING id INTO new_id;
     INSERT INTO outbox_replaced (message_id, audit_id, original_payload, original_headers,
                                  original_fields)
@@ -3260,6 +3264,7 @@ DECLARE
     next_id bigint;
     entry bigint;
     time_error text;
+    time_code text;
 BEGIN
     repaired := '{}';
     IF NOT is_dry_run THEN
@@ -3296,7 +3301,12 @@ BEGIN
         IF was.id <> gate_id THEN
             result := outbox_repaired(was, jsonb_build_object('aggregate_id', target));
             -- An infinite delay may mean "never", which needs its own decision.
-            time_error := substring(was.last_error FROM 'InvalidTime: .*');
+            -- A gate from before schema 43 has no code, so its error decides.
+            time_error := CASE
+                WHEN was.lease_version = 0
+                     AND coalesce('InvalidTime' = ANY (string_to_array(was.error_code, ',')), true)
+                THEN substring(was.last_error FROM 'InvalidTime: .*') END;
+            time_code := CASE WHEN time_error IS NOT NULL THEN 'InvalidTime' END;
         END IF;
         IF result.problem IS NULL THEN
             fixed := result.stored;
@@ -3308,6 +3318,7 @@ BEGIN
                 available_at = CASE WHEN o.status = 'pending' AND o.last_error IS NOT NULL THEN now()
                                     ELSE greatest(o.available_at, now()) END,
                 last_error = time_error,
+                error_code = CASE WHEN o.lease_version = 0 THEN time_code ELSE o.error_code END,
                 status = CASE WHEN time_error IS NULL THEN 'pending' ELSE o.status END,
                 died_at = CASE WHEN time_error IS NOT NULL THEN o.died_at END
             WHERE o.id = was.id
@@ -3786,6 +3797,10 @@ BEGIN
     ELSE
         message.last_error := reasons || ': retry admits it, skip dismisses it';
     END IF;
+    message.error_code := nullif(concat_ws(',',
+        CASE WHEN is_too_large THEN 'InvalidContent' END,
+        verdict.code,
+        CASE WHEN message.is_escaped THEN 'EscapedContent' END), '');
     IF message.is_escaped OR is_too_large THEN
         INSERT INTO outbox_replaced (message_id, audit_id, original_payload, original_fields)
         VALUES (message.id, 0, message.original, '{}');
@@ -3803,10 +3818,10 @@ DECLARE
     gates integer := 0;
 BEGIN
     INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload, headers,
-                        last_error, status, died_at, newest_at_death)
+                        last_error, error_code, status, died_at, newest_at_death)
     OVERRIDING SYSTEM VALUE
     SELECT m.id, m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers,
-           m.last_error, CASE WHEN m.last_error IS NULL THEN 'pending' ELSE 'dead' END,
+           m.last_error, m.error_code, CASE WHEN m.last_error IS NULL THEN 'pending' ELSE 'dead' END,
            CASE WHEN m.last_error IS NOT NULL THEN now() END,
            CASE WHEN m.last_error IS NOT NULL THEN 0 END
     FROM unnest(messages) AS m;

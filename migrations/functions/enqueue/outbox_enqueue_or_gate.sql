@@ -10,6 +10,7 @@ DECLARE
     due timestamptz := coalesce(available_at, now());
     parsed record;
     error text;
+    codes text;
     new_id bigint;
     application name;
     setting text;
@@ -22,11 +23,13 @@ BEGIN
             || CASE WHEN key IS NULL AND is_ordered THEN ' and --set-aggregate-id' ELSE '' END,
         parsed.problem);
     IF error IS NOT NULL THEN
+        codes := 'InvalidContent';
         parsed.payload := 'null'::jsonb;
         parsed.headers := '{"outbox:body": "invalid"}'::jsonb;
     END IF;
     IF due < '0001-01-01 00:00:00+00' OR due >= '10000-01-01 00:00:00+00' THEN
         due := now();
+        codes := concat_ws(',', codes, 'InvalidTime');
         error := concat_ws('. ', error, 'InvalidTime: available_at is outside the years 1 to 9999: '
                                         '`outbox retry` or `replace` sends the message now');
     END IF;
@@ -63,10 +66,10 @@ BEGIN
 
     -- newest_at_death is 0: nothing can have overtaken a message that was never pending.
     INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, available_at,
-                        ordered, status, last_error, died_at, newest_at_death)
+                        ordered, status, last_error, error_code, died_at, newest_at_death)
     VALUES (coalesce(nullif(left(aggregate_type, 1048576), ''), '(missing)'), key,
             coalesce(nullif(left(event_type, 1048576), ''), '(missing)'),
-            parsed.payload, parsed.headers, due, is_ordered, 'dead', error, now(), 0)
+            parsed.payload, parsed.headers, due, is_ordered, 'dead', error, codes, now(), 0)
     RETURNING id INTO new_id;
     INSERT INTO outbox_replaced (message_id, audit_id, original_payload, original_headers,
                                  original_fields)

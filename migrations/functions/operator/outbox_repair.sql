@@ -16,6 +16,7 @@ DECLARE
     next_id bigint;
     entry bigint;
     time_error text;
+    time_code text;
 BEGIN
     repaired := '{}';
     IF NOT is_dry_run THEN
@@ -52,7 +53,12 @@ BEGIN
         IF was.id <> gate_id THEN
             result := outbox_repaired(was, jsonb_build_object('aggregate_id', target));
             -- An infinite delay may mean "never", which needs its own decision.
-            time_error := substring(was.last_error FROM 'InvalidTime: .*');
+            -- A gate from before schema 43 has no code, so its error decides.
+            time_error := CASE
+                WHEN was.lease_version = 0
+                     AND coalesce('InvalidTime' = ANY (string_to_array(was.error_code, ',')), true)
+                THEN substring(was.last_error FROM 'InvalidTime: .*') END;
+            time_code := CASE WHEN time_error IS NOT NULL THEN 'InvalidTime' END;
         END IF;
         IF result.problem IS NULL THEN
             fixed := result.stored;
@@ -64,6 +70,7 @@ BEGIN
                 available_at = CASE WHEN o.status = 'pending' AND o.last_error IS NOT NULL THEN now()
                                     ELSE greatest(o.available_at, now()) END,
                 last_error = time_error,
+                error_code = CASE WHEN o.lease_version = 0 THEN time_code ELSE o.error_code END,
                 status = CASE WHEN time_error IS NULL THEN 'pending' ELSE o.status END,
                 died_at = CASE WHEN time_error IS NOT NULL THEN o.died_at END
             WHERE o.id = was.id

@@ -23,6 +23,10 @@ BEGIN
     ELSE
         message.last_error := reasons || ': retry admits it, skip dismisses it';
     END IF;
+    message.error_code := nullif(concat_ws(',',
+        CASE WHEN is_too_large THEN 'InvalidContent' END,
+        verdict.code,
+        CASE WHEN message.is_escaped THEN 'EscapedContent' END), '');
     IF message.is_escaped OR is_too_large THEN
         INSERT INTO outbox_replaced (message_id, audit_id, original_payload, original_fields)
         VALUES (message.id, 0, message.original, '{}');

@@ -5,10 +5,10 @@ DECLARE
     gates integer := 0;
 BEGIN
     INSERT INTO outbox (id, aggregate_type, aggregate_id, event_type, payload, headers,
-                        last_error, status, died_at, newest_at_death)
+                        last_error, error_code, status, died_at, newest_at_death)
     OVERRIDING SYSTEM VALUE
     SELECT m.id, m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers,
-           m.last_error, CASE WHEN m.last_error IS NULL THEN 'pending' ELSE 'dead' END,
+           m.last_error, m.error_code, CASE WHEN m.last_error IS NULL THEN 'pending' ELSE 'dead' END,
            CASE WHEN m.last_error IS NOT NULL THEN now() END,
            CASE WHEN m.last_error IS NOT NULL THEN 0 END
     FROM unnest(messages) AS m;
