@@ -69,8 +69,8 @@ groups:
             {{ with $labels.outbox }}{{ . }}: {{ end }}Gated aggregates: {{ $value }}. An operator
             must resolve them.
           description: >-
-            Other aggregates continue. Run `outbox gates`, then retry, replace or skip each dead
-            message.
+            Other aggregates continue. Run `outbox blocked --by-cause`, which says what to check
+            first. For some gates, a retry applies an effect twice.
           runbook_url: docs/operations/runbook.md#outboxgateopened
           console_url: &causes >-
             {{ or $externalLabels.console_url "http://127.0.0.1:9470"
@@ -101,7 +101,7 @@ groups:
           summary: >-
             {{ with $labels.outbox }}{{ . }}: {{ end }}Aggregates gated within 15 minutes:
             {{ $value }}.
-          description: Find and fix the common cause before resolving the gates.
+          description: Run `outbox blocked --by-cause` for the common cause, and what to check first.
           runbook_url: docs/operations/runbook.md#outboxgateopened
           console_url: *causes
 
@@ -124,7 +124,7 @@ groups:
             {{ with $labels.outbox }}{{ . }}: {{ end }}A gate is unresolved, and its message is
             {{ $value | humanizeDuration }} old.
           description: >-
-            Its aggregate is blocked until an operator retries, replaces or skips the dead message.
+            Its aggregate is blocked until an operator resolves it. Run `outbox blocked --by-cause`.
           runbook_url: docs/operations/runbook.md#outboxgatetooold
           console_url: *causes
 
@@ -150,7 +150,7 @@ groups:
             {{ with $labels.outbox }}{{ . }}: {{ end }}Aggregates blocked by a failing message:
             {{ $value }}.
           description: >-
-            Run `outbox blocked --by-cause`, fix the cause, then run `outbox retry --cause KEY`.
+            Run `outbox blocked --by-cause`, and fix the cause. Failing messages are retried.
           runbook_url: docs/operations/runbook.md#outboxaggregatesblocked
           console_url: *causes
 

@@ -546,7 +546,7 @@ tests:
             exp_annotations:
               summary: "shard-1: Gated aggregates: 1. An operator must resolve them."
               description: >-
-                Other aggregates continue. Run `outbox gates`, then retry, replace or skip each dead
-                message.
+                Other aggregates continue. Run `outbox blocked --by-cause`, which says what to check
+                first. For some gates, a retry applies an effect twice.
               runbook_url: docs/operations/runbook.md#outboxgateopened
               console_url: https://shard-1.prod.example.com/causes

@@ -179,8 +179,8 @@ tests:
             exp_annotations:
               summary: 'Gated aggregates: 1. An operator must resolve them.'
               description: >-
-                Other aggregates continue. Run `outbox gates`, then retry, replace or skip each dead
-                message.
+                Other aggregates continue. Run `outbox blocked --by-cause`, which says what to check
+                first. For some gates, a retry applies an effect twice.
               runbook_url: docs/operations/runbook.md#outboxgateopened
               console_url: http://127.0.0.1:9470/causes
       - {eval_time: 20m, alertname: OutboxGateOpened, exp_alerts: *one_gate}
@@ -200,8 +200,8 @@ tests:
             exp_annotations:
               summary: 'Gated aggregates: 12. An operator must resolve them.'
               description: >-
-                Other aggregates continue. Run `outbox gates`, then retry, replace or skip each dead
-                message.
+                Other aggregates continue. Run `outbox blocked --by-cause`, which says what to check
+                first. For some gates, a retry applies an effect twice.
               runbook_url: docs/operations/runbook.md#outboxgateopened
               console_url: http://127.0.0.1:9470/causes
       - {eval_time: 12m45s, alertname: OutboxGateOpened, exp_alerts: *twelve_gates}
@@ -214,8 +214,7 @@ tests:
             exp_annotations:
               summary: A gate is unresolved, and its message is 45m 0s old.
               description: >-
-                Its aggregate is blocked until an operator retries, replaces or skips the dead
-                message.
+                Its aggregate is blocked until an operator resolves it. Run `outbox blocked --by-cause`.
               runbook_url: docs/operations/runbook.md#outboxgatetooold
               console_url: http://127.0.0.1:9470/causes
 
@@ -233,8 +232,8 @@ tests:
             exp_annotations:
               summary: 'Gated aggregates: 1. An operator must resolve them.'
               description: >-
-                Other aggregates continue. Run `outbox gates`, then retry, replace or skip each dead
-                message.
+                Other aggregates continue. Run `outbox blocked --by-cause`, which says what to check
+                first. For some gates, a retry applies an effect twice.
               runbook_url: docs/operations/runbook.md#outboxgateopened
               console_url: https://tools.example.com/outbox/causes
 
@@ -255,8 +254,8 @@ tests:
             exp_annotations:
               summary: 'Gated aggregates: 39. An operator must resolve them.'
               description: >-
-                Other aggregates continue. Run `outbox gates`, then retry, replace or skip each dead
-                message.
+                Other aggregates continue. Run `outbox blocked --by-cause`, which says what to check
+                first. For some gates, a retry applies an effect twice.
               runbook_url: docs/operations/runbook.md#outboxgateopened
               console_url: http://127.0.0.1:9470/causes
       - eval_time: 25m15s
@@ -266,14 +265,14 @@ tests:
             exp_annotations: &forty
               summary: 'Gated aggregates: 40. An operator must resolve them.'
               description: >-
-                Other aggregates continue. Run `outbox gates`, then retry, replace or skip each dead
-                message.
+                Other aggregates continue. Run `outbox blocked --by-cause`, which says what to check
+                first. For some gates, a retry applies an effect twice.
               runbook_url: docs/operations/runbook.md#outboxgateopened
               console_url: http://127.0.0.1:9470/causes
           - exp_labels: {severity: page}
             exp_annotations: &dying
               summary: 'Aggregates gated within 15 minutes: 10.'
-              description: Find and fix the common cause before resolving the gates.
+              description: Run `outbox blocked --by-cause` for the common cause, and what to check first.
               runbook_url: docs/operations/runbook.md#outboxgateopened
               console_url: http://127.0.0.1:9470/causes
       - eval_time: 34m45s
@@ -301,8 +300,7 @@ tests:
             exp_annotations:
               summary: A gate is unresolved, and its message is 45m 15s old.
               description: >-
-                Its aggregate is blocked until an operator retries, replaces or skips the dead
-                message.
+                Its aggregate is blocked until an operator resolves it. Run `outbox blocked --by-cause`.
               runbook_url: docs/operations/runbook.md#outboxgatetooold
               console_url: http://127.0.0.1:9470/causes
 
@@ -1012,7 +1010,7 @@ tests:
           - exp_labels: {severity: ticket, state: failing}
             exp_annotations:
               summary: 'Aggregates blocked by a failing message: 3.'
-              description: Run `outbox blocked --by-cause`, fix the cause, then run `outbox retry --cause KEY`.
+              description: Run `outbox blocked --by-cause`, and fix the cause. Failing messages are retried.
               runbook_url: docs/operations/runbook.md#outboxaggregatesblocked
               console_url: http://127.0.0.1:9470/causes
       - {eval_time: 3m15s, alertname: OutboxAggregatesBlocked}
