@@ -133,7 +133,7 @@ impl<P: Publisher> Dispatcher<P> {
     #[cfg(feature = "console")]
     pub(crate) fn observe(
         self,
-        observe: impl Fn(&crate::message::Message, &crate::model::outcome::Verdict) + Send + Sync + 'static,
+        observe: impl Fn(&crate::message::Message, &finalizer::statements::Settlement) + Send + Sync + 'static,
     ) -> Self {
         Self { observer: Some(Observer(Arc::new(observe))), ..self }
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod contradictions;
 pub(crate) mod gaps;
+pub(crate) mod gates;
 pub(crate) mod inbox;
 pub(crate) mod resend;
 pub(crate) mod sentence;

@@ -4,6 +4,7 @@ pub(crate) mod audit;
 pub(crate) mod blocked;
 pub(crate) mod chain;
 pub(crate) mod check;
+pub(crate) mod gate_kinds;
 pub(crate) mod gates;
 pub(crate) mod guard_waits;
 pub(crate) mod history;
@@ -19,7 +20,8 @@ pub(crate) use audit::audit;
 pub(crate) use check::risks::check_ids;
 pub(crate) use check::work::check_work;
 pub(crate) use check::{broken_adoptions, check_retention, check_routes, checks};
-pub(crate) use gates::{dead_messages, done_unapplied, gate_groups, gates};
+pub(crate) use gate_kinds::gate_kinds;
+pub(crate) use gates::{dead_messages, done_unapplied, gates};
 pub(crate) use guard_waits::guard_waits;
 pub(crate) use history::{history, history_since, resolutions};
 pub(crate) use lookup::{

@@ -184,6 +184,12 @@ pub fn kafka_error_class(code: rdkafka::error::RDKafkaErrorCode) -> &'static str
     if is_rejection(code) { "content" } else { Fault::from(code).trouble.as_str() }
 }
 
+/// The advice for each kind of gate, as `outbox show --json` prints it.
+#[must_use]
+pub fn gate_kinds() -> Vec<serde_json::Value> {
+    crate::model::gate_kind::GateKind::ALL.iter().map(|kind| serde_json::json!(kind.guidance())).collect()
+}
+
 /// The JSON Schema of `outbox.toml`.
 #[cfg(feature = "cli")]
 #[must_use]

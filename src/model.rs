@@ -6,6 +6,7 @@ pub(crate) mod cause;
 pub mod check;
 pub mod config;
 pub mod fingerprint;
+pub(crate) mod gate_kind;
 #[cfg(feature = "cli")]
 pub(crate) mod locator;
 pub(crate) mod moment;

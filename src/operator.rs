@@ -21,6 +21,7 @@ pub(crate) mod hold;
 #[doc(hidden)]
 pub mod moves;
 mod obstacle;
+pub(crate) mod overrides;
 pub(crate) mod recover;
 pub(crate) mod repair;
 pub(crate) mod resolution;

@@ -14,10 +14,13 @@ use super::options::filter::FilterArgs;
 use super::options::target::{Bulk, Target};
 use super::output::Output;
 use super::progress;
+use crate::display::gates::override_warning;
 use crate::display::text::{messages, one_line};
 use crate::input::values::Rate;
 use crate::inspect::blocked;
 use crate::message::MessageId;
+use crate::model::gate_kind::GateKind;
+use crate::operator::overrides::{Override, overrides};
 use crate::operator::resolution::Answer;
 use crate::operator::{Action, Applied, Obstacle, OperatorError, Plan, Progress, Risk, Stopped, wait_until_sent};
 use crate::store::Store;
@@ -51,7 +54,8 @@ pub(crate) async fn execute(
             let moved = action.dry_run(&store, id).await?;
             let text = format!("message {id} would be {}", past(action.resolution()));
             let caveats = Caveats { obstacle: None, risk: action.replacement_risk(&store, id).await? };
-            write(output, json!({ "id": id, "dry_run": true }), text, &caveats, &moved)
+            let overrides = overrides(&store, action.resolution(), &[id]).await?;
+            write(output, json!({ "id": id, "dry_run": true }), text, &caveats, &overrides, &moved)
         }
         Some(id) => one(action, &store, id, wait, output).await,
         None => many(action, &store, &filter, &bulk, output).await,
@@ -65,6 +69,8 @@ async fn one(
     wait: Option<Duration>,
     output: Output,
 ) -> anyhow::Result<()> {
+    let overrides = overrides(store, action.resolution(), &[id]).await?;
+    warn_of(&overrides);
     let Applied { status, obstacle, risk, moved, copy, .. } = action.apply(store, id).await?;
     let mut document = json!({ "id": id, "status": status });
     let mut done = format!("message {id} is {}", past(action.resolution()));
@@ -81,15 +87,23 @@ async fn one(
             (None, None) => format!("message {id} {}", outcome(action.resolution())),
             _ => done,
         };
-        return write(output, document, text, &Caveats { obstacle, risk }, &moved);
+        return write(output, document, text, &Caveats { obstacle, risk }, &overrides, &moved);
     };
     // The wait shows what an obstacle or another rejection comes to, but not what a consumer drops.
     let caveats = Caveats { obstacle: None, risk: risk.filter(|risk| *risk != Risk::RejectedAgain) };
     let waited = wait_until_sent(store, copy.unwrap_or(id), timeout).await;
     document["status"] = json!(waited.as_ref().map_or(status, |waited| waited.status));
     let is_sent = waited.as_ref().is_ok_and(|waited| waited.sent.is_ok());
-    write(output, document, if is_sent { format!("{done} and sent") } else { done.clone() }, &caveats, &moved)?;
+    let text = if is_sent { format!("{done} and sent") } else { done.clone() };
+    write(output, document, text, &caveats, &overrides, &moved)?;
     waited?.sent.map_err(|cause| anyhow!("{done}, but {cause}"))
+}
+
+/// Says what an action can do before it happens, where nobody is asked to confirm it.
+fn warn_of(overrides: &[Override]) {
+    for it in overrides {
+        tracing::warn!(warning = override_warning(it), "this action overrides a promise");
+    }
 }
 
 /// What may keep a resolved message from its consumer.
@@ -105,12 +119,22 @@ fn write(
     mut document: Value,
     mut text: String,
     Caveats { obstacle, risk }: &Caveats,
+    overrides: &[Override],
     moved: &[MessageId],
 ) -> anyhow::Result<()> {
     let obstacle = obstacle.iter().map(|obstacle| one_line(&obstacle.to_string()));
-    let warnings: Vec<_> = obstacle.chain(risk.iter().map(Risk::to_string)).collect();
+    let mut warnings: Vec<_> = obstacle.chain(risk.iter().map(Risk::to_string)).collect();
     if !warnings.is_empty() {
         text = format!("{text}, but {}", warnings.join("\nalso, "));
+    }
+    if !overrides.is_empty() {
+        document["overrides"] = json!(overrides.iter().map(Overridden::of).collect::<Vec<_>>());
+    }
+    for it in overrides {
+        text = format!("{text}\n{}", override_line(it));
+        warnings.push(override_warning(it));
+    }
+    if !warnings.is_empty() {
         document["warnings"] = json!(warnings);
     }
     if *risk == Some(Risk::Deduplicated) {
@@ -128,7 +152,8 @@ fn write(
 
 async fn many(action: Action<'_>, store: &Store, args: &FilterArgs, bulk: &Bulk, output: Output) -> anyhow::Result<()> {
     let verb = past(action.resolution());
-    let (by_cause, filter) = (args.has_cause(), &args.filter(store).await?);
+    let by_cause = args.has_cause();
+    let filter = &args.filter(store).await?;
     let plan = if by_cause {
         Plan::by_cause(store, action, filter, bulk.include_blocked).await
     } else if bulk.include_blocked {
@@ -202,26 +227,56 @@ async fn carry_out(
     let accepted = plan.accepted().len();
     let matched = accepted + rejected.len();
     let mut may_have_arrived = plan.may_have_arrived().to_vec();
+    let mut overrides = plan.overrides().to_vec();
     let Progress { resolved, changed, delivered } = if bulk.dry_run || accepted == 0 {
         Progress { resolved: plan.accepted().collect(), ..Progress::default() }
     } else {
-        if !bulk.yes {
-            let risk = deduplicated(&may_have_arrived).map(|risk| format!("; {risk}")).unwrap_or_default();
-            confirm(&format!("{question}{risk}"), accepted, verb)?;
+        if bulk.yes {
+            warn_of(&overrides);
+        } else {
+            confirm(&with_warnings(question, &may_have_arrived, &overrides), accepted, verb)?;
         }
         execute_plan(plan, store, bulk.rate, verb).await?
     };
     // That is what a retry is for. But the operator who skips or replaces must learn of it.
     let as_wished = if resolution == Answer::Retry { delivered.len() } else { 0 };
-    let replaced: HashSet<_> = resolved.iter().collect();
-    may_have_arrived.retain(|id| replaced.contains(id));
-    let report = Report { matched, resolved, may_have_arrived, changed, delivered, rejected, dry_run: bulk.dry_run };
-    output.write(&report, || report.text(resolution))?;
+    let resolved_ids: HashSet<_> = resolved.iter().collect();
+    may_have_arrived.retain(|id| resolved_ids.contains(id));
+    overrides.retain_mut(|it| {
+        it.ids.retain(|id| resolved_ids.contains(id));
+        !it.ids.is_empty()
+    });
+    let report = Report {
+        matched,
+        resolved,
+        may_have_arrived,
+        overrides: overrides.iter().map(Overridden::of).collect(),
+        warnings: overrides.iter().map(override_warning).collect(),
+        changed,
+        delivered,
+        rejected,
+        dry_run: bulk.dry_run,
+    };
+    let lines: Vec<_> = std::iter::once(report.text(resolution)).chain(overrides.iter().map(override_line)).collect();
+    output.write(&report, || lines.join("\n"))?;
     match matched - report.resolved.len() - as_wished {
         0 => Ok(()),
         left if bulk.dry_run => bail!("{left} of {} would not be {verb}: see above", messages(matched as u64)),
         left => bail!("{left} of {} {} not {verb}: see above", messages(matched as u64), were(left)),
     }
+}
+
+/// The question of a confirmation, followed by all that the action can do wrong.
+fn with_warnings(question: &str, may_have_arrived: &[MessageId], overrides: &[Override]) -> String {
+    let risk = deduplicated(may_have_arrived).map(|risk| format!("; {risk}")).unwrap_or_default();
+    let mut sentences = vec![format!("{question}{risk}")];
+    sentences.extend(overrides.iter().map(|it| override_warning(it).trim_end_matches('.').to_owned()));
+    sentences.join(". ")
+}
+
+/// The warning of an override in a result, and the command that shows its first message.
+fn override_line(it: &Override) -> String {
+    format!("warning: {} See `outbox show row:{}`.", override_warning(it), it.ids[0])
 }
 
 /// Shows a progress bar, and cancels on Ctrl-C.
@@ -260,6 +315,12 @@ pub(crate) struct Report {
     /// Those of them whose new contents a consumer may drop as a duplicate.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) may_have_arrived: Vec<MessageId>,
+    /// Those of them that are gates which guard a promise.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    overrides: Vec<Overridden>,
+    /// What the action can do to those gates, for each kind.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
     /// Resolved by another operator, or dead again, since planning.
     pub(crate) changed: Vec<MessageId>,
     /// Failing when they were selected, and sent since.
@@ -269,6 +330,20 @@ pub(crate) struct Report {
     #[serde(rename = "refused")]
     pub(crate) rejected: Vec<Rejection>,
     pub(crate) dry_run: bool,
+}
+
+/// An [`Override`] as `--json` prints it.
+#[derive(Serialize)]
+struct Overridden {
+    kind: GateKind,
+    count: usize,
+    ids: Vec<MessageId>,
+}
+
+impl Overridden {
+    fn of(it: &Override) -> Self {
+        Self { kind: it.kind, count: it.ids.len(), ids: it.ids.clone() }
+    }
 }
 
 /// A message that was left unchanged, and why.

@@ -17,7 +17,7 @@ pub(super) mod bulk;
 mod job;
 pub(super) mod resend;
 
-pub(super) use job::{Job, Phase, Request, State};
+pub(super) use job::{Job, JobState, Phase, Request};
 
 /// The released log target.
 const LOG: &str = "outbox::commands::console::jobs";
@@ -59,7 +59,7 @@ impl Jobs {
         self.tasks.spawn(async move {
             ended
                 .finish(work.await.unwrap_or_else(|_| Err("it failed unexpectedly: see the console's log".to_owned())));
-            let (State { phase, done, total, .. }, Request { live, by, .. }) = (ended.state(), &ended.request);
+            let (JobState { phase, done, total, .. }, Request { live, by, .. }) = (ended.state(), &ended.request);
             live.changed();
             info!(target: LOG, name = live.name, by, result = phase.label(), done, total, "a console action has ended");
         });

@@ -11,10 +11,12 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use sqlx::types::Json;
 
+use super::gate_kinds::{KindCounts, gate_kinds};
 use super::gates::{self, GateFilter, MOST_COUNTED};
 use super::sample::SETTINGS;
 use crate::message::{MessageId, Status, UnknownStatus};
 use crate::model::fingerprint::Fingerprint;
+use crate::model::gate_kind::GateKind;
 use crate::model::outcome::{ErrorCode, without_verdict};
 use crate::model::target::{Death, HoldKind};
 use crate::registry;
@@ -35,13 +37,10 @@ const MAX_WALKED: i64 = 200_000;
 /// A cause quotes no more of an event type.
 const MAX_EVENT_TYPE_CHARS: usize = 200;
 
-/// The code with which an inbox gates a message that arrives after a later one.
-pub(crate) const LATE_ARRIVAL: &str = "LateArrival:";
-
 /// Why a head does not move. Where several apply, the first is its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum State {
+pub(crate) enum HeadState {
     Dead,
     Held,
     NoRoute,
@@ -53,7 +52,7 @@ pub(crate) enum State {
     Scheduled,
 }
 
-impl State {
+impl HeadState {
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Dead => "dead",
@@ -83,7 +82,9 @@ pub(crate) struct Blocked {
     pub(crate) seen: Death,
     /// `Processing` while a retry is in flight.
     pub(crate) status: Status,
-    pub(crate) state: State,
+    pub(crate) state: HeadState,
+    /// Its main kind of gate, if it is dead.
+    pub(crate) kind: Option<GateKind>,
     pub(crate) aggregate_type: String,
     pub(crate) event_type: String,
     /// The same while a message is retried and after it has died.
@@ -108,22 +109,12 @@ pub(crate) struct Blocked {
 impl Blocked {
     /// Whether only its own failure blocks it.
     pub(crate) const fn has_failed(&self) -> bool {
-        matches!(self.state, State::Dead | State::Deferred | State::Failing)
-    }
-
-    /// An inbox stored it behind a later message of its aggregate, so a retry applies it out of order.
-    pub(crate) fn is_late(&self) -> bool {
-        self.cause.text().starts_with(LATE_ARRIVAL)
-    }
-
-    /// The inbox has another version of it, from before its producer's restore.
-    pub(crate) fn is_changed_replay(&self) -> bool {
-        self.cause.text().starts_with("ChangedReplay:")
+        matches!(self.state, HeadState::Dead | HeadState::Deferred | HeadState::Failing)
     }
 
     /// Its fingerprint in `outbox gates`, if it is dead.
     pub(crate) fn fingerprint(&self) -> Option<&Fingerprint> {
-        (self.state == State::Dead).then(|| &**self.gate_fingerprint.as_ref().unwrap_or(&self.cause))
+        (self.state == HeadState::Dead).then(|| &**self.gate_fingerprint.as_ref().unwrap_or(&self.cause))
     }
 
     /// The filter's fingerprint may name the cause, or a gate's fingerprint.
@@ -141,9 +132,11 @@ impl Blocked {
 /// The blocked heads that share a cause.
 #[derive(Debug)]
 pub(crate) struct Group<'a> {
-    /// The oldest, by id.
+    /// The head with the lowest id.
     pub(crate) first: &'a Blocked,
-    pub(crate) states: BTreeMap<State, u64>,
+    pub(crate) states: BTreeMap<HeadState, u64>,
+    /// A cause is a text, which a handler can also write, so its gates can differ in kind.
+    pub(crate) kinds: KindCounts,
     pub(crate) waiting: i64,
     /// Whether more messages wait than were counted.
     pub(crate) is_capped: bool,
@@ -157,19 +150,23 @@ impl Group<'_> {
     }
 }
 
-/// Largest first.
+/// Groups heads by cause, the largest group first.
 pub(crate) fn group<'a>(heads: impl IntoIterator<Item = &'a Blocked>) -> Vec<Group<'a>> {
     let mut groups = HashMap::new();
     for head in heads {
         let group = groups.entry(head.cause.text()).or_insert_with(|| Group {
             first: head,
             states: BTreeMap::new(),
+            kinds: KindCounts::default(),
             waiting: 0,
             is_capped: false,
             oldest: head,
             event_types: BTreeSet::new(),
         });
         *group.states.entry(head.state).or_default() += 1;
+        if let Some(kind) = head.kind {
+            group.kinds.add(kind, head.seen.id);
+        }
         group.waiting += head.waiting;
         group.is_capped |= head.waiting >= MOST_COUNTED;
         if head.since < group.oldest.since {
@@ -196,8 +193,9 @@ impl<'a> Reader<'a> {
     pub(crate) async fn open(store: &'a Store) -> Result<Self, StoreError> {
         let labels = registry::lease::route_leases(store).await?.into_iter().flat_map(|lease| lease.labels).collect();
         let troubles = registry::troubles(store).await?;
-        let [unrouted, down] = [HoldKind::AggregateType, HoldKind::Queue]
-            .map(|kind| troubles.iter().filter(|it| it.kind == kind).map(|it| it.name.clone()).collect());
+        let names_of = |kind| troubles.iter().filter(|it| it.kind == kind).map(|it| it.name.clone()).collect();
+        let unrouted = names_of(HoldKind::AggregateType);
+        let down = names_of(HoldKind::Queue);
         Ok(Self { store, labels, unrouted, down, fingerprints: BTreeSet::new() })
     }
 
@@ -205,6 +203,8 @@ impl<'a> Reader<'a> {
     pub(crate) async fn read(&mut self, ids: &[MessageId]) -> Result<Vec<Blocked>, StoreError> {
         let query = sqlx::query_file!("src/inspect/sql/blocked.sql", ids, Json(&self.labels) as _);
         let rows = query.fetch_all(self.store.executor()).await.map_err(failed("read blocked heads"))?;
+        let dead: Vec<_> = rows.iter().filter(|row| row.status == Status::Dead.as_str()).map(|row| row.id).collect();
+        let kinds = gate_kinds(self.store, &dead).await?;
         let mut found = Vec::new();
         for row in rows {
             let unknown =
@@ -214,29 +214,30 @@ impl<'a> Reader<'a> {
             let is_deferred = row.error_code.as_deref() == Some(ErrorCode::Deferred.as_str());
             let of_error = || Fingerprint::of(without_verdict(error));
             let (state, cause) = match &row.hold_reason {
-                _ if status == Status::Dead => (State::Dead, of_error()),
+                _ if status == Status::Dead => (HeadState::Dead, of_error()),
                 _ if !row.is_head => continue,
-                Some(reason) => (State::Held, Fingerprint::verbatim(format!("held: {reason}"))),
+                Some(reason) => (HeadState::Held, Fingerprint::verbatim(format!("held: {reason}"))),
                 None if self.unrouted.contains(&row.aggregate_type) => {
-                    (State::NoRoute, Fingerprint::verbatim(format!("no route for {}", row.aggregate_type)))
+                    (HeadState::NoRoute, Fingerprint::verbatim(format!("no route for {}", row.aggregate_type)))
                 }
                 None if row.scheduled_for.is_some() => {
                     let event_type: String = row.event_type.chars().take(MAX_EVENT_TYPE_CHARS).collect();
-                    (State::Scheduled, Fingerprint::verbatim(format!("{event_type} is scheduled for later")))
+                    (HeadState::Scheduled, Fingerprint::verbatim(format!("{event_type} is scheduled for later")))
                 }
                 None if row.is_repeated.is_none() => match destination(&self.labels, &row.aggregate_type) {
                     Some(name) if row.is_due && self.down.contains(name) => {
-                        (State::Outage, Fingerprint::verbatim(format!("not tried during the outage of {name}")))
+                        (HeadState::Outage, Fingerprint::verbatim(format!("not tried during the outage of {name}")))
                     }
                     _ => continue,
                 },
-                None => (if is_deferred { State::Deferred } else { State::Failing }, of_error()),
+                None => (if is_deferred { HeadState::Deferred } else { HeadState::Failing }, of_error()),
             };
-            let has_verdict = state == State::Dead && without_verdict(error) != error;
+            let has_verdict = state == HeadState::Dead && without_verdict(error) != error;
             found.push(Blocked {
                 seen: Death { id: row.id, aggregate_id: row.aggregate_id, lease_version: row.lease_version },
                 status,
                 state,
+                kind: (state == HeadState::Dead).then(|| kinds.main(row.id)),
                 aggregate_type: row.aggregate_type,
                 event_type: row.event_type,
                 cause: self.shared(cause),
@@ -244,9 +245,10 @@ impl<'a> Reader<'a> {
                 created_at: row.created_at,
                 since: row.since,
                 age_seconds: row.age_seconds,
-                scheduled_for: row.scheduled_for.filter(|_| state == State::Scheduled),
+                scheduled_for: row.scheduled_for.filter(|_| state == HeadState::Scheduled),
                 waiting: 0,
-                is_confirmed: !matches!(state, State::Deferred | State::Failing) || row.is_repeated == Some(true),
+                is_confirmed: !matches!(state, HeadState::Deferred | HeadState::Failing)
+                    || row.is_repeated == Some(true),
                 is_head: row.is_head,
             });
         }
@@ -261,7 +263,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// By ascending id. It reads up to `limit` candidates of each kind.
+    /// The blocked heads that `keep` accepts, by ascending id. It reads up to `limit` candidates per search.
     async fn scan(
         &mut self,
         limit: i64,
@@ -306,13 +308,13 @@ pub(crate) async fn select(
 
 /// Everything that is blocked, so that a front end can group, filter and page without a query.
 pub(crate) struct Census {
-    /// By ascending id, with what waits behind them.
+    /// The blocked heads by ascending id, with the count of what waits behind each.
     pub(crate) heads: Vec<Blocked>,
     /// Dead messages that will be gates once the heads before them are resolved.
     pub(crate) dead_behind: Vec<Blocked>,
 }
 
-/// Keeps the oldest `limit` heads.
+/// The census keeps the oldest `limit` heads.
 pub(crate) async fn census(store: &Store, limit: u32) -> Result<Census, StoreError> {
     let mut heads = Reader::open(store).await?.scan(limit.into(), true, |_| true).await?;
     let dead_behind = heads.extract_if(.., |it| !it.is_head).collect();
@@ -334,7 +336,7 @@ pub(crate) async fn count_waiting(store: &Store, heads: &mut [Blocked]) -> Resul
 /// The blocked aggregates of one state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Count {
-    pub(crate) state: State,
+    pub(crate) state: HeadState,
     pub(crate) aggregates: u64,
     pub(crate) waiting: u64,
 }
@@ -343,7 +345,14 @@ pub(crate) struct Count {
 pub(crate) async fn count_without_gates(store: &Store) -> Result<Vec<Count>, StoreError> {
     let heads = Reader::open(store).await?.scan(MAX_SAMPLED, false, |_| true).await?;
     let mut counts = Vec::new();
-    for state in [State::Held, State::NoRoute, State::Deferred, State::Failing, State::Outage, State::Scheduled] {
+    for state in [
+        HeadState::Held,
+        HeadState::NoRoute,
+        HeadState::Deferred,
+        HeadState::Failing,
+        HeadState::Outage,
+        HeadState::Scheduled,
+    ] {
         let own = heads.iter().filter(|head| head.state == state);
         let (ids, aggregates): (Vec<_>, Vec<_>) = own.map(|head| (head.seen.id, &*head.seen.aggregate_id)).unzip();
         let mut count = Count { state, aggregates: ids.len() as u64, waiting: 0 };

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chrono::{DateTime, Utc};
 use serde::Serialize;
 
+use super::gate_kinds::{KindCounts, gate_kinds};
 use crate::inbox;
 use crate::inbox::effects::STEP;
 use crate::message::MessageId;
@@ -13,10 +14,10 @@ use crate::model::fingerprint::Fingerprint;
 use crate::model::target::Death;
 use crate::store::{Store, StoreError, failed};
 
-/// Heads of one statement.
+/// The number of heads that one statement reads.
 const PAGE: u32 = 10_000;
 
-/// Rows counted behind one gate where each gate is scanned.
+/// A scan of all gates counts at most this many messages behind each.
 pub(crate) const MOST_COUNTED: i64 = 1_000;
 
 /// A dead head. It blocks its aggregate until an operator resolves it.
@@ -118,7 +119,7 @@ impl GateOrder {
         }
     }
 
-    /// Sorts, what is listed first to the front.
+    /// The sort key. The gate with the lowest key is listed first.
     const fn key(self, waiting: i64, id: MessageId) -> (i64, MessageId) {
         match self {
             Self::Newest(_) => (0, -id),
@@ -135,7 +136,7 @@ impl GateOrder {
     }
 }
 
-/// A dead head as it was read, its fingerprint with it.
+/// A dead head as it was read, and its fingerprint.
 pub(crate) struct DeadHead {
     pub(crate) death: Death,
     pub(crate) aggregate_type: String,
@@ -148,7 +149,7 @@ pub(crate) struct DeadHead {
     age_seconds: f64,
 }
 
-/// What waits behind one.
+/// The messages that wait behind one head.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Waiting {
     pub(crate) rows: i64,
@@ -188,40 +189,59 @@ pub(crate) async fn gates(
     Ok(heads.into_iter().map(|head| head.with(&waiting)).collect())
 }
 
-/// The gates that `filter` takes, by fingerprint; those with most gates first.
+/// The gates that match the filter, grouped by fingerprint, the largest group first.
 pub(crate) async fn gate_groups(store: &Store, filter: &GateFilter) -> Result<Vec<GateGroup>, StoreError> {
-    let mut groups = BTreeMap::<Fingerprint, GateGroup>::new();
+    Ok(groups_with_kinds(store, filter).await?.into_iter().map(|it| it.group).collect())
+}
+
+/// A [`GateGroup`], which is released and cannot grow, and the kinds of its gates.
+#[derive(Serialize)]
+pub(crate) struct GroupWithKinds {
+    #[serde(flatten)]
+    pub(crate) group: GateGroup,
+    pub(crate) kinds: KindCounts,
+}
+
+/// Like [`gate_groups`], with the kinds of each group's gates.
+pub(crate) async fn groups_with_kinds(store: &Store, filter: &GateFilter) -> Result<Vec<GroupWithKinds>, StoreError> {
+    let mut groups = BTreeMap::<Fingerprint, GroupWithKinds>::new();
     let mut after = 0;
     while let Some(heads) = dead_heads(store, filter, false, PAGE, &mut after).await? {
         let waiting = waiting(store, ids(&heads), MOST_COUNTED).await?;
+        let all_kinds = gate_kinds(store, &ids(&heads)).await?;
         for head in heads {
-            let group = groups.entry(head.fingerprint).or_insert_with_key(|fingerprint| GateGroup {
-                fingerprint: fingerprint.key(),
-                text: fingerprint.text().to_owned(),
-                gates: 0,
-                waiting: 0,
-                event_types: BTreeMap::new(),
-                oldest_seconds: 0.0,
-                sample_id: head.death.id,
-                sample_error: head.last_error,
+            let id = head.death.id;
+            let GroupWithKinds { group, kinds } = groups.entry(head.fingerprint).or_insert_with_key(|fingerprint| {
+                let group = GateGroup {
+                    fingerprint: fingerprint.key(),
+                    text: fingerprint.text().to_owned(),
+                    gates: 0,
+                    waiting: 0,
+                    event_types: BTreeMap::new(),
+                    oldest_seconds: 0.0,
+                    sample_id: id,
+                    sample_error: head.last_error,
+                };
+                GroupWithKinds { group, kinds: KindCounts::default() }
             });
             group.gates += 1;
-            group.waiting += waiting.get(&head.death.id).map_or(0, |waiting| waiting.rows);
+            group.waiting += waiting.get(&id).map_or(0, |waiting| waiting.rows);
             *group.event_types.entry(head.event_type).or_default() += 1;
             group.oldest_seconds = group.oldest_seconds.max(head.age_seconds);
+            kinds.add(all_kinds.main(id), id);
         }
     }
     let mut groups: Vec<_> = groups.into_values().collect();
-    groups.sort_by_key(|group| (std::cmp::Reverse(group.gates), group.sample_id));
+    groups.sort_by_key(|it| (std::cmp::Reverse(it.group.gates), it.group.sample_id));
     Ok(groups)
 }
 
-/// The deaths that the gates which `filter` takes stand for, by rising id: what an operator answers at once.
+/// The gates that match the filter, by ascending id, as a bulk action selects them.
 pub(crate) async fn deaths(store: &Store, filter: &GateFilter) -> Result<Vec<Death>, StoreError> {
     dead_messages(store, filter, false).await
 }
 
-/// With `include_blocked`, also those behind an unfinished message.
+/// Like [`deaths`]. `include_blocked` adds the dead messages behind an unfinished one.
 pub(crate) async fn dead_messages(
     store: &Store,
     filter: &GateFilter,
@@ -272,7 +292,7 @@ pub(crate) async fn dead_heads(
     Ok(Some(heads.filter(|head| filter.takes(&head.fingerprint)).collect()))
 }
 
-/// What waits behind each of these, counted up to `most` rows.
+/// The messages that wait behind each of these heads, counted up to `most` rows.
 pub(crate) async fn waiting(
     store: &Store,
     ids: Vec<MessageId>,

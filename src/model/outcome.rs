@@ -17,7 +17,7 @@ pub const MAX_OUTAGE_WAIT: Duration = Duration::from_secs(30);
 pub(crate) const HANDLER_FAILED: &str = "handler failed: ";
 
 /// Starts the `last_error` of [`ErrorCode::Deferred`].
-pub(crate) const DEFERRED: &str = "deferred: ";
+const DEFERRED: &str = "deferred: ";
 
 /// In an error, what follows this came from a handler and may quote the payload.
 pub(crate) const RESPONSE: &str = "; response: ";
@@ -317,6 +317,18 @@ impl Patience {
         }
         Some(verdict)
     }
+}
+
+/// The reason of a deferral, without the prefix that its stored error has.
+pub(crate) fn deferral_reason(error: &str) -> &str {
+    error.strip_prefix(DEFERRED).unwrap_or(error)
+}
+
+/// Whether a stored error is that of a deferral. This is only for the label of a `Row`, which is
+/// released and cannot get the error code. A handler's text never starts a stored error of a pending
+/// message, because [`HANDLER_FAILED`] precedes it.
+pub(crate) fn reads_as_deferral(error: &str) -> bool {
+    error.starts_with(DEFERRED)
 }
 
 /// The part of an error that may appear in logs, spans and outage records.

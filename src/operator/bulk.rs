@@ -10,6 +10,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::action::{Action, FLIGHT_TIMEOUT, RECORDED};
 use super::error::OperatorError;
+use super::overrides::{Override, overrides};
 use super::repair::Repaired;
 use super::resolution;
 use super::resolution::{Answer, Overtaken};
@@ -42,6 +43,7 @@ pub struct Plan<'a> {
     unsendable: Vec<(MessageId, String)>,
     needs_repair: HashSet<MessageId>,
     may_have_arrived: Vec<MessageId>,
+    overrides: Vec<Override>,
     warning: Option<String>,
 }
 
@@ -123,9 +125,16 @@ impl<'a> Plan<'a> {
             return Err(OperatorError::NoMatch);
         }
         let accepted = accepted.into_iter().map(|seen| Target::fixed(seen, Status::Done)).collect();
-        let (action, (rejected, unsendable, needs_repair, may_have_arrived)) =
-            (Action::skip(by, reason), Default::default());
-        Ok(Self { action, accepted, rejected, unsendable, needs_repair, may_have_arrived, warning: None })
+        Ok(Self {
+            action: Action::skip(by, reason),
+            accepted,
+            rejected: Vec::new(),
+            unsendable: Vec::new(),
+            needs_repair: HashSet::new(),
+            may_have_arrived: Vec::new(),
+            overrides: Vec::new(),
+            warning: None,
+        })
     }
 
     /// Selects blocked heads in any state. The filter's fingerprint names their cause, as
@@ -201,7 +210,8 @@ impl<'a> Plan<'a> {
         accepted.retain(|target| !rejected_ids.contains(&target.seen.id));
         let ids: Vec<_> = accepted.iter().map(|target| target.seen.id).collect();
         let may_have_arrived = action.may_be_deduplicated(store, &ids).await?;
-        Ok(Self { action, accepted, rejected, unsendable, needs_repair, may_have_arrived, warning: None })
+        let overrides = overrides(store, action.resolution(), &ids).await?;
+        Ok(Self { action, accepted, rejected, unsendable, needs_repair, may_have_arrived, overrides, warning: None })
     }
 
     /// The messages to resolve.
@@ -214,6 +224,11 @@ impl<'a> Plan<'a> {
     #[must_use]
     pub fn warning(&self) -> Option<&str> {
         self.warning.as_deref()
+    }
+
+    /// The accepted gates on which the action overrides a promise.
+    pub(crate) fn overrides(&self) -> &[Override] {
+        &self.overrides
     }
 
     /// The messages to replace that have [`Risk::Deduplicated`](super::Risk::Deduplicated), by ascending id.
@@ -254,7 +269,8 @@ impl<'a> Plan<'a> {
         let mut cancel = pin!(cancel);
         let mut progress = Progress::default();
         let mut queue: VecDeque<_> = self.accepted.iter().cloned().collect();
-        let (mut untouched, mut deadline) = (queue.len(), Instant::now());
+        let mut untouched = queue.len();
+        let mut deadline = Instant::now();
         while !queue.is_empty() {
             tokio::select! {
                 biased;
@@ -263,7 +279,8 @@ impl<'a> Plan<'a> {
             }
             let batch: Vec<_> = queue.drain(..batch_size.min(queue.len())).collect();
             if untouched > 0 {
-                (untouched, deadline) = (untouched.saturating_sub(batch.len()), Instant::now() + FLIGHT_TIMEOUT);
+                untouched = untouched.saturating_sub(batch.len());
+                deadline = Instant::now() + FLIGHT_TIMEOUT;
             }
             match self.resolve(store, batch, &mut progress).await {
                 Ok(in_flight) if Instant::now() < deadline => queue.extend(in_flight),

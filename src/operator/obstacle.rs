@@ -11,9 +11,11 @@ use crate::publisher::rejection::Rejection;
 use crate::store::{Store, StoreError};
 use crate::{inbox, inspect, registry};
 
-/// Errors of messages that were never sent, and whose contents no destination has rejected: those
-/// of `outbox_enqueue_or_gate`, and that of an older dispatcher for a text body.
-const HARMLESS: [&str; 3] = ["InvalidContent:", "InvalidTime:", r#"PreflightRejected: header name "outbox:body""#];
+/// How the errors of `outbox_enqueue_or_gate` start. The audit log has no error codes, only these texts.
+const GATED_AT_ENQUEUE: [&str; 2] = ["InvalidContent:", "InvalidTime:"];
+
+/// The error of an older dispatcher for a text body, which it did not send.
+const TEXT_BODY_UNKNOWN: &str = r#"PreflightRejected: header name "outbox:body""#;
 
 /// Messages per statement.
 const PAGE: usize = 1_000;
@@ -105,7 +107,7 @@ pub(crate) async fn may_have_arrived(store: &Store, ids: &[MessageId]) -> Result
     let mut found = BTreeSet::new();
     for ids in ids.chunks(PAGE) {
         for row in inspect::rows(store, ids).await? {
-            let failure = Failure::of(row.status == Status::Pending, row.last_error.as_deref());
+            let failure = Failure::of(row.status == Status::Pending, row.attempts > 0, row.last_error.as_deref());
             found.extend((failure == Some(Failure::Unconfirmed)).then_some(row.id));
         }
         let entries = inspect::resolutions(store, ids).await?;
@@ -126,10 +128,13 @@ enum Failure {
 
 impl Failure {
     /// `None` if the message was never sent.
-    fn of(is_pending: bool, error: Option<&str>) -> Option<Self> {
+    fn of(is_pending: bool, has_attempts: bool, error: Option<&str>) -> Option<Self> {
         let error = error.unwrap_or_default();
         // A pending message without an error was only held or scheduled.
-        if is_pending && error.is_empty() || HARMLESS.iter().any(|start| error.starts_with(start)) {
+        let has_not_failed = is_pending && error.is_empty();
+        // After an attempt, the error is a publisher's, which may start with anything.
+        let was_gated_at_enqueue = !has_attempts && GATED_AT_ENQUEUE.iter().any(|start| error.starts_with(start));
+        if has_not_failed || was_gated_at_enqueue || error.starts_with(TEXT_BODY_UNKNOWN) {
             return None;
         }
         Some(if !is_pending && Rejection::parse(error).is_some() { Self::Rejected } else { Self::Unconfirmed })
@@ -137,7 +142,9 @@ impl Failure {
 
     /// The failure that this audit entry resolved.
     fn before(Answered { action, before, .. }: &Answered) -> Option<Self> {
-        Self::of(before["status"] == "pending", before["last_error"].as_str()).filter(|_| action != "reapply")
+        let has_attempts = before["attempts"].as_i64().is_some_and(|attempts| attempts > 0);
+        Self::of(before["status"] == "pending", has_attempts, before["last_error"].as_str())
+            .filter(|_| action != "reapply")
     }
 }
 

@@ -4,7 +4,9 @@ use serde_json::json;
 
 use super::resolution;
 use super::resolution::NewContents;
+use crate::inspect;
 use crate::message::{MessageId, Status};
+use crate::model::gate_kind::GateKind;
 use crate::model::target::Death;
 use crate::store::{Store, StoreError, failed};
 
@@ -34,10 +36,8 @@ pub(crate) enum Repaired {
 
 /// The gates that hold a placeholder instead of their contents.
 pub(super) async fn placeholders(store: &Store, ids: &[MessageId]) -> Result<Vec<MessageId>, StoreError> {
-    sqlx::query_file_scalar!("src/operator/sql/placeholders.sql", ids)
-        .fetch_all(store.executor())
-        .await
-        .map_err(failed("search for invalid messages"))
+    // The headers say so too, but a reader's dry run may not read them.
+    Ok(inspect::gate_kinds(store, ids).await?.ids_of(GateKind::InvalidContent))
 }
 
 /// Repairs one blocked head. `audit` is the operator and the reason; without it, this is a dry run.

@@ -4,7 +4,9 @@ use chrono::{DateTime, Utc};
 
 use super::server;
 use super::server::PAGE;
+use crate::inspect;
 use crate::message::MessageId;
+use crate::model::gate_kind::GateKind;
 use crate::store::{Store, StoreError, failed};
 
 /// Where a consumer keeps its records.
@@ -151,17 +153,7 @@ pub(super) async fn states(
     let (aggregates, ids, types): (Vec<_>, Vec<_>, Vec<_>) = messages.into_iter().collect();
     let database = server::read_only(store);
     let states = match subject.table {
-        Table::Inbox => {
-            sqlx::query_file_as!(
-                Lookup,
-                "src/reconcile/sql/inbox_states.sql",
-                &aggregates as &[&str],
-                &ids,
-                subject.source
-            )
-            .fetch_all(database)
-            .await
-        }
+        Table::Inbox => return inbox_states(store, &subject.source, &aggregates, &ids).await,
         Table::Marks => {
             sqlx::query_file_as!(
                 Lookup,
@@ -184,4 +176,26 @@ pub(super) async fn states(
         }
     };
     states.map_err(failed("look up records"))
+}
+
+async fn inbox_states(
+    store: &Store,
+    source: &str,
+    aggregates: &[&str],
+    ids: &[MessageId],
+) -> Result<Vec<Lookup>, StoreError> {
+    let query = sqlx::query_file!("src/reconcile/sql/inbox_states.sql", aggregates as &[&str], ids, source);
+    let rows = query.fetch_all(server::read_only(store)).await.map_err(failed("look up records"))?;
+    let gates: Vec<_> = rows.iter().flat_map(|row| row.gates.iter().copied()).collect();
+    let kinds = inspect::gate_kinds(store, &gates).await?;
+    // A placeholder cannot be admitted like a late message, so it counts as another gate.
+    let is_late = |id: &MessageId| {
+        kinds.main(*id) == GateKind::LateArrival && !kinds.all(*id).contains(&GateKind::InvalidContent)
+    };
+    let lookups = rows.into_iter().map(|row| Lookup {
+        state: if row.gates.iter().any(is_late) { State::Late } else { row.state },
+        other_source: row.other_source,
+        versions: row.versions,
+    });
+    Ok(lookups.collect())
 }

@@ -111,7 +111,7 @@ async fn gates_are_grouped_by_the_fingerprint_of_their_error() {
 
             resolve a group with `outbox retry`, `replace` or `skip`, for example: `outbox retry --fingerprint bd5151c3 --dry-run`
             exit 0
-            {"groups":[{"fingerprint":"bd5151c3","text":"order * is not \u001b[* xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx","gates":2,"waiting":2,"event_types":{"a":2},"oldest_seconds":SECONDS,"sample_id":1,"sample_error":"order 1\nis not \u001b[31mvalid xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"},{"fingerprint":"e03be705","text":"customer * is unknown","gates":1,"waiting":0,"event_types":{"b":1},"oldest_seconds":SECONDS,"sample_id":5,"sample_error":"customer 4711 is unknown"}]}
+            {"groups":[{"fingerprint":"bd5151c3","text":"order * is not \u001b[* xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx","gates":2,"waiting":2,"event_types":{"a":2},"oldest_seconds":SECONDS,"sample_id":1,"sample_error":"order 1\nis not \u001b[31mvalid xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx","kinds":{"Failed":2}},{"fingerprint":"e03be705","text":"customer * is unknown","gates":1,"waiting":0,"event_types":{"b":1},"oldest_seconds":SECONDS,"sample_id":5,"sample_error":"customer 4711 is unknown","kinds":{"Failed":1}}]}
             exit 0
             "#
         );
@@ -191,7 +191,7 @@ async fn a_page_is_one_json_document_that_says_where_the_next_begins() {
     let ran = Outbox::on(&database).run(&["gates", "--json", "--limit", "1"]);
     filtered(|| {
         insta::assert_snapshot!(ran, @r#"
-        {"gates":[{"id":5,"aggregate_type":"order","aggregate_id":"order-3","event_type":"b","attempts":1,"last_error":"customer 4711 is unknown","fingerprint":"e03be705","created_at":"TIME","age_seconds":SECONDS,"waiting":0,"oldest_waiting_seconds":null}],"next_after":"5"}
+        {"gates":[{"id":5,"aggregate_type":"order","aggregate_id":"order-3","event_type":"b","attempts":1,"last_error":"customer 4711 is unknown","fingerprint":"e03be705","created_at":"TIME","age_seconds":SECONDS,"waiting":0,"oldest_waiting_seconds":null,"kind":"Failed"}],"next_after":"5"}
         exit 0
         "#);
     });

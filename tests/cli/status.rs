@@ -66,7 +66,7 @@ async fn the_status_is_one_json_document_on_request() {
     let ran = Outbox::on(&database).run(&["--json", "status"]);
     filtered(|| {
         insta::assert_snapshot!(ran, @r#"
-    {"depth":[{"status":"pending","count":5},{"status":"processing","count":1},{"status":"done","count":0},{"status":"dead","count":1}],"oldest_undelivered_seconds":SECONDS,"expired_leases":1,"not_yet_due":1,"gated_aggregates":1,"waiting_behind_gates":2,"waiting_behind_not_yet_due":1,"attempts":[{"attempts":0,"count":5},{"attempts":1,"count":1}],"blocked_aggregates":1,"waiting_behind_blocked":2,"blocked_causes":[{"cause":"d33177f2","text":"illegal character","aggregates":1,"states":{"dead":1},"waiting":2,"oldest_seconds":SECONDS,"event_types":["a"],"sample_id":1}],"troubles":[],"lacks_dispatcher":true,"waiting_for_route":[]}
+    {"depth":[{"status":"pending","count":5},{"status":"processing","count":1},{"status":"done","count":0},{"status":"dead","count":1}],"oldest_undelivered_seconds":SECONDS,"expired_leases":1,"not_yet_due":1,"gated_aggregates":1,"waiting_behind_gates":2,"waiting_behind_not_yet_due":1,"attempts":[{"attempts":0,"count":5},{"attempts":1,"count":1}],"blocked_aggregates":1,"waiting_behind_blocked":2,"blocked_causes":[{"cause":"d33177f2","text":"illegal character","aggregates":1,"states":{"dead":1},"kinds":{"Failed":1},"waiting":2,"oldest_seconds":SECONDS,"event_types":["a"],"sample_id":1}],"troubles":[],"lacks_dispatcher":true,"waiting_for_route":[]}
     exit 0
     "#);
     });

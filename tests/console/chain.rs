@@ -87,6 +87,31 @@ async fn a_changed_replay_advises_no_retry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_forms_of_a_changed_replay_say_what_they_can_do() {
+    let (it, _inbox) = handled(&[10, 11]).await;
+    it.client.get(REPLAY).await.has("can be booked twice").has("A skip lets the first version stand");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_review_of_a_replacement_names_its_override() {
+    let (it, _inbox) = handled(&[10, 11]).await;
+    let form = it.editor(REPLAY).await.edit("payload", "11", "12").because("corrected");
+    it.client.post(&form).await.has("1 ChangedReplay gate. A replacement is applied in addition");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bulk_retry_of_changed_replays_warns_before_its_confirmation() {
+    let (it, inbox) = handled(&[10, 11]).await;
+    sql(&inbox, "UPDATE outbox SET status = 'done', done_at = now() WHERE id = 103").await;
+    let cause = it.client.get(REPLAY).await.link("All with this cause").unwrap();
+    let page = it.client.until(&cause, "Review").await;
+    page.has("1 ChangedReplay gate").has("can be booked twice").lacks("Test your fix").lacks("if the cause is fixed");
+    let (job, _confirmation) = it.client.plan(&page.form("/bulk").with("action", "retry").because("checked")).await;
+    let review = it.client.get(&job).await;
+    review.has("1 ChangedReplay gate. A retry applies the message in addition to its first version");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn comparing_a_changed_replay_audits_both_views() {
     let (it, inbox) = handled(&[10, 11]).await;
     it.client.get(REPLAY).await.has("The first version is message 103").lacks("total");

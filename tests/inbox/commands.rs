@@ -30,7 +30,7 @@ async fn listings_show_the_producers_id() {
 #[tokio::test]
 async fn suggested_commands_name_the_schema() {
     let inbox = gated().await;
-    assert_has(&inbox.ok("gates"), "`outbox --schema=ledger retry`");
+    assert_has(&inbox.ok("gates"), "`outbox --schema=ledger show row:102`");
     assert_has(&inbox.run("retry shop/2"), "`outbox --schema=ledger show 101`");
 }
 

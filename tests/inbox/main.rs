@@ -1,5 +1,6 @@
 //! The inbox: its SQL functions, the receiver and the commands.
 
+mod advice;
 mod applying;
 mod binary;
 mod bottleneck;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::fs::read_to_string;
 
 use clap::{Arg, Command};
-use ordered_outbox::internals::{aws_error_class, command_line, kafka_error_class};
+use ordered_outbox::internals::{aws_error_class, command_line, gate_kinds, kafka_error_class};
 use ordered_outbox::metrics::{CATALOG, Family, Kind, Label, Values};
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::types::RDKafkaRespErr;
@@ -163,6 +163,33 @@ fn by_class(heading: &str, codes: impl Iterator<Item = (&'static str, String)>) 
     format!("\n## {heading}\n\n| class | codes |\n|---|---|\n{}", rows.concat())
 }
 
+fn gates() -> String {
+    let mut page = String::new();
+    for kind in gate_kinds() {
+        let text = |key: &str| cell(kind[key].as_str().unwrap());
+        let promise = if kind["guards_promise"] == true { " **Any action overrides a promise.**" } else { "" };
+        write!(page, "\n### {}\n\n{}{promise}\n\n| step | advice |\n|---|---|\n", text("kind"), text("meaning"))
+            .unwrap();
+        for (step, key) in
+            [("check first", "check"), ("`retry`", "retry"), ("`replace`", "replace"), ("`skip`", "skip")]
+        {
+            writeln!(page, "| {step} | {} |", text(key)).unwrap();
+        }
+    }
+    format!("\n## Kinds of gate\n{page}")
+}
+
+#[test]
+fn the_runbook_says_what_to_check_for_each_gate_that_guards_a_promise() {
+    let runbook = read_to_string("docs/operations/runbook.md").unwrap();
+    for kind in gate_kinds().iter().filter(|kind| kind["guards_promise"] == true) {
+        let text = |key: &str| kind[key].as_str().unwrap();
+        let link = format!("../reference/error-codes.md#{}", text("kind").to_lowercase());
+        let row = format!("| [`{}`]({link}) | {} | {} |", text("kind"), text("retry"), text("check"));
+        assert!(runbook.contains(&row), "the runbook lacks the row {row}");
+    }
+}
+
 #[test]
 fn error_codes_are_current() {
     let source = read_to_string("src/transport/aws/classify.rs").unwrap();
@@ -176,7 +203,7 @@ fn error_codes_are_current() {
     let codes = (-200..200).filter_map(|number| RDKafkaRespErr::try_from(number).ok()).map(RDKafkaErrorCode::from);
     let codes = codes.map(|code| (kafka_error_class(code), format!("{code:?}")));
     let kafka = by_class("Kafka", codes.filter(|(_, name)| named.contains(name.as_str())));
-    assert_current("error-codes", &introduction("error-codes"), &(aws + &kafka));
+    assert_current("error-codes", &introduction("error-codes"), &[gates(), aws, kafka].concat());
 }
 
 /// The signature of each function in a script, by name.

@@ -9,11 +9,14 @@ use serde::Serialize;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::filter::FilterArgs;
 use crate::cli::output::Output;
+use crate::display::gates::{error_cell, explanations};
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
-use crate::display::text::{self, age, one_line, shortened};
-use crate::inspect::blocked::{self, Blocked, Group, State};
+use crate::display::text::{self, age, one_line};
+use crate::inspect::blocked::{self, Blocked, Group, HeadState};
+use crate::inspect::gate_kinds::KindCounts;
 use crate::inspect::gates::GateFilter;
 use crate::message::MessageId;
+use crate::model::gate_kind::GateKind;
 use crate::model::outcome::without_response;
 use crate::store::{Store, StoreError};
 use crate::{inbox, inspect};
@@ -45,7 +48,9 @@ struct Head<'a> {
     aggregate_type: &'a str,
     aggregate_id: &'a str,
     event_type: &'a str,
-    state: State,
+    state: HeadState,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kind: Option<GateKind>,
     cause: String,
     cause_text: &'a str,
     created_at: DateTime<Utc>,
@@ -69,7 +74,9 @@ pub(super) struct Cause {
     key: String,
     text: String,
     pub(super) aggregates: u64,
-    states: BTreeMap<State, u64>,
+    states: BTreeMap<HeadState, u64>,
+    #[serde(skip_serializing_if = "KindCounts::is_empty")]
+    kinds: KindCounts,
     /// Capped at 1,000 per aggregate.
     pub(super) waiting: i64,
     oldest_seconds: f64,
@@ -122,6 +129,7 @@ fn head(head: &Blocked) -> Head<'_> {
         aggregate_id: &head.seen.aggregate_id,
         event_type: &head.event_type,
         state: head.state,
+        kind: head.kind,
         cause: head.cause.key(),
         cause_text: head.cause.text(),
         created_at: head.created_at,
@@ -131,7 +139,7 @@ fn head(head: &Blocked) -> Head<'_> {
     }
 }
 
-/// Largest first.
+/// The causes of the heads that match, the largest first.
 pub(super) async fn causes(store: &Store, filter: &GateFilter) -> Result<Vec<Cause>, StoreError> {
     let mut heads = blocked::select(store, filter, false).await?;
     blocked::count_waiting(store, &mut heads).await?;
@@ -144,6 +152,7 @@ pub(super) async fn causes(store: &Store, filter: &GateFilter) -> Result<Vec<Cau
         event_types: group.event_types.into_iter().map(str::to_owned).collect(),
         sample_id: group.first.seen.id,
         states: group.states,
+        kinds: group.kinds,
     };
     Ok(blocked::group(&heads).into_iter().map(cause).collect())
 }
@@ -160,19 +169,24 @@ fn heads_text(heads: &[Head<'_>], receipts: &Receipts, next_after: Option<Messag
             head.cause.clone(),
             match head.scheduled_for {
                 Some(at) => format!("due at {}", text::precise_time(at)),
-                None => shortened(&one_line(head.cause_text), CAUSE_CHARS),
+                None => error_cell(head.kind, head.cause_text, CAUSE_CHARS),
             },
         ]
     });
     let header = [id_heading(receipts), "aggregate", "event", "state", "age", "waiting", "cause", "why"];
+    let kinds: KindCounts = heads.iter().filter_map(|head| Some((head.kind?, head.id))).collect();
     let next = match next_after {
         Some(after) => format!("more: repeat with --after {after}; grouped: `outbox blocked --by-cause`"),
         None if !heads.iter().any(|head| head.state.is_retryable()) => WAITING.to_owned(),
+        None if kinds.needs_decision() => "advice for each cause: `outbox blocked --by-cause`".to_owned(),
         None => {
             "details: `outbox show ID`; resolve with `outbox retry`, `replace` or `skip`, by ID or --cause".to_owned()
         }
     };
-    format!("{}\n\n{next}", text::fitted(header, rows.collect(), &["age", "event", "waiting"]))
+    let mut paragraphs = vec![text::fitted(header, rows.collect(), &["age", "event", "waiting"])];
+    paragraphs.extend(explanations(&kinds));
+    paragraphs.push(next);
+    paragraphs.join("\n\n")
 }
 
 /// `causes` is not empty.
@@ -185,18 +199,28 @@ pub(super) fn causes_text(causes: &[Cause]) -> String {
             cause.waiting.to_string(),
             age(cause.oldest_seconds),
             cause.sample_id.to_string(),
-            shortened(&one_line(&cause.text), CAUSE_CHARS),
+            error_cell(cause.kinds.needing_decision().map(|(kind, _)| kind), &cause.text, CAUSE_CHARS),
         ]
     });
     let table =
         text::fitted(["cause", "blocked", "waiting", "oldest", "sample", "why"], rows.collect(), &["sample", "oldest"]);
-    let key = &causes[0].key;
-    let next = if causes[0].states.contains_key(&State::Scheduled) {
+    let mut paragraphs = vec![table];
+    paragraphs.extend(explanations(&KindCounts::total(causes.iter().map(|cause| &cause.kinds))));
+    paragraphs.push(next_step(causes));
+    paragraphs.join("\n\n")
+}
+
+/// The step for the largest cause whose gates need no decision. The others have their explanations.
+fn next_step(causes: &[Cause]) -> String {
+    let Some(Cause { key, states, .. }) = causes.iter().find(|cause| !cause.kinds.needs_decision()) else {
+        return format!("list one with `outbox blocked --cause {}`", causes[0].key);
+    };
+    let step = if states.contains_key(&HeadState::Scheduled) {
         format!("to send these heads before their time, run `outbox retry --cause {key}`")
-    } else if causes[0].states.keys().any(|state| state.is_retryable()) {
+    } else if states.keys().any(|state| state.is_retryable()) {
         format!("once it is fixed, run `outbox retry --cause {key}`")
     } else {
         WAITING.to_owned()
     };
-    format!("{table}\n\nlist one with `outbox blocked --cause {key}`; {next}")
+    format!("list one with `outbox blocked --cause {key}`; {step}")
 }

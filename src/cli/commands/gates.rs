@@ -9,11 +9,14 @@ use crate::cli::failure::BadUsage;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::filter::FilterArgs;
 use crate::cli::output::Output;
+use crate::display::gates::{error_cell, explanations};
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
-use crate::display::text::{self, age, one_line, shortened};
-use crate::inspect::gates::{Gate, GateFilter, GateGroup, GateOrder};
+use crate::display::text::{self, age, one_line};
+use crate::inspect::gate_kinds::{GateKinds, KindCounts};
+use crate::inspect::gates::{Gate, GateFilter, GateOrder, GroupWithKinds, groups_with_kinds};
 use crate::inspect::{self, blocked};
 use crate::message::MessageId;
+use crate::model::gate_kind::GateKind;
 use crate::model::target::HoldKind;
 use crate::store::Store;
 use crate::{inbox, registry};
@@ -49,10 +52,18 @@ struct Page<G = Gate> {
     next_after: Option<String>,
 }
 
+/// A gate as JSON.
+#[derive(Serialize)]
+struct GateWithKind<'a> {
+    #[serde(flatten)]
+    gate: WithReceipt<'a, Gate>,
+    kind: GateKind,
+}
+
 /// Groups of gates.
 #[derive(Serialize)]
 struct Groups {
-    groups: Vec<GateGroup>,
+    groups: Vec<GroupWithKinds>,
 }
 
 /// Prints a page of gates, or their groups.
@@ -66,16 +77,21 @@ pub(crate) async fn execute(args: GatesArgs, database: &DatabaseArgs, output: Ou
     let is_all = filter == GateFilter::default() && args.after.is_none();
     let unrouted = if is_all { others(&store).await? } else { String::new() };
     if args.by_fingerprint {
-        let groups = Groups { groups: inspect::gate_groups(&store, &filter).await? };
+        let groups = Groups { groups: groups_with_kinds(&store, &filter).await? };
         let warning = if groups.groups.is_empty() { args.filter.unknown_cause(&store).await? } else { None };
         return output.write_or_warn(&groups, warning, || groups_text(&groups.groups, is_all, &unrouted));
     }
     let page = read(&store, &filter, order, args.limit).await?;
-    let receipts = inbox::receipts(&store, &page.gates.iter().map(|gate| gate.id).collect::<Vec<_>>()).await?;
-    let gates = page.gates.iter().map(|gate| WithReceipt { message: gate, received: receipts.get(&gate.id) }).collect();
+    let ids: Vec<_> = page.gates.iter().map(|gate| gate.id).collect();
+    let receipts = inbox::receipts(&store, &ids).await?;
+    let kinds = inspect::gate_kinds(&store, &ids).await?;
+    let gates = page.gates.iter().map(|gate| GateWithKind {
+        gate: WithReceipt { message: gate, received: receipts.get(&gate.id) },
+        kind: kinds.main(gate.id),
+    });
     let warning = if page.gates.is_empty() { args.filter.unknown_cause(&store).await? } else { None };
-    let document = Page { gates, next_after: page.next_after.clone() };
-    output.write_or_warn(&document, warning, || text(&page, &receipts, is_all, &unrouted))
+    let document = Page { gates: gates.collect(), next_after: page.next_after.clone() };
+    output.write_or_warn(&document, warning, || text(&page, &receipts, &kinds, is_all, &unrouted))
 }
 
 /// What else may need an operator, so that an empty list is not taken for good health.
@@ -115,7 +131,7 @@ fn none(is_all: bool, unrouted: &str) -> String {
     }
 }
 
-fn text(page: &Page, receipts: &Receipts, is_all: bool, unrouted: &str) -> String {
+fn text(page: &Page, receipts: &Receipts, kinds: &GateKinds, is_all: bool, unrouted: &str) -> String {
     if page.gates.is_empty() {
         return none(is_all, unrouted);
     }
@@ -130,7 +146,7 @@ fn text(page: &Page, receipts: &Receipts, is_all: bool, unrouted: &str) -> Strin
             gate.waiting.to_string(),
             gate.oldest_waiting_seconds.map_or_else(|| "-".to_owned(), age),
             gate.fingerprint.clone(),
-            shortened(&one_line(gate.last_error.as_deref().unwrap_or_default()), ERROR_CHARS),
+            error_cell([kinds.main(gate.id)], gate.last_error.as_deref().unwrap_or_default(), ERROR_CHARS),
         ]
     });
     let header = [
@@ -146,21 +162,26 @@ fn text(page: &Page, receipts: &Receipts, is_all: bool, unrouted: &str) -> Strin
         "error",
     ];
     let table = text::fitted(header, rows.collect(), &["attempts", "waiting for", "type", "age", "event", "waiting"]);
+    let counts: KindCounts = page.gates.iter().map(|gate| (kinds.main(gate.id), gate.id)).collect();
     let next = match &page.next_after {
         Some(after) => format!("more: repeat with --after {after}; by cause: `outbox gates --by-fingerprint`"),
+        None if counts.needs_decision() => "by cause: `outbox gates --by-fingerprint`".to_owned(),
         None => {
             "resolve with `outbox retry`, `replace` or `skip`; details: `outbox show ID`; by cause: --by-fingerprint"
                 .to_owned()
         }
     };
-    format!("{table}\n\n{next}{unrouted}")
+    let mut paragraphs = vec![table];
+    paragraphs.extend(explanations(&counts));
+    paragraphs.push(next);
+    paragraphs.join("\n\n") + unrouted
 }
 
-fn groups_text(groups: &[GateGroup], is_all: bool, unrouted: &str) -> String {
+fn groups_text(groups: &[GroupWithKinds], is_all: bool, unrouted: &str) -> String {
     if groups.is_empty() {
         return none(is_all, unrouted);
     }
-    let rows = groups.iter().map(|group| {
+    let rows = groups.iter().map(|GroupWithKinds { group, kinds }| {
         let events: Vec<_> =
             group.event_types.iter().map(|(event, gates)| format!("{} {gates}", one_line(event))).collect();
         [
@@ -170,16 +191,22 @@ fn groups_text(groups: &[GateGroup], is_all: bool, unrouted: &str) -> String {
             age(group.oldest_seconds),
             events.join(", "),
             group.sample_id.to_string(),
-            shortened(&one_line(&group.text), ERROR_CHARS),
+            error_cell(kinds.needing_decision().map(|(kind, _)| kind), &group.text, ERROR_CHARS),
         ]
     });
     let header = ["fingerprint", "gates", "waiting", "oldest", "events", "sample", "error"];
-    let table = text::fitted(header, rows.collect(), &["sample", "oldest", "events"]);
-    format!(
-        "{table}\n\nresolve a group with `outbox retry`, `replace` or `skip`, for example: `outbox \
-         retry --fingerprint {} --dry-run`{unrouted}",
-        groups[0].fingerprint
-    )
+    let mut paragraphs = vec![text::fitted(header, rows.collect(), &["sample", "oldest", "events"])];
+    let counts = KindCounts::total(groups.iter().map(|it| &it.kinds));
+    paragraphs.extend(explanations(&counts));
+    if let Some(GroupWithKinds { group, .. }) = groups.iter().find(|it| !it.kinds.needs_decision()) {
+        let which = if counts.needs_decision() { "any other group" } else { "a group" };
+        paragraphs.push(format!(
+            "resolve {which} with `outbox retry`, `replace` or `skip`, for example: `outbox retry --fingerprint {} \
+             --dry-run`",
+            group.fingerprint
+        ));
+    }
+    paragraphs.join("\n\n") + unrouted
 }
 
 /// Which gates come first.

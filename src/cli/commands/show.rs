@@ -20,6 +20,7 @@ use crate::inspect::audit::{Answered, AuditFilter};
 use crate::inspect::chain::{self, Replayed};
 use crate::inspect::show::{Contents, Failure, Head, HeldBy, Original, Row};
 use crate::message::MessageId;
+use crate::model::gate_kind::Guidance;
 use crate::operator::resolution::{AnswerError, Replaced};
 use crate::resend::records::Resent;
 use crate::{display, inbox, inspect, operator, resend};
@@ -51,6 +52,9 @@ struct Document<'a> {
     row: &'a Row,
     #[serde(skip_serializing_if = "Option::is_none")]
     received: Option<&'a Receipt>,
+    /// The advice for each kind of gate that a dead message is, the most serious first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    gate_kinds: Vec<&'static Guidance>,
     /// Operator actions, oldest first.
     history: &'a [Answered],
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
@@ -87,7 +91,8 @@ struct ReplayOf<'a> {
 
 impl<'a> ReplayOf<'a> {
     fn new(original: &'a Replayed, contents: Option<&'a Contents>) -> anyhow::Result<Self> {
-        let (headers, payload) = (json(contents.map(|it| &it.headers))?, json(contents.map(|it| &it.payload))?);
+        let headers = json(contents.map(|it| &it.headers))?;
+        let payload = json(contents.map(|it| &it.payload))?;
         Ok(Self { original, headers, payload })
     }
 }
@@ -151,15 +156,10 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
     history.reverse();
     let resends = resend::resent(&store, &[id]).await?;
     let failures = inspect::failures(&store, id).await?;
-    let (contents, replaced, original) = if args.payload {
-        (
-            inspect::contents(&store, id).await?,
-            operator::replaced_contents(&store, id).await?,
-            inspect::original(&store, id).await?,
-        )
-    } else {
-        (None, Vec::new(), None)
-    };
+    let kinds = inspect::gate_kinds(&store, &[id]).await?;
+    let contents = if args.payload { inspect::contents(&store, id).await? } else { None };
+    let replaced = if args.payload { operator::replaced_contents(&store, id).await? } else { Vec::new() };
+    let original = if args.payload { inspect::original(&store, id).await? } else { None };
     let headers = json(contents.as_ref().map(|contents| &contents.headers))?;
     let payload = json(contents.as_ref().map(|contents| &contents.payload))?;
     let old = replaced.iter().map(|old| {
@@ -173,6 +173,7 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
     let document = Document {
         row: &row,
         received,
+        gate_kinds: kinds.all(id).iter().map(|kind| kind.guidance()).collect(),
         history: &history,
         resends: &resends,
         failures: &failures,
@@ -199,8 +200,10 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
         } else {
             String::new()
         };
+        let advice = display::gates::advice(id, kinds.all(id), args.payload);
+        let advice = advice.map(|advice| format!("\n\n{}", completed(advice))).unwrap_or_default();
         format!(
-            "{}{}\n\n{}{}{}{cut}",
+            "{}{}\n\n{}{}{}{advice}{cut}",
             text(&row, received, contents.as_ref(), &written),
             other_version.as_ref().map(|it| replayed_text(id, it, other_contents.as_ref())).unwrap_or_default(),
             story(&row, &history, &replaced, &resends),
@@ -256,12 +259,12 @@ fn replayed_text(id: MessageId, original: &Replayed, contents: Option<&Contents>
     format!("\n\n{}", text::fields(fields))
 }
 
-/// As the text that it is: no digit of a number may change.
+/// Embeds JSON verbatim, so that no digit of a number changes.
 fn json(text: Option<&String>) -> anyhow::Result<Option<&RawValue>> {
     text.map(|text| serde_json::from_str(text)).transpose().context("read payload and headers")
 }
 
-/// What became of it, in the order of time.
+/// The message's history, in the order of time.
 fn story(row: &Row, history: &[Answered], replaced: &[Replaced], resends: &[Resent]) -> String {
     let by_itself = |at, what: &str| (at, [what, "-", "-", "-"].map(str::to_owned));
     let mut events = vec![by_itself(row.created_at, "created")];
@@ -301,7 +304,7 @@ fn failures_text(failures: &[Failure]) -> String {
     format!("\n\n{}", text::wrapped(["failure", "at", "error"], rows))
 }
 
-/// As PostgreSQL keeps it, and always as long, so that columns stay aligned.
+/// A time with PostgreSQL's precision and a fixed length, so that columns stay aligned.
 fn time(at: DateTime<Utc>) -> String {
     at.to_rfc3339_opts(SecondsFormat::Micros, false)
 }

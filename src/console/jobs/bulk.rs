@@ -8,8 +8,9 @@ use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::job::{Job, Request};
+use crate::display::gates::override_warning;
 use crate::inspect;
-use crate::inspect::blocked::{LATE_ARRIVAL, Reader};
+use crate::inspect::blocked::Reader;
 use crate::inspect::gates::GateFilter;
 use crate::message::{MessageId, Status};
 use crate::operator::resolution::NewContents;
@@ -29,6 +30,14 @@ pub(crate) enum Resolution {
 pub(crate) struct Selection {
     pub(crate) filter: GateFilter,
     pub(crate) include_blocked: bool,
+}
+
+/// How many ids of each list in a [`Progress`] the job's state already has.
+#[derive(Default)]
+struct Reported {
+    resolved: usize,
+    changed: usize,
+    delivered: usize,
 }
 
 pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Selection) -> Result<(), String> {
@@ -58,9 +67,9 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
         }
         None => None,
     };
-    let is_late = example.as_ref().is_some_and(|error| error.starts_with(LATE_ARRIVAL));
     job.update(|state| {
         state.example = example;
+        state.overrides = plan.overrides().iter().map(override_warning).collect();
         state.notes.extend(plan.warning().map(|warning| format!("Warning: {warning}.")));
         if let count @ 1.. = plan.may_have_arrived().len() {
             state.notes.push(format!("Warning: {count} of them {}.", Risk::MAY_HAVE_ARRIVED));
@@ -71,9 +80,7 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
         plan.rejected().iter().for_each(|cause| state.reject(cause.id(), &cause.to_string()));
         plan.unsendable().iter().for_each(|(id, cause)| state.reject(*id, cause));
         state.notes.push(match &resolution {
-            Resolution::Retry if is_late => {
-                "Each is applied out of order, after a later message of its aggregate.".to_owned()
-            }
+            Resolution::Retry if !plan.overrides().is_empty() => "This cannot be undone.".to_owned(),
             Resolution::Retry => "Each is sent again, and the messages behind it follow in order.".to_owned(),
             Resolution::Skip => "Skipped messages are never delivered. This cannot be undone.".to_owned(),
             Resolution::RemoveHeader(name) => format!("Each is sent again without the header `{name}`."),
@@ -91,13 +98,15 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
         job.update(|state| state.fate.get_or_insert_default().is_watched = true);
         tokio::spawn(follow(Arc::clone(&job), receiver));
     }
-    let mut reported = [0; 3];
+    let mut reported = Reported::default();
     let is_retry = matches!(resolution, Resolution::Retry);
     let mut report = |Progress { resolved, changed, delivered }: &Progress| {
-        let [new_resolved, new_changed, new_delivered] =
-            [&resolved[reported[0]..], &changed[reported[1]..], &delivered[reported[2]..]];
+        let new_resolved = &resolved[reported.resolved..];
+        let new_changed = &changed[reported.changed..];
+        let new_delivered = &delivered[reported.delivered..];
         // To a retry, a message that was delivered before its turn is a success.
-        let (as_wished, too_late) = if is_retry { (new_delivered, &[][..]) } else { (&[][..], new_delivered) };
+        let as_wished = if is_retry { new_delivered } else { &[] };
+        let too_late = if is_retry { &[] } else { new_delivered };
         // Nothing follows a skip.
         let _closed = new_resolved.iter().chain(as_wished).try_for_each(|id| retried.send(*id));
         job.update(|state| {
@@ -108,7 +117,7 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
                 }
             }
         });
-        reported = [resolved.len(), changed.len(), delivered.len()];
+        reported = Reported { resolved: resolved.len(), changed: changed.len(), delivered: delivered.len() };
     };
     let Err(stopped) = plan.execute(&live.store, rate.per_second(), job.stop.cancelled(), &mut report).await else {
         return Ok(());
@@ -135,7 +144,7 @@ async fn has_header(store: &Store, ids: impl Iterator<Item = MessageId>, name: &
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Messages per statement.
 const BATCH: usize = 1_000;
-/// How long it goes on after the last message was retried.
+/// How long the job is followed after the last message was retried.
 const TIMEOUT: Duration = Duration::from_mins(10);
 
 /// `retried` is bounded by the job's selection.

@@ -72,7 +72,7 @@ pub(crate) struct Fate {
 }
 
 #[derive(Clone, Default)]
-pub(crate) struct State {
+pub(crate) struct JobState {
     pub(crate) phase: Phase,
     /// The count that the operator confirms.
     pub(crate) total: u64,
@@ -85,6 +85,8 @@ pub(crate) struct State {
     pub(crate) rejections: Vec<(MessageId, String)>,
     /// The error of the first selected gate.
     pub(crate) example: Option<String>,
+    /// The warning for each kind of gate on which the action overrides a promise.
+    pub(crate) overrides: Vec<String>,
     /// What to know before confirming.
     pub(crate) notes: Vec<String>,
     /// Why it is waiting or has failed.
@@ -94,7 +96,7 @@ pub(crate) struct State {
     ended: Option<Instant>,
 }
 
-impl State {
+impl JobState {
     pub(super) fn reject(&mut self, id: MessageId, cause: &str) {
         self.rejected += 1;
         if self.rejections.len() < MAX_LISTED {
@@ -114,20 +116,21 @@ pub(crate) struct Job {
     pub(crate) request: Request,
     pub(crate) created_at: DateTime<Utc>,
     pub(super) stop: CancellationToken,
-    state: watch::Sender<State>,
+    state: watch::Sender<JobState>,
 }
 
 impl Job {
     pub(super) fn new(request: Request, stop: CancellationToken) -> Self {
-        let (id, created_at) = (format!("{:016x}", rand::random::<u64>()), request.live.now());
+        let id = format!("{:016x}", rand::random::<u64>());
+        let created_at = request.live.now();
         Self { id, request, created_at, stop, state: watch::Sender::default() }
     }
 
-    pub(crate) fn state(&self) -> State {
+    pub(crate) fn state(&self) -> JobState {
         self.state.borrow().clone()
     }
 
-    pub(super) fn update(&self, change: impl FnOnce(&mut State)) {
+    pub(super) fn update(&self, change: impl FnOnce(&mut JobState)) {
         self.state.send_modify(change);
     }
 
@@ -138,7 +141,10 @@ impl Job {
 
     /// Offers the selection for confirmation, and returns whether it was confirmed.
     pub(super) async fn confirmed(&self, total: u64) -> bool {
-        self.update(|state| (state.phase, state.total) = (Phase::Unconfirmed, total));
+        self.update(|state| {
+            state.phase = Phase::Unconfirmed;
+            state.total = total;
+        });
         self.stop.run_until_cancelled(self.reach(CONFIRMATION_TIMEOUT, |phase| phase == Phase::Running)).await;
         !self.advance(Phase::Unconfirmed, Phase::Discarded)
     }
@@ -162,7 +168,8 @@ impl Job {
         self.state.send_if_modified(|state| {
             let is_expected = state.phase == from;
             if is_expected {
-                (state.phase, state.started) = (to, Some(Instant::now()));
+                state.phase = to;
+                state.started = Some(Instant::now());
             }
             is_expected
         })
@@ -176,7 +183,8 @@ impl Job {
                 (Ok(()), Phase::Running) => Phase::Done,
                 (Ok(()), _) => Phase::Discarded,
             };
-            (state.problem, state.ended) = (result.err(), Some(Instant::now()));
+            state.problem = result.err();
+            state.ended = Some(Instant::now());
         });
     }
 }

@@ -47,7 +47,8 @@ pub(super) async fn open(job: &Job) -> Redirect {
 pub(crate) async fn list(State(app): State<Arc<App>>) -> Page {
     let jobs = app.jobs.all();
     let rows = jobs.iter().map(|job| {
-        let (state, Request { live, verb, subject, by, .. }) = (job.state(), &job.request);
+        let state = job.state();
+        let Request { live, verb, subject, by, .. } = &job.request;
         vec![
             html! { a href=(own("/action", job)) { (verb) ": " (name(subject)) } },
             html! { (live.name) },
@@ -68,7 +69,7 @@ pub(crate) async fn list(State(app): State<Arc<App>>) -> Page {
     Page::new("/actions", "Actions", body).refreshed(2)
 }
 
-fn phase(state: &jobs::State) -> Markup {
+fn phase(state: &jobs::JobState) -> Markup {
     match state.phase {
         Phase::Done if state.fate.is_some_and(|fate| fate.failed_again > 0) => {
             chip(Tone::Bad, "Done, with new failures")
@@ -93,7 +94,8 @@ pub(crate) async fn show(
 }
 
 fn page(job: &Job, user: &User, mistake: Option<&str>) -> Page {
-    let (state, Request { live, verb, subject, href, by, reason, rate, command }) = (job.state(), &job.request);
+    let state = job.state();
+    let Request { live, verb, subject, href, by, reason, rate, command } = &job.request;
     let sentence = |text: &str| prose(&command::with_schema(live, text));
     let rejections = state.rejections.iter().map(|(id, cause)| vec![link::message(&live.name, *id), sentence(cause)]);
     let body = html! {
@@ -113,6 +115,7 @@ fn page(job: &Job, user: &User, mistake: Option<&str>) -> Page {
                     }
                     @if matches!(state.phase, Phase::Unconfirmed | Phase::Failed) && state.done == 0 {
                         @if let Some(example) = &state.example { p.error { (quote(example)) } }
+                        @for warning in &state.overrides { (notice(Tone::Bad, &html! { span { (prose(warning)) } })) }
                         ul.notes { @for note in &state.notes { li { (sentence(note)) } } }
                     }
                     @if let Some(mistake) = mistake { (notice(Tone::Bad, &html! { (mistake) })) }
@@ -150,7 +153,7 @@ fn page(job: &Job, user: &User, mistake: Option<&str>) -> Page {
     if is_final || mistake.is_some() { page } else { page.refreshed(1) }
 }
 
-fn progress(state: &jobs::State) -> Markup {
+fn progress(state: &jobs::JobState) -> Markup {
     let seconds = state.elapsed().as_secs_f64();
     let per_second = state.done as f64 / seconds.max(0.1);
     html! {
@@ -174,7 +177,7 @@ fn progress(state: &jobs::State) -> Markup {
     }
 }
 
-fn fate(state: &jobs::State) -> Markup {
+fn fate(state: &jobs::JobState) -> Markup {
     let Some(fate) = state.fate.filter(|_| state.done > 0) else { return html! {} };
     let waiting = state.done.saturating_sub(fate.finished + fate.failed_again);
     html! {
@@ -188,7 +191,7 @@ fn fate(state: &jobs::State) -> Markup {
     }
 }
 
-fn controls(job: &Job, state: &jobs::State, user: &User) -> Markup {
+fn controls(job: &Job, state: &jobs::JobState, user: &User) -> Markup {
     let Request { verb, by, href, .. } = &job.request;
     let stop = |label: &str| html! { form method="post" action=(own("/action/stop", job)) { button { (label) } } };
     html! {
@@ -203,7 +206,7 @@ fn controls(job: &Job, state: &jobs::State, user: &User) -> Markup {
                         span { "Type " (state.total) " to confirm" }
                         input name="count" required inputmode="numeric" autocomplete="off" autofocus;
                     }
-                    button class=(if *verb == "Skip" { "danger" } else { "primary" }) { (verb) }
+                    button class=(if *verb == "Skip" || !state.overrides.is_empty() { "danger" } else { "primary" }) { (verb) }
                 }
             }
             div.buttons { (stop("Discard")) }

@@ -25,7 +25,7 @@ use crate::inbox::Receipt;
 use crate::inspect::history::HistoryPart;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
-use crate::model::outcome::DEFERRED;
+use crate::model::outcome::reads_as_deferral;
 use crate::model::target::HoldKind;
 use crate::operator::hold::Hold;
 use crate::resend::records::Resent;
@@ -165,7 +165,7 @@ fn obstacle(live: &Live, head: &Row) -> Markup {
             "Held",
             html! { (name(&hold.held_by)) " holds its " (hold.kind) ": " (quote(&hold.reason)) },
         ),
-        (None, Some(error)) if error.starts_with(DEFERRED) => (Tone::Warning, "Deferred", quote(error)),
+        (None, Some(error)) if reads_as_deferral(error) => (Tone::Warning, "Deferred", quote(error)),
         (None, Some(error)) => (Tone::Bad, "Being retried", quote(error)),
         (None, None) if head.available_at > live.now() => {
             (Tone::Neutral, "Scheduled", html! { "It is due at " (time(head.available_at)) "." })

@@ -10,7 +10,6 @@ use serde::Deserialize;
 
 use super::actions;
 use super::filter::Filter;
-use super::resolve::{CHANGED, LATE};
 use crate::console::access::User;
 use crate::console::app::App;
 use crate::console::command::Command;
@@ -19,9 +18,11 @@ use crate::console::failure::Failure;
 use crate::console::jobs::Request;
 use crate::console::jobs::bulk::{self, Resolution, Selection};
 use crate::console::ui::form::{buttons, input, needs_operator, reason};
-use crate::console::ui::text::{counted, number};
+use crate::console::ui::text::{counted, number, prose};
+use crate::display;
 use crate::input::values::Rate;
 use crate::inspect::blocked::Group;
+use crate::model::gate_kind::{GateKind, Guidance};
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -36,7 +37,7 @@ pub(crate) struct Form {
 
 /// `behind` dead messages have the same cause, and are not heads yet.
 pub(super) fn heading(group: &Group<'_>, behind: usize) -> Markup {
-    let count = group.aggregates() + if group.first.is_late() { behind as u64 } else { 0 };
+    let count = group.aggregates() + if group.kinds.has(GateKind::LateArrival) { behind as u64 } else { 0 };
     html! { h2 { "Resolve " @if count == 1 { "it" } @else { "all " (number(count)) } } }
 }
 
@@ -44,31 +45,41 @@ pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all
     if !allows_all && !group.first.state.is_retryable() {
         return needs_operator();
     }
-    let (is_late, is_changed) = (group.first.is_late(), group.first.is_changed_replay());
+    let is_late = group.kinds.has(GateKind::LateArrival);
+    let needs_decision = group.kinds.needs_decision();
+    let consequences = |of_action: fn(&Guidance) -> &'static str| {
+        html! { @for (kind, _) in group.kinds.needing_decision() { p.detail { (prose(of_action(kind.guidance()))) } } }
+    };
     html! {
-        @if is_late { p.muted { (LATE) } }
-        @if is_changed { p.muted { (CHANGED) } }
+        @for (kind, count) in group.kinds.needing_decision() {
+            p { strong { (display::gates::counted(count.gates, kind)) ": " } (prose(kind.guidance().meaning)) }
+            p { (prose(kind.guidance().check)) }
+        }
         form.stack method="post" action=(filter.href("/bulk", None)) {
             fieldset {
                 legend { "Action" }
                 @if group.first.state.is_retryable() {
                     label.choice {
-                        input type="radio" name="action" value="retry" checked[!is_late && !is_changed] required;
+                        input type="radio" name="action" value="retry" checked[!needs_decision] required;
                         @if is_late { span { strong { "Apply" } " them out of order" } }
+                        @else if needs_decision { span { strong { "Retry" } " them, if you have checked each" } }
                         @else if group.first.scheduled_for.is_some() { span { strong { "Send" } " now, before they are due" } }
                         @else { span { strong { "Retry" } " now, if the cause is fixed" } }
                     }
+                    (consequences(|guidance| guidance.retry))
                 }
                 @if allows_all {
                     label.choice {
                         input type="radio" name="action" value="replace";
                         span { strong { "Remove a header" } " and retry" }
                     }
+                    (consequences(|guidance| guidance.replace))
                     div.if-replace { (input("Header name", "header", "")) }
                     label.choice {
                         input type="radio" name="action" value="skip" required;
                         span { strong { "Skip" } ": never deliver them" }
                     }
+                    (consequences(|guidance| guidance.skip))
                 }
             }
             (reason(""))

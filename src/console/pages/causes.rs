@@ -22,7 +22,7 @@ use crate::console::ui::state::tone;
 use crate::console::ui::text::{as_of, counted, name, number, prose, quote, since};
 use crate::display::text::shortened;
 use crate::inspect;
-use crate::inspect::blocked::{self, Blocked, Census, Group, group};
+use crate::inspect::blocked::{Blocked, Census, Group, HeadState, group};
 use crate::inspect::gates::GateFilter;
 use crate::message::Status;
 
@@ -127,26 +127,31 @@ fn truncation(heads: &[Blocked]) -> Markup {
     html! { @if heads.len() == MAX_BLOCKED as usize { (notice(Tone::Warning, &text)) } }
 }
 
+/// What to do with the example before a bulk action.
+fn first_step(group: &Group<'_>) -> &'static str {
+    if group.kinds.needs_decision() { "Look at message " } else { "Test your fix on message " }
+}
+
 /// What happens if nobody acts, and what to do otherwise.
-fn advice(live: &Live, state: blocked::State) -> Markup {
+fn advice(live: &Live, state: HeadState) -> Markup {
     let text = match state {
-        blocked::State::Dead => return html! {},
-        blocked::State::Failing => {
+        HeadState::Dead => return html! {},
+        HeadState::Failing => {
             html! { "Failing messages are retried with backoff. Once the cause is fixed, retry them now." }
         }
-        blocked::State::Deferred => {
+        HeadState::Deferred => {
             html! { "Deferred messages are retried until the handler is ready for them, and spend no attempts." }
         }
-        blocked::State::NoRoute => {
+        HeadState::NoRoute => {
             html! { span { "Add a " code { "--route" } " for this aggregate type, and restart the dispatchers." } }
         }
-        blocked::State::Outage => {
+        HeadState::Outage => {
             html! { "These have not failed. They are sent as soon as their destination recovers." }
         }
-        blocked::State::Scheduled => {
+        HeadState::Scheduled => {
             html! { "Their producer delayed these messages, and those behind them wait until then. A retry sends them now." }
         }
-        blocked::State::Held => html! {
+        HeadState::Held => html! {
             span { "Held messages wait until an operator releases the hold." }
             a.button href=(href("/holds", &[("outbox", &live.name)])) { "See holds" }
         },
@@ -204,7 +209,7 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
                 div {
                     @if let Some((id, example)) = example {
                         section.card {
-                            header { h2 { "Example" } span.about { "Test your fix on message " (link::message(&live.name, id)) " first." } }
+                            header { h2 { "Example" } span.about { (first_step(group)) (link::message(&live.name, id)) " first." } }
                             p.error { (quote(example)) }
                         }
                     }

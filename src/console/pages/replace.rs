@@ -27,10 +27,12 @@ use crate::console::ui::json::indented;
 use crate::console::ui::layout::{Page, Tone, notice};
 use crate::console::ui::link;
 use crate::console::ui::text::{counted, name, prose};
+use crate::display::gates::override_warning;
 use crate::inbox;
 use crate::inbox::effects::Effect;
 use crate::input::payload::check_headers;
 use crate::input::values::bare;
+use crate::operator::overrides::overrides;
 use crate::operator::repair::Repair;
 use crate::operator::resolution::NewContents;
 use crate::operator::{self, Action, OperatorError, Viewed};
@@ -189,8 +191,10 @@ pub(crate) async fn submit(
     // The diff discloses the old contents, so it is audited like any view.
     let old = Form::of(&operator::view(&live.store, seen.id, &user.name).await?);
     let risk = action.replacement_risk(&live.store, seen.id).await?;
+    let overrides = overrides(&live.store, action.resolution(), &[seen.id]).await?;
     let review = html! {
         (notice(Tone::Good, &html! { "The new contents are valid. Nothing has changed yet." }))
+        @for it in &overrides { (notice(Tone::Bad, &html! { span { (prose(&override_warning(it))) } })) }
         @if let Some(risk) = risk { (notice(Tone::Warning, &html! { span { "Note that " (prose(&risk.to_string())) "." } })) }
         section.card {
             h2 { "Changes" }

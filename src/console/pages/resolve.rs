@@ -23,17 +23,12 @@ use crate::inbox::effects::Effect;
 use crate::inspect::blocked::Blocked;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
+use crate::model::gate_kind::GateKind;
 use crate::operator::resolution::Answer;
 use crate::operator::{Action, Risk, wait_until_sent};
 
 /// How long an action waits for the dispatcher, so that the next page shows the result.
 const RESULT_WAIT: Duration = Duration::from_secs(2);
-
-pub(super) const LATE: &str = "A late message arrived after a later one of its aggregate. Applying it now is out of \
-                               order, and may overwrite newer state. Check your data; if that makes it obsolete, skip it.";
-
-pub(super) const CHANGED: &str = "The inbox already has the first version. If that stands, skip the replay. Otherwise \
-                                  reverse the first version in your data, and then apply the replay.";
 
 /// The failure that a page showed. It is part of each form's address.
 #[derive(Deserialize)]
@@ -60,7 +55,8 @@ impl Seen {
     }
 
     pub(super) fn href(&self, path: &str) -> String {
-        let (id, version) = (self.id.to_string(), self.version.to_string());
+        let id = self.id.to_string();
+        let version = self.version.to_string();
         let cause = self.cause.as_deref().unwrap_or_default();
         href(
             path,
@@ -143,6 +139,9 @@ pub(super) fn forms(
             }
         }
     };
+    if let Some(kind) = blocked.and_then(|head| head.kind).filter(|kind| *kind != GateKind::Failed) {
+        return decision(kind, form);
+    }
     if effect == Some(Effect::Refused) || status == Status::Done {
         return html! {
             p.muted {
@@ -154,13 +153,7 @@ pub(super) fn forms(
         };
     }
     html! {
-        @if blocked.is_some_and(Blocked::is_late) {
-            p.muted { (LATE) }
-            (form("retry", "Apply out of order", "primary"))
-        } @else if blocked.is_some_and(Blocked::is_changed_replay) {
-            p.muted { (CHANGED) }
-            details { summary { "The new version stands" } (form("retry", "Apply it too", "primary")) }
-        } @else if blocked.is_some_and(Blocked::has_failed) {
+        @if blocked.is_some_and(Blocked::has_failed) {
             p.muted { "Retry it if the cause is fixed." @if allows_all { " To correct its contents, show the payload below." } }
             (form("retry", if status == Status::Dead { "Retry" } else { "Retry now" }, "primary"))
         } @else if blocked.is_some_and(|head| head.scheduled_for.is_some()) {
@@ -172,6 +165,25 @@ pub(super) fn forms(
             p.muted { "It is never delivered, and the messages behind it continue. This cannot be undone." }
             (form("skip", "Skip", "danger"))
         }
+    }
+}
+
+/// The forms for a gate that needs a decision. Each is closed, and starts with what it can do.
+fn decision(kind: GateKind, form: impl Fn(&str, &str, &str) -> Markup) -> Markup {
+    let guidance = kind.guidance();
+    let class = if kind.guards_promise() { "danger" } else { "primary" };
+    let (summary, retry) = match kind {
+        GateKind::InvalidContent => ("Retry this message", html! {}),
+        GateKind::RefusedButRecorded => ("The effect is missing", form("again", "Apply again", class)),
+        GateKind::ChangedReplay => ("The new version stands", form("retry", "Apply it too", class)),
+        GateKind::LateArrival => ("The order does not matter", form("retry", "Apply out of order", class)),
+        _ => ("Retry this message", form("retry", "Retry", class)),
+    };
+    html! {
+        p { strong { (guidance.code) ": " } (prose(guidance.meaning)) }
+        p { (prose(guidance.check)) }
+        details { summary { (summary) } p { (prose(guidance.retry)) } (retry) }
+        details { summary { "Skip this message" } p { (prose(guidance.skip)) } (form("skip", "Skip", "danger")) }
     }
 }
 

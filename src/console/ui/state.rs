@@ -9,10 +9,10 @@ use crate::console::connection::Live;
 use crate::display::text::shortened;
 use crate::inbox::Receipt;
 use crate::inbox::effects::Effect;
-use crate::inspect::blocked::State;
+use crate::inspect::blocked::HeadState;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
-use crate::model::outcome::DEFERRED;
+use crate::model::outcome::reads_as_deferral;
 
 const BRIEF_CHARS: usize = 160;
 
@@ -31,9 +31,7 @@ pub(crate) fn state(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup
         Status::Processing => (Tone::Neutral, "Sending"),
         Status::Pending if row.waits_behind.is_some() => (Tone::Neutral, "Waiting"),
         Status::Pending if row.held.is_some() => (Tone::Warning, "Held"),
-        Status::Pending if row.last_error.as_ref().is_some_and(|it| it.starts_with(DEFERRED)) => {
-            (Tone::Warning, "Deferred")
-        }
+        Status::Pending if row.last_error.as_deref().is_some_and(reads_as_deferral) => (Tone::Warning, "Deferred"),
         Status::Pending if row.available_at <= live.now() => (Tone::Neutral, "Due"),
         Status::Pending if row.last_error.is_some() => (Tone::Warning, "Retrying"),
         Status::Pending => (Tone::Neutral, "Scheduled"),
@@ -56,10 +54,10 @@ pub(crate) fn dropped(inbox: &str, original: MessageId) -> Markup {
 }
 
 /// A deferral, a hold and a schedule are deliberate.
-pub(crate) const fn tone(state: State) -> Tone {
+pub(crate) const fn tone(state: HeadState) -> Tone {
     match state {
-        State::Dead | State::Failing | State::NoRoute | State::Outage => Tone::Bad,
-        State::Deferred | State::Held | State::Scheduled => Tone::Warning,
+        HeadState::Dead | HeadState::Failing | HeadState::NoRoute | HeadState::Outage => Tone::Bad,
+        HeadState::Deferred | HeadState::Held | HeadState::Scheduled => Tone::Warning,
     }
 }
 

@@ -54,7 +54,7 @@ fn unstarted_end(tried: &[Tried]) -> usize {
 #[derive(Clone)]
 pub(in crate::dispatcher) struct Observer(pub(in crate::dispatcher) Arc<Observe>);
 
-type Observe = dyn Fn(&Message, &Verdict) + Send + Sync;
+type Observe = dyn Fn(&Message, &Settlement) + Send + Sync;
 
 impl fmt::Debug for Observer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -160,12 +160,12 @@ impl Verdicts {
         };
         *count += 1;
         self.log.verdict(&message, class, &verdict, error_code);
-        if let Some(Observer(observe)) = &self.observer {
-            observe(&message, &verdict);
-        }
         let queue = queue.filter(|_| error_code.is_none()).cloned();
-        self.send(Settlement { error_code, queue, ends_lane, ..Settlement::new(&message, Some(verdict)) }, permit)
-            .await;
+        let settlement = Settlement { error_code, queue, ends_lane, ..Settlement::new(&message, Some(verdict)) };
+        if let Some(Observer(observe)) = &self.observer {
+            observe(&message, &settlement);
+        }
+        self.send(settlement, permit).await;
     }
 
     /// A failure in a shared transaction gets no verdict. If the message then succeeds alone, this

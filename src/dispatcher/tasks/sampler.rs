@@ -6,7 +6,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Task;
-use crate::inspect::blocked::{self, Count, State};
+use crate::inspect::blocked::{self, Count, HeadState};
 use crate::inspect::sample::Sample;
 use crate::store::{Store, StoreError};
 use crate::telemetry::metrics::{self, ATTEMPTS_SPENT};
@@ -128,7 +128,7 @@ async fn sample(store: &Store, interval: Duration) -> Result<Sample, StoreError>
     let mut counts = blocked::count_without_gates(store).await?;
     let sample = inspect::sample(store, interval, counts.iter().map(|count| count.aggregates as i64).sum()).await?;
     let (aggregates, waiting) = (sample.gated_aggregates, sample.waiting_behind_gates);
-    counts.push(Count { state: State::Dead, aggregates, waiting });
+    counts.push(Count { state: HeadState::Dead, aggregates, waiting });
     for Count { state, aggregates, waiting } in counts {
         metrics::set_of(&metrics::BLOCKED, state.as_str(), aggregates as f64);
         metrics::set_of(&metrics::BEHIND_BLOCKED, state.as_str(), waiting as f64);

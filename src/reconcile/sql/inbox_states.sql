@@ -8,6 +8,7 @@ WITH found AS MATERIALIZED (
         -- A conflicting or redriven copy has a record of its own.
         SELECT array_agg(c.state) FILTER (WHERE c.is_ours) AS states,
                array_agg(c.message_id) FILTER (WHERE c.is_ours AND c.state = 'done') AS done,
+               array_agg(c.message_id) FILTER (WHERE c.is_ours AND c.state = 'gated') AS gates,
                min(c.source) FILTER (WHERE NOT c.is_ours) AS other_source,
                min(c.first_id) FILTER (WHERE c.is_ours) AS first_id
         FROM (SELECT stored.message_id, r.aggregate_id, r.source, r.outbox_id,
@@ -16,7 +17,6 @@ WITH found AS MATERIALIZED (
                      -- Only a done message is purged.
                      coalesce((
                          SELECT CASE
-                             WHEN o.status = 'dead' AND o.last_error LIKE 'LateArrival:%' THEN 'late'
                              WHEN o.status = 'dead' THEN 'gated'
                              WHEN o.status <> 'done' THEN 'waiting'
                              WHEN o.skip_reason IS NOT NULL THEN 'dismissed'
@@ -38,7 +38,6 @@ WITH found AS MATERIALIZED (
     SELECT unnest(outbox_unapplied(ARRAY(SELECT unnest(f.done) FROM found AS f))) AS message_id
 )
 SELECT CASE
-           WHEN 'late' = ANY (f.states) THEN 'late'
            WHEN 'gated' = ANY (f.states) THEN 'gated'
            WHEN f.done && ARRAY(TABLE unapplied) THEN 'unapplied'
            WHEN 'waiting' = ANY (f.states) THEN 'waiting'
@@ -56,6 +55,8 @@ SELECT CASE
                                    WHERE c.message_id = r.message_id) IS NULL
                             LIMIT 1) AS later) THEN 'overtaken'
            ELSE 'absent' END AS "state!: State",
+       -- The caller reads their kinds, which tell a late message from another gate.
+       coalesce(f.gates, '{}') AS "gates!",
        f.other_source AS "other_source?",
        ARRAY(SELECT (SELECT r.outbox_id FROM outbox_received AS r WHERE r.message_id = c.message_id)
              FROM outbox_received_cause AS c WHERE c.original_id = f.first_id

@@ -10,11 +10,12 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::cli::output::Output;
+use crate::dispatcher::finalizer::statements::Settlement;
 use crate::display::text::{messages, one_line};
 use crate::inspect::gates::Gate;
 use crate::message::{Message, MessageId};
 use crate::model::locator::shell_word;
-use crate::model::outcome::{DEFERRED, Verdict, without_verdict};
+use crate::model::outcome::{ErrorCode, Verdict, deferral_reason, without_verdict};
 use crate::store::quoted;
 
 /// Why `--chaos` defers a message. That gets no line.
@@ -130,7 +131,9 @@ impl Report {
         self.output.write_verbatim(welcome, || lines.iter().map(|line| one_line(line)).collect::<Vec<_>>().join("\n"))
     }
 
-    pub(super) fn verdict(&self, message: &Message, verdict: &Verdict, success: Success) {
+    pub(super) fn verdict(&self, message: &Message, settlement: &Settlement, success: Success) {
+        let Some(verdict) = &settlement.verdict else { return };
+        let is_deferred = settlement.error_code == Some(ErrorCode::Deferred);
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         let is_finished = matches!(verdict, Verdict::Done { .. } | Verdict::Dead { .. });
         let is_full = failures.len() >= MAX_FAILURES;
@@ -139,8 +142,8 @@ impl Report {
             Verdict::Done { .. } if success == Success::Silent => return,
             Verdict::Done { .. } if success == Success::Printed => ("printed", message.payload.as_str()),
             Verdict::Done { .. } => ("applied", ""),
-            Verdict::Defer { error, .. } if error.strip_prefix(DEFERRED) == Some(ROLLED_BACK) => return,
-            Verdict::Defer { error, .. } if error.starts_with(DEFERRED) => ("deferred", &error[DEFERRED.len()..]),
+            Verdict::Defer { error, .. } if is_deferred && deferral_reason(error) == ROLLED_BACK => return,
+            Verdict::Defer { error, .. } if is_deferred => ("deferred", deferral_reason(error)),
             Verdict::Backoff { error, .. } | Verdict::Defer { error, .. } => ("failed", without_verdict(error)),
             Verdict::Dead { error } => ("dead", error.as_str()),
         };
@@ -180,8 +183,8 @@ impl Report {
 
     pub(super) fn gate(&self, gate: &Gate) {
         let detail = format!(
-            "blocks its aggregate, with {} behind it: retry or skip it in the console, or run `outbox retry {} \
-             {} --reason=fixed`",
+            "blocks its aggregate, with {} behind it: the console and `outbox show row:{} {}` say how to \
+             resolve it",
             messages(gate.waiting as u64),
             gate.id,
             self.options(),

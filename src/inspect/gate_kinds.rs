@@ -1,0 +1,122 @@
+//! Reads the kinds of dead messages, and counts gates by kind.
+
+use std::collections::BTreeMap;
+
+use serde::{Serialize, Serializer};
+
+use crate::inbox::effects::Effect;
+use crate::message::MessageId;
+use crate::model::gate_kind::GateKind;
+use crate::store::{Store, StoreError, failed};
+
+/// Messages per statement, so that each is short.
+const PAGE: usize = 1_000;
+
+/// The kinds of some dead messages.
+#[derive(Debug, Default)]
+pub(crate) struct GateKinds(BTreeMap<MessageId, Vec<GateKind>>);
+
+impl GateKinds {
+    /// All kinds of a message, the most serious first. It has none unless it is dead.
+    pub(crate) fn all(&self, id: MessageId) -> &[GateKind] {
+        self.0.get(&id).map_or(&[], Vec::as_slice)
+    }
+
+    /// The kind that decides the advice on a message that was dead when it was listed.
+    pub(crate) fn main(&self, id: MessageId) -> GateKind {
+        self.all(id).first().copied().unwrap_or(GateKind::Failed)
+    }
+
+    /// The messages of this kind, by ascending id.
+    pub(crate) fn ids_of(&self, kind: GateKind) -> Vec<MessageId> {
+        self.0.iter().filter(|(_, kinds)| kinds.contains(&kind)).map(|(id, _)| *id).collect()
+    }
+}
+
+/// The kinds of those of these messages that are dead.
+pub(crate) async fn gate_kinds(store: &Store, ids: &[MessageId]) -> Result<GateKinds, StoreError> {
+    let mut found = BTreeMap::new();
+    for ids in ids.chunks(PAGE) {
+        let query = sqlx::query_file!("src/inspect/sql/gate_kinds.sql", ids);
+        for row in query.fetch_all(store.executor()).await.map_err(failed("read the kinds of gates"))? {
+            let mut kinds =
+                GateKind::stored_with(row.lease_version, row.error_code.as_deref(), row.last_error.as_deref());
+            // The records decide this, as they do for a retry. They also cover what older dispatchers gated.
+            match row.effect {
+                Some(Effect::Refused) => kinds.push(GateKind::RefusedButRecorded),
+                Some(Effect::Unapplied) => kinds.push(GateKind::NotApplied),
+                _ if kinds.is_empty() => kinds.push(GateKind::Failed),
+                _ => {}
+            }
+            kinds.sort_unstable();
+            found.insert(row.id, kinds);
+        }
+    }
+    Ok(GateKinds(found))
+}
+
+/// The gates of one kind in a list.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct KindCount {
+    pub(crate) gates: u64,
+    /// The lowest of their ids.
+    pub(crate) sample_id: MessageId,
+}
+
+/// The gates of a list by their main kind. In JSON, it maps each kind to its number of gates.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KindCounts(BTreeMap<GateKind, KindCount>);
+
+impl KindCounts {
+    pub(crate) fn add(&mut self, kind: GateKind, id: MessageId) {
+        self.add_count(kind, KindCount { gates: 1, sample_id: id });
+    }
+
+    fn add_count(&mut self, kind: GateKind, more: KindCount) {
+        let count = self.0.entry(kind).or_insert(KindCount { gates: 0, ..more });
+        count.gates += more.gates;
+        count.sample_id = count.sample_id.min(more.sample_id);
+    }
+
+    /// The counts of several lists together.
+    pub(crate) fn total<'a>(lists: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut total = Self::default();
+        for (kind, count) in lists.into_iter().flat_map(|list| &list.0) {
+            total.add_count(*kind, *count);
+        }
+        total
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn has(&self, kind: GateKind) -> bool {
+        self.0.contains_key(&kind)
+    }
+
+    /// Every kind but `Failed`, the most serious first. "Fix the cause and retry" is wrong for these.
+    pub(crate) fn needing_decision(&self) -> impl Iterator<Item = (GateKind, KindCount)> {
+        self.0.iter().filter(|(kind, _)| **kind != GateKind::Failed).map(|(kind, count)| (*kind, *count))
+    }
+
+    pub(crate) fn needs_decision(&self) -> bool {
+        self.needing_decision().next().is_some()
+    }
+}
+
+impl FromIterator<(GateKind, MessageId)> for KindCounts {
+    fn from_iter<I: IntoIterator<Item = (GateKind, MessageId)>>(gates: I) -> Self {
+        let mut counts = Self::default();
+        for (kind, id) in gates {
+            counts.add(kind, id);
+        }
+        counts
+    }
+}
+
+impl Serialize for KindCounts {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(kind, count)| (kind, count.gates)))
+    }
+}

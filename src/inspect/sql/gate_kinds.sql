@@ -1,0 +1,17 @@
+-- Called by inspect::gate_kinds. What determines the kinds of each of the dead messages $1.
+-- Locks nothing.
+-- A message that is missing from the result is not dead.
+--
+-- `outbox reconcile` runs this in its consumer's database, which may have an older schema.
+SELECT o.id AS "id!", o.lease_version AS "lease_version!", o.error_code, o.last_error,
+       -- Two probes spare most gates the function: it finds no contradiction without one of these rows.
+       CASE WHEN (SELECT true FROM outbox_applied AS a WHERE a.message_id = o.id LIMIT 1)
+              OR (SELECT true FROM outbox_response AS s WHERE s.message_id = o.id LIMIT 1)
+            THEN (SELECT e.effect FROM outbox_effects(ARRAY[o.id]) AS e) END AS "effect?: Effect"
+FROM unnest($1::bigint[]) AS wanted (id)
+CROSS JOIN LATERAL (
+    SELECT o.id, o.status, o.lease_version, o.error_code, o.last_error
+    FROM outbox AS o
+    WHERE o.id = wanted.id
+    LIMIT 1) AS o
+WHERE o.status = 'dead'

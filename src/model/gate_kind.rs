@@ -1,0 +1,248 @@
+//! The kinds of gate: what each means, what to check first, and what each action does to it.
+//!
+//! The commands and the console take their advice from here, and `make reference` writes it into
+//! `docs/reference/error-codes.md`.
+
+use serde::Serialize;
+
+/// Why a message is dead. A message can have several kinds, and its advice follows the first in this
+/// order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(crate) enum GateKind {
+    ChangedReplay,
+    ConflictingId,
+    PossibleDuplicate,
+    LateArrival,
+    RefusedButRecorded,
+    NotApplied,
+    InvalidContent,
+    InvalidTime,
+    EscapedContent,
+    Failed,
+}
+
+/// What an operator needs to know about one kind of gate. Each text is whole sentences.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Guidance {
+    /// The kind's name in `error_code`, in JSON and in the manual.
+    #[serde(rename = "kind")]
+    pub(crate) code: &'static str,
+    /// The gate keeps P10 or P11, so any action on it overrides that promise. The suggested step is
+    /// then to look at the message, and an action warns before it takes effect.
+    pub(crate) guards_promise: bool,
+    pub(crate) meaning: &'static str,
+    pub(crate) check: &'static str,
+    pub(crate) retry: &'static str,
+    pub(crate) replace: &'static str,
+    pub(crate) skip: &'static str,
+}
+
+const CHANGED_REPLAY: Guidance = Guidance {
+    code: "ChangedReplay",
+    guards_promise: true,
+    meaning: "The producer was restored, and has handled the message's cause again with another result. The inbox \
+              already has the first version.",
+    check: "Compare the two versions, and decide which one stands. If it is the new one, reverse the first \
+            version in your data before you admit it.",
+    retry: "A retry applies the message in addition to its first version, so the effect can be booked twice.",
+    replace: "A replacement is applied in addition to the first version, so the effect can be booked twice.",
+    skip: "A skip lets the first version stand, so the producer's data differs from yours until you correct it.",
+};
+
+const CONFLICTING_ID: Guidance = Guidance {
+    code: "ConflictingId",
+    guards_promise: true,
+    meaning: "The inbox has another message with the same producer's id. Either a copy of the producer's database \
+              sent one of them, or the producer replaced the message after an unconfirmed send.",
+    check: "Compare the message with the one that its error names, and decide whether they are two events or \
+            two versions of one.",
+    retry: "A retry applies the message in addition to the other one, so one event can be booked twice.",
+    replace: "A replacement is applied in addition to the other message, so one event can be booked twice.",
+    skip: "A skip never applies the message, so its effect is lost if it is a separate event.",
+};
+
+const POSSIBLE_DUPLICATE: Guidance = Guidance {
+    code: "PossibleDuplicate",
+    guards_promise: true,
+    meaning: "The message may have been applied before. It resembles one that the inbox has, or it is older than \
+              the inbox's records.",
+    check: "Look in your data for the message's effect. If its error names another message, compare the two.",
+    retry: "A retry applies the message, so its effect is booked twice if it is a duplicate.",
+    replace: "A replacement is applied, so the effect is booked twice if the message is a duplicate.",
+    skip: "A skip never applies the message, so its effect is lost if it is no duplicate.",
+};
+
+const LATE_ARRIVAL: Guidance = Guidance {
+    code: "LateArrival",
+    guards_promise: true,
+    meaning: "The message arrived after a later message of its aggregate.",
+    check: "Decide whether the order matters. An amount can be added late, but an old address must not replace \
+            a new one.",
+    retry: "A retry applies the message out of order, so it can overwrite newer state.",
+    replace: "A replacement is applied out of order, so it can overwrite newer state.",
+    skip: "A skip never applies the message, so its effect is lost unless a later message has superseded it.",
+};
+
+const REFUSED_BUT_RECORDED: Guidance = Guidance {
+    code: "RefusedButRecorded",
+    guards_promise: true,
+    meaning: "The handler committed `outbox_apply` and then reported a failure, so the message's effect may or \
+              may not be there.",
+    check: "Look in your data for the message's effect, and make the handler roll back when it fails.",
+    retry: "A retry needs `--apply-again`, and books the effect twice if it is already there.",
+    replace: "A replacement needs `--apply-again`, and books the effect twice if it is already there.",
+    skip: "A skip keeps the record and applies nothing, so the effect is lost if it is missing.",
+};
+
+const NOT_APPLIED: Guidance = Guidance {
+    code: "NotApplied",
+    guards_promise: true,
+    meaning: "The handler reported success without committing `outbox_apply`, so each attempt may have had an \
+              effect that the inbox cannot see.",
+    check: "Look in your data for the message's effect and for repeats of it. Check the handler's URL, and that \
+            it commits `outbox_apply` for every event type.",
+    retry: "A retry calls the handler again, which repeats any effect that it wrote without a record.",
+    replace: "A replacement calls the handler again, which repeats any effect that it wrote without a record.",
+    skip: "A skip applies nothing, so the effect is lost if it is missing.",
+};
+
+const INVALID_CONTENT: Guidance = Guidance {
+    code: "InvalidContent",
+    guards_promise: false,
+    meaning: "The message was invalid or too large when it was stored, so it holds a placeholder instead of its \
+              contents.",
+    check: "Read the problem in its error, and look at the original contents.",
+    retry: "A retry is rejected, because the message has no contents to send.",
+    replace: "A replacement is sent if it corrects every problem.",
+    skip: NEVER_DELIVERED,
+};
+
+const INVALID_TIME: Guidance = Guidance {
+    code: "InvalidTime",
+    guards_promise: false,
+    meaning: "The producer scheduled the message for a time outside the years 1 to 9999.",
+    check: "Find out whether the producer meant it to be sent. An infinite time may mean never.",
+    retry: "A retry sends the message now.",
+    replace: "A replacement is sent now.",
+    skip: NEVER_DELIVERED,
+};
+
+const ESCAPED_CONTENT: Guidance = Guidance {
+    code: "EscapedContent",
+    guards_promise: false,
+    meaning: "The message has characters that this database cannot store, so they were kept as JSON escapes or \
+              Base64.",
+    check: "Find out whether the handler can read that form. In a JSON body, an escape means the same.",
+    retry: "A retry passes the message to the handler in that form.",
+    replace: "A replacement passes the new contents to the handler.",
+    skip: NEVER_DELIVERED,
+};
+
+const FAILED: Guidance = Guidance {
+    code: "Failed",
+    guards_promise: false,
+    meaning: "The message was rejected, or has run out of attempts.",
+    check: "Read its error, and fix the cause. After a timeout or an expired lease, it may have arrived.",
+    retry: "A retry sends the message again, with its attempts reset.",
+    replace: "A replacement is sent under the same id, so it has no effect where the original was applied.",
+    skip: NEVER_DELIVERED,
+};
+
+const NEVER_DELIVERED: &str = "A skip never delivers the message, and lets its aggregate continue.";
+
+impl GateKind {
+    pub(crate) const ALL: [Self; 10] = [
+        Self::ChangedReplay,
+        Self::ConflictingId,
+        Self::PossibleDuplicate,
+        Self::LateArrival,
+        Self::RefusedButRecorded,
+        Self::NotApplied,
+        Self::InvalidContent,
+        Self::InvalidTime,
+        Self::EscapedContent,
+        Self::Failed,
+    ];
+
+    pub(crate) const fn guidance(self) -> &'static Guidance {
+        match self {
+            Self::ChangedReplay => &CHANGED_REPLAY,
+            Self::ConflictingId => &CONFLICTING_ID,
+            Self::PossibleDuplicate => &POSSIBLE_DUPLICATE,
+            Self::LateArrival => &LATE_ARRIVAL,
+            Self::RefusedButRecorded => &REFUSED_BUT_RECORDED,
+            Self::NotApplied => &NOT_APPLIED,
+            Self::InvalidContent => &INVALID_CONTENT,
+            Self::InvalidTime => &INVALID_TIME,
+            Self::EscapedContent => &ESCAPED_CONTENT,
+            Self::Failed => &FAILED,
+        }
+    }
+
+    pub(crate) const fn code(self) -> &'static str {
+        self.guidance().code
+    }
+
+    pub(crate) const fn guards_promise(self) -> bool {
+        self.guidance().guards_promise
+    }
+
+    /// The kinds with which a message was stored as a gate, at its enqueue or its arrival in an inbox.
+    ///
+    /// Only a message that no dispatcher has claimed has any. A later error comes from a handler or a
+    /// publisher, and so can say anything, and a dispatcher up to 0.3.0 leaves the old code beside it.
+    pub(crate) fn stored_with(lease_version: i64, error_code: Option<&str>, last_error: Option<&str>) -> Vec<Self> {
+        if lease_version > 0 {
+            return Vec::new();
+        }
+        match error_code {
+            Some(codes) => codes.split(',').filter_map(Self::from_code).collect(),
+            None => Self::in_released_error(last_error.unwrap_or_default()),
+        }
+    }
+
+    fn from_code(code: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|kind| kind.code() == code)
+    }
+
+    /// Up to schema 42, a gate was stored without a code, and with the error `Code: detail. Code: detail`.
+    fn in_released_error(error: &str) -> Vec<Self> {
+        error.split(". ").filter_map(|reason| Self::from_code(reason.split_once(':')?.0)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_names_a_kind_by_its_code() {
+        for kind in GateKind::ALL {
+            assert_eq!(serde_json::json!(kind), kind.code());
+        }
+    }
+
+    #[test]
+    fn the_kinds_that_guard_a_promise_come_first() {
+        assert!(GateKind::ALL.is_sorted());
+        assert!(GateKind::ALL.is_sorted_by_key(|kind| !kind.guards_promise()));
+    }
+
+    #[test]
+    fn the_code_decides_whatever_the_error_says() {
+        let kinds = GateKind::stored_with(0, Some("InvalidContent,LateArrival"), Some("ChangedReplay: reworded"));
+        assert_eq!(kinds, [GateKind::InvalidContent, GateKind::LateArrival]);
+    }
+
+    #[test]
+    fn a_released_error_has_all_its_kinds() {
+        let error = "InvalidContent: it exceeds 4 MiB as JSON: replace or skip it. LateArrival: it arrived late";
+        assert_eq!(GateKind::stored_with(0, None, Some(error)), [GateKind::InvalidContent, GateKind::LateArrival]);
+    }
+
+    #[test]
+    fn a_claimed_message_has_lost_its_stored_kinds() {
+        assert_eq!(GateKind::stored_with(1, None, Some("LateArrival: says the handler")), []);
+        assert_eq!(GateKind::stored_with(1, Some("LateArrival"), Some("HTTP 422")), []);
+    }
+}
