@@ -23,7 +23,11 @@ struct Process {
 
 impl Process {
     fn start(database_url: &str, sqs: &Sqs, arguments: &[&str]) -> Self {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_outbox"))
+        Self::start_by(Command::new(env!("CARGO_BIN_EXE_outbox")), database_url, sqs, arguments)
+    }
+
+    fn start_by(mut program: Command, database_url: &str, sqs: &Sqs, arguments: &[&str]) -> Self {
+        let mut child = program
             .args(["--json", "run", "--queue-url", &sqs.create("orders.fifo", &[]), "--poll-interval", "50ms"])
             .args(arguments)
             .env("DATABASE_URL", database_url)
@@ -133,6 +137,41 @@ async fn a_second_signal_ends_it_at_once_whatever_is_in_flight() {
     process.tells("exiting immediately").await;
     assert_eq!(process.ends_at_once().await, (Some(1), Value::Null));
     assert_eq!(rows(&store).await, [(1, "processing".to_owned(), 1)]);
+}
+
+/// A closing terminal sends it twice.
+#[tokio::test]
+async fn sighup_stops_it_gracefully_however_often_it_comes() {
+    let (database, sqs) = (Database::new().await, Sqs::start());
+    let store = database.store().await;
+    seed(&store, &[("order-1", "e")]).await;
+    let mut door = sqs.hold_next();
+    // The tests themselves may run under nohup.
+    let mut program = Command::new("perl");
+    program.args(["-e", "$SIG{HUP} = 'DEFAULT'; exec @ARGV", env!("CARGO_BIN_EXE_outbox")]);
+    let mut process = Process::start_by(program, database.url(), &sqs, &["--publish-timeout", "30s"]);
+    door.arrived().await;
+    process.signal("-HUP").await;
+    assert_eq!(process.tells("stopping: finishing in-flight requests").await["signal"], "SIGHUP");
+    process.signal("-HUP").await;
+    door.open().await;
+    assert_eq!(process.ends_at_once().await.0, Some(0));
+    assert_eq!(rows(&store).await, [(1, "done".to_owned(), 1)]);
+}
+
+#[tokio::test]
+async fn under_nohup_sighup_stays_ignored() {
+    let (database, sqs) = (Database::new().await, Sqs::start());
+    let mut nohup = Command::new("nohup");
+    nohup.arg(env!("CARGO_BIN_EXE_outbox")).stdin(Stdio::null());
+    let mut process = Process::start_by(nohup, database.url(), &sqs, &[]);
+    process.tells("dispatching").await;
+    process.signal("-HUP").await;
+    let store = database.store().await;
+    seed(&store, &[("order-1", "e")]).await;
+    eventually("it still sends", || async { rows(&store).await[0].1 == "done" }).await;
+    process.signal("-TERM").await;
+    assert_eq!(process.tells("stopping: finishing in-flight requests").await["signal"], "SIGTERM");
 }
 
 #[tokio::test]
