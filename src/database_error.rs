@@ -8,6 +8,9 @@ pub(crate) fn describe(error: &sqlx::Error) -> String {
     match error {
         sqlx::Error::Database(error) => error.message().to_owned(),
         sqlx::Error::Configuration(cause) => cause.to_string(),
+        sqlx::Error::PoolTimedOut => "no connection became available in time: look for slow statements and \
+                                      exhausted connection limits in pg_stat_activity"
+            .to_owned(),
         other => other.to_string(),
     }
 }

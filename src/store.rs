@@ -11,22 +11,29 @@ use tokio::sync::watch;
 
 use self::bounds::Bounds;
 use self::executor::{Begin, StoreExecutor, To};
+use self::growth::Growth;
 use self::login::Renewal;
+use self::shared::Shared;
 
 pub(crate) mod bounds;
+mod demand;
 pub(crate) mod error;
 pub(crate) mod executor;
+mod growth;
+pub(crate) mod health;
 mod login;
 pub(crate) mod pool;
+pub(crate) mod refusal;
 mod session;
+mod shared;
 pub(crate) mod url;
 
 #[doc(hidden)]
 pub use bounds::Position;
 pub use error::StoreError;
 pub(crate) use error::failed;
-pub(crate) use login::is_refused;
 pub use login::{Account, Login, Said};
+pub(crate) use login::{Address, is_refused};
 #[doc(hidden)]
 pub use session::Session;
 
@@ -60,6 +67,10 @@ pub struct Store {
     pub(crate) is_pooled: bool,
     /// `None` if the caller owns the pool.
     pub(crate) renewal: Option<Arc<Renewal>>,
+    /// `None` if the caller owns the pool.
+    pub(crate) growth: Option<Arc<Growth>>,
+    /// A connection that statements prefer to those of the pool.
+    pub(crate) shared: Option<Arc<Shared>>,
     /// The query timeout.
     pub(crate) within: Option<Duration>,
     pub(crate) begin: Begin,
@@ -85,7 +96,17 @@ impl Store {
     /// does. Otherwise they stay in use after a failover.
     #[must_use]
     pub const fn new(pool: PgPool) -> Self {
-        Self { pool, is_pooled: false, renewal: None, within: None, begin: Begin::plain(), schema: None, bounds: None }
+        Self {
+            pool,
+            is_pooled: false,
+            renewal: None,
+            growth: None,
+            shared: None,
+            within: None,
+            begin: Begin::plain(),
+            schema: None,
+            bounds: None,
+        }
     }
 
     /// Makes statements fail after [`QUERY_TIMEOUT`]. Used by dispatchers.
@@ -119,7 +140,7 @@ impl Store {
         reason = "two statements: the second needs a snapshot younger than the locks of the first"
     )]
     pub(crate) async fn begin(&self) -> Result<Transaction<'static, Postgres>, sqlx::Error> {
-        self.log_in(|| self.pool.begin_with(self.begin.sql())).await
+        self.take(|| self.pool.begin_with(self.begin.sql())).await
     }
 
     /// A transaction in the outbox's schema. Through a pooler, one from [`pool`](Self::pool) has

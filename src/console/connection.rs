@@ -35,6 +35,10 @@ const LOG: &str = "outbox::commands::console::connection";
 
 /// Requests queue for these, so tabs cannot add load beyond them.
 const POOL_SIZE: u32 = 4;
+/// How long a page's statement waits for the database's shared connection, before it uses that pool.
+const PAGE_PATIENCE: Duration = Duration::from_millis(250);
+/// The same for a probe, which nobody waits for.
+const PROBE_PATIENCE: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -75,7 +79,7 @@ pub(super) struct Live {
     pub(super) database: String,
     pub(super) schema: String,
     pub(super) access: Access,
-    /// A connection of its own, so that a busy pool does not look like an outage.
+    /// It has a pool of its own, so that a busy pool does not look like an outage.
     probing: Store,
     probed_at: Instant,
     /// How long a lookup may delay a page of several connections. It grows with the distance.
@@ -147,8 +151,8 @@ impl Connection {
 
 impl Live {
     async fn connect(name: &str, login: Login) -> anyhow::Result<Self> {
-        let store = Store::log_in_by(login.clone(), POOL_SIZE).await?;
-        let probing = Store::log_in_by(login, 1).await?;
+        let store = Store::log_in_by(login.clone(), POOL_SIZE).await?.sharing_a_connection(PAGE_PATIENCE);
+        let probing = Store::log_in_by(login, 1).await?.sharing_a_connection(PROBE_PATIENCE);
         let surroundings = inspect::surroundings(&store).await?;
         ensure!(
             surroundings.has_outbox,

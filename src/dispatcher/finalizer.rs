@@ -160,11 +160,13 @@ impl Finalizer {
 
     /// Returns how many leases were lost.
     async fn settle(&mut self, batch: Vec<Unwritten>, busy: &mut Vec<Unwritten>) -> u64 {
+        self.session.store.count_messages(batch.len());
         let (tried, untried): (Vec<_>, Vec<_>) = batch.into_iter().partition(|it| it.settlement.verdict.is_some());
         let [verdicts, unsent]: [Vec<_>; 2] =
             [&tried, &untried].map(|part| part.iter().map(|it| it.settlement.clone()).collect());
         let finalized = self.write(&verdicts).await;
         let released = self.write(&unsent).await;
+        self.had_outage |= self.session.may_have_missed_a_crash();
         if self.had_outage {
             self.replay().await;
         }

@@ -52,8 +52,7 @@ pub struct Stats {
 pub(crate) async fn stats(store: &Store) -> Result<Stats, StoreError> {
     // One snapshot, so that the numbers agree; and plans for what these statements do, which is to read the table.
     let mut tx = store
-        .pool
-        .begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+        .take(|| store.pool.begin_with("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"))
         .await
         .map_err(failed("start the status transaction"))?;
     tx.execute(

@@ -7,6 +7,7 @@ use humantime::format_duration;
 use sqlx::postgres::PgDatabaseError;
 use tokio::time::{Instant, timeout_at};
 
+use super::refusal;
 use crate::database_error::{describe, describe_with_remedy};
 use crate::model::check::{CHECK_TIMEOUT, Check, READ_ONLY, State};
 use crate::telemetry::health::Obstacle;
@@ -120,6 +121,9 @@ fn parameter_problem(name: &str) -> String {
 
 /// The remedy for a connection that could not be opened.
 fn connect_remedy(error: &sqlx::Error) -> &'static str {
+    if let Some(remedy) = refusal::remedy(error) {
+        return remedy;
+    }
     match error {
         // The source of the URL or password names its own remedy.
         sqlx::Error::Configuration(_) => "",
@@ -151,6 +155,7 @@ fn rejection_remedy(message: &str) -> &'static str {
         ),
         ("authentication failed", CHECK_CREDENTIALS),
         ("no such user", CHECK_CREDENTIALS),
+        ("no more connections allowed", "; raise this limit of the pooler, or use fewer replicas"),
     ];
     remedies.into_iter().find(|(cause, _)| message.contains(cause)).map_or(CHECK_SERVER, |(_, remedy)| remedy)
 }
@@ -162,7 +167,7 @@ fn query_remedy(error: &sqlx::Error) -> &'static str {
         Some(UNKNOWN_PREPARED_STATEMENT | DUPLICATE_PREPARED_STATEMENT) => {
             "; DATABASE_URL points to a pooler in transaction mode: use --pgbouncer"
         }
-        _ => "",
+        _ => refusal::remedy(error).unwrap_or_default(),
     }
 }
 
@@ -179,6 +184,10 @@ pub(crate) struct Unchecked {
 
 impl Unchecked {
     pub(crate) fn new(error: &sqlx::Error) -> Self {
+        if let Some(remedy) = refusal::remedy(error) {
+            let finding = format!("PostgreSQL refused the connection: {}{remedy}", describe(error));
+            return Self { state: State::Unknown, finding };
+        }
         match error.as_database_error() {
             Some(_) => Self {
                 state: State::Problem,

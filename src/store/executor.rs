@@ -63,7 +63,7 @@ pub(crate) struct StoreExecutor<'c> {
 /// Where a statement goes.
 #[derive(Debug)]
 pub(crate) enum To<'c> {
-    /// To any connection of the pool.
+    /// To any connection of the pool, or to the shared one.
     Pool(&'c Store),
     /// To this one.
     Connection(&'c mut PgConnection),
@@ -107,6 +107,15 @@ impl Exchange<'_> {
     }
 }
 
+async fn without_a_transaction<'q>(store: &Store, query: impl Execute<'q, Postgres> + 'q) -> Result<Vec<Step>, Error> {
+    if let Some(mut shared) = store.borrow_shared().await? {
+        let steps: Result<_, _> = shared.connection().fetch_many(query).try_collect().await;
+        shared.give_back(steps.is_err()).await;
+        return steps;
+    }
+    store.acquire().await?.fetch_many(query).try_collect().await
+}
+
 async fn in_a_transaction<'q>(
     connection: &mut PgConnection,
     begin: Begin,
@@ -137,6 +146,11 @@ impl To<'_> {
         let (connection, settings) = match self {
             Self::PooledConnection(connection) => (connection, None),
             Self::OwnTransaction(store, settings) => {
+                if let Some(mut shared) = store.borrow_shared().await? {
+                    let steps = in_a_transaction(shared.connection(), begin, settings, query).await;
+                    shared.give_back(steps.is_err()).await;
+                    return steps;
+                }
                 own = store.acquire().await?;
                 (&mut own, settings)
             }
@@ -155,7 +169,7 @@ impl<'c> To<'c> {
         let steps: BoxFuture<'e, Result<Vec<Step>, Error>> = match self {
             Self::Connection(connection) => return connection.fetch_many(query),
             Self::PooledTransaction(connection) => return connection.fetch_many(Unnamed(query)),
-            Self::Pool(store) => Box::pin(async move { store.acquire().await?.fetch_many(query).try_collect().await }),
+            Self::Pool(store) => Box::pin(without_a_transaction(store, query)),
             Self::PooledConnection(_) | Self::OwnTransaction(..) => Box::pin(self.exchange(begin, query)),
         };
         stream::once(steps).map_ok(|steps| stream::iter(steps).map(Ok)).try_flatten().boxed()

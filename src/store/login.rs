@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use sha2::{Digest as _, Sha256};
 use sqlx::PgPool;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use tokio::time::Instant;
@@ -34,6 +35,11 @@ pub struct Account {
     /// The role.
     pub user: String,
 }
+
+/// Equal for logins whose connections are interchangeable, apart from their schema. It is a digest
+/// of the whole URL, since any part can select another server, even the password.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Address([u8; 32]);
 
 type Url = dyn Fn() -> Said<String> + Send + Sync;
 type Password = dyn Fn(Account) -> BoxFuture<'static, Said<String>> + Send + Sync;
@@ -108,6 +114,14 @@ impl Login {
         self
     }
 
+    /// `None` if the URL cannot be read now.
+    pub(crate) fn address(&self) -> Option<Address> {
+        let url = (self.url)().ok()?;
+        // Warnings are logged once, when the URL is used.
+        let (url, _schema) = tracing::subscriber::with_default(NoSubscriber::default(), || url::filter(&url)).ok()?;
+        Some(Address(Sha256::digest(url).into()))
+    }
+
     /// The connection options and the URL's schema.
     pub(crate) async fn options(&self) -> Result<(PgConnectOptions, Option<String>), StoreError> {
         let unknown = |source| StoreError::Connect { target: "?".into(), source: sqlx::Error::Configuration(source) };
@@ -130,7 +144,7 @@ impl Login {
 /// Keeps a pool's credentials current.
 #[derive(Debug)]
 pub(crate) struct Renewal {
-    login: Login,
+    pub(super) login: Login,
     /// Through a pooler in transaction mode.
     is_pooled: bool,
     asked: Mutex<Instant>,

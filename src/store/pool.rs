@@ -1,17 +1,20 @@
 //! Opens the connection pool, configures its connections and discards broken ones.
 
-use std::io::ErrorKind;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use sqlx::pool::PoolConnection;
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
-use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection, PgExecutor, Postgres, Row as _};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection, PgPool, Postgres, Row as _};
+use tokio::time::Instant;
 
 use super::Store;
 use super::error::{StoreError, failed};
 use super::executor::Begin;
-use super::login::{self, Login, Renewal};
+use super::growth::Growth;
+use super::health::{PING_AFTER_IDLE, PING_TIMEOUT, is_writable, with_timeout};
+use super::login::{self, Address, Login, Renewal};
 use super::url::target;
 use crate::store;
 
@@ -37,12 +40,6 @@ const SESSION: &str = "SET plan_cache_mode = force_generic_plan; SET enable_seqs
 
 /// Timeout for acquiring a pooled connection or opening a new one.
 pub(crate) const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Timeout for the health check of a connection.
-pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A connection that was idle this long is pinged before use.
-const PING_AFTER_IDLE: Duration = Duration::from_secs(1);
 
 /// How long connections may take to close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -110,7 +107,16 @@ impl Store {
             });
         let renewal = Some(Arc::new(Renewal::new(login, is_pooled)));
         let begin = Begin::in_schema(schema);
-        let store = |pool| Self { is_pooled, renewal, begin, schema: schema.map(Arc::from), ..Self::new(pool) };
+        let opened = Arc::new(AtomicU64::new(0));
+        let counter = Arc::clone(&opened);
+        let store = |pool: PgPool| Self {
+            is_pooled,
+            renewal,
+            growth: Some(Arc::new(Growth::new(pool.clone(), opened))),
+            begin,
+            schema: schema.map(Arc::from),
+            ..Self::new(pool)
+        };
         if is_pooled {
             return store(pool.connect_lazy_with(options.statement_cache_capacity(0)));
         }
@@ -119,6 +125,7 @@ impl Store {
         let pool = pool
             // Not startup parameters: poolers reject those.
             .after_connect(move |connection, _| {
+                counter.fetch_add(1, Ordering::Relaxed);
                 let session = AssertSqlSafe(Arc::clone(&session));
                 Box::pin(async move {
                     connection.execute(session).await?;
@@ -160,7 +167,47 @@ impl Store {
 
     /// A connection of the pool.
     pub(crate) async fn acquire(&self) -> Result<PoolConnection<Postgres>, sqlx::Error> {
-        self.log_in(|| self.pool.acquire()).await
+        self.take(|| self.pool.acquire()).await
+    }
+
+    /// Runs `acquire`, which takes a connection from the pool, with current credentials. A refused
+    /// connection is reported with its cause.
+    pub(crate) async fn take<T, F>(&self, acquire: impl Fn() -> F) -> Result<T, sqlx::Error>
+    where
+        F: Future<Output = Result<T, sqlx::Error>>,
+    {
+        let take = || async {
+            match &self.growth {
+                Some(growth) => growth.take(&acquire).await,
+                None => acquire().await,
+            }
+        };
+        Box::pin(self.log_in(take)).await
+    }
+
+    /// From now on, this store and its clones keep only the connections that they need: one while
+    /// few [messages](Self::count_messages) pass, and none while they are unused.
+    pub(crate) fn spare_connections(&self) {
+        if let Some(growth) = &self.growth {
+            growth.spare();
+        }
+    }
+
+    /// Whether [`spare_connections`](Self::spare_connections) was called.
+    pub(crate) fn is_sparing(&self) -> bool {
+        self.growth.as_ref().is_some_and(|growth| growth.demand().is_sparing)
+    }
+
+    /// Reports traffic, which lets a sparing store use its whole pool.
+    pub(crate) fn count_messages(&self, messages: usize) {
+        if let Some(growth) = &self.growth {
+            growth.demand().count_messages(messages, Instant::now());
+        }
+    }
+
+    /// `None` if the caller owns the pool, or the URL cannot be read now.
+    pub(crate) fn address(&self) -> Option<Address> {
+        self.renewal.as_ref()?.login.address()
     }
 
     /// Closes the pool, waiting up to 2 s for outstanding responses. The store is unusable
@@ -169,7 +216,13 @@ impl Store {
     /// Call this before exiting if you use a pooler: PgBouncer before 1.21 can deliver an unread
     /// response to the next client (seen with 1.18).
     pub async fn close(&self) {
-        let _late = tokio::time::timeout(CLOSE_TIMEOUT, self.pool.close()).await;
+        let closing = async {
+            self.pool.close().await;
+            if let Some(shared) = &self.shared {
+                shared.close().await;
+            }
+        };
+        let _late = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
     }
 
     /// Whether the server accepts writes. A standby or a read-only primary does not.
@@ -190,26 +243,11 @@ impl Store {
     }
 }
 
-/// Whether the server accepts writes.
-async fn is_writable(database: impl PgExecutor<'_>) -> Result<bool, sqlx::Error> {
-    let read_only = sqlx::query_file_scalar!("src/store/sql/read_only.sql").fetch_one(database).await?;
-    Ok(read_only == "off")
-}
-
 /// Connects outside the pool, and returns whether the peer is a pooler in transaction mode. This
 /// fails immediately and with the cause, whereas the pool would retry and report only a timeout.
 async fn probe(options: &PgConnectOptions) -> Result<bool, StoreError> {
     let answered = with_timeout(ACQUIRE_TIMEOUT, detect(options)).await;
     answered.map_err(|source| StoreError::Connect { target: target(options), source })
-}
-
-/// Without a timeout, a half-open connection would occupy its pool slot forever.
-pub(crate) async fn with_timeout<T>(
-    within: Duration,
-    answer: impl Future<Output = Result<T, sqlx::Error>>,
-) -> Result<T, sqlx::Error> {
-    let answered = tokio::time::timeout(within, answer).await;
-    answered.unwrap_or_else(|_| Err(std::io::Error::from(ErrorKind::TimedOut).into()))
 }
 
 /// PostgreSQL records which settings came in the startup packet. A pooler consumes that packet,

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::Store;
 use super::error::{StoreError, failed};
 use super::executor::{StoreExecutor, To};
-use super::pool::{PING_TIMEOUT, with_timeout};
+use super::health::{PING_TIMEOUT, with_timeout};
 
 /// A connection idle for longer goes back first: a firewall may have forgotten it, and a statement on it would wait for
 /// minutes. The pool asks it whether it is well, and gives another one meanwhile.
@@ -24,6 +24,9 @@ const MAX_IDLE: Duration = Duration::from_secs(10);
 pub struct Session {
     pub(crate) store: Store,
     kept: Option<(PoolConnection<Postgres>, Instant)>,
+    /// If the last statement's connection went back to the pool: how many that had opened by then.
+    opened_before: Option<u64>,
+    has_reconnected: bool,
 }
 
 impl Session {
@@ -49,17 +52,39 @@ impl Session {
     /// Gives the connection back: nothing is to be sent for a while.
     pub fn rest(&mut self) {
         self.kept = None;
+        self.opened_before = None;
+        self.has_reconnected = false;
     }
 
-    /// Whether the connection of the last statement still answers, so that the server has not crashed since. Unknown through a pooler, which
-    /// counts as no.
+    /// Whether the server has not crashed since the last statement. Unknown through a pooler, which counts as no.
     pub(crate) async fn is_unbroken(&mut self) -> bool {
-        let Some((mut connection, since)) = self.kept.take().filter(|_| !self.store.is_pooled) else { return false };
+        if self.store.is_pooled {
+            return false;
+        }
+        let Some((mut connection, since)) = self.kept.take() else { return self.is_pool_unbroken().await };
         let is_unbroken = with_timeout(PING_TIMEOUT, connection.ping()).await.is_ok();
         if is_unbroken {
             self.kept = Some((connection, since));
         }
         is_unbroken
+    }
+
+    /// Whether a connection answers that was already open at the last statement.
+    async fn is_pool_unbroken(&self) -> bool {
+        let ping = async { self.store.acquire().await?.ping().await };
+        self.opened_before.is_some()
+            && with_timeout(PING_TIMEOUT, ping).await.is_ok()
+            && self.opened() == self.opened_before
+    }
+
+    /// Whether the server may have crashed between two statements, although neither failed. That
+    /// takes a new connection, since a crash breaks all others. Asking resets the answer.
+    pub(crate) fn may_have_missed_a_crash(&mut self) -> bool {
+        std::mem::take(&mut self.has_reconnected)
+    }
+
+    fn opened(&self) -> Option<u64> {
+        self.store.growth.as_ref().map(|growth| growth.opened())
     }
 
     /// Whether a connection is kept.
@@ -70,9 +95,14 @@ impl Session {
 
     /// Keeps it, unless others may be waiting for one.
     pub(crate) fn keep(&mut self, connection: PoolConnection<Postgres>) {
+        let opened = self.opened();
+        self.has_reconnected |= self.opened_before.take().is_some_and(|before| Some(before) != opened);
         let pool = &self.store.pool;
         let is_scarce = pool.num_idle() == 0 && pool.size() >= pool.options().get_max_connections();
-        if !is_scarce && !pool.is_closed() {
+        let takes_turns = self.store.growth.as_ref().is_some_and(|growth| growth.demand().takes_turns(Instant::now()));
+        if is_scarce || takes_turns || pool.is_closed() {
+            self.opened_before = opened;
+        } else {
             self.kept = Some((connection, Instant::now()));
         }
     }
@@ -88,7 +118,7 @@ impl Store {
     #[must_use]
     #[doc(hidden)]
     pub fn session(&self) -> Session {
-        Session { store: self.clone(), kept: None }
+        Session { store: self.clone(), kept: None, opened_before: None, has_reconnected: false }
     }
 }
 

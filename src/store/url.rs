@@ -39,10 +39,16 @@ const KNOWN: [&str; 17] = [
 const MAX_PEM_BYTES: u64 = 8 << 20;
 
 /// Returns the connection options and the `schema` parameter, a convention from Prisma.
-///
-/// The driver parses what is left after filtering. A URL parser cannot do the filtering: it rejects
-/// libpq's empty host, and ends the query at a `#` in the value of another tool's parameter.
 pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Option<String>), StoreError> {
+    let (for_driver, schema) = filter(url)?;
+    Ok((for_driver.parse().map_err(|_| StoreError::Url)?, schema))
+}
+
+/// Returns the URL with only the driver's parameters, and the `schema` parameter.
+///
+/// A URL parser cannot do this: it rejects libpq's empty host, and ends the query at a `#` in the
+/// value of another tool's parameter.
+pub(super) fn filter(url: &str) -> Result<(String, Option<String>), StoreError> {
     let (protocol, rest) = url.trim().split_once("://").ok_or(StoreError::Url)?;
     let (authority, rest) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
     // An @ after the host means that an unescaped character in the password ended the authority
@@ -86,7 +92,7 @@ pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Option<String>), Stor
         }
     }
     let for_driver = format!("postgres://{authority}{}?{}", before_hash(path), parameters.join("&"));
-    Ok((for_driver.parse().map_err(|_| StoreError::Url)?, schema))
+    Ok((for_driver, schema))
 }
 
 fn before_hash(text: &str) -> &str {

@@ -112,6 +112,7 @@ impl Shared {
         };
         if let [first, _, ..] = names {
             let store = inbox(first)?.connect().await.map_err(|error| classify(first, &error))?;
+            store.count_messages(messages.len());
             let schemas: Vec<_> = names.iter().map(schema_of).collect();
             match storing::store_together(store, &schemas, &self.source, messages).await {
                 Ok(Some(gated)) => return Ok(gated),
@@ -146,14 +147,19 @@ struct Inbox {
 
 impl Inbox {
     async fn connect(&self) -> Result<&Store, StoreError> {
-        let open =
-            || async { Store::log_in_by(self.login.clone(), self.connections).await.map(Store::with_query_timeout) };
+        let open = || async {
+            let store = Store::log_in_by(self.login.clone(), self.connections).await?;
+            store.spare_connections();
+            Ok(store.with_query_timeout())
+        };
         self.store.get_or_try_init(open).await
     }
 
     /// Returns how many became gates. The messages are committed when this returns.
     async fn store(&self, source: &str, messages: &[(&Message, Entry)]) -> Result<u64, StoreError> {
-        self.storing.store(self.connect().await?, source, messages).await
+        let store = self.connect().await?;
+        store.count_messages(messages.len());
+        self.storing.store(store, source, messages).await
     }
 
     async fn check(&self, name: &Destination) -> Check {

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::SCHEMA;
 use crate::database_error::describe;
 use crate::model::check::{CHECK_TIMEOUT, Check, DRIFT, State};
-use crate::store::pool::with_timeout;
+use crate::store::health::with_timeout;
 use crate::store::{Store, StoreError, failed, quoted};
 
 /// A late or unknown message that is neither applied nor dismissed.

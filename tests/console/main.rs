@@ -6,6 +6,7 @@ mod blocked;
 mod bulk;
 mod chain;
 mod commands;
+mod connections;
 mod fixture;
 mod input;
 #[allow(dead_code, reason = "shared with the tests of the command line")]

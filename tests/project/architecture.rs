@@ -80,6 +80,8 @@ fn every_background_task_is_watched() {
         // One task for each connection, and the tests of `Health`.
         "src/monitor",
         "src/telemetry/health",
+        // It only closes surplus connections.
+        "src/store/growth",
         "src/cli/signals",
         "src/cli/commands/run/listen",
         // A thread for each outbox and inbox, whose result is awaited.

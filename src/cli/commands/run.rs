@@ -112,6 +112,7 @@ pub(crate) async fn dispatch(
         () = stop.cancelled() => return report(None, &Summary::default(), &setup, output),
     };
     let Started { store, source, publisher, lines, config } = started;
+    store.spare_connections();
     let queues = setup.target.as_ref().map(Target::to_string).unwrap_or_default();
     let outbox = inspect::surroundings(&store).await.map(|surroundings| surroundings.place()).unwrap_or_default();
     announce(&config, &outbox, &queues, &source, address);
