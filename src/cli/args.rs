@@ -101,7 +101,7 @@ pub(crate) enum Command {
     Adopt(adopt::AdoptArgs),
     /// Check settings, database and destinations, and report each problem; sends nothing
     Check(check::CheckArgs),
-    /// Dispatch messages to queues, topics, inboxes or webhooks until SIGTERM or SIGINT
+    /// Dispatch messages to queues, topics, inboxes or webhooks until SIGTERM, SIGINT or SIGHUP
     Run(run::RunArgs),
     /// Store the messages of an SQS queue or Kafka topics in an inbox, and dispatch them to a handler
     Receive(receive::ReceiveArgs),

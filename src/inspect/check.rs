@@ -21,6 +21,8 @@ use crate::store::url::target;
 use crate::store::{Store, StoreError, failed};
 use crate::{inbox, registry, without_inbox};
 
+#[cfg(feature = "cli")]
+pub(crate) mod budget;
 mod probes;
 pub(super) mod risks;
 mod roles;
@@ -186,9 +188,9 @@ async fn check_pool(store: &Store, deadline: Instant) -> Check {
     if most < MIN_CONNECTIONS {
         return Check::problem(POOL, &ConfigError::Connections(most));
     }
-    let query = sqlx::query_file_scalar!("src/inspect/sql/check_connections.sql").fetch_one(store.executor());
+    let query = sqlx::query_file!("src/inspect/sql/check_connections.sql").fetch_one(store.executor());
     let left = match query_by(deadline, query).await {
-        Ok(left) => left,
+        Ok(found) => found.left,
         Err(failed) => return failed.of(POOL),
     };
     let more = i64::from(most.saturating_sub(store.pool.size()));
@@ -201,10 +203,7 @@ async fn check_pool(store: &Store, deadline: Instant) -> Check {
         );
         return Check::new(POOL, State::Warning, finding);
     }
-    Check::ok(
-        POOL,
-        format!("{most} connections: one for claims, one for results, the rest for maintenance; {left} more are free"),
-    )
+    Check::ok(POOL, format!("{most} connections: one for claims, one for results, the rest for maintenance"))
 }
 
 async fn check_clock(store: &Store, deadline: Instant) -> Check {

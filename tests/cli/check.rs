@@ -16,7 +16,7 @@ fn stable(assert: impl FnOnce()) {
     let mut settings = insta::Settings::clone_current();
     settings.add_filter(r"PostgreSQL 18\.\d+", "PostgreSQL 18.X");
     settings.add_filter(r"\d+m?s apart, accurate to \d+ms", "N apart, accurate to N");
-    settings.add_filter(r"\d+ more are free", "N more are free");
+    settings.add_filter(r"room for \d+ replicas", "room for N replicas");
     settings.add_filter(r"\b[0-9a-f]{12}\b", "SOURCE");
     settings.bind(|| filtered(assert));
 }
@@ -38,7 +38,7 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
         ok     writable             the server accepts writes
         ok     isolation level      read committed
         ok     planner settings     set as required
-        ok     pool size            4 connections: one for claims, one for results, the rest for maintenance; N more are free
+        ok     pool size            4 connections: one for claims, one for results, the rest for maintenance
         ok     clock skew           N apart, accurate to N
         ok     schema version       NEWEST, in schema public
         ok     privileges           the role has all privileges that a dispatcher needs
@@ -57,8 +57,9 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
         ok     throughput limit     300 requests per second of up to 10 messages
         ok     encryption           no KMS key is needed
         ok     permission to send   SQS authorized a deliberately invalid test request
+        ok     pool budget          one replica opens up to 5 connections to DATABASE, and keeps 2 when idle; the limits leave room for N replicas
 
-        26 checks: 26 ok
+        27 checks: 27 ok
         exit 0
         ");
     });
@@ -98,7 +99,7 @@ async fn every_problem_is_in_one_report_with_its_remedy() {
         ok       writable          the server accepts writes
         ok       isolation level   read committed
         ok       planner settings  set as required
-        ok       pool size         4 connections: one for claims, one for results, the rest for maintenance; N more are free
+        ok       pool size         4 connections: one for claims, one for results, the rest for maintenance
         ok       clock skew        N apart, accurate to N
         problem  schema version    database DATABASE has no outbox in schema public: run `outbox migrate` first
         unknown  privileges        fix the schema version first, then check again
@@ -108,9 +109,10 @@ async fn every_problem_is_in_one_report_with_its_remedy() {
         ok       credentials       found by the AWS default chain
         ok       region            us-east-1
         problem  queue             there is no queue URL (AWS.SimpleQueueService.NonExistentQueue): create it, or correct account, region and name in the URL
+        ok       pool budget       one replica opens up to 5 connections to DATABASE, and keeps 2 when idle; the limits leave room for N replicas
 
-        18 checks: 11 ok, 2 unknown, 5 problems
-        stderr: outbox: 18 checks: 11 ok, 2 unknown, 5 problems: apply the remedies in the report, then check again
+        19 checks: 12 ok, 2 unknown, 5 problems
+        stderr: outbox: 19 checks: 12 ok, 2 unknown, 5 problems: apply the remedies in the report, then check again
         exit 1
         "#);
     });
@@ -121,11 +123,11 @@ async fn a_warning_is_no_failure() {
     let (database, queue) = (Database::new().await, Queue::fifo().await);
     let ran = check(&database, &queue, &["--expected-rate=2000"]);
     assert_eq!((ran.code, ran.stderr.as_str()), (0, ""), "{ran}");
-    assert!(ran.stdout.contains("warning  throughput limit") && ran.stdout.ends_with("25 ok, 1 warning\n"), "{ran}");
+    assert!(ran.stdout.contains("warning  throughput limit") && ran.stdout.ends_with("26 ok, 1 warning\n"), "{ran}");
     let too_much = check(&database, &queue, &["--expected-rate=20000", "--json"]);
     assert_eq!(too_much.code, 1, "{too_much}");
     assert_eq!(too_much.json()["ok"], json!(false));
-    assert!(too_much.json_error().starts_with("26 checks: 25 ok, 1 problem"), "{too_much}");
+    assert!(too_much.json_error().starts_with("27 checks: 26 ok, 1 problem"), "{too_much}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

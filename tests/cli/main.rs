@@ -7,6 +7,7 @@ mod blocked;
 mod bulk;
 mod check;
 mod connection;
+mod connection_limits;
 mod consumer;
 mod content;
 mod enqueue;

@@ -7,6 +7,7 @@ mod bottleneck;
 mod causes;
 mod commands;
 mod conflicts;
+mod connections;
 mod content;
 mod copies;
 mod crash;

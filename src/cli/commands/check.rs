@@ -7,15 +7,18 @@ use serde_json::json;
 
 use super::receive::QUEUE_VARIABLE;
 use crate::cli::options::database::DatabaseArgs;
-use crate::cli::options::dispatch::DispatchArgs;
+use crate::cli::options::dispatch::{DispatchArgs, Setup};
 use crate::cli::options::kafka::SubscriptionArgs;
 use crate::cli::output::Output;
 use crate::display::sentence::safe;
 use crate::display::text;
 use crate::input::values::bare;
+use crate::inspect::check::budget::check_budgets;
 use crate::model::check::{Check, State};
 
 pub(crate) mod system;
+
+const NO_DISPATCHER: &str = "\n\nto check a dispatcher, connect with its role";
 
 /// The options of the `run` to check. Roles other than the dispatcher's do not need them.
 #[derive(Args, Debug)]
@@ -43,8 +46,27 @@ struct OfRun {
     counter_lag: Option<String>,
 }
 
-/// Reports every problem; fails unless everything is known to be fine.
-pub(crate) async fn execute(mut args: CheckArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+/// Reports every problem of a process with one dispatcher; fails unless everything is known to be fine.
+pub(crate) async fn execute(args: CheckArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let setup = setup(args, database).await?;
+    if let Some(checks) = setup.check_work().await {
+        return report(checks, NO_DISPATCHER, output);
+    }
+    let mut checks = setup.check().await.checks;
+    checks.extend(check_budgets(&[setup.pools()]).await);
+    report(checks, "", output)
+}
+
+/// The same for a part of a service, whose connections are added up with those of the others.
+async fn execute_part(args: CheckArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+    let setup = setup(args, database).await?;
+    match setup.check_work().await {
+        Some(checks) => report(checks, NO_DISPATCHER, output),
+        None => report(setup.check().await.checks, "", output),
+    }
+}
+
+async fn setup(mut args: CheckArgs, database: &DatabaseArgs) -> anyhow::Result<Setup> {
     let variable = std::env::var(QUEUE_VARIABLE).ok().map(|url| bare(&url).to_owned()).filter(|url| !url.is_empty());
     let topics = args.topics.subscription();
     if (variable.is_some() || topics.is_some() || args.dispatch.has_queue_and_handler()) && database.is_inbox().await {
@@ -53,12 +75,7 @@ pub(crate) async fn execute(mut args: CheckArgs, database: &DatabaseArgs, output
         }
         args.dispatch.receive(variable, topics)?;
     }
-    let setup = args.dispatch.read(database);
-    let (checks, more) = match setup.check_work().await {
-        Some(checks) => (checks, "\n\nto check a dispatcher, connect with its role"),
-        None => (setup.check().await.checks, ""),
-    };
-    report(checks, more, output)
+    Ok(args.dispatch.read(database))
 }
 
 /// Writes the findings, followed by `more`. Fails unless all are fine or warnings.

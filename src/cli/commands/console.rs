@@ -166,7 +166,7 @@ const STARTUP_WAIT: Duration = Duration::from_secs(2);
 
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(15);
 
-/// Serves until SIGTERM or SIGINT.
+/// Serves until SIGTERM, SIGINT or SIGHUP.
 pub(crate) async fn execute(mut args: ConsoleArgs, system: &System, output: Output) -> anyhow::Result<()> {
     if system.has_file {
         args.connect.extend(system.selected().into_iter().map(|part| {

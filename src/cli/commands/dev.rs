@@ -83,7 +83,7 @@ impl DevArgs {
     }
 }
 
-/// Runs until SIGTERM or SIGINT.
+/// Runs until SIGTERM, SIGINT or SIGHUP.
 pub(crate) async fn execute(args: DevArgs, system: &System, output: Output) -> anyhow::Result<()> {
     let database = &system.database;
     let has_part_options = args.webhook.is_some() || args.inbox.is_some();

@@ -57,7 +57,7 @@ pub(crate) struct ReconcileArgs {
     /// Only messages created since this time or within this duration, for example 7d
     #[arg(long, help_heading = FILTERS, value_name = "TIME|DURATION", value_parser = moment)]
     since: Option<Moment>,
-    /// Repeat at this interval until SIGTERM or SIGINT, and export the totals as metrics
+    /// Repeat at this interval until SIGTERM, SIGINT or SIGHUP, and export the totals as metrics
     #[arg(long, help_heading = SCHEDULE, value_name = "DURATION", value_parser = Span::positive)]
     every: Option<Span>,
     /// Address that serves /metrics, /healthz and /readyz; `off` disables them

@@ -15,6 +15,7 @@ use crate::display::inbox::detect;
 use crate::display::sentence::sentence;
 use crate::inbox::receiving::{ReceiverError, check_storing};
 use crate::input::values::{boolean, name, number};
+use crate::inspect::check::budget::{PlannedPool, PoolUser};
 use crate::model::check::{Check, State};
 use crate::model::config::DispatcherConfig;
 use crate::registry::agreement::check_route_conflicts;
@@ -36,7 +37,7 @@ pub(crate) struct DispatchArgs {
     /// source`]
     #[arg(long, env = "OUTBOX_SOURCE", hide_env_values = true, value_name = "NAME", value_parser = name)]
     source: Option<String>,
-    /// Maximum database connections; at least 3, for claims, results and maintenance
+    /// Maximum database connections of each outbox or inbox; at least 3, for claims, results and maintenance
     #[arg(long, value_name = "CONNECTIONS", default_value_t = 4, value_parser = clap::value_parser!(u32).range(3..=1_000))]
     database_connections: u32,
     /// Connect through a transaction-mode pooler such as PgBouncer; disables prepared statements and
@@ -181,6 +182,17 @@ impl Setup {
     /// How many problems there are already.
     pub(crate) fn problems(&self) -> usize {
         self.checks.iter().filter(|check| check.state == State::Problem).count()
+    }
+
+    /// The pools that the dispatcher and its direct routes open.
+    pub(crate) fn pools(&self) -> Vec<PlannedPool> {
+        let pool = |login: &Login, size, user| PlannedPool { login: login.clone(), size, user };
+        let dispatcher = PoolUser::Dispatcher { listens: self.config.wake_up };
+        let mut pools: Vec<_> = self.login.iter().map(|it| pool(it, self.database_connections, dispatcher)).collect();
+        if let Some(inboxes) = self.transports.as_ref().and_then(|transports| transports.inboxes.as_ref()) {
+            pools.extend(inboxes.by_name.values().map(|login| pool(login, inboxes.connections, PoolUser::Route)));
+        }
+        pools
     }
 
     /// Checks the settings, the database and the destinations, and continues after a problem.

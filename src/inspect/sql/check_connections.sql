@@ -1,4 +1,5 @@
 -- Called by inspect::checks. How many more connections this role may open: what server, database or role have left, the least of it.
+-- Also how many connections this program has with this role and database.
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT LEAST(
@@ -12,4 +13,7 @@ SELECT LEAST(
            (SELECT r.rolconnlimit - (SELECT count(*) FROM pg_stat_activity AS a WHERE a.usesysid = r.oid)
             FROM pg_roles AS r
             WHERE r.rolname = session_user AND r.rolconnlimit >= 0)
-       ) AS "left!"
+       ) AS "left!",
+       (SELECT count(*) FROM pg_stat_activity AS a
+        WHERE a.application_name = 'outbox' AND a.usename = session_user AND a.datname = current_database()) AS "ours!",
+       current_database()::text AS "database!"

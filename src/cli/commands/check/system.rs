@@ -1,22 +1,39 @@
 //! `outbox check` on each selected part, and on what only the whole system shows.
 
+use std::collections::BTreeMap;
+
 use super::CheckArgs;
 use crate::cli::output::Output;
 use crate::cli::system::{System, conclude, findings};
+use crate::inspect::check::budget::check_budgets;
 use crate::model::check::Check;
 
 pub(crate) async fn execute(args: CheckArgs, system: &System, output: Output) -> anyhow::Result<()> {
-    let parts = system.each(system.with_options(args)?, output, super::execute).await;
+    let parts = system.with_options(args)?;
     if !system.has_file {
-        return parts;
+        return Box::pin(system.each(parts, output, super::execute)).await;
     }
+    let parts = Box::pin(system.each(parts, output, super::execute_part)).await;
     let mut checks = findings::of_file(system);
     checks.extend(findings::of_databases(system).await);
     if checks.is_empty() {
         checks.push(Check::ok("consumers", "every destination and every recent event type has one"));
         checks.push(Check::ok("sources", "no two inboxes share a queue or a consumer group"));
     }
+    checks.extend(budgets(system).await);
     output.heading("the system")?;
     let whole = super::report(checks, "", output);
     conclude([system.report(parts), system.report(whole)])
+}
+
+/// Each service is one process. A part with invalid options has been reported already.
+async fn budgets(system: &System) -> Vec<Check> {
+    let mut services = BTreeMap::<_, Vec<_>>::new();
+    for part in system.selected() {
+        let Ok(args) = part.options() else { continue };
+        let Ok(setup) = super::setup(args, &part.database).await else { continue };
+        services.entry(&part.service).or_default().extend(setup.pools());
+    }
+    let processes: Vec<_> = services.into_values().collect();
+    check_budgets(&processes).await
 }
