@@ -4,13 +4,31 @@ import re
 import unittest
 
 import yaml
-from chart import MINIMAL, SYSTEM, Object, Rejected, env, of_kind, pod, pod_labels, program, render, secrets, selects
+from chart import (
+    MINIMAL,
+    QUEUE,
+    SYSTEM,
+    Object,
+    Rejected,
+    env,
+    of_kind,
+    pod,
+    pod_labels,
+    program,
+    render,
+    secrets,
+    selects,
+)
 from test_inbox_routes import CONSOLE, notes
 from test_limits import values
 from test_monitoring import groups, target_labels
 
 FILE = yaml.safe_load(SYSTEM[0].read_text())["system"]["file"]
-ON_KAFKA = FILE.replace("inbox:inbox@billing", "kafka:orders")
+ROUTE = 'route.order = "billing"'
+SCHEDULE = 'reconcile-every = "1h"\n'
+ON_KAFKA = FILE.replace(ROUTE, 'route.order = "kafka:orders"')
+WITHOUT_LOGINS = re.sub(r"login = .*\n", "", FILE)
+TOPIC = "arn:aws:sns:eu-west-1:123456789012:orders.fifo"
 ORDERS = "Deployment/outbox-service-orders"
 BILLING = "Deployment/outbox-service-billing"
 MIGRATION = "Job/outbox-migration-billing"
@@ -31,6 +49,18 @@ def logins(workload: Object) -> dict[str, str]:
     return {name.removesuffix("_DATABASE_URL_FILE"): secrets(workload)[path] for name, path in files.items()}
 
 
+def peers(file: str, flat: Object | None = None) -> dict[str, str]:
+    """The logins of orders to other databases."""
+    found = logins(system({"system.file": file} | (flat or {}))[ORDERS])
+    del found["ORDERS"]
+    return found
+
+
+def expected_parts(file: str) -> list[str]:
+    [group] = groups(system({"system.file": file, "monitoring.rules": {"enabled": True, "alerts": False}}))
+    return [rule["labels"]["outbox"] for rule in group["rules"]]
+
+
 class Services(unittest.TestCase):
     def test_a_service_runs_and_migrates_from_the_file(self) -> None:
         objects = system()
@@ -49,12 +79,66 @@ class Services(unittest.TestCase):
     def test_a_pod_gets_only_its_logins(self) -> None:
         objects = system(CONSOLE)
         for name, expected in {
-            ORDERS: {"ORDERS": "orders-database/dispatcher", "BILLING": "billing-database/receiver"},
+            ORDERS: {"ORDERS": "orders-database/dispatcher", "BILLING": "orders-database/dispatcher.billing"},
             BILLING: {"BILLING": "billing-database/dispatcher"},
             MIGRATION: {"BILLING": "billing-database/owner"},
             "Deployment/outbox-console": {"ORDERS": "orders-database/operator", "BILLING": "billing-database/operator"},
         }.items():
             self.assertEqual(logins(objects[name]), expected)
+
+    def test_a_route_names_its_peer_in_any_form(self) -> None:
+        for route in ['"billing"', '"billing.inbox"', '["orders", "billing"]', '"inbox:inbox@billing"']:
+            with self.subTest(route):
+                file = WITHOUT_LOGINS.replace(ROUTE, f"route.order = {route}")
+                self.assertEqual(peers(file), {"BILLING": "billing-database/receiver"})
+
+    def test_two_producers_do_not_share_a_login(self) -> None:
+        file = f'{FILE}[service.shop]\nlogin = "shop"\noutbox.route.cart = "billing"'
+        objects = system({"system.file": file, "system.services.shop.database.secret": "shop-database"})
+        self.assertEqual(logins(objects[ORDERS])["BILLING"], "orders-database/dispatcher.billing")
+        self.assertEqual(
+            logins(objects["Deployment/outbox-service-shop"])["BILLING"], "shop-database/dispatcher.billing"
+        )
+
+    def test_a_login_authenticates_as_its_peer_s_database_requires(self) -> None:
+        orders = env(system({"system.services.billing.database.auth": "rds-iam"})[ORDERS])
+        self.assertEqual((orders["ORDERS_DATABASE_AUTH"], orders["BILLING_DATABASE_AUTH"]), ("password", "rds-iam"))
+
+    def test_a_reconciliation_reaches_a_consumer_behind_a_broker(self) -> None:
+        variables = {"system.variables": {"QUEUE": QUEUE, "HIDDEN": {"secretKeyRef": {"name": "a", "key": "b"}}}}
+        for destination, source in [
+            ('route.order = "kafka:orders"', 'kafka-topic = "orders"'),
+            ('route.order = "kafka:orders"', 'kafka-topic = ["carts", "payments,kafka:orders"]'),
+            ('route.order = "kafka:${TOPIC:-orders}"', 'kafka-topic = "orders"'),
+            ('kafka-debezium = "order"', 'kafka-topic = "outbox.event.order"'),
+            (f'route.order = "{TOPIC}"', f'queue-url = "{QUEUE}"\nsubscribed-to = ["{TOPIC}"]'),
+            (f'queue-url = "{QUEUE}/"', 'queue-url = "${QUEUE}"'),
+            ('queue-url = "${HIDDEN}"', 'queue-url = "${HIDDEN}"'),
+        ]:
+            with self.subTest(destination=destination, source=source):
+                file = WITHOUT_LOGINS.replace(ROUTE, destination) + source
+                self.assertEqual(peers(file, variables), {"BILLING": "billing-database/reader"})
+
+    def test_a_schedule_at_the_top_applies_to_every_outbox(self) -> None:
+        file = f'{SCHEDULE}{ON_KAFKA.replace(SCHEDULE, "")}kafka-topic = "orders"'
+        self.assertEqual(peers(file), {"BILLING": "orders-database/dispatcher.billing"})
+
+    def test_a_consumer_that_is_not_reconciled_is_no_peer(self) -> None:
+        self.assertEqual(peers(f'{ON_KAFKA.replace(SCHEDULE, "")}kafka-topic = "orders"'), {})
+        self.assertEqual(peers(f'{ON_KAFKA}kafka-topic = "payments"'), {})
+
+    def test_the_policy_admits_a_reconciled_consumer_s_database(self) -> None:
+        databases = [{"to": [{"ipBlock": {"cidr": "10.0.9.0/24"}}], "ports": [{"port": 5432}]}]
+        objects = system(POLICY | {"networkPolicy.egress.database": databases})
+        policy = objects["NetworkPolicy/outbox-dispatcher"]["spec"]
+        self.assertTrue(selects(policy["podSelector"], pod_labels(objects[ORDERS])))
+        self.assertIn(databases[0], policy["egress"])
+
+    def test_the_shutdown_grace_can_be_a_variable(self) -> None:
+        file = {"system.file": f'shutdown-grace = "${{GRACE:-45s}}"\n{FILE}'}
+        objects = system(file | {"system.services.billing.variables.GRACE": "2m"})
+        self.assertEqual(pod(objects[ORDERS])["terminationGracePeriodSeconds"], 55)
+        self.assertEqual(pod(objects[BILLING])["terminationGracePeriodSeconds"], 130)
 
     def test_own_variables_and_files_override_shared_ones(self) -> None:
         reference = {"secretKeyRef": {"name": "shared", "key": "url"}}
@@ -91,9 +175,18 @@ class Services(unittest.TestCase):
 
     def test_every_part_is_expected(self) -> None:
         file = f'{FILE}[service.billing.outbox]\nschema = "out"'
-        [group] = groups(system({"system.file": file, "monitoring.rules": {"enabled": True, "alerts": False}}))
-        names = [rule["labels"]["outbox"] for rule in group["rules"]]
-        self.assertEqual(names, ["billing.inbox", "billing.out", "orders.public"])
+        self.assertEqual(expected_parts(file), ["billing.inbox", "billing.out", "orders.public"])
+
+    def test_an_inbox_table_has_keys_and_further_inboxes(self) -> None:
+        for tables, schemas in [
+            ('inbox.inbox.webhook = "http://a"', ["inbox"]),
+            ('inbox.webhook = "http://a"\ninbox.ledger.webhook = "http://b"', ["inbox", "ledger"]),
+            ('inbox.route.order = "webhook:http://a"', ["inbox"]),
+            ('inbox.route.webhook = "http://a"', ["route"]),
+        ]:
+            with self.subTest(tables):
+                file = f"[service.orders.outbox]\n[service.billing]\n{tables}"
+                self.assertEqual(expected_parts(file), [*(f"billing.{name}" for name in schemas), "orders.public"])
 
     def test_the_policy_admits_handlers_and_brokers(self) -> None:
         brokers = {"ports": [{"port": 9093}]}
@@ -111,7 +204,8 @@ class Services(unittest.TestCase):
             ({"system.file": ""}, "system.file is missing"),
             ({"system.file": "outbox.toml"}, "system.file is invalid"),
             ({"system.file": f'{FILE}source = "postgres://db"'}, "holds a database URL"),
-            ({"system.file": FILE.replace("@billing", "@mail")}, "system.services.mail is missing"),
+            ({"system.file": FILE.replace(ROUTE, 'route.order = "mail"')}, "system.services.mail is missing"),
+            ({"system.file": f'{FILE}shutdown-grace = "${{GRACE}}"'}, "give ${GRACE} a plain value"),
             ({"system.services.biling": {}}, "choose among billing, orders"),
             ({"system.services.billing.database.secret": ""}, "billing.database.secret is missing"),
             ({"system.variables.OUTBOX_SERVICE": "a"}, "sets OUTBOX_SERVICE itself"),

@@ -1,7 +1,7 @@
 # Two services of an outbox.toml. Pass your own with --set-file system.file=outbox.toml.
 #
-# Both Secrets have the keys owner and dispatcher. billing-database also has the key receiver, which
-# the pods of orders mount: the URL of a login that is in billing_receiver.
+# Both Secrets have the keys owner and dispatcher. The latter is the URL of the service's `login`.
+# orders-database also has dispatcher.billing: the URL with which that login reaches billing's database.
 image:
   repository: registry.example.com/ordered-outbox
 
@@ -15,10 +15,14 @@ system:
       files:
         secret: { secret: billing-webhook, key: secret }
   file: |
+    [service.orders]
+    login = "orders"
     [service.orders.outbox]
-    roles = "outbox"
-    route.order = "inbox:inbox@billing"
-    [service.billing.inbox.inbox]
-    roles = "billing"
+    route.order = "billing"
+    reconcile-every = "1h"
+
+    [service.billing]
+    login = "billing"
+    [service.billing.inbox]
     webhook = "${BILLING_WEBHOOK}"
     webhook-secret-file = "secret"

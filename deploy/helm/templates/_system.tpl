@@ -11,9 +11,96 @@
 {{- end -}}
 
 {{/*
+(list TEXT VARIABLES): TEXT with its ${NAME} and ${NAME:-default} replaced. A reference stays if its variable
+has neither a value nor a default, or if only the pod knows the value.
+*/}}
+{{- define "outbox.expand" -}}
+{{- $text := toString (first .) -}}
+{{- $variables := last . -}}
+{{- range $reference := regexFindAll `\$\{\w+(:-[^}]*)?\}` $text -1 -}}
+  {{- $value := get $variables (regexFind `\w+` $reference) | default "" -}}
+  {{- if kindIs "map" $value -}}
+  {{- else if trim (toString $value) -}}
+    {{- $text = replace $reference (trim (toString $value)) $text -}}
+  {{- else if contains ":-" $reference -}}
+    {{- $text = replace $reference (regexReplaceAll `^\$\{\w+:-|\}$` $reference "") $text -}}
+  {{- end -}}
+{{- end -}}
+{{- $text -}}
+{{- end -}}
+
+{{/* (list VALUE...): a JSON array of the strings in these values. Each is a string, an array or missing. */}}
+{{- define "outbox.strings" -}}
+{{- $strings := list -}}
+{{- range compact . -}}
+  {{- $strings = concat $strings (kindIs "slice" . | ternary . (list .) | toStrings) -}}
+{{- end -}}
+{{- toJson $strings -}}
+{{- end -}}
+
+{{/*
+SERVICE, a table of the file: its inboxes by schema, as JSON. The keys of [service.NAME.inbox] describe the
+inbox in the schema `inbox`, and each table in it describes another.
+*/}}
+{{- define "outbox.inboxTables" -}}
+{{- $inboxes := dict -}}
+{{- $keys := dict -}}
+{{- range $name, $value := .inbox -}}
+  {{- $_ := set (kindIs "map" $value | ternary $inboxes $keys) $name $value -}}
+{{- end -}}
+{{- /* `route` is a key too, unless it can only be an inbox in a schema of that name, with its handler. */ -}}
+{{- with $inboxes.route -}}
+  {{- if or $keys (not (pick . "webhook" "route")) -}}
+    {{- $_ := set $keys "route" . -}}
+    {{- $_ := unset $inboxes "route" -}}
+  {{- end -}}
+{{- end -}}
+{{- with $keys }}{{ $_ := set $inboxes "inbox" . }}{{ end -}}
+{{- toJson $inboxes -}}
+{{- end -}}
+
+{{/* PART, the table of an outbox or inbox: its destinations as the file writes them, as a JSON array. */}}
+{{- define "outbox.partDestinations" -}}
+{{- $values := list (get . "queue-url") -}}
+{{- if kindIs "map" .route }}{{ $values = concat $values (values .route) }}{{ end -}}
+{{- include "outbox.strings" $values -}}
+{{- end -}}
+
+{{/* (list FILE OUTBOX VARIABLES): the services that read a queue or topic of this outbox, as a JSON array. */}}
+{{- define "outbox.brokerConsumers" -}}
+{{- $outbox := index . 1 -}}
+{{- $variables := last . -}}
+{{- $destinations := list -}}
+{{- range include "outbox.partDestinations" $outbox | fromJsonArray -}}
+  {{- $destinations = append $destinations (include "outbox.expand" (list . $variables) | trimSuffix "/") -}}
+{{- end -}}
+{{- range include "outbox.strings" (list (get $outbox "kafka-debezium")) | fromJsonArray -}}
+  {{- range regexFindAll `[^,\s]+` (include "outbox.expand" (list . $variables)) -1 -}}
+    {{- $destinations = append $destinations (print "kafka:outbox.event." .) -}}
+  {{- end -}}
+{{- end -}}
+{{- $consumers := list -}}
+{{- range $name, $table := (first .).service -}}
+  {{- range $inbox := include "outbox.inboxTables" $table | fromJson -}}
+    {{- $sources := list -}}
+    {{- range include "outbox.strings" (list (get $inbox "queue-url") (get $inbox "subscribed-to")) | fromJsonArray -}}
+      {{- $sources = append $sources (include "outbox.expand" (list . $variables) | trimSuffix "/") -}}
+    {{- end -}}
+    {{- range include "outbox.strings" (list (get $inbox "kafka-topic")) | fromJsonArray -}}
+      {{- range regexFindAll `[^,\s]+` (include "outbox.expand" (list . $variables)) -1 -}}
+        {{- $sources = append $sources (print "kafka:" (trimPrefix "kafka:" .)) -}}
+      {{- end -}}
+    {{- end -}}
+    {{- range $sources }}{{ if has . $destinations }}{{ $consumers = append $consumers $name }}{{ end }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- toJson $consumers -}}
+{{- end -}}
+
+{{/*
 $: the enabled services as a JSON object by name, in the form of outbox.entries. Each also has its `parts`
-(the file's settings by schema), its `webhooks` as in outbox.webhooks, `usesKafka`, and the `peers` whose
-databases it sends to.
+(the file's settings by schema), its `webhooks` as in outbox.webhooks, `usesKafka`, and `hasLogin`. Its `peers`
+are the other services whose databases it uses, each with the role that it needs there.
 */}}
 {{- define "outbox.services" -}}
 {{- $services := dict -}}
@@ -31,17 +118,26 @@ databases it sends to.
   {{- include "outbox.merge" (list $service $own) -}}
   {{- include "outbox.merge" (list $service.pod (dict "env" ($service.variables | default dict))) -}}
 
-  {{- $parts := deepCopy ($table.inbox | default dict) -}}
+  {{- $parts := include "outbox.inboxTables" $table | fromJson -}}
   {{- if hasKey $table "outbox" }}{{ $_ := set $parts ($table.outbox.schema | default "public") $table.outbox }}{{ end -}}
   {{- $webhooks := "" -}}
-  {{- $peers := list -}}
+  {{- $peers := dict -}}
+  {{- if and $table.outbox (pluck "reconcile-every" $file $table $table.outbox) -}}
+    {{- range include "outbox.brokerConsumers" (list $file $table.outbox $service.pod.env) | fromJsonArray -}}
+      {{- $_ := set $peers . "reader" -}}
+    {{- end -}}
+  {{- end -}}
   {{- range $schema, $part := $parts -}}
     {{- $_ := merge $part (pick $table "shutdown-grace") (pick $file "shutdown-grace") -}}
     {{- if contains "${" $schema -}}
       {{- fail (printf "the schema of %s is a variable, but the chart must know it: write it out in system.file" $path) -}}
     {{- end -}}
     {{- $destinations := pick $part "route" "queue-url" | toJson -}}
-    {{- range regexFindAll `inbox:[\w$-]+@[\w-]+` $destinations -1 }}{{ $peers = append $peers (splitList "@" . | last) }}{{ end -}}
+    {{- range regexFindAll `inbox:[\w$-]+@[\w-]+` $destinations -1 }}{{ $_ := set $peers (splitList "@" . | last) "receiver" }}{{ end -}}
+    {{- /* A route can also name SERVICE or SERVICE.SCHEMA. */ -}}
+    {{- range include "outbox.partDestinations" (pick $part "route") | fromJsonArray -}}
+      {{- if regexMatch `^[a-z0-9_-]+(\.[^:/]+)?$` . }}{{ $_ := set $peers (splitList "." . | first) "receiver" }}{{ end -}}
+    {{- end -}}
     {{- range regexFindAll `"webhook:[^"]+` $destinations -1 }}{{ $webhooks = print $webhooks (trimPrefix `"webhook:` .) " " }}{{ end -}}
     {{- with .webhook }}{{ $webhooks = print $webhooks . " " }}{{ end -}}
     {{- /* A destination that is a variable may be a topic, so it gets the brokers' egress rules if there are any. */ -}}
@@ -56,7 +152,7 @@ databases it sends to.
   {{- if hasKey $own "serviceAccount" }}{{ $account = $own.serviceAccount.name | default $deployment }}{{ end -}}
   {{- $_ := set $services $name (merge $service (dict
     "path" $path "component" "dispatcher" "deployment" $deployment "account" $account
-    "parts" $parts "webhooks" $webhooks "peers" (without (uniq $peers) $name)
+    "parts" $parts "webhooks" $webhooks "peers" (omit $peers $name) "hasLogin" (hasKey $table "login")
   )) -}}
 {{- end -}}
 {{- end -}}
@@ -64,13 +160,13 @@ databases it sends to.
 {{- toJson $services -}}
 {{- end -}}
 
-{{/* (list $ NAME ROLE PROGRAM): adds a login to a service's database to the `env` and `files` of PROGRAM. */}}
-{{- define "outbox.connectService" -}}
+{{/* (list $ NAME): the `path` and the `database` of a service, as JSON for outbox.login. */}}
+{{- define "outbox.serviceDatabase" -}}
 {{- $values := (first .).Values -}}
-{{- $name := index . 1 -}}
+{{- $name := last . -}}
 {{- $path := print "system.services." $name -}}
 {{- if not (hasKey $values.system.services $name) -}}
-  {{- fail (printf "%s is missing, but a route or the console needs its database: add it, with `enabled: false` if it runs elsewhere" $path) -}}
+  {{- fail (printf "%s is missing, but a route, a reconciliation or the console needs its database: add it, with `enabled: false` if it runs elsewhere" $path) -}}
 {{- end -}}
 {{- $file := include "outbox.systemFile" (first .) | fromJson -}}
 {{- $database := merge (deepCopy $values.defaults.database) (dict "receiver" (dict "key" "receiver")) -}}
@@ -79,9 +175,37 @@ databases it sends to.
   {{- $_ := set $database "auth" (contains "${" . | ternary "" .) -}}
 {{- end -}}
 {{- include "outbox.merge" (list $database (dig $name "database" dict $values.system.services)) -}}
-{{- $login := include "outbox.login" (list (dict "path" $path "database" $database) (index . 2)) | fromJson -}}
+{{- dict "path" $path "database" $database | toJson -}}
+{{- end -}}
+
+{{/* (list NAME LOGIN PROGRAM): adds a login to a service's database to the `env` and `files` of PROGRAM. */}}
+{{- define "outbox.mountLogin" -}}
+{{- $name := first . -}}
+{{- $login := index . 1 -}}
 {{- $prefix := replace "-" "_" $name | upper -}}
 {{- $_ := set (last .).files (print $name ".database-url") $login -}}
 {{- $_ := set (last .).env (print $prefix "_DATABASE_URL_FILE") (printf "/run/secrets/outbox/%s.database-url" $name) -}}
 {{- $_ := set (last .).env (print $prefix "_DATABASE_AUTH") $login.auth -}}
+{{- end -}}
+
+{{/* (list $ NAME ROLE PROGRAM): gives PROGRAM the URL of this role, from the Secret of the service NAME. */}}
+{{- define "outbox.connectService" -}}
+{{- $name := index . 1 -}}
+{{- $entry := include "outbox.serviceDatabase" (list (first .) $name) | fromJson -}}
+{{- $login := include "outbox.login" (list $entry (index . 2)) | fromJson -}}
+{{- include "outbox.mountLogin" (list $name $login (last .)) -}}
+{{- end -}}
+
+{{/*
+(list $ NAME PEER PROGRAM): gives PROGRAM the URL with which the `login` of the service NAME reaches the database
+of PEER. It is in NAME's own Secret, since the producers of one inbox must not share a login.
+*/}}
+{{- define "outbox.connectPeer" -}}
+{{- $peer := index . 2 -}}
+{{- $own := include "outbox.serviceDatabase" (list (first .) (index . 1)) | fromJson -}}
+{{- $theirs := (include "outbox.serviceDatabase" (list (first .) $peer) | fromJson).database -}}
+{{- $login := include "outbox.login" (list $own "dispatcher") | fromJson -}}
+{{- $_ := set $login "key" (print $login.key "." $peer) -}}
+{{- $_ := set $login "auth" ($theirs.dispatcher.auth | default $theirs.auth) -}}
+{{- include "outbox.mountLogin" (list $peer $login (last .)) -}}
 {{- end -}}

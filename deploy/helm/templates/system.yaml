@@ -24,10 +24,20 @@
   }}
   {{- $_ := set $configMaps $run.system dict }}
   {{- include "outbox.connectService" (list $ $name "dispatcher" $run) }}
-  {{- range .peers }}{{ include "outbox.connectService" (list $ . "receiver" $run) }}{{ end }}
+  {{- range $peer, $role := .peers }}
+    {{- if $service.hasLogin }}
+      {{- include "outbox.connectPeer" (list $ $name $peer $run) }}
+    {{- else }}
+      {{- include "outbox.connectService" (list $ $peer $role $run) }}
+    {{- end }}
+  {{- end }}
   {{- $grace := 0 }}
   {{- range .parts }}
-    {{- $seconds := include "outbox.seconds" (list "shutdown-grace in system.file" (dig "shutdown-grace" "30s" . | toString)) }}
+    {{- $duration := include "outbox.expand" (list (dig "shutdown-grace" "30s" .) $service.pod.env) }}
+    {{- if contains "${" $duration }}
+      {{- fail (printf "the chart must know shutdown-grace of %s: give %s a plain value in `variables`" $service.path $duration) }}
+    {{- end }}
+    {{- $seconds := include "outbox.seconds" (list "shutdown-grace in system.file" $duration) }}
     {{- $grace = max $grace (ceil $seconds) }}
   {{- end }}
   {{- $id := dict "root" $ "component" .component "service" $name "name" .deployment }}
