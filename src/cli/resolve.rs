@@ -183,7 +183,8 @@ async fn many(action: Action<'_>, store: &Store, args: &FilterArgs, bulk: &Bulk,
     if let Some(warning) = plan.warning() {
         tracing::warn!(warning, "check the selection before you confirm it");
     }
-    let question = question(action.resolution(), plan.accepted().len(), if by_cause { "blocked" } else { "dead" });
+    let state = if by_cause { "blocked" } else { "dead" };
+    let question = question(action.resolution(), plan.accepted().len(), state, bulk.include_blocked);
     carry_out(plan, action.resolution(), &question, store, bulk, output).await
 }
 

@@ -198,6 +198,15 @@ async fn the_confirmation_names_the_override() {
 }
 
 #[tokio::test]
+async fn the_confirmation_counts_the_gates_behind_a_head() {
+    let inbox = after_another(ours("a", 3), ours("a", 1)).await;
+    inbox.receive(&[ours("a", 2)]).await;
+    let ran = inbox.run("retry --aggregate=a --include-blocked");
+    assert_has(&ran.stderr, "2 dead messages, including any behind a head");
+    assert_has(&ran.stderr, "2 LateArrival gates");
+}
+
+#[tokio::test]
 async fn a_script_overrides_with_a_warning() {
     for command in ["retry --aggregate=a --yes", "retry shop/1"] {
         let (inbox, _) = gated_as("LateArrival").await;

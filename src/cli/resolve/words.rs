@@ -33,10 +33,15 @@ pub(crate) const fn outcome(resolution: Answer<'_>) -> &'static str {
     }
 }
 
-/// Describes a bulk action for confirmation.
-pub(crate) fn question(resolution: Answer<'_>, count: usize, state: &str) -> String {
+/// Describes a bulk action for confirmation. With `include_blocked`, not every message is a head.
+pub(crate) fn question(resolution: Answer<'_>, count: usize, state: &str, include_blocked: bool) -> String {
     let noun = if count == 1 { "message" } else { "messages" };
-    let what = format!("{count} {state} {noun}, the {} of {}", heads(count), aggregates(count));
+    let place = if include_blocked {
+        "including any behind a head".to_owned()
+    } else {
+        format!("the {} of {}", heads(count), aggregates(count))
+    };
+    let what = format!("{count} {state} {noun}, {place}");
     match resolution {
         Answer::Retry => format!("this sends {what}, again"),
         Answer::ReplaceContents(NewContents {
