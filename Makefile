@@ -24,6 +24,8 @@ BENCHES := workloads claim dispatch retention hot_aggregate hot_inbox latency pr
 missing = { echo "NOT TESTED with $(1): it is not installed; run 'make tools'" >&2; [ -z "$$CI" ]; }
 # The same build as that of `recipes`, unless PROGRAM names a binary.
 BUILD_PROGRAM := $(if $(PROGRAM),,cargo build --all-features --bin outbox --test project)
+# Shares the dependencies of the tests, without Kafka or a dev-dependency: see tests/features.
+BUILD_DEMO := cargo build --package ordered-outbox --package test-features --features demo --bin outbox
 DEBUG_PROGRAM := $(or $(PROGRAM),target/debug/outbox)
 
 USUAL_TARGETS := down demo shop tools quick test clients conformance lint prepare migration help-all
@@ -49,12 +51,12 @@ down: ## Stop the servers and delete their data
 
 .PHONY: demo
 demo: up ## Deliver 12,000 messages in order despite a crash and a gate [METRICS=1]
-	@cargo build --features demo --bin outbox --bin demo
+	@$(BUILD_DEMO) --bin demo
 	@$(WITH_SERVICES) target/debug/demo $(if $(filter-out 0,$(METRICS)),--metrics)
 
 .PHONY: topic
 topic: up ## Deliver through an SNS topic to two consumers, one with a filter
-	@cargo build --features demo --bin outbox --bin topic
+	@$(BUILD_DEMO) --bin topic
 	@$(WITH_SERVICES) target/debug/topic
 
 .PHONY: console
@@ -160,7 +162,7 @@ fuzz: up ## Feed the readers of input random and damaged samples (Linux) [SECOND
 
 .PHONY: lint
 lint: code ## Run code, then clippy on the default features
-	@cargo clippy -- -D warnings
+	@cargo clippy --package ordered-outbox --package macro-features -- -D warnings
 
 .PHONY: format
 format: ## Run rustfmt --check, shellcheck, tsc, gofmt, go vet, ruff and mypy, and check the manual's links and quoted code

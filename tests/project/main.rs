@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 mod architecture;
 mod benchmarks;
+mod builds;
 mod circles;
 mod clients;
 mod docs;
