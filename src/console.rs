@@ -8,6 +8,7 @@ pub(crate) mod app;
 mod cache;
 mod command;
 pub(crate) mod connection;
+pub(crate) mod declared;
 mod extract;
 mod failure;
 pub(crate) mod jobs;

@@ -15,7 +15,7 @@ pub(super) struct Command(String);
 impl Command {
     /// Always names the schema: without it, a command for an inbox would act on the outbox.
     pub(super) fn new(live: &Live, subcommand: &str) -> Self {
-        Self(format!("outbox {subcommand}")).option("schema", &live.schema)
+        Self(format!("outbox {subcommand} {}", selection(live)))
     }
 
     pub(super) fn for_message(live: &Live, subcommand: &str, id: MessageId) -> Self {
@@ -54,9 +54,15 @@ impl IntoResponse for Command {
     }
 }
 
-/// Adds the schema to the commands that a sentence suggests.
+/// The options that select this outbox or inbox.
+fn selection(live: &Live) -> String {
+    let service = live.declared.as_ref().map(|declared| format!("--service={} ", declared.service));
+    format!("{}--schema={}", service.unwrap_or_default(), quoted(&live.schema))
+}
+
+/// Adds the service and the schema to the commands that a sentence suggests.
 pub(super) fn with_schema(live: &Live, sentence: &str) -> String {
-    sentence.replace("`outbox ", &format!("`outbox --schema={} ", quoted(&live.schema)))
+    sentence.replace("`outbox ", &format!("`outbox {} ", selection(live)))
 }
 
 /// One word for bash or zsh, without characters that a terminal would interpret when it is pasted.

@@ -11,6 +11,7 @@ use tracing::{info, warn};
 
 use super::access::User;
 use super::cache::{Cache, Reading};
+use super::declared::Declared;
 use super::failure::Failure;
 use crate::display::sentence::{safe, sentence};
 use crate::inbox::effects::Contradictions;
@@ -61,11 +62,14 @@ pub(crate) struct Target {
     pub(crate) login: Login,
     /// How missing messages reach it, if it is an inbox.
     pub(crate) feed: Option<Transports>,
+    /// `None` unless `outbox.toml` describes it.
+    pub(crate) declared: Option<Arc<Declared>>,
 }
 
 pub(crate) struct Connection {
     pub(super) name: String,
     pub(super) feed: Option<Transports>,
+    declared: Option<Arc<Declared>>,
     /// The last probe's result; `None` before the first.
     state: watch::Sender<Option<Result<Arc<Live>, String>>>,
 }
@@ -79,6 +83,7 @@ pub(super) struct Live {
     pub(super) database: String,
     pub(super) schema: String,
     pub(super) access: Access,
+    pub(super) declared: Option<Arc<Declared>>,
     /// It has a pool of its own, so that a busy pool does not look like an outage.
     probing: Store,
     probed_at: Instant,
@@ -88,8 +93,8 @@ pub(super) struct Live {
 }
 
 impl Connection {
-    pub(crate) fn open(Target { name, login, feed }: Target) -> Arc<Self> {
-        let connection = Arc::new(Self { name, feed, state: watch::Sender::new(None) });
+    pub(crate) fn open(Target { name, login, feed, declared }: Target) -> Arc<Self> {
+        let connection = Arc::new(Self { name, feed, declared, state: watch::Sender::new(None) });
         tokio::spawn(Arc::clone(&connection).watch(login));
         connection
     }
@@ -130,7 +135,7 @@ impl Connection {
             let probe = async {
                 match &previous {
                     Some(live) => live.probe().await,
-                    None => Live::connect(&self.name, login.clone()).await?.probe().await,
+                    None => Live::connect(&self.name, login.clone(), self.declared.clone()).await?.probe().await,
                 }
             };
             let probed = timeout(if previous.is_some() { PROBE_TIMEOUT } else { CONNECT_TIMEOUT }, probe).await;
@@ -150,7 +155,7 @@ impl Connection {
 }
 
 impl Live {
-    async fn connect(name: &str, login: Login) -> anyhow::Result<Self> {
+    async fn connect(name: &str, login: Login, declared: Option<Arc<Declared>>) -> anyhow::Result<Self> {
         let store = Store::log_in_by(login.clone(), POOL_SIZE).await?.sharing_a_connection(PAGE_PATIENCE);
         let probing = Store::log_in_by(login, 1).await?.sharing_a_connection(PROBE_PATIENCE);
         let surroundings = inspect::surroundings(&store).await?;
@@ -167,6 +172,7 @@ impl Live {
             database: surroundings.database,
             schema: surroundings.schema.unwrap_or_default(),
             access: inspect::access(&store).await?,
+            declared,
             probing,
             probed_at: Instant::now(),
             lookup_timeout: MAX_LOOKUP_TIMEOUT,

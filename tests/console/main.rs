@@ -27,4 +27,5 @@ mod replace;
 mod resend;
 mod resolve;
 mod roles;
+mod system;
 mod waits;

@@ -25,8 +25,10 @@ use crate::cli::system::System;
 use crate::console::access::{Policy, Proxy, Token};
 use crate::console::app::App;
 use crate::console::connection::{Connection, Target};
+use crate::console::declared::{Declared, Reader};
 use crate::console::jobs::Jobs;
 use crate::console::server;
+use crate::inbox::subscription::Subscription;
 use crate::input::values::{bare, name};
 use crate::transport::inbox::{InboxName, Logins};
 use crate::transport::routing::Routing;
@@ -75,7 +77,7 @@ impl ConsoleArgs {
     pub(super) fn targets(&self, database: &DatabaseArgs) -> anyhow::Result<Vec<Target>> {
         if self.connect.is_empty() {
             let login = database.login_with(None, None, None)?;
-            return Ok(vec![Target { name: "default".to_owned(), login, feed: None }]);
+            return Ok(vec![Target { name: "default".to_owned(), login, feed: None, declared: None }]);
         }
         let mut targets: Vec<Target> = Vec::new();
         for connect in &self.connect {
@@ -97,7 +99,7 @@ impl ConsoleArgs {
                 self.transports.transports(routing, inboxes)
             });
             let feed = feed.transpose()?;
-            targets.push(Target { name: name.clone(), login, feed });
+            targets.push(Target { name: name.clone(), login, feed, declared: None });
         }
         Ok(targets)
     }
@@ -123,6 +125,20 @@ impl ConsoleArgs {
             }))),
         }
     }
+}
+
+/// Adds what the file says to the targets that are its parts.
+pub(super) fn declare(mut targets: Vec<Target>, system: &System) -> Vec<Target> {
+    let links = system.links();
+    for target in targets.iter_mut().filter(|_| system.has_file) {
+        let Some(part) = system.parts().iter().find(|part| part.name() == target.name) else { continue };
+        let readers = links.iter().filter(|link| link.outbox.name() == target.name).map(|link| {
+            let event_types = Subscription::new(link.inbox.event_types());
+            (link.inbox.name(), Reader { aggregate_types: link.aggregate_types.clone(), event_types })
+        });
+        target.declared = Some(Arc::new(Declared { service: part.service.clone(), readers: readers.collect() }));
+    }
+    targets
 }
 
 pub(super) fn address(text: &str) -> Result<SocketAddr, &'static str> {
@@ -176,7 +192,7 @@ pub(crate) async fn execute(mut args: ConsoleArgs, system: &System, output: Outp
         }));
     }
     let address = args.listen;
-    let targets = args.targets(&system.database)?;
+    let targets = declare(args.targets(&system.database)?, system);
     let policy = args.policy()?;
     let listener = TcpListener::bind(address).await.map_err(|error| {
         BadUsage::new(format!("cannot listen on {address} ({error}): choose another address with --listen"))

@@ -145,15 +145,17 @@ pub(crate) async fn execute(args: DevArgs, system: &System, output: Output) -> a
     for inbox in &mut plan.inboxes {
         inbox.webhook = inbox.webhook.take().map(|it| it.with_secret_file(folder.secret_file())).transpose()?;
     }
-    let running = Box::pin(run(&args, login, plan, listener, welcome, Report::new(output), stop));
+    let running = Box::pin(run(&args, system, login, plan, listener, welcome, Report::new(output), stop));
     match server {
         Some(server) => server.during(running).await,
         None => running.await,
     }
 }
 
+#[expect(clippy::too_many_arguments, reason = "each has another source, and this is the only call")]
 async fn run(
     args: &DevArgs,
+    system: &System,
     login: Login,
     mut plan: Plan,
     listener: TcpListener,
@@ -189,7 +191,8 @@ async fn run(
         Ok(())
     };
     let policy = Policy::Token(Token::new(By::default().name()));
-    let serving = console::serve(listener, pipeline.targets(), policy, stop.clone(), announce);
+    let serving =
+        console::serve(listener, console::declare(pipeline.targets(), system), policy, stop.clone(), announce);
     let dispatching = async {
         if stop.run_until_cancelled(announced.cancelled()).await.is_none() {
             return Ok(());

@@ -31,6 +31,8 @@ pub(super) struct Arrivals {
     /// The copies that were made in the inbox, by their originals.
     copies: Vec<(MessageId, Receipt)>,
     replays: BTreeMap<MessageId, Replay>,
+    /// The messages that may be meant for it. Only `outbox.toml` can rule one out.
+    meant: BTreeSet<MessageId>,
     /// Sent messages that it lacks, although a later one has arrived from the same destination.
     lost: BTreeSet<MessageId>,
     /// The first unfinished message of the aggregate, from any source.
@@ -51,7 +53,8 @@ pub(super) async fn follow(
         if !inbox.is_inbox {
             return Ok(None);
         }
-        Arrivals::read(inbox, live, aggregate, rows).await.map(Some)
+        let arrivals = Arrivals::read(inbox, live, aggregate, rows).await?;
+        Ok(arrivals.is_involved(live, rows).then_some(arrivals))
     };
     let ids: Vec<_> = rows.iter().map(|row| row.id).collect();
     let arrivals = join_all(others.iter().map(|other| other.briefly(false, read)));
@@ -86,7 +89,10 @@ impl Arrivals {
         ids.extend(copy_ids);
         let rows = inspect::rows(store, &ids).await?.into_iter().map(|row| (row.id, row)).collect();
         let head = head(&inbox, aggregate).await?;
-        let mut arrivals = Self { inbox, receipts, rows, copies, replays, lost: BTreeSet::new(), head };
+        let routes = outbox.declared.as_ref().filter(|_| inbox.declared.is_some());
+        let meant = sent.iter().filter(|row| routes.is_none_or(|routes| routes.sends(row, &inbox.name)));
+        let meant = meant.map(|row| row.id).collect();
+        let mut arrivals = Self { inbox, receipts, rows, copies, replays, meant, lost: BTreeSet::new(), head };
 
         let lacked = |(id, successor): &(MessageId, MessageId)| {
             sent.iter().find(|row| row.id == *id && arrivals.lacks(row)).map(|row| (row, *successor))
@@ -98,6 +104,14 @@ impl Arrivals {
         arrivals.lost =
             overtaken.into_iter().filter(|(row, id)| took_same_way(row, *id)).map(|(row, _)| row.id).collect();
         Ok(arrivals)
+    }
+
+    /// False if the file sends none of these messages here, and none has arrived by an earlier route.
+    fn is_involved(&self, outbox: &Live, sent: &[Row]) -> bool {
+        let is_reader = outbox.declared.as_ref().is_none_or(|it| it.readers.contains_key(&self.inbox.name));
+        // All messages can be purged, while one still waits in the inbox.
+        let may_have_purged = sent.is_empty() && (is_reader || self.inbox.declared.is_none());
+        may_have_purged || !self.meant.is_empty() || !self.receipts.is_empty()
     }
 
     pub(super) fn has_loss(&self) -> bool {
@@ -122,10 +136,11 @@ impl Arrivals {
         html! { @if self.has_loss() { (notice(Tone::Bad, &body)) } }
     }
 
-    /// Whether the message was sent, and this inbox has no record of it.
+    /// Whether the message was sent, may be meant for this inbox, and has no record in it.
     fn lacks(&self, sent: &Row) -> bool {
         let id = sent.id.to_string();
-        sent.status == Status::Done && sent.skip_reason.is_none() && self.receipts.iter().all(|it| it.producer_id != id)
+        let was_sent = sent.status == Status::Done && sent.skip_reason.is_none();
+        was_sent && self.meant.contains(&sent.id) && self.receipts.iter().all(|it| it.producer_id != id)
     }
 
     /// What became of one message in this inbox.

@@ -216,7 +216,8 @@ impl Pipeline {
 
     /// What the console shows.
     pub(super) fn targets(&self) -> Vec<Target> {
-        let target = |part: &Part, feed| Target { name: part.name.clone(), login: part.login.clone(), feed };
+        let target =
+            |part: &Part, feed| Target { name: part.name.clone(), login: part.login.clone(), feed, declared: None };
         let feed = |plan: &InboxPlan| self.transports(&Routes::All(plan.address())).ok();
         let inboxes = self.inboxes.iter().map(|(inbox, plan)| target(inbox, feed(plan)));
         self.outboxes.iter().map(|(outbox, _)| target(outbox, None)).chain(inboxes).collect()
