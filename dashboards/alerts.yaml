@@ -6,7 +6,7 @@
 #   samples.
 # * The target labels `namespace` and `outbox` identify an outbox, so every aggregation and match
 #   keeps both. A single outbox needs neither. See "Several outboxes" in docs/operations/monitoring.md.
-# * `outbox run --service` labels its own metrics with outbox="SERVICE.SCHEMA". Its target must have no
+# * `outbox run --service NAME` labels its own metrics with outbox="SERVICE.SCHEMA". Its target must have no
 #   `outbox`, so its `up` has none.
 # * `page` means act now, `ticket` within working hours. Thresholds assume a delivery target of
 #   5 minutes; for another target, change the 300 first.
@@ -774,7 +774,7 @@ groups:
           summary: >-
             {{ with $labels.outbox }}{{ . }}: {{ end }}{{ $value }} outboxes have the source
             {{ $labels.source }}.
-          description: Their deduplication ids can collide. Run `outbox source --renew` on the copy.
+          description: Their deduplication ids can collide. Run `outbox source --renew --reason TEXT` on the copy.
           runbook_url: docs/operations/runbook.md#outboxsourceshared
           console_url: *overview
 

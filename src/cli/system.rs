@@ -49,7 +49,7 @@ impl Link<'_> {
 
     /// Where a missing message can be resent, behind those that are still on their way.
     pub(crate) fn resend_destination(&self) -> Option<&str> {
-        match Vec::from_iter(&self.destinations)[..] {
+        match self.destinations.iter().collect::<Vec<_>>()[..] {
             [topic] if Kind::Sns.matches(topic) => self.inbox.inbox.as_ref()?.queue.as_deref(),
             [only] => Some(only),
             _ => None,
@@ -113,7 +113,7 @@ impl System {
 
     /// Like [`one_part`](Self::one_part), for a command that only an outbox has.
     pub(crate) fn one_outbox(&self) -> Result<&Part, BadUsage> {
-        match Vec::from_iter(self.outboxes().filter(|part| part.is_selected))[..] {
+        match self.outboxes().filter(|part| part.is_selected).collect::<Vec<_>>()[..] {
             [outbox] => Ok(outbox),
             _ => self.one_part(),
         }

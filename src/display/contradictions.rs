@@ -10,13 +10,14 @@ pub(crate) fn explanations(found: &Contradictions) -> impl Iterator<Item = Strin
         (
             found.unapplied,
             "not applied: the handler reported success, but did not commit outbox_apply; fix the handler. It gets \
-             a pending one again and again, so look for repeated effects. Done ones need `outbox retry row:ID --apply-again`, or `outbox skip row:ID` if the effect is there",
+             a pending one again and again, so look for repeated effects. Done ones need \
+             `outbox retry row:ID --apply-again --reason TEXT`, or `outbox skip row:ID --reason TEXT` if the effect is there",
         ),
         (
             found.refused,
             "refused but recorded: the handler committed outbox_apply and then failed; make it roll back. Check your \
-             data, then use `outbox retry row:ID --apply-again` if the effect is missing, or `outbox skip row:ID` if \
-             it is there",
+             data, then use `outbox retry row:ID --apply-again --reason TEXT` if the effect is missing, or \
+             `outbox skip row:ID --reason TEXT` if it is there",
         ),
     ];
     kinds.into_iter().filter(|(count, _)| *count > 0).map(|(count, text)| format!("{count} {text}"))

@@ -92,7 +92,7 @@ impl Contradictions {
     pub(crate) const UNVERIFIED: &str = "not verified: that they were applied, since no handler has committed outbox_apply \
         for any message of the inbox; check the webhook URL, and that the handler calls it. From its first call on, \
         the messages so far are listed as not applied, unless you purge them or run \
-        `outbox skip --unapplied --reason TEXT`";
+        `outbox skip --unapplied --older-than 1h --reason TEXT`";
 
     /// Of both kinds.
     pub(crate) const fn total(&self) -> u64 {

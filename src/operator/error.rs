@@ -31,8 +31,9 @@ pub enum OperatorError {
     },
     /// The message is done, although its handler's response and record disagree.
     #[error(
-        "message {id} is done, and listed as \"{effect}\": check your data, then use `outbox retry row:{id} --apply-again` if the \
-         effect is missing, or `outbox skip row:{id}` if it is there"
+        "message {id} is done, and listed as \"{effect}\": check your data, then use \
+         `outbox retry row:{id} --apply-again --reason TEXT` if the effect is missing, or \
+         `outbox skip row:{id} --reason TEXT` if it is there"
     )]
     #[non_exhaustive]
     Contradicted {
@@ -88,7 +89,7 @@ pub enum OperatorError {
     /// Releasing the hold could reorder the aggregate's messages.
     #[error(
         "a move between shards holds this aggregate, and releasing it could reorder its messages: use `outbox move`, or \
-         `outbox unhold --abandon-move` if the move cannot be completed"
+         add `--abandon-move --reason TEXT` to `outbox unhold` if the move cannot be completed"
     )]
     Moving,
     /// The message cannot be resolved this way.

@@ -35,7 +35,7 @@ pub enum MoveError {
     /// SQS could not tell the two apart.
     #[error(
         "both shards have the source {0}: check that the URLs name two outboxes; if one is a copy of the other, run \
-         `outbox source --renew` on it"
+         `outbox source --renew --reason TEXT` on it"
     )]
     SameSource(String),
     /// Only a receiver writes to an inbox.

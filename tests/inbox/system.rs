@@ -7,6 +7,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use crate::fixture::{Inbox, assert_has};
 use crate::outbox::{Outbox, Ran, TempFile};
 
+mod advice;
 mod logins;
 
 const FILE: &str = r#"

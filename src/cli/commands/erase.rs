@@ -16,7 +16,7 @@ use crate::message::MessageId;
 use crate::operator::{EraseTarget, Erased, Erasure, OperatorError};
 
 const REMAINS: &str = "not erased: aggregate ids, types and reasons in the outbox and its audit log; copies in \
-                       backups, logs, adopted tables, queues and consumers (see `outbox consumer erase`)";
+                       backups, logs, adopted tables, queues and consumers (erase there too)";
 
 /// Which messages to erase.
 #[derive(Args, Debug)]

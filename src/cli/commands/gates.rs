@@ -69,7 +69,7 @@ struct Groups {
 /// Prints a page of gates, or their groups.
 pub(crate) async fn execute(args: GatesArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     if args.filter.has_cause() {
-        return Err(BadUsage::new("gates have a --fingerprint: use that, or `outbox blocked --cause`").into());
+        return Err(BadUsage::new("gates have a --fingerprint: use that, or `outbox blocked --cause KEY`").into());
     }
     let order = order(args.sort, args.after)?;
     let store = database.open().await?;

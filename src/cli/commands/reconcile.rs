@@ -111,7 +111,7 @@ pub(crate) async fn execute(args: ReconcileArgs, system: &System, output: Output
     let mut codes = Vec::new();
     for job in &jobs {
         if let Some(link) = &job.link {
-            output.heading(&format!("{} to {}", link.outbox.name(), link.inbox.name()))?;
+            output.heading(&link.name())?;
         }
         codes.push(system.report(Box::pin(once(job)).await));
     }

@@ -142,7 +142,7 @@ fn add_peers(args: &mut RestoreArgs, system: &System, service: &str) -> Result<(
 fn merge(typed: &mut Vec<PeerArg>, known: &[PeerArg]) {
     let untyped: Vec<_> = known.iter().filter(|it| !typed.iter().any(|peer| peer.may_be(it))).cloned().collect();
     for peer in typed.iter_mut() {
-        if let [only] = Vec::from_iter(known.iter().filter(|it| peer.may_be(it)))[..] {
+        if let [only] = known.iter().filter(|it| peer.may_be(it)).collect::<Vec<_>>()[..] {
             peer.complete(only);
         }
     }

@@ -45,6 +45,12 @@ pub(super) struct Sides {
     is_filtered: bool,
 }
 
+impl Sides {
+    pub(super) fn name(&self) -> String {
+        format!("{} to {}", self.outbox.name(), self.inbox.name())
+    }
+}
+
 impl Job {
     pub(super) fn new(
         producer: &DatabaseArgs,
@@ -142,6 +148,9 @@ impl Job {
         }
         drop(bar);
         let totals = reconciliation.finish().await?;
+        if let Some(link) = self.link.as_ref().filter(|_| self.every.is_some()) {
+            self.output.heading(&link.name())?;
+        }
         let is_idle = self.is_idle(&totals);
         report.end(&totals, is_idle)?;
         // A JSON report usually goes to a file, where nobody would see them.

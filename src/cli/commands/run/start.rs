@@ -11,6 +11,7 @@ use crate::cli::failure::{BadUsage, StartupFailed};
 use crate::cli::options::dispatch::Setup;
 use crate::cli::options::routing::Target;
 use crate::display::sentence::safe;
+use crate::display::suggestion::completed;
 use crate::model::backoff::Backoff;
 use crate::model::check::{Check, State};
 use crate::model::config::DispatcherConfig;
@@ -116,9 +117,15 @@ fn problems(checks: &[Check]) -> Vec<String> {
     checks.iter().filter(|check| check.state == State::Problem).map(|check| check.finding.clone()).collect()
 }
 
+fn log_obstacle(obstacle: &str) {
+    let obstacle = completed(obstacle.to_owned());
+    warn!(target: LOG, "not ready, retrying: {obstacle}");
+}
+
 fn warn_of(checks: &[Check]) {
     for check in checks.iter().filter(|check| check.state != State::Ok) {
-        let (queue, finding) = (check.subject.as_deref(), safe(&check.finding));
+        let queue = check.subject.as_deref();
+        let finding = completed(safe(&check.finding));
         warn!(target: LOG, queue, check = check.name, state = %check.state, "{finding}");
     }
 }
@@ -147,7 +154,7 @@ impl<'m> Waiting<'m> {
         match (obstacle, &self.logged) {
             (Some(obstacle), Some((logged, at))) if obstacle == *logged && at.elapsed() < REPORT_EVERY => {}
             (Some(obstacle), _) => {
-                warn!(target: LOG, "not ready, retrying: {obstacle}");
+                log_obstacle(&obstacle);
                 self.logged = Some((obstacle, Instant::now()));
             }
             (None, Some(_)) => {
