@@ -419,7 +419,9 @@ async fn a_stop_finishes_the_batch_and_refunds_the_rest() {
     stop.cancel();
     publisher.let_go.add_permits(8);
     let summary = running.await.unwrap().unwrap();
-    assert_eq!(summary, Summary { claimed: 8, published: 3, released: 5, ..Summary::default() });
+    // A claim that began before the stop can find the five after their release, and releases them again.
+    let released = if summary.claimed == 8 { 5 } else { 10 };
+    assert_eq!(summary, Summary { claimed: 3 + released, published: 3, released, ..Summary::default() });
     assert_eq!(publisher.recording.requests(), [[1, 2, 3]]);
     let after = [[("done", 1); 3].as_slice(), &[("pending", 0); 5]].concat();
     assert_eq!(states(&store).await, expected::<8>(after.try_into().unwrap()));
