@@ -109,7 +109,12 @@ impl<'a> Selection<'a> {
             return Ok(());
         }
         let choices = choices(parts.iter().map(|part| (&*part.service, &*part.schema)));
-        Err(BadUsage::new(format!("the file has no such service or schema: choose {choices}")))
+        let wanted = [("service", self.service), ("schema", self.schema)];
+        let wanted: Vec<_> = wanted.into_iter().filter_map(|(name, value)| Some(option(name, value?))).collect();
+        Err(BadUsage::new(format!(
+            "the file has no such service or schema as {} (OUTBOX_SERVICE counts too): choose {choices}",
+            wanted.join(" ")
+        )))
     }
 }
 

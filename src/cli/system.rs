@@ -180,14 +180,15 @@ impl System {
         conclude(codes)
     }
 
-    /// Like [`each`](Self::each), but if only one part is selected, its result has no heading or name.
+    /// Like [`each`](Self::each), but if the work is for the only selected part, its result has no heading or name.
     pub(crate) async fn one_or_each<T>(
         &self,
         parts: impl IntoIterator<Item = (&Part, T)>,
         output: Output,
         work: impl AsyncFn(T, &DatabaseArgs, Output) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        if self.selected().len() > 1 {
+        let parts: Vec<_> = parts.into_iter().collect();
+        if self.selected().len() > 1 || parts.iter().any(|(part, _)| !part.is_selected) {
             return self.each(parts, output, work).await;
         }
         for (part, args) in parts {

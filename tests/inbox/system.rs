@@ -289,10 +289,28 @@ async fn an_inbox_is_held_at_each_of_its_producers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_selected_inbox_is_held_at_its_producers_and_not_in_itself() {
+    let system = System::new("").await;
+    for name in ["inbox:ledger@bank", "bank"] {
+        system.ok(&format!("hold --service=bank.ledger --queue={name} --in-advance --reason=restore"));
+        assert_has(&system.ok("holds --service=shop"), "inbox:ledger@bank");
+        assert!(!system.ok("holds --service=bank.ledger").stdout.contains("restore"));
+        system.ok(&format!("unhold --queue={name}"));
+    }
+}
+
+#[test]
+fn check_warns_of_a_purge_before_the_reconciliation() {
+    let file = TempFile::new("service.a.outbox = { retention = '7m', reconcile-every = '1h', route.b = 'inbox:c' }");
+    let ran = Outbox::new().run(&["check", "--json", "--config", file.path()]);
+    assert_has(&ran.stdout, "a.public can purge a lost message before it is reconciled");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn holding_an_unknown_inbox_gets_a_warning() {
     let system = System::new("").await;
     let ran = system.ok("hold --service=shop --queue=inbox:legder@bank --in-advance --reason=restore");
-    assert_has(&ran.stderr, "the file has no such inbox");
+    assert_has(&ran.stderr, "no route of the file leads there");
 }
 
 #[tokio::test(flavor = "multi_thread")]

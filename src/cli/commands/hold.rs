@@ -33,10 +33,11 @@ pub(crate) struct HoldArgs {
 
 /// Places a hold.
 pub(crate) async fn execute(args: HoldArgs, system: &System, output: Output) -> anyhow::Result<()> {
-    if let Some(inbox) = args.what.unknown_inbox(system) {
-        warn!(inbox, "the file has no such inbox, so this hold may stop nothing: check the spelling");
+    let places = args.what.clone().places(system)?;
+    for queue in places.iter().filter(|_| system.has_file).filter_map(|(part, what)| what.unrouted(part)) {
+        warn!(queue, "no route of the file leads there, so this hold may stop nothing: check the name and --service");
     }
-    let places = args.what.clone().places(system)?.into_iter();
+    let places = places.into_iter();
     system.one_or_each(places.map(|(part, what)| (part, HoldArgs { what, ..args.clone() })), output, hold).await
 }
 

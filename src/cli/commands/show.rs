@@ -120,22 +120,15 @@ pub(crate) async fn execute(mut args: ShowArgs, system: &System, output: Output)
         anyhow::ensure!(!parts.is_empty(), "no outbox or inbox has this message: check the id, and --service");
     }
     let parts = parts.into_iter().map(|part| {
-        let connect = [args.connect.clone(), linked(system, part)].concat();
+        let connect = [args.connect.clone(), elsewhere(system, part)].concat();
         (part, ShowArgs { connect, ..args.clone() })
     });
     system.one_or_each(parts, output, show).await
 }
 
-/// The producers and consumers of a part whose database URLs are known.
-fn linked(system: &System, part: &Part) -> Vec<Connect> {
-    let links = system.links().into_iter();
-    let others =
-        links.filter_map(|link| match (link.outbox.service == part.service, link.inbox.service == part.service) {
-            (true, false) => Some(link.inbox),
-            (false, true) => Some(link.outbox),
-            _ => None,
-        });
-    let reachable = others.filter(|other| other.database.url().is_ok());
+/// The parts of other services whose database URLs are known. A cause can be several services away.
+fn elsewhere(system: &System, part: &Part) -> Vec<Connect> {
+    let reachable = system.parts().iter().filter(|other| other.service != part.service && other.database.url().is_ok());
     reachable.map(|other| Connect::of_service(&other.service, &other.schema, None)).collect()
 }
 

@@ -241,7 +241,7 @@ impl<'a> Reader<'a> {
     /// Turns `SERVICE` or `SERVICE.SCHEMA` into that inbox's address. Any other destination stays.
     fn destination(&self, route: &Entry<'_>, name: &str) -> Result<String, String> {
         let (service, schema) = name.split_once('.').map_or((name, None), |(service, schema)| (service, Some(schema)));
-        if !is_database_name(service) || name.contains([':', '/']) {
+        if !is_database_name(&service.to_ascii_lowercase()) || name.contains([':', '/']) {
             return Ok(name.to_owned());
         }
         let schemas = self.inboxes.get(service).map_or(&[][..], Vec::as_slice);

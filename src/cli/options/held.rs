@@ -11,7 +11,7 @@ use crate::model::target::HoldKind;
 use crate::operator::HoldTarget;
 use crate::store::Store;
 use crate::transport::Kind;
-use crate::transport::inbox::InboxName;
+use crate::transport::inbox::members;
 
 /// What is held or released.
 #[derive(Args, Clone, Debug)]
@@ -37,36 +37,54 @@ fn parser(kind: HoldKind) -> impl Fn(&str) -> Result<(HoldKind, Name), String> +
     }
 }
 
+/// Whether both name the same destination of a hold, such as a queue's URL and its name.
+fn is_same(one: &str, other: &str) -> bool {
+    let held_as = |name| HoldTarget::new(HoldKind::Queue, name).ok().map(|target| target.name().to_owned());
+    held_as(one).is_some_and(|name| Some(name) == held_as(other))
+}
+
 impl What {
-    /// Where it is held: in the selected part. If that is not one, a destination is held in every selected
-    /// outbox that sends to it, each under the name that its own route uses.
+    /// Where it is held, and under which name. A destination of the file is held in the selected outboxes
+    /// that send to it. An inbox sends to no other, so with an inbox selected, an inbox is held at all of
+    /// its producers.
     pub(crate) fn places(self, system: &System) -> Result<Vec<(&Part, Self)>, BadUsage> {
-        let selected = system.selected();
-        let Some((_, typed)) = self.queue.as_ref().filter(|_| selected.len() > 1) else {
+        let mut senders = self.senders(system);
+        let selects_only_receivers =
+            system.inboxes().any(|inbox| inbox.is_selected) && senders.iter().all(|(outbox, _)| !outbox.is_selected);
+        senders
+            .retain(|(outbox, name)| outbox.is_selected || selects_only_receivers && Kind::Inbox.matches(name.typed()));
+        if senders.is_empty() {
             return Ok(vec![(system.one_part()?, self)]);
-        };
-        let held_as = |name: &str| HoldTarget::new(HoldKind::Queue, name).ok().map(|it| it.name().to_owned());
-        let wanted = held_as(typed.stripped());
-        let inbox = system.inboxes().find(|inbox| inbox.address() == typed.stripped());
-        let places = selected.into_iter().filter(|part| !part.is_inbox()).flat_map(|outbox| {
-            let is_meant = |name: &&str| held_as(name) == wanted || inbox.is_some_and(|it| it.reads(outbox, name));
-            let names: BTreeSet<_> = outbox.destinations().filter(is_meant).collect();
-            let names = names.into_iter().filter(|name| inbox.is_none() || Kind::Inbox.matches(name));
-            names.filter_map(|name| Name::parse(name).ok()).map(move |name| (outbox, name))
-        });
-        let places: Vec<_> = places
-            .map(|(outbox, name)| (outbox, Self { queue: Some((HoldKind::Queue, name)), ..self.clone() }))
-            .collect();
-        if places.is_empty() { Ok(vec![(system.one_part()?, self)]) } else { Ok(places) }
+        }
+        let place = |(outbox, name)| (outbox, Self { queue: Some((HoldKind::Queue, name)), ..self.clone() });
+        Ok(senders.into_iter().map(place).collect())
     }
 
-    /// The name, if it is that of an inbox which the file lacks and to which no route leads.
-    pub(crate) fn unknown_inbox(&self, system: &System) -> Option<&str> {
-        let name = self.queue.as_ref()?.1.stripped();
-        let is_known = |part: &Part| {
-            part.destinations().any(|it| it == name) || system.outboxes().any(|outbox| part.reads(outbox, name))
-        };
-        (system.has_file && InboxName::parse(name).is_ok() && !system.parts().iter().any(is_known)).then_some(name)
+    /// The outboxes of the file that send to this destination, each with the name that its route uses.
+    fn senders<'s>(&self, system: &'s System) -> Vec<(&'s Part, Name)> {
+        let Some(typed) = self.queue.as_ref().map(|(_, name)| name.stripped()) else { return Vec::new() };
+        let is_named =
+            |inbox: &&Part| [inbox.address(), inbox.name(), inbox.service.clone()].iter().any(|it| it == typed);
+        let inboxes: Vec<_> = system.inboxes().filter(is_named).collect();
+        let mut senders = Vec::new();
+        for outbox in system.outboxes() {
+            let leads_to_inbox =
+                |name: &str| Kind::Inbox.matches(name) && inboxes.iter().any(|it| it.reads(outbox, name));
+            let as_held = |name| if is_same(name, typed) { Some(typed) } else { leads_to_inbox(name).then_some(name) };
+            let routed = outbox.destinations().filter_map(as_held);
+            let names: BTreeSet<_> = routed.collect();
+            senders.extend(names.into_iter().filter_map(|name| Name::parse(name).ok()).map(|name| (outbox, name)));
+        }
+        senders
+    }
+
+    /// The destination's name, if none of this part's routes leads there. A webhook's URL is not repeated.
+    pub(crate) fn unrouted(&self, part: &Part) -> Option<&str> {
+        let typed = self.queue.as_ref()?.1.stripped();
+        let is_routed = members(typed).all(|member| part.destinations().any(|name| is_same(name, member)));
+        // A route with a variable that is not set could lead anywhere.
+        let is_unknown = part.destinations().any(|name| name.contains("${"));
+        (!is_routed && !is_unknown && !Kind::Webhook.matches(typed)).then_some(typed)
     }
 
     pub(crate) async fn target(self, store: &Store) -> anyhow::Result<HoldTarget> {

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Part, System};
+use super::{Part, Schedule, System};
 use crate::cli::failure::BadUsage;
 use crate::display::sentence::sentence;
 use crate::inbox::subscription::{self, Subscription, unversioned};
+use crate::input::values::Span;
 use crate::model::check::{Check, State};
 use crate::store::Store;
 use crate::transport::Kind;
@@ -18,7 +19,11 @@ const MAX_TYPES: usize = 20;
 /// The findings about the selected parts that need no database.
 pub(crate) fn of_file(system: &System) -> Vec<Check> {
     let findings = |part: &Part| {
-        if part.is_inbox() { [sources(system, part), literal_variables(part)].concat() } else { routes(system, part) }
+        if part.is_inbox() {
+            [sources(system, part), literal_variables(part)].concat()
+        } else {
+            [routes(system, part), schedule(part).into_iter().collect()].concat()
+        }
     };
     system.selected().into_iter().flat_map(findings).collect()
 }
@@ -60,6 +65,19 @@ fn literal_variables(inbox: &Part) -> Vec<Check> {
         .filter(|name| !name.starts_with('{'))
         .map(|name| format!("{} takes an event type named ${name}: for a variable, write ${{{name}}}", inbox.name()));
     findings.map(|finding| Check::new("event types", State::Warning, finding)).collect()
+}
+
+/// A message that is lost and then purged leaves no trace, so each must be reconciled before its purge.
+fn schedule(outbox: &Part) -> Option<Check> {
+    let Schedule { every, older_than, .. } = outbox.options().ok()?;
+    let retention = Span::any(outbox.setting("retention").ok()??).ok()?;
+    (every?.0.saturating_add(older_than.0) >= retention.0).then(|| {
+        let finding = format!(
+            "{} can purge a lost message before it is reconciled: raise `retention`, or lower `reconcile-every`",
+            outbox.name()
+        );
+        Check::new("schedule", State::Warning, finding)
+    })
 }
 
 /// A copied URL would make two inboxes one, and the second would get nothing.
