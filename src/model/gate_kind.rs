@@ -42,11 +42,12 @@ const CHANGED_REPLAY: Guidance = Guidance {
     guards_promise: true,
     meaning: "The producer was restored, and has handled the message's cause again with another result. The inbox \
               already has the first version.",
-    check: "Compare the two versions, and decide which one stands. If it is the new one, reverse the first \
-            version in your data before you admit it.",
+    check: "Compare the two versions, and see whether the first was applied or skipped. If it was applied and the \
+            new one should stand, reverse the first in your data before you admit the new one.",
     retry: "A retry applies the message in addition to its first version, so the effect can be booked twice.",
     replace: "A replacement is applied in addition to the first version, so the effect can be booked twice.",
-    skip: "A skip lets the first version stand, so the producer's data differs from yours until you correct it.",
+    skip: "A skip lets the first version stand, so the producer's data differs from yours until you correct it. \
+           If the first version was skipped too, the effect is lost.",
 };
 
 const CONFLICTING_ID: Guidance = Guidance {

@@ -12,7 +12,8 @@ use crate::reconcile::{Reason, Totals};
 fn lost(link: &Link) -> String {
     format!(
         "list them with {}. For each, restore its change at the producer without enqueueing it \
-         again, or reverse its effect at the consumer. Once all are settled, add `since=` to `{}`, with a time \
+         again, or reverse its effect at the consumer, unless that has skipped or gated it. \
+         Once all are settled, add `since=` to `{}`, with a time \
          after the last one was received",
         link.producer_locator.reconcile(&link.consumer_locator, " --older-than=0s"),
         link.option
@@ -109,7 +110,7 @@ pub(super) fn of_consumer(link: &Link, comparison: &Comparison, is_catching_up: 
     let (kind, unknown) = if is_catching_up || survey.counts().missing > 0 {
         let text = format!(
             "received, but lost here, and not replayed yet. Messages are still waiting here or on their way: start \
-             the service, and repeat this command once it has caught up. If the number then stays, {lost}"
+             the service, resolve its gates, and repeat this command once it has caught up. If the number then stays, {lost}"
         );
         (Topic::Replaying, text)
     } else {

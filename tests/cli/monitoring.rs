@@ -59,8 +59,8 @@ fn every_metric_that_a_dashboard_an_alert_or_the_runbook_names_is_exported() {
         }
     }
     for file in ["dashboards/alerts.yaml", "docs/operations/monitoring.md", "docs/operations/runbook.md"] {
-        // a pattern, two tables and a role; and the beginning of names may stand for all of them
-        let others = ["outbox_", "outbox_sample", "outbox_migrations", "outbox_operator"];
+        // a pattern, two tables, a function and a role; and the beginning of names may stand for all of them
+        let others = ["outbox_", "outbox_sample", "outbox_migrations", "outbox_apply", "outbox_operator"];
         for name in metrics_in(&read(file)).iter().filter(|name| !others.contains(&name.as_str())) {
             let is_a_family =
                 CATALOG.iter().any(|metric| metric.name == name || metric.name.starts_with(&format!("{name}_")));

@@ -112,7 +112,7 @@ async fn after_a_backlog_an_idle_service_keeps_a_connection_for_each_part_and_on
             json!({ "MessageGroupId": format!("order-{n}"), "MessageDeduplicationId": format!("shop-{n}") });
         json!({ "messageId": format!("m-{n}"), "body": "{}", "attributes": attributes })
     };
-    let records = Value::from_iter((1..=50).map(record)).to_string();
+    let records = (1..=50).map(record).collect::<Value>().to_string();
     sqlx::query("SELECT two.outbox_receive($1)").bind(records).execute(service.store.pool()).await.unwrap();
     service.has_done("two", 50).await;
     eventually_within(Duration::from_mins(1), "five are left", || async { service.connections().await == 5 }).await;

@@ -1,5 +1,4 @@
--- Called by inspect::checks. How many more connections this role may open: what server, database or role have left, the least of it.
--- Also how many connections this program has with this role and database.
+-- Called by inspect::checks. How many more connections this role may open: what server, database or role have left, the least of it. Also how many connections this program has with this role and database.
 -- Locks nothing.
 -- Never zero rows: always one.
 SELECT LEAST(
