@@ -198,7 +198,7 @@ features: ## Run rustdoc, and clippy on each feature separately
 	done
 
 .PHONY: prepare
-prepare: up ## Regenerate .sqlx/ after changing a statement or adding a migration
+prepare: up ## Regenerate .sqlx/ after changing a statement or a table
 	@$(WITH_SERVICES) .ci/prepare
 
 .PHONY: check-sqlx
