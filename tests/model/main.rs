@@ -5,6 +5,7 @@
 mod bound;
 mod chain;
 mod choice;
+mod debts;
 mod dispatcher;
 mod effect;
 mod engine;
