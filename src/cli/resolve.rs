@@ -1,6 +1,6 @@
 //! The terminal front end of `retry`, `replace` and `skip`: confirms an action and prints its result.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use anyhow::{anyhow, bail};
@@ -15,7 +15,7 @@ use super::options::target::{Bulk, Target};
 use super::output::Output;
 use super::progress;
 use crate::display::gates::override_warning;
-use crate::display::text::{messages, one_line};
+use crate::display::text::{self, messages, one_line};
 use crate::input::values::Rate;
 use crate::inspect::blocked;
 use crate::message::MessageId;
@@ -26,6 +26,7 @@ use crate::operator::{Action, Applied, Obstacle, OperatorError, Plan, Progress, 
 use crate::store::Store;
 
 mod confirm;
+mod versions;
 mod words;
 
 pub(crate) use confirm::confirm;
@@ -161,8 +162,12 @@ async fn many(action: Action<'_>, store: &Store, args: &FilterArgs, bulk: &Bulk,
     } else {
         Plan::new(store, action, filter).await
     };
+    let other_versions = versions::of_heads(store, filter, by_cause, bulk.include_blocked).await?;
     let plan = match plan {
         Err(OperatorError::NoMatch) => {
+            if let Some(left_out) = text::other_versions(&other_versions) {
+                bail!("nothing was {verb}, because {left_out}");
+            }
             if !by_cause && let Some(head) = blocked::select(store, filter, false).await?.first() {
                 bail!(
                     "no gate matches, nothing was {verb}: blocked heads are selected by their cause, such as --cause {}; \
@@ -185,7 +190,7 @@ async fn many(action: Action<'_>, store: &Store, args: &FilterArgs, bulk: &Bulk,
     }
     let state = if by_cause { "blocked" } else { "dead" };
     let question = question(action.resolution(), plan.accepted().len(), state, bulk.include_blocked);
-    carry_out(plan, action.resolution(), &question, store, bulk, output).await
+    carry_out(plan, action.resolution(), &question, other_versions, store, bulk, output).await
 }
 
 /// Skips the done messages without a record that match the target's filters.
@@ -200,15 +205,20 @@ pub(crate) async fn skip_unapplied(
         return Err(BadUsage::new("--unapplied needs a filter: add, for example, --older-than=1h").into());
     }
     let store = if bulk.dry_run { database.open().await? } else { database.open_to_write().await? };
-    let plan = match Plan::skipping_unapplied(&store, &filter.filter(&store).await?, by, reason).await {
+    let filter = filter.filter(&store).await?;
+    let other_versions = versions::of_unapplied(&store, &filter).await?;
+    let plan = match Plan::skipping_unapplied(&store, &filter, by, reason).await {
         Err(OperatorError::NoMatch) => {
+            if let Some(left_out) = text::other_versions(&other_versions) {
+                bail!("nothing was skipped, because {left_out}");
+            }
             bail!("no done message without a record matches: check --schema and the filters")
         }
         plan => plan?,
     };
     let count = messages(plan.accepted().len() as u64);
     let question = format!("this skips {count} without a record, and stops reporting them as not applied");
-    carry_out(plan, Answer::Skip, &question, &store, &bulk, output).await
+    carry_out(plan, Answer::Skip, &question, other_versions, &store, &bulk, output).await
 }
 
 /// Confirms a plan, executes it, and reports the result.
@@ -216,6 +226,7 @@ async fn carry_out(
     plan: Plan<'_>,
     resolution: Answer<'_>,
     question: &str,
+    other_versions: BTreeSet<String>,
     store: &Store,
     bulk: &Bulk,
     output: Output,
@@ -235,7 +246,8 @@ async fn carry_out(
         if bulk.yes {
             warn_of(&overrides);
         } else {
-            confirm(&with_warnings(question, &may_have_arrived, &overrides), accepted, verb)?;
+            let left_out = text::other_versions(&other_versions).map(|note| format!("; {note}")).unwrap_or_default();
+            confirm(&with_warnings(&format!("{question}{left_out}"), &may_have_arrived, &overrides), accepted, verb)?;
         }
         execute_plan(plan, store, bulk.rate, verb).await?
     };
@@ -256,6 +268,7 @@ async fn carry_out(
         changed,
         delivered,
         rejected,
+        other_versions,
         dry_run: bulk.dry_run,
     };
     let lines: Vec<_> = std::iter::once(report.text(resolution)).chain(overrides.iter().map(override_line)).collect();
@@ -330,6 +343,9 @@ pub(crate) struct Report {
     /// Would be invalid, or sent out of order.
     #[serde(rename = "refused")]
     pub(crate) rejected: Vec<Rejection>,
+    /// Versions of the event type that would have matched too.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    other_versions: BTreeSet<String>,
     pub(crate) dry_run: bool,
 }
 
@@ -367,6 +383,7 @@ impl Report {
             listed(&self.resolved)
         )];
         lines.extend(deduplicated(&self.may_have_arrived));
+        lines.extend(text::other_versions(&self.other_versions));
         if !self.changed.is_empty() {
             let changed = &self.changed;
             lines.push(format!(

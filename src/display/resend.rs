@@ -70,6 +70,7 @@ impl Plan {
         bounds
             .chain(self.preview.period.map(other_reading))
             .chain(notes)
+            .chain(text::other_versions(&self.preview.other_versions))
             .chain(overtaken)
             .chain(self.moves())
             .chain(warnings)

@@ -1,5 +1,6 @@
 //! Names, numbers, times and tables for a terminal or a page.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chrono::{DateTime, SecondsFormat, Utc};
@@ -172,6 +173,13 @@ fn beginning(line: &str, columns: usize) -> String {
         used <= columns
     };
     line.chars().take_while(fits).collect()
+}
+
+/// Names the versions that an exact `--event-type` has left out, if there are any.
+pub(crate) fn other_versions(versions: &BTreeSet<String>) -> Option<String> {
+    let names: Vec<_> = versions.iter().map(|name| exact_name(name)).collect();
+    let names = names.join(", ");
+    (!versions.is_empty()).then(|| format!("--event-type matches exactly, so other versions are left out: {names}"))
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::model::event_type::unversioned;
 use crate::store::{Store, StoreError, failed};
 
 const UNDEFINED_TABLE: &str = "42P01";
@@ -37,17 +38,6 @@ impl Subscription {
     pub(crate) fn beyond(&self, other: &Self) -> Vec<String> {
         self.0.iter().filter(|name| !other.takes(name)).cloned().collect()
     }
-}
-
-/// Removes suffixes such as `.v2`, as `outbox_store` does.
-pub(crate) fn unversioned(mut event_type: &str) -> &str {
-    while let Some((name, number)) = event_type.rsplit_once(".v")
-        && !number.is_empty()
-        && number.bytes().all(|byte| byte.is_ascii_digit())
-    {
-        event_type = name;
-    }
-    event_type
 }
 
 pub(crate) async fn read(store: &Store) -> Result<Subscription, StoreError> {

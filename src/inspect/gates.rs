@@ -330,8 +330,15 @@ impl DeadHead {
     }
 }
 
+/// A done message without a record.
+pub(crate) struct Unapplied {
+    pub(crate) seen: Death,
+    #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only the commands name other versions"))]
+    pub(crate) event_type: String,
+}
+
 /// The done messages without a record that match the filter. Reads every message.
-pub(crate) async fn done_unapplied(store: &Store, filter: &GateFilter) -> Result<Vec<Death>, StoreError> {
+pub(crate) async fn done_unapplied(store: &Store, filter: &GateFilter) -> Result<Vec<Unapplied>, StoreError> {
     let GateFilter { aggregate, aggregate_type, event_type, older_than, .. } = filter;
     let mut found = Vec::new();
     let mut next = inbox::is_inbox(store).await?.then_some(0);
@@ -348,10 +355,9 @@ pub(crate) async fn done_unapplied(store: &Store, filter: &GateFilter) -> Result
         let rows = query.fetch_all(store.executor()).await.map_err(failed("search for unapplied messages"))?;
         next = rows.last().map(|row| row.id);
         let matching = rows.into_iter().filter(|row| row.matches);
-        found.extend(matching.map(|row| Death {
-            id: row.id,
-            aggregate_id: row.aggregate_id,
-            lease_version: row.lease_version,
+        found.extend(matching.map(|row| Unapplied {
+            seen: Death { id: row.id, aggregate_id: row.aggregate_id, lease_version: row.lease_version },
+            event_type: row.event_type,
         }));
     }
     Ok(found)

@@ -124,7 +124,7 @@ impl<'a> Plan<'a> {
         if accepted.is_empty() {
             return Err(OperatorError::NoMatch);
         }
-        let accepted = accepted.into_iter().map(|seen| Target::fixed(seen, Status::Done)).collect();
+        let accepted = accepted.into_iter().map(|message| Target::fixed(message.seen, Status::Done)).collect();
         Ok(Self {
             action: Action::skip(by, reason),
             accepted,

@@ -12,6 +12,7 @@ use super::scan::Batch;
 use super::scope::Scope;
 use super::sides::Sides;
 use crate::message::MessageId;
+use crate::model::event_type::covers;
 use crate::model::unordered;
 use crate::store::StoreError;
 
@@ -62,7 +63,7 @@ impl Candidates {
             self.unused.aggregates.remove(&message.aggregate_id);
             self.unused.aggregates.remove(unordered::key(&message.aggregate_id, message.id));
             self.unused.aggregate_types.remove(&message.aggregate_type);
-            self.unused.event_types.remove(&message.event_type);
+            self.unused.event_types.retain(|name| !covers(name, &message.event_type));
             if !is_in_scope(sides, &message) {
                 totals.pass_over(Reason::Filtered);
                 continue;
@@ -183,8 +184,9 @@ pub(super) async fn exempt_replayed(sides: &Sides, messages: &mut [(Candidate, L
 
 fn is_in_scope(sides: &Sides, message: &Written) -> bool {
     let allows = |values: &BTreeSet<String>, value: &str| values.is_empty() || values.contains(value);
+    let event_types = &sides.scope.event_types;
     message.created_at >= sides.at_producer.since
         && allows(&sides.scope.aggregate_types, &message.aggregate_type)
-        && allows(&sides.scope.event_types, &message.event_type)
+        && (event_types.is_empty() || event_types.iter().any(|name| covers(name, &message.event_type)))
         && sides.subscription.takes(&message.event_type)
 }

@@ -20,7 +20,7 @@ pub struct Scope {
     pub aggregates: BTreeSet<String>,
     /// Aggregate types.
     pub aggregate_types: BTreeSet<String>,
-    /// Event types.
+    /// Event types. A name covers its versions, such as `NAME.v2`.
     pub event_types: BTreeSet<String>,
     /// Ignores messages created earlier.
     pub since: Option<Moment>,

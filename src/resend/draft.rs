@@ -12,6 +12,7 @@ use super::items::{Candidate, Item, NewResend, Scanned};
 use super::{items, records};
 use crate::inbox;
 use crate::message::MessageId;
+use crate::model::event_type::{covers, is_other_version};
 use crate::model::moment::Moment;
 use crate::model::unordered;
 use crate::publisher::Destination;
@@ -19,6 +20,9 @@ use crate::store::Store;
 
 /// Messages per statement.
 const BATCH: usize = 1_000;
+
+/// A preview names no more versions that it leaves out.
+const MAX_OTHER_VERSIONS: usize = 20;
 
 /// What a resend is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +88,9 @@ pub struct Preview {
     /// Left out, because an earlier resend has copied them.
     #[serde(skip_serializing_if = "is_zero")]
     pub already_copied: u64,
+    /// Versions of the selected event types that are left out, because copies match types exactly.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) other_versions: BTreeSet<String>,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
@@ -135,6 +142,18 @@ impl Preview {
         is_selected
     }
 
+    fn note_other_version(&mut self, event_type: &str) {
+        if self.other_versions.len() < MAX_OTHER_VERSIONS {
+            self.other_versions.insert(event_type.to_owned());
+        }
+    }
+
+    /// The end of an error about a selection that matches nothing.
+    fn version_hint(&self) -> String {
+        let other = self.other_versions.first();
+        other.map(|name| format!("; other versions, such as {name:?}, must be named exactly")).unwrap_or_default()
+    }
+
     fn count_moves(&mut self, message: &Candidate) {
         if let Some(source) = &message.moved_from {
             *self.moved_from.entry(source.clone()).or_default() += 1;
@@ -152,6 +171,10 @@ impl Period {
         self.applied += u64::from(is_applied);
         self.created += u64::from(is_created);
         self.both += u64::from(is_applied && is_created);
+        self.selects(is_applied, is_created)
+    }
+
+    const fn selects(self, is_applied: bool, is_created: bool) -> bool {
         if self.by_creation { is_created } else { is_applied }
     }
 
@@ -243,6 +266,8 @@ impl Draft {
         let is_again = self.queue.is_none();
         let mut period = Period { by_creation: selection.by_creation || !is_again, ..Period::default() };
         self.skips_copied = selection.skip_copied && is_again;
+        // A consumer ignores an original that it has, but applies every copy.
+        let selects: fn(&str, &str) -> bool = if is_again { str::eq } else { covers };
         let mut unmatched = selection.clone();
         let mut next = next_position(selection, Item::default());
         while let Some(after) = next {
@@ -251,15 +276,29 @@ impl Draft {
             let last = page.last().map(|last| Item { aggregate_id: last.aggregate_id.clone(), id: last.id });
             next = last.and_then(|last| next_position(selection, last));
             page.retain(|message| {
-                selection.matches(message) && period.count(is_within(message.applied_at), is_within(message.created_at))
+                if !selection.has_aggregate_of(message) {
+                    return false;
+                }
+                let is_applied = is_within(message.applied_at);
+                let is_created = is_within(message.created_at);
+                if selection.event_types.is_empty() || selection.has_event_type(message, selects) {
+                    return period.count(is_applied, is_created);
+                }
+                if is_again
+                    && period.selects(is_applied, is_created)
+                    && selection.has_event_type(message, is_other_version)
+                {
+                    self.preview.note_other_version(&message.event_type);
+                }
+                false
             });
             for message in &page {
-                unmatched.remove_names_of(message);
+                unmatched.remove_names_of(message, selects);
             }
             self.add(&page.into_iter().map(|message| (message.aggregate_id, message.id)).collect::<Vec<_>>()).await?;
         }
         let unmatched = unmatched.names();
-        let other = if period.by_creation { String::new() } else { period.hint() };
+        let other = if period.by_creation { String::new() } else { period.hint() } + &self.preview.version_hint();
         if !unmatched.is_empty() {
             return Err(ResendError::NoMatch(unmatched.join(", ") + &other));
         }
@@ -379,7 +418,8 @@ pub struct Selection {
     pub aggregates: BTreeSet<String>,
     /// Aggregate types.
     pub aggregate_types: BTreeSet<String>,
-    /// Event types.
+    /// Event types. For [`Purpose::Missing`], a name covers its versions, such as `NAME.v2`.
+    /// [`Purpose::Again`] matches them exactly.
     pub event_types: BTreeSet<String>,
     /// The start of a period. [`Purpose::Again`] selects what was applied in it, or else sent.
     /// [`Purpose::Missing`] selects what was created in it.
@@ -393,18 +433,21 @@ pub struct Selection {
 }
 
 impl Selection {
-    pub(super) fn matches(&self, message: &Scanned) -> bool {
+    fn has_aggregate_of(&self, message: &Scanned) -> bool {
         let allows = |names: &BTreeSet<String>, name: &str| names.is_empty() || names.contains(name);
         (allows(&self.aggregates, &message.aggregate_id) || allows(&self.aggregates, &message.key))
             && allows(&self.aggregate_types, &message.aggregate_type)
-            && allows(&self.event_types, &message.event_type)
     }
 
-    pub(super) fn remove_names_of(&mut self, message: &Scanned) {
+    fn has_event_type(&self, message: &Scanned, matches: fn(&str, &str) -> bool) -> bool {
+        self.event_types.iter().any(|name| matches(name, &message.event_type))
+    }
+
+    fn remove_names_of(&mut self, message: &Scanned, selects: fn(&str, &str) -> bool) {
         self.aggregates.remove(&message.aggregate_id);
         self.aggregates.remove(&message.key);
         self.aggregate_types.remove(&message.aggregate_type);
-        self.event_types.remove(&message.event_type);
+        self.event_types.retain(|name| !selects(name, &message.event_type));
     }
 
     /// Up to ten of its names, for an error message.

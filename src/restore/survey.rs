@@ -10,6 +10,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 
 use super::report::listed;
 use super::request::Filter;
+use crate::model::event_type::covers;
 use crate::reconcile::{Observation, Standing, Written};
 use crate::transport::Kind;
 use crate::transport::inbox::{InboxName, members};
@@ -103,7 +104,7 @@ impl Survey {
             self.unused.destinations.remove(name);
         }
         self.unused.aggregate_types.remove(&message.aggregate_type);
-        self.unused.event_types.remove(&message.event_type);
+        self.unused.event_types.retain(|name| !covers(name, &message.event_type));
         let may_be_lost = message.first_tried_at.or(message.done_at).is_some_and(|tried| tried < self.began_at);
         match standing {
             Standing::Unsent if may_be_lost && stream.has_wanted_type => {
@@ -132,12 +133,13 @@ impl Survey {
         let allows = |names: &BTreeSet<String>, name: &str| names.is_empty() || names.contains(name);
         let destination = message.queue.as_deref().unwrap_or(UNRECORDED);
         let may_be_filtered = destination.starts_with("sns:") || destination == UNRECORDED;
+        let event_types = &self.filter.event_types;
         Stream {
             destination: destination.to_owned(),
             aggregate_type: message.aggregate_type.clone(),
             event_type: may_be_filtered.then(|| message.event_type.clone()),
             has_wanted_type: allows(&self.filter.aggregate_types, &message.aggregate_type)
-                && allows(&self.filter.event_types, &message.event_type),
+                && (event_types.is_empty() || event_types.iter().any(|name| covers(name, &message.event_type))),
         }
     }
 

@@ -37,3 +37,4 @@ mod sharing;
 mod sourceless;
 mod system;
 mod testing;
+mod versions;

@@ -45,6 +45,21 @@ async fn a_filter_without_a_match_is_rejected() {
 }
 
 #[tokio::test]
+async fn again_names_the_versions_that_it_leaves_out() {
+    let shop = Shop::sent("a b").await;
+    shop.sql("UPDATE outbox SET event_type = 'Paid.v2' WHERE id = 2").await;
+    assert_has(&shop.exits(0, &format!("{AGAIN} --event-type=Paid")), "other versions are left out: Paid.v2");
+    assert_eq!(shop.copied().await, "1");
+}
+
+#[tokio::test]
+async fn again_names_a_version_if_nothing_else_matches() {
+    let shop = Shop::sent("a").await;
+    shop.sql("UPDATE outbox SET event_type = 'Paid.v2'").await;
+    assert_has(&shop.exits(1, &format!("{AGAIN} --event-type=Paid")), r#"other versions, such as "Paid.v2""#);
+}
+
+#[tokio::test]
 async fn unclear_commands_are_usage_errors() {
     let shop = Shop::sent("a").await;
     for arguments in [

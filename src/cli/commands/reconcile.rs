@@ -51,7 +51,7 @@ pub(crate) struct ReconcileArgs {
     /// Only this aggregate type; repeatable
     #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = quotable_name)]
     aggregate_type: Vec<String>,
-    /// Only this event type; repeatable
+    /// Only this event type and its versions (`NAME.v2`); repeatable
     #[arg(long, help_heading = FILTERS, value_name = "NAME", value_parser = quotable_name)]
     event_type: Vec<String>,
     /// Only messages created since this time or within this duration, for example 7d

@@ -2,7 +2,7 @@
 -- Locks nothing. $3 to $6 are the filters of gates.sql.
 -- Zero rows: all were read.
 WITH step AS MATERIALIZED (
-    SELECT o.id, o.aggregate_id, o.lease_version,
+    SELECT o.id, o.aggregate_id, o.lease_version, o.event_type,
            o.status = 'done'
            AND coalesce(o.aggregate_id = $3::text, true)
            AND coalesce(o.aggregate_type = $4::text, true)
@@ -11,6 +11,7 @@ WITH step AS MATERIALIZED (
     FROM outbox AS o WHERE o.id > $1::bigint ORDER BY o.id LIMIT $2::bigint
 )
 SELECT s.id AS "id!", s.aggregate_id AS "aggregate_id!", s.lease_version AS "lease_version!",
+       s.event_type AS "event_type!",
        s.id = ANY (ARRAY(SELECT e.message_id
                          FROM outbox_effects(ARRAY(SELECT c.id FROM step AS c WHERE c.is_selected)) AS e
                          WHERE e.effect IN ('unapplied', 'unverified'))) AS "matches!"

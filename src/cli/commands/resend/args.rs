@@ -112,7 +112,7 @@ pub(super) struct Filters {
     /// Messages of this aggregate type; repeatable
     #[arg(long, help_heading = SELECTION, value_name = "NAME", value_parser = not_blank)]
     aggregate_type: Vec<String>,
-    /// Messages of this event type; repeatable
+    /// Messages of this event type; repeatable. For `missing`, a name covers its versions (`NAME.v2`)
     #[arg(long, help_heading = SELECTION, value_name = "NAME", value_parser = not_blank)]
     event_type: Vec<String>,
     /// Messages created (for `again`: applied) since then, for example 2h or 2027-01-31T08:00:00Z
