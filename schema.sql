@@ -196,7 +196,7 @@ ALTER SEQUENCE outbox_audit_id_seq SET LOGGED;
 
 --- constraint outbox_audit_action_known on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_action_known
-    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text, 'reschedule'::text, 'repartition'::text, 'acknowledge'::text]));
+    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text, 'reschedule'::text, 'repartition'::text, 'acknowledge'::text, 'add'::text, 'remove'::text, 'rename'::text]));
 
 --- constraint outbox_audit_by_not_empty on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_by_not_empty
@@ -239,6 +239,23 @@ CREATE INDEX outbox_cause_effects ON outbox_cause USING btree (producer_id, sour
 CREATE INDEX outbox_cause_without_header ON outbox_cause USING btree (message_id)
     WHERE (NOT has_header);
 
+--- table outbox_debt
+CREATE TABLE outbox_debt (
+    consumer_id integer NOT NULL,
+    aggregate_id text COLLATE "C" NOT NULL,
+    message_id bigint NOT NULL,
+    source text,
+    moved_to text,
+    owed_at timestamp with time zone NOT NULL DEFAULT now()
+);
+
+--- constraint outbox_debt_pkey on outbox_debt
+ALTER TABLE outbox_debt ADD CONSTRAINT outbox_debt_pkey
+    PRIMARY KEY (consumer_id, aggregate_id, message_id);
+
+--- index outbox_debt_oldest on outbox_debt
+CREATE INDEX outbox_debt_oldest ON outbox_debt USING btree (consumer_id, owed_at);
+
 --- table outbox_destination
 CREATE TABLE outbox_destination (
     kind text COLLATE "C" NOT NULL,
@@ -254,7 +271,8 @@ CREATE TABLE outbox_destination (
     source_queue text,
     webhooks jsonb,
     labels jsonb,
-    handlers jsonb
+    handlers jsonb,
+    knows_debts boolean NOT NULL DEFAULT false
 );
 
 --- constraint outbox_destination_kind_known on outbox_destination
@@ -269,6 +287,54 @@ ALTER TABLE outbox_destination ADD CONSTRAINT outbox_destination_pkey
 ALTER TABLE outbox_destination ADD CONSTRAINT outbox_destination_trouble_has_times
     CHECK ((trouble IS NULL) = (since IS NULL)
         AND (trouble IS NULL) = (ends_at IS NULL));
+
+--- table outbox_direct_consumer
+CREATE TABLE outbox_direct_consumer (
+    id integer NOT NULL GENERATED ALWAYS AS IDENTITY,
+    inbox text COLLATE "C" NOT NULL,
+    next_name text COLLATE "C",
+    inbox_source text,
+    behind_since timestamp with time zone,
+    trouble text,
+    turn_of text,
+    turn_until timestamp with time zone
+) WITH (
+    fillfactor=20
+);
+
+--- sequence outbox_direct_consumer_id_seq on outbox_direct_consumer
+ALTER SEQUENCE outbox_direct_consumer_id_seq AS integer INCREMENT 1
+    MINVALUE 1 MAXVALUE 2147483647 CACHE 1 NO CYCLE;
+ALTER SEQUENCE outbox_direct_consumer_id_seq SET LOGGED;
+
+--- constraint outbox_direct_consumer_inbox_key on outbox_direct_consumer
+ALTER TABLE outbox_direct_consumer ADD CONSTRAINT outbox_direct_consumer_inbox_key
+    UNIQUE (inbox);
+
+--- constraint outbox_direct_consumer_pkey on outbox_direct_consumer
+ALTER TABLE outbox_direct_consumer ADD CONSTRAINT outbox_direct_consumer_pkey
+    PRIMARY KEY (id);
+
+--- table outbox_direct_route
+CREATE TABLE outbox_direct_route (
+    consumer_id integer NOT NULL,
+    aggregate_type text NOT NULL,
+    since timestamp with time zone NOT NULL,
+    is_declared boolean NOT NULL DEFAULT false,
+    is_routed boolean NOT NULL,
+    unlisted_since timestamp with time zone,
+    unlisted_after bigint NOT NULL DEFAULT 0
+) WITH (
+    fillfactor=20
+);
+
+--- constraint outbox_direct_route_consumer_id_fkey on outbox_direct_route
+ALTER TABLE outbox_direct_route ADD CONSTRAINT outbox_direct_route_consumer_id_fkey
+    FOREIGN KEY (consumer_id) REFERENCES outbox_direct_consumer(id) ON DELETE CASCADE;
+
+--- constraint outbox_direct_route_pkey on outbox_direct_route
+ALTER TABLE outbox_direct_route ADD CONSTRAINT outbox_direct_route_pkey
+    PRIMARY KEY (consumer_id, aggregate_type);
 
 --- table outbox_failure
 CREATE TABLE outbox_failure (
@@ -729,6 +795,43 @@ CREATE OR REPLACE VIEW outbox_new_message AS
     NULL::timestamp with time zone AS created_at
   WHERE false;
 
+--- function outbox_add_consumer(text, text[], timestamp with time zone, text, text)
+CREATE OR REPLACE FUNCTION outbox_add_consumer(inbox_name text, type_names text[], start timestamp with time zone, operator_name text, why text)
+ RETURNS text[]
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    consumer integer;
+    added text[];
+BEGIN
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+    SELECT c.id INTO consumer FROM outbox_direct_consumer AS c
+    WHERE inbox_name IN (c.inbox, c.next_name)
+    ORDER BY c.inbox = inbox_name DESC;
+    added := ARRAY(
+        SELECT DISTINCT t.name FROM unnest(type_names) AS t (name)
+        WHERE NOT EXISTS (SELECT FROM outbox_direct_route AS r
+                          WHERE r.consumer_id = consumer AND r.aggregate_type IN (t.name, '') AND r.since <= start)
+        ORDER BY t.name);
+    IF added = '{}' THEN
+        RETURN added;
+    ELSIF consumer IS NULL THEN
+        INSERT INTO outbox_direct_consumer (inbox) VALUES (inbox_name) RETURNING id INTO consumer;
+    END IF;
+    PERFORM outbox_fall_behind(c.inbox) FROM outbox_direct_consumer AS c WHERE c.id = consumer;
+    INSERT INTO outbox_direct_route (consumer_id, aggregate_type, since, is_declared, is_routed, unlisted_since)
+    SELECT consumer, unnest(added), start, true, false, start
+    ON CONFLICT (consumer_id, aggregate_type) DO UPDATE
+    SET since = start, is_declared = true, unlisted_since = start, unlisted_after = 0;
+    INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+    VALUES (operator_name, 'add', 'queue', inbox_name, why, '{}',
+            jsonb_build_object('aggregate_types', added, 'since', start));
+    RETURN added;
+END
+$function$;
+
 --- function outbox_adopt_is_new(text, text, text)
 CREATE OR REPLACE FUNCTION outbox_adopt_is_new(operation text, old_state text, new_state text)
  RETURNS boolean
@@ -947,6 +1050,25 @@ BEGIN
     RETURN true;
 EXCEPTION WHEN no_data_found THEN
     RETURN false;
+END
+$function$;
+
+--- function outbox_aggregate_is_owed(text)
+CREATE OR REPLACE FUNCTION outbox_aggregate_is_owed(aggregate text)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    IF NOT EXISTS (SELECT FROM outbox_direct_consumer AS c WHERE c.behind_since IS NOT NULL) THEN
+        RETURN false;
+    END IF;
+    RETURN EXISTS (SELECT FROM outbox_owed(ARRAY(
+        SELECT o.id FROM outbox AS o
+        WHERE o.aggregate_id = aggregate COLLATE "C" AND o.status LIKE 'done')));
 END
 $function$;
 
@@ -1859,6 +1981,44 @@ BEGIN
 END
 $function$;
 
+--- function outbox_complete_rename(integer)
+CREATE OR REPLACE FUNCTION outbox_complete_rename(consumer integer)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    renamed outbox_direct_consumer;
+    second outbox_direct_consumer;
+BEGIN
+    SELECT * INTO renamed FROM outbox_direct_consumer AS c WHERE c.id = consumer FOR UPDATE;
+    SELECT * INTO second FROM outbox_direct_consumer AS c WHERE c.inbox = renamed.next_name FOR UPDATE;
+    IF FOUND THEN
+        INSERT INTO outbox_direct_route AS r
+            (consumer_id, aggregate_type, since, is_declared, is_routed, unlisted_since)
+        SELECT consumer, s.aggregate_type, s.since, s.is_declared, s.is_routed, s.unlisted_since
+        FROM outbox_direct_route AS s
+        WHERE s.consumer_id = second.id
+        ON CONFLICT (consumer_id, aggregate_type) DO UPDATE
+        SET is_routed = excluded.is_routed, since = least(r.since, excluded.since),
+            unlisted_since = least(r.unlisted_since, excluded.unlisted_since), unlisted_after = 0;
+        INSERT INTO outbox_debt (consumer_id, aggregate_id, message_id, source, moved_to, owed_at)
+        SELECT consumer, d.aggregate_id, d.message_id, d.source, d.moved_to, d.owed_at
+        FROM outbox_debt AS d
+        WHERE d.consumer_id = second.id
+        ON CONFLICT DO NOTHING;
+        DELETE FROM outbox_debt AS d WHERE d.consumer_id = second.id;
+        DELETE FROM outbox_direct_consumer AS c WHERE c.id = second.id;
+    END IF;
+    UPDATE outbox_direct_consumer AS c
+    SET inbox = c.next_name, next_name = NULL, behind_since = least(c.behind_since, second.behind_since)
+    WHERE c.id = consumer;
+    -- A hold on the former name would stop nothing.
+    UPDATE outbox_hold AS h SET name = renamed.next_name
+    WHERE (h.kind, h.name) = ('queue', renamed.inbox)
+      AND NOT EXISTS (SELECT FROM outbox_hold AS o WHERE (o.kind, o.name) = ('queue', renamed.next_name));
+END
+$function$;
+
 --- function outbox_delete_replaced()
 CREATE OR REPLACE FUNCTION outbox_delete_replaced()
  RETURNS trigger
@@ -1883,6 +2043,22 @@ BEGIN
     END IF;
     DELETE FROM outbox_cause AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     RETURN NULL;
+END
+$function$;
+
+--- function outbox_dispatcher_without_debts(text)
+CREATE OR REPLACE FUNCTION outbox_dispatcher_without_debts(inbox_name text)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    RETURN (SELECT min(d.reported_by)
+            FROM outbox_destination AS d
+            CROSS JOIN outbox_route_inboxes(d.routes) AS r
+            WHERE d.kind = 'dispatcher' AND d.routes_until > now() AND NOT d.knows_debts
+              AND r.inbox = inbox_name);
 END
 $function$;
 
@@ -1957,6 +2133,29 @@ BEGIN
         END IF;
         RETURN NEXT;
     END LOOP;
+END
+$function$;
+
+--- function outbox_end_catch_up(integer)
+CREATE OR REPLACE FUNCTION outbox_end_catch_up(consumer integer)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    PERFORM FROM outbox_direct_consumer AS c WHERE c.id = consumer FOR UPDATE SKIP LOCKED;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    UPDATE outbox_direct_consumer AS c SET behind_since = NULL, trouble = NULL, turn_until = NULL
+    WHERE c.id = consumer AND c.behind_since IS NOT NULL
+      AND NOT EXISTS (SELECT FROM outbox_debt AS d WHERE d.consumer_id = consumer)
+      AND NOT EXISTS (SELECT FROM outbox_direct_route AS r
+                      WHERE r.consumer_id = consumer AND r.unlisted_since IS NOT NULL);
+    RETURN FOUND;
 END
 $function$;
 
@@ -2141,6 +2340,50 @@ BEGIN
 END
 $function$;
 
+--- function outbox_fall_behind(text)
+CREATE OR REPLACE FUNCTION outbox_fall_behind(inbox_name text)
+ RETURNS integer
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    consumer integer;
+    dispatcher text;
+BEGIN
+    SELECT c.id INTO consumer FROM outbox_direct_consumer AS c WHERE c.inbox = inbox_name FOR KEY SHARE;
+    IF NOT FOUND THEN
+        RAISE EXCEPTION '% is not a recorded consumer: see `outbox consumer list`', inbox_name
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    UPDATE outbox_direct_consumer AS c SET behind_since = now()
+    WHERE c.id = consumer AND c.behind_since IS NULL;
+    IF FOUND THEN
+        dispatcher := outbox_dispatcher_without_debts(inbox_name);
+    END IF;
+    IF dispatcher IS NOT NULL THEN
+        RAISE EXCEPTION '% cannot catch up separately while dispatcher % sends to it: upgrade that '
+            'dispatcher to 0.6.0', inbox_name, dispatcher USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    RETURN consumer;
+END
+$function$;
+
+--- function outbox_forget_routes(integer, text[], text, text)
+CREATE OR REPLACE FUNCTION outbox_forget_routes(consumer integer, type_names text[], operator_name text, why text)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    DELETE FROM outbox_direct_route AS r WHERE r.consumer_id = consumer AND r.aggregate_type = ANY (type_names);
+    INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+    SELECT operator_name, 'remove', 'queue', c.inbox, why,
+           jsonb_build_object('aggregate_types', type_names, 'behind_since', c.behind_since), '{}'
+    FROM outbox_direct_consumer AS c
+    WHERE c.id = consumer;
+    DELETE FROM outbox_direct_consumer AS c
+    WHERE c.id = consumer AND NOT EXISTS (SELECT FROM outbox_direct_route AS r WHERE r.consumer_id = consumer);
+END
+$function$;
+
 --- function outbox_forget_traits()
 CREATE OR REPLACE FUNCTION outbox_forget_traits()
  RETURNS trigger
@@ -2216,6 +2459,38 @@ BEGIN
 END
 $function$;
 
+--- function outbox_held_routes(jsonb)
+CREATE OR REPLACE FUNCTION outbox_held_routes(routes jsonb)
+ RETURNS text[]
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    RETURN ARRAY(
+        SELECT r.destination
+        FROM outbox_route_inboxes(routes) AS r
+        CROSS JOIN outbox_inbox_is_held(r.inbox) AS is_held
+        GROUP BY r.destination
+        HAVING bool_and(is_held) OR bool_or(is_held AND outbox_dispatcher_without_debts(r.inbox) IS NOT NULL));
+END
+$function$;
+
+--- function outbox_inbox_is_held(text)
+CREATE OR REPLACE FUNCTION outbox_inbox_is_held(inbox text)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM outbox_hold AS h
+        WHERE h.kind = 'queue' AND h.name > 'inbox:' AND h.name < 'inbox;'
+          AND inbox COLLATE "C" = ANY (string_to_array(h.name, '+')));
+END
+$function$;
+
 --- function outbox_is_behind_move(outbox_incoming)
 CREATE OR REPLACE FUNCTION outbox_is_behind_move(message outbox_incoming)
  RETURNS boolean
@@ -2285,6 +2560,84 @@ BEGIN
     -- The default is no schedule, even if created_at is given and earlier.
     NEW.scheduled_at := nullif(NEW.available_at, now());
     RETURN NEW;
+END
+$function$;
+
+--- function outbox_leave_route(integer, text, text)
+CREATE OR REPLACE FUNCTION outbox_leave_route(consumer integer, type_name text, dispatcher text)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    leaving outbox_direct_consumer;
+BEGIN
+    SELECT * INTO leaving FROM outbox_direct_consumer AS c WHERE c.id = consumer FOR UPDATE;
+    UPDATE outbox_direct_route AS r SET is_routed = false, unlisted_since = coalesce(r.unlisted_since, now())
+    WHERE (r.consumer_id, r.aggregate_type) = (consumer, type_name)
+      AND (r.is_declared OR leaving.behind_since IS NOT NULL);
+    IF FOUND THEN
+        UPDATE outbox_direct_consumer AS c SET behind_since = coalesce(c.behind_since, now()) WHERE c.id = consumer;
+    ELSE
+        PERFORM outbox_forget_routes(consumer, ARRAY[type_name], dispatcher, 'it is no longer on the route');
+    END IF;
+END
+$function$;
+
+--- function outbox_list_debts(integer, integer)
+CREATE OR REPLACE FUNCTION outbox_list_debts(consumer integer, max_rows integer)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    route outbox_direct_route;
+    behind timestamptz;
+    last record;
+BEGIN
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+    SELECT * INTO route FROM outbox_direct_route AS r
+    WHERE r.consumer_id = consumer AND r.is_routed AND r.unlisted_since IS NOT NULL
+    LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    SELECT c.behind_since INTO behind FROM outbox_direct_consumer AS c WHERE c.id = consumer;
+
+    WITH page AS MATERIALIZED (
+        SELECT o.id, o.aggregate_id, o.aggregate_type, o.created_at, o.done_at, o.skip_reason
+        FROM outbox AS o
+        WHERE o.status = 'done' AND (o.done_at, o.id) > (route.unlisted_since, route.unlisted_after)
+        ORDER BY o.done_at, o.id
+        LIMIT max_rows
+    ), listed AS (
+        INSERT INTO outbox_debt (consumer_id, aggregate_id, message_id, source, moved_to, owed_at)
+        SELECT consumer, m.aggregate_id, m.id,
+               (SELECT p.source FROM outbox_source_period AS p
+                WHERE m.done_at BETWEEN p.started_at AND p.ends_at
+                ORDER BY p.started_at DESC LIMIT 1),
+               (SELECT e.after ->> 'moved_to' FROM outbox_audit AS e
+                WHERE e.kind = 'aggregate' AND e.name = m.aggregate_id AND e.action = 'hold'
+                  AND e.after ? 'moved_to' AND e.answered_at >= m.created_at
+                -- Plain `e.id` could select a scan of the primary key.
+                ORDER BY e.id + 0 LIMIT 1),
+               greatest(behind, coalesce(m.done_at, now()))
+        FROM (TABLE page
+              UNION ALL
+              SELECT o.id, o.aggregate_id, o.aggregate_type, o.created_at, NULL, NULL
+              FROM outbox AS o
+              WHERE o.status = 'processing') AS m
+        WHERE route.aggregate_type IN ('', m.aggregate_type) AND m.skip_reason IS NULL
+        ORDER BY m.aggregate_id, m.id
+        ON CONFLICT DO NOTHING
+    )
+    SELECT p.done_at, p.id INTO last FROM page AS p ORDER BY p.done_at, p.id OFFSET max_rows - 1;
+
+    -- A short page has no such row, and ends the listing.
+    UPDATE outbox_direct_route AS r SET unlisted_since = last.done_at, unlisted_after = coalesce(last.id, 0)
+    WHERE (r.consumer_id, r.aggregate_type) = (consumer, route.aggregate_type);
 END
 $function$;
 
@@ -2435,6 +2788,61 @@ BEGIN
         PERFORM outbox_advance_ids(false);
     END IF;
     RETURN NULL;
+END
+$function$;
+
+--- function outbox_owe(text[], text[], text[], bigint[], text)
+CREATE OR REPLACE FUNCTION outbox_owe(inboxes text[], troubles text[], aggregate_ids text[], message_ids bigint[], source_name text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    missed record;
+    consumer integer;
+BEGIN
+    -- The caller's lane continues after the commit, and no crash may take the debts back (P12).
+    IF current_setting('synchronous_commit') = 'off' THEN
+        PERFORM set_config('synchronous_commit', 'on', true);
+    END IF;
+    FOR missed IN SELECT * FROM unnest(inboxes, troubles) AS m (inbox, trouble) ORDER BY m.inbox COLLATE "C" LOOP
+        consumer := outbox_fall_behind(missed.inbox);
+        UPDATE outbox_direct_consumer AS c SET trouble = missed.trouble
+        WHERE c.id = consumer AND c.trouble IS NULL AND missed.trouble IS NOT NULL;
+        INSERT INTO outbox_debt (consumer_id, aggregate_id, message_id, source)
+        SELECT consumer, m.aggregate_id, m.id, source_name
+        FROM unnest(aggregate_ids, message_ids) AS m (aggregate_id, id)
+        ORDER BY m.aggregate_id COLLATE "C", m.id
+        ON CONFLICT DO NOTHING;
+    END LOOP;
+END
+$function$;
+
+--- function outbox_owed(bigint[])
+CREATE OR REPLACE FUNCTION outbox_owed(ids bigint[])
+ RETURNS TABLE(message_id bigint, inbox text)
+ LANGUAGE plpgsql
+ STABLE SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    RETURN QUERY
+    SELECT m.id, c.inbox COLLATE "default"
+    FROM outbox_direct_consumer AS c
+    CROSS JOIN unnest(ids) AS wanted (id)
+    CROSS JOIN LATERAL (SELECT o.id, o.aggregate_id, o.aggregate_type, o.done_at, o.skip_reason
+                        FROM outbox AS o WHERE o.id = wanted.id LIMIT 1) AS m
+    WHERE c.behind_since IS NOT NULL AND m.done_at IS NOT NULL AND m.skip_reason IS NULL
+      AND EXISTS (
+          SELECT FROM outbox_debt AS d
+          WHERE (d.consumer_id, d.aggregate_id, d.message_id) = (c.id, m.aggregate_id, m.id)
+          UNION ALL
+          SELECT FROM outbox_direct_route AS r
+          WHERE r.consumer_id = c.id AND r.aggregate_type IN ('', m.aggregate_type)
+            AND (m.done_at, m.id) > (r.unlisted_since, r.unlisted_after));
 END
 $function$;
 
@@ -3113,6 +3521,67 @@ AS $function$
         differences = excluded.differences;
 $function$;
 
+--- function outbox_record_routes()
+CREATE OR REPLACE FUNCTION outbox_record_routes()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    inboxes CONSTANT text[] := ARRAY(SELECT r.inbox FROM outbox_route_inboxes(NEW.routes) AS r);
+    route record;
+    behind text;
+BEGIN
+    IF inboxes = '{}' AND NOT EXISTS (SELECT FROM outbox_direct_consumer) THEN
+        RETURN NULL;
+    END IF;
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+
+    PERFORM outbox_complete_rename(c.id)
+    FROM outbox_direct_consumer AS c
+    WHERE c.next_name = ANY (inboxes) AND c.inbox <> ALL (inboxes);
+
+    FOR route IN
+        SELECT r.consumer_id, r.aggregate_type, r.is_routed
+        FROM outbox_direct_route AS r
+        JOIN outbox_direct_consumer AS c ON c.id = r.consumer_id
+        WHERE r.is_routed <> outbox_route_reaches(NEW.routes, r.aggregate_type, c.inbox)
+        ORDER BY c.inbox
+    LOOP
+        IF route.is_routed THEN
+            PERFORM outbox_leave_route(route.consumer_id, route.aggregate_type, NEW.reported_by);
+        ELSE
+            UPDATE outbox_direct_route AS r SET is_routed = true
+            WHERE (r.consumer_id, r.aggregate_type) = (route.consumer_id, route.aggregate_type);
+        END IF;
+    END LOOP;
+
+    INSERT INTO outbox_direct_consumer (inbox)
+    SELECT unnest(inboxes) COLLATE "C" EXCEPT SELECT c.inbox FROM outbox_direct_consumer AS c;
+    INSERT INTO outbox_direct_route (consumer_id, aggregate_type, since, is_routed)
+    SELECT c.id, leased.aggregate_type, now(), true
+    FROM outbox_route_inboxes(NEW.routes) AS leased
+    JOIN outbox_direct_consumer AS c ON c.inbox = leased.inbox
+    WHERE NOT EXISTS (SELECT FROM outbox_direct_route AS r
+                      WHERE r.consumer_id = c.id AND r.aggregate_type = '' AND r.is_routed)
+    ON CONFLICT DO NOTHING;
+
+    IF NOT NEW.knows_debts THEN
+        -- The lock waits for an inbox that is falling behind, and lets one that does so later see this lease.
+        PERFORM FROM outbox_direct_consumer AS c WHERE c.inbox = ANY (inboxes) ORDER BY c.inbox FOR SHARE;
+        SELECT min(c.inbox) INTO behind FROM outbox_direct_consumer AS c
+        WHERE c.inbox = ANY (inboxes) AND c.behind_since IS NOT NULL;
+    END IF;
+    IF behind IS NOT NULL THEN
+        RAISE EXCEPTION '% is owed messages, which this version would overtake: run 0.6.0 or later until '
+            '`outbox consumer list` shows that it has caught up', behind
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    RETURN NULL;
+END
+$function$;
+
 --- function outbox_recover()
 CREATE OR REPLACE FUNCTION outbox_recover()
  RETURNS bigint
@@ -3225,6 +3694,78 @@ AS $function$
         SELECT g.id FROM (SELECT o.id FROM outbox AS o WHERE o.status = 'dead' ORDER BY o.id LIMIT 10000) AS g
         WHERE (SELECT a.message_id FROM outbox_applied AS a WHERE a.message_id = g.id) IS NOT NULL)) AS e
     WHERE e.effect = 'refused'
+$function$;
+
+--- function outbox_remove_consumer(text, text[], text, text)
+CREATE OR REPLACE FUNCTION outbox_remove_consumer(inbox_name text, type_names text[], operator_name text, why text)
+ RETURNS text[]
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    consumer outbox_direct_consumer;
+    removed text[];
+    dispatcher text;
+BEGIN
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+    SELECT * INTO consumer FROM outbox_direct_consumer AS c
+    WHERE inbox_name IN (c.inbox, c.next_name)
+    ORDER BY c.inbox = inbox_name DESC
+    LIMIT 1
+    FOR UPDATE;
+    removed := ARRAY(
+        SELECT r.aggregate_type FROM outbox_direct_route AS r
+        WHERE r.consumer_id = consumer.id AND r.aggregate_type = ANY (type_names)
+        ORDER BY r.aggregate_type);
+    -- Its next lease would record the inbox again, without what it was owed.
+    SELECT min(d.reported_by) INTO dispatcher
+    FROM outbox_destination AS d
+    CROSS JOIN unnest(removed) AS t (name)
+    WHERE d.kind = 'dispatcher' AND d.routes_until > now()
+      AND outbox_route_reaches(d.routes, t.name, consumer.inbox);
+    IF dispatcher IS NOT NULL THEN
+        RAISE EXCEPTION 'dispatcher % still sends to %: take the inbox off the route, and replace the '
+            'dispatchers first', dispatcher, consumer.inbox USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF removed <> '{}' THEN
+        PERFORM outbox_forget_routes(consumer.id, removed, operator_name, why);
+    END IF;
+    RETURN removed;
+END
+$function$;
+
+--- function outbox_rename_consumer(text, text, text, text)
+CREATE OR REPLACE FUNCTION outbox_rename_consumer(old_name text, new_name text, operator_name text, why text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    former outbox_direct_consumer;
+    is_recorded_anew boolean;
+BEGIN
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+    SELECT * INTO former FROM outbox_direct_consumer AS c WHERE c.inbox = old_name;
+    is_recorded_anew := EXISTS (SELECT FROM outbox_direct_consumer AS c WHERE c.inbox = new_name);
+    IF former.id IS NULL AND NOT is_recorded_anew THEN
+        RAISE EXCEPTION '% is not a recorded consumer: see `outbox consumer list`', old_name
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF is_recorded_anew
+        AND EXISTS (SELECT FROM outbox_direct_route AS r WHERE r.consumer_id = former.id AND r.is_routed)
+    THEN
+        RAISE EXCEPTION '% and % are two consumers: choose another name, or remove one', old_name, new_name
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    UPDATE outbox_direct_consumer AS c SET next_name = new_name WHERE c.id = former.id;
+    IF FOUND AND is_recorded_anew THEN
+        PERFORM outbox_fall_behind(new_name);
+        PERFORM outbox_complete_rename(former.id);
+    END IF;
+    INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+    VALUES (operator_name, 'rename', 'queue', new_name, why,
+            jsonb_build_object('name', old_name), jsonb_build_object('name', new_name));
+END
 $function$;
 
 --- function outbox_reopen()
@@ -3551,6 +4092,33 @@ BEGIN
                             m.headers - 'outbox-cause'
                                 || jsonb_build_object('outbox-original-id', m.id::text),
                             true) IS NOT NULL THEN 'unsendable' END;
+END
+$function$;
+
+--- function outbox_route_inboxes(jsonb)
+CREATE OR REPLACE FUNCTION outbox_route_inboxes(routes jsonb)
+ RETURNS TABLE(aggregate_type text, destination text, inbox text)
+ LANGUAGE plpgsql
+ IMMUTABLE ROWS 3
+AS $function$
+BEGIN
+    RETURN QUERY
+    SELECT r.key, r.value, unnest(string_to_array(r.value, '+'))
+    FROM jsonb_each_text(routes) AS r
+    WHERE starts_with(r.value, 'inbox:');
+END
+$function$;
+
+--- function outbox_route_reaches(jsonb, text, text)
+CREATE OR REPLACE FUNCTION outbox_route_reaches(routes jsonb, aggregate_type text, inbox text)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ IMMUTABLE
+AS $function$
+BEGIN
+    RETURN (SELECT bool_and(inbox = ANY (string_to_array(r.value, '+')))
+            FROM jsonb_each_text(routes) AS r
+            WHERE aggregate_type IN (r.key, '') OR r.key = '' AND NOT routes ? aggregate_type);
 END
 $function$;
 
@@ -4074,11 +4642,16 @@ CREATE OR REPLACE FUNCTION outbox_unpurgeable(ids bigint[])
  RETURNS bigint[]
  LANGUAGE plpgsql
 AS $function$
+DECLARE
+    kept bigint[];
 BEGIN
-    IF pg_relation_size('outbox_received') = 0 THEN
-        RETURN NULL;
+    IF pg_relation_size('outbox_received') > 0 THEN
+        kept := outbox_unapplied(ids);
     END IF;
-    RETURN outbox_unapplied(ids);
+    IF EXISTS (SELECT FROM outbox_direct_consumer AS c WHERE c.behind_since IS NOT NULL) THEN
+        kept := kept || ARRAY(SELECT DISTINCT o.message_id FROM outbox_owed(ids) AS o);
+    END IF;
+    RETURN kept;
 END
 $function$;
 
@@ -4234,6 +4807,11 @@ CREATE OR REPLACE TRIGGER outbox_audit_is_unchanged BEFORE UPDATE ON outbox_audi
     FOR EACH ROW WHEN (to_jsonb(new.*) <> (to_jsonb(old.*) #- '{before,last_error}'::text[]))
     EXECUTE FUNCTION outbox_audit_is_kept();
 
+--- trigger outbox_record_routes on outbox_destination
+CREATE OR REPLACE TRIGGER outbox_record_routes AFTER INSERT OR UPDATE OF routes ON outbox_destination
+    FOR EACH ROW WHEN (new.kind = 'dispatcher'::text)
+    EXECUTE FUNCTION outbox_record_routes();
+
 --- trigger outbox_new_message_insert on outbox_new_message
 CREATE OR REPLACE TRIGGER outbox_new_message_insert INSTEAD OF INSERT ON outbox_new_message
     FOR EACH ROW
@@ -4243,6 +4821,9 @@ CREATE OR REPLACE TRIGGER outbox_new_message_insert INSTEAD OF INSERT ON outbox_
 CREATE OR REPLACE TRIGGER outbox_forget_traits AFTER DELETE OR UPDATE OF digest ON outbox_received
     FOR EACH ROW
     EXECUTE FUNCTION outbox_forget_traits();
+
+--- revoke EXECUTE on outbox_add_consumer(text, text[], timestamp with time zone, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_add_consumer(text, text[], timestamp with time zone, text, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_adopt_is_new(text, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_adopt_is_new(text, text, text) FROM PUBLIC;
@@ -4261,6 +4842,9 @@ REVOKE EXECUTE ON FUNCTION outbox_advance_ids(boolean, bigint) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_advance_positions(jsonb)
 REVOKE EXECUTE ON FUNCTION outbox_advance_positions(jsonb) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_aggregate_is_owed(text)
+REVOKE EXECUTE ON FUNCTION outbox_aggregate_is_owed(text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_apply(text)
 REVOKE EXECUTE ON FUNCTION outbox_apply(text) FROM PUBLIC;
@@ -4331,14 +4915,23 @@ REVOKE EXECUTE ON FUNCTION outbox_compat_incoming(record) FROM PUBLIC;
 --- revoke EXECUTE on outbox_compat_verdict(outbox_verdict)
 REVOKE EXECUTE ON FUNCTION outbox_compat_verdict(outbox_verdict) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_complete_rename(integer)
+REVOKE EXECUTE ON FUNCTION outbox_complete_rename(integer) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_delete_replaced()
 REVOKE EXECUTE ON FUNCTION outbox_delete_replaced() FROM PUBLIC;
+
+--- grant EXECUTE on outbox_dispatcher_without_debts(text)
+GRANT EXECUTE ON FUNCTION outbox_dispatcher_without_debts(text) TO PUBLIC;
 
 --- grant EXECUTE on outbox_due_at(timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone)
 GRANT EXECUTE ON FUNCTION outbox_due_at(timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_effects(bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_effects(bigint[]) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_end_catch_up(integer)
+REVOKE EXECUTE ON FUNCTION outbox_end_catch_up(integer) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_enqueue(text, text, text, jsonb, jsonb, timestamp with time zone, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_enqueue(text, text, text, jsonb, jsonb, timestamp with time zone, boolean) FROM PUBLIC;
@@ -4355,17 +4948,29 @@ GRANT EXECUTE ON FUNCTION outbox_enqueue_text(text, text, text, text, text, time
 --- revoke EXECUTE on outbox_erase(bigint[], text, text)
 REVOKE EXECUTE ON FUNCTION outbox_erase(bigint[], text, text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_fall_behind(text)
+REVOKE EXECUTE ON FUNCTION outbox_fall_behind(text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_forget_routes(integer, text[], text, text)
+REVOKE EXECUTE ON FUNCTION outbox_forget_routes(integer, text[], text, text) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_forget_traits()
 REVOKE EXECUTE ON FUNCTION outbox_forget_traits() FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_guard_in_time(text)
 REVOKE EXECUTE ON FUNCTION outbox_guard_in_time(text) FROM PUBLIC;
 
+--- grant EXECUTE on outbox_held_routes(jsonb)
+GRANT EXECUTE ON FUNCTION outbox_held_routes(jsonb) TO PUBLIC;
+
 --- grant SELECT on outbox_horizon
 GRANT SELECT ON outbox_horizon TO PUBLIC;
 
 --- grant SELECT on outbox_identity
 GRANT SELECT ON outbox_identity TO PUBLIC;
+
+--- grant EXECUTE on outbox_inbox_is_held(text)
+GRANT EXECUTE ON FUNCTION outbox_inbox_is_held(text) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_is_behind_move(outbox_incoming)
 REVOKE EXECUTE ON FUNCTION outbox_is_behind_move(outbox_incoming) FROM PUBLIC;
@@ -4379,6 +4984,12 @@ REVOKE EXECUTE ON FUNCTION outbox_keep_identity() FROM PUBLIC;
 --- revoke EXECUTE on outbox_keep_schedule()
 REVOKE EXECUTE ON FUNCTION outbox_keep_schedule() FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_leave_route(integer, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_leave_route(integer, text, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_list_debts(integer, integer)
+REVOKE EXECUTE ON FUNCTION outbox_list_debts(integer, integer) FROM PUBLIC;
+
 --- grant EXECUTE on outbox_location()
 GRANT EXECUTE ON FUNCTION outbox_location() TO PUBLIC;
 
@@ -4387,6 +4998,12 @@ REVOKE EXECUTE ON FUNCTION outbox_may_precede(outbox_incoming, bigint, bigint, t
 
 --- revoke EXECUTE on outbox_move_refusal(record, text)
 REVOKE EXECUTE ON FUNCTION outbox_move_refusal(record, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_owe(text[], text[], text[], bigint[], text)
+REVOKE EXECUTE ON FUNCTION outbox_owe(text[], text[], text[], bigint[], text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_owed(bigint[])
+REVOKE EXECUTE ON FUNCTION outbox_owed(bigint[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_parse(text, text, text, text, text, text[], boolean, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_parse(text, text, text, text, text, text[], boolean, boolean) FROM PUBLIC;
@@ -4463,11 +5080,20 @@ REVOKE EXECUTE ON FUNCTION outbox_record_failure() FROM PUBLIC;
 --- revoke EXECUTE on outbox_record_reconciliation(text, interval, bigint, bigint)
 REVOKE EXECUTE ON FUNCTION outbox_record_reconciliation(text, interval, bigint, bigint) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_record_routes()
+REVOKE EXECUTE ON FUNCTION outbox_record_routes() FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_recover()
 REVOKE EXECUTE ON FUNCTION outbox_recover() FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_refused_gates()
 REVOKE EXECUTE ON FUNCTION outbox_refused_gates() FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_remove_consumer(text, text[], text, text)
+REVOKE EXECUTE ON FUNCTION outbox_remove_consumer(text, text[], text, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_rename_consumer(text, text, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_rename_consumer(text, text, text, text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_reopen()
 REVOKE EXECUTE ON FUNCTION outbox_reopen() FROM PUBLIC;
@@ -4489,6 +5115,12 @@ REVOKE EXECUTE ON FUNCTION outbox_resend_copy(bigint, bigint[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_resend_obstacle(bigint, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_resend_obstacle(bigint, boolean) FROM PUBLIC;
+
+--- grant EXECUTE on outbox_route_inboxes(jsonb)
+GRANT EXECUTE ON FUNCTION outbox_route_inboxes(jsonb) TO PUBLIC;
+
+--- revoke EXECUTE on outbox_route_reaches(jsonb, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_route_reaches(jsonb, text, text) FROM PUBLIC;
 
 --- grant SELECT on outbox_server
 GRANT SELECT ON outbox_server TO PUBLIC;

@@ -1,5 +1,6 @@
--- Lets `outbox status` show each handler's concurrency limit and bottleneck, and stores the kinds
--- of a gate as codes. It neither scans nor rewrites a table.
+-- Records the consumers of direct routes and what each is owed, lets `outbox status` show each
+-- handler's concurrency limit and bottleneck, and stores the kinds of a gate as codes. It neither scans
+-- nor rewrites a table.
 
 ALTER TABLE outbox_destination ADD COLUMN handlers jsonb;
 COMMENT ON COLUMN outbox_destination.handlers IS
@@ -11,7 +12,620 @@ ALTER TYPE outbox_incoming ADD ATTRIBUTE error_code text;
 COMMENT ON COLUMN outbox.error_code IS
     'The kind of the last failure, or the kinds of gate that the message was stored with; NULL if there is none, or if an older version wrote it';
 
+-- The consumers of direct routes.
+CREATE TABLE outbox_direct_consumer (
+    id           integer GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+    inbox        text COLLATE "C" NOT NULL UNIQUE,
+    next_name    text COLLATE "C",
+    inbox_source text,
+    behind_since timestamptz,
+    trouble      text,
+    turn_of      text,
+    turn_until   timestamptz
+) WITH (fillfactor = 20);
+COMMENT ON TABLE outbox_direct_consumer IS 'The inboxes of direct routes, by the names that routes have for them';
+COMMENT ON COLUMN outbox_direct_consumer.next_name IS 'Replaces the name once a dispatcher has it on its route';
+COMMENT ON COLUMN outbox_direct_consumer.inbox_source IS 'The inbox''s own source, by which a restore recognizes it';
+COMMENT ON COLUMN outbox_direct_consumer.behind_since IS 'NULL while the inbox is owed nothing';
+COMMENT ON COLUMN outbox_direct_consumer.trouble IS 'Why new messages are owed to it without an attempt';
+COMMENT ON COLUMN outbox_direct_consumer.turn_of IS 'The dispatcher that lets it catch up, until turn_until';
+
+CREATE TABLE outbox_direct_route (
+    consumer_id    integer NOT NULL REFERENCES outbox_direct_consumer ON DELETE CASCADE,
+    aggregate_type text NOT NULL,
+    since          timestamptz NOT NULL,
+    is_declared    boolean NOT NULL DEFAULT false,
+    is_routed      boolean NOT NULL,
+    unlisted_since timestamptz,
+    unlisted_after bigint NOT NULL DEFAULT 0,
+    PRIMARY KEY (consumer_id, aggregate_type)
+) WITH (fillfactor = 20);
+COMMENT ON TABLE outbox_direct_route IS
+    'Which consumer takes the messages of which aggregate type, or with an empty one of all, that were sent since when';
+COMMENT ON COLUMN outbox_direct_route.is_declared IS
+    '`outbox consumer add` has recorded it. Otherwise a route lease has, and it may have taken earlier messages too';
+COMMENT ON COLUMN outbox_direct_route.is_routed IS 'The latest route lease for this type has the inbox';
+COMMENT ON COLUMN outbox_direct_route.unlisted_since IS
+    'With unlisted_after, a done_at and an id: later messages are owed, and not yet listed in outbox_debt';
+
+CREATE TABLE outbox_debt (
+    consumer_id  integer NOT NULL,
+    aggregate_id text COLLATE "C" NOT NULL,
+    message_id   bigint NOT NULL,
+    source       text,
+    moved_to     text,
+    owed_at      timestamptz NOT NULL DEFAULT now(),
+    PRIMARY KEY (consumer_id, aggregate_id, message_id)
+);
+CREATE INDEX outbox_debt_oldest ON outbox_debt (consumer_id, owed_at);
+COMMENT ON TABLE outbox_debt IS 'The messages that a consumer is owed, until its inbox has committed them';
+COMMENT ON COLUMN outbox_debt.source IS 'The source that the message was sent under; NULL if that is unknown';
+COMMENT ON COLUMN outbox_debt.moved_to IS 'The source of the shard that its aggregate has moved to since';
+
+ALTER TABLE outbox_destination ADD COLUMN knows_debts boolean NOT NULL DEFAULT false;
+COMMENT ON COLUMN outbox_destination.knows_debts IS
+    'For a dispatcher: it sends an inbox no message ahead of those that the inbox is owed';
+
+-- The generated part below has the function's body.
+CREATE FUNCTION outbox_record_routes() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+REVOKE ALL ON FUNCTION outbox_record_routes FROM PUBLIC;
+CREATE TRIGGER outbox_record_routes AFTER INSERT OR UPDATE OF routes ON outbox_destination
+    FOR EACH ROW WHEN (NEW.kind = 'dispatcher') EXECUTE FUNCTION outbox_record_routes();
+
+ALTER TABLE outbox_audit
+    DROP CONSTRAINT outbox_audit_action_known,
+    ADD CONSTRAINT outbox_audit_action_known CHECK (
+        action IN ('retry', 'replace', 'skip', 'hold', 'unhold', 'recover', 'source', 'erase', 'resend',
+                   'cancel', 'view', 'reapply', 'reschedule', 'repartition', 'acknowledge', 'add', 'remove',
+                   'rename')) NOT VALID;
+
+-- Every claim and every purge reads this column, whatever privileges their logins were given.
+GRANT SELECT (behind_since) ON outbox_direct_consumer TO PUBLIC;
+
+-- Roles can have any prefix, so a privilege that each has identifies it.
+DO $$
+DECLARE
+    owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
+    name text;
+    privilege text;
+BEGIN
+    FOREACH name IN ARRAY ARRAY['outbox_direct_consumer', 'outbox_direct_route', 'outbox_debt'] LOOP
+        EXECUTE format('ALTER TABLE %I OWNER TO %s', name, owner);
+    END LOOP;
+    EXECUTE format('ALTER FUNCTION outbox_record_routes OWNER TO %s', owner);
+    FOR privilege, name IN
+        SELECT rule.gets, g.grantee::regrole::text
+        FROM (VALUES
+            ('last_error', 'SELECT', 'SELECT ON outbox_direct_consumer, outbox_direct_route, outbox_debt'),
+            ('lease_owner', 'UPDATE', 'UPDATE (inbox_source, trouble, turn_of, turn_until) ON outbox_direct_consumer'),
+            ('lease_owner', 'UPDATE', 'UPDATE (owed_at), DELETE ON outbox_debt'),
+            ('skip_reason', 'UPDATE', 'UPDATE (owed_at), DELETE ON outbox_debt')
+        ) AS rule (on_column, has, gets)
+        JOIN pg_class AS c ON c.oid = 'outbox'::regclass
+        JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attname = rule.on_column
+        CROSS JOIN aclexplode(c.relacl || a.attacl) AS g
+        WHERE g.privilege_type = rule.has AND g.grantee NOT IN (0, c.relowner)
+    LOOP
+        EXECUTE format('GRANT %s TO %s', privilege, name);
+    END LOOP;
+END
+$$;
+
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
+
+-- Dispatchers without the inbox on their route need not know of it: the first one that has it lists
+-- what they have sent. Repeating a call changes nothing, and neither does a later start.
+--
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_add_consumer(
+    inbox_name text, type_names text[], start timestamptz, operator_name text, why text)
+RETURNS text[] LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    consumer integer;
+    added text[];
+BEGIN
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+    SELECT c.id INTO consumer FROM outbox_direct_consumer AS c
+    WHERE inbox_name IN (c.inbox, c.next_name)
+    ORDER BY c.inbox = inbox_name DESC;
+    added := ARRAY(
+        SELECT DISTINCT t.name FROM unnest(type_names) AS t (name)
+        WHERE NOT EXISTS (SELECT FROM outbox_direct_route AS r
+                          WHERE r.consumer_id = consumer AND r.aggregate_type IN (t.name, '') AND r.since <= start)
+        ORDER BY t.name);
+    IF added = '{}' THEN
+        RETURN added;
+    ELSIF consumer IS NULL THEN
+        INSERT INTO outbox_direct_consumer (inbox) VALUES (inbox_name) RETURNING id INTO consumer;
+    END IF;
+    PERFORM outbox_fall_behind(c.inbox) FROM outbox_direct_consumer AS c WHERE c.id = consumer;
+    INSERT INTO outbox_direct_route (consumer_id, aggregate_type, since, is_declared, is_routed, unlisted_since)
+    SELECT consumer, unnest(added), start, true, false, start
+    ON CONFLICT (consumer_id, aggregate_type) DO UPDATE
+    SET since = start, is_declared = true, unlisted_since = start, unlisted_after = 0;
+    INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+    VALUES (operator_name, 'add', 'queue', inbox_name, why, '{}',
+            jsonb_build_object('aggregate_types', added, 'since', start));
+    RETURN added;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_add_consumer IS
+    'For `outbox consumer add`: an inbox takes the messages of these types that were sent since a time';
+
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_aggregate_is_owed(aggregate text) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM outbox_direct_consumer AS c WHERE c.behind_since IS NOT NULL) THEN
+        RETURN false;
+    END IF;
+    RETURN EXISTS (SELECT FROM outbox_owed(ARRAY(
+        SELECT o.id FROM outbox AS o
+        WHERE o.aggregate_id = aggregate COLLATE "C" AND o.status LIKE 'done')));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_aggregate_is_owed IS
+    'For `outbox move`: whether an inbox is still owed a message of this aggregate';
+
+-- If a route had the new name before the operator renamed the consumer, it has a record under both.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_complete_rename(consumer integer) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    renamed outbox_direct_consumer;
+    second outbox_direct_consumer;
+BEGIN
+    SELECT * INTO renamed FROM outbox_direct_consumer AS c WHERE c.id = consumer FOR UPDATE;
+    SELECT * INTO second FROM outbox_direct_consumer AS c WHERE c.inbox = renamed.next_name FOR UPDATE;
+    IF FOUND THEN
+        INSERT INTO outbox_direct_route AS r
+            (consumer_id, aggregate_type, since, is_declared, is_routed, unlisted_since)
+        SELECT consumer, s.aggregate_type, s.since, s.is_declared, s.is_routed, s.unlisted_since
+        FROM outbox_direct_route AS s
+        WHERE s.consumer_id = second.id
+        ON CONFLICT (consumer_id, aggregate_type) DO UPDATE
+        SET is_routed = excluded.is_routed, since = least(r.since, excluded.since),
+            unlisted_since = least(r.unlisted_since, excluded.unlisted_since), unlisted_after = 0;
+        INSERT INTO outbox_debt (consumer_id, aggregate_id, message_id, source, moved_to, owed_at)
+        SELECT consumer, d.aggregate_id, d.message_id, d.source, d.moved_to, d.owed_at
+        FROM outbox_debt AS d
+        WHERE d.consumer_id = second.id
+        ON CONFLICT DO NOTHING;
+        DELETE FROM outbox_debt AS d WHERE d.consumer_id = second.id;
+        DELETE FROM outbox_direct_consumer AS c WHERE c.id = second.id;
+    END IF;
+    UPDATE outbox_direct_consumer AS c
+    SET inbox = c.next_name, next_name = NULL, behind_since = least(c.behind_since, second.behind_since)
+    WHERE c.id = consumer;
+    -- A hold on the former name would stop nothing.
+    UPDATE outbox_hold AS h SET name = renamed.next_name
+    WHERE (h.kind, h.name) = ('queue', renamed.inbox)
+      AND NOT EXISTS (SELECT FROM outbox_hold AS o WHERE (o.kind, o.name) = ('queue', renamed.next_name));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_complete_rename IS 'Internal: gives a consumer the name that routes use from now on';
+
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_dispatcher_without_debts(inbox_name text) RETURNS text
+LANGUAGE plpgsql STABLE SET search_path FROM CURRENT AS $$
+BEGIN
+    RETURN (SELECT min(d.reported_by)
+            FROM outbox_destination AS d
+            CROSS JOIN outbox_route_inboxes(d.routes) AS r
+            WHERE d.kind = 'dispatcher' AND d.routes_until > now() AND NOT d.knows_debts
+              AND r.inbox = inbox_name);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_dispatcher_without_debts IS
+    'Internal: a running dispatcher that would send this inbox new messages ahead of those it is owed, or NULL';
+
+-- Whoever records debts has a lock on the consumer. The second statement sees what they have committed.
+--
+-- Execute: dispatcher, operator
+CREATE OR REPLACE FUNCTION outbox_end_catch_up(consumer integer) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    PERFORM FROM outbox_direct_consumer AS c WHERE c.id = consumer FOR UPDATE SKIP LOCKED;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    UPDATE outbox_direct_consumer AS c SET behind_since = NULL, trouble = NULL, turn_until = NULL
+    WHERE c.id = consumer AND c.behind_since IS NOT NULL
+      AND NOT EXISTS (SELECT FROM outbox_debt AS d WHERE d.consumer_id = consumer)
+      AND NOT EXISTS (SELECT FROM outbox_direct_route AS r
+                      WHERE r.consumer_id = consumer AND r.unlisted_since IS NOT NULL);
+    RETURN FOUND;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_end_catch_up IS
+    'Internal: clears the mark of a consumer that is behind, if it is owed nothing any more';
+
+-- The lock keeps outbox_end_catch_up from clearing the mark before the caller's debts are visible. The
+-- update waits for the lease of an older dispatcher that is being written, and so the next statement sees it.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_fall_behind(inbox_name text) RETURNS integer LANGUAGE plpgsql AS $$
+DECLARE
+    consumer integer;
+    dispatcher text;
+BEGIN
+    SELECT c.id INTO consumer FROM outbox_direct_consumer AS c WHERE c.inbox = inbox_name FOR KEY SHARE;
+    IF NOT FOUND THEN
+        RAISE EXCEPTION '% is not a recorded consumer: see `outbox consumer list`', inbox_name
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    UPDATE outbox_direct_consumer AS c SET behind_since = now()
+    WHERE c.id = consumer AND c.behind_since IS NULL;
+    IF FOUND THEN
+        dispatcher := outbox_dispatcher_without_debts(inbox_name);
+    END IF;
+    IF dispatcher IS NOT NULL THEN
+        RAISE EXCEPTION '% cannot catch up separately while dispatcher % sends to it: upgrade that '
+            'dispatcher to 0.6.0', inbox_name, dispatcher USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    RETURN consumer;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_fall_behind IS
+    'Internal: marks a consumer as behind, which must precede its debts, and returns its id';
+
+-- The debts of a consumer that is gone count for nothing. They can be many, so they are deleted separately.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_forget_routes(consumer integer, type_names text[], operator_name text, why text)
+RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    DELETE FROM outbox_direct_route AS r WHERE r.consumer_id = consumer AND r.aggregate_type = ANY (type_names);
+    INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+    SELECT operator_name, 'remove', 'queue', c.inbox, why,
+           jsonb_build_object('aggregate_types', type_names, 'behind_since', c.behind_since), '{}'
+    FROM outbox_direct_consumer AS c
+    WHERE c.id = consumer;
+    DELETE FROM outbox_direct_consumer AS c
+    WHERE c.id = consumer AND NOT EXISTS (SELECT FROM outbox_direct_route AS r WHERE r.consumer_id = consumer);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_forget_routes IS
+    'Internal: removes aggregate types from a consumer, and the consumer with its last one, and audits that';
+
+-- A held inbox is owed its messages while the others get them (P12). So its route stops only if all of
+-- its inboxes are held, or if nothing can be owed.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_held_routes(routes jsonb) RETURNS text[]
+LANGUAGE plpgsql STABLE SET search_path FROM CURRENT AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT r.destination
+        FROM outbox_route_inboxes(routes) AS r
+        CROSS JOIN outbox_inbox_is_held(r.inbox) AS is_held
+        GROUP BY r.destination
+        HAVING bool_and(is_held) OR bool_or(is_held AND outbox_dispatcher_without_debts(r.inbox) IS NOT NULL));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_held_routes IS 'Internal: the direct routes that holds on their inboxes stop';
+
+-- A hold on a route's whole name, such as inbox:a+inbox:b, holds each of its inboxes.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_inbox_is_held(inbox text) RETURNS boolean
+LANGUAGE plpgsql STABLE SET search_path FROM CURRENT AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT FROM outbox_hold AS h
+        WHERE h.kind = 'queue' AND h.name > 'inbox:' AND h.name < 'inbox;'
+          AND inbox COLLATE "C" = ANY (string_to_array(h.name, '+')));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_inbox_is_held IS 'Internal: whether an operator holds an inbox of a direct route';
+
+-- Taking an inbox off a route removes it, unless that could be a mistake that loses messages: it is
+-- owed some, or an operator has added it. Then it is owed all that it misses from now on.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_leave_route(consumer integer, type_name text, dispatcher text)
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    leaving outbox_direct_consumer;
+BEGIN
+    SELECT * INTO leaving FROM outbox_direct_consumer AS c WHERE c.id = consumer FOR UPDATE;
+    UPDATE outbox_direct_route AS r SET is_routed = false, unlisted_since = coalesce(r.unlisted_since, now())
+    WHERE (r.consumer_id, r.aggregate_type) = (consumer, type_name)
+      AND (r.is_declared OR leaving.behind_since IS NOT NULL);
+    IF FOUND THEN
+        UPDATE outbox_direct_consumer AS c SET behind_since = coalesce(c.behind_since, now()) WHERE c.id = consumer;
+    ELSE
+        PERFORM outbox_forget_routes(consumer, ARRAY[type_name], dispatcher, 'it is no longer on the route');
+    END IF;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_leave_route IS 'Internal: a leased route of this type no longer has this consumer';
+
+-- Only a dispatcher that has the inbox on its leased route may call this. No other sends the type by
+-- then, but a message that another has claimed can still become done behind the position. So those
+-- that are processing are listed too.
+--
+-- Execute: dispatcher, operator
+CREATE OR REPLACE FUNCTION outbox_list_debts(consumer integer, max_rows integer) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    route outbox_direct_route;
+    behind timestamptz;
+    last record;
+BEGIN
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+    SELECT * INTO route FROM outbox_direct_route AS r
+    WHERE r.consumer_id = consumer AND r.is_routed AND r.unlisted_since IS NOT NULL
+    LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    SELECT c.behind_since INTO behind FROM outbox_direct_consumer AS c WHERE c.id = consumer;
+
+    WITH page AS MATERIALIZED (
+        SELECT o.id, o.aggregate_id, o.aggregate_type, o.created_at, o.done_at, o.skip_reason
+        FROM outbox AS o
+        WHERE o.status = 'done' AND (o.done_at, o.id) > (route.unlisted_since, route.unlisted_after)
+        ORDER BY o.done_at, o.id
+        LIMIT max_rows
+    ), listed AS (
+        INSERT INTO outbox_debt (consumer_id, aggregate_id, message_id, source, moved_to, owed_at)
+        SELECT consumer, m.aggregate_id, m.id,
+               (SELECT p.source FROM outbox_source_period AS p
+                WHERE m.done_at BETWEEN p.started_at AND p.ends_at
+                ORDER BY p.started_at DESC LIMIT 1),
+               (SELECT e.after ->> 'moved_to' FROM outbox_audit AS e
+                WHERE e.kind = 'aggregate' AND e.name = m.aggregate_id AND e.action = 'hold'
+                  AND e.after ? 'moved_to' AND e.answered_at >= m.created_at
+                -- Plain `e.id` could select a scan of the primary key.
+                ORDER BY e.id + 0 LIMIT 1),
+               greatest(behind, coalesce(m.done_at, now()))
+        FROM (TABLE page
+              UNION ALL
+              SELECT o.id, o.aggregate_id, o.aggregate_type, o.created_at, NULL, NULL
+              FROM outbox AS o
+              WHERE o.status = 'processing') AS m
+        WHERE route.aggregate_type IN ('', m.aggregate_type) AND m.skip_reason IS NULL
+        ORDER BY m.aggregate_id, m.id
+        ON CONFLICT DO NOTHING
+    )
+    SELECT p.done_at, p.id INTO last FROM page AS p ORDER BY p.done_at, p.id OFFSET max_rows - 1;
+
+    -- A short page has no such row, and ends the listing.
+    UPDATE outbox_direct_route AS r SET unlisted_since = last.done_at, unlisted_after = coalesce(last.id, 0)
+    WHERE (r.consumer_id, r.aggregate_type) = (consumer, route.aggregate_type);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_list_debts IS
+    'Internal: records debts for the next messages that were sent while a consumer was on no route';
+
+-- `troubles` says why each inbox has not taken the messages. It is NULL for one that was not tried.
+--
+-- Execute: dispatcher, operator
+CREATE OR REPLACE FUNCTION outbox_owe(
+    inboxes text[], troubles text[], aggregate_ids text[], message_ids bigint[], source_name text)
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    missed record;
+    consumer integer;
+BEGIN
+    -- The caller's lane continues after the commit, and no crash may take the debts back (P12).
+    IF current_setting('synchronous_commit') = 'off' THEN
+        PERFORM set_config('synchronous_commit', 'on', true);
+    END IF;
+    FOR missed IN SELECT * FROM unnest(inboxes, troubles) AS m (inbox, trouble) ORDER BY m.inbox COLLATE "C" LOOP
+        consumer := outbox_fall_behind(missed.inbox);
+        UPDATE outbox_direct_consumer AS c SET trouble = missed.trouble
+        WHERE c.id = consumer AND c.trouble IS NULL AND missed.trouble IS NOT NULL;
+        INSERT INTO outbox_debt (consumer_id, aggregate_id, message_id, source)
+        SELECT consumer, m.aggregate_id, m.id, source_name
+        FROM unnest(aggregate_ids, message_ids) AS m (aggregate_id, id)
+        ORDER BY m.aggregate_id COLLATE "C", m.id
+        ON CONFLICT DO NOTHING;
+    END LOOP;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_owe IS 'Internal: records that these inboxes are owed these messages';
+
+-- Execute: dispatcher, operator, reader, housekeeper
+CREATE OR REPLACE FUNCTION outbox_owed(ids bigint[]) RETURNS TABLE (message_id bigint, inbox text)
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN QUERY
+    SELECT m.id, c.inbox COLLATE "default"
+    FROM outbox_direct_consumer AS c
+    CROSS JOIN unnest(ids) AS wanted (id)
+    CROSS JOIN LATERAL (SELECT o.id, o.aggregate_id, o.aggregate_type, o.done_at, o.skip_reason
+                        FROM outbox AS o WHERE o.id = wanted.id LIMIT 1) AS m
+    WHERE c.behind_since IS NOT NULL AND m.done_at IS NOT NULL AND m.skip_reason IS NULL
+      AND EXISTS (
+          SELECT FROM outbox_debt AS d
+          WHERE (d.consumer_id, d.aggregate_id, d.message_id) = (c.id, m.aggregate_id, m.id)
+          UNION ALL
+          SELECT FROM outbox_direct_route AS r
+          WHERE r.consumer_id = c.id AND r.aggregate_type IN ('', m.aggregate_type)
+            AND (m.done_at, m.id) > (r.unlisted_since, r.unlisted_after));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_owed IS 'Those of these done messages that an inbox is still owed, with its name';
+
+-- It runs with every route lease, before its dispatcher claims, and also for older dispatchers. Every
+-- change of the record takes the same table lock, which readers do not wait for.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_record_routes() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    inboxes CONSTANT text[] := ARRAY(SELECT r.inbox FROM outbox_route_inboxes(NEW.routes) AS r);
+    route record;
+    behind text;
+BEGIN
+    IF inboxes = '{}' AND NOT EXISTS (SELECT FROM outbox_direct_consumer) THEN
+        RETURN NULL;
+    END IF;
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+
+    PERFORM outbox_complete_rename(c.id)
+    FROM outbox_direct_consumer AS c
+    WHERE c.next_name = ANY (inboxes) AND c.inbox <> ALL (inboxes);
+
+    FOR route IN
+        SELECT r.consumer_id, r.aggregate_type, r.is_routed
+        FROM outbox_direct_route AS r
+        JOIN outbox_direct_consumer AS c ON c.id = r.consumer_id
+        WHERE r.is_routed <> outbox_route_reaches(NEW.routes, r.aggregate_type, c.inbox)
+        ORDER BY c.inbox
+    LOOP
+        IF route.is_routed THEN
+            PERFORM outbox_leave_route(route.consumer_id, route.aggregate_type, NEW.reported_by);
+        ELSE
+            UPDATE outbox_direct_route AS r SET is_routed = true
+            WHERE (r.consumer_id, r.aggregate_type) = (route.consumer_id, route.aggregate_type);
+        END IF;
+    END LOOP;
+
+    INSERT INTO outbox_direct_consumer (inbox)
+    SELECT unnest(inboxes) COLLATE "C" EXCEPT SELECT c.inbox FROM outbox_direct_consumer AS c;
+    INSERT INTO outbox_direct_route (consumer_id, aggregate_type, since, is_routed)
+    SELECT c.id, leased.aggregate_type, now(), true
+    FROM outbox_route_inboxes(NEW.routes) AS leased
+    JOIN outbox_direct_consumer AS c ON c.inbox = leased.inbox
+    WHERE NOT EXISTS (SELECT FROM outbox_direct_route AS r
+                      WHERE r.consumer_id = c.id AND r.aggregate_type = '' AND r.is_routed)
+    ON CONFLICT DO NOTHING;
+
+    IF NOT NEW.knows_debts THEN
+        -- The lock waits for an inbox that is falling behind, and lets one that does so later see this lease.
+        PERFORM FROM outbox_direct_consumer AS c WHERE c.inbox = ANY (inboxes) ORDER BY c.inbox FOR SHARE;
+        SELECT min(c.inbox) INTO behind FROM outbox_direct_consumer AS c
+        WHERE c.inbox = ANY (inboxes) AND c.behind_since IS NOT NULL;
+    END IF;
+    IF behind IS NOT NULL THEN
+        RAISE EXCEPTION '% is owed messages, which this version would overtake: run 0.6.0 or later until '
+            '`outbox consumer list` shows that it has caught up', behind
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_record_routes IS
+    'Internal: keeps the record of consumers in step with the routes that dispatchers lease';
+
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_remove_consumer(
+    inbox_name text, type_names text[], operator_name text, why text)
+RETURNS text[] LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    consumer outbox_direct_consumer;
+    removed text[];
+    dispatcher text;
+BEGIN
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+    SELECT * INTO consumer FROM outbox_direct_consumer AS c
+    WHERE inbox_name IN (c.inbox, c.next_name)
+    ORDER BY c.inbox = inbox_name DESC
+    LIMIT 1
+    FOR UPDATE;
+    removed := ARRAY(
+        SELECT r.aggregate_type FROM outbox_direct_route AS r
+        WHERE r.consumer_id = consumer.id AND r.aggregate_type = ANY (type_names)
+        ORDER BY r.aggregate_type);
+    -- Its next lease would record the inbox again, without what it was owed.
+    SELECT min(d.reported_by) INTO dispatcher
+    FROM outbox_destination AS d
+    CROSS JOIN unnest(removed) AS t (name)
+    WHERE d.kind = 'dispatcher' AND d.routes_until > now()
+      AND outbox_route_reaches(d.routes, t.name, consumer.inbox);
+    IF dispatcher IS NOT NULL THEN
+        RAISE EXCEPTION 'dispatcher % still sends to %: take the inbox off the route, and replace the '
+            'dispatchers first', dispatcher, consumer.inbox USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF removed <> '{}' THEN
+        PERFORM outbox_forget_routes(consumer.id, removed, operator_name, why);
+    END IF;
+    RETURN removed;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_remove_consumer IS
+    'For `outbox consumer remove`: an inbox no longer takes these aggregate types';
+
+-- Dispatchers know a consumer by the name on their route. So the record keeps its name until a route
+-- with the new one is leased.
+--
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_rename_consumer(old_name text, new_name text, operator_name text, why text)
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    former outbox_direct_consumer;
+    is_recorded_anew boolean;
+BEGIN
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+    SELECT * INTO former FROM outbox_direct_consumer AS c WHERE c.inbox = old_name;
+    is_recorded_anew := EXISTS (SELECT FROM outbox_direct_consumer AS c WHERE c.inbox = new_name);
+    IF former.id IS NULL AND NOT is_recorded_anew THEN
+        RAISE EXCEPTION '% is not a recorded consumer: see `outbox consumer list`', old_name
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF is_recorded_anew
+        AND EXISTS (SELECT FROM outbox_direct_route AS r WHERE r.consumer_id = former.id AND r.is_routed)
+    THEN
+        RAISE EXCEPTION '% and % are two consumers: choose another name, or remove one', old_name, new_name
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    UPDATE outbox_direct_consumer AS c SET next_name = new_name WHERE c.id = former.id;
+    IF FOUND AND is_recorded_anew THEN
+        PERFORM outbox_fall_behind(new_name);
+        PERFORM outbox_complete_rename(former.id);
+    END IF;
+    INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+    VALUES (operator_name, 'rename', 'queue', new_name, why,
+            jsonb_build_object('name', old_name), jsonb_build_object('name', new_name));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_rename_consumer IS
+    'For `outbox consumer rename`: the record of an inbox, and what it is owed, follow it to a new name';
+
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_route_inboxes(routes jsonb)
+RETURNS TABLE (aggregate_type text, destination text, inbox text) LANGUAGE plpgsql IMMUTABLE ROWS 3 AS $$
+BEGIN
+    RETURN QUERY
+    SELECT r.key, r.value, unnest(string_to_array(r.value, '+'))
+    FROM jsonb_each_text(routes) AS r
+    WHERE starts_with(r.value, 'inbox:');
+END
+$$;
+
+COMMENT ON FUNCTION outbox_route_inboxes IS
+    'Internal: each inbox of the direct routes in a map from aggregate types to destinations';
+
+-- The aggregate type '' stands for all. As a key, it stands for those without a key of their own.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_route_reaches(routes jsonb, aggregate_type text, inbox text)
+RETURNS boolean LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+    RETURN (SELECT bool_and(inbox = ANY (string_to_array(r.value, '+')))
+            FROM jsonb_each_text(routes) AS r
+            WHERE aggregate_type IN (r.key, '') OR r.key = '' AND NOT routes ? aggregate_type);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_route_reaches IS
+    'Internal: whether these routes send an aggregate type to an inbox; NULL if they send it nowhere';
 
 -- Execute: producer
 CREATE OR REPLACE FUNCTION outbox_enqueue_or_gate(
@@ -209,6 +823,26 @@ $$;
 COMMENT ON FUNCTION outbox_repair IS
     'For `outbox replace`: changes a dead message, if the result can be sent and keeps the order';
 
+-- Purging needs a further privilege only in an inbox, or while a consumer is behind.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_unpurgeable(ids bigint[]) RETURNS bigint[] LANGUAGE plpgsql AS $$
+DECLARE
+    kept bigint[];
+BEGIN
+    IF pg_relation_size('outbox_received') > 0 THEN
+        kept := outbox_unapplied(ids);
+    END IF;
+    IF EXISTS (SELECT FROM outbox_direct_consumer AS c WHERE c.behind_since IS NOT NULL) THEN
+        kept := kept || ARRAY(SELECT DISTINCT o.message_id FROM outbox_owed(ids) AS o);
+    END IF;
+    RETURN kept;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_unpurgeable IS
+    'Those of these done messages that a handler has not applied (P10), or that an inbox is owed (P12)';
+
 -- A message is a gate because of its verdict, or because its contents cannot be stored as they came. In
 -- the second case, outbox_replaced keeps the original. A large message that fits is returned unchanged.
 --
@@ -279,9 +913,15 @@ DO $$
 DECLARE
     schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
-    created CONSTANT name[] := '{}';
+    created CONSTANT name[] := '{
+        outbox_add_consumer, outbox_aggregate_is_owed, outbox_complete_rename,
+        outbox_dispatcher_without_debts, outbox_end_catch_up, outbox_fall_behind,
+        outbox_forget_routes, outbox_held_routes, outbox_inbox_is_held, outbox_leave_route,
+        outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer,
+        outbox_route_inboxes, outbox_route_reaches}';
     replaced CONSTANT name[] := '{
-        outbox_enqueue_or_gate, outbox_repair, outbox_store_gate, outbox_store_insert}';
+        outbox_enqueue_or_gate, outbox_record_routes, outbox_repair, outbox_store_gate,
+        outbox_store_insert, outbox_unpurgeable}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP
@@ -293,6 +933,70 @@ BEGIN
           AND (p.prosecdef OR p.proconfig::text LIKE '%search_path=%')
     LOOP
         EXECUTE format('ALTER FUNCTION %I SET search_path = %s, pg_temp', name, schema);
+    END LOOP;
+END
+$$;
+
+REVOKE ALL ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_complete_rename,
+    outbox_end_catch_up, outbox_fall_behind, outbox_forget_routes, outbox_leave_route,
+    outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer,
+    outbox_route_reaches FROM PUBLIC;
+
+GRANT EXECUTE ON FUNCTION outbox_dispatcher_without_debts, outbox_held_routes, outbox_inbox_is_held,
+    outbox_route_inboxes TO PUBLIC;
+
+-- The role dispatcher can have any prefix, so its privilege on outbox_raise_horizon identifies it.
+DO $$
+DECLARE
+    grantee regrole;
+BEGIN
+    FOR grantee IN
+        SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
+        WHERE p.oid = 'outbox_raise_horizon'::regproc AND g.grantee NOT IN (0, p.proowner)
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_owed TO %s', grantee);
+    END LOOP;
+END
+$$;
+
+-- The role operator can have any prefix, so its privilege on outbox_erase identifies it.
+DO $$
+DECLARE
+    grantee regrole;
+BEGIN
+    FOR grantee IN
+        SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
+        WHERE p.oid = 'outbox_erase'::regproc AND g.grantee NOT IN (0, p.proowner)
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer TO %s', grantee);
+    END LOOP;
+END
+$$;
+
+-- The role reader can have any prefix, so its privilege on outbox_effects identifies it.
+DO $$
+DECLARE
+    grantee regrole;
+BEGIN
+    FOR grantee IN
+        SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
+        WHERE p.oid = 'outbox_effects'::regproc AND g.grantee NOT IN (0, p.proowner)
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_owed TO %s', grantee);
+    END LOOP;
+END
+$$;
+
+-- The role housekeeper can have any prefix, so its privilege on outbox_purge_records identifies it.
+DO $$
+DECLARE
+    grantee regrole;
+BEGIN
+    FOR grantee IN
+        SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
+        WHERE p.oid = 'outbox_purge_records'::regproc AND g.grantee NOT IN (0, p.proowner)
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_owed TO %s', grantee);
     END LOOP;
 END
 $$;

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use futures::future::join_all;
 use serde::Serialize;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinError;
@@ -24,9 +25,12 @@ use self::claim::Claimer;
 use self::claim::request::QueueOf;
 use self::destination::Destinations;
 use self::destination::policy::Expiry;
+use self::fan_out::FanOut;
 use self::finalizer::Finalizer;
 use self::finalizer::gathering::Gathering;
+use self::lag::Lag;
 use self::publish::{Observer, PublishStage};
+use self::tasks::catch_up::CatchingUp;
 use self::tasks::inversions::InversionCheck;
 use self::tasks::listener::Notifications;
 use self::tasks::parking::{Parker, Sweeper};
@@ -41,11 +45,14 @@ use crate::publisher::{Destination, Publisher};
 use crate::store::Store;
 use crate::telemetry::health::Health;
 use crate::telemetry::metrics;
+use crate::transport::inbox::InboxPublisher;
 
 mod capacity;
 pub(crate) mod claim;
 pub(crate) mod destination;
+mod fan_out;
 pub(crate) mod finalizer;
+mod lag;
 mod lane;
 mod publish;
 mod records;
@@ -65,6 +72,7 @@ pub struct Dispatcher<P> {
     health: Health,
     source_queue: Option<Destination>,
     observer: Option<Observer>,
+    inboxes: Option<InboxPublisher>,
 }
 
 /// Why a dispatcher stopped abnormally. Its messages are recovered when their leases expire.
@@ -118,6 +126,7 @@ impl<P: Publisher> Dispatcher<P> {
             health: Health::default(),
             source_queue: None,
             observer: None,
+            inboxes: None,
         })
     }
 
@@ -127,6 +136,11 @@ impl<P: Publisher> Dispatcher<P> {
     #[must_use]
     pub fn source_queue(self, queue_url: &str) -> Self {
         Self { source_queue: Some(Destination::new(queue_url)), ..self }
+    }
+
+    /// Names the inboxes of the publisher's direct routes, so that each is independent of the others (P12).
+    pub(crate) fn with_inboxes(self, inboxes: Option<InboxPublisher>) -> Self {
+        Self { inboxes, ..self }
     }
 
     /// Calls `observe` with the verdict on each message that was tried. Publishing waits for it.
@@ -167,7 +181,7 @@ impl<P: Publisher> Dispatcher<P> {
     }
 
     async fn dispatch(self, stop: CancellationToken, drain: bool) -> Result<Summary, DispatcherError> {
-        let Self { store, publisher, config, health, source_queue, observer } = self;
+        let Self { store, publisher, config, health, source_queue, observer, inboxes } = self;
         metrics::start(config.patience.max_attempts, config.sample_interval);
         let destinations = Arc::new(Destinations::new(&config, &publisher));
         let wakeup = Arc::new(Wakeup::new(config.poll_interval));
@@ -180,7 +194,13 @@ impl<P: Publisher> Dispatcher<P> {
             .collect();
         let routes =
             RouteKeeper::new(store.clone(), &config, routes, source, source_queue.as_ref(), Arc::clone(&wakeup));
-        let routes = Arc::new(routes);
+        let routes = Arc::new(routes.knowing_debts(inboxes.is_some()));
+        let lag = Lag::default();
+        let fan_out = inboxes.map(|it| Arc::new(FanOut::new(store.clone(), it, lag.clone(), config.publish_timeout)));
+        let catching_up = || {
+            let payers = fan_out.iter().flat_map(|fan_out| fan_out.payers());
+            payers.map(|(payer, types)| CatchingUp::new(payer, types, Arc::clone(&routes), lag.clone(), &config))
+        };
         let reporter = Reporter::new(store.clone(), &config, Arc::clone(&destinations.outages), &queues);
         let lost = LostClaims::new(store.clone(), config.lease);
         let (inversion_check, tried) = InversionCheck::new(store.clone());
@@ -207,6 +227,7 @@ impl<P: Publisher> Dispatcher<P> {
         if let Some(retention) = config.retention {
             tasks.repeat(Purger::new(store.clone(), retention), &stop);
         }
+        catching_up().for_each(|task| tasks.repeat(task, &stop));
         // Requests in flight need these two during the shutdown as well.
         tasks.repeat(Renewer::new(Arc::clone(&routes), Arc::clone(&destinations)), &CancellationToken::new());
         tasks.start("record reader", |pulse| reader.run(store.clone(), pulse));
@@ -218,7 +239,8 @@ impl<P: Publisher> Dispatcher<P> {
         let ((to_publish, lanes), (to_finalizer, settlements)) = (mpsc::channel(room), mpsc::channel(room));
         let (shared, waking) = (Arc::clone(&destinations), Arc::clone(&wakeup));
         let publish =
-            PublishStage::new(publisher, config.clone(), to_finalizer, shared, waking, records.clone(), observer);
+            PublishStage::new(publisher, config.clone(), to_finalizer, shared, waking, records.clone(), observer)
+                .with_fan_out(fan_out.clone());
         let (may_delay_results, gathering) = Gathering::new(&config);
         let claimer = |pulse| Claimer {
             session: store.session(),
@@ -236,6 +258,7 @@ impl<P: Publisher> Dispatcher<P> {
             tried,
             queues,
             routes: Arc::clone(&routes),
+            lag: lag.clone(),
             drain,
         };
         health.begins();
@@ -251,6 +274,9 @@ impl<P: Publisher> Dispatcher<P> {
                 return Err(DispatcherError::GraceExceeded { grace: config.shutdown_grace, held: held.count() });
             }
         };
+        if drain {
+            stop.run_until_cancelled(join_all(catching_up().map(CatchingUp::finish))).await;
+        }
         tokio::join!(reporter.flush(), routes.release());
         // The caller may close the pool next.
         tasks.shutdown().await;

@@ -1,5 +1,6 @@
 //! How the commands and the console word their results.
 
+pub(crate) mod consumers;
 pub(crate) mod contradictions;
 pub(crate) mod gaps;
 pub(crate) mod gates;

@@ -124,6 +124,9 @@
 //! * **P11 Once along a chain.** If a service loses commits and handles a message again, an inbox
 //!   downstream drops the messages that it already has from the first time. One whose contents differ
 //!   is a gate. Each needs room for the header `outbox-cause`, which takes one of its seven.
+//! * **P12 Independent consumers.** If an inbox of a direct route is down, slow or held, the others go
+//!   on. It is owed what it misses, and gets that in order when it is back. Nothing that it is owed is
+//!   purged. While a dispatcher older than 0.6.0 has that route, the whole route waits instead.
 //!
 //! # What is not promised
 //!
@@ -175,6 +178,8 @@ mod cli;
 mod compat;
 #[cfg(feature = "console")]
 mod console;
+#[cfg(feature = "dispatcher")]
+mod consumers;
 #[cfg(feature = "dispatcher")]
 pub mod dispatcher;
 #[cfg(feature = "cli")]

@@ -158,7 +158,7 @@ pub(crate) enum Command {
     Recover(recover::RecoverArgs),
     /// Show or change the source: this outbox's name, which prefixes its deduplication ids
     Source(source::SourceArgs),
-    /// Manage late messages and deduplication state in a consumer's database
+    /// List, add, remove or rename consumers; manage late messages of one without an inbox
     #[command(arg_required_else_help = false)]
     Consumer(consumer::ConsumerArgs),
 }

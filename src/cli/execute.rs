@@ -30,6 +30,7 @@ pub(super) async fn execute(command: Command, system: &System, output: Output) -
         Command::Reconcile(args) => Box::pin(reconcile::execute(args, system, output)).await,
         Command::Resend(args) => Box::pin(resend::execute(args, system, output)).await,
         Command::Restore(args) => Box::pin(restore::execute(args, system, output)).await,
+        Command::Consumer(args) => Box::pin(consumer::execute(args, system, output)).await,
 
         // These only read, so they cover every selected part.
         Command::Status => system.each(on.all(&()), output, async |(), it, out| status::execute(it, out).await).await,
@@ -52,7 +53,6 @@ pub(super) async fn execute(command: Command, system: &System, output: Output) -
         Command::Erase(args) => on.one(args, erase::execute).await,
         Command::Source(args) => on.one(args, source::execute).await,
         Command::Recover(args) => on.one(args, recover::execute).await,
-        Command::Consumer(args) => on.one(args, consumer::execute).await,
     }
 }
 

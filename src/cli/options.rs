@@ -3,6 +3,7 @@
 pub(super) mod aggregates;
 pub(super) mod by;
 pub(super) mod connect;
+pub(super) mod consumer;
 pub(super) mod database;
 pub(super) mod dispatch;
 pub(super) mod filter;

@@ -18,6 +18,7 @@ use self::statements::{ClaimOptions, Successors};
 use super::capacity::{Capacity, Load, Room, Urgency};
 use super::destination::policy::{Expiry, Identity, TypeSet};
 use super::destination::{Admission, Destinations, PROBE_ROWS};
+use super::lag::Lag;
 use super::lane::Lane;
 use super::tasks::recovery::LostClaims;
 use super::tasks::route_lease::{Permit, RouteKeeper};
@@ -64,6 +65,7 @@ pub(super) struct Claimer {
     pub(super) tried: mpsc::Sender<Vec<MessageId>>,
     pub(super) queues: Vec<QueueOf>,
     pub(super) routes: Arc<RouteKeeper>,
+    pub(super) lag: Lag,
     pub(super) drain: bool,
 }
 
@@ -129,6 +131,7 @@ impl Claimer {
             options: ClaimOptions {
                 refunded: self.destinations.types_where(|policy| policy.expiry == Expiry::Refunds),
                 recorded: self.destinations.types_where(|policy| policy.identity == Identity::Recorded),
+                lag: self.lag.clone(),
                 ..ClaimOptions::default()
             },
             sent_in_runs: self.destinations.types_where(|policy| policy.packing.has_runs()),

@@ -22,6 +22,7 @@ use super::destination::breaker::Transition;
 use super::destination::outages::Outage;
 use super::destination::policy::{Identity, Policy, Prefetch};
 use super::destination::{Destinations, PROBE_ROWS, Target};
+use super::fan_out::FanOut;
 use super::finalizer::statements::Settlement;
 use super::lane::Lane;
 use super::records::Records;
@@ -46,6 +47,8 @@ pub(super) use verdicts::Observer;
 /// Owns every lane between claim and finalize.
 pub(super) struct PublishStage<P> {
     publisher: Arc<P>,
+    /// Sends in the publisher's place, where that has a direct route.
+    fan_out: Option<Arc<FanOut>>,
     config: DispatcherConfig,
     verdicts: Verdicts,
     ready: Ready,
@@ -71,6 +74,7 @@ impl<P: Publisher> PublishStage<P> {
     ) -> Self {
         Self {
             publisher: Arc::new(publisher),
+            fan_out: None,
             verdicts: Verdicts::new(config.patience, finalizer, observer),
             config,
             ready: Ready::default(),
@@ -82,6 +86,10 @@ impl<P: Publisher> PublishStage<P> {
             load: watch::Sender::default(),
             too_late: Repeated::default(),
         }
+    }
+
+    pub(super) fn with_fan_out(self, fan_out: Option<Arc<FanOut>>) -> Self {
+        Self { fan_out, ..self }
     }
 
     pub(super) fn load(&self) -> watch::Receiver<Load> {
@@ -220,9 +228,13 @@ impl<P: Publisher> PublishStage<P> {
         let spans = sent.iter().map(|message| Span::start(message, label, system)).collect();
         let start = target.request_starts(Instant::now());
         let publisher = Arc::clone(&self.publisher);
+        let fan_out = self.fan_out.clone().filter(|fan_out| fan_out.has_route(&target.destination));
         let timeout = self.config.publish_timeout;
         self.requests.spawn(async move {
-            let results = request::send(publisher.as_ref(), &target.destination, &sent, timeout).await;
+            let results = match fan_out {
+                Some(fan_out) => request::send(fan_out.as_ref(), &target.destination, &sent, timeout).await,
+                None => request::send(publisher.as_ref(), &target.destination, &sent, timeout).await,
+            };
             let (outcomes, replies) = results.into_iter().unzip();
             EndedRequest {
                 target,

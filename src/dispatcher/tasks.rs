@@ -13,6 +13,7 @@ use crate::telemetry::health::{Health, Obstacle, Pulse};
 use crate::telemetry::repeated::Repeated;
 
 pub(crate) mod bounds;
+pub(super) mod catch_up;
 pub(crate) mod inversions;
 pub(crate) mod listener;
 pub(crate) mod parking;

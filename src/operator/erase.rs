@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use super::error::OperatorError;
 use super::resolution::AnswerError;
+use crate::consumers::{self, Owed};
 use crate::message::{MessageId, Status, UnknownStatus};
 use crate::store::{Store, StoreError, failed};
 
@@ -40,8 +41,8 @@ impl Erasure {
     /// Selects the messages that still have data. Read-only.
     ///
     /// # Errors
-    /// The target is unknown; a message is in flight, or is unsent without `skip_unsent`; or the
-    /// database failed.
+    /// The target is unknown; a message is in flight, or is unsent or owed to an inbox without
+    /// `skip_unsent`; or the database failed.
     pub async fn new(store: &Store, target: EraseTarget<'_>, skip_unsent: bool) -> Result<Self, OperatorError> {
         let mut ids = match target {
             EraseTarget::Aggregate(aggregate_id) => match ids_of_aggregate(store, aggregate_id).await? {
@@ -59,6 +60,9 @@ impl Erasure {
                 && let Some(id) = batch.iter().find(|id| found.iter().all(|message| message.id != **id))
             {
                 return Err(AnswerError::Unknown(*id).into());
+            }
+            if !skip_unsent && let Some(Owed { id, inbox }) = consumers::owed(store, batch).await?.into_iter().next() {
+                return Err(OperatorError::Owed { id, inbox });
             }
             for Erasable { id, status, .. } in found.into_iter().filter(|message| message.has_data) {
                 check(id, status, skip_unsent)?;

@@ -63,6 +63,15 @@ pub enum OperatorError {
         /// Pending or dead.
         status: Status,
     },
+    /// Erasing this message would keep it from an inbox that is behind.
+    #[error("{inbox} is still owed message {id}: erase it once that has caught up, or discard it with --skip-unsent")]
+    #[non_exhaustive]
+    Owed {
+        /// The message.
+        id: MessageId,
+        /// The inbox, as its route names it.
+        inbox: String,
+    },
     /// A message to erase or resolve is leased to a dispatcher.
     #[error("message {0} is leased and may be in flight: repeat this once a dispatcher has finished it")]
     InFlight(MessageId),

@@ -31,6 +31,8 @@ pub(crate) struct RouteLease {
     pub(crate) consumer: Option<Consumer>,
     /// Only for operators. Dispatchers before 0.6.0 report none.
     pub(crate) handlers: Vec<HandlerLoad>,
+    /// It sends an inbox nothing ahead of what that is owed. Dispatchers before 0.6.0 would.
+    pub(crate) knows_debts: bool,
 }
 
 /// Where a process takes an inbox's messages from, and where it sends them.
@@ -79,6 +81,7 @@ pub(crate) async fn route_leases(store: &Store) -> Result<Vec<RouteLease>, Store
             conflict: row.conflict,
             consumer: row.source_queue.zip(row.webhooks).map(|(queue, Json(webhooks))| Consumer { queue, webhooks }),
             handlers: row.handlers.unwrap_or_default().0,
+            knows_debts: row.knows_debts,
         })
         .fetch_all(store.executor())
         .await
@@ -103,7 +106,8 @@ pub(crate) async fn renew_route_lease(
         lease.consumer.as_ref().map(|consumer| consumer.queue.as_str()),
         lease.consumer.as_ref().map(|consumer| Json(&consumer.webhooks)) as _,
         Json(&lease.labels) as _,
-        Json(&lease.handlers) as _
+        Json(&lease.handlers) as _,
+        lease.knows_debts
     );
     query.execute(store.executor()).await.map(drop).map_err(failed("renew the route lease"))
 }

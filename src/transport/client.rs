@@ -1,5 +1,6 @@
 //! A transport's publisher as the program uses it, and several of them as one.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ pub(crate) trait Client: Publisher {
 }
 
 /// [`Client`] as a trait object, which its own futures rule out.
-pub(super) trait AnyClient: Send + Sync {
+pub(super) trait AnyClient: Any + Send + Sync {
     fn destination(&self, message: &Message) -> Option<Destination>;
     fn destinations(&self) -> Vec<Destination>;
     fn aggregate_types(&self, destination: &Destination) -> Option<Vec<String>>;
@@ -123,6 +124,11 @@ impl Clients {
         for (client, _) in self.0.iter() {
             client.disconnect().await;
         }
+    }
+
+    /// The client of this type, if a route needs it.
+    pub(crate) fn find<C: Client + Clone>(&self) -> Option<C> {
+        self.0.iter().find_map(|(client, _)| (&**client as &dyn Any).downcast_ref().cloned())
     }
 
     fn of(&self, destination: &Destination) -> &dyn AnyClient {

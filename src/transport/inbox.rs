@@ -20,6 +20,7 @@ use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::entry::{Entry, entry};
 use crate::publisher::routes::{Routes, Targets};
 use crate::publisher::{Destination, Limits, Publisher};
+use crate::schema;
 use crate::store::{Login, Store, StoreError, is_refused};
 use crate::telemetry::repeated::{Repeated, repeated};
 use crate::telemetry::scope;
@@ -104,27 +105,48 @@ struct Shared {
     routes: BTreeMap<Destination, Vec<Vec<Destination>>>,
 }
 
-impl Shared {
-    /// Stores messages in the inboxes of one database. Returns how many became gates.
-    async fn store(&self, names: &[Destination], messages: &[(&Message, Entry)]) -> Result<u64, (Trouble, String)> {
-        let inbox = |name: &Destination| {
-            self.inboxes.get(name).ok_or_else(|| (Trouble::Route, format!("{name} has no database: name it alone")))
-        };
-        if let [first, _, ..] = names {
-            let store = inbox(first)?.connect().await.map_err(|error| classify(first, &error))?;
-            store.count_messages(messages.len());
-            let schemas: Vec<_> = names.iter().map(schema_of).collect();
-            match storing::store_together(store, &schemas, &self.source, messages).await {
-                Ok(Some(gated)) => return Ok(gated),
-                Ok(None) => {}
-                Err((place, error)) => return Err(classify(&names[place], &error)),
+/// Why an inbox has not stored a request. It rejects no content, so this is never a message's fault (P7).
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    pub(crate) trouble: Trouble,
+    pub(crate) error: String,
+}
+
+impl Failure {
+    /// The outcomes of a request that has failed so, given those that it would have had.
+    pub(crate) fn applied_to(self, mut outcomes: Vec<Outcome>) -> Vec<Outcome> {
+        for outcome in outcomes.iter_mut().filter(|outcome| outcome.is_published()) {
+            *outcome = Outcome::Unavailable { trouble: self.trouble, error: self.error.clone() };
+        }
+        outcomes
+    }
+}
+
+/// The messages that an inbox can store, and the outcome of each message if it does.
+pub(crate) fn entries<'m>(source: &str, messages: &'m [Message]) -> (Vec<(&'m Message, Entry)>, Vec<Outcome>) {
+    let mut valid = Vec::new();
+    let mut outcomes = Vec::new();
+    let mut blocked = HashSet::new();
+    for (place, message) in messages.iter().enumerate() {
+        outcomes.push(match entry(source, place, message, MAX_BYTES, "inbox") {
+            // P2
+            _ if blocked.contains(&message.aggregate_id) => Outcome::Untried,
+            Ok(entry) => {
+                valid.push((message, entry));
+                Outcome::published()
             }
-        }
-        let mut gated = 0;
-        for name in names {
-            gated += inbox(name)?.store(&self.source, messages).await.map_err(|error| classify(name, &error))?;
-        }
-        Ok(gated)
+            Err(unsendable) => {
+                blocked.insert(&message.aggregate_id);
+                unsendable.outcome()
+            }
+        });
+    }
+    (valid, outcomes)
+}
+
+fn log_gates(queue: &str, gated: u64) {
+    if gated > 0 {
+        repeated!(target: LOG, GATED, error, queue = %queue, messages = gated, "messages were stored as gates");
     }
 }
 
@@ -164,7 +186,7 @@ impl Inbox {
 
     async fn check(&self, name: &Destination) -> Check {
         if let Err(error) = self.store("", &[]).await {
-            return Check::problem("inbox", &classify(name, &error).1);
+            return Check::problem("inbox", &classify(name, &error).error);
         }
         let warning = match async { has_dispatcher(self.connect().await?).await }.await {
             Ok(true) => return Check::ok("inbox", format!("{name} accepts messages, and has a dispatcher")),
@@ -191,6 +213,63 @@ impl InboxPublisher {
         let routes = routes.places().into_iter().map(|name| (Destination::new(name), by_database(name))).collect();
         Self(Arc::new(Shared { source: source.to_owned(), targets, inboxes, routes }))
     }
+
+    /// The source of the outbox.
+    pub(crate) fn source(&self) -> &str {
+        &self.0.source
+    }
+
+    /// The inboxes of a route, by database. Empty for any other destination.
+    pub(crate) fn databases(&self, route: &Destination) -> &[Vec<Destination>] {
+        self.0.routes.get(route).map_or(&[], Vec::as_slice)
+    }
+
+    /// The inbox's own source.
+    pub(crate) async fn source_of(&self, name: &Destination) -> Result<String, Failure> {
+        let inbox = self.inbox(name)?;
+        async { schema::source(inbox.connect().await?).await }.await.map_err(|error| classify(name, &error))
+    }
+
+    /// Stores messages of this source in one inbox. They are committed when this returns.
+    pub(crate) async fn store(
+        &self,
+        name: &Destination,
+        source: &str,
+        messages: &[(&Message, Entry)],
+    ) -> Result<(), Failure> {
+        let gated = self.inbox(name)?.store(source, messages).await.map_err(|error| classify(name, &error))?;
+        log_gates(name.as_str(), gated);
+        Ok(())
+    }
+
+    /// Stores messages in several inboxes of one database, in one transaction. If it returns false,
+    /// nothing was stored, and each inbox must be tried alone.
+    pub(crate) async fn store_together(
+        &self,
+        names: &[Destination],
+        messages: &[(&Message, Entry)],
+    ) -> Result<bool, Failure> {
+        let [first, _, ..] = names else { return Ok(false) };
+        let inbox = self.inbox(first)?;
+        let schemas: Vec<_> = names.iter().map(schema_of).collect();
+        let stored = match inbox.connect().await {
+            Ok(store) => {
+                store.count_messages(messages.len());
+                storing::store_together(store, &schemas, self.source(), messages).await
+            }
+            Err(error) => Err(error),
+        };
+        let gated = stored.map_err(|error| classify(first, &error))?;
+        if let Some(gated @ 1..) = gated {
+            log_gates(&joined(names.iter().map(Destination::as_str)), gated);
+        }
+        Ok(gated.is_some())
+    }
+
+    fn inbox(&self, name: &Destination) -> Result<&Inbox, Failure> {
+        let missing = || Failure { trouble: Trouble::Route, error: format!("{name} has no database: name it alone") };
+        self.0.inboxes.get(name).ok_or_else(missing)
+    }
 }
 
 /// Checks that each inbox accepts messages, and that something dispatches it.
@@ -207,7 +286,7 @@ pub(super) async fn checks(routes: &Routes, logins: Logins) -> Vec<Check> {
 impl Client for InboxPublisher {
     async fn connect(&self) -> Result<(), String> {
         for (name, inbox) in &self.0.inboxes {
-            inbox.store("", &[]).await.map_err(|error| classify(name, &error).1)?;
+            inbox.store("", &[]).await.map_err(|error| classify(name, &error).error)?;
         }
         Ok(())
     }
@@ -256,41 +335,23 @@ impl Publisher for InboxPublisher {
         Kind::Inbox.traits().deduplication_window.is_some()
     }
 
+    /// For a resend, which needs every inbox. A dispatcher lets each go on alone.
     async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
-        let Some(databases) = self.0.routes.get(destination) else {
+        let inboxes: Vec<_> = self.databases(destination).iter().flatten().collect();
+        if inboxes.is_empty() {
             let error = format!("{destination} is not among the routes");
             return vec![Outcome::Unclassified { error }; messages.len()];
-        };
-        let (mut valid, mut outcomes, mut blocked) = (Vec::new(), Vec::new(), HashSet::new());
-        for (place, message) in messages.iter().enumerate() {
-            outcomes.push(match entry(&self.0.source, place, message, MAX_BYTES, "inbox") {
-                // P2
-                _ if blocked.contains(&message.aggregate_id) => Outcome::Untried,
-                Ok(entry) => {
-                    valid.push((message, entry));
-                    Outcome::published()
-                }
-                Err(unsendable) => {
-                    blocked.insert(&message.aggregate_id);
-                    unsendable.outcome()
-                }
-            });
         }
+        let (valid, outcomes) = entries(self.source(), messages);
         if valid.is_empty() {
             return outcomes;
         }
         // P1: a message is published only once every inbox has it. The others drop its retry.
-        let stored = join_all(databases.iter().map(|inboxes| self.0.store(inboxes, &valid))).await;
-        let gated: u64 = stored.iter().flatten().sum();
-        if gated > 0 {
-            repeated!(target: LOG, GATED, error, queue = %destination, messages = gated, "messages were stored as gates");
+        let stored = join_all(inboxes.into_iter().map(|inbox| self.store(inbox, self.source(), &valid))).await;
+        match stored.into_iter().find_map(Result::err) {
+            Some(failure) => failure.applied_to(outcomes),
+            None => outcomes,
         }
-        if let Some((trouble, error)) = stored.into_iter().find_map(Result::err) {
-            for outcome in outcomes.iter_mut().filter(|outcome| outcome.is_published()) {
-                *outcome = Outcome::Unavailable { trouble, error: error.clone() };
-            }
-        }
-        outcomes
     }
 }
 
@@ -308,14 +369,13 @@ fn command(inbox: &Destination, subcommand: &str, options: &str) -> String {
     format!("`outbox {subcommand} --service={}`", service.unwrap_or("NAME"))
 }
 
-/// An inbox rejects no content, so every failure is the destination's (P7).
-fn classify(inbox: &Destination, error: &StoreError) -> (Trouble, String) {
+fn classify(inbox: &Destination, error: &StoreError) -> Failure {
     const GRANT: &str = "grant the inbox's role PREFIX_receiver to this login";
     let text = format!("{inbox}: {}", error.to_string().replace("DATABASE_URL", "its database URL"));
     let (StoreError::Connect { source, .. } | StoreError::Query { source, .. }) = error else {
-        return (Trouble::Credentials, text);
+        return Failure { trouble: Trouble::Credentials, error: text };
     };
-    match source.as_database_error().and_then(DatabaseError::code).as_deref() {
+    let (trouble, error) = match source.as_database_error().and_then(DatabaseError::code).as_deref() {
         _ if is_refused(source) => (Trouble::Credentials, text),
         // PostgreSQL also hides a schema that the role may not use.
         Some(UNDEFINED_FUNCTION) => (
@@ -329,5 +389,6 @@ fn classify(inbox: &Destination, error: &StoreError) -> (Trouble, String) {
         Some(NOT_IN_PREREQUISITE_STATE) => (Trouble::Queue, text),
         Some(_) => (Trouble::Internal, text),
         None => (Trouble::Network, text),
-    }
+    };
+    Failure { trouble, error }
 }

@@ -1,44 +1,10 @@
 //! A route to several inboxes, and an inbox that takes only some event types.
 
-use ordered_outbox::Store;
-use test_support::{eventually, execute, rows, seed};
+use test_support::{execute, seed};
 
+use crate::fixture::shop::{BOTH, Shop};
 use crate::fixture::{Inbox, assert_has, foreign, ours, with};
-use crate::outbox::{Outbox, Ran};
-
-const BOTH: &str = "run --drain --route=order=inbox:ledger+inbox:ledger@bank";
-
-/// An outbox with an inbox beside it, and another in the database `bank`.
-struct Shop {
-    outbox: Store,
-    near: Inbox,
-    far: Inbox,
-}
-
-impl Shop {
-    async fn new() -> Self {
-        let (near, far) = tokio::join!(Inbox::new(), Inbox::new());
-        let outbox = near.database.store().await;
-        seed(&outbox, &[("a", "Placed"), ("a", "Paid")]).await;
-        Self { outbox, near, far }
-    }
-
-    fn run(&self, command: &str) -> Ran {
-        let url = self.far.database.url();
-        let outbox = Outbox::on(&self.near.database).env("BANK_DATABASE_URL", url).env("CONSUMER_DATABASE_URL", url);
-        outbox.run(&command.split(' ').collect::<Vec<_>>())
-    }
-
-    #[track_caller]
-    fn ok(&self, command: &str) {
-        assert_has(&self.run(command), "exit 0");
-    }
-
-    async fn stored(&self) -> [String; 2] {
-        let each = "event_type, last_error";
-        [self.near.each(each).await.join(" "), self.far.each(each).await.join(" ")]
-    }
-}
+use crate::outbox::Outbox;
 
 #[tokio::test]
 async fn inboxes_of_one_database_share_a_transaction() {
@@ -51,28 +17,7 @@ async fn inboxes_of_one_database_share_a_transaction() {
     assert_eq!(execute(&shop.outbox, together).await, 2);
 }
 
-// P1, P7
-#[tokio::test]
-async fn a_message_is_sent_once_all_have_it() {
-    let shop = Shop::new().await;
-    shop.far.sql("ALTER TABLE outbox ADD CONSTRAINT broken CHECK (false)").await;
-    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_outbox"));
-    command.args(BOTH.split(' ').filter(|word| *word != "--drain")).args([
-        "--listen=off",
-        "--log=off",
-        "--breaker-cap=1s",
-    ]);
-    command.env("DATABASE_URL", shop.near.database.url()).env("BANK_DATABASE_URL", shop.far.database.url());
-    let _running = command.kill_on_drop(true).spawn().unwrap();
-    let is_retried = "SELECT FROM outbox WHERE lease_version > 1 AND last_error LIKE '%inbox:ledger@bank: %broken%'";
-    eventually("it is retried", || async { execute(&shop.outbox, is_retried).await == 1 }).await;
-    shop.far.sql("ALTER TABLE outbox DROP CONSTRAINT broken").await;
-    eventually("both are sent", || async { rows(&shop.outbox).await == [1, 2].map(|id| (id, "done".to_owned(), 1)) })
-        .await;
-    assert_eq!(shop.stored().await, ["Placed Paid"; 2]);
-}
-
-/// The manual's steps.
+/// The steps of 0.5.0's manual.
 #[tokio::test]
 async fn a_later_consumer_is_backfilled_in_order() {
     let shop = Shop::new().await;
@@ -84,7 +29,7 @@ async fn a_later_consumer_is_backfilled_in_order() {
     shop.ok("run --drain --route=order=inbox:ledger");
     seed(&shop.outbox, &[("a", "Sent")]).await;
     shop.ok(BOTH);
-    assert_eq!(shop.stored().await, ["Placed Paid Packed", "Placed Paid"]);
+    assert_eq!(shop.stored().await, ["Placed Paid Packed Sent", "Placed Paid"]);
     shop.ok(backfill);
     shop.ok("unhold --queue=inbox:ledger@bank");
     shop.ok(BOTH);

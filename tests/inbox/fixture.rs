@@ -9,6 +9,8 @@ use crate::outbox::{Outbox, Ran};
 
 #[path = "fixture/service.rs"]
 pub(crate) mod service;
+#[path = "fixture/shop.rs"]
+pub(crate) mod shop;
 
 /// Stored, duplicates and gated.
 pub(crate) type Counts = (i32, i32, i32);

@@ -8,6 +8,7 @@ use crate::fixture::{Inbox, assert_has};
 use crate::outbox::{Outbox, Ran, TempFile};
 
 mod advice;
+mod consumers;
 mod logins;
 
 const FILE: &str = r#"

@@ -1,12 +1,19 @@
+-- Purging needs a further privilege only in an inbox, or while a consumer is behind.
+--
 -- Execute: public
 CREATE OR REPLACE FUNCTION outbox_unpurgeable(ids bigint[]) RETURNS bigint[] LANGUAGE plpgsql AS $$
+DECLARE
+    kept bigint[];
 BEGIN
-    IF pg_relation_size('outbox_received') = 0 THEN
-        RETURN NULL;
+    IF pg_relation_size('outbox_received') > 0 THEN
+        kept := outbox_unapplied(ids);
     END IF;
-    RETURN outbox_unapplied(ids);
+    IF EXISTS (SELECT FROM outbox_direct_consumer AS c WHERE c.behind_since IS NOT NULL) THEN
+        kept := kept || ARRAY(SELECT DISTINCT o.message_id FROM outbox_owed(ids) AS o);
+    END IF;
+    RETURN kept;
 END
 $$;
 
 COMMENT ON FUNCTION outbox_unpurgeable IS
-    'Calls outbox_unapplied only in an inbox, so that purging an outbox needs no further privilege';
+    'Those of these done messages that a handler has not applied (P10), or that an inbox is owed (P12)';

@@ -1,26 +1,39 @@
-//! `outbox consumer`: commands for a consumer's database, which needs no outbox.
+//! `outbox consumer`: an outbox's record of its consumers, and the database of a consumer without an inbox.
 
 use clap::{Args, Subcommand};
 
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
+use crate::cli::system::System;
+use crate::consumers::changes::ALL_TYPES;
+use crate::display;
 use crate::display::text::one_line;
+use crate::input::values::name;
 use crate::store::Store;
 use crate::without_inbox;
 use crate::without_inbox::Resolution;
 
+mod add;
 mod assign;
 mod audit;
 mod erase;
 mod late;
+mod list;
+mod remove;
+mod rename;
 mod resolve;
 mod retention;
 
 /// The released log target.
 const LOG: &str = "outbox::commands::consumer";
 
-/// What to do in a consumer's database.
+const AFTER_HELP: &str = "\
+list, add, remove and rename work on the outbox that sends to an inbox by a direct route. The others work on the \
+database of a consumer without an inbox.";
+
+/// What to do about a consumer.
 #[derive(Args, Debug)]
+#[command(after_help = AFTER_HELP)]
 pub(crate) struct ConsumerArgs {
     #[command(subcommand)]
     command: Command,
@@ -28,6 +41,21 @@ pub(crate) struct ConsumerArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// List the inboxes of the direct routes, the aggregate types that each takes, and what it is owed
+    List,
+    /// Let an inbox take an outbox's messages, also past ones; run it before you deploy the new route
+    Add(add::AddArgs),
+    /// Forget an inbox and what it is owed; run it after you have deployed a route without it
+    Remove(remove::RemoveArgs),
+    /// Keep an inbox's record under a new name; run it before you deploy the new route
+    Rename(rename::RenameArgs),
+    #[command(flatten)]
+    WithoutInbox(WithoutInbox),
+}
+
+/// The commands for a consumer's database, which needs no outbox.
+#[derive(Debug, Subcommand)]
+enum WithoutInbox {
     /// List out-of-order messages (late, or unknown if possibly duplicates) not yet applied or
     /// dismissed; exits with 1 if there are any
     Late(late::LateArgs),
@@ -52,8 +80,30 @@ enum Command {
     Audit(audit::AuditArgs),
 }
 
+pub(crate) async fn execute(args: ConsumerArgs, system: &System, output: Output) -> anyhow::Result<()> {
+    match args.command {
+        Command::List => list::execute(system, output).await,
+        Command::Add(args) => add::execute(args, system, output).await,
+        Command::Remove(args) => remove::execute(args, system, output).await,
+        Command::Rename(args) => rename::execute(args, system, output).await,
+        Command::WithoutInbox(command) => {
+            let part = system.one_part()?;
+            system.on(part, without_inbox(command, &part.database, output)).await
+        }
+    }
+}
+
+/// Reads `--aggregate-type`.
+fn aggregate_type(text: &str) -> Result<String, String> {
+    name(text).map(|name| if name == display::consumers::ALL_TYPES { ALL_TYPES.to_owned() } else { name })
+}
+
+fn listed_types(names: &[String]) -> String {
+    display::consumers::types(names.iter().map(|name| Some(name.as_str()).filter(|name| *name != ALL_TYPES)))
+}
+
 /// Runs the subcommand, if the consumer's tables exist.
-pub(crate) async fn execute(args: ConsumerArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
+async fn without_inbox(command: WithoutInbox, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open_unchecked().await?;
     if !without_inbox::has_consumer_schema(&store).await? {
         let marks = without_inbox::marks(&store).await?;
@@ -67,17 +117,17 @@ pub(crate) async fn execute(args: ConsumerArgs, database: &DatabaseArgs, output:
         );
     }
     warn_of_drift(&store).await?;
-    match args.command {
-        Command::Late(args) => late::execute(args, &store, output).await,
-        Command::Admit { args, allow_unknown } => {
+    match command {
+        WithoutInbox::Late(args) => late::execute(args, &store, output).await,
+        WithoutInbox::Admit { args, allow_unknown } => {
             let resolution = if allow_unknown { Resolution::AdmitUnknown } else { Resolution::Admit };
             resolve::execute(args, resolution, &store, output).await
         }
-        Command::Dismiss(args) => resolve::execute(args, Resolution::Dismiss, &store, output).await,
-        Command::Erase(args) => erase::execute(args, &store, output).await,
-        Command::Assign(args) => assign::execute(args, &store, output).await,
-        Command::Retention(args) => retention::execute(args, &store, output).await,
-        Command::Audit(args) => audit::execute(args, &store, output).await,
+        WithoutInbox::Dismiss(args) => resolve::execute(args, Resolution::Dismiss, &store, output).await,
+        WithoutInbox::Erase(args) => erase::execute(args, &store, output).await,
+        WithoutInbox::Assign(args) => assign::execute(args, &store, output).await,
+        WithoutInbox::Retention(args) => retention::execute(args, &store, output).await,
+        WithoutInbox::Audit(args) => audit::execute(args, &store, output).await,
     }
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct EraseArgs {
     /// All messages with exactly this aggregate id, including its unordered ones
     #[arg(long, value_name = "ID", value_parser = Name::parse, group = "messages")]
     aggregate: Option<Name>,
-    /// Also erase pending and dead messages, which are then never sent
+    /// Also erase messages that are pending, dead or owed to an inbox, which are then never sent
     #[arg(long)]
     skip_unsent: bool,
     /// Reason, for the audit log; keep personal data out of it

@@ -120,7 +120,7 @@ pub(crate) async fn dispatch(
         warn_of_queues(&store, &publisher).await;
     }
     let lease = config.lease;
-    let dispatcher = Dispatcher::new(store.clone(), publisher.clone(), config)?;
+    let dispatcher = Dispatcher::new(store.clone(), publisher.clone(), config)?.with_inboxes(publisher.find());
     let (dispatcher, receiver) = match queue.zip(setup.source_queue.as_deref()) {
         Some((queue, name)) => {
             let receiver = match &setup.subscription {

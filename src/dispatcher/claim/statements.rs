@@ -9,6 +9,7 @@ use sqlx::pool::PoolConnection;
 
 use super::request::{Claim, ClaimRequest, Extension, Window};
 use crate::dispatcher::destination::policy::TypeSet;
+use crate::dispatcher::lag::Lag;
 use crate::message::{Message, MessageId};
 use crate::model::outcome::HANDLER_FAILED;
 use crate::store::bounds::Bounds;
@@ -52,6 +53,8 @@ pub(crate) struct ClaimOptions {
     pub(crate) expects_lone: bool,
     /// The room that each head leaves for successors, in rows. They also get what the heads do not need.
     pub(crate) successors_per_head: f64,
+    /// Learns from each statement whether an inbox is behind.
+    pub(crate) lag: Lag,
 }
 
 /// What is known of the messages behind those of a claim.
@@ -75,7 +78,9 @@ pub(crate) async fn claim(
     let mut connection = session.connection("claim").await?;
     let mut scan =
         Scan { successors_per_head: options.successors_per_head, ..Scan::new(session, &mut connection, request) };
+    let lag = options.lag.reading();
     let window = scan.all(options).await?;
+    lag.saw(scan.is_any_behind);
     let (messages, successors) = (scan.messages, scan.successors);
     session.keep(connection);
     Ok((Claim { messages: complete(session, messages, options).await?, window }, successors))
@@ -107,7 +112,9 @@ pub(crate) async fn extend(
         horizon = horizon.id,
         horizon_server = horizon.server,
     );
+    let lag = options.lag.reading();
     let rows = query.fetch_all(session.executor(&mut connection)).await.map_err(failed("claim"))?;
+    lag.saw(rows.first().map(|row| row.is_any_behind));
     session.keep(connection);
     complete(session, rows.into_iter().filter_map(|row| message!(row)).collect(), options).await
 }
@@ -148,6 +155,8 @@ struct Scan<'c> {
     messages: Vec<Message>,
     successors: Successors,
     successors_per_head: f64,
+    /// As of the last statement that returned a row.
+    is_any_behind: Option<bool>,
 }
 
 /// A range of due rows.
@@ -183,7 +192,17 @@ impl<'c> Scan<'c> {
     fn new(session: &'c Session, connection: &'c mut PoolConnection<Postgres>, request: &'c ClaimRequest) -> Self {
         let (routes, bounds) = (request.routes(), session.store.bounds());
         let (messages, successors, successors_per_head) = Default::default();
-        Self { session, connection, request, routes, bounds, messages, successors, successors_per_head }
+        Self {
+            session,
+            connection,
+            request,
+            routes,
+            bounds,
+            messages,
+            successors,
+            successors_per_head,
+            is_any_behind: None,
+        }
     }
 
     /// Expired leases, then the backlog, then the tail, as far as there is room.
@@ -261,6 +280,7 @@ impl<'c> Scan<'c> {
         .fetch_all(self.session.executor(self.connection))
         .await
         .map_err(failed("claim"))?;
+        self.is_any_behind = rows.first().map(|row| row.is_any_behind).or(self.is_any_behind);
         self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
         Ok(())
     }
@@ -288,6 +308,7 @@ impl<'c> Scan<'c> {
         .fetch_all(self.session.executor(self.connection))
         .await
         .map_err(failed("claim"))?;
+        self.is_any_behind = rows.first().map(|row| row.is_any_behind).or(self.is_any_behind);
         self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
         Ok(())
     }
@@ -311,6 +332,7 @@ impl<'c> Scan<'c> {
         .await
         .map_err(failed("claim"))?;
         let seen = rows.first().map(|seen| (seen.rows, Position::new(seen.end, 0)));
+        self.is_any_behind = rows.first().map(|row| row.is_any_behind).or(self.is_any_behind);
         self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
         Ok(seen.filter(|(rows, _)| *rows < room && *rows == self.messages.len() as i64).map(|(_, end)| end))
     }
@@ -383,6 +405,7 @@ impl<'c> Scan<'c> {
             lost: count(seen.lost),
         };
         self.successors.continued.extend(rows.iter().filter(|row| row.has_more == Some(true)).filter_map(|row| row.id));
+        self.is_any_behind = rows.first().map(|row| row.is_any_behind).or(self.is_any_behind);
         self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
         Ok(scanned)
     }

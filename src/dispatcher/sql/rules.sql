@@ -37,8 +37,7 @@ LEFT JOIN LATERAL (
 {%- endmacro -%}
 
 {#- An operator holds the aggregate, its type or its destination. @routes maps each aggregate type
-    to its destination, and '' to that of all others. A route to several inboxes is held with any of
-    them, so a direct route reads the index range of the holds on inboxes. -#}
+    to its destination, and '' to that of all others. -#}
 {%- macro is_held(row) -%}
 (EXISTS (SELECT FROM outbox_hold) AND EXISTS (
     SELECT FROM (VALUES ('aggregate', {{ row }}.aggregate_id), ('aggregate_type', {{ row }}.aggregate_type),
@@ -47,11 +46,8 @@ LEFT JOIN LATERAL (
     CROSS JOIN LATERAL (
         SELECT FROM outbox_hold AS h WHERE h.kind = its.kind AND h.name = its.name COLLATE "C" LIMIT 1) AS hold
     UNION ALL
-    SELECT FROM outbox_hold AS h
-    WHERE h.kind = 'queue' AND h.name > 'inbox:' AND h.name < 'inbox;'
-      AND coalesce(@routes::jsonb ->> {{ row }}.aggregate_type, @routes::jsonb ->> '') LIKE 'inbox:%'
-      AND string_to_array(replace(h.name, '+inbox:', E'\ninbox:'), E'\n') && string_to_array(replace(
-          coalesce(@routes::jsonb ->> {{ row }}.aggregate_type, @routes::jsonb ->> ''), '+inbox:', E'\ninbox:'), E'\n')))
+    SELECT WHERE coalesce(@routes::jsonb ->> {{ row }}.aggregate_type, @routes::jsonb ->> '')
+                     = ANY ((SELECT outbox_held_routes(@routes::jsonb))::text[])))
 {%- endmacro -%}
 
 {#- Its route is null: the destination takes nothing now. -#}
@@ -68,7 +64,8 @@ status = 'processing', parked = false, lease_owner = {{ owner }},
     first_tried_at = coalesce(o.first_tried_at, now())
 {%- endmacro -%}
 
-{#- The columns of a claimed message, as `message!` decodes them. -#}
+{#- The columns of a claimed message, as `message!` decodes them. The last one is the same in every
+    row: whether a request to a direct route must first look for debts and holds (P12). -#}
 {%- macro message(row) -%}
 {{ row }}.id AS "id?", {{ row }}.lease_version AS "lease_version?", {{ row }}.attempts AS "attempts?",
     {{ row }}.aggregate_type AS "aggregate_type?", {{ row }}.aggregate_id AS "aggregate_id?",
@@ -76,5 +73,8 @@ status = 'processing', parked = false, lease_owner = {{ owner }},
     {{ row }}.headers::text AS "headers?", {{ row }}.created_at AS "created_at?",
     extract(epoch FROM now() - outbox_due_at({{ row }}.created_at, {{ row }}.scheduled_at, {{ row }}.available_at,
                                              {{ row }}.first_tried_at))::double precision AS "age?",
-    nullif(extract(epoch FROM now() - {{ row }}.first_tried_at), 0)::double precision AS "first_tried?"
+    nullif(extract(epoch FROM now() - {{ row }}.first_tried_at), 0)::double precision AS "first_tried?",
+    (SELECT EXISTS (SELECT FROM outbox_direct_consumer AS consumer WHERE consumer.behind_since IS NOT NULL)
+            OR EXISTS (SELECT FROM outbox_hold AS h WHERE h.kind = 'queue' AND h.name > 'inbox:' AND h.name < 'inbox;'))
+        AS "is_any_behind!"
 {%- endmacro -%}

@@ -112,6 +112,12 @@ impl RouteKeeper {
         }
     }
 
+    /// Without this, the lease keeps every inbox of its routes from falling behind, and is refused if one is.
+    pub(crate) fn knowing_debts(mut self, knows_debts: bool) -> Self {
+        self.renewal.get_mut().own.knows_debts = knows_debts;
+        self
+    }
+
     /// The current permit. Queries the database only if the lease has expired.
     pub(crate) async fn permit(&self) -> Result<Permit, StoreError> {
         if self.has_expired() {

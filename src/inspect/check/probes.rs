@@ -54,12 +54,18 @@ fn explain<'q>(name: &'static str, query: impl Execute<'q, Postgres>) -> Probe {
 pub(super) fn of(work: &str, is_inbox: bool) -> Vec<(&'static str, Vec<Probe>)> {
     match work {
         "dispatcher" => {
-            let tasks = [("dispatch", dispatcher()), ("delivery to handlers", handlers())];
+            let tasks = [("dispatch", dispatcher()), ("delivery to handlers", handlers()), ("catch-up", catch_up())];
             tasks.into_iter().chain(is_inbox.then(|| ("comparison with records", comparison()))).collect()
         }
         "operator" => {
             let gates = responder().into_iter().chain(operator()).collect();
-            vec![("gates and holds", gates), ("erase", erase()), ("move", moves()), ("resend", resend())]
+            vec![
+                ("gates and holds", gates),
+                ("erase", erase()),
+                ("move", moves()),
+                ("resend", resend()),
+                ("consumers", consumers()),
+            ]
         }
         "responder" => vec![("retry and hold", responder())],
         "housekeeper" => vec![("purge", purge())],
@@ -149,7 +155,8 @@ fn dispatcher() -> Vec<Probe> {
         "",
         json!({}),
         json!({}),
-        json!([])
+        json!([]),
+        false
     );
     vec![
         essential("claim", claim),
@@ -217,6 +224,36 @@ fn handlers() -> Vec<Probe> {
         run("release expired leases", query_file!("src/dispatcher/sql/release_expired.sql", NO_TEXTS, EPOCH, "")),
         run("read revisions", query_file!("src/dispatcher/sql/revisions.sql", NO_IDS)),
     ]
+}
+
+/// What a dispatcher and a restore both need for an inbox that is behind.
+fn debts() -> Vec<Probe> {
+    vec![
+        run("record debts", query_file!("src/consumers/sql/owe.sql", NO_TEXTS, NO_TEXTS, NO_TEXTS, NO_IDS, "")),
+        explain("list debts", query_file!("src/consumers/sql/list.sql", 0, 0)),
+        run("delete debts", query_file!("src/consumers/sql/paid.sql", 0, NO_TEXTS, NO_IDS)),
+        run("end a catch-up", query_file!("src/consumers/sql/end.sql", 0)),
+    ]
+}
+
+fn catch_up() -> Vec<Probe> {
+    let own = [
+        run("record an inbox's source", query_file!("src/consumers/sql/identify.sql", "", "")),
+        run("record an inbox's trouble", query_file!("src/consumers/sql/trouble.sql", 0, "")),
+        run("take a turn", query_file!("src/consumers/sql/turn.sql", 0, "", 0.0)),
+        run("end a turn", query_file!("src/consumers/sql/turn_end.sql", 0, "")),
+    ];
+    debts().into_iter().chain(own).collect()
+}
+
+fn consumers() -> Vec<Probe> {
+    let own = [
+        explain("add a consumer", query_file!("src/consumers/sql/add.sql", "", NO_TEXTS, EPOCH, 0.0, "", "")),
+        explain("remove a consumer", query_file!("src/consumers/sql/remove.sql", "", NO_TEXTS, "", "")),
+        run("delete a removed consumer's debts", query_file!("src/consumers/sql/orphans.sql", 0)),
+        explain("rename a consumer", query_file!("src/consumers/sql/rename.sql", "", "", "", "")),
+    ];
+    debts().into_iter().chain(own).collect()
 }
 
 fn comparison() -> Vec<Probe> {

@@ -42,9 +42,10 @@ LEFT JOIN LATERAL (
     -- As is_held in the dispatcher's rules.sql.
     SELECT h.reason FROM outbox_hold AS h
     WHERE o.status = 'pending' AND h.kind = 'queue' AND h.name > 'inbox:' AND h.name < 'inbox;'
-      AND coalesce($2::jsonb ->> o.aggregate_type, $2::jsonb ->> '') LIKE 'inbox:%'
-      AND string_to_array(replace(h.name, '+inbox:', E'\ninbox:'), E'\n') && string_to_array(replace(
-          coalesce($2::jsonb ->> o.aggregate_type, $2::jsonb ->> ''), '+inbox:', E'\ninbox:'), E'\n')
+      AND coalesce($2::jsonb ->> o.aggregate_type, $2::jsonb ->> '')
+              = ANY ((SELECT outbox_held_routes($2::jsonb))::text[])
+      AND string_to_array(h.name, '+')
+              && string_to_array(coalesce($2::jsonb ->> o.aggregate_type, $2::jsonb ->> ''), '+')
     LIMIT 1) AS hold ON true
 LEFT JOIN LATERAL (
     SELECT f.failed_at < now() - interval '10 seconds'

@@ -86,12 +86,17 @@ pub enum Obstacle {
          inbox or uses outbox_deduplicate; otherwise see docs/operations/shards.md"
     )]
     LowerIds { id: MessageId },
+    #[error("an inbox is still owed messages of it on the old shard: see `outbox consumer list` there")]
+    Owed,
 }
 
 impl Obstacle {
     /// Whether it can end without an operator.
     pub(super) const fn may_pass(&self) -> bool {
-        matches!(self, Self::Unsent { .. } | Self::Resend | Self::OpenTransaction | Self::NoDispatcher { .. })
+        matches!(
+            self,
+            Self::Unsent { .. } | Self::Resend | Self::Owed | Self::OpenTransaction | Self::NoDispatcher { .. }
+        )
     }
 }
 
@@ -175,6 +180,9 @@ impl Shards {
         }
         if old.is_resent {
             return Err(Obstacle::Resend);
+        }
+        if old.is_owed {
+            return Err(Obstacle::Owed);
         }
         if !self.writers.is_empty() {
             return Err(Obstacle::OpenTransaction);

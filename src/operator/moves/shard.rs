@@ -8,6 +8,7 @@ use crate::store::{Store, StoreError, failed};
 
 /// Where an aggregate stands on one shard.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent columns")]
 pub(crate) struct Standing {
     /// By a move, a resend or an operator.
     pub(crate) is_held: bool,
@@ -24,6 +25,8 @@ pub(crate) struct Standing {
     pub(crate) left_for: Option<String>,
     /// Whether a running resend still has messages of it.
     pub(crate) is_resent: bool,
+    /// Whether an inbox is still owed messages of it.
+    pub(crate) is_owed: bool,
 }
 
 /// A hold of a move, with the source of the other shard.

@@ -1,6 +1,6 @@
 -- Called by operator::place_move_holds. Holds the aggregates $1 as moving from $4 or moved to $5, and audits it.
 -- Locks the new holds.
--- Zero rows: each is held already, or has an unfinished message.
+-- Zero rows: each is held already, or has a message that is unfinished or that an inbox is owed.
 WITH held AS (
     INSERT INTO outbox_hold (kind, name, held_by, reason, moving_from, moved_to)
     SELECT 'aggregate', a.name, $2::text, $3::text, $4::text, $5::text
@@ -12,6 +12,7 @@ WITH held AS (
              AND o.status IN ('pending', 'processing', 'dead')
            ORDER BY o.aggregate_id, o.id
            LIMIT 1) IS NULL
+      AND NOT ($5 IS NOT NULL AND outbox_aggregate_is_owed(a.name))
     ON CONFLICT (kind, name) DO NOTHING
     RETURNING name, held_by, reason
 )

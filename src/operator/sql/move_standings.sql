@@ -10,7 +10,8 @@ SELECT hold.name IS NOT NULL AS "is_held!", hold.moving_from AS "moving_from?", 
                  AND a.name = (SELECT i.aggregate_id FROM outbox_resend_item AS i
                                WHERE i.resend_id = r.id AND i.result = 'pending' AND i.aggregate_id <> ''
                                  AND i.aggregate_id >= a.name
-                               ORDER BY i.aggregate_id LIMIT 1)) AS "is_resent!"
+                               ORDER BY i.aggregate_id LIMIT 1)) AS "is_resent!",
+       outbox_aggregate_is_owed(a.name) AS "is_owed!"
 FROM unnest($1::text[]) WITH ORDINALITY AS a (name, place)
 LEFT JOIN LATERAL (
     SELECT h.name, h.moving_from, h.moved_to

@@ -3,7 +3,7 @@
 -- Zero rows: no dispatcher is running.
 SELECT d.name AS "key!", d.reported_by AS "dispatcher!", d.routes AS "routes!: Json<RouteTable>",
        d.error AS conflict, d.source_queue, d.webhooks AS "webhooks: Json<RouteTable>",
-       d.labels AS "labels: Json<RouteTable>", d.handlers AS "handlers: Json<Vec<HandlerLoad>>"
+       d.labels AS "labels: Json<RouteTable>", d.handlers AS "handlers: Json<Vec<HandlerLoad>>", d.knows_debts
 FROM outbox_destination AS d
 WHERE d.kind = 'dispatcher'
   AND d.routes_until > now()

@@ -57,29 +57,29 @@ impl Storing {
     }
 }
 
-/// Stores messages in several inboxes of one database, in one transaction. `None` if one of them needs
-/// `outbox_receive`, and nothing was stored. An error has the index of the inbox at which it occurred.
+/// Stores messages in several inboxes of one database, in one transaction, and returns how many became
+/// gates. `None` if the server has rejected that, for example because one of them is broken, hangs, or
+/// needs `outbox_receive`. Then nothing was stored, and each must be tried alone.
 pub(super) async fn store_together(
     database: &Store,
     schemas: &[&str],
     source: &str,
     messages: &[(&Message, Entry)],
-) -> Result<Option<u64>, (usize, StoreError)> {
-    let mut reached = 0;
+) -> Result<Option<u64>, StoreError> {
     let storing = async {
-        let (mut tx, mut gated) = (database.transaction().await?, 0);
-        for (place, schema) in schemas.iter().enumerate() {
-            reached = place;
+        let mut tx = database.transaction().await?;
+        let mut gated = 0;
+        for schema in schemas {
             sqlx::query_file!("src/transport/inbox/sql/enter.sql", schema).fetch_one(database.within(&mut tx)).await?;
             gated += store_columns(database.within(&mut tx), source, messages).await? as u64;
         }
-        tx.commit().await.map(|()| Some(gated))
+        tx.commit().await.map(|()| gated)
     };
-    let result: Result<_, sqlx::Error> = storing.await;
-    result.or_else(|error| match error.as_database_error().and_then(DatabaseError::code).as_deref() {
-        Some(UNDEFINED_FUNCTION | INSUFFICIENT_PRIVILEGE | UNTRANSLATABLE_CHARACTER) => Ok(None),
-        _ => Err((reached, failed("store received messages")(error))),
-    })
+    match storing.await {
+        Ok(gated) => Ok(Some(gated)),
+        Err(sqlx::Error::Database(_)) => Ok(None),
+        Err(error) => Err(failed("store received messages")(error)),
+    }
 }
 
 async fn store_columns(

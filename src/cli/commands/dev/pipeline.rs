@@ -37,6 +37,8 @@ const CONNECTIONS: u32 = 4;
 /// Development servers have few threads.
 const CONCURRENCY: u32 = 8;
 const QUICK: Backoff = Backoff { base: Duration::from_millis(200), cap: Duration::from_secs(3) };
+/// The publish timeout of an outbox, which sends only to inboxes.
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 /// How long the sessions of a process that has just exited may take to end.
 const SESSIONS_END: Duration = Duration::from_secs(3);
@@ -240,7 +242,8 @@ impl Pipeline {
         let source = schema::source(&outbox.store).await?;
         let publisher = async { self.transports(routes)?.open(&source, &outbox.store).await };
         let publisher = publisher.await.map_err(anyhow::Error::msg)?;
-        let result = self.dispatch(outbox, publisher.clone(), Success::Silent, stop).await;
+        let dispatcher = Dispatcher::new(outbox.store.clone(), publisher.clone(), self.config(STORE_TIMEOUT))?;
+        let result = run(dispatcher.with_inboxes(publisher.find()), outbox, Success::Silent, stop).await;
         publisher.disconnect().await;
         result
     }
@@ -269,15 +272,8 @@ impl Pipeline {
         success: Success,
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
-        let timeout = if success == Success::Silent { Duration::from_secs(10) } else { self.publish_timeout };
-        let (dispatcher, report) =
-            (Dispatcher::new(part.store.clone(), publisher, self.config(timeout))?, part.report.clone());
-        let dispatcher = dispatcher.observe(move |message, verdict| report.verdict(message, verdict, success));
-        match Box::pin(dispatcher.run(stop.clone())).await {
-            // A handler that hangs is no failure here: its message is retried at the next start.
-            Ok(_) | Err(DispatcherError::GraceExceeded { .. }) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        let dispatcher = Dispatcher::new(part.store.clone(), publisher, self.config(self.publish_timeout))?;
+        run(dispatcher, part, success, stop).await
     }
 
     /// Reports gates, since a message behind one gets no line. Ends after a reset, and fails if another
@@ -343,4 +339,19 @@ fn ensure_alone(leases: &[registry::lease::RouteLease]) -> anyhow::Result<()> {
 
 async fn ignore(_: Event, _: &mut sqlx::PgConnection) -> Result<(), HandlerError> {
     Ok(())
+}
+
+async fn run(
+    dispatcher: Dispatcher<impl Publisher>,
+    part: &Part,
+    success: Success,
+    stop: &CancellationToken,
+) -> anyhow::Result<()> {
+    let report = part.report.clone();
+    let dispatcher = dispatcher.observe(move |message, verdict| report.verdict(message, verdict, success));
+    match Box::pin(dispatcher.run(stop.clone())).await {
+        // A handler that hangs is no failure here: its message is retried at the next start.
+        Ok(_) | Err(DispatcherError::GraceExceeded { .. }) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }

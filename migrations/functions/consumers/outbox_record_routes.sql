@@ -1,0 +1,61 @@
+-- It runs with every route lease, before its dispatcher claims, and also for older dispatchers. Every
+-- change of the record takes the same table lock, which readers do not wait for.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_record_routes() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER AS $$
+DECLARE
+    inboxes CONSTANT text[] := ARRAY(SELECT r.inbox FROM outbox_route_inboxes(NEW.routes) AS r);
+    route record;
+    behind text;
+BEGIN
+    IF inboxes = '{}' AND NOT EXISTS (SELECT FROM outbox_direct_consumer) THEN
+        RETURN NULL;
+    END IF;
+    LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
+
+    PERFORM outbox_complete_rename(c.id)
+    FROM outbox_direct_consumer AS c
+    WHERE c.next_name = ANY (inboxes) AND c.inbox <> ALL (inboxes);
+
+    FOR route IN
+        SELECT r.consumer_id, r.aggregate_type, r.is_routed
+        FROM outbox_direct_route AS r
+        JOIN outbox_direct_consumer AS c ON c.id = r.consumer_id
+        WHERE r.is_routed <> outbox_route_reaches(NEW.routes, r.aggregate_type, c.inbox)
+        ORDER BY c.inbox
+    LOOP
+        IF route.is_routed THEN
+            PERFORM outbox_leave_route(route.consumer_id, route.aggregate_type, NEW.reported_by);
+        ELSE
+            UPDATE outbox_direct_route AS r SET is_routed = true
+            WHERE (r.consumer_id, r.aggregate_type) = (route.consumer_id, route.aggregate_type);
+        END IF;
+    END LOOP;
+
+    INSERT INTO outbox_direct_consumer (inbox)
+    SELECT unnest(inboxes) COLLATE "C" EXCEPT SELECT c.inbox FROM outbox_direct_consumer AS c;
+    INSERT INTO outbox_direct_route (consumer_id, aggregate_type, since, is_routed)
+    SELECT c.id, leased.aggregate_type, now(), true
+    FROM outbox_route_inboxes(NEW.routes) AS leased
+    JOIN outbox_direct_consumer AS c ON c.inbox = leased.inbox
+    WHERE NOT EXISTS (SELECT FROM outbox_direct_route AS r
+                      WHERE r.consumer_id = c.id AND r.aggregate_type = '' AND r.is_routed)
+    ON CONFLICT DO NOTHING;
+
+    IF NOT NEW.knows_debts THEN
+        -- The lock waits for an inbox that is falling behind, and lets one that does so later see this lease.
+        PERFORM FROM outbox_direct_consumer AS c WHERE c.inbox = ANY (inboxes) ORDER BY c.inbox FOR SHARE;
+        SELECT min(c.inbox) INTO behind FROM outbox_direct_consumer AS c
+        WHERE c.inbox = ANY (inboxes) AND c.behind_since IS NOT NULL;
+    END IF;
+    IF behind IS NOT NULL THEN
+        RAISE EXCEPTION '% is owed messages, which this version would overtake: run 0.6.0 or later until '
+            '`outbox consumer list` shows that it has caught up', behind
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_record_routes IS
+    'Internal: keeps the record of consumers in step with the routes that dispatchers lease';

@@ -1,0 +1,200 @@
+//! Catching up: sends an inbox what it is owed, and deletes each debt after the inbox has committed.
+//!
+//! Whoever pays starts at an aggregate's lowest debt, so the inbox has everything before it. Several
+//! payers therefore need no lease: the inbox drops what it gets twice.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::{Instant, timeout};
+
+use super::debts::{self, ConsumerId, Debt};
+use crate::model::outcome::Outcome;
+use crate::publisher::Destination;
+use crate::store::{Store, StoreError};
+use crate::transport::Kind;
+use crate::transport::inbox::{InboxPublisher, entries};
+
+/// Concurrent requests of one step. They have different aggregates.
+const REQUESTS: usize = 4;
+
+/// The debts of one step.
+pub(crate) const MAX_DEBTS: usize = REQUESTS * Kind::Inbox.traits().limits.entries;
+
+/// A response is prompt if it takes at most this long, and [`PROMPT_PER_MESSAGE`] for each message.
+pub(crate) const PROMPT: Duration = Duration::from_millis(200);
+const PROMPT_PER_MESSAGE: Duration = Duration::from_millis(2);
+
+/// Why debts were not paid.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PayError {
+    /// The inbox has failed. The text names it.
+    #[error("{0}")]
+    Inbox(String),
+    /// The producer's database has failed.
+    #[error(transparent)]
+    Outbox(#[from] StoreError),
+}
+
+/// Debts that were paid.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Paid {
+    pub(crate) messages: usize,
+    /// A response was not prompt.
+    pub(crate) was_slow: bool,
+}
+
+impl Paid {
+    const fn and(self, other: Self) -> Self {
+        Self { messages: self.messages + other.messages, was_slow: self.was_slow || other.was_slow }
+    }
+}
+
+/// Pays the debts of one inbox.
+#[derive(Clone, Debug)]
+pub(crate) struct Payer {
+    /// The producer's outbox.
+    pub(crate) store: Store,
+    pub(crate) inboxes: InboxPublisher,
+    /// Its name among `inboxes`.
+    pub(crate) inbox: Destination,
+    /// For each request.
+    pub(crate) timeout: Duration,
+}
+
+impl Payer {
+    /// Pays in the given order, which must begin each aggregate with its lowest debt.
+    pub(crate) async fn pay(&self, consumer: ConsumerId, mut debts: &[Debt]) -> Result<Paid, PayError> {
+        let mut paid = Paid::default();
+        while let Some(first) = debts.first() {
+            let of_source = debts.iter().take_while(|debt| debt.source == first.source);
+            let count = Kind::Inbox.traits().limits.fit(of_source.map(|debt| debt.size_bytes as usize));
+            let (request, rest) = debts.split_at(count);
+            paid = paid.and(self.send(request).await?);
+            debts::delete(&self.store, consumer, request).await?;
+            debts = rest;
+        }
+        Ok(paid)
+    }
+
+    /// Stores no message, to see whether the inbox responds.
+    pub(crate) async fn probe(&self) -> Result<Paid, PayError> {
+        self.send(&[]).await
+    }
+
+    async fn send(&self, debts: &[Debt]) -> Result<Paid, PayError> {
+        let messages = debts::messages(&self.store, debts).await?;
+        let source = debts.first().and_then(|debt| debt.source.as_deref()).unwrap_or(self.inboxes.source());
+        let mut valid = Vec::new();
+        for message in messages.chunks(1) {
+            let (entry, outcomes) = entries(source, message);
+            valid.extend(entry);
+            // Only a message that went to a destination with other limits. Nothing can change a done one.
+            if let Some(Outcome::Permanent { error }) = outcomes.first() {
+                let id = message[0].id;
+                tracing::error!(queue = %self.inbox, message.id = id, error, "an inbox cannot take an owed message");
+            }
+        }
+        let started = Instant::now();
+        let Ok(stored) = timeout(self.timeout, self.inboxes.store(&self.inbox, source, &valid)).await else {
+            let timeout = humantime::format_duration(self.timeout);
+            return Err(PayError::Inbox(format!("{}: no response within {timeout}", self.inbox)));
+        };
+        stored.map_err(|failure| PayError::Inbox(failure.error))?;
+        let was_slow = started.elapsed() > PROMPT + PROMPT_PER_MESSAGE * valid.len() as u32;
+        Ok(Paid { messages: valid.len(), was_slow })
+    }
+}
+
+/// What one step has done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Paid(Paid),
+    /// It has sent nothing, and there is more to list or to read.
+    Searched,
+    /// A whole pass has found nothing that is due.
+    Idle,
+}
+
+/// Passes over the debts of one inbox by aggregate, so that a hot one delays no other.
+#[derive(Debug)]
+pub(crate) struct CatchUp {
+    pub(crate) payer: Payer,
+    /// Whether a hold on an aggregate or on its type keeps its debts back.
+    respects_holds: bool,
+    /// The last aggregate that this pass has read. Empty at its start.
+    position: String,
+    pass_found_any: bool,
+}
+
+impl CatchUp {
+    pub(crate) const fn new(payer: Payer, respects_holds: bool) -> Self {
+        Self { payer, respects_holds, position: String::new(), pass_found_any: false }
+    }
+
+    /// Lists missed messages if there are any, and otherwise pays up to `limit` debts.
+    pub(crate) async fn step(
+        &mut self,
+        consumer: ConsumerId,
+        has_unlisted: bool,
+        limit: usize,
+    ) -> Result<Step, PayError> {
+        let store = &self.payer.store;
+        if has_unlisted {
+            debts::list(store, consumer).await?;
+            return Ok(Step::Searched);
+        }
+        let found = debts::next(store, consumer, &self.position, limit, self.respects_holds).await?;
+        let last = found.last().filter(|_| found.len() == limit);
+        self.position = last.map(|debt| debt.aggregate_id.clone()).unwrap_or_default();
+        let requests = due_by_request(&found);
+        self.pass_found_any |= !requests.is_empty();
+        if self.position.is_empty() && !std::mem::take(&mut self.pass_found_any) {
+            return Ok(Step::Idle);
+        }
+        if requests.is_empty() {
+            return Ok(Step::Searched);
+        }
+        let results = join_all(requests.iter().map(|debts| self.payer.pay(consumer, debts))).await;
+        results.into_iter().try_fold(Paid::default(), |sum, paid| Ok(sum.and(paid?))).map(Step::Paid)
+    }
+}
+
+/// The debts that may be paid, in parts that share no aggregate. Only the last part is shorter than a request.
+fn due_by_request(debts: &[Debt]) -> Vec<Vec<Debt>> {
+    let mut parts: Vec<Vec<Debt>> = Vec::new();
+    for aggregate in debts.chunk_by(|one, next| one.aggregate_id == next.aggregate_id) {
+        let due = aggregate.iter().take_while(|debt| debt.is_due).cloned();
+        match parts.last_mut().filter(|part| part.len() < Kind::Inbox.traits().limits.entries) {
+            Some(part) => part.extend(due),
+            None => parts.push(due.collect()),
+        }
+    }
+    parts.retain(|part| !part.is_empty());
+    parts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn debt(aggregate: &str, id: i64, is_due: bool) -> Debt {
+        Debt { aggregate_id: aggregate.to_owned(), id, source: None, moved_to: None, size_bytes: 1, is_due }
+    }
+
+    fn ids(debts: &[Debt]) -> Vec<Vec<i64>> {
+        due_by_request(debts).iter().map(|part| part.iter().map(|debt| debt.id).collect()).collect()
+    }
+
+    #[test]
+    fn a_debt_that_is_not_due_keeps_back_only_its_own_aggregate() {
+        let debts = [debt("a", 1, true), debt("a", 2, false), debt("a", 3, true), debt("b", 4, true)];
+        assert_eq!(ids(&debts), [[1, 4]]);
+    }
+
+    #[test]
+    fn concurrent_requests_share_no_aggregate() {
+        let debts: Vec<_> = (0..250).map(|id| debt(if id < 150 { "a" } else { "b" }, id, true)).collect();
+        assert_eq!(ids(&debts), [Vec::from_iter(0..150), Vec::from_iter(150..250)]);
+    }
+}

@@ -1,0 +1,13 @@
+-- Called by consumers::debts. Deletes the debts ($2, $3) of consumer $1, whose inbox has committed the messages.
+-- Locks them in order, and waits for another payer of the same debts.
+-- Fewer rows: another payer was faster.
+DELETE FROM outbox_debt AS d
+WHERE d.ctid = ANY (ARRAY(
+    SELECT own.ctid
+    FROM (SELECT * FROM unnest($2::text[], $3::bigint[]) AS p (aggregate_id, id)
+          ORDER BY p.aggregate_id COLLATE "C", p.id) AS paid
+    CROSS JOIN LATERAL (
+        SELECT o.ctid FROM outbox_debt AS o
+        WHERE (o.consumer_id, o.aggregate_id, o.message_id) = ($1::integer, paid.aggregate_id, paid.id)
+        LIMIT 1
+        FOR UPDATE OF o) AS own))

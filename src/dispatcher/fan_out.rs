@@ -1,0 +1,328 @@
+//! A request to the inboxes of a direct route, none of which delays another (P12).
+//!
+//! An inbox that does not take the messages is owed them. Those debts are durable before the request
+//! returns, and so before its lanes continue or its messages become done. If no inbox can take the
+//! messages, nothing is owed, and they wait as for any destination that is down.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep_until};
+
+use super::lag::Lag;
+use crate::consumers::catch_up::{PROMPT, PayError, Payer};
+use crate::consumers::debts::{self, ConsumerId, Missed};
+use crate::consumers::standing::{self, Standing};
+use crate::message::{Message, MessageId};
+use crate::model::outcome::{Outcome, Trouble};
+use crate::publisher::entry::Entry;
+use crate::publisher::{Destination, Limits, Publisher};
+use crate::store::{Store, StoreError};
+use crate::telemetry::repeated::{Repeated, repeated};
+use crate::transport::inbox::{Failure, InboxPublisher, entries};
+
+/// A request first pays up to this many debts of its own aggregates. Otherwise each new message of a
+/// hot aggregate would find the debt of the previous one, and its catching up would never end.
+const MAX_PAID_AHEAD: usize = 100;
+
+type Batch<'m> = [(&'m Message, Entry)];
+
+/// Publishes to direct routes.
+#[derive(Debug)]
+pub(super) struct FanOut {
+    store: Store,
+    inboxes: InboxPublisher,
+    lag: Lag,
+    timeout: Duration,
+    fell_behind: Repeated,
+}
+
+/// One way in which a request reaches inboxes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Attempt {
+    /// Inboxes of one database, in one transaction.
+    Together(Vec<Destination>),
+    Alone(Destination),
+    /// An inbox that is behind, and may be owed earlier messages of these aggregates.
+    AfterDebts(Destination, ConsumerId),
+}
+
+enum Response {
+    Stored,
+    /// Its inboxes must be tried separately.
+    Split,
+    /// Too many debts are ahead of the messages.
+    Deferred,
+    Failed(Failure),
+}
+
+/// How a request starts.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Plan {
+    attempts: Vec<Attempt>,
+    /// The inboxes that are not tried.
+    missed: Vec<Missed>,
+}
+
+impl Attempt {
+    fn inboxes(&self) -> &[Destination] {
+        match self {
+            Self::Together(inboxes) => inboxes,
+            Self::Alone(inbox) | Self::AfterDebts(inbox, _) => std::slice::from_ref(inbox),
+        }
+    }
+}
+
+impl Plan {
+    /// `standings` has one for each inbox, in the order of `databases`.
+    fn new(databases: &[Vec<Destination>], standings: &[Standing]) -> Self {
+        // If no other inbox is available, this request is the probe of the route's own circuit breaker.
+        let has_available = standings.iter().any(|it| !it.is_held && !it.has_trouble);
+        let mut standings = standings.iter();
+        let mut plan = Self::default();
+        for inboxes in databases {
+            let mut current = Vec::new();
+            for (inbox, standing) in inboxes.iter().zip(&mut standings) {
+                if standing.is_held || standing.has_unlisted || standing.has_trouble && has_available {
+                    plan.missed.push(missed(inbox, None));
+                } else if let Some(consumer) = standing.id.filter(|_| standing.is_behind) {
+                    plan.attempts.push(Attempt::AfterDebts(inbox.clone(), consumer));
+                } else {
+                    current.push(inbox.clone());
+                }
+            }
+            if current.len() > 1 {
+                plan.attempts.push(Attempt::Together(current));
+            } else {
+                plan.attempts.extend(current.into_iter().map(Attempt::Alone));
+            }
+        }
+        plan
+    }
+}
+
+fn missed(inbox: &Destination, trouble: Option<String>) -> Missed {
+    Missed { inbox: inbox.to_string(), trouble }
+}
+
+/// What an inbox is told to be, if the others have responded long ago.
+pub(super) fn slow(inbox: &Destination) -> String {
+    format!("{inbox} responds slowly or not at all: check its database, and the network to it")
+}
+
+impl FanOut {
+    pub(super) const fn new(store: Store, inboxes: InboxPublisher, lag: Lag, timeout: Duration) -> Self {
+        Self { store, inboxes, lag, timeout, fell_behind: Repeated::new() }
+    }
+
+    pub(super) fn has_route(&self, destination: &Destination) -> bool {
+        !self.inboxes.databases(destination).is_empty()
+    }
+
+    /// A payer for each inbox, with its aggregate types. `None` stands for all.
+    pub(super) fn payers(&self) -> Vec<(Payer, Option<Vec<String>>)> {
+        let routes = self.inboxes.destinations();
+        let of_route = |route| self.inboxes.databases(route).iter().flatten();
+        let inboxes: BTreeSet<_> = routes.iter().flat_map(of_route).collect();
+        let payers = inboxes.into_iter().map(|inbox| {
+            let own = routes.iter().filter(|route| of_route(route).any(|member| member == inbox));
+            let types: Option<Vec<_>> = own.map(|route| self.inboxes.aggregate_types(route)).collect();
+            (self.payer(inbox), types.map(|types| types.concat()))
+        });
+        payers.collect()
+    }
+
+    fn payer(&self, inbox: &Destination) -> Payer {
+        Payer { store: self.store.clone(), inboxes: self.inboxes.clone(), inbox: inbox.clone(), timeout: self.timeout }
+    }
+
+    /// Succeeds once each inbox has the messages, or is owed them.
+    async fn deliver(&self, route: &Destination, batch: &Batch<'_>) -> Result<(), Failure> {
+        let started = Instant::now();
+        let Plan { attempts, mut missed } = self.plan(route).await.map_err(|error| unrecorded(&error))?;
+        let mut unanswered: BTreeSet<_> = attempts.iter().flat_map(Attempt::inboxes).cloned().collect();
+        let mut attempts: FuturesUnordered<_> = attempts.into_iter().map(|it| self.attempt(it, batch)).collect();
+        let mut failure = None;
+        let mut has_available = false;
+        let mut has_stored = false;
+        let mut deadline = None;
+        while !attempts.is_empty() {
+            let (attempt, response) = tokio::select! {
+                biased;
+                Some(next) = attempts.next() => next,
+                () = sleep_until(deadline.unwrap_or(started)), if deadline.is_some() => {
+                    let late = unanswered.iter().map(|inbox| self::missed(inbox, Some(slow(inbox))));
+                    if self.owe(&missed.iter().cloned().chain(late).collect::<Vec<_>>(), batch).await.is_ok() {
+                        return Ok(());
+                    }
+                    // Nothing can be owed now, so only the inboxes themselves can complete the request.
+                    deadline = None;
+                    continue;
+                }
+            };
+            let inboxes = attempt.inboxes();
+            match response {
+                Response::Split => {
+                    attempts.extend(inboxes.iter().map(|inbox| self.attempt(Attempt::Alone(inbox.clone()), batch)));
+                    continue;
+                }
+                Response::Stored if has_stored => {}
+                Response::Stored => {
+                    (has_stored, has_available) = (true, true);
+                    // Under a load that slows all of them, none is late.
+                    deadline = Some(Instant::now() + PROMPT + 2 * started.elapsed());
+                }
+                Response::Deferred => {
+                    has_available = true;
+                    missed.extend(inboxes.iter().map(|inbox| self::missed(inbox, None)));
+                }
+                Response::Failed(cause) => {
+                    missed.extend(inboxes.iter().map(|inbox| self::missed(inbox, Some(cause.error.clone()))));
+                    failure.get_or_insert(cause);
+                }
+            }
+            unanswered.retain(|inbox| !inboxes.contains(inbox));
+        }
+        match failure {
+            Some(failure) if !has_available => Err(failure),
+            _ if missed.is_empty() => Ok(()),
+            failure => self.owe(&missed, batch).await.map_err(|error| match failure {
+                Some(Failure { trouble, error: cause }) => Failure { trouble, error: format!("{cause}; {error}") },
+                None => unrecorded(&error),
+            }),
+        }
+    }
+
+    async fn plan(&self, route: &Destination) -> Result<Plan, StoreError> {
+        let databases = self.inboxes.databases(route);
+        let names: Vec<_> = databases.iter().flatten().map(Destination::as_str).collect();
+        let standings = if self.lag.is_raised() {
+            standing::standings(&self.store, &names).await?
+        } else {
+            vec![Standing::default(); names.len()]
+        };
+        Ok(Plan::new(databases, &standings))
+    }
+
+    async fn attempt(&self, attempt: Attempt, batch: &Batch<'_>) -> (Attempt, Response) {
+        let response = match &attempt {
+            Attempt::Together(inboxes) => match self.inboxes.store_together(inboxes, batch).await {
+                Ok(true) => Response::Stored,
+                Ok(false) => Response::Split,
+                Err(failure) => Response::Failed(failure),
+            },
+            Attempt::Alone(inbox) => self.store(inbox, batch).await,
+            Attempt::AfterDebts(inbox, consumer) => match self.pay_ahead(inbox, *consumer, batch).await {
+                Ok(true) => self.store(inbox, batch).await,
+                Ok(false) | Err(PayError::Outbox(_)) => Response::Deferred,
+                Err(PayError::Inbox(error)) => Response::Failed(Failure { trouble: Trouble::Network, error }),
+            },
+        };
+        (attempt, response)
+    }
+
+    async fn store(&self, inbox: &Destination, batch: &Batch<'_>) -> Response {
+        let stored = self.inboxes.store(inbox, self.inboxes.source(), batch).await;
+        stored.map_or_else(Response::Failed, |()| Response::Stored)
+    }
+
+    /// Returns whether the inbox now has everything that precedes the batch.
+    async fn pay_ahead(&self, inbox: &Destination, consumer: ConsumerId, batch: &Batch<'_>) -> Result<bool, PayError> {
+        let mut heads = keys(batch);
+        heads.dedup_by_key(|(aggregate, _)| *aggregate);
+        let earlier = debts::earlier(&self.store, consumer, &heads, MAX_PAID_AHEAD + 1).await?;
+        if earlier.len() > MAX_PAID_AHEAD || earlier.iter().any(|debt| !debt.is_due) {
+            return Ok(false);
+        }
+        self.payer(inbox).pay(consumer, &earlier).await.map(|_| true)
+    }
+
+    async fn owe(&self, missed: &[Missed], batch: &Batch<'_>) -> Result<(), StoreError> {
+        debts::owe(&self.store, missed, &keys(batch), self.inboxes.source()).await?;
+        self.lag.raise();
+        for Missed { inbox, trouble } in missed.iter().filter(|missed| missed.trouble.is_some()) {
+            repeated!(
+                self.fell_behind,
+                warn,
+                queue = inbox,
+                error = trouble,
+                "an inbox is behind; the others of its route continue"
+            );
+        }
+        Ok(())
+    }
+}
+
+fn keys<'m>(batch: &Batch<'m>) -> Vec<(&'m str, MessageId)> {
+    batch.iter().map(|(message, _)| (message.aggregate_id.as_str(), message.id)).collect()
+}
+
+/// The outbox's own database has failed, which spends no attempt either (P7).
+fn unrecorded(error: &StoreError) -> Failure {
+    Failure { trouble: Trouble::Internal, error: error.to_string() }
+}
+
+impl Publisher for FanOut {
+    fn destination(&self, message: &Message) -> Option<Destination> {
+        self.inboxes.destination(message)
+    }
+
+    fn limits(&self, destination: &Destination) -> Limits {
+        self.inboxes.limits(destination)
+    }
+
+    fn size(&self, message: &Message) -> usize {
+        self.inboxes.size(message)
+    }
+
+    async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
+        let (batch, outcomes) = entries(self.inboxes.source(), messages);
+        if batch.is_empty() {
+            return outcomes;
+        }
+        match self.deliver(destination, &batch).await {
+            Ok(()) => outcomes,
+            Err(failure) => failure.applied_to(outcomes),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BEHIND: Standing =
+        Standing { id: Some(1), is_behind: true, has_trouble: false, is_held: false, has_unlisted: false };
+    const FAILING: Standing = Standing { has_trouble: true, ..BEHIND };
+
+    fn inbox(name: &str) -> Destination {
+        Destination::new(name)
+    }
+
+    fn plan(standings: [Standing; 2]) -> Plan {
+        Plan::new(&[vec![inbox("a"), inbox("b")]], &standings)
+    }
+
+    #[test]
+    fn healthy_inboxes_of_one_database_share_a_transaction() {
+        let attempts = vec![Attempt::Together(vec![inbox("a"), inbox("b")])];
+        assert_eq!(plan([Standing::default(); 2]), Plan { attempts, missed: Vec::new() });
+    }
+
+    #[test]
+    fn an_inbox_that_fails_is_held_or_has_unlisted_debts_is_not_tried() {
+        let held = Standing { is_held: true, ..Standing::default() };
+        for standing in [FAILING, held, Standing { has_unlisted: true, ..BEHIND }] {
+            let expected = Plan { attempts: vec![Attempt::Alone(inbox("a"))], missed: vec![missed(&inbox("b"), None)] };
+            assert_eq!(plan([Standing::default(), standing]), expected);
+        }
+    }
+
+    #[test]
+    fn if_all_inboxes_fail_each_is_tried_behind_its_debts() {
+        let attempts = vec![Attempt::AfterDebts(inbox("a"), 1), Attempt::AfterDebts(inbox("b"), 1)];
+        assert_eq!(plan([FAILING; 2]), Plan { attempts, missed: Vec::new() });
+    }
+}

@@ -1,0 +1,212 @@
+//! Lets one inbox of a direct route catch up (P12), and probes it while its circuit breaker is open.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::OptionFuture;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::route_lease::RouteKeeper;
+use super::{DATABASE_BACKOFF, Task};
+use crate::consumers;
+use crate::consumers::catch_up::{CatchUp, MAX_DEBTS, Paid, PayError, Payer, Step};
+use crate::consumers::debts::ConsumerId;
+use crate::consumers::standing::{self, Standing};
+use crate::dispatcher::fan_out::slow;
+use crate::dispatcher::lag::Lag;
+use crate::model::backoff::Backoff;
+use crate::model::config::DispatcherConfig;
+use crate::store::{Store, StoreError};
+use crate::telemetry::repeated::{Repeated, repeated};
+
+/// The pause while this inbox needs nothing of this dispatcher.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The pause while it is behind and no debt is due, for example until a message is done.
+const IDLE_BACKOFF: Backoff = Backoff { base: Duration::from_millis(25), cap: Duration::from_secs(1) };
+
+/// After a slow response, its circuit breaker stays open this long, unless a prompt one follows. A probe
+/// stores nothing, and so may be prompt where a message is not.
+const SLOW_FOR: Duration = Duration::from_secs(5);
+
+/// How soon the inbox's source is read again after a failure.
+const IDENTIFY_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(in crate::dispatcher) struct CatchingUp {
+    store: Store,
+    catch_up: CatchUp,
+    /// `None`: all.
+    aggregate_types: Option<Vec<String>>,
+    routes: Arc<RouteKeeper>,
+    lag: Lag,
+    owner: String,
+    breaker: Backoff,
+    /// `None` once the inbox's source is recorded.
+    identify_at: Option<Instant>,
+    slow_until: Instant,
+    idle_steps: u32,
+    failures: u32,
+    failed: Repeated,
+}
+
+impl CatchingUp {
+    pub(in crate::dispatcher) fn new(
+        payer: Payer,
+        aggregate_types: Option<Vec<String>>,
+        routes: Arc<RouteKeeper>,
+        lag: Lag,
+        config: &DispatcherConfig,
+    ) -> Self {
+        Self {
+            store: payer.store.clone(),
+            catch_up: CatchUp::new(payer, true),
+            aggregate_types,
+            routes,
+            lag,
+            owner: config.owner.clone(),
+            breaker: config.breaker,
+            identify_at: Some(Instant::now()),
+            slow_until: Instant::now(),
+            idle_steps: 0,
+            failures: 0,
+            failed: Repeated::default(),
+        }
+    }
+
+    /// For a drain: pays until no debt is due, whoever has the turn. It waits for an inbox that is down.
+    pub(in crate::dispatcher) async fn finish(mut self) {
+        let log = Repeated::default();
+        for failures in 1.. {
+            match self.pay_all().await {
+                Ok(()) => return,
+                Err(error) => sleep(self.failed(&log, &error, failures)).await,
+            }
+        }
+    }
+
+    async fn pay_all(&mut self) -> Result<(), StoreError> {
+        while let Some((consumer, standing)) = self.work().await? {
+            match self.catch_up.step(consumer, standing.has_unlisted, MAX_DEBTS).await {
+                Ok(Step::Idle) => return self.end(consumer).await,
+                Ok(Step::Paid(_) | Step::Searched) => {}
+                Err(error) => sleep(self.pause_after(consumer, error).await?).await,
+            }
+        }
+        Ok(())
+    }
+
+    /// The consumer, if it is behind and may be paid. Only the holder of its routes' lease knows that no
+    /// dispatcher still sends without it.
+    async fn work(&mut self) -> Result<Option<(ConsumerId, Standing)>, StoreError> {
+        let in_conflict = self.routes.permit().await?.except;
+        let is_own = |name: &String| self.aggregate_types.as_ref().is_none_or(|own| own.contains(name));
+        if in_conflict.is_none_or(|names| names.iter().any(is_own)) {
+            return Ok(None);
+        }
+        if self.identify_at.is_some_and(|at| at <= Instant::now()) {
+            self.identify().await?;
+        }
+        if !self.lag.is_raised() {
+            return Ok(None);
+        }
+        let standings = standing::standings(&self.store, &[self.catch_up.payer.inbox.as_str()]).await?;
+        let standing = standings.into_iter().find(|standing| standing.is_behind && !standing.is_held);
+        Ok(standing.and_then(|standing| Some((standing.id?, standing))))
+    }
+
+    async fn identify(&mut self) -> Result<(), StoreError> {
+        let Payer { inboxes, inbox, timeout: limit, .. } = &self.catch_up.payer;
+        let source = timeout(*limit, inboxes.source_of(inbox)).await;
+        self.identify_at = Some(Instant::now() + IDENTIFY_INTERVAL);
+        if let Ok(Ok(source)) = source {
+            consumers::identify(&self.store, inbox.as_str(), &source).await?;
+            self.identify_at = None;
+        }
+        Ok(())
+    }
+
+    /// Returns the pause before the next step.
+    async fn advance(&mut self, consumer: ConsumerId, standing: Standing) -> Result<Duration, PayError> {
+        match self.catch_up.step(consumer, standing.has_unlisted, MAX_DEBTS).await? {
+            Step::Searched => return Ok(Duration::ZERO),
+            Step::Paid(paid) => {
+                self.idle_steps = 0;
+                self.responded(consumer, standing, paid).await?;
+                return Ok(Duration::ZERO);
+            }
+            Step::Idle if !standing.has_trouble => self.end(consumer).await?,
+            Step::Idle if Instant::now() < self.slow_until => {}
+            Step::Idle => {
+                let paid = self.catch_up.payer.probe().await?;
+                self.responded(consumer, standing, paid).await?;
+            }
+        }
+        let pause = IDLE_BACKOFF.ceiling(self.idle_steps);
+        self.idle_steps = self.idle_steps.saturating_add(1);
+        Ok(pause)
+    }
+
+    /// A prompt response closes the circuit breaker.
+    async fn responded(&mut self, consumer: ConsumerId, standing: Standing, paid: Paid) -> Result<(), StoreError> {
+        self.failures = 0;
+        self.slow_until = Instant::now() + if paid.was_slow { SLOW_FOR } else { Duration::ZERO };
+        if !standing.has_trouble {
+            return Ok(());
+        }
+        let trouble = paid.was_slow.then(|| slow(&self.catch_up.payer.inbox));
+        standing::set_trouble(&self.store, consumer, trouble.as_deref()).await
+    }
+
+    /// Opens the circuit breaker if the inbox has failed, and returns the pause before the next probe.
+    async fn pause_after(&mut self, consumer: ConsumerId, error: PayError) -> Result<Duration, StoreError> {
+        let error = match error {
+            PayError::Inbox(error) => error,
+            PayError::Outbox(error) => return Err(error),
+        };
+        let inbox = &self.catch_up.payer.inbox;
+        repeated!(self.failed, warn, queue = %inbox, error, "an inbox cannot catch up yet; retrying");
+        standing::set_trouble(&self.store, consumer, Some(&error)).await?;
+        standing::end_turn(&self.store, consumer, &self.owner).await?;
+        let pause = self.breaker.full_jitter(self.failures);
+        self.failures = self.failures.saturating_add(1);
+        Ok(pause)
+    }
+
+    async fn end(&mut self, consumer: ConsumerId) -> Result<(), StoreError> {
+        if standing::end_catch_up(&self.store, consumer).await? {
+            self.idle_steps = 0;
+            tracing::info!(queue = %self.catch_up.payer.inbox, "an inbox has caught up");
+        }
+        Ok(())
+    }
+}
+
+impl Task for CatchingUp {
+    const NAME: &'static str = "catch-up";
+    // It waits for the inbox, whose failure no restart would cure.
+    const IS_PROMPT: bool = false;
+
+    async fn ready(&mut self) {
+        tokio::select! {
+            () = self.lag.wait_until_raised() => {}
+            Some(()) = OptionFuture::from(self.identify_at.map(sleep_until)) => {}
+        }
+    }
+
+    async fn step(&mut self) -> Result<Duration, StoreError> {
+        let Some((consumer, standing)) = self.work().await? else { return Ok(WATCH_INTERVAL) };
+        if !standing::take_turn(&self.store, consumer, &self.owner).await? {
+            return Ok(WATCH_INTERVAL);
+        }
+        match self.advance(consumer, standing).await {
+            Ok(pause) => Ok(pause),
+            Err(error) => self.pause_after(consumer, error).await,
+        }
+    }
+
+    fn failed(&mut self, log: &Repeated, error: &StoreError, failures: u32) -> Duration {
+        let inbox = &self.catch_up.payer.inbox;
+        repeated!(log, warn, queue = %inbox, %error, "an inbox cannot catch up yet; retrying");
+        DATABASE_BACKOFF.full_jitter(failures)
+    }
+}
