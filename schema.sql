@@ -336,6 +336,20 @@ ALTER TABLE outbox_direct_route ADD CONSTRAINT outbox_direct_route_consumer_id_f
 ALTER TABLE outbox_direct_route ADD CONSTRAINT outbox_direct_route_pkey
     PRIMARY KEY (consumer_id, aggregate_type);
 
+--- table outbox_discard
+CREATE TABLE outbox_discard (
+    event_type text COLLATE "C" NOT NULL,
+    slot uuid NOT NULL DEFAULT gen_random_uuid(),
+    messages bigint NOT NULL DEFAULT 0,
+    first_at timestamp with time zone,
+    last_at timestamp with time zone,
+    is_acknowledged boolean NOT NULL DEFAULT false
+);
+
+--- constraint outbox_discard_pkey on outbox_discard
+ALTER TABLE outbox_discard ADD CONSTRAINT outbox_discard_pkey
+    PRIMARY KEY (event_type, slot);
+
 --- table outbox_failure
 CREATE TABLE outbox_failure (
     message_id bigint NOT NULL,
@@ -4162,6 +4176,8 @@ DECLARE
     has_foreign CONSTANT boolean := array_position(outbox_ids, NULL) IS NOT NULL;
     is_inbox boolean;
     subscribed text[];
+    unversioned text;
+    discarded text[];
     body record;
     message outbox_incoming;
     messages outbox_incoming[] := '{}';
@@ -4194,10 +4210,12 @@ BEGIN
 
     FOR place IN 1 .. coalesce(cardinality(sources), 0) LOOP
         IF subscribed <> '{}' THEN
+            unversioned := regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '');
             -- A message without a type may have lost it on its way. Nothing could resend an external one.
-            CONTINUE WHEN NOT are_external
-                AND regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '')
-                    <> ALL (subscribed || 'unknown'::text);
+            IF NOT are_external AND unversioned <> ALL (subscribed || 'unknown'::text) THEN
+                discarded := array_append(discarded, unversioned);
+                CONTINUE;
+            END IF;
         END IF;
         message.source := sources[place];
         message.producer_id := producer_ids[place];
@@ -4227,6 +4245,10 @@ BEGIN
         END IF;
         messages := array_append(messages, message);
     END LOOP;
+
+    IF discarded IS NOT NULL THEN
+        PERFORM outbox_store_discards(discarded);
+    END IF;
 
     gated := 0;
     IF cardinality(messages) > 0 THEN
@@ -4338,6 +4360,39 @@ BEGIN
     VALUES (id, message.kafka ->> 'source', message.kafka ->> 'alias')
     -- A test cleaner may have restarted the ids without emptying this table.
     ON CONFLICT (message_id) DO UPDATE SET source = excluded.source, producer_id = excluded.producer_id;
+END
+$function$;
+
+--- function outbox_store_discards(text[])
+CREATE OR REPLACE FUNCTION outbox_store_discards(event_types text[])
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    -- Further types are counted together, as '*'. Concurrent stores can exceed this by a few.
+    max_types CONSTANT integer := 500;
+    name text;
+    discarded bigint;
+    free_slot uuid;
+BEGIN
+    FOR name, discarded IN SELECT left(t.name, 200), count(*) FROM unnest(event_types) AS t (name) GROUP BY 1 LOOP
+        IF NOT EXISTS (SELECT FROM outbox_discard AS d WHERE d.event_type = name) THEN
+            IF (SELECT count(DISTINCT d.event_type) FROM outbox_discard AS d) >= max_types THEN
+                name := '*';
+            END IF;
+        END IF;
+        SELECT d.slot INTO free_slot FROM outbox_discard AS d WHERE d.event_type = name
+        LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED;
+        IF FOUND THEN
+            UPDATE outbox_discard AS d
+            SET messages = d.messages + discarded, first_at = least(d.first_at, now()),
+                last_at = greatest(d.last_at, now())
+            WHERE d.event_type = name AND d.slot = free_slot;
+        ELSE
+            INSERT INTO outbox_discard (event_type, messages, first_at, last_at)
+            VALUES (name, discarded, now(), now());
+        END IF;
+    END LOOP;
 END
 $function$;
 
@@ -5142,6 +5197,9 @@ REVOKE EXECUTE ON FUNCTION outbox_store_admit(outbox_incoming[], integer[], bool
 
 --- revoke EXECUTE on outbox_store_alias(outbox_incoming, bigint)
 REVOKE EXECUTE ON FUNCTION outbox_store_alias(outbox_incoming, bigint) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_store_discards(text[])
+REVOKE EXECUTE ON FUNCTION outbox_store_discards(text[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_store_gate(outbox_incoming, outbox_verdict)
 REVOKE EXECUTE ON FUNCTION outbox_store_gate(outbox_incoming, outbox_verdict) FROM PUBLIC;

@@ -12,6 +12,7 @@ use crate::message::MessageId;
 use crate::schema;
 use crate::store::{Store, StoreError, failed};
 
+pub(crate) mod discards;
 pub(crate) mod effects;
 pub(crate) mod gaps;
 pub mod handler;

@@ -81,6 +81,12 @@ impl Reconciliation {
         &self.sides.parties
     }
 
+    /// The consumer's list of event types. Empty if it takes all.
+    #[cfg(feature = "cli")]
+    pub(crate) fn listed_event_types(&self) -> Vec<String> {
+        self.sides.subscription.names()
+    }
+
     /// The number of messages read so far.
     #[must_use]
     pub const fn scanned(&self) -> u64 {
@@ -99,7 +105,7 @@ impl Reconciliation {
     /// Like [`step`](Self::step), and shows each of the outbox's messages to `observe`.
     pub(crate) async fn observed_step(
         &mut self,
-        observe: impl FnMut(Observation<'_>),
+        mut observe: impl FnMut(Observation<'_>),
     ) -> Result<Option<Vec<Difference>>, ReconcileError> {
         if self.is_interrupted {
             return Err(ReconcileError::Interrupted);
@@ -112,6 +118,9 @@ impl Reconciliation {
         }
         self.scanned += (batch.written.len() + batch.unmatched.len()) as u64;
         self.tally.has_records |= batch.has_records;
+        for message in batch.written.iter().filter(|message| candidates::is_discarded(&self.sides, message)) {
+            observe(Observation { message, standing: Standing::Discarded });
+        }
         let candidates = Box::pin(self.candidates.select(&self.sides, batch, &mut self.tally.totals)).await?;
         let messages = candidates.iter().map(|c| (c.aggregate_id.as_str(), c.id, c.aggregate_type.as_str())).collect();
         let states = Box::pin(consumer::states(&self.sides.consumer, &self.sides.subject, messages)).await;

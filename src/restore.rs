@@ -19,6 +19,7 @@ use crate::resend::{Draft, Wait};
 
 mod backfill;
 mod decisions;
+mod discards;
 mod error;
 mod link;
 mod local;
@@ -203,6 +204,7 @@ impl Restore {
         for (index, local) in self.locals.iter().enumerate() {
             let mut open = local.decisions().await?;
             if local.is_inbox() {
+                report.notes.extend(local.unchecked_list());
                 open.extend(peers::uncovered(&self.request, local, self.of(index).map(|backfill| &backfill.link)));
             } else if self.consumers.iter().all(|(link, _)| link.local != index) {
                 report.notes.push(format!(

@@ -141,7 +141,7 @@ pub(crate) enum Command {
     /// Deliver sent messages that a consumer is missing, or have them processed again; audited
     #[command(arg_required_else_help = false)]
     Resend(resend::ResendArgs),
-    /// Close the gaps that `status` shows for a Kafka topic, once they are dealt with; audited
+    /// Close a Kafka topic's gaps, or confirm that an inbox is meant to discard an event type; audited
     Acknowledge(acknowledge::AcknowledgeArgs),
     /// Repair a database that lost commits in a restore or a failover; audited, and safe to repeat
     Restore(restore::RestoreArgs),

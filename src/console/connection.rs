@@ -273,6 +273,9 @@ pub(crate) struct Status {
     pub(crate) shared_inbox: Vec<String>,
     pub(crate) broken_adoptions: Vec<String>,
     pub(crate) gaps: Vec<inbox::gaps::Gap>,
+    /// Of an inbox that discards all others.
+    pub(crate) event_types: Vec<String>,
+    pub(crate) discards: Vec<inbox::discards::Discard>,
     pub(crate) late: Vec<Check>,
     pub(crate) contradictions: Contradictions,
     pub(crate) unfinished_resends: Vec<Resend>,
@@ -294,6 +297,8 @@ impl Status {
             shared_inbox: registry::shared_inbox(store).await?,
             broken_adoptions: inspect::broken_adoptions(store).await?,
             gaps: inbox::gaps::gaps(store).await?,
+            event_types: inbox::subscription::read(store).await?.names(),
+            discards: inbox::discards::discards(store).await?,
             late: without_inbox::late_checks(store).await,
             contradictions: inbox::contradictions(store, OLDEST_LISTED as usize, false).await?,
             unfinished_resends: resend::resends(store)

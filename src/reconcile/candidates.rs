@@ -64,6 +64,10 @@ impl Candidates {
             self.unused.aggregates.remove(unordered::key(&message.aggregate_id, message.id));
             self.unused.aggregate_types.remove(&message.aggregate_type);
             self.unused.event_types.retain(|name| !covers(name, &message.event_type));
+            if is_discarded(sides, &message) {
+                totals.discard(&message.event_type);
+                continue;
+            }
             if !is_in_scope(sides, &message) {
                 totals.pass_over(Reason::Filtered);
                 continue;
@@ -188,5 +192,9 @@ fn is_in_scope(sides: &Sides, message: &Written) -> bool {
     message.created_at >= sides.at_producer.since
         && allows(&sides.scope.aggregate_types, &message.aggregate_type)
         && (event_types.is_empty() || event_types.iter().any(|name| covers(name, &message.event_type)))
-        && sides.subscription.takes(&message.event_type)
+}
+
+/// Whether only the inbox's list of event types excludes the message.
+pub(super) fn is_discarded(sides: &Sides, message: &Written) -> bool {
+    !sides.subscription.takes(&message.event_type) && is_in_scope(sides, message)
 }

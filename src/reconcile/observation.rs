@@ -26,6 +26,8 @@ pub(crate) enum Standing<'a> {
     Erased,
     /// Unfinished at the producer, and not received.
     Unsent,
+    /// Sent or not, the inbox's list lacks its event type.
+    Discarded,
 }
 
 impl<'a> Observation<'a> {

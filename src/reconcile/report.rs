@@ -6,6 +6,9 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 
 use crate::message::MessageId;
+use crate::model::event_type::unversioned;
+
+const MAX_DISCARDED_TYPES: usize = 100;
 
 /// What is being compared.
 #[derive(Clone, Debug, Serialize)]
@@ -142,6 +145,9 @@ pub struct Totals {
     pub purged_before: Option<DateTime<Utc>>,
     /// Reasons to doubt the result, such as a filter that matches nothing.
     pub warnings: Vec<String>,
+    /// The messages of [`Reason::Filtered`] that only the inbox's list excludes, by event type.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) discarded: BTreeMap<String, u64>,
 }
 
 impl Totals {
@@ -173,6 +179,14 @@ impl Totals {
     #[must_use]
     pub fn is_ok(&self) -> bool {
         self.is_conclusive() && self.differences() == 0
+    }
+
+    /// Counts further types together as `*`, as the inbox does.
+    pub(super) fn discard(&mut self, event_type: &str) {
+        let name = unversioned(event_type);
+        let has_room = self.discarded.len() < MAX_DISCARDED_TYPES || self.discarded.contains_key(name);
+        *self.discarded.entry(if has_room { name } else { "*" }.to_owned()).or_default() += 1;
+        self.pass_over(Reason::Filtered);
     }
 
     pub(super) fn pass_over(&mut self, reason: Reason) {

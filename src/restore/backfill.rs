@@ -5,6 +5,7 @@
 use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
 
+use super::discards::RestoredList;
 use super::error::{RestoreError, at};
 use super::link::{Comparison, Link};
 use super::local::Local;
@@ -40,6 +41,7 @@ pub(super) struct Backfill {
     /// The inbox, as the destination of resends.
     destination: String,
     login: Login,
+    list: RestoredList,
 }
 
 impl Backfill {
@@ -86,11 +88,13 @@ impl Backfill {
             report,
             destination,
             login: inbox.login.clone(),
+            list: inbox.list.clone(),
         })
     }
 
     pub(super) fn questions(&self) -> Vec<Question> {
         let mut questions = self.comparison.survey.questions(&self.link.option);
+        questions.extend(self.list.question(&self.link, self.comparison.survey.discarded()));
         // Nothing blocks a resend that has begun, and the gaps that it has left mean nothing.
         questions.retain(|question| !question.blocks || self.interrupted.is_none());
         questions

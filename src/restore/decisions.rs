@@ -161,14 +161,20 @@ pub(super) fn queued(link: &Link, comparison: &Comparison) -> Option<String> {
 /// What a backfill passes over, by the operator's choice or by an erasure.
 pub(super) fn left_out(backfill: &Backfill) -> Vec<String> {
     let Comparison { survey, totals } = &backfill.comparison;
+    let discarded: u64 = totals.discarded.values().sum();
+    let discarded_types = format!(
+        "of the messages have a type that the inbox discards ({}), and are left out",
+        listed(totals.discarded.keys())
+    );
     let notes = [
         (survey.counts().erased, "of the messages that it lacks were erased at the producer, and are left out"),
         (
-            totals.not_compared.get(&Reason::Filtered).copied().unwrap_or(0),
+            totals.not_compared.get(&Reason::Filtered).copied().unwrap_or(0) - discarded,
             "of the messages are older than `since=`, so they are neither compared nor backfilled. If the inbox may \
              have lost any of them, give an earlier time",
         ),
         (survey.unwanted(), "of the messages that it lacks have a type that you have not named, and are left out"),
+        (discarded, &discarded_types),
     ];
     let notes = notes.into_iter().filter(|(count, _)| *count > 0);
     notes.map(|(count, text)| format!("{}: {count} {text}", backfill.link.subject)).collect()

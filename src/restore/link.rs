@@ -79,6 +79,7 @@ impl Link {
     ) -> Result<Comparison, RestoreError> {
         let mut reconciliation = self.start().await?;
         let mut survey = Survey::new(&self.filter, &self.own_schemas, began_at);
+        survey.expect_event_types(&reconciliation.listed_event_types());
         while self.step(&mut reconciliation, stop, |observation| survey.add(observation)).await? {}
         Ok(Comparison { survey, totals: reconciliation.finish().await.map_err(|error| self.failed(&error))? })
     }

@@ -1,5 +1,6 @@
 //! The outboxes and inboxes of the restored database, and the steps that concern only them.
 
+use super::discards::RestoredList;
 use super::error::{RestoreError, at};
 use super::report::{Decision, Kind, SchemaReport, Topic};
 use super::request::{Mandate, Request};
@@ -23,6 +24,8 @@ pub(super) struct Local {
     pub(super) report: SchemaReport,
     /// Empty for an outbox.
     pub(super) senders: Vec<Sender>,
+    /// An outbox takes all types.
+    pub(super) list: RestoredList,
     /// The source was set in another database, and only the owner may confirm it.
     lacks_owner: bool,
 }
@@ -119,6 +122,10 @@ impl Local {
         if !privileges.is_operator || is_inbox && !privileges.is_receiver {
             return Err(denied());
         }
+        let list = RestoredList::read(&store, request.event_types.get(&name)).await.map_err(at(&subject))?;
+        if let Some(problem) = list.outdated(&locator) {
+            return Err(at(&subject)(problem));
+        }
         let has_moved = schema::source::has_moved(&store).await.map_err(at(&subject))?;
         let report = SchemaReport {
             source: schema::source(&store).await.map_err(at(&subject))?,
@@ -136,6 +143,7 @@ impl Local {
             store,
             report,
             senders,
+            list,
             lacks_owner: has_moved && !privileges.may_keep_source,
         })
     }
@@ -146,6 +154,12 @@ impl Local {
 
     pub(super) fn has_received_from(&self, source: &str) -> bool {
         self.senders.iter().any(|sender| sender.source == source)
+    }
+
+    /// A note for an inbox with other producers than outboxes, whose event types no comparison sees.
+    pub(super) fn unchecked_list(&self) -> Option<String> {
+        let caveat = self.list.caveat().filter(|_| self.senders.iter().any(|sender| !sender.is_outbox))?;
+        Some(format!("{}: {caveat}", self.subject))
     }
 
     /// Advances the ids, and confirms the source. Returns a note on messages that it was too late for.

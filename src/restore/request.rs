@@ -1,10 +1,11 @@
 //! What an operator says about a restored database, however it was entered.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
 
 use chrono::{DateTime, Utc};
 
+use crate::inbox::subscription::Subscription;
 use crate::model::locator::Locator;
 use crate::model::moment::Moment;
 use crate::store::Login;
@@ -23,6 +24,8 @@ pub(crate) struct Request {
     /// Sources of an inbox that need no backfill.
     pub(crate) ignored_sources: BTreeSet<String>,
     pub(crate) ignored_schemas: BTreeSet<String>,
+    /// The event types of each inbox that `outbox.toml` describes, by its schema.
+    pub(crate) event_types: BTreeMap<String, Subscription>,
 }
 
 /// A service that sends to the restored database, or receives from it.

@@ -10,7 +10,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 
 use super::report::listed;
 use super::request::Filter;
-use crate::model::event_type::covers;
+use crate::model::event_type::{covers, unversioned};
 use crate::reconcile::{Observation, Standing, Written};
 use crate::transport::Kind;
 use crate::transport::inbox::{InboxName, members};
@@ -75,6 +75,8 @@ pub(super) struct Survey {
     heard: BTreeSet<String>,
     /// By aggregate type: tried before the restore began, and still unfinished.
     unsent: BTreeMap<String, u64>,
+    /// The event types that the consumer's list lacks, without their versions.
+    discarded: BTreeSet<(Stream, String)>,
     /// The filter's values that no message has had.
     unused: Filter,
     has_overflowed: bool,
@@ -89,13 +91,19 @@ impl Survey {
             streams: BTreeMap::new(),
             heard: BTreeSet::new(),
             unsent: BTreeMap::new(),
+            discarded: BTreeSet::new(),
             unused: filter.clone(),
             has_overflowed: false,
         }
     }
 
+    /// A name from the consumer's own list is no typo, even if no message has it.
+    pub(super) fn expect_event_types(&mut self, listed: &[String]) {
+        self.unused.event_types.retain(|name| !listed.contains(name));
+    }
+
     pub(super) fn add(&mut self, Observation { message, standing }: Observation<'_>) {
-        if self.streams.len() + self.unsent.len() >= MAX_STREAMS {
+        if self.streams.len() + self.unsent.len() + self.discarded.len() >= MAX_STREAMS {
             self.has_overflowed = true;
             return;
         }
@@ -125,6 +133,9 @@ impl Survey {
                 counts.other_source = counts.other_source.take().or_else(|| other_source.map(str::to_owned));
             }
             Standing::Erased => self.streams.entry(stream).or_default().erased += 1,
+            Standing::Discarded => {
+                self.discarded.insert((stream, unversioned(&message.event_type).to_owned()));
+            }
             Standing::Unsent | Standing::Absent { .. } => {}
         }
     }
@@ -205,6 +216,12 @@ impl Survey {
     /// The missing messages that the operator's types leave out.
     pub(super) fn unwanted(&self) -> u64 {
         self.streams.iter().filter(|(stream, _)| !stream.has_wanted_type).map(|(_, counts)| counts.missing).sum()
+    }
+
+    /// The event types that the consumer discards, although their messages may be meant for it.
+    pub(super) fn discarded(&self) -> BTreeSet<&str> {
+        let doubtful = self.discarded.iter().filter(|(stream, _)| self.verdict(stream) != Verdict::NotMeant);
+        doubtful.map(|(_, event_type)| event_type.as_str()).collect()
     }
 
     pub(super) fn has_direct_route(&self) -> bool {

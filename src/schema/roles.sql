@@ -19,7 +19,7 @@ BEGIN
                       outbox_sample_history, outbox_response, outbox_received_traits, outbox_failure,
                       outbox_reconciliation, outbox_topic, outbox_received_horizon, outbox_cause,
                       outbox_received_cause, outbox_position, outbox_gap, outbox_received_alias,
-                      outbox_subscription, outbox_direct_consumer, outbox_direct_route, outbox_debt
+                      outbox_discard, outbox_subscription, outbox_direct_consumer, outbox_direct_route, outbox_debt
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
@@ -121,6 +121,10 @@ GRANT SELECT (source, partition, next_offset, first_offset, unread_from, last_of
 GRANT SELECT ON outbox_gap, outbox_subscription TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT DELETE ON outbox_gap TO outbox_operator;
 
+-- What an inbox has discarded, and `outbox acknowledge --event-type`
+GRANT SELECT ON outbox_discard TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT INSERT (event_type, is_acknowledged) ON outbox_discard TO outbox_operator;
+
 -- The consumers of direct routes, and what they are owed. Every claim and every purge reads behind_since.
 GRANT SELECT (behind_since) ON outbox_direct_consumer TO PUBLIC;
 GRANT SELECT ON outbox_direct_consumer, outbox_direct_route, outbox_debt
@@ -194,9 +198,9 @@ REVOKE ALL ON FUNCTION outbox_add_consumer, outbox_advance_ids, outbox_advance_p
     outbox_refused_gates, outbox_remove_consumer, outbox_rename_consumer, outbox_reopen,
     outbox_repair, outbox_repaired, outbox_require_apply, outbox_requires_apply, outbox_resend_copy,
     outbox_resend_obstacle, outbox_route_reaches, outbox_server_key, outbox_statement_sees_record,
-    outbox_store, outbox_store_admit, outbox_store_alias, outbox_store_gate, outbox_store_insert,
-    outbox_store_lock, outbox_store_records, outbox_test_request, outbox_truncate, outbox_unapplied,
-    outbox_unordered, outbox_wake, outbox_with_cause FROM PUBLIC;
+    outbox_store, outbox_store_admit, outbox_store_alias, outbox_store_discards, outbox_store_gate,
+    outbox_store_insert, outbox_store_lock, outbox_store_records, outbox_test_request,
+    outbox_truncate, outbox_unapplied, outbox_unordered, outbox_wake, outbox_with_cause FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION outbox_enqueue, outbox_enqueue_or_gate TO outbox_producer;
 GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_compare, outbox_compare_done, outbox_effects,
     outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_owed, outbox_raise_horizon,

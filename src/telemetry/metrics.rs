@@ -3,8 +3,9 @@
 //!
 //! Series with known label values start at zero, so the first event shows as an increase. Labels
 //! never contain an aggregate, an error message or a queue URL, so cardinality does not depend on
-//! traffic. The exception is the single series of `outbox_guard_wait_info`, which only the
-//! [`Exporter`](crate::Exporter) has.
+//! traffic. One exception is the single series of `outbox_guard_wait_info`, which only the
+//! [`Exporter`](crate::Exporter) has. The other is `outbox_discarded_total`, with about 500 event
+//! types at most.
 
 mod guard_wait;
 mod record;
@@ -383,6 +384,14 @@ pub(crate) const BROKEN_ADOPTIONS: Metric =
     of_table("outbox_broken_adoptions", &[], "Adopted tables whose new rows are not all forwarded");
 pub(crate) const GAPS: Metric =
     of_table("outbox_receive_gaps", &[], "Gaps in an inbox's Kafka partitions that no operator has acknowledged");
+pub(crate) const DISCARDED: Metric = Metric {
+    kind: Kind::Counter,
+    ..of_table(
+        "outbox_discarded_total",
+        &[Label { name: "event_type", values: Values::Known(&[]) }],
+        "Messages that an inbox has discarded, because its list lacks their type; types after the first 500 count as `*`",
+    )
+};
 pub(crate) const WAITING_MOVES: Metric =
     of_table("outbox_waiting_moves", &[], "Aggregates whose messages wait under a hold of `outbox move`");
 pub(crate) const GUARD_WAITERS: Metric =
@@ -525,6 +534,7 @@ pub const CATALOG: &[Metric] = &[
     UNROUTED_TYPES,
     BROKEN_ADOPTIONS,
     GAPS,
+    DISCARDED,
     WAITING_MOVES,
     GUARD_WAITERS,
     LONGEST_GUARD_WAIT,

@@ -132,6 +132,14 @@ async fn the_overview_shows_a_gap() {
 }
 
 #[tokio::test]
+async fn the_overview_shows_what_an_inbox_discards() {
+    let (it, inbox) = Fixture::with_inbox().await;
+    let discard = "INSERT INTO outbox_subscription VALUES ('Paid'); SELECT outbox_store_discards('{Payed,Payed}')";
+    sql(&inbox, discard).await;
+    it.client.until("/", "Discarded:").await.has("all event types but").has("Payed (2)").has("acknowledge");
+}
+
+#[tokio::test]
 async fn the_overview_warns_of_a_shared_inbox() {
     let (it, inbox) = Fixture::with_inbox().await;
     let leases = "INSERT INTO outbox_destination (kind, name, reported_by, routes, routes_until, source_queue, webhooks) \

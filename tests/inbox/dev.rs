@@ -384,9 +384,13 @@ async fn a_file_runs_without_its_broker() {
     std::fs::write(folder.path().join("outbox.toml"), file).unwrap();
     let mut dev = Dev::alone(folder.path(), None).await;
     let orders = dev.said("database").replace("/billing", "/orders");
-    for (event_type, inbox) in [("Paid", "billing.inbox"), ("Sent", "mail.inbox")] {
+    for (event_type, inbox, other) in [("Paid", "billing.inbox", "mail.inbox"), ("Sent", "mail.inbox", "billing.inbox")]
+    {
         enqueue(&orders, event_type).await;
-        assert_eq!(dev.next().await.unwrap(), format!(r#"printed   {inbox}  order-42  {event_type}  {{"cents": 1}}"#));
+        let mut lines = [dev.next().await.unwrap(), dev.next().await.unwrap()];
+        lines.sort();
+        assert_has(&lines[0], &format!("discarded {other}  -  {event_type}  1 message,"));
+        assert_eq!(lines[1], format!(r#"printed   {inbox}  order-42  {event_type}  {{"cents": 1}}"#));
     }
     assert_eq!(dev.interrupt().await, (Some(0), String::new()));
 }

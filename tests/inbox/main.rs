@@ -15,6 +15,7 @@ mod crash;
 #[cfg(feature = "console")]
 mod dev;
 mod direct;
+mod discards;
 mod draining;
 mod external;
 mod fan_out;

@@ -9,6 +9,7 @@ use crate::outbox::{Outbox, Ran, TempFile};
 
 mod advice;
 mod consumers;
+mod discards;
 mod logins;
 
 const FILE: &str = r#"

@@ -151,7 +151,7 @@ BEGIN
         (40, 'positions', 'ded03846b62dcaea61c5bfe678f0fae8e20215f0d2035cc3f1448aec3f247bfb244584768a8d3a2dcf8f41be900d7836'),
         (41, 'store', '87265bc6849a1367b8c7f5088092201eeecd47caf686c58b8a5786445676eff6eb3e984c2b77ce94321bb9f8f02441f9'),
         (42, 'typed store', 'fe71b95a6a5d979c33d091a3f8cffc13b90388c81d925c043c604db645075765c89ee9f0f4e4ceed571ec702b5936faa'),
-        (43, 'handler load', '6ec54065a79f7827a10f331843aec683f1e42f29efc5f4b462d9e8e84e6f50c6b419c51262d07e8254a018763da310c9')
+        (43, 'handler load', 'eeb5e6f3bdf13e69764ce523478098de8e3ac95261f685083e6e1317097e6e660563c10535122a211096a88761e5188d')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -8843,7 +8843,7 @@ REVOKE ALL ON FUNCTION outbox_apply_check_predecessor, outbox_apply_check_wrappe
     outbox_store_insert, outbox_store_lock, outbox_store_records FROM PUBLIC;
 $outbox_sql$),
 
-(43, 'handler load', '6ec54065a79f7827a10f331843aec683f1e42f29efc5f4b462d9e8e84e6f50c6b419c51262d07e8254a018763da310c9',
+(43, 'handler load', 'eeb5e6f3bdf13e69764ce523478098de8e3ac95261f685083e6e1317097e6e660563c10535122a211096a88761e5188d',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 43;',
 $outbox_sql$-- Records the consumers of direct routes and what each is owed, lets `outbox status` show each
 -- handler's concurrency limit and bottleneck, and stores the kinds of a gate as codes. It neither scans
@@ -8954,6 +8954,39 @@ BEGIN
         WHERE g.privilege_type = rule.has AND g.grantee NOT IN (0, c.relowner)
     LOOP
         EXECUTE format('GRANT %s TO %s', privilege, name);
+    END LOOP;
+END
+$$;
+
+-- A type has several rows, so that concurrent stores never wait for each other.
+CREATE TABLE outbox_discard (
+    event_type text COLLATE "C" NOT NULL,
+    slot uuid NOT NULL DEFAULT gen_random_uuid(),
+    messages bigint NOT NULL DEFAULT 0,
+    first_at timestamptz,
+    last_at timestamptz,
+    is_acknowledged boolean NOT NULL DEFAULT false,
+    PRIMARY KEY (event_type, slot)
+);
+COMMENT ON TABLE outbox_discard IS
+    'The messages that an inbox has discarded, by event type without its version. Sum the rows of a type';
+
+DO $$
+DECLARE
+    owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
+    name text;
+    privilege text;
+BEGIN
+    EXECUTE format('ALTER TABLE outbox_discard OWNER TO %s', owner);
+    -- A role that may read or acknowledge gaps may do the same with discards.
+    FOR name, privilege IN
+        SELECT g.grantee::regrole::text,
+               CASE g.privilege_type WHEN 'SELECT' THEN 'SELECT' ELSE 'INSERT (event_type, is_acknowledged)' END
+        FROM pg_class AS c CROSS JOIN aclexplode(c.relacl) AS g
+        WHERE c.oid = 'outbox_gap'::regclass AND g.privilege_type IN ('SELECT', 'DELETE')
+          AND g.grantee NOT IN (0, owner)
+    LOOP
+        EXECUTE format('GRANT %s ON outbox_discard TO %s', privilege, name);
     END LOOP;
 END
 $$;
@@ -9690,6 +9723,160 @@ $$;
 COMMENT ON FUNCTION outbox_unpurgeable IS
     'Those of these done messages that a handler has not applied (P10), or that an inbox is owed (P12)';
 
+-- Each array has one element per message, in arrival order. Those with a default describe what a
+-- broker has done to a message, so a direct route omits them. An external event has passed no broker
+-- and is no copy of an outbox's message, so only its source and id identify it.
+--
+-- The steps have no settings of their own, and run with this function's.
+--
+-- Execute: receiver
+CREATE OR REPLACE FUNCTION outbox_store(
+    sources text[], producer_ids text[], outbox_ids bigint[], aggregate_types text[],
+    aggregate_ids text[], event_types text[], bodies text[], message_headers jsonb[],
+    digests bytea[] DEFAULT NULL, deduplication_ids text[] DEFAULT NULL,
+    are_escaped boolean[] DEFAULT NULL, originals text[] DEFAULT NULL, from_kafka jsonb[] DEFAULT NULL,
+    are_external boolean DEFAULT false, OUT stored integer, OUT duplicates integer, OUT gated integer)
+LANGUAGE plpgsql SECURITY DEFINER
+SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off
+SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    has_sourceless CONSTANT boolean := 'outbox:unknown' = ANY (sources);
+    has_foreign CONSTANT boolean := array_position(outbox_ids, NULL) IS NOT NULL;
+    is_inbox boolean;
+    subscribed text[];
+    unversioned text;
+    discarded text[];
+    body record;
+    message outbox_incoming;
+    messages outbox_incoming[] := '{}';
+    ordinary integer[];
+    admitted outbox_incoming[] := '{}';
+BEGIN
+    SELECT EXISTS (SELECT FROM pg_trigger AS t
+                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox'),
+           ARRAY(SELECT s.event_type FROM outbox_subscription AS s)
+    INTO is_inbox, subscribed;
+    IF NOT is_inbox THEN
+        RAISE EXCEPTION 'schema % is an outbox, which would send received messages again: create '
+            'an inbox with `outbox migrate --inbox --schema NAME`', current_schema()
+            USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
+        RAISE EXCEPTION 'outbox_receive must see what other receivers commit: call it under READ '
+            'COMMITTED' USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF coalesce(cardinality(sources), 0) <> ANY (ARRAY[
+        cardinality(producer_ids), cardinality(outbox_ids), cardinality(aggregate_types),
+        cardinality(aggregate_ids), cardinality(event_types), cardinality(bodies),
+        cardinality(message_headers)])
+    THEN
+        RAISE EXCEPTION 'the arrays differ in length: give each one element per message'
+            USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+    -- The caller acknowledges the messages after the commit.
+    IF current_setting('synchronous_commit') = 'off' THEN
+        PERFORM set_config('synchronous_commit', 'on', true);
+    END IF;
+
+    FOR place IN 1 .. coalesce(cardinality(sources), 0) LOOP
+        IF subscribed <> '{}' THEN
+            unversioned := regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '');
+            -- A message without a type may have lost it on its way. Nothing could resend an external one.
+            IF NOT are_external AND unversioned <> ALL (subscribed || 'unknown'::text) THEN
+                discarded := array_append(discarded, unversioned);
+                CONTINUE;
+            END IF;
+        END IF;
+        message.source := sources[place];
+        message.producer_id := producer_ids[place];
+        message.outbox_id := outbox_ids[place];
+        message.aggregate_type := aggregate_types[place];
+        message.aggregate_id := aggregate_ids[place];
+        message.event_type := event_types[place];
+        message.payload := to_jsonb(bodies[place]);
+        message.headers := message_headers[place] || jsonb_build_object(
+            'outbox:body', 'text', 'outbox:source', message.source, 'outbox:id', message.producer_id);
+        message.written_at := message.headers ->> 'outbox:time';
+        message.deduplication_id := deduplication_ids[place];
+        message.is_escaped := are_escaped[place];
+        message.original := originals[place];
+        message.kafka := from_kafka[place];
+        -- The default is the digest that outbox_receive_parse gives the same message from a queue.
+        message.digest := coalesce(digests[place], sha256(convert_to((
+            message_headers[place] - '{traceparent,tracestate,outbox:time,outbox:moved-to}'::text[]
+            || jsonb_strip_nulls(jsonb_build_object(
+                'aggregate-type', message.aggregate_type, 'event-type', message.event_type,
+                'created-at', message.headers -> 'outbox:time')))::text
+            || bodies[place], getdatabaseencoding())));
+        IF are_external IS NOT TRUE THEN
+            body := outbox_receive_body(message.payload);
+            message.body_hash := body.hash;
+            message.envelope_id := body.envelope_id;
+        END IF;
+        messages := array_append(messages, message);
+    END LOOP;
+
+    IF discarded IS NOT NULL THEN
+        PERFORM outbox_store_discards(discarded);
+    END IF;
+
+    gated := 0;
+    IF cardinality(messages) > 0 THEN
+        -- All locks come first, so that the next statement sees what their holders have committed.
+        PERFORM outbox_store_lock(messages, has_sourceless, has_foreign AND NOT are_external);
+        -- For a single message, a verdict costs less than this shortcut.
+        IF cardinality(messages) > 1 AND NOT (has_sourceless OR has_foreign) THEN
+            ordinary := outbox_classify_ordinary(messages);
+        END IF;
+        admitted := outbox_store_admit(messages, ordinary, are_external);
+    END IF;
+    IF cardinality(admitted) > 0 THEN
+        gated := outbox_store_insert(admitted);
+    END IF;
+    stored := cardinality(admitted) - gated;
+    duplicates := cardinality(messages) - cardinality(admitted);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_store IS
+    'Internal: the one way into an inbox. It drops duplicates, and stores doubtful messages as gates';
+
+-- This function waits for no lock, so it neither serializes stores nor can it deadlock. It adds to a
+-- row of the type that no other transaction has locked, or else inserts one. A type therefore has
+-- about as many rows as stores have ever run at once.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_store_discards(event_types text[]) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    -- Further types are counted together, as '*'. Concurrent stores can exceed this by a few.
+    max_types CONSTANT integer := 500;
+    name text;
+    discarded bigint;
+    free_slot uuid;
+BEGIN
+    FOR name, discarded IN SELECT left(t.name, 200), count(*) FROM unnest(event_types) AS t (name) GROUP BY 1 LOOP
+        IF NOT EXISTS (SELECT FROM outbox_discard AS d WHERE d.event_type = name) THEN
+            IF (SELECT count(DISTINCT d.event_type) FROM outbox_discard AS d) >= max_types THEN
+                name := '*';
+            END IF;
+        END IF;
+        SELECT d.slot INTO free_slot FROM outbox_discard AS d WHERE d.event_type = name
+        LIMIT 1 FOR NO KEY UPDATE SKIP LOCKED;
+        IF FOUND THEN
+            UPDATE outbox_discard AS d
+            SET messages = d.messages + discarded, first_at = least(d.first_at, now()),
+                last_at = greatest(d.last_at, now())
+            WHERE d.event_type = name AND d.slot = free_slot;
+        ELSE
+            INSERT INTO outbox_discard (event_type, messages, first_at, last_at)
+            VALUES (name, discarded, now(), now());
+        END IF;
+    END LOOP;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_store_discards IS
+    'Internal: counts discarded messages, given the event type of each without its version';
+
 -- A message is a gate because of its verdict, or because its contents cannot be stored as they came. In
 -- the second case, outbox_replaced keeps the original. A large message that fits is returned unchanged.
 --
@@ -9765,10 +9952,10 @@ DECLARE
         outbox_dispatcher_without_debts, outbox_end_catch_up, outbox_fall_behind,
         outbox_forget_routes, outbox_held_routes, outbox_inbox_is_held, outbox_leave_route,
         outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer,
-        outbox_route_inboxes, outbox_route_reaches}';
+        outbox_route_inboxes, outbox_route_reaches, outbox_store_discards}';
     replaced CONSTANT name[] := '{
-        outbox_enqueue_or_gate, outbox_record_routes, outbox_repair, outbox_store_gate,
-        outbox_store_insert, outbox_unpurgeable}';
+        outbox_enqueue_or_gate, outbox_record_routes, outbox_repair, outbox_store,
+        outbox_store_gate, outbox_store_insert, outbox_unpurgeable}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP
@@ -9787,7 +9974,7 @@ $$;
 REVOKE ALL ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_complete_rename,
     outbox_end_catch_up, outbox_fall_behind, outbox_forget_routes, outbox_leave_route,
     outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer,
-    outbox_route_reaches FROM PUBLIC;
+    outbox_route_reaches, outbox_store_discards FROM PUBLIC;
 
 GRANT EXECUTE ON FUNCTION outbox_dispatcher_without_debts, outbox_held_routes, outbox_inbox_is_held,
     outbox_route_inboxes TO PUBLIC;

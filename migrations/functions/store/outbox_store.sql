@@ -19,6 +19,8 @@ DECLARE
     has_foreign CONSTANT boolean := array_position(outbox_ids, NULL) IS NOT NULL;
     is_inbox boolean;
     subscribed text[];
+    unversioned text;
+    discarded text[];
     body record;
     message outbox_incoming;
     messages outbox_incoming[] := '{}';
@@ -51,10 +53,12 @@ BEGIN
 
     FOR place IN 1 .. coalesce(cardinality(sources), 0) LOOP
         IF subscribed <> '{}' THEN
+            unversioned := regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '');
             -- A message without a type may have lost it on its way. Nothing could resend an external one.
-            CONTINUE WHEN NOT are_external
-                AND regexp_replace(event_types[place] COLLATE "C", '([.]v[0-9]+)+$', '')
-                    <> ALL (subscribed || 'unknown'::text);
+            IF NOT are_external AND unversioned <> ALL (subscribed || 'unknown'::text) THEN
+                discarded := array_append(discarded, unversioned);
+                CONTINUE;
+            END IF;
         END IF;
         message.source := sources[place];
         message.producer_id := producer_ids[place];
@@ -84,6 +88,10 @@ BEGIN
         END IF;
         messages := array_append(messages, message);
     END LOOP;
+
+    IF discarded IS NOT NULL THEN
+        PERFORM outbox_store_discards(discarded);
+    END IF;
 
     gated := 0;
     IF cardinality(messages) > 0 THEN

@@ -1,7 +1,7 @@
 //! `outbox acknowledge`
 
-use anyhow::ensure;
-use clap::Args;
+use anyhow::{bail, ensure};
+use clap::{ArgGroup, Args};
 use serde_json::json;
 
 use crate::cli::options::by::By;
@@ -9,16 +9,23 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::kafka::topic;
 use crate::cli::output::Output;
 use crate::display::gaps::summary;
-use crate::inbox::gaps::acknowledge;
-use crate::input::values::not_blank;
+use crate::display::text::{exact_name, messages};
+use crate::inbox::subscription::{self, Subscription};
+use crate::inbox::{self, discards, gaps};
+use crate::input::values::{name, not_blank};
+use crate::store::Store;
 use crate::transport::KAFKA_PREFIX;
 
-/// The topic whose gaps were dealt with.
+/// The topic whose gaps were dealt with, or the event types that an inbox does not need.
 #[derive(Args, Debug)]
+#[command(group = ArgGroup::new("subject").args(["topic", "event_type"]).required(true))]
 pub(crate) struct AcknowledgeArgs {
     /// The topic, as `outbox status` names it
     #[arg(value_name = "kafka:TOPIC", value_parser = topic)]
-    topic: String,
+    topic: Option<String>,
+    /// An event type that the inbox is meant to discard, in all its versions; repeatable
+    #[arg(long, value_name = "NAME", value_parser = name)]
+    event_type: Vec<String>,
     /// Reason, for the audit log
     #[arg(long, value_name = "TEXT", value_parser = not_blank)]
     reason: String,
@@ -26,12 +33,42 @@ pub(crate) struct AcknowledgeArgs {
     by: By,
 }
 
-/// Moves a topic's gaps into the audit log, which ends their alert.
+/// Ends the alert about a topic's gaps, or the warning about discarded event types.
 pub(crate) async fn execute(args: AcknowledgeArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
-    let (source, store) = (format!("{KAFKA_PREFIX}{}", args.topic), database.open_to_write().await?);
-    let gaps = acknowledge(&store, &source, &args.by.name(), &args.reason).await?;
+    let store = database.open_to_write().await?;
+    let by = args.by.name();
+    match args.topic {
+        Some(topic) => of_topic(&store, &topic, &by, &args.reason, output).await,
+        None => of_event_types(&store, &args.event_type, &by, &args.reason, output).await,
+    }
+}
+
+/// Moves the gaps into the audit log.
+async fn of_topic(store: &Store, topic: &str, by: &str, reason: &str, output: Output) -> anyhow::Result<()> {
+    let source = format!("{KAFKA_PREFIX}{topic}");
+    let gaps = gaps::acknowledge(store, &source, by, reason).await?;
     ensure!(!gaps.is_empty(), "{source} has no gap: check the topic and --schema; `outbox status` lists the gaps");
     output.write(&json!({ "gaps": gaps }), || {
         gaps.iter().map(|gap| format!("acknowledged {}", summary(gap))).collect::<Vec<_>>().join("\n")
     })
+}
+
+/// A type need not have arrived yet, so that it can be acknowledged in advance, or after a restore.
+async fn of_event_types(store: &Store, typed: &[String], by: &str, reason: &str, output: Output) -> anyhow::Result<()> {
+    ensure!(inbox::is_inbox(store).await?, "this is an outbox, which discards nothing: select an inbox with --schema");
+    let names = Subscription::new(typed).names();
+    let list = subscription::read(store).await?;
+    if let Some(taken) = names.iter().find(|name| list.takes(name)) {
+        bail!(
+            "the inbox takes {}, so nothing was acknowledged: `outbox status` lists what it discards",
+            exact_name(taken)
+        );
+    }
+    discards::acknowledge(store, &names, by, reason).await?;
+    let counted = discards::discards(store).await?;
+    let line = |name: &String| {
+        let count = counted.iter().find(|discard| discard.event_type == *name).map_or(0, |discard| discard.messages);
+        format!("acknowledged that the inbox discards {}: {} so far", exact_name(name), messages(count))
+    };
+    output.write(&json!({ "event_types": names }), || names.iter().map(line).collect::<Vec<_>>().join("\n"))
 }

@@ -1,5 +1,6 @@
 //! `outbox restore`
 
+use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 
 use anyhow::ensure;
@@ -18,6 +19,7 @@ use crate::cli::signals::stop_token;
 use crate::cli::system::{Link, System};
 use crate::display::suggestion::completed;
 use crate::display::text::messages;
+use crate::inbox::subscription::Subscription;
 use crate::input::time::time;
 use crate::input::values::{Rate, name, not_blank};
 use crate::restore::{Mandate, Report, Request, Restore, RestoreError};
@@ -83,9 +85,13 @@ struct Document<'a> {
 
 /// Fails unless nothing is left to do.
 pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Output) -> anyhow::Result<()> {
+    let mut event_types = BTreeMap::new();
     let database = &if system.has_file {
         let service = system.one_service()?;
         add_peers(&mut args, system, service)?;
+        for inbox in system.inboxes().filter(|inbox| inbox.service == service) {
+            event_types.insert(inbox.schema.clone(), Subscription::new(inbox.event_types()));
+        }
         system.database.named(service, None)?
     } else {
         system.database.clone()
@@ -101,6 +107,7 @@ pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Outp
         backup_time: args.backup_time,
         ignored_sources: args.ignore_source.into_iter().collect(),
         ignored_schemas: args.ignore_schema.into_iter().collect(),
+        event_types,
     };
     let (mut restore, plan) = Box::pin(Restore::plan(request)).await.map_err(failure)?;
     let report = match args.reason.filter(|_| !args.dry_run) {

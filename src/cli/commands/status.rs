@@ -1,11 +1,13 @@
 //! `outbox status`
 
+use chrono::SecondsFormat;
 use serde::Serialize;
 
 use super::blocked::{self, Cause};
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::display::text::{self, age, exact_name, one_line};
+use crate::inbox::discards::Discard;
 use crate::inbox::effects::{Blocker, Contradictions};
 use crate::inbox::gaps::Gap;
 use crate::inspect::gates::GateFilter;
@@ -47,6 +49,9 @@ struct Document {
     /// Of an inbox that discards all others.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     event_types: Vec<String>,
+    /// Of an inbox, by event type.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    discards: Vec<Discard>,
     /// Whether messages wait, and no dispatcher has registered.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     lacks_dispatcher: bool,
@@ -130,6 +135,7 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
             .filter(|resend| resend.finished_at.is_none())
             .collect(),
         event_types: inbox::subscription::read(&store).await?.names(),
+        discards: inbox::discards::discards(&store).await?,
         lacks_dispatcher: stats.oldest_undelivered_seconds.is_some() && leases.is_empty(),
         stats,
     };
@@ -149,6 +155,7 @@ fn text(
         guard_waits,
         require_apply,
         event_types,
+        discards,
         lacks_dispatcher,
         contradictions,
         gaps,
@@ -179,6 +186,10 @@ fn text(
     if !event_types.is_empty() {
         parts.push(format!("it discards all event types but {}", one_line(&event_types.join(", "))));
     }
+    if !discards.is_empty() {
+        parts.push(discards_text(discards));
+    }
+    parts.extend(inbox::discards::warning(discards).map(|warning| one_line(&warning)));
     if !stats.attempts.is_empty() {
         let attempts = stats.attempts.iter().map(|spent| [spent.attempts.to_string(), spent.count.to_string()]);
         parts.push(text::table(["attempts", "undelivered messages"], attempts));
@@ -208,6 +219,19 @@ fn text(
     parts.extend(broken_adoptions.iter().map(|fault| format!("broken adoption: {}", one_line(fault))));
     parts.extend(unfinished_resends.iter().map(display::resend::unfinished));
     parts.join("\n\n")
+}
+
+fn discards_text(discards: &[Discard]) -> String {
+    let rows = discards.iter().map(|discard| {
+        [
+            exact_name(&discard.event_type),
+            discard.messages.to_string(),
+            discard.first_at.to_rfc3339_opts(SecondsFormat::Secs, true),
+            discard.last_at.to_rfc3339_opts(SecondsFormat::Secs, true),
+            <&str>::from(discard.state).to_owned(),
+        ]
+    });
+    text::table(["discarded event type", "messages", "first", "last", "state"], rows)
 }
 
 fn failures(troubles: &[InTrouble]) -> String {

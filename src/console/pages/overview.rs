@@ -1,5 +1,6 @@
 //! The overview: is anything stuck?
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use crate::console::ui::state::{remark, state, tone};
 use crate::console::ui::text::{as_of, counted, name, number, prose, quote, rate, since};
 use crate::display;
 use crate::display::text::age;
+use crate::inbox::discards;
 use crate::inbox::effects::Contradictions;
 use crate::inspect::blocked::Blocked;
 use crate::inspect::guard_waits::GuardWait;
@@ -33,6 +35,7 @@ const LATE_SAMPLE_SECONDS: f64 = 20.0;
 const EXACT_UP_TO: i64 = 10_000;
 const MAX_OUTAGES: usize = 10;
 const MAX_GUARD_WAITS: usize = 10;
+const MAX_DISCARDED_TYPES: usize = 20;
 /// The threshold of `OutboxGuardWait`.
 const LONG_GUARD_WAIT_SECONDS: f64 = 60.0;
 
@@ -113,6 +116,7 @@ async fn card(connection: &Connection) -> Finding {
         @for (tone, finding) in &findings { (notice(*tone, finding)) }
         (tiles(&live, status, heads.and_then(Result::ok)))
         (oldest(&live, status))
+        (discarded(&live, status))
         @for it in &status.reconciliations {
             p.detail {
                 "Reconciled with " (name(&it.consumer)) " " (since(it.finished_at, status.read_at)) " ago: "
@@ -122,6 +126,31 @@ async fn card(connection: &Connection) -> Finding {
         @if status.contradictions.unverified { p.detail { "Delivery is confirmed, but " (prose(&with_schema(&live, Contradictions::UNVERIFIED))) "." } }
     };
     frame(tone, label, about, body)
+}
+
+/// An inbox's list of event types, and what it has discarded. That delays nothing, so it is no finding.
+fn discarded(live: &Live, status: &Status) -> Markup {
+    let mut shown: Vec<_> = status.discards.iter().collect();
+    shown.sort_by_key(|discard| (!discard.is_new(), Reverse(discard.last_at)));
+    let rows = shown.iter().take(MAX_DISCARDED_TYPES).map(|discard| {
+        vec![
+            name(&discard.event_type),
+            html! { (number(discard.messages)) },
+            html! { (since(discard.first_at, status.read_at)) " ago" },
+            html! { (since(discard.last_at, status.read_at)) " ago" },
+            html! { (<&str>::from(discard.state)) },
+        ]
+    });
+    html! {
+        @if !status.event_types.is_empty() {
+            p.detail { "It discards all event types but " (name(&status.event_types.join(", "))) "." }
+        }
+        @if let Some(warning) = discards::warning(&status.discards) {
+            (notice(Tone::Warning, &html! { span { strong { "Discarded: " } (prose(&with_schema(live, &warning))) "." } }))
+        }
+        @if !shown.is_empty() { (table(&["Discarded event type", "Messages", "First", "Last", "State"], rows)) }
+        @if shown.len() > MAX_DISCARDED_TYPES { p.detail { code { "outbox status" } " lists all discarded types." } }
+    }
 }
 
 fn blocked_finding(live: &Live, heads: &[Blocked]) -> Option<Finding> {

@@ -1,9 +1,11 @@
 //! Exports the state of the table as metrics. One dispatcher samples it, and all export the sample.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tracing::warn;
 
 use super::Task;
 use crate::inspect::blocked::{self, Count, HeadState};
@@ -32,6 +34,8 @@ pub(in crate::dispatcher) struct Sampler {
     store: Store,
     interval: Duration,
     latest: watch::Sender<Latest>,
+    /// The new discarded event types that have had their log line.
+    logged_discards: BTreeSet<String>,
 }
 
 /// Keeps the gauges current between samples.
@@ -57,7 +61,7 @@ pub(in crate::dispatcher) fn tasks(
 ) -> (Sampler, Gauges, SourceInfo) {
     let (sender, latest) = watch::channel(None);
     (
-        Sampler { store: store.clone(), interval, latest: sender },
+        Sampler { store: store.clone(), interval, latest: sender, logged_discards: BTreeSet::new() },
         Gauges { store: store.clone(), latest: latest.clone() },
         SourceInfo { store: store.clone(), source: source.map(str::to_owned), interval, latest, is_exported: false },
     )
@@ -68,7 +72,7 @@ impl Task for Sampler {
     const JITTER: f64 = 0.2;
 
     async fn step(&mut self) -> Result<Duration, StoreError> {
-        let sample = sample(&self.store, self.interval).await?;
+        let sample = sample(&self.store, self.interval, &mut self.logged_discards).await?;
         self.latest.send_replace(Some((sample, Instant::now())));
         export(&self.store, self.latest.borrow().as_ref());
         Ok(self.interval)
@@ -121,7 +125,11 @@ impl Task for SourceInfo {
 }
 
 /// Every dispatcher counts waits, adoptions, moves and blocked aggregates itself, since there are usually none.
-async fn sample(store: &Store, interval: Duration) -> Result<Sample, StoreError> {
+async fn sample(
+    store: &Store,
+    interval: Duration,
+    logged_discards: &mut BTreeSet<String>,
+) -> Result<Sample, StoreError> {
     count_guard_waits(store).await?;
     metrics::set(&metrics::BROKEN_ADOPTIONS, inspect::broken_adoptions(store).await?.len() as f64);
     metrics::set(&metrics::WAITING_MOVES, inspect::move_holds(store).await?.waiting as f64);
@@ -136,9 +144,27 @@ async fn sample(store: &Store, interval: Duration) -> Result<Sample, StoreError>
     if inbox::is_inbox(store).await? {
         let gaps = inbox::gaps::gaps(store).await?;
         metrics::set(&metrics::GAPS, gaps.iter().map(|gap| gap.partitions.len()).sum::<usize>() as f64);
+        count_discards(store, logged_discards).await?;
         count_contradictions(store, interval).await?;
     }
     Ok(sample)
+}
+
+/// Logs each new type once, in at most one line per sample.
+async fn count_discards(store: &Store, logged: &mut BTreeSet<String>) -> Result<(), StoreError> {
+    let discards = inbox::discards::discards(store).await?;
+    let mut unlogged = Vec::new();
+    for discard in &discards {
+        metrics::discarded(&discard.event_type, discard.messages);
+        if discard.is_new() && logged.insert(discard.event_type.clone()) {
+            unlogged.push(discard);
+        }
+    }
+    if !unlogged.is_empty() {
+        let event_types = inbox::discards::counted(&unlogged);
+        warn!(target: LOG, event_types, "the inbox discards a new event type; see `outbox status`");
+    }
+    Ok(())
 }
 
 async fn count_guard_waits(store: &Store) -> Result<(), StoreError> {

@@ -202,6 +202,7 @@ fn operator() -> Vec<Probe> {
         run("apply again", query_file!("src/operator/sql/apply_again.sql", UNUSED_ID, UNUSED_ID, "", "")),
         run("audit a view", query_file!("src/operator/sql/view.sql", 0, "")),
         run("acknowledge gaps", query_file!("src/inbox/sql/acknowledge.sql", "", "", "")),
+        run("acknowledge discards", query_file!("src/inbox/sql/discards_acknowledge.sql", NO_TEXTS, "", "")),
         run("repartition", query_file!("src/transport/kafka/sql/repartition.sql", "", "", "")),
     ]
 }

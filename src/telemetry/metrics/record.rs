@@ -24,6 +24,13 @@ pub(crate) fn start(max_attempts: u32, sample_interval: Duration) {
     gauge!(MAX_ATTEMPTS.name).set(f64::from(max_attempts));
     gauge!(super::SAMPLE_INTERVAL.name).set(sample_interval);
     route_conflicts(0);
+    // The only value of this label that is known in advance.
+    discarded("*", 0);
+}
+
+/// The inbox's own count for one event type.
+pub(crate) fn discarded(event_type: &str, messages: u64) {
+    counter!(super::DISCARDED.name, "event_type" => event_type.to_owned()).absolute(messages);
 }
 
 pub(crate) fn contradiction(kind: &'static str) {

@@ -16,6 +16,7 @@ use crate::cli::commands::migrate::check_place;
 use crate::cli::options::transports::TransportArgs;
 use crate::console::connection::Target;
 use crate::dispatcher::{Dispatcher, DispatcherError};
+use crate::inbox::discards::DiscardState;
 use crate::inbox::handler::{Event, Handler, HandlerError};
 use crate::inspect::gates::{GateFilter, GateOrder};
 use crate::inspect::stats::Left;
@@ -45,6 +46,10 @@ const SESSIONS_END: Duration = Duration::from_secs(3);
 const MAX_GATES: u32 = 20;
 
 const REFUSAL: &str = "`outbox dev` would take their messages: stop them, or use a database of its own";
+
+/// The counts of discarded messages, by the index of the inbox and the event type. Acknowledged types
+/// are left out.
+type Discarded = BTreeMap<(usize, String), u64>;
 
 /// An outbox or an inbox.
 pub(super) struct Part {
@@ -229,7 +234,8 @@ impl Pipeline {
     /// source, which a reset changes.
     pub(super) async fn run(&self, stop: &CancellationToken) -> anyhow::Result<()> {
         let ending = &stop.child_token();
-        let watching = async { ending.run_until_cancelled(self.watch()).await.unwrap_or(Ok(())) };
+        let discarded = self.discarded().await?;
+        let watching = async { ending.run_until_cancelled(self.watch(discarded)).await.unwrap_or(Ok(())) };
         let mut tasks = vec![watching.boxed_local()];
         for (outbox, plan) in &self.outboxes {
             tasks.extend(plan.routes.as_ref().map(|routes| self.send(outbox, routes, ending).boxed_local()));
@@ -276,9 +282,32 @@ impl Pipeline {
         run(dispatcher, part, success, stop).await
     }
 
-    /// Reports gates, since a message behind one gets no line. Ends after a reset, and fails if another
-    /// dispatcher starts.
-    async fn watch(&self) -> anyhow::Result<()> {
+    async fn discarded(&self) -> Result<Discarded, StoreError> {
+        let mut counts = Discarded::new();
+        for (index, (inbox, _)) in self.inboxes.iter().enumerate() {
+            let discards = inbox::discards::discards(&inbox.store).await?.into_iter();
+            let unexpected = discards.filter(|discard| discard.state != DiscardState::Acknowledged);
+            counts.extend(unexpected.map(|discard| ((index, discard.event_type), discard.messages)));
+        }
+        Ok(counts)
+    }
+
+    /// Reports what was discarded since `known` was counted, and updates it.
+    async fn report_discards(&self, known: &mut Discarded) -> Result<(), StoreError> {
+        let counts = self.discarded().await?;
+        for (key @ (index, event_type), count) in &counts {
+            let added = count.saturating_sub(known.get(key).copied().unwrap_or(0));
+            if added > 0 {
+                self.inboxes[*index].0.report.discarded(event_type, added);
+            }
+        }
+        *known = counts;
+        Ok(())
+    }
+
+    /// Reports discards, and gates, since a message behind one gets no line. Ends after a reset, and fails
+    /// if another dispatcher starts.
+    async fn watch(&self, mut discarded: Discarded) -> anyhow::Result<()> {
         let (mut reported, mut last_error) = (BTreeMap::new(), None);
         loop {
             sleep(WATCH_EVERY).await;
@@ -286,6 +315,7 @@ impl Pipeline {
                 return Ok(());
             }
             let read = async {
+                self.report_discards(&mut discarded).await?;
                 let (mut leases, mut gates) = (Vec::new(), BTreeMap::new());
                 for Part { name, store, report, .. } in self.parts() {
                     leases.extend(registry::route_leases(store).await?);

@@ -192,6 +192,12 @@ impl Report {
         self.line("gate", &gate.aggregate_id, &gate.event_type, &detail);
     }
 
+    /// The inbox only counts what it discards, so the line has no aggregate.
+    pub(super) fn discarded(&self, event_type: &str, count: u64) {
+        let detail = format!("{}, because the inbox's `event-type` list lacks this type", messages(count));
+        self.line("discarded", "-", event_type, &detail);
+    }
+
     pub(super) fn warning(&self, text: &str) {
         self.write(&json!({ "warning": text }), &format!("warning   {text}"));
     }

@@ -103,6 +103,11 @@ fn summary(totals: &Totals, is_idle: bool) -> Vec<String> {
         }
     }
     lines.extend(totals.not_compared.iter().map(|(reason, count)| format!("not compared: {count} {reason}")));
+    if !totals.discarded.is_empty() {
+        let types = totals.discarded.iter().map(|(name, count)| format!("{} ({count})", exact_name(name)));
+        let types = types.collect::<Vec<_>>().join(", ");
+        lines.push(format!("left out, because the inbox discards these event types: {types}"));
+    }
     if let Some(time) = totals.purged_before {
         let time = time.format("%FT%TZ");
         lines.push(format!("not detectable: the loss of a purged message, sent before {time}"));
