@@ -30,6 +30,7 @@ use crate::telemetry::metrics;
 
 mod candidates;
 mod consumer;
+mod expectation;
 mod observation;
 mod producer;
 mod report;
@@ -40,6 +41,7 @@ mod server;
 mod sides;
 mod tally;
 
+pub(crate) use expectation::{Description, Expectation, FileLink, Intent, UNRECORDED, reaches};
 pub(crate) use observation::{Observation, Standing};
 pub(crate) use producer::Written;
 
@@ -56,6 +58,7 @@ pub struct Reconciliation {
     candidates: Candidates,
     tally: Tally,
     scanned: u64,
+    has_other_sources: bool,
     /// A step began and did not complete, so its messages were passed over.
     is_interrupted: bool,
 }
@@ -66,13 +69,33 @@ impl Reconciliation {
     /// # Errors
     /// One of them is missing or ambiguous, or a query failed.
     pub async fn start(producer: &Store, consumer: &Store, scope: Scope) -> Result<Self, ReconcileError> {
+        Self::start_described(producer, consumer, scope, Description::default()).await
+    }
+
+    /// Like [`start`](Self::start), with what the file and the operator say about the consumer.
+    pub(crate) async fn start_described(
+        producer: &Store,
+        consumer: &Store,
+        scope: Scope,
+        description: Description,
+    ) -> Result<Self, ReconcileError> {
         let candidates = Candidates::new(&scope);
-        let sides = Box::pin(Sides::open(producer, consumer, scope)).await?;
+        let sides = Box::pin(Sides::open(producer, consumer, scope, description)).await?;
         let mut scans: Vec<_> = sides.scope.aggregates.iter().rev().map(|id| Scan::new(&sides, Some(id))).collect();
         if scans.is_empty() {
             scans.push(Scan::new(&sides, None));
         }
-        Ok(Self { sides, scans, candidates, tally: Tally::default(), scanned: 0, is_interrupted: false })
+        let tally = Tally::default();
+        Ok(Self { sides, scans, candidates, tally, scanned: 0, has_other_sources: false, is_interrupted: false })
+    }
+
+    pub(crate) const fn expectation(&self) -> &Expectation {
+        &self.sides.expectation
+    }
+
+    /// Whether the consumer has messages of another outbox, as far as it has been read.
+    pub(crate) const fn has_other_sources(&self) -> bool {
+        self.has_other_sources
     }
 
     /// What is being compared.
@@ -113,6 +136,7 @@ impl Reconciliation {
         let Some(scan) = self.scans.last_mut() else { return Ok(None) };
         self.is_interrupted = true;
         let batch = Box::pin(scan.next(&self.sides)).await?;
+        self.has_other_sources |= scan.has_other_sources;
         if scan.has_ended() {
             self.scans.pop();
         }

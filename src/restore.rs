@@ -18,6 +18,7 @@ use crate::resend::records::Resend;
 use crate::resend::{Draft, Wait};
 
 mod backfill;
+mod catch_up;
 mod decisions;
 mod discards;
 mod error;
@@ -30,7 +31,7 @@ mod shards;
 mod survey;
 
 pub(crate) use error::RestoreError;
-pub(crate) use report::{BackfillReport, Decision, Kind, Report, SchemaReport, listed};
+pub(crate) use report::{Action, BackfillReport, Decision, Kind, Report, SchemaReport, listed};
 pub(crate) use request::{Filter, Mandate, Peer, Request};
 
 /// A restore that is planned.
@@ -77,12 +78,13 @@ impl Restore {
         Ok((restore, report))
     }
 
-    /// Takes the steps. `observe` follows each resend, and `stop` interrupts.
+    /// Takes the steps. `observe` follows each resend, `count_paid` each catching up, and `stop` interrupts.
     pub(crate) async fn execute(
         &mut self,
         mandate: Mandate<'_>,
         stop: &CancellationToken,
         mut observe: impl FnMut(&Resend, Option<&Wait>),
+        mut count_paid: impl FnMut(u64),
     ) -> Result<Report, RestoreError> {
         // First, since a backfill makes handlers enqueue.
         let mut notes = Vec::new();
@@ -94,6 +96,7 @@ impl Restore {
                 backfill.complete(id, mandate, stop, &mut observe).await?;
                 backfill.compare(stop).await?;
             }
+            backfill.is_owed = Box::pin(backfill.catch_up(mandate.rate, stop, &mut count_paid)).await?;
         }
         for inbox in 0..self.locals.len() {
             for (index, draft) in self.drafts(inbox, Some(mandate), stop).await? {
@@ -137,8 +140,8 @@ impl Restore {
             } else {
                 unavailable.insert(source);
             }
-            let lacks_any = backfill.comparison.survey.counts().missing + backfill.comparison.survey.unsent() > 0;
-            if lacks_any && backfill.interrupted.is_none() && !backfill.has_blocking_question() {
+            let lacks_any = backfill.comparison.survey.counts().lacking() + backfill.comparison.survey.unsent() > 0;
+            if lacks_any && !backfill.is_owed && backfill.interrupted.is_none() && !backfill.has_blocking_question() {
                 drafts.push((index, backfill.draft(mandate, stop).await?));
             }
         }
@@ -171,6 +174,7 @@ impl Restore {
                 report.decisions.extend(held.iter().map(|destination| decisions::held(backfill, destination)));
             }
         }
+        report.notes.extend(self.backfills.iter().filter_map(|it| decisions::owed(&it.link, &it.comparison)));
         let mut is_catching_up = self.backfills.iter().any(|backfill| backfill.report.resent > 0)
             || report.schemas.iter().any(|schema| schema.is_backfilled == Some(false));
         // Inboxes, outboxes and then consumers, as a replay travels, so that none slips between two reads.
@@ -184,6 +188,7 @@ impl Restore {
         for (link, began_at) in &self.consumers {
             let comparison = link.compare(*began_at, stop).await?;
             report.decisions.extend(decisions::of_consumer(link, &comparison, is_catching_up));
+            report.notes.extend(decisions::owed(link, &comparison));
             report.notes.extend(decisions::queued(link, &comparison));
         }
         Ok(report)
@@ -217,7 +222,8 @@ impl Restore {
                 open.extend(decisions::of_selection(backfill, self.request.backup_time));
                 open.extend(judge(backfill));
             }
-            let is_backfilled = !open.iter().any(|decision| decision.kind.delays_receivers());
+            let is_backfilled = !open.iter().any(|decision| decision.kind.delays_receivers())
+                && !self.of(index).any(Backfill::may_lose_more);
             let is_backfilled = (local.is_inbox() && local.report.next_id.is_some()).then_some(is_backfilled);
             report.schemas.push(SchemaReport { is_backfilled, ..local.report.clone() });
             report.decisions.extend(open);

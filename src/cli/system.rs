@@ -10,6 +10,8 @@ use clap::Args;
 use super::failure::{self, BadUsage, Reported};
 use super::options::database::DatabaseArgs;
 use super::output::{LogFormat, Output};
+use crate::publisher::Destination;
+use crate::reconcile::FileLink;
 use crate::store::{Store, StoreError};
 use crate::telemetry::scope;
 use crate::transport::Kind;
@@ -45,6 +47,15 @@ pub(crate) struct Link<'s> {
 impl Link<'_> {
     pub(crate) fn is_direct(&self) -> bool {
         self.destinations.iter().any(|name| Kind::Inbox.matches(name))
+    }
+
+    /// What a reconciliation needs to know of it. `None` if a variable that is not set hides a name.
+    pub(crate) fn described(&self) -> Option<FileLink> {
+        let label = |name: &&str| Destination::new(name.trim_end_matches('/')).label().to_owned();
+        let destinations: BTreeSet<_> = self.destinations.iter().map(label).collect();
+        let aggregate_types: BTreeSet<_> = self.aggregate_types.iter().cloned().collect();
+        let is_resolved = !destinations.iter().chain(&aggregate_types).any(|name| name.contains("${"));
+        is_resolved.then_some(FileLink { destinations, aggregate_types })
     }
 
     /// Where a missing message can be resent, behind those that are still on their way.

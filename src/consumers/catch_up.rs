@@ -155,8 +155,33 @@ impl CatchUp {
         if requests.is_empty() {
             return Ok(Step::Searched);
         }
+        self.pay(consumer, &requests).await.map(Step::Paid)
+    }
+
+    /// A step of a single pass, which pays each aggregate's due debts up to message `last` before it goes
+    /// on. Returns `None` at its end, however many later debts are recorded meanwhile.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn step_up_to(
+        &mut self,
+        consumer: ConsumerId,
+        last: crate::message::MessageId,
+        limit: usize,
+    ) -> Result<Option<Paid>, PayError> {
+        let mut found = debts::next(&self.payer.store, consumer, &self.position, limit, self.respects_holds).await?;
+        for debt in &mut found {
+            debt.is_due &= debt.id <= last;
+        }
+        let Some(tail) = found.last() else { return Ok(None) };
+        let paid = self.pay(consumer, &due_by_request(&found)).await?;
+        if let Some(finished) = found.iter().rfind(|debt| !debt.is_due || debt.aggregate_id != tail.aggregate_id) {
+            self.position.clone_from(&finished.aggregate_id);
+        }
+        Ok(Some(paid))
+    }
+
+    async fn pay(&self, consumer: ConsumerId, requests: &[Vec<Debt>]) -> Result<Paid, PayError> {
         let results = join_all(requests.iter().map(|debts| self.payer.pay(consumer, debts))).await;
-        results.into_iter().try_fold(Paid::default(), |sum, paid| Ok(sum.and(paid?))).map(Step::Paid)
+        results.into_iter().try_fold(Paid::default(), |sum, paid| Ok(sum.and(paid?)))
     }
 }
 

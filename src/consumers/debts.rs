@@ -60,6 +60,14 @@ pub(crate) async fn owe(
     query.fetch_one(store.executor()).await.map(drop).map_err(failed("record what an inbox is owed"))
 }
 
+/// Whether [`owe`] has failed because nothing can be owed to one of the inboxes now.
+#[cfg(feature = "cli")]
+pub(crate) fn is_refusal(error: &StoreError) -> bool {
+    const NOT_IN_PREREQUISITE_STATE: &str = "55000";
+    let StoreError::Query { source, .. } = error else { return false };
+    source.as_database_error().is_some_and(|error| error.code().as_deref() == Some(NOT_IN_PREREQUISITE_STATE))
+}
+
 /// Records debts for the next messages that were sent while the consumer was on no route.
 pub(super) async fn list(store: &Store, consumer: ConsumerId) -> Result<(), StoreError> {
     let query = sqlx::query_file_scalar!("src/consumers/sql/list.sql", consumer, LISTED_PER_STATEMENT);

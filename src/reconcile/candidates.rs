@@ -11,6 +11,7 @@ use super::report::{Reason, Totals};
 use super::scan::Batch;
 use super::scope::Scope;
 use super::sides::Sides;
+use crate::consumers;
 use crate::message::MessageId;
 use crate::model::event_type::covers;
 use crate::model::unordered;
@@ -35,6 +36,8 @@ pub(super) struct Candidate {
     pub(super) id: MessageId,
     pub(super) aggregate_type: String,
     pub(super) origin: Origin,
+    /// Why it is no difference if the consumer lacks this sent message.
+    pub(super) excuse: Option<Reason>,
     /// `None` if only the consumer has it.
     pub(super) written: Option<Written>,
 }
@@ -59,6 +62,7 @@ impl Candidates {
         totals: &mut Totals,
     ) -> Result<Vec<Candidate>, ReconcileError> {
         let mut selected = self.recheck(sides, batch.unmatched, totals).await.map_err(ReconcileError::Producer)?;
+        let owed = owed(sides, &batch.written).await.map_err(ReconcileError::Producer)?;
         for message in batch.written {
             self.unused.aggregates.remove(&message.aggregate_id);
             self.unused.aggregates.remove(unordered::key(&message.aggregate_id, message.id));
@@ -79,7 +83,13 @@ impl Candidates {
                 Some(_) => Origin::Sent,
             };
             let (aggregate_id, aggregate_type) = (message.aggregate_id.clone(), message.aggregate_type.clone());
-            selected.push(Candidate { aggregate_id, id: message.id, aggregate_type, origin, written: Some(message) });
+            let id = message.id;
+            let excuse = match origin {
+                Origin::Exempt(_) | Origin::Unknown => None,
+                _ if owed.contains(&id) => Some(Reason::Owed),
+                _ => sides.expectation.intent(&message).is_excluded().then_some(Reason::NotMeant),
+            };
+            selected.push(Candidate { aggregate_id, id, aggregate_type, origin, excuse, written: Some(message) });
         }
         selected.sort_by(|a, b| (&a.aggregate_id, a.id).cmp(&(&b.aggregate_id, b.id)));
         selected.dedup_by(|a, b| a.id == b.id && a.aggregate_id == b.aggregate_id);
@@ -123,7 +133,7 @@ impl Candidates {
             } else {
                 Origin::Unknown
             };
-            Candidate { aggregate_id, id, aggregate_type, origin, written: None }
+            Candidate { aggregate_id, id, aggregate_type, origin, excuse: None, written: None }
         });
         Ok(candidates.collect())
     }
@@ -146,6 +156,15 @@ impl Candidates {
             values.into_iter().map(move |value| format!("no message has the {filter} {value:?}: check its spelling"))
         })
     }
+}
+
+/// Those of the messages that the consumer is owed (P12). Read this before the consumer's records: a debt
+/// is deleted only after the inbox has its message.
+async fn owed(sides: &Sides, messages: &[Written]) -> Result<BTreeSet<MessageId>, StoreError> {
+    let Some(record) = sides.expectation.record() else { return Ok(BTreeSet::new()) };
+    let ids: Vec<_> = messages.iter().map(|message| message.id).collect();
+    let owed = consumers::owed(&sides.producer, &ids).await?;
+    Ok(owed.into_iter().filter(|owed| record.is_named(&owed.inbox)).map(|owed| owed.id).collect())
 }
 
 /// Exempts missing messages that were erased: no resend could clear that difference.

@@ -19,6 +19,8 @@ pub(crate) enum Standing<'a> {
     Absent {
         /// The consumer has a later message of its aggregate.
         is_overtaken: bool,
+        /// The producer knows that the inbox lacks it (P12).
+        is_owed: bool,
         /// Another source under which the consumer has the same aggregate and id.
         other_source: Option<&'a str>,
     },
@@ -37,6 +39,7 @@ impl<'a> Observation<'a> {
             (_, State::Expired | State::LegacyMark) => return None,
             (Origin::Sent | Origin::SentRecently, State::Absent | State::Overtaken) => Standing::Absent {
                 is_overtaken: lookup.state == State::Overtaken,
+                is_owed: candidate.excuse == Some(Reason::Owed),
                 other_source: lookup.other_source.as_deref(),
             },
             (Origin::Sent | Origin::SentRecently, _) => Standing::Received,

@@ -17,6 +17,7 @@ pub(crate) struct Written {
     pub(crate) created_at: DateTime<Utc>,
     pub(crate) done_at: Option<DateTime<Utc>>,
     pub(crate) is_skipped: bool,
+    pub(crate) is_processing: bool,
     pub(crate) first_tried_at: Option<DateTime<Utc>>,
     /// The label of the destination that accepted it. Older versions recorded none.
     pub(crate) queue: Option<String>,

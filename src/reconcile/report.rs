@@ -98,6 +98,10 @@ pub enum Reason {
     LegacyMark,
     /// The producer lost it in a restore, and the consumer has received its replay.
     Replayed,
+    /// The inbox is behind on its direct route, and gets it when it catches up.
+    Owed,
+    /// The consumer does not take its aggregate type, or was added to start after it.
+    NotMeant,
 }
 
 impl std::fmt::Display for Reason {
@@ -112,6 +116,8 @@ impl std::fmt::Display for Reason {
             Self::Expired => "older than the consumer's records",
             Self::LegacyMark => "covered only by a legacy mark, which cannot show a gap",
             Self::Replayed => "lost by the producer, and enqueued again by its handler",
+            Self::Owed => "owed to the inbox, which is behind",
+            Self::NotMeant => "meant for other consumers, or sent before this one's start",
         })
     }
 }

@@ -21,6 +21,8 @@ pub(super) struct Scan {
     aggregate: Option<String>,
     written: Pages<Written, (String, MessageId)>,
     records: Vec<(Table, Pages<Record, Record>)>,
+    /// It has read a record of another outbox.
+    pub(super) has_other_sources: bool,
 }
 
 #[derive(Debug)]
@@ -63,7 +65,8 @@ impl Scan {
         if sides.subject.table == Table::Marks && sides.subject.owns_legacy_marks {
             records.push((Table::Legacy, Pages::after(first.clone())));
         }
-        Self { aggregate: aggregate.map(str::to_owned), written: Pages::after((first.aggregate_id, 0)), records }
+        let written = Pages::after((first.aggregate_id, 0));
+        Self { aggregate: aggregate.map(str::to_owned), written, records, has_other_sources: false }
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -128,6 +131,7 @@ impl Scan {
                 page.retain(|record| is_in_range(&record.aggregate_id));
                 pages.cursor = page.get(PAGE - 1).cloned();
                 page.retain(|record| is_wanted(&record.aggregate_id, record.id));
+                self.has_other_sources |= page.iter().any(|record| record.id > 0 && !sides.subject.owns(record));
                 pages.rows.extend(page.into_iter().filter(|record| sides.subject.owns(record)));
             }
             Ok(())

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use super::ReconcileError::{self, Consumer, Mismatch, Producer};
 use super::consumer::{Subject, Table};
+use super::expectation::{Description, Expectation};
 use super::report::Parties;
 use super::scope::{Period, Scope};
 use super::{consumer, server};
 use crate::inbox::subscription::{self, Subscription};
 use crate::inspect::surroundings::Surroundings;
 use crate::store::Store;
-use crate::{inbox, inspect, schema};
+use crate::{consumers, inbox, inspect, schema};
 
 /// Stands for the legacy form, whose marks have no consumer name.
 const LEGACY: &str = "outbox_consume";
@@ -22,6 +23,7 @@ pub(super) struct Sides {
     pub(super) scope: Scope,
     /// The consumer is not expected to have other event types.
     pub(super) subscription: Subscription,
+    pub(super) expectation: Expectation,
     pub(super) subject: Subject,
     pub(super) parties: Parties,
     pub(super) at_producer: Period,
@@ -30,7 +32,12 @@ pub(super) struct Sides {
 }
 
 impl Sides {
-    pub(super) async fn open(producer: &Store, consumer: &Store, scope: Scope) -> Result<Self, ReconcileError> {
+    pub(super) async fn open(
+        producer: &Store,
+        consumer: &Store,
+        scope: Scope,
+        description: Description,
+    ) -> Result<Self, ReconcileError> {
         let [producer, consumer] = [producer, consumer].map(|store| store.clone().with_query_timeout());
         check_outbox(&producer).await?;
         let source = match &scope.source {
@@ -55,6 +62,7 @@ impl Sides {
         let subscription =
             if inbox { subscription::read(&consumer).await.map_err(Consumer)? } else { Subscription::default() };
         ensure_taken(&scope.event_types, &subscription)?;
+        let expectation = expectation(&producer, inbox.then_some(&consumer), &scope, description).await?;
         let parties = Parties {
             source: source.clone(),
             consumer: place.schema.filter(|_| inbox).unwrap_or_else(|| shown(&name).to_owned()),
@@ -72,6 +80,7 @@ impl Sides {
             consumer,
             scope,
             subscription,
+            expectation,
             parties,
         })
     }
@@ -83,6 +92,21 @@ impl Sides {
         }
         Err(ambiguous(&[self.subject.consumer.clone(), found.to_owned()]))
     }
+}
+
+async fn expectation(
+    producer: &Store,
+    inbox: Option<&Store>,
+    scope: &Scope,
+    mut description: Description,
+) -> Result<Expectation, ReconcileError> {
+    description.aggregate_types.extend(scope.aggregate_types.iter().cloned());
+    let recorded = consumers::recorded(producer).await.map_err(Producer)?;
+    let inbox_source = match inbox.filter(|_| !recorded.is_empty()) {
+        Some(inbox) => Some(schema::source(inbox).await.map_err(Consumer)?),
+        None => None,
+    };
+    Ok(Expectation::new(description, &recorded, inbox_source.as_deref()))
 }
 
 fn ensure_taken(wanted: &BTreeSet<String>, subscription: &Subscription) -> Result<(), ReconcileError> {

@@ -39,9 +39,13 @@ const fn verdict(origin: Origin, state: State) -> Result<Option<Kind>, Reason> {
 impl Tally {
     pub(super) fn add(&mut self, messages: impl Iterator<Item = (Candidate, Lookup)>) -> Vec<Difference> {
         let mut differences: Vec<Difference> = Vec::new();
-        for (Candidate { aggregate_id, id, origin, .. }, Lookup { state, other_source, .. }) in messages {
+        for (Candidate { aggregate_id, id, origin, excuse, .. }, Lookup { state, other_source, .. }) in messages {
             if origin == Origin::Exempt(Reason::Skipped) && matches!(state, State::Applied | State::Waiting) {
                 self.skipped_but_received.get_or_insert((0, id)).0 += 1;
+            }
+            if let (Some(reason), State::Absent | State::Overtaken) = (excuse, state) {
+                self.totals.pass_over(reason);
+                continue;
             }
             let Some(kind) = self.count(origin, state) else { continue };
             if let (Kind::Missing, Some(source)) = (kind, other_source) {

@@ -1,6 +1,7 @@
-//! Brings one producer's lost messages into one inbox, by a resend that stores them directly.
+//! Brings one producer's lost messages into one inbox.
 //!
-//! The resend's record in the producer's database is all the state that a restore has.
+//! A recorded consumer [catches up](super::catch_up). Any other inbox gets a resend that stores them
+//! directly. The debts or the resend's record, in the producer's database, are all the state that a restore has.
 
 use chrono::{DateTime, Utc};
 use tokio_util::sync::CancellationToken;
@@ -37,10 +38,12 @@ pub(super) struct Backfill {
     pub(super) awaited_shards: Option<String>,
     /// A resend of an earlier run, until this run has completed it.
     pub(super) interrupted: Option<i64>,
+    /// All that the inbox lacks is owed to it, so it needs no resend.
+    pub(super) is_owed: bool,
     pub(super) report: BackfillReport,
     /// The inbox, as the destination of resends.
-    destination: String,
-    login: Login,
+    pub(super) destination: String,
+    pub(super) login: Login,
     list: RestoredList,
 }
 
@@ -74,7 +77,7 @@ impl Backfill {
             inbox: inbox.report.schema.clone(),
             destinations: comparison.survey.destinations(),
             left_out: comparison.survey.left_out(),
-            missing: comparison.survey.counts().missing,
+            missing: comparison.survey.counts().lacking(),
             is_blocked: false,
             resumes,
             resent: 0,
@@ -85,6 +88,7 @@ impl Backfill {
             comparison,
             awaited_shards: None,
             interrupted: resumes,
+            is_owed: false,
             report,
             destination,
             login: inbox.login.clone(),
@@ -93,7 +97,7 @@ impl Backfill {
     }
 
     pub(super) fn questions(&self) -> Vec<Question> {
-        let mut questions = self.comparison.survey.questions(&self.link.option);
+        let mut questions = self.link.questions(&self.comparison.survey);
         questions.extend(self.list.question(&self.link, self.comparison.survey.discarded()));
         // Nothing blocks a resend that has begun, and the gaps that it has left mean nothing.
         questions.retain(|question| !question.blocks || self.interrupted.is_none());
@@ -102,6 +106,12 @@ impl Backfill {
 
     pub(super) fn has_blocking_question(&self) -> bool {
         self.questions().iter().any(|question| question.blocks)
+    }
+
+    /// Whether a message in flight on a direct route may have gone to the lost database, without being owed.
+    pub(super) fn may_lose_more(&self) -> bool {
+        let survey = &self.comparison.survey;
+        !self.is_owed && survey.expectation().record().is_some() && survey.unsent() > 0
     }
 
     pub(super) async fn compare(&mut self, stop: &CancellationToken) -> Result<(), RestoreError> {
@@ -175,7 +185,7 @@ impl Backfill {
     pub(super) async fn held_destinations(&self) -> Result<Vec<String>, RestoreError> {
         let holds = operator::holds_from(&self.link.producer, Some((HoldKind::Queue, "")), MAX_HOLDS, 0).await;
         let names = holds.map_err(at(&self.link.subject))?.into_iter().map(|hold| hold.name);
-        let is_ours = |name: &str| self.report.destinations.iter().flat_map(|it| members(it)).any(|own| own == name);
-        Ok(names.filter(|name| members(name).any(is_ours)).collect())
+        let own = self.comparison.survey.own_destinations();
+        Ok(names.filter(|name| members(name).any(|member| own.contains(member))).collect())
     }
 }

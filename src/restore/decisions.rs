@@ -79,10 +79,15 @@ pub(super) fn of_inbox(backfill: &Backfill) -> Vec<Decision> {
 
 /// What makes the comparison with a consumer doubtful.
 pub(super) fn of_consumer_selection(link: &Link, Comparison { survey, totals }: &Comparison) -> Vec<Decision> {
-    let mut questions: Vec<_> = survey.questions(&link.option).into_iter().map(|question| question.text).collect();
-    let is_related = survey.counts().received + survey.counts().missing + totals.unknown > 0
+    let mut questions: Vec<_> = link.questions(survey).into_iter().map(|question| question.text).collect();
+    let is_related = survey.counts().received + survey.counts().lacking() + totals.unknown > 0
         || [Reason::Replayed, Reason::Purged, Reason::Filtered].iter().any(|it| totals.not_compared.contains_key(it));
-    if questions.is_empty() && !is_related && !survey.left_out().is_empty() {
+    if questions.is_empty()
+        && !is_related
+        && link.file.is_none()
+        && survey.expectation().record().is_none()
+        && !survey.left_out().is_empty()
+    {
         questions.push(format!(
             "it has no message of this outbox, which has sent only to {}: check its URL and `schema=`, or leave out `{}`",
             listed(survey.left_out()),
@@ -107,7 +112,8 @@ pub(super) fn of_consumer(link: &Link, comparison: &Comparison, is_catching_up: 
     let lost = lost(link);
     let missing = "sent, but not received yet: repeat this command once the consumer has emptied its queue. If they \
                    stay, resend them as docs/operations/repairing.md describes";
-    let (kind, unknown) = if is_catching_up || survey.counts().missing > 0 {
+    let is_behind = totals.not_compared.contains_key(&Reason::Owed);
+    let (kind, unknown) = if is_catching_up || is_behind || survey.counts().missing > 0 {
         let text = format!(
             "received, but lost here, and not replayed yet. Messages are still waiting here or on their way: start \
              the service, resolve its gates, and repeat this command once it has caught up. If the number then stays, {lost}"
@@ -150,6 +156,13 @@ pub(super) fn held(backfill: &Backfill, destination: &str) -> Decision {
     let unhold = backfill.link.producer_locator.command(&format!("unhold {}", option("queue", destination)));
     let text = format!("the inbox is ready for new messages: run {unhold}");
     Decision::new(Topic::Held, &backfill.link.subject, text)
+}
+
+/// What is owed arrives by itself, and in order.
+pub(super) fn owed(link: &Link, comparison: &Comparison) -> Option<String> {
+    let count = comparison.totals.not_compared.get(&Reason::Owed)?;
+    let list = link.producer_locator.command("consumer list");
+    Some(format!("{}: it is still owed {count} of the messages, and catches up by itself: see {list}", link.subject))
 }
 
 /// A broker may still have a message that the outbox lost, and no comparison sees it there.

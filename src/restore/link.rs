@@ -1,6 +1,5 @@
 //! An outbox and one of its consumers, of which at least one was restored.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -8,9 +7,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::error::{RestoreError, at};
 use super::request::Filter;
-use super::survey::Survey;
+use super::survey::{Question, Survey};
 use crate::model::locator::Locator;
-use crate::reconcile::{Observation, ReconcileError, Reconciliation, Scope, Totals};
+use crate::reconcile::{Description, FileLink, Observation, ReconcileError, Reconciliation, Scope, Totals};
 use crate::store::Store;
 
 #[derive(Debug)]
@@ -33,8 +32,7 @@ pub(super) struct Link {
     pub(super) source: String,
     pub(super) marks_name: Option<String>,
     pub(super) filter: Filter,
-    /// A direct route to any other schema is certainly not meant for this consumer.
-    pub(super) own_schemas: BTreeSet<String>,
+    pub(super) file: Option<FileLink>,
 }
 
 /// What a reconciliation of a link found.
@@ -55,7 +53,17 @@ impl Link {
             older_than: Duration::ZERO,
             ..Scope::default()
         };
-        Reconciliation::start(&self.producer, &self.consumer, scope).await.map_err(|error| self.failed(&error))
+        let description = Description {
+            file: self.file.clone(),
+            destinations: self.filter.destinations.clone(),
+            aggregate_types: self.filter.aggregate_types.clone(),
+        };
+        let started = Reconciliation::start_described(&self.producer, &self.consumer, scope, description).await;
+        started.map_err(|error| self.failed(&error))
+    }
+
+    pub(super) fn questions(&self, survey: &Survey) -> Vec<Question> {
+        survey.questions(&self.option, &self.producer_locator)
     }
 
     /// Returns whether there may be more.
@@ -78,7 +86,7 @@ impl Link {
         stop: &CancellationToken,
     ) -> Result<Comparison, RestoreError> {
         let mut reconciliation = self.start().await?;
-        let mut survey = Survey::new(&self.filter, &self.own_schemas, began_at);
+        let mut survey = Survey::new(&self.filter, reconciliation.expectation().clone(), began_at);
         survey.expect_event_types(&reconciliation.listed_event_types());
         while self.step(&mut reconciliation, stop, |observation| survey.add(observation)).await? {}
         Ok(Comparison { survey, totals: reconciliation.finish().await.map_err(|error| self.failed(&error))? })

@@ -10,17 +10,24 @@ use super::request::{Filter, Peer, Request};
 use crate::model::locator::Locator;
 use crate::schema::SchemaError;
 use crate::store::{Login, Store};
-use crate::{inbox, inspect, schema, transport};
+use crate::transport::INBOX_PREFIX;
+use crate::{consumers, inbox, inspect, schema, transport};
 
-/// Pairs each producer with the inboxes that it feeds. An outbox of the restored database feeds those
-/// that have messages from it, without being named.
+/// Pairs each producer with the inboxes that it has recorded, or that have messages from it. An outbox of
+/// the restored database need not be named.
 pub(super) async fn producers(request: &Request, locals: &[Local]) -> Result<Vec<Link>, RestoreError> {
     let mut links: Vec<Link> = Vec::new();
     for peer in &request.producers {
         let mut inboxes = candidates(peer, locals, Kind::Inbox)?;
         let (store, source) = open_producer(peer).await?;
-        if inboxes.iter().any(|index| locals[*index].has_received_from(&source)) {
-            inboxes.retain(|index| locals[*index].has_received_from(&source));
+        let recorded = consumers::recorded(&store).await.map_err(at(&format!("producer {}", peer.name)))?;
+        let feeds = |index: &usize| {
+            let inbox = &locals[*index];
+            inbox.has_received_from(&source)
+                || recorded.iter().any(|consumer| consumer.inbox_source.as_ref() == Some(&inbox.report.source))
+        };
+        if inboxes.iter().any(feeds) {
+            inboxes.retain(feeds);
         }
         for index in inboxes {
             if let Some(other) = links.iter().find(|link| link.local == index && link.source == source) {
@@ -34,7 +41,12 @@ pub(super) async fn producers(request: &Request, locals: &[Local]) -> Result<Vec
     }
     for outbox in locals.iter().filter(|local| !local.is_inbox()) {
         let (schema, source) = (&outbox.report.schema, &outbox.report.source);
-        for index in (0..locals.len()).filter(|index| locals[*index].has_received_from(source)) {
+        let recorded = consumers::recorded(&outbox.store).await.map_err(at(&outbox.subject))?;
+        let feeds = |inbox: &Local| {
+            let name = format!("{INBOX_PREFIX}{}", inbox.report.schema);
+            inbox.has_received_from(source) || inbox.is_inbox() && recorded.iter().any(|it| it.is_named(&name))
+        };
+        for index in (0..locals.len()).filter(|index| feeds(&locals[*index])) {
             let is_named = links.iter().any(|link| link.local == index && link.source == *source);
             if !is_named && !request.ignored_sources.contains(source) {
                 links.push(Link {
@@ -46,15 +58,6 @@ pub(super) async fn producers(request: &Request, locals: &[Local]) -> Result<Vec
                 });
             }
         }
-    }
-    // A route to an inbox that is not paired with this producer may be newer than the backup.
-    let pairs: BTreeSet<_> = links.iter().map(|link| (link.source.clone(), link.local)).collect();
-    for link in &mut links {
-        let unpaired = locals
-            .iter()
-            .enumerate()
-            .filter(|(index, local)| local.is_inbox() && !pairs.contains(&(link.source.clone(), *index)));
-        link.own_schemas.extend(unpaired.map(|(_, local)| local.report.schema.clone()));
     }
     Ok(links)
 }
@@ -69,6 +72,7 @@ fn own(outbox: &Local) -> Peer {
         source: None,
         marks_name: None,
         filter: Filter::default(),
+        file: None,
     }
 }
 
@@ -89,7 +93,7 @@ fn inbound(peer: &Peer, (store, source): (&Store, &str), locals: &[Local], index
         source: source.to_owned(),
         marks_name: None,
         filter: peer.filter.clone(),
-        own_schemas: [inbox.report.schema.clone()].into(),
+        file: peer.file.clone(),
     }
 }
 
@@ -106,7 +110,7 @@ async fn open_producer(peer: &Peer) -> Result<(Store, String), RestoreError> {
     store.check_writable().await.map_err(at(subject))?;
     if !local::privileges(&store).await.map_err(at(subject))?.is_operator {
         return Err(at(subject)(
-            "this login lacks the operator role, which a resend needs: see docs/operations/security.md",
+            "this login lacks the operator role, which a backfill needs: see docs/operations/security.md",
         ));
     }
     let source = match &peer.source {
@@ -150,7 +154,7 @@ pub(super) async fn consumers(request: &Request, locals: &[Local]) -> Result<Vec
         let schema = inspect::surroundings(&store).await.map_err(at(&subject))?.schema;
         links.push(Link {
             producer_locator: outbox.locator.clone(),
-            consumer_locator: Locator { schema: schema.clone(), ..peer.locator.clone() },
+            consumer_locator: Locator { schema, ..peer.locator.clone() },
             has_inbox: inbox::is_inbox(&store).await.map_err(at(&subject))?,
             subject,
             peer: peer.name.clone(),
@@ -161,7 +165,7 @@ pub(super) async fn consumers(request: &Request, locals: &[Local]) -> Result<Vec
             source: peer.source.clone().unwrap_or_else(|| outbox.report.source.clone()),
             marks_name: peer.marks_name.clone(),
             filter: peer.filter.clone(),
-            own_schemas: schema.into_iter().collect(),
+            file: peer.file.clone(),
         });
     }
     Ok(links)

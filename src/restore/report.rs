@@ -30,6 +30,18 @@ pub(crate) enum Kind {
     Marks,
 }
 
+impl Kind {
+    /// Such as `inbox billing`, or `inbox` for the default schema.
+    pub(crate) fn subject(self, schema: &str) -> String {
+        let noun = match self {
+            Self::Outbox => "outbox",
+            Self::Inbox => "inbox",
+            Self::Marks => "schema",
+        };
+        if schema == noun { noun.to_owned() } else { format!("{noun} {schema}") }
+    }
+}
+
 /// An outbox or inbox of the restored database.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct SchemaReport {
@@ -67,6 +79,7 @@ pub(crate) struct BackfillReport {
 /// Something that the restore could not settle.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Decision {
+    pub(crate) action: Action,
     pub(crate) kind: Topic,
     /// The schema or service that it is about.
     pub(crate) subject: String,
@@ -76,8 +89,28 @@ pub(crate) struct Decision {
 
 impl Decision {
     pub(super) fn new(kind: Topic, subject: &str, text: String) -> Self {
-        Self { kind, subject: subject.to_owned(), text }
+        Self { action: kind.action(), kind, subject: subject.to_owned(), text }
     }
+}
+
+/// What a decision needs from the operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Action {
+    /// Say what neither the record nor the file does.
+    Answer,
+    /// Repair what no backfill reaches.
+    Repair,
+    /// Look at each of some messages.
+    Review,
+    /// Run the command that the text has.
+    Run,
+    Wait,
+}
+
+impl Action {
+    /// In the order in which to take them.
+    pub(crate) const ALL: [Self; 5] = [Self::Answer, Self::Repair, Self::Review, Self::Run, Self::Wait];
 }
 
 /// What a decision is about. docs/operations/restoring.md explains each.
@@ -104,6 +137,16 @@ pub(crate) enum Topic {
 }
 
 impl Topic {
+    const fn action(self) -> Action {
+        match self {
+            Self::NoProducer | Self::Unclear | Self::Moved | Self::Purged => Action::Answer,
+            Self::NoInbox | Self::ForeignSource | Self::Gap | Self::Unknown | Self::Ids => Action::Repair,
+            Self::Late | Self::Gated | Self::Unapplied => Action::Review,
+            Self::Held | Self::Source => Action::Run,
+            Self::Missing | Self::Unsent | Self::Replaying => Action::Wait,
+        }
+    }
+
     /// Whether an inbox may still get lost messages, so that new ones must wait.
     pub(super) const fn delays_receivers(self) -> bool {
         matches!(self, Self::NoProducer | Self::ForeignSource | Self::Unclear | Self::Moved | Self::Missing)

@@ -8,6 +8,7 @@ use chrono::{DateTime, Utc};
 use crate::inbox::subscription::Subscription;
 use crate::model::locator::Locator;
 use crate::model::moment::Moment;
+use crate::reconcile::FileLink;
 use crate::store::Login;
 
 /// A database that lost commits, and the services around it.
@@ -44,6 +45,8 @@ pub(crate) struct Peer {
     /// The name under which a consumer without an inbox deduplicates.
     pub(crate) marks_name: Option<String>,
     pub(crate) filter: Filter,
+    /// Set if `outbox.toml` connects it with the restored database.
+    pub(crate) file: Option<FileLink>,
 }
 
 /// Which of an outbox's messages are meant for one consumer. An empty set says nothing.

@@ -1,8 +1,8 @@
 //! Decides which of an outbox's messages are meant for one consumer. No I/O.
 //!
-//! An outbox does not know who reads a destination, and a message that is backfilled into the wrong
-//! inbox cannot be taken back. So a message counts only if the operator has said so, or if the consumer
-//! has received others that went the same way. Anything else is a question for the operator.
+//! The [`Expectation`] says that, as far as the record of consumers and the file know. A message that is
+//! backfilled into the wrong inbox cannot be taken back. So any other counts only if the consumer has
+//! received some that went the same way. Anything else is a question for the operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,12 +11,13 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use super::report::listed;
 use super::request::Filter;
 use crate::model::event_type::{covers, unversioned};
-use crate::reconcile::{Observation, Standing, Written};
+use crate::model::locator::Locator;
+use crate::reconcile::{Expectation, Intent, Observation, Standing, UNRECORDED, Written, reaches};
 use crate::transport::Kind;
-use crate::transport::inbox::{InboxName, members};
+use crate::transport::inbox::members;
 
-/// Stands for the destination of a message that an older version sent.
-const UNRECORDED: &str = "unrecorded";
+mod gaps;
+
 const MAX_STREAMS: usize = 100_000;
 
 /// Messages that all reach the same consumers.
@@ -28,6 +29,7 @@ struct Stream {
     event_type: Option<String>,
     /// Whether the operator's types include it.
     has_wanted_type: bool,
+    intent: Intent,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -35,13 +37,23 @@ pub(super) struct Counts {
     pub(super) received: u64,
     /// Only those that were first tried before the restore began. Later ones cannot be lost.
     pub(super) missing: u64,
+    /// Like `missing`, but the producer knows that the inbox lacks them.
+    owed: u64,
     pub(super) overtaken: u64,
     pub(super) erased: u64,
     /// When the first received message was sent, and when it was created.
     first_received: Option<(DateTime<Utc>, DateTime<Utc>)>,
     /// When the first missing message was sent.
     first_missing: Option<DateTime<Utc>>,
+    last_missing_tried_at: Option<DateTime<Utc>>,
+    last_missing_created_at: Option<DateTime<Utc>>,
     other_source: Option<String>,
+}
+
+impl Counts {
+    pub(super) const fn lacking(&self) -> u64 {
+        self.missing + self.owed
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,13 +78,14 @@ pub(super) struct Question {
 #[derive(Clone, Debug)]
 pub(super) struct Survey {
     filter: Filter,
-    /// The schemas that a direct route to this consumer can name, and those that nobody else checks.
-    own_schemas: BTreeSet<String>,
+    expectation: Expectation,
     /// When the restore began, by the producer's clock.
     began_at: DateTime<Utc>,
     streams: BTreeMap<Stream, Counts>,
-    /// The destinations from which the consumer has a message.
-    heard: BTreeSet<String>,
+    /// The destinations from which the consumer has a message, each with the aggregate types.
+    heard: BTreeMap<String, BTreeSet<String>>,
+    /// When the last message that it has was sent.
+    last_received: Option<DateTime<Utc>>,
     /// By aggregate type: tried before the restore began, and still unfinished.
     unsent: BTreeMap<String, u64>,
     /// The event types that the consumer's list lacks, without their versions.
@@ -83,16 +96,20 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    pub(super) fn new(filter: &Filter, own_schemas: &BTreeSet<String>, began_at: DateTime<Utc>) -> Self {
+    pub(super) fn new(filter: &Filter, expectation: Expectation, began_at: DateTime<Utc>) -> Self {
+        let mut unused = filter.clone();
+        // A consumer can be recorded before any message has gone to it.
+        unused.destinations.retain(|name| !expectation.record().is_some_and(|record| record.is_named(name)));
         Self {
             filter: filter.clone(),
-            own_schemas: own_schemas.clone(),
+            expectation,
             began_at,
             streams: BTreeMap::new(),
-            heard: BTreeSet::new(),
+            heard: BTreeMap::new(),
+            last_received: None,
             unsent: BTreeMap::new(),
             discarded: BTreeSet::new(),
-            unused: filter.clone(),
+            unused,
             has_overflowed: false,
         }
     }
@@ -113,23 +130,31 @@ impl Survey {
         }
         self.unused.aggregate_types.remove(&message.aggregate_type);
         self.unused.event_types.retain(|name| !covers(name, &message.event_type));
-        let may_be_lost = message.first_tried_at.or(message.done_at).is_some_and(|tried| tried < self.began_at);
+        let tried_at = message.first_tried_at.or(message.done_at);
+        let may_be_lost = tried_at.is_some_and(|tried| tried < self.began_at);
         match standing {
-            Standing::Unsent if may_be_lost && stream.has_wanted_type => {
+            Standing::Unsent if may_be_lost && stream.has_wanted_type && self.may_have_arrived(message) => {
                 *self.unsent.entry(stream.aggregate_type).or_default() += 1;
             }
             Standing::Received => {
-                self.heard.insert(stream.destination.clone());
+                self.heard.entry(stream.destination.clone()).or_default().insert(stream.aggregate_type.clone());
+                self.last_received = self.last_received.max(message.done_at);
                 let counts = self.streams.entry(stream).or_default();
                 counts.received += 1;
                 counts.first_received =
                     earlier(counts.first_received, message.done_at.map(|sent| (sent, message.created_at)));
             }
-            Standing::Absent { is_overtaken, other_source } if may_be_lost => {
+            Standing::Absent { is_overtaken, is_owed, other_source } if may_be_lost => {
                 let counts = self.streams.entry(stream).or_default();
-                counts.missing += 1;
+                if is_owed {
+                    counts.owed += 1;
+                } else {
+                    counts.missing += 1;
+                    counts.first_missing = earlier(counts.first_missing, message.done_at);
+                    counts.last_missing_tried_at = counts.last_missing_tried_at.max(tried_at);
+                    counts.last_missing_created_at = counts.last_missing_created_at.max(Some(message.created_at));
+                }
                 counts.overtaken += u64::from(is_overtaken);
-                counts.first_missing = earlier(counts.first_missing, message.done_at);
                 counts.other_source = counts.other_source.take().or_else(|| other_source.map(str::to_owned));
             }
             Standing::Erased => self.streams.entry(stream).or_default().erased += 1,
@@ -140,10 +165,17 @@ impl Survey {
         }
     }
 
+    /// Whether an unfinished message can become done without reaching the consumer again. A direct route
+    /// repeats every message that is not in flight, whereas a queue may drop it as a duplicate.
+    fn may_have_arrived(&self, message: &Written) -> bool {
+        let is_direct = self.expectation.routes(&message.aggregate_type).any(|route| route.is_routed);
+        (message.is_processing || !is_direct) && !self.expectation.intent(message).is_excluded()
+    }
+
     fn stream(&self, message: &Written) -> Stream {
         let allows = |names: &BTreeSet<String>, name: &str| names.is_empty() || names.contains(name);
         let destination = message.queue.as_deref().unwrap_or(UNRECORDED);
-        let may_be_filtered = destination.starts_with("sns:") || destination == UNRECORDED;
+        let may_be_filtered = destination.starts_with("sns:") || destination == UNRECORDED && message.done_at.is_some();
         let event_types = &self.filter.event_types;
         Stream {
             destination: destination.to_owned(),
@@ -151,21 +183,18 @@ impl Survey {
             event_type: may_be_filtered.then(|| message.event_type.clone()),
             has_wanted_type: allows(&self.filter.aggregate_types, &message.aggregate_type)
                 && (event_types.is_empty() || event_types.iter().any(|name| covers(name, &message.event_type))),
+            intent: self.expectation.intent(message),
         }
     }
 
     fn verdict(&self, stream: &Stream) -> Verdict {
         let Filter { destinations, aggregate_types, event_types, .. } = &self.filter;
-        // A route that has gained an inbox still leads to those that it had.
-        let reaches = |other: &String| members(other).all(|name| members(&stream.destination).any(|it| it == name));
-        let is_named = destinations.iter().any(reaches);
-        if !stream.has_wanted_type || !is_named && !destinations.is_empty() {
+        let is_named = stream.intent == Intent::Meant;
+        if !stream.has_wanted_type || !is_named && (stream.intent != Intent::Unknown || !destinations.is_empty()) {
             return Verdict::NotMeant;
         }
-        if !is_named && !self.heard.iter().any(reaches) {
-            let is_other_inbox = members(&stream.destination)
-                .all(|name| InboxName::parse(name).is_ok_and(|inbox| !self.own_schemas.contains(inbox.schema)));
-            if is_other_inbox || Kind::Webhook.matches(&stream.destination) {
+        if !is_named && !self.has_heard(stream) {
+            if Kind::Webhook.matches(&stream.destination) {
                 return Verdict::NotMeant;
             }
             // Routes go by aggregate type, so naming the type names its destination.
@@ -178,6 +207,22 @@ impl Survey {
             || !event_types.is_empty()
             || is_named && self.streams.get(stream).is_some_and(|counts| counts.received > 0);
         if stream.event_type.is_none() || is_confirmed { Verdict::Meant } else { Verdict::UnknownFilter }
+    }
+
+    /// Whether the consumer has messages that went the same way. Those of another aggregate type prove
+    /// little, since a resend may have brought them from another consumer's destination. They count only for
+    /// a type that has begun since, on the consumer's only queue or topic.
+    fn has_heard(&self, stream: &Stream) -> bool {
+        let first_missing = self.streams.get(stream).and_then(|counts| counts.first_missing);
+        let is_new_type = self.heard.len() == 1
+            && !Kind::Inbox.matches(&stream.destination)
+            && first_missing.is_none_or(|sent| Some(sent) >= self.last_received);
+        let mut same_way = self.heard.iter().filter(|(destination, _)| reaches(&stream.destination, destination));
+        same_way.any(|(_, aggregate_types)| is_new_type || aggregate_types.contains(&stream.aggregate_type))
+    }
+
+    pub(super) const fn expectation(&self) -> &Expectation {
+        &self.expectation
     }
 
     fn with(&self, verdict: Verdict) -> impl Iterator<Item = (&Stream, &Counts)> {
@@ -193,11 +238,11 @@ impl Survey {
         self.with(Verdict::Meant).fold(Counts::default(), |sum, (_, counts)| Counts {
             received: sum.received + counts.received,
             missing: sum.missing + counts.missing,
+            owed: sum.owed + counts.owed,
             overtaken: sum.overtaken + counts.overtaken,
             erased: sum.erased + counts.erased,
             first_received: earlier(sum.first_received, counts.first_received),
-            first_missing: earlier(sum.first_missing, counts.first_missing),
-            other_source: sum.other_source.or_else(|| counts.other_source.clone()),
+            ..sum
         })
     }
 
@@ -206,7 +251,21 @@ impl Survey {
         self.with(Verdict::Meant).map(|(stream, _)| stream.destination.clone()).collect()
     }
 
-    /// The destinations of the missing messages that are not.
+    /// The queues, topics and inboxes that lead to the consumer. A direct route also has other inboxes.
+    pub(super) fn own_destinations(&self) -> BTreeSet<&str> {
+        let has_name = self.expectation.inbox_name().is_some();
+        let heard = self.with(Verdict::Meant).map(|(stream, _)| &stream.destination);
+        let heard = heard.filter(|name| !has_name || !Kind::Inbox.matches(name));
+        self.expectation.names().iter().chain(heard).flat_map(|name| members(name)).collect()
+    }
+
+    /// Whether it has lost a message that went through a broker, where no debt keeps newer ones back.
+    pub(super) fn lacks_brokered(&self) -> bool {
+        self.with(Verdict::Meant)
+            .any(|(stream, counts)| counts.missing > 0 && !Kind::Inbox.matches(&stream.destination))
+    }
+
+    /// The destinations of the missing messages that are not meant for it.
     pub(super) fn left_out(&self) -> BTreeSet<String> {
         let others =
             self.streams.iter().filter(|(it, counts)| counts.missing > 0 && self.verdict(it) != Verdict::Meant);
@@ -225,21 +284,30 @@ impl Survey {
     }
 
     pub(super) fn has_direct_route(&self) -> bool {
-        self.destinations().iter().any(|name| Kind::Inbox.matches(name))
+        self.expectation.record().is_some() || self.destinations().iter().any(|name| Kind::Inbox.matches(name))
     }
 
     /// Messages that may have been delivered, although the producer has not recorded that.
     pub(super) fn unsent(&self) -> u64 {
         let goes_elsewhere = |aggregate_type: &str| {
             let mut streams = self.streams.keys().filter(|it| it.aggregate_type == aggregate_type).peekable();
-            streams.peek().is_some() && streams.all(|stream| self.verdict(stream) == Verdict::NotMeant)
+            !self.expectation.takes(aggregate_type)
+                && streams.peek().is_some()
+                && streams.all(|stream| self.verdict(stream) == Verdict::NotMeant)
         };
         self.unsent.iter().filter(|(name, _)| !goes_elsewhere(name)).map(|(_, count)| count).sum()
     }
 
     /// `option` is how the operator named the other service, such as `--producer orders`.
-    pub(super) fn questions(&self, option: &str) -> Vec<Question> {
-        let blocking = [self.overflow(), self.typos(), self.filtered(option), self.renamed(option), self.older(option)];
+    pub(super) fn questions(&self, option: &str, producer: &Locator) -> Vec<Question> {
+        let blocking = [
+            self.overflow(),
+            self.typos(),
+            self.filtered(option),
+            self.renamed(option),
+            self.older(option),
+            self.gap_question(option, producer),
+        ];
         let blocking = blocking.into_iter().flatten().map(|text| Question { text, blocks: true });
         let others = [self.unheard(option), self.excluded()];
         blocking.chain(others.into_iter().flatten().map(|text| Question { text, blocks: false })).collect()
@@ -300,10 +368,12 @@ impl Survey {
 
     /// A restore loses the newest messages. Older ones may be from before the consumer had this record.
     fn older(&self, option: &str) -> Option<String> {
-        let Counts { first_received, first_missing, .. } = self.counts();
-        let ((sent, created), missing) = first_received.zip(first_missing)?;
+        let undeclared =
+            self.with(Verdict::Meant).filter(|(it, _)| !self.expectation.has_declared_start(&it.aggregate_type));
+        let missing = undeclared.filter_map(|(_, counts)| counts.first_missing).min()?;
+        let (sent, created) = self.counts().first_received?;
         (self.filter.since.is_none() && missing < sent).then(|| {
-            let [missing, created] = [missing, created].map(|at| at.to_rfc3339_opts(SecondsFormat::Micros, true));
+            let [missing, created] = [missing, created].map(precise);
             format!(
                 "it lacks messages from {missing} on, which is before the first one that it has. If it began with \
                  that one, add `since={created}` to `{option}`. If it needs the older ones too, give an \
@@ -314,23 +384,25 @@ impl Survey {
 
     fn unheard(&self, option: &str) -> Option<String> {
         let (streams, count) = self.lacking(Verdict::UnknownDestination)?;
-        // One inbox's name selects every route to it, whereas a route's name would leave shorter ones out.
-        let is_other = |name| InboxName::parse(name).is_ok_and(|inbox| !self.own_schemas.contains(inbox.schema));
-        let names: Vec<_> = self.heard.first().into_iter().flat_map(|it| members(it)).collect();
-        let own: Vec<_> = names.iter().filter(|name| names.len() == 1 || !is_other(name)).collect();
-        let example = if let [only] = own[..] { *only } else { "NAME" };
         let heard =
-            if self.heard.is_empty() { "no message".to_owned() } else { format!("only {}", listed(&self.heard)) };
+            if self.heard.is_empty() { "no message".to_owned() } else { format!("only {}", listed(self.heard.keys())) };
         Some(format!(
             "it has received {heard} of this outbox, so {count} for {} (types {}) are left out. Add each \
-             destination that it reads to `{option}`, as in `destination={example}`",
+             destination that it reads to `{option}`, as in `destination=NAME`, by the name that its holds have",
             listed(streams.iter().map(|stream| &stream.destination)),
             listed(streams.iter().map(|stream| &stream.aggregate_type))
         ))
     }
 
     fn excluded(&self) -> Option<String> {
-        let excluded = self.with(Verdict::NotMeant).filter(|(_, counts)| counts.received > 0 && counts.missing > 0);
+        let may_be_mistake = |stream: &Stream| match stream.intent {
+            Intent::Unknown => true,
+            // The file can lack a subscription, whereas the record has every direct route.
+            Intent::OtherType => !Kind::Inbox.matches(&stream.destination),
+            Intent::Meant | Intent::BeforeStart | Intent::SentWithout => !stream.has_wanted_type,
+        };
+        let excluded = self.with(Verdict::NotMeant).filter(|(stream, _)| may_be_mistake(stream));
+        let excluded = excluded.filter(|(_, counts)| counts.received > 0 && counts.missing > 0);
         let excluded = listed(excluded.map(|(it, _)| format!("{} for {}", it.aggregate_type, it.destination)));
         (!excluded.is_empty()).then(|| {
             format!(
@@ -339,6 +411,10 @@ impl Survey {
             )
         })
     }
+}
+
+fn precise(time: DateTime<Utc>) -> String {
+    time.to_rfc3339_opts(SecondsFormat::Micros, true)
 }
 
 fn earlier<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {

@@ -59,11 +59,19 @@ pub(crate) async fn numbers(service: &Service, table: &str) -> Vec<i32> {
     sqlx::query_scalar(query).fetch_all(&service.pool).await.unwrap()
 }
 
+pub(crate) async fn count(service: &Service, table: &str) -> i64 {
+    let query = AssertSqlSafe(format!("SELECT count(*) FROM {table}"));
+    sqlx::query_scalar(query).fetch_one(&service.pool).await.unwrap()
+}
+
 impl Chain {
     pub(crate) async fn new() -> Self {
         let with_inbox = async |schema| Service::on(schema, Database::with_inbox(Postgres::Latest).await);
         let (orders, billing, ledger) = tokio::join!(outbox(), with_inbox("public"), with_inbox("ledger"));
         sql(&ledger, "CREATE TABLE public.booked (id serial, payload jsonb)").await;
+        // Both are copies of one template.
+        sql(&billing, "UPDATE ledger.outbox_identity SET source = 'billing-inbox'").await;
+        sql(&ledger, "UPDATE ledger.outbox_identity SET source = 'ledger-inbox'").await;
         Self { orders, billing, ledger }
     }
 

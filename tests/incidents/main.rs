@@ -7,6 +7,7 @@ mod consumer;
 mod entries;
 mod operator;
 mod producer;
+mod recorded;
 mod restoring;
 mod scenarios;
 mod service;

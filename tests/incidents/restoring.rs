@@ -2,11 +2,14 @@
 
 use std::process::Stdio;
 
-use crate::chain::{Chain, ROUTE, enqueue, numbers, outbox, restored, sql};
-use crate::service::{Service, run, succeed, wait_until};
+use crate::chain::{Chain, ROUTE, count, enqueue, numbers, outbox, restored, sql};
+use crate::service::{run, succeed, wait_until};
 
 const INBOX: &str = "ledger.outbox";
 const BOTH: &str = "--producer orders --consumer ledger";
+
+/// Leaves the outbox without a record of its consumers, as behind a broker.
+const FORGET: &str = "DELETE FROM outbox_direct_consumer";
 
 /// Billing has handled five orders, and is restored from a dump that was taken after the second.
 async fn restored_from_a_dump() -> Option<Chain> {
@@ -26,11 +29,6 @@ async fn having_lost(orders: i32) -> Chain {
     chain.order(1..=orders).await;
     chain.lose_after("ledger", 2).await;
     chain
-}
-
-async fn count(service: &Service, table: &str) -> i64 {
-    let query = sqlx::AssertSqlSafe(format!("SELECT count(*) FROM {table}"));
-    sqlx::query_scalar(query).fetch_one(&service.pool).await.unwrap()
 }
 
 #[tokio::test]
@@ -108,8 +106,9 @@ async fn a_renewed_source_stops_the_backfill() {
 }
 
 #[tokio::test]
-async fn a_killed_backfill_continues_in_order() {
+async fn a_killed_resend_continues_in_order() {
     let chain = having_lost(30).await;
+    sql(&chain.orders, FORGET).await;
     let mut first = chain.restore_command("--producer orders --rate 2/s").stdout(Stdio::null()).spawn().unwrap();
     wait_until("the backfill has begun", async || count(&chain.billing, INBOX).await > 2).await;
     first.kill().await.unwrap();
@@ -168,6 +167,7 @@ async fn types_for_another_consumer_stay_out() {
     let chain = having_lost(3).await;
     enqueue(&chain.orders, "parcel", 7..=8).await;
     chain.drain(&chain.orders, "--route parcel=inbox:ledger@ledger").await;
+    sql(&chain.orders, FORGET).await;
     assert_eq!(chain.restore("--producer orders").await.verdict(), (1, vec!["unclear"]));
     assert_eq!(chain.restore(&format!("--producer orders,destination={ROUTE}")).await.verdict(), (0, vec![]));
     assert_eq!(numbers(&chain.billing, INBOX).await, [1, 2, 3]);
@@ -176,6 +176,7 @@ async fn types_for_another_consumer_stay_out() {
 #[tokio::test]
 async fn an_empty_backup_needs_the_destination() {
     let chain = having_lost(2).await;
+    sql(&chain.orders, FORGET).await;
     chain.lose_after("ledger", 0).await;
     assert_eq!(chain.restore("--producer orders").await.verdict(), (1, vec!["unclear"]));
     assert_eq!(count(&chain.billing, INBOX).await, 0);
@@ -236,6 +237,7 @@ async fn a_purge_after_the_backup_is_reported() {
 #[tokio::test]
 async fn an_unconfirmed_send_is_reported() {
     let chain = having_lost(2).await;
+    sql(&chain.orders, FORGET).await;
     enqueue(&chain.orders, "order", 3..=4).await;
     sql(&chain.orders, "UPDATE outbox SET first_tried_at = now() WHERE payload = '3'").await;
     assert_eq!(chain.restore("--producer orders").await.verdict(), (1, vec!["unsent"]));

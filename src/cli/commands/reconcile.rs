@@ -99,7 +99,7 @@ pub(crate) async fn execute(args: ReconcileArgs, system: &System, output: Output
         // A leftover OUTBOX_SOURCE could belong to any outbox.
         let is_typed = |source: &String| std::env::var("OUTBOX_SOURCE").ok().is_none_or(|it| bare(&it) != source);
         let scope = Scope { source: scope.source.filter(is_typed), ..scope };
-        let job = |link| Job::of_link(&link, scope.clone(), args.aggregate.clone(), output, every);
+        let job = |link| Job::of_link(system, &link, scope.clone(), args.aggregate.clone(), output, every);
         selected_links(system)?.into_iter().map(job).collect::<anyhow::Result<_>>()?
     } else {
         let consumer = args.consumer_database.database(&system.database);

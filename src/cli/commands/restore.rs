@@ -131,13 +131,26 @@ pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Outp
 fn add_peers(args: &mut RestoreArgs, system: &System, service: &str) -> Result<(), BadUsage> {
     let mut producers = Vec::new();
     let mut consumers = Vec::new();
-    for Link { outbox, inbox, .. } in system.links() {
+    for link in system.links() {
+        let Link { outbox, inbox, .. } = link;
         if inbox.service == service {
             let source = outbox.setting("source")?;
-            producers.push(PeerArg::of_service(&outbox.service, &outbox.schema, &inbox.schema, source));
+            producers.push(PeerArg::of_service(
+                &outbox.service,
+                &outbox.schema,
+                &inbox.schema,
+                source,
+                link.described(),
+            ));
         } else if outbox.service == service {
             let source = outbox.setting("source")?;
-            consumers.push(PeerArg::of_service(&inbox.service, &inbox.schema, &outbox.schema, source));
+            consumers.push(PeerArg::of_service(
+                &inbox.service,
+                &inbox.schema,
+                &outbox.schema,
+                source,
+                link.described(),
+            ));
         }
     }
     merge(&mut args.producer, &producers);
@@ -166,13 +179,13 @@ async fn run(
     if !output.is_json() {
         writeln!(io::stderr(), "{}\n", completed(text::plan(plan))).ok();
     }
+    let count = plan.backfills.iter().filter(|it| !it.is_blocked).map(|it| it.missing).sum();
     if !is_confirmed {
-        let count = plan.backfills.iter().filter(|it| !it.is_blocked).map(|it| it.missing).sum();
         let question = format!("this advances the ids, and backfills {}", messages(count));
         confirm(&question, count as usize, "changed").map_err(|error| error.context(NoVerdict))?;
     }
-    let (stop, bar) = (stop_token()?, progress::bar(0, "backfilled"));
-    let result = restore.execute(mandate, &stop, observer(&bar)).await;
+    let (stop, bar) = (stop_token()?, progress::bar(count, "backfilled"));
+    let result = restore.execute(mandate, &stop, observer(&bar), |paid| bar.inc(paid)).await;
     bar.finish_and_clear();
     result.map_err(failure)
 }

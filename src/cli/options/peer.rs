@@ -7,6 +7,7 @@ use super::named;
 use crate::input::time::moment;
 use crate::model::target::HoldKind;
 use crate::operator::HoldTarget;
+use crate::reconcile::FileLink;
 use crate::restore::{Filter, Peer};
 use crate::transport::inbox::is_database_name;
 
@@ -24,6 +25,7 @@ pub(crate) struct PeerArg {
     source: Option<String>,
     marks_name: Option<String>,
     filter: Filter,
+    file: Option<FileLink>,
 }
 
 impl PeerArg {
@@ -72,12 +74,19 @@ impl PeerArg {
     }
 
     /// A service of `outbox.toml`, whose `schema` sends to or receives from the restored `local_schema`.
-    pub(crate) fn of_service(name: &str, schema: &str, local_schema: &str, source: Option<&str>) -> Self {
+    pub(crate) fn of_service(
+        name: &str,
+        schema: &str,
+        local_schema: &str,
+        source: Option<&str>,
+        file: Option<FileLink>,
+    ) -> Self {
         Self {
             name: name.to_owned(),
             schema: Some(schema.to_owned()),
             local_schema: Some(local_schema.to_owned()),
             source: source.map(str::to_owned),
+            file,
             ..Self::default()
         }
     }
@@ -94,22 +103,23 @@ impl PeerArg {
     pub(crate) fn complete(&mut self, known: &Self) {
         self.schema.clone_from(&known.schema);
         self.local_schema.clone_from(&known.local_schema);
+        self.file.clone_from(&known.file);
         self.source = self.source.take().or_else(|| known.source.clone());
     }
 
     /// Reads its URL. `option` names it in an error.
     pub(crate) fn resolve(self, option: &str, database: &DatabaseArgs) -> anyhow::Result<Peer> {
-        let Self { name, url_variable, url_file, schema, local_schema, source, marks_name, filter } = self;
+        let Self { name, url_variable, url_file, schema, local_schema, source, marks_name, filter, file } = self;
         let (login, locator) = match (url_file.as_deref(), url_variable.as_deref(), schema.as_deref()) {
             (None, None, schema) => {
                 (database.login_by_name(Some(&name), schema), database.named(&name, schema)?.locator())
             }
-            (file, variable, schema) => {
-                (database.login_with(file, variable, schema), database.other(file, variable, schema).locator())
+            (path, variable, schema) => {
+                (database.login_with(path, variable, schema), database.other(path, variable, schema).locator())
             }
         };
         let login = login.with_context(|| format!("{option} {name}"))?;
-        Ok(Peer { name, login, locator, has_schema: schema.is_some(), local_schema, source, marks_name, filter })
+        Ok(Peer { name, login, locator, has_schema: schema.is_some(), local_schema, source, marks_name, filter, file })
     }
 }
 

@@ -1,9 +1,13 @@
 use super::*;
+use crate::model::locator::UrlSource;
 use crate::model::moment::Moment;
+use crate::reconcile::Description;
 
-const LACKS: Standing<'_> = Standing::Absent { is_overtaken: false, other_source: None };
+const LACKS: Standing<'_> = Standing::Absent { is_overtaken: false, is_owed: false, other_source: None };
 const HAS: Standing<'_> = Standing::Received;
 const BEGAN: i64 = 100;
+/// The only event type whose aggregate type is not `order`.
+const CARD: &str = "CardAdded";
 
 fn at(second: i64) -> DateTime<Utc> {
     DateTime::from_timestamp(second, 0).unwrap()
@@ -11,18 +15,20 @@ fn at(second: i64) -> DateTime<Utc> {
 
 /// Each message is a destination, an event type and a standing. They are sent a second apart, from `first`.
 fn survey_from(first: i64, filter: &Filter, messages: &[(&str, &str, Standing<'_>)]) -> Survey {
-    let mut survey = Survey::new(filter, &["billing".to_owned()].into(), at(BEGAN));
+    let description = Description { destinations: filter.destinations.clone(), ..Description::default() };
+    let mut survey = Survey::new(filter, Expectation::new(description, &[], None), at(BEGAN));
     for (id, (queue, event_type, standing)) in (first..).zip(messages) {
         let is_sent = *standing != Standing::Unsent;
         let message = Written {
             aggregate_id: "a".to_owned(),
             id,
-            aggregate_type: format!("of-{queue}"),
+            aggregate_type: if *event_type == CARD { "card" } else { "order" }.to_owned(),
             event_type: (*event_type).to_owned(),
             created_at: at(id),
             first_tried_at: Some(at(id)),
             done_at: is_sent.then(|| at(id)),
             is_skipped: false,
+            is_processing: false,
             queue: is_sent.then(|| (*queue).to_owned()),
         };
         survey.add(Observation { message: &message, standing: *standing });
@@ -33,7 +39,16 @@ fn survey_from(first: i64, filter: &Filter, messages: &[(&str, &str, Standing<'_
 /// How many it would backfill, and whether each question blocks that.
 fn outcome(filter: &Filter, messages: &[(&str, &str, Standing<'_>)]) -> (u64, Vec<bool>) {
     let survey = survey_from(0, filter, messages);
-    (survey.counts().missing, survey.questions("--producer p").iter().map(|question| question.blocks).collect())
+    let producer = Locator {
+        service: None,
+        service_options: Vec::new(),
+        url: UrlSource::Variable("DATABASE_URL".to_owned()),
+        has_file_variable: false,
+        uses_rds_iam: false,
+        schema: None,
+    };
+    let questions = survey.questions("--producer p", &producer);
+    (survey.counts().missing, questions.iter().map(|question| question.blocks).collect())
 }
 
 fn reading(destination: &str) -> Filter {
@@ -53,8 +68,7 @@ fn another_queue_is_a_question() {
 }
 
 #[test]
-fn a_schema_name_only_rules_routes_out() {
-    assert_eq!(outcome(&Filter::default(), &[("inbox:stock@x", "E", LACKS)]), (0, vec![]));
+fn an_unrecorded_inbox_must_be_named() {
     assert_eq!(outcome(&Filter::default(), &[("inbox:billing@x", "E", LACKS)]), (0, vec![false]));
     assert_eq!(outcome(&reading("inbox:billing@x"), &[("inbox:billing@x", "E", LACKS)]), (1, vec![]));
 }
@@ -68,11 +82,33 @@ fn a_route_with_a_further_inbox_is_backfilled() {
 }
 
 #[test]
-fn a_route_that_lost_an_inbox_asks_for_one_member() {
+fn a_route_that_lost_an_inbox_needs_the_name_of_this_one() {
     let messages = [("inbox:audit@y+inbox:billing@x", "E", HAS), ("inbox:billing@x", "E", LACKS)];
-    let question = &survey_from(0, &Filter::default(), &messages).questions("--producer p")[0];
-    assert!(question.text.ends_with("as in `destination=inbox:billing@x`"), "{}", question.text);
+    assert_eq!(outcome(&Filter::default(), &messages), (0, vec![false]));
     assert_eq!(outcome(&reading("inbox:billing@x"), &messages), (1, vec![]));
+}
+
+#[test]
+fn a_new_aggregate_type_on_the_only_queue_is_backfilled() {
+    assert_eq!(outcome(&Filter::default(), &[("a.fifo", "E", HAS), ("a.fifo", CARD, LACKS)]), (1, vec![]));
+}
+
+#[test]
+fn resent_history_does_not_prove_that_it_reads_their_queue() {
+    let messages = [("a.fifo", "E", HAS), ("b.fifo", "E", HAS), ("a.fifo", CARD, LACKS)];
+    assert_eq!(outcome(&Filter::default(), &messages), (0, vec![false]));
+}
+
+#[test]
+fn a_gap_blocks() {
+    let messages = [("inbox:a+inbox:b", "E", HAS), ("inbox:a", "E", LACKS), ("inbox:a+inbox:b", "E", LACKS)];
+    assert_eq!(outcome(&reading("inbox:b"), &messages), (1, vec![true]));
+}
+
+#[test]
+fn what_was_sent_before_it_joined_is_no_gap() {
+    let messages = [("inbox:a", "E", LACKS), ("inbox:a+inbox:b", "E", HAS), ("inbox:a+inbox:b", "E", LACKS)];
+    assert_eq!(outcome(&reading("inbox:b"), &messages), (1, vec![]));
 }
 
 #[test]
@@ -106,7 +142,7 @@ fn a_wrong_selection_is_reported() {
 
 #[test]
 fn ids_under_another_source_block() {
-    let renamed = Standing::Absent { is_overtaken: false, other_source: Some("shop") };
+    let renamed = Standing::Absent { is_overtaken: false, is_owed: false, other_source: Some("shop") };
     assert_eq!(outcome(&reading("a.fifo"), &[("a.fifo", "E", renamed)]), (1, vec![true]));
 }
 

@@ -139,6 +139,7 @@ const PLACEHOLDERS: &[(&str, &str)] = &[
     ("{destination}", "--queue-url=inbox:ledger"),
     ("acknowledge {}", "acknowledge kafka:orders"),
     ("unhold {}", "unhold a"),
+    ("add {arguments}", "add inbox:ledger --aggregate-type=invoice --from=all"),
     ("--queue-url URL --webhook URL", "--queue-url http://127.0.0.1:1/1/q.fifo --webhook http://127.0.0.1:1"),
     ("--queue-url URL", "--queue-url inbox:ledger"),
     ("--webhook URL", "--webhook http://127.0.0.1:1"),

@@ -11,10 +11,10 @@ use super::report::{Advice, Report};
 use crate::cli::options::database::{DatabaseArgs, about_consumer, consumer_login};
 use crate::cli::output::Output;
 use crate::cli::progress;
-use crate::cli::system::{Link, Part, findings};
+use crate::cli::system::{Link, Part, System, findings};
 use crate::input::name::Name;
 use crate::input::values::Span;
-use crate::reconcile::{Reason, Reconciliation, Scope, Totals, schedule};
+use crate::reconcile::{Description, FileLink, Reason, Reconciliation, Scope, Totals, schedule};
 use crate::store::{Login, Store};
 use crate::telemetry::metrics;
 
@@ -41,8 +41,10 @@ pub(crate) struct Job {
 pub(super) struct Sides {
     pub(super) outbox: Part,
     pub(super) inbox: Part,
-    /// The user has chosen aggregates or types, which may be misspelled.
+    described: Option<FileLink>,
+    /// The user has chosen aggregates, types or a period, which may be a mistake.
     is_filtered: bool,
+    is_only_producer: bool,
 }
 
 impl Sides {
@@ -81,6 +83,7 @@ impl Job {
 
     /// What `scope` leaves open comes from the file.
     pub(super) fn of_link(
+        system: &System,
         link: &Link<'_>,
         mut scope: Scope,
         aggregates: Vec<Name>,
@@ -90,6 +93,9 @@ impl Job {
         let is_filtered = !(aggregates.is_empty() && scope.aggregate_types.is_empty() && scope.event_types.is_empty());
         // A wider report could resend what the consumer was never meant to get.
         let is_repeatable = !is_filtered && scope.since.is_none() && scope.source.is_none();
+        // On a schedule, a period without traffic is normal.
+        let is_filtered = is_filtered || scope.since.is_some() && every.is_none();
+        let producers = system.links().iter().filter(|other| other.inbox.name() == link.inbox.name()).count();
         if scope.aggregate_types.is_empty() {
             scope.aggregate_types = link.aggregate_types.iter().cloned().collect();
         }
@@ -99,17 +105,23 @@ impl Job {
         let mut job = Self::new(&link.outbox.database, &link.inbox.database, scope, aggregates, output, every)?;
         job.advice.destination = link.resend_destination().map(str::to_owned);
         job.advice.is_repeatable = is_repeatable;
-        job.link = Some(Sides { outbox: link.outbox.clone(), inbox: link.inbox.clone(), is_filtered });
+        job.link = Some(Sides {
+            outbox: link.outbox.clone(),
+            inbox: link.inbox.clone(),
+            described: link.described(),
+            is_filtered,
+            is_only_producer: producers == 1,
+        });
         Ok(job)
     }
 
-    /// Whether the route simply had no traffic. Only the file can vouch that the two sides belong together.
+    /// Whether nothing was due on the route. Only the file can vouch that the two sides belong together.
     fn is_idle(&self, totals: &Totals) -> bool {
-        let was_not_sent_here =
-            |reason: &Reason| matches!(reason, Reason::Filtered | Reason::Unsent | Reason::Skipped | Reason::Purged);
+        const NOT_DUE: [Reason; 6] =
+            [Reason::Filtered, Reason::NotMeant, Reason::Owed, Reason::Unsent, Reason::Skipped, Reason::Purged];
         self.link.as_ref().is_some_and(|link| !link.is_filtered)
             && totals.compared == 0
-            && totals.not_compared.keys().all(was_not_sent_here)
+            && totals.not_compared.keys().all(|reason| NOT_DUE.contains(reason))
     }
 
     /// Fails unless the result is conclusive.
@@ -128,7 +140,9 @@ impl Job {
     async fn compare(&self, producer: &Store, consumer: &Store) -> anyhow::Result<Totals> {
         let mut scope = self.scope.clone();
         scope.aggregates = Name::resolve_all(&self.aggregates, producer).await.context("the producer's database")?;
-        let mut reconciliation = Reconciliation::start(producer, consumer, scope).await?;
+        let file = self.link.as_ref().and_then(|link| link.described.clone());
+        let description = Description { file, ..Description::default() };
+        let mut reconciliation = Reconciliation::start_described(producer, consumer, scope, description).await?;
         let parties = reconciliation.parties().clone();
         let mut report = Report::new(self.output, parties.clone(), &self.advice);
         if self.every.is_none() {
@@ -147,6 +161,14 @@ impl Job {
             }
         }
         drop(bar);
+        if let Some(link) = self.link.as_ref().filter(|link| link.is_only_producer) {
+            ensure!(
+                reconciliation.scanned() > 0 || !reconciliation.has_other_sources(),
+                "{} is empty, and the inbox has only messages of another outbox: check the URL of {}",
+                link.outbox.name(),
+                link.outbox.service
+            );
+        }
         let totals = reconciliation.finish().await?;
         if let Some(link) = self.link.as_ref().filter(|_| self.every.is_some()) {
             self.output.heading(&link.name())?;

@@ -6,7 +6,7 @@ use crate::cli::output::Output;
 use crate::display::text::{exact_name, messages, one_line, precise_time};
 use crate::input::values::Span;
 use crate::model::locator::{Locator, option};
-use crate::reconcile::{Difference, Parties, Totals};
+use crate::reconcile::{Difference, Parties, Reason, Totals};
 
 /// Limits of the text form.
 const MAX_LINES: u64 = 100;
@@ -67,7 +67,7 @@ impl<'a> Report<'a> {
         Ok(())
     }
 
-    /// `is_idle`: the route had no traffic, which is no failure.
+    /// `is_idle`: nothing was due on the route, which is no failure.
     pub(super) fn end(&self, totals: &Totals, is_idle: bool) -> anyhow::Result<()> {
         self.output.write(&Line::Summary { ok: totals.is_ok() || is_idle, totals }, || {
             let mut lines = Vec::new();
@@ -92,6 +92,7 @@ fn summary(totals: &Totals, is_idle: bool) -> Vec<String> {
     let found = totals.by_kind().into_iter().filter(|(_, count)| *count > 0);
     let found: Vec<_> = found.map(|(kind, count)| format!("{count} {}", kind.as_str())).collect();
     let mut lines = vec![match totals.compared {
+        0 if is_idle && totals.not_compared.contains_key(&Reason::Owed) => "nothing has arrived yet".to_owned(),
         0 if is_idle => "nothing was sent on this route".to_owned(),
         0 => "nothing was compared".to_owned(),
         count if found.is_empty() => format!("{} compared: no difference", messages(count)),

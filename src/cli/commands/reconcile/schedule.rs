@@ -29,7 +29,7 @@ pub(crate) fn of_service(system: &System, output: Output) -> anyhow::Result<Vec<
     for link in system.links().iter().filter(|link| link.outbox.is_selected) {
         let Schedule { every: Some(every), since, older_than } = link.outbox.options()? else { continue };
         let scope = Scope { since, older_than: older_than.0, ..Scope::default() };
-        jobs.push(Job::of_link(link, scope, Vec::new(), output, Some(every.0))?);
+        jobs.push(Job::of_link(system, link, scope, Vec::new(), output, Some(every.0))?);
     }
     Ok(jobs)
 }

@@ -1,7 +1,7 @@
 //! The plan and the result of a restore, for people.
 
 use crate::display::text::{messages, one_line};
-use crate::restore::{BackfillReport, Decision, Kind, Report, SchemaReport, listed};
+use crate::restore::{Action, BackfillReport, Decision, Kind, Report, SchemaReport, listed};
 
 pub(super) fn plan(report: &Report) -> String {
     let schemas = report.schemas.iter().map(|schema| {
@@ -53,11 +53,11 @@ pub(super) fn result(report: &Report) -> String {
 }
 
 fn place(schema: &SchemaReport) -> String {
-    format!("{} {}", if schema.kind == Kind::Inbox { "inbox" } else { "outbox" }, schema.schema)
+    schema.kind.subject(&schema.schema)
 }
 
 fn route(BackfillReport { inbox, producer, source, .. }: &BackfillReport) -> String {
-    format!("inbox {inbox}, from {producer} (source {source})")
+    format!("{}, from {producer} (source {source})", Kind::Inbox.subject(inbox))
 }
 
 fn selection(backfill: &BackfillReport) -> String {
@@ -71,8 +71,23 @@ fn notes(report: &Report) -> Option<String> {
 }
 
 fn decisions(heading: &str, report: &Report) -> Option<String> {
-    let line = |Decision { kind, subject, text }: &Decision| format!("[{}] {subject}: {text}", <&str>::from(*kind));
-    section(heading, report.decisions.iter().map(line))
+    let line = |Decision { kind, subject, text, .. }: &Decision| format!("[{}] {subject}: {text}", <&str>::from(*kind));
+    let groups = Action::ALL.into_iter().filter_map(|action| {
+        let decisions = report.decisions.iter().filter(|decision| decision.action == action);
+        section(instruction(action), decisions.map(line))
+    });
+    let groups: Vec<_> = groups.map(|group| format!("  {}", group.replace('\n', "\n  "))).collect();
+    (!groups.is_empty()).then(|| format!("{heading}:\n{}", groups.join("\n")))
+}
+
+const fn instruction(action: Action) -> &'static str {
+    match action {
+        Action::Answer => "answer a question",
+        Action::Repair => "repair by hand",
+        Action::Review => "review messages",
+        Action::Run => "run a command",
+        Action::Wait => "wait, and repeat",
+    }
 }
 
 /// `None` without lines.

@@ -1,0 +1,140 @@
+//! The backfill of a recorded consumer: the producer owes it what it lacks, and this process pays (P12).
+//!
+//! It holds no aggregate, so no other consumer waits. The debts outlast a killed run, and keep later
+//! messages behind them.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use super::backfill::Backfill;
+use super::error::{RestoreError, at};
+use crate::consumers::Consumer;
+use crate::consumers::catch_up::{CatchUp, MAX_DEBTS, Payer};
+use crate::consumers::debts::{self, Missed};
+use crate::consumers::standing;
+use crate::message::MessageId;
+use crate::publisher::Destination;
+use crate::publisher::routes::Routes;
+use crate::reconcile::{Observation, Standing};
+use crate::resend::{Draft, Purpose};
+use crate::transport::client::Client as _;
+use crate::transport::inbox::{InboxPublisher, Logins};
+
+/// Small steps, so that the inbox's handler gets no burst.
+const STEPS_PER_SECOND: usize = 10;
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
+const CONNECTIONS: u32 = 4;
+
+enum Recording {
+    /// All that the inbox lacks is owed. No such message has a higher id.
+    UpTo(MessageId),
+    /// Aggregates have moved between shards, or a dispatcher that knows no debts sends to the inbox.
+    NeedsResend,
+}
+
+impl Backfill {
+    /// Returns false if this backfill needs a resend instead. `observe` gets the size of each step.
+    pub(super) async fn catch_up(
+        &mut self,
+        rate: NonZeroU32,
+        stop: &CancellationToken,
+        observe: impl FnMut(u64),
+    ) -> Result<bool, RestoreError> {
+        let survey = &self.comparison.survey;
+        let Some(consumer) = survey.expectation().record().cloned() else { return Ok(false) };
+        if self.has_blocking_question() || survey.lacks_brokered() {
+            return Ok(false);
+        }
+        if survey.counts().lacking() + survey.unsent() == 0 {
+            return Ok(true);
+        }
+        let Recording::UpTo(last) = self.record_debts(&consumer, stop).await? else { return Ok(false) };
+        let logins = Logins::only(&consumer.inbox, self.login.clone(), CONNECTIONS);
+        let inboxes = InboxPublisher::new(&Routes::All(consumer.inbox.clone()), logins, &self.link.source);
+        let payer = Payer {
+            store: self.link.producer.clone().with_query_timeout(),
+            inboxes: inboxes.clone(),
+            inbox: Destination::new(&consumer.inbox),
+            timeout: REQUEST_TIMEOUT,
+        };
+        // An operator's hold on an aggregate does not concern what the inbox had before.
+        let catch_up = CatchUp::new(payer, false);
+        let paying = Box::pin(self.pay(catch_up, &consumer, last, rate, observe));
+        let result = stop.run_until_cancelled(paying).await;
+        inboxes.disconnect().await;
+        result.unwrap_or(Err(RestoreError::Interrupted)).map(|()| true)
+    }
+
+    /// Records debts by aggregate and id, so that whoever pays meanwhile keeps the order.
+    async fn record_debts(&self, consumer: &Consumer, stop: &CancellationToken) -> Result<Recording, RestoreError> {
+        let link = &self.link;
+        let survey = &self.comparison.survey;
+        let missed = [Missed { inbox: consumer.inbox.clone(), trouble: None }];
+        // It writes nothing. It checks each message's source, and finds the moves.
+        let purpose = Purpose::Missing { queue_url: &self.destination, source: &link.source, hold: false };
+        let mut draft = Draft::dry_run(&link.producer, purpose).await.map_err(at(&link.subject))?;
+        let mut reconciliation = link.start().await?;
+        let mut last = 0;
+        loop {
+            let mut sent = Vec::new();
+            let mut in_flight = Vec::new();
+            let select = |Observation { message, standing }: Observation<'_>| {
+                let list = match standing {
+                    Standing::Absent { .. } => &mut sent,
+                    // The lost database may have confirmed it, and then nothing sends it again.
+                    Standing::Unsent if message.is_processing => &mut in_flight,
+                    _ => return,
+                };
+                if survey.is_meant(message) {
+                    list.push((message.aggregate_id.clone(), message.id));
+                }
+            };
+            if !link.step(&mut reconciliation, stop, select).await? {
+                return Ok(Recording::UpTo(last));
+            }
+            draft.add(&sent).await.map_err(at(&link.subject))?;
+            if !draft.preview().moved_from.is_empty() || !draft.preview().moved_to.is_empty() {
+                return Ok(Recording::NeedsResend);
+            }
+            let owed: Vec<_> = sent.iter().chain(&in_flight).map(|(aggregate, id)| (aggregate.as_str(), *id)).collect();
+            let Some(highest) = owed.iter().map(|(_, id)| *id).max() else { continue };
+            last = last.max(highest);
+            match debts::owe(&link.producer, &missed, &owed, &link.source).await {
+                Err(error) if debts::is_refusal(&error) => return Ok(Recording::NeedsResend),
+                result => result.map_err(at(&link.subject))?,
+            }
+        }
+    }
+
+    /// Pays the debts up to message `last`. Later ones are left to the dispatchers, so that it ends.
+    async fn pay(
+        &mut self,
+        mut catch_up: CatchUp,
+        consumer: &Consumer,
+        last: MessageId,
+        rate: NonZeroU32,
+        mut observe: impl FnMut(u64),
+    ) -> Result<(), RestoreError> {
+        let subject = &self.link.subject;
+        let store = catch_up.payer.store.clone();
+        let limit = (rate.get() as usize / STEPS_PER_SECOND).clamp(1, MAX_DEBTS);
+        loop {
+            let standings = standing::standings(&store, &[&consumer.inbox]).await.map_err(at(subject))?;
+            if !standings.iter().any(|standing| standing.has_unlisted) {
+                break;
+            }
+            catch_up.step(consumer.id, true, limit).await.map_err(at(subject))?;
+        }
+        loop {
+            let started = Instant::now();
+            let Some(paid) = catch_up.step_up_to(consumer.id, last, limit).await.map_err(at(subject))? else { break };
+            self.report.resent += paid.messages as u64;
+            observe(paid.messages as u64);
+            sleep_until(started + Duration::from_secs(paid.messages as u64) / rate.get()).await;
+        }
+        standing::end_catch_up(&store, consumer.id).await.map(drop).map_err(at(subject))
+    }
+}
