@@ -77,6 +77,8 @@ impl Tap {
     pub(crate) async fn pass(&self, point: Point, receiver: Option<usize>, entries: &[Entry]) -> bool {
         let Some(&entry) = entries.first() else { return true };
         self.events.lock().unwrap().extend(entries.iter().map(|entry| (point, *entry)));
+        // A trap whose fault has given up must not take the step from one that still waits.
+        self.traps.lock().unwrap().retain(|(_, trap)| !trap.is_closed());
         let trap = self.traps.lock().unwrap().extract_if(.., |(wanted, _)| *wanted == point).next();
         let Some((_, trap)) = trap else { return true };
         let (cancel, cancelled) = oneshot::channel();
