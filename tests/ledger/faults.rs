@@ -9,6 +9,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use test_support::server::Server;
 use tokio::time::{Instant, sleep};
 
+use crate::consumers::Mirror;
 use crate::direct::Direct;
 use crate::entries::Entry;
 use crate::kafka::Kafka;
@@ -37,6 +38,7 @@ pub(crate) enum Fault {
     InboxDatabaseCrashed,
     Careless(Mistake),
     Storing(Direct),
+    Mirror(Mirror),
     Kafka(Kafka),
 }
 
@@ -94,13 +96,24 @@ const DIRECT_TRACKS: [(u64, &[Fault]); 2] = [
             Fault::Storing(Direct::StoreArrivesLate),
             Fault::Storing(Direct::SenderKilled),
             Fault::Storing(Direct::OutboxCrashed),
-            Fault::Storing(Direct::InboxUnreachable),
+            Fault::Storing(Direct::InboxesUnreachable),
         ],
     ),
     (20_000, &[Fault::InboxDatabaseCrashed]),
 ];
 
-/// With Kafka, these replace the same two.
+/// Without a queue, this is a further track.
+const MIRROR_TRACK: (u64, &[Fault]) = (
+    2_000,
+    &[
+        Fault::Mirror(Mirror::CutOff),
+        Fault::Mirror(Mirror::Hangs),
+        Fault::Mirror(Mirror::Slow),
+        Fault::Mirror(Mirror::Held),
+    ],
+);
+
+/// With Kafka, these replace the first and the third track.
 const KAFKA_TRACKS: [(u64, &[Fault]); 2] = [
     (6_000, &[Fault::Kafka(Kafka::LeaderKilled), Fault::Kafka(Kafka::LeaderPaused), Fault::Kafka(Kafka::ReplicasLost)]),
     (
@@ -124,13 +137,14 @@ pub(crate) struct Tally {
 /// effect of another, as when the database crashes under a stalled handler.
 pub(crate) async fn inject(system: &System, seed: u64, duration: Duration) -> Vec<Tally> {
     let (start, mut seeds) = (Instant::now(), StdRng::seed_from_u64(seed));
-    let mut tracks = TRACKS;
+    let mut tracks = TRACKS.to_vec();
     if !system.links.is_empty() {
         [tracks[0], tracks[2]] = DIRECT_TRACKS;
+        tracks.push(MIRROR_TRACK);
     } else if system.cluster.is_some() {
         [tracks[0], tracks[2]] = KAFKA_TRACKS;
     }
-    let tracks = tracks.map(|(pause, faults)| {
+    let tracks = tracks.into_iter().map(|(pause, faults)| {
         let mut random = StdRng::seed_from_u64(seeds.random());
         let mut tallies: Vec<_> = faults.iter().map(|&fault| Tally { fault, injected: 0, effective: 0 }).collect();
         let is_due =
@@ -160,7 +174,9 @@ pub(crate) async fn inject(system: &System, seed: u64, duration: Duration) -> Ve
 impl Fault {
     const fn point(self) -> Point {
         match self {
-            Self::SenderKilled | Self::OutboxDatabaseCrashed | Self::Storing(_) | Self::Kafka(_) => Point::Sent,
+            Self::SenderKilled | Self::OutboxDatabaseCrashed | Self::Storing(_) | Self::Mirror(_) | Self::Kafka(_) => {
+                Point::Sent
+            }
             Self::ReceiverKilledBeforeStore | Self::ReceiverFrozen => Point::Received,
             Self::ReceiverKilledBeforeDelete | Self::DeleteLost => Point::Deleting,
             Self::HandlerStalledBeforeApply | Self::HandlerRejects => Point::Requested,
@@ -178,6 +194,7 @@ impl Fault {
         match self {
             Self::Careless(mistake) => return mislead(system, mistake).await,
             Self::Storing(fault) => return fault.inject(system, outage).await,
+            Self::Mirror(fault) => return fault.inject(system, outage).await,
             Self::Kafka(fault) => return fault.inject(system, outage).await,
             _ => {}
         }
@@ -262,7 +279,9 @@ impl Fault {
                 // The crash rolled back its mark, so `outbox_apply` returns true again.
                 reaches(Point::Applying).await
             }
-            Self::Careless(_) | Self::Storing(_) | Self::Kafka(_) => unreachable!("it catches no message"),
+            Self::Careless(_) | Self::Storing(_) | Self::Mirror(_) | Self::Kafka(_) => {
+                unreachable!("it catches no message")
+            }
         }
     }
 }

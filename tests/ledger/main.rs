@@ -2,11 +2,13 @@
 //!
 //! Producers, `outbox run`, a FIFO queue, three `outbox receive` and a handler run under
 //! overlapping faults and the handler's own mistakes. The consumer's ledger must end up equal to the producers'.
-//! With `DESTINATION=inbox`, there is no queue: two `outbox run` store in the inbox directly.
+//! With `DESTINATION=inbox`, there is no queue: two `outbox run` store directly in that inbox and
+//! in two others, which fall behind and catch up (P12).
 //! With `DESTINATION=kafka`, two `outbox run` send to a topic on three brokers.
 
 mod chain;
 mod checks;
+mod consumers;
 mod database;
 mod direct;
 mod entries;
@@ -69,12 +71,14 @@ async fn the_ledger_survives_chaos() {
     let system = Box::pin(System::start(run.seed, &run.destination)).await;
     let mut gates = operator::Gates::new();
     let faults = Box::pin(async {
-        let tallies = faults::inject(&system, run.seed, run.duration).await;
+        let joining = consumers::add_newcomer(&system, run.duration / 3);
+        let (tallies, ()) = tokio::join!(faults::inject(&system, run.seed, run.duration), joining);
         (tallies, system.drain().await)
     });
     let (tallies, undrained) = tokio::select! {
         result = faults => result,
         never = operator::resolve_gates(&system, &mut gates) => match never {},
+        never = consumers::purge(&system) => match never {},
     };
 
     let (produced, applied) = (system.outbox.ledger().await, system.inbox.ledger().await);
@@ -92,6 +96,12 @@ async fn the_ledger_survives_chaos() {
         let spent: i64 = sqlx::query_scalar(spent).fetch_one(&system.outbox.pool).await.unwrap();
         println!("{spent} messages spent an attempt without an expired lease");
         violations.extend((spent > 0).then(|| "an outage has spent attempts".to_owned()));
+    }
+    if let Some(annex) = &system.annex {
+        violations.extend(annex.violations(&produced).await);
+        let purged = consumers::purged(&system.outbox).await;
+        println!("{purged} messages were purged");
+        violations.extend((purged == 0).then(|| "the purge has deleted nothing".to_owned()));
     }
     violations.extend(undrained);
     violations.extend(system.crashes());

@@ -55,6 +55,14 @@ impl Process {
         *self.child.borrow_mut() = self.command.borrow_mut().spawn().unwrap();
     }
 
+    /// Kills it, and starts another command that continues its log.
+    pub(crate) fn replace(&self, mut command: Command) {
+        let log = File::options().append(true).open(logs().join(&self.name).with_extension("log")).unwrap();
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
+        self.command.replace(command);
+        self.restart();
+    }
+
     fn log(&self) -> String {
         String::from_utf8_lossy(&std::fs::read(logs().join(&self.name).with_extension("log")).unwrap()).into_owned()
     }

@@ -12,7 +12,9 @@ use test_support::sqs::Sqs;
 use tokio::sync::RwLock;
 use tokio::time::{Instant, sleep};
 
+use crate::consumers::{self, Annex, FIRST_ROUTE};
 use crate::database::Database;
+use crate::direct::{self, Links};
 use crate::entries::ACCOUNTS;
 use crate::kafka::{Cluster, TOPIC};
 use crate::mistakes::BALANCE;
@@ -42,14 +44,16 @@ pub(crate) const SETTINGS: [&str; 8] = [
 /// Fields drop in order: the processes before their servers.
 pub(crate) struct System {
     producers: [Process; 2],
-    /// One behind a queue. Otherwise two; those that store directly have a link each.
+    /// One behind a queue. Otherwise two; those that store directly have links of their own.
     pub(crate) senders: Vec<Process>,
-    pub(crate) links: Vec<Link>,
+    pub(crate) links: Vec<Links>,
     pub(crate) receivers: Vec<Process>,
     pub(crate) handler: Process,
     pub(crate) tap: Arc<Tap>,
     pub(crate) outbox: Database,
     pub(crate) inbox: Database,
+    /// The further inboxes of a direct route.
+    pub(crate) annex: Option<Annex>,
     pub(crate) cluster: Option<Cluster>,
     /// Not LocalStack, which can give a group to two polls at once when a visibility timeout expires.
     pub(crate) sqs: Sqs,
@@ -68,6 +72,7 @@ impl System {
         for statement in [BALANCE, "ALTER DATABASE postgres SET synchronous_commit = off"] {
             sqlx::query(statement).execute(&inbox.pool).await.unwrap();
         }
+        let annex = if is_direct { Some(Annex::start().await) } else { None };
 
         let sqs = Sqs::start();
         sqs.create(DEAD_LETTERS, &[]);
@@ -97,13 +102,15 @@ impl System {
         }
 
         let (mut senders, mut links) = (Vec::new(), Vec::new());
-        if is_direct {
-            for name in ["sender-0", "sender-1"] {
-                let link = Link::new(Ipv4Addr::LOCALHOST, inbox.port()).await;
-                let mut command = outbox.command(&["run", "--route=account=inbox:billing@bank", "--owner", name]);
-                command.args(SETTINGS).env("BANK_DATABASE_URL", format!("postgres://outbox@{}/postgres", link.address));
-                senders.push(Process::start(name, command));
-                links.push(link);
+        if let Some(annex) = &annex {
+            for number in 0..2 {
+                let own = Links {
+                    bank: Link::new(Ipv4Addr::LOCALHOST, inbox.port()).await,
+                    annex: Link::new(Ipv4Addr::LOCALHOST, annex.link.address.port()).await,
+                };
+                let command = direct::sender(&outbox, number, &own, FIRST_ROUTE);
+                senders.push(Process::start(&format!("sender-{number}"), command));
+                links.push(own);
             }
         } else if let Some(Cluster { brokers, .. }) = &cluster {
             for name in ["sender-0", "sender-1"] {
@@ -131,6 +138,7 @@ impl System {
             tap,
             outbox,
             inbox,
+            annex,
             cluster,
             sqs,
             responses: RwLock::default(),
@@ -147,20 +155,22 @@ impl System {
         loop {
             // In the direction of delivery, so that a moving message is not missed.
             let unsent = self.outbox.unfinished().await.unwrap();
+            let behind = consumers::behind(&self.outbox).await;
             let queued = match self.cluster {
                 Some(_) => self.unstored(i64::MAX).await.unwrap(),
                 None => self.sqs.kept(QUEUE).len(),
             };
             let unapplied = self.inbox.unfinished().await.unwrap();
             // A killed process may have left a request on its way, so one empty round proves nothing.
-            empty_rounds = if unsent.len() + queued + unapplied.len() == 0 { empty_rounds + 1 } else { 0 };
+            let is_empty = unsent.len() + behind.len() + queued + unapplied.len() == 0;
+            empty_rounds = if is_empty { empty_rounds + 1 } else { 0 };
             if empty_rounds == 4 {
                 return None;
             }
             if Instant::now() > deadline {
                 return Some(format!(
                     "not drained after {DRAIN_TIMEOUT:?}: {} in the outbox, {queued} in the queue, {} in the inbox; \
-                     the oldest are {:?} and {:?}",
+                     the oldest are {:?} and {:?}; the inboxes {behind:?} are behind",
                     unsent.len(),
                     unapplied.len(),
                     unsent.first(),
