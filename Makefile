@@ -333,7 +333,7 @@ endif
 release-check: export CI := true
 release-check: ## Run all recipes and the targets below (as root on Debian 12)
 release-check: release-tools features check-workflows check-manual check-semver check-upgrade check-resend
-release-check: check-package check-registries check-install check-clients check-shop recipes
+release-check: check-package check-registries check-install check-clients check-shop check-independence recipes
 release-check: check-direct check-kafka check-debezium check-chain check-containers check-image check-chart check-shards check-terraform check-emulators fuzz
 
 .PHONY: release-tools
@@ -366,7 +366,7 @@ check-resend: up ## Check that a resend waits out SQS's five-minute deduplicatio
 	@$(WITH_SERVICES) cargo test --all-features --test incidents -- --ignored
 
 .PHONY: check-direct
-check-direct: ## Inject faults between an outbox and an inbox without a queue
+check-direct: ## Inject faults between an outbox and three inboxes without a queue
 	@$(MAKE) --no-print-directory chaos-inbox DESTINATION=inbox SECONDS=120
 
 .PHONY: check-kafka
@@ -403,6 +403,13 @@ check-shop: ## Kill the processes of examples/shop, with and without Kafka, and 
 	@localstack/up --with-kafka --without-fsync
 	@$(BUILD_PROGRAM)
 	@$(WITH_SERVICES) tests/shop/run "$(DEBUG_PROGRAM)" -k "$(TEST)"
+
+.PHONY: check-independence
+check-independence: up ## Measure the shop's latency while one consumer is down and restored, and one joins [OPTIONS=--help PROGRAM=]
+	@examples/shop/build
+	@$(BUILD_PROGRAM)
+	@$(WITH_SERVICES) OUTBOX_PROGRAM="$(abspath $(DEBUG_PROGRAM))" \
+		target/clients/python/venv/bin/python -B -u tests/shop/independence.py $(OPTIONS)
 
 .PHONY: check-install
 check-install: up dist ## Compare CPU per message of `cargo install --git` and the package

@@ -1,14 +1,16 @@
 """A folder, ports, databases, topics and processes that belong to one test."""
 
+import base64
 import os
 import signal
 import socket
 import subprocess
 import time
 import uuid
-from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from urllib.parse import urlsplit
 
 import psycopg
@@ -19,8 +21,8 @@ SERVICES = ("orders", "billing", "shipping")
 TIMEOUT = 60
 
 
-def until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + TIMEOUT
+def until(what: str, condition: Callable[[], object], timeout: float = TIMEOUT) -> None:
+    deadline = time.monotonic() + timeout
     while not condition():
         assert time.monotonic() < deadline, f"timed out waiting until {what}"
         time.sleep(0.2)
@@ -29,6 +31,11 @@ def until(what: str, condition: Callable[[], object]) -> None:
 def is_listening(port: str) -> bool:
     with socket.socket() as client:
         return client.connect_ex(("127.0.0.1", int(port))) == 0
+
+
+def free_port() -> str:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        return str(server.getsockname()[1])
 
 
 def stop(process: subprocess.Popen[bytes]) -> None:
@@ -73,12 +80,21 @@ class Shop:
             text = text.replace(f"127.0.0.1:{usual}", f"127.0.0.1:{own}")
         return text
 
+    def administer(self, statement: str) -> None:
+        with psycopg.connect(os.environ["DATABASE_URL"], autocommit=True) as admin:
+            admin.execute(statement)
+
     def create_database(self, service: str) -> str:
-        url, name = os.environ["DATABASE_URL"], f"{self.prefix}_{service}"
-        admin = self.cleanup.enter_context(psycopg.connect(url, autocommit=True))
-        admin.execute(f"CREATE DATABASE {name}")
-        self.cleanup.callback(admin.execute, f"DROP DATABASE {name} WITH (FORCE)")
-        return urlsplit(url)._replace(path=name).geturl()
+        name = f"{self.prefix}_{service}"
+        self.administer(f"CREATE DATABASE {name}")
+        self.cleanup.callback(self.administer, f"DROP DATABASE {name} WITH (FORCE)")
+        return urlsplit(os.environ["DATABASE_URL"])._replace(path=name).geturl()
+
+    def create_secret(self) -> None:
+        secret = f"whsec_{base64.b64encode(os.urandom(32)).decode()}"
+        (self.folder / "secret").touch(0o600)
+        (self.folder / "secret").write_text(secret)
+        self.env["WEBHOOK_SECRET"] = secret
 
     def create_topics(self) -> None:
         tool = [str(ROOT / "localstack/kafka"), "topics", "--bootstrap-server", os.environ["KAFKA_BROKERS"]]
@@ -86,10 +102,11 @@ class Shop:
         for topic in ("orders", "payments"):
             subprocess.check_call([*tool, "--create", "--topic", f"{self.prefix}-{topic}", "--partitions", "3"])
 
-    def start(self, name: str, *command: str | Path) -> subprocess.Popen[bytes]:
+    def start(self, name: str, *command: str | Path, env: dict[str, str] | None = None) -> subprocess.Popen[bytes]:
+        env = self.env | (env or {})
         with (self.folder / f"{name}.log").open("a") as log:
             process = subprocess.Popen(
-                command, cwd=self.folder, env=self.env, stdin=subprocess.PIPE, stdout=log, stderr=log, process_group=0
+                command, cwd=self.folder, env=env, stdin=subprocess.PIPE, stdout=log, stderr=log, process_group=0
             )
         self.cleanup.callback(stop, process)
         self.processes[name], self.commands[name] = process, command
@@ -112,11 +129,19 @@ class Shop:
         assert self.processes[name].poll() is None, f"{name} has ended"
         return (self.folder / f"{name}.log").read_text()
 
-    def outbox(self, *arguments: str) -> str:
+    def print_logs(self) -> None:
+        for log in sorted(self.folder.glob("*.log")):
+            print(f"--- the end of {log.name}\n{log.read_text()[-8000:]}")
+
+    def run_outbox(self, *arguments: str, timeout: float = TIMEOUT) -> subprocess.CompletedProcess[str]:
         result = subprocess.run(
-            ["outbox", *arguments], cwd=self.folder, env=self.env, capture_output=True, text=True, timeout=TIMEOUT
+            ["outbox", *arguments], cwd=self.folder, env=self.env, capture_output=True, text=True, timeout=timeout
         )
         print("$ outbox", *arguments, f"\n{result.stdout}{result.stderr}")
+        return result
+
+    def outbox(self, *arguments: str) -> str:
+        result = self.run_outbox(*arguments)
         assert result.returncode == 0
         return result.stdout
 
@@ -125,3 +150,17 @@ class Shop:
             self.connections[service] = psycopg.connect(self.env[f"{service.upper()}_DATABASE_URL"], autocommit=True)
             self.cleanup.callback(self.connections[service].close)
         return self.connections[service].execute(statement).fetchall()
+
+
+@contextmanager
+def temporary_shop() -> Iterator[Shop]:
+    with TemporaryDirectory(prefix="shop-", ignore_cleanup_errors=True) as name, ExitStack() as cleanup:
+        folder = Path(name)
+        # Under root, `outbox dev` runs PostgreSQL as nobody.
+        folder.chmod(0o755)
+        shop = Shop(folder, cleanup)
+        try:
+            yield shop
+        except Exception:
+            shop.print_logs()
+            raise

@@ -1,6 +1,5 @@
 """Runs examples/shop on a laptop and through Kafka."""
 
-import base64
 import os
 import shlex
 import signal
@@ -8,13 +7,9 @@ from collections import defaultdict
 
 from harness import EXAMPLE, SERVICES, TIMEOUT, Shop, is_listening, until
 from psycopg import OperationalError
-from traffic import Ledgers, ledgers, traffic
+from traffic import Ledgers, count, ledgers, traffic
 
 TABLES = [("orders", "public"), ("billing", "public"), *((service, "inbox") for service in SERVICES)]
-
-
-def count(entries: Ledgers) -> int:
-    return sum(map(len, entries.values()))
 
 
 def wait_for_entries(shop: Shop, wanted: int) -> None:
@@ -68,10 +63,8 @@ def test_ledgers_survive_kills_on_a_laptop(shop: Shop) -> None:
 
 def test_ledgers_survive_kills_through_kafka(shop: Shop) -> None:
     shop.create_topics()
-    secret = f"whsec_{base64.b64encode(os.urandom(32)).decode()}"
-    (shop.folder / "secret").touch(0o600)
-    (shop.folder / "secret").write_text(secret)
-    shop.env |= {"KAFKA_BROKERS": os.environ["KAFKA_BROKERS"], "WEBHOOK_SECRET": secret}
+    shop.create_secret()
+    shop.env["KAFKA_BROKERS"] = os.environ["KAFKA_BROKERS"]
     shop.env |= {f"{service.upper()}_DATABASE_URL": shop.create_database(service) for service in SERVICES}
     shop.outbox("migrate")
     shop.start_services()

@@ -2,12 +2,14 @@
 
 import hmac
 import json
+import random
 import time
 from collections import defaultdict
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection, HTTPException
+from threading import Event
 
 from harness import TIMEOUT, Shop, until
 
@@ -26,9 +28,13 @@ STREAMS = {
 Ledgers = dict[tuple[str, str, str], list[str]]
 
 
-def ledgers(shop: Shop) -> Ledgers:
+def count(entries: Ledgers) -> int:
+    return sum(map(len, entries.values()))
+
+
+def ledgers(shop: Shop, streams: dict[tuple[str, str], str] = STREAMS) -> Ledgers:
     found: Ledgers = defaultdict(list)
-    for (service, aggregate_type), statement in STREAMS.items():
+    for (service, aggregate_type), statement in streams.items():
         for order, entry in shop.query(service, f"{statement} ORDER BY line"):
             found[service, aggregate_type, order].append(entry)
     return found
@@ -51,13 +57,20 @@ def post(shop: Shop, service: str, path: str, **fields: object) -> None:
 
 
 @contextmanager
-def traffic(shop: Shop, expected: Ledgers, amounts: range) -> Iterator[None]:
-    """Adds an item and a payment of each amount to every order, in the background, and extends `expected`."""
+def traffic(
+    shop: Shop, expected: Ledgers, amounts: range, pause: float = 0.15, closing: Event | None = None
+) -> Iterator[None]:
+    """Adds an item and a payment of each amount to every order, in the background, and extends `expected`.
+
+    Each client pauses for `pause` seconds on average, and stops early once `closing` is set.
+    """
 
     def numbers() -> Iterator[int]:
         for number in amounts:
+            if closing and closing.is_set():
+                return
             yield number
-            time.sleep(0.15)
+            time.sleep(random.uniform(0, 2 * pause))
 
     def buy(order: str) -> None:
         post(shop, "orders", f"/orders/{order}", address="home")
