@@ -335,6 +335,27 @@ groups:
             | reReplaceAll "[{]outbox[}]" $labels.outbox
             | reReplaceAll "[{]namespace[}]" $labels.namespace }}/holds
 
+      # The delivery target of one inbox of a direct route. Its messages are done for the others, so no
+      # other alert sees them. As in OutboxOldestPendingTooOld, the age must last a minute.
+      - alert: OutboxInboxBehind
+        expr: |
+          min_over_time(
+            max by (namespace, outbox, queue) (
+              outbox_oldest_owed_age_seconds{job="outbox"}
+              and on (namespace, outbox, instance)
+              topk by (namespace, outbox) (1, outbox_sample_timestamp_seconds{job="outbox"})
+            )[1m:15s]
+          ) > 300
+        labels:
+          severity: page
+        annotations:
+          summary: >-
+            {{ with $labels.outbox }}{{ . }}: {{ end }}{{ $labels.queue }} has been owed a message for
+            more than {{ $value | humanizeDuration }}.
+          description: It is down, slow, held or on no route. Run `outbox status`, which says why.
+          runbook_url: docs/operations/runbook.md#outboxinboxbehind
+          console_url: *overview
+
       # Expected while a new route is rolled out; 10 minutes let that finish. A ticket, because the other
       # dispatcher keeps sending. The maximum drops `instance`, so a replaced pod does not reset `for`.
       - alert: OutboxRouteConflict

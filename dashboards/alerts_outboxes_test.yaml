@@ -21,6 +21,7 @@ tests:
       - {series: 'outbox_longest_guard_wait_seconds{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '90x92'}
       - {series: 'outbox_guard_wait_info{job="outbox", namespace="prod", outbox="shard-1", instance="a", aggregate="order-90", waiters="session 2", holder="session 1"}', values: '1x92'}
       - {series: 'outbox_waiting_moves{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '1x92'}
+      - {series: 'outbox_oldest_owed_age_seconds{job="outbox", namespace="prod", outbox="shard-1", instance="a", queue="inbox:mail"}', values: '900x92'}
       - {series: 'outbox_contradicted_messages{job="outbox", namespace="prod", outbox="shard-1", instance="a", kind="refused"}', values: '1x92'}
       - {series: 'outbox_highest_attempts{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '3x92'}
       - {series: 'outbox_max_attempts{job="outbox", namespace="prod", outbox="shard-1", instance="a"}', values: '4x92'}
@@ -39,6 +40,7 @@ tests:
       - {series: 'outbox_longest_guard_wait_seconds{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '40x92'}
       - {series: 'outbox_guard_wait_info{job="outbox", namespace="prod", outbox="shard-2", instance="a", aggregate="order-40", waiters="session 2", holder="session 1"}', values: '1x92'}
       - {series: 'outbox_waiting_moves{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '0x92'}
+      - {series: 'outbox_oldest_owed_age_seconds{job="outbox", namespace="prod", outbox="shard-2", instance="a", queue="inbox:mail"}', values: '0x92'}
       - {series: 'outbox_contradicted_messages{job="outbox", namespace="prod", outbox="shard-2", instance="a", kind="refused"}', values: '0x92'}
       - {series: 'outbox_highest_attempts{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '3x92'}
       - {series: 'outbox_max_attempts{job="outbox", namespace="prod", outbox="shard-2", instance="a"}', values: '12x92'}
@@ -57,6 +59,7 @@ tests:
       - {series: 'outbox_longest_guard_wait_seconds{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '40x92'}
       - {series: 'outbox_guard_wait_info{job="outbox", namespace="staging", outbox="shard-1", instance="a", aggregate="order-40", waiters="session 2", holder="session 1"}', values: '1x92'}
       - {series: 'outbox_waiting_moves{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '0x92'}
+      - {series: 'outbox_oldest_owed_age_seconds{job="outbox", namespace="staging", outbox="shard-1", instance="a", queue="inbox:mail"}', values: '0x92'}
       - {series: 'outbox_contradicted_messages{job="outbox", namespace="staging", outbox="shard-1", instance="a", kind="refused"}', values: '0x92'}
       - {series: 'outbox_highest_attempts{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '3x92'}
       - {series: 'outbox_max_attempts{job="outbox", namespace="staging", outbox="shard-1", instance="a"}', values: '12x92'}
@@ -78,6 +81,7 @@ tests:
           - {labels: '{alertname="OutboxReceiveGap", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxGuardWait", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxMoveWaiting", severity="page", namespace="prod", outbox="shard-1"}', value: 1}
+          - {labels: '{alertname="OutboxInboxBehind", severity="page", namespace="prod", outbox="shard-1", queue="inbox:mail"}', value: 1}
           - {labels: '{alertname="OutboxHandlerContradiction", severity="page", namespace="prod", outbox="shard-1", kind="refused"}', value: 1}
           - {labels: '{alertname="OutboxAttemptsNearLimit", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}
           - {labels: '{alertname="OutboxBacklogGrowing", severity="ticket", namespace="prod", outbox="shard-1"}', value: 1}

@@ -1312,6 +1312,27 @@ tests:
               console_url: http://127.0.0.1:9470/
       - {eval_time: 5m, alertname: OutboxAdoptionBroken}
 
+  - name: an inbox that is 5 minutes behind pages until it has caught up, whatever a stale dispatcher reports
+    interval: 15s
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '0+15x40'}
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="b"}', values: '0+15x4 60x35'}
+      - {series: 'outbox_oldest_owed_age_seconds{job="outbox", instance="a", queue="inbox:mail"}', values: '0+15x19 360x12 0x7'}
+      - {series: 'outbox_oldest_owed_age_seconds{job="outbox", instance="b", queue="inbox:mail"}', values: '0+15x40'}
+      - {series: 'outbox_oldest_owed_age_seconds{job="outbox", instance="a", queue="inbox:billing"}', values: '300x40'}
+    alert_rule_test:
+      - {eval_time: 5m30s, alertname: OutboxInboxBehind}
+      - eval_time: 7m
+        alertname: OutboxInboxBehind
+        exp_alerts:
+          - exp_labels: {severity: page, queue: "inbox:mail"}
+            exp_annotations:
+              summary: "inbox:mail has been owed a message for more than 6m 0s."
+              description: It is down, slow, held or on no route. Run `outbox status`, which says why.
+              runbook_url: docs/operations/runbook.md#outboxinboxbehind
+              console_url: http://127.0.0.1:9470/
+      - {eval_time: 9m, alertname: OutboxInboxBehind}
+
   - name: a paused receiver pages, unless the pause is brief
     interval: 15s
     input_series:

@@ -1,6 +1,7 @@
 //! Read-only views of an outbox: status, gates, history, verification and checks.
 
 pub(crate) mod audit;
+pub(crate) mod behind;
 pub(crate) mod blocked;
 pub(crate) mod chain;
 pub(crate) mod check;
@@ -17,6 +18,7 @@ pub(crate) mod surroundings;
 pub(crate) mod verify;
 
 pub(crate) use audit::audit;
+pub(crate) use behind::behind;
 pub(crate) use check::risks::check_ids;
 pub(crate) use check::work::check_work;
 pub(crate) use check::{broken_adoptions, check_retention, check_routes, checks};

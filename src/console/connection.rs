@@ -13,8 +13,10 @@ use super::access::User;
 use super::cache::{Cache, Reading};
 use super::declared::Declared;
 use super::failure::Failure;
+use crate::consumers::Consumer;
 use crate::display::sentence::{safe, sentence};
 use crate::inbox::effects::Contradictions;
+use crate::inspect::behind::Behind;
 use crate::inspect::blocked::{self, Census};
 use crate::inspect::chain::Installation;
 use crate::inspect::guard_waits::GuardWait;
@@ -29,6 +31,7 @@ use crate::registry::lease::RouteConflict;
 use crate::resend::records::Resend;
 use crate::store::{Login, Store, StoreError};
 use crate::transport::Transports;
+use crate::transport::inbox::InboxName;
 use crate::{inbox, inspect, operator, registry, resend, schema, without_inbox};
 
 /// The released log target.
@@ -82,6 +85,8 @@ pub(super) struct Live {
     pub(super) is_inbox: bool,
     pub(super) database: String,
     pub(super) schema: String,
+    /// Its own source, if the role may read it.
+    source: Option<String>,
     pub(super) access: Access,
     pub(super) declared: Option<Arc<Declared>>,
     /// It has a pool of its own, so that a busy pool does not look like an outage.
@@ -171,6 +176,7 @@ impl Live {
             is_inbox: inbox::is_inbox(&store).await?,
             database: surroundings.database,
             schema: surroundings.schema.unwrap_or_default(),
+            source: schema::source(&store).await.ok(),
             access: inspect::access(&store).await?,
             declared,
             probing,
@@ -206,6 +212,18 @@ impl Live {
     /// A row id as commands take it.
     pub(super) fn reference(&self, id: MessageId) -> String {
         format!("{}{id}", if self.is_inbox { "row:" } else { "" })
+    }
+
+    /// Whether this is the inbox that `outbox` has recorded as `consumer`. Until a dispatcher has
+    /// connected to that inbox, only its name is known.
+    pub(super) fn is_consumer(&self, outbox: &Self, consumer: &Consumer) -> bool {
+        if let Some((recorded, own)) = consumer.inbox_source.as_ref().zip(self.source.as_ref()) {
+            return self.is_inbox && recorded == own;
+        }
+        let Ok(InboxName { schema, database }) = InboxName::parse(&consumer.inbox) else { return false };
+        let service = self.declared.as_ref().map_or(&self.name, |declared| &declared.service);
+        let is_there = database.map_or(self.database == outbox.database, |name| name == service);
+        self.is_inbox && is_there && schema == self.schema
     }
 
     /// For a search of several connections.
@@ -269,6 +287,7 @@ pub(crate) struct Status {
     pub(crate) guard_waits: Vec<GuardWait>,
     pub(crate) holds: Vec<Hold>,
     pub(crate) outages: Vec<InTrouble>,
+    pub(crate) behind: Vec<Behind>,
     pub(crate) conflicts: Vec<RouteConflict>,
     pub(crate) shared_inbox: Vec<String>,
     pub(crate) broken_adoptions: Vec<String>,
@@ -293,6 +312,7 @@ impl Status {
             guard_waits: inspect::guard_waits(store).await?,
             holds: operator::holds_from(store, None, MAX_HOLDS, 0).await?,
             outages: registry::troubles(store).await?,
+            behind: inspect::behind(store).await?,
             conflicts: registry::route_conflicts(store).await?,
             shared_inbox: registry::shared_inbox(store).await?,
             broken_adoptions: inspect::broken_adoptions(store).await?,

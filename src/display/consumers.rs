@@ -1,7 +1,10 @@
 //! How the commands and the console describe the consumers of direct routes.
 
-use super::text::{age, messages, one_line};
-use crate::consumers::{Backlog, Consumer};
+use serde_json::Value;
+
+use super::text::{age, messages, one_line, precise_time};
+use crate::consumers::{Backlog, Consumer, ConsumerRoute};
+use crate::inspect::audit::Answered;
 use crate::model::locator::option;
 
 /// How an operator writes the aggregate type of a route that has all.
@@ -39,22 +42,51 @@ pub(crate) fn lag(consumer: &Consumer, backlog: Backlog) -> Option<String> {
     consumer.behind_since?;
     let inbox = one_line(&consumer.inbox);
     let extent = format!("{inbox} is owed {}, for up to {}", owed(backlog), age(backlog.age_seconds));
-    let unrouted: Vec<_> = consumer.unrouted().map(|route| route.aggregate_type.as_deref()).collect();
+    let unrouted: Vec<_> = consumer.unrouted().collect();
     let cause = if !unrouted.is_empty() {
-        let selection = if unrouted.len() == consumer.routes.len() {
-            String::new()
-        } else {
-            unrouted.iter().map(|name| format!(" {}", option("aggregate-type", name.unwrap_or(ALL_TYPES)))).collect()
-        };
         format!(
             "no dispatcher has it on the route of {}, and nothing of that is purged. Deploy a route that has it, or \
-             run `outbox consumer remove {inbox}{selection} --reason TEXT`",
-            types(unrouted)
+             run {}",
+            types(unrouted.iter().map(|route| route.aggregate_type.as_deref())),
+            removal(consumer, &unrouted)
         )
     } else if consumer.is_held {
-        "it is held, see `outbox holds`".to_owned()
+        "it is held, and catches up once that hold is released. See `outbox holds`".to_owned()
+    } else if let Some(trouble) = &consumer.trouble {
+        format!("{}. Once that is fixed, it catches up by itself", one_line(trouble))
     } else {
-        consumer.trouble.as_deref().map_or_else(|| "it is catching up".to_owned(), one_line)
+        "it is catching up. If that stalls, check that a dispatcher has its route, and see `outbox holds`".to_owned()
     };
     Some(format!("{extent}: {cause}"))
+}
+
+/// The command that removes these routes of a consumer, in backticks.
+pub(crate) fn removal(consumer: &Consumer, routes: &[&ConsumerRoute]) -> String {
+    let inbox = one_line(&consumer.inbox);
+    let selection: String = if routes.len() == consumer.routes.len() {
+        String::new()
+    } else {
+        let names = routes.iter().map(|route| route.aggregate_type.as_deref().unwrap_or(ALL_TYPES));
+        names.map(|name| " ".to_owned() + &one_line(&option("aggregate-type", name))).collect()
+    };
+    format!("`outbox consumer remove {inbox}{selection} --reason TEXT`")
+}
+
+/// What an audit entry has changed in the record of a consumer. `None` for any other entry.
+pub(crate) fn change(entry: &Answered) -> Option<String> {
+    let types_in = |state: &Value| {
+        let names = state["aggregate_types"].as_array()?.iter().filter_map(Value::as_str);
+        Some(types(names.map(|name| Some(name).filter(|name| !name.is_empty()))))
+    };
+    match entry.action.as_str() {
+        "add" => {
+            // The start of a consumer that gets every message is `-infinity`.
+            let since = entry.after["since"].as_str().and_then(|since| since.parse().ok());
+            let since = since.map_or_else(|| "the first message".to_owned(), precise_time);
+            Some(format!("takes {} since {since}", types_in(&entry.after)?))
+        }
+        "remove" => Some(format!("no longer takes {}", types_in(&entry.before)?)),
+        "rename" => Some(format!("formerly {}", one_line(entry.before["name"].as_str()?))),
+        _ => None,
+    }
 }

@@ -20,7 +20,8 @@ pub struct Answered {
     /// The PostgreSQL login role. `None` for entries that predate this column.
     pub login: Option<String>,
     /// `retry`, `replace`, `skip`, `erase`, `hold`, `unhold`, `recover`, `source`, `resend`, `cancel`,
-    /// `view`, `reapply`, `reschedule`, `repartition` or `acknowledge`.
+    /// `view`, `reapply`, `reschedule`, `repartition` or `acknowledge`. For the consumer of a direct
+    /// route: `add`, `remove` or `rename`.
     pub action: String,
     /// The kind of target: `message`, `aggregate`, `aggregate_type`, `queue`, `outbox` or `payload`.
     pub kind: String,

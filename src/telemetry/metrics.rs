@@ -394,6 +394,16 @@ pub(crate) const DISCARDED: Metric = Metric {
 };
 pub(crate) const WAITING_MOVES: Metric =
     of_table("outbox_waiting_moves", &[], "Aggregates whose messages wait under a hold of `outbox move`");
+const OWED: Metric = of_table(
+    "outbox_owed_messages",
+    &[QUEUE],
+    "Done messages that an inbox of a direct route has not got yet; capped at about 10,000",
+);
+const OLDEST_OWED: Metric = of_table(
+    "outbox_oldest_owed_age_seconds",
+    &[QUEUE],
+    "Longest time that an inbox of a direct route has been owed a message; 0 if none",
+);
 pub(crate) const GUARD_WAITERS: Metric =
     of_table("outbox_guard_waiters", &[], "Transactions that have waited over a second for the order guard");
 pub(crate) const LONGEST_GUARD_WAIT: Metric =
@@ -536,6 +546,8 @@ pub const CATALOG: &[Metric] = &[
     GAPS,
     DISCARDED,
     WAITING_MOVES,
+    OWED,
+    OLDEST_OWED,
     GUARD_WAITERS,
     LONGEST_GUARD_WAIT,
     GUARD_WAIT_INFO,

@@ -2,6 +2,7 @@
 
 mod access;
 mod audit;
+mod behind;
 mod blocked;
 mod bulk;
 mod chain;

@@ -2,6 +2,7 @@
 
 mod advice;
 mod applying;
+mod behind;
 mod binary;
 mod bottleneck;
 mod causes;

@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
+use crate::display::consumers::change;
 use crate::display::text::{self, one_line};
 use crate::input::message_ref::MessageRef;
 use crate::input::name::Name;
@@ -57,6 +58,11 @@ pub(crate) async fn execute(args: AuditArgs, database: &DatabaseArgs, output: Ou
     output.write(&page, || text(&page))
 }
 
+fn name(answer: &Answered) -> String {
+    let name = one_line(&answer.name);
+    change(answer).map_or_else(|| name.clone(), |change| format!("{name} ({change})"))
+}
+
 fn text(page: &Page) -> String {
     if page.answers.is_empty() {
         return "no audit entries".to_owned();
@@ -68,7 +74,7 @@ fn text(page: &Page) -> String {
             one_line(&answer.answered_by),
             answer.action.clone(),
             answer.kind.replace('_', " "),
-            one_line(&answer.name),
+            name(answer),
             one_line(answer.aggregate_id.as_deref().unwrap_or("-")),
             one_line(answer.reason.as_deref().unwrap_or("-")),
         ]

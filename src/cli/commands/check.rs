@@ -9,12 +9,17 @@ use super::receive::QUEUE_VARIABLE;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::dispatch::{DispatchArgs, Setup};
 use crate::cli::options::kafka::SubscriptionArgs;
+use crate::cli::options::routing::Target;
 use crate::cli::output::Output;
 use crate::display::sentence::safe;
 use crate::display::text;
 use crate::input::values::bare;
 use crate::inspect::check::budget::check_budgets;
+use crate::inspect::check::consumers::check_consumers;
 use crate::model::check::{Check, State};
+use crate::registry::lease::RouteTable;
+use crate::store::Store;
+use crate::transport::routing::Routing;
 
 pub(crate) mod system;
 
@@ -49,10 +54,10 @@ struct OfRun {
 /// Reports every problem of a process with one dispatcher; fails unless everything is known to be fine.
 pub(crate) async fn execute(args: CheckArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let setup = setup(args, database).await?;
-    if let Some(checks) = setup.check_work().await {
+    if let Some(checks) = work_checks(&setup, database).await {
         return report(checks, NO_DISPATCHER, output);
     }
-    let mut checks = setup.check().await.checks;
+    let mut checks = dispatcher_checks(&setup).await;
     checks.extend(check_budgets(&[setup.pools()]).await);
     report(checks, "", output)
 }
@@ -60,10 +65,42 @@ pub(crate) async fn execute(args: CheckArgs, database: &DatabaseArgs, output: Ou
 /// The same for a part of a service, whose connections are added up with those of the others.
 async fn execute_part(args: CheckArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let setup = setup(args, database).await?;
-    match setup.check_work().await {
+    match work_checks(&setup, database).await {
         Some(checks) => report(checks, NO_DISPATCHER, output),
-        None => report(setup.check().await.checks, "", output),
+        None => report(dispatcher_checks(&setup).await, "", output),
     }
+}
+
+async fn dispatcher_checks(setup: &Setup) -> Vec<Check> {
+    let mut checked = setup.check().await;
+    if let Some((store, _)) = &checked.opened {
+        checked.checks.extend(consumer_checks(setup, store).await);
+    }
+    checked.checks
+}
+
+/// `None` for a dispatcher's role.
+async fn work_checks(setup: &Setup, database: &DatabaseArgs) -> Option<Vec<Check>> {
+    let mut checks = setup.check_work().await?;
+    // The checks above report a database that cannot be opened.
+    if let Ok(store) = database.open_unchecked().await {
+        checks.extend(consumer_checks(setup, &store).await);
+        store.close().await;
+    }
+    Some(checks)
+}
+
+/// The inboxes that are behind, and the recorded ones that the routes of `setup` lack.
+pub(super) async fn consumer_checks(setup: &Setup, store: &Store) -> Vec<Check> {
+    let routes = match &setup.target {
+        Some(lines @ Target::Lines(_)) => RouteTable::from([(String::new(), Some(lines.to_string()))]),
+        target => {
+            let routes = target.iter().filter_map(Target::routing).flat_map(Routing::routes);
+            let by_type = routes.map(|route| (route.aggregate_type.clone().unwrap_or_default(), &route.destination));
+            by_type.map(|(name, to)| (name, Some(to.label().to_owned()))).collect()
+        }
+    };
+    check_consumers(store, &routes).await
 }
 
 async fn setup(mut args: CheckArgs, database: &DatabaseArgs) -> anyhow::Result<Setup> {

@@ -14,6 +14,7 @@ use crate::input::name::Name;
 use crate::input::time::moment;
 use crate::input::values::{Span, message_id};
 use crate::inspect::audit::Answered;
+use crate::inspect::behind::OwedMessages;
 use crate::inspect::history::{History, HistoryPart};
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
@@ -48,7 +49,7 @@ struct Document<'a> {
     aggregate_id: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<DateTime<Utc>>,
-    messages: Vec<WithReceipt<'a, Row>>,
+    messages: Vec<Listed<'a>>,
     answers: &'a [Answered],
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     resends: &'a [Resent],
@@ -56,6 +57,15 @@ struct Document<'a> {
     // Always null; kept for compatibility.
     read_back_to: (),
     passed_over: (),
+}
+
+#[derive(Serialize)]
+struct Listed<'a> {
+    #[serde(flatten)]
+    message: WithReceipt<'a, Row>,
+    /// The inboxes of direct routes that have not got it yet, although it is done.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    owed_to: Vec<&'a str>,
 }
 
 /// Prints a page of the history. Of several selected parts, those without the aggregate are left out.
@@ -85,7 +95,11 @@ async fn print(args: HistoryArgs, database: &DatabaseArgs, output: Output) -> an
     let unrouted: Vec<_> = unrouted.collect();
     let ids: Vec<_> = history.messages.iter().map(|row| row.id).collect();
     let (receipts, resends) = (inbox::receipts(&store, &ids).await?, resend::resent(&store, &ids).await?);
-    let messages = history.messages.iter().map(|row| WithReceipt { message: row, received: receipts.get(&row.id) });
+    let owed = OwedMessages::read(&store, &ids).await?;
+    let messages = history.messages.iter().map(|row| Listed {
+        message: WithReceipt { message: row, received: receipts.get(&row.id) },
+        owed_to: owed.inboxes(row.id),
+    });
     let document = Document {
         aggregate_id: &aggregate,
         since,
@@ -99,13 +113,14 @@ async fn print(args: HistoryArgs, database: &DatabaseArgs, output: Output) -> an
     output.write(&document, || {
         let is_all = before.is_none() && since.is_none();
         let period = since.map_or_else(String::new, |since| format!("since {}\n\n", precise_time(since)));
-        period + &text(&history, &receipts, &resends, &one_line(&aggregate), is_all, &unrouted)
+        period + &text(&history, &receipts, &owed, &resends, &one_line(&aggregate), is_all, &unrouted)
     })
 }
 
 fn text(
     history: &History,
     receipts: &Receipts,
+    owed: &OwedMessages,
     resends: &[Resent],
     aggregate: &str,
     is_all: bool,
@@ -123,7 +138,10 @@ fn text(
                 Some((_, Some(at))) => format!("recorded {}, ", time(at)),
                 _ => String::new(),
             };
-            let mut events = vec![story(row, answers, unrouted)];
+            // A debt comes first, since a terminal cuts the end of the line.
+            let owed_to = owed.inboxes(row.id);
+            let debt = (!owed_to.is_empty()).then(|| format!("still owed to {}", owed_to.join(" and ")));
+            let mut events: Vec<_> = debt.into_iter().chain([story(row, answers, unrouted)]).collect();
             events.extend(resends.iter().filter(|resent| resent.message_id == row.id).map(display::resend::event));
             [
                 id_cell(row.id, receipts),

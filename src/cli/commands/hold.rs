@@ -10,11 +10,15 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::held::What;
 use crate::cli::output::Output;
 use crate::cli::system::System;
+use crate::consumers::Consumer;
 use crate::display::text::{exact_name, one_line};
 use crate::input::values::not_blank;
 use crate::model::target::HoldKind;
 use crate::operator::OperatorError;
-use crate::{inspect, registry};
+use crate::store::{Store, StoreError};
+use crate::transport::Kind;
+use crate::transport::inbox::members;
+use crate::{consumers, inspect, registry};
 
 /// What to hold, and why.
 #[derive(Args, Clone, Debug)]
@@ -46,8 +50,14 @@ async fn hold(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow
     let store = database.open_to_write().await?;
     let (target, by) = (what.target(&store).await?, by.name());
     let (kind, name) = (target.kind(), target.name());
-    let is_unverified = kind == HoldKind::Queue && !in_advance && registry::known(&store, kind, name).await?.is_empty();
-    if in_advance {
+    let is_inbox = kind == HoldKind::Queue && Kind::Inbox.matches(name) && members(name).count() == 1;
+    let recorded = if is_inbox { consumers::recorded(&store).await? } else { Vec::new() };
+    // No dispatcher reports a recorded consumer that is on no route.
+    let needs_no_check = in_advance || recorded.iter().any(|consumer| consumer.is_named(name));
+    let is_unverified =
+        kind == HoldKind::Queue && !needs_no_check && registry::known(&store, kind, name).await?.is_empty();
+    let inbox_effect = if is_inbox { Some(effect_on_inbox(&store, name, &recorded).await?) } else { None };
+    if needs_no_check {
         target.hold_in_advance(&store, &by, &reason).await?;
     } else {
         target.hold(&store, &by, &reason).await.map_err(with_remedy)?;
@@ -58,12 +68,30 @@ async fn hold(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow
         let held = format!("{kind} {} is held by {}", exact_name(name), one_line(&by));
         if is_unverified {
             format!("{held}; no dispatcher has reported its queues yet, so check the spelling")
+        } else if let Some(effect) = inbox_effect {
+            format!("{held}: {effect}")
         } else if is_idle {
             format!("{held}; it has no unsent messages")
         } else {
             format!("{held}: only messages already claimed will still be sent")
         }
     })
+}
+
+/// What a hold on one inbox of a direct route stops (P12).
+async fn effect_on_inbox(store: &Store, name: &str, recorded: &[Consumer]) -> Result<String, StoreError> {
+    if let Some(renamed) = recorded.iter().find(|consumer| consumer.next_name.as_deref() == Some(name)) {
+        let former = one_line(&renamed.inbox);
+        return Ok(format!("it stops nothing until dispatchers have this name on their route, so hold {former} too"));
+    }
+    let leases = registry::route_leases(store).await?;
+    let mut older_routes = leases.iter().filter(|lease| !lease.knows_debts).flat_map(|lease| lease.routes.values());
+    let others = if older_routes.any(|route| route.iter().any(|route| members(route).any(|it| it == name))) {
+        "Its whole route waits, since a dispatcher before 0.6.0 has it"
+    } else {
+        "Any other inbox of its route continues, and this one is owed those messages"
+    };
+    Ok(format!("only messages already on their way will still reach it. {others}"))
 }
 
 fn with_remedy(error: OperatorError) -> anyhow::Error {

@@ -2,14 +2,15 @@
 
 use anyhow::Context as _;
 use clap::Args;
-use serde_json::json;
+use serde::Serialize;
 
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::dispatcher;
-use crate::display::text::messages;
+use crate::display::text::{messages, one_line};
 use crate::input::values::Span;
+use crate::inspect::behind::{self, Kept};
 
 /// What to delete.
 #[derive(Args, Debug)]
@@ -21,6 +22,13 @@ pub(crate) struct PurgeArgs {
     #[arg(long, value_name = "MESSAGES", default_value_t = 1_000)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100_000))]
     batch_size: u32,
+}
+
+#[derive(Serialize)]
+struct Document {
+    purged: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kept_owed: Option<Kept>,
 }
 
 /// Deletes done messages, batch by batch.
@@ -40,5 +48,18 @@ pub(crate) async fn execute(args: PurgeArgs, database: &DatabaseArgs, output: Ou
         from = Some(batch.reached);
     }
     progress.finish_and_clear();
-    output.write(&json!({ "purged": purged }), || format!("purged {}", messages(purged)))
+    let kept_owed = behind::kept(&store, args.older_than.0)
+        .await
+        .with_context(|| format!("purged {}, but could not count those that it kept", messages(purged)))?;
+    let document = Document { purged, kept_owed };
+    output.write(&document, || text(&document))
+}
+
+fn text(Document { purged, kept_owed }: &Document) -> String {
+    let purged = format!("purged {}", messages(*purged));
+    let Some(kept) = kept_owed else { return purged };
+    let at_least = if kept.is_capped { "at least " } else { "" };
+    let count = messages(kept.messages);
+    let inboxes = kept.inboxes.iter().map(|inbox| one_line(inbox)).collect::<Vec<_>>().join(", ");
+    format!("{purged}\nkept {at_least}{count}, still owed to {inboxes}: see `outbox status`")
 }

@@ -13,19 +13,22 @@ use tracing::{info, warn};
 use self::listen::Listen;
 use self::receiving::Source;
 use self::start::{Started, Waiting};
+use super::check::consumer_checks;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::dispatch::{DispatchArgs, Setup};
 use crate::cli::options::routing::{Target, To};
 use crate::cli::output::Output;
 use crate::cli::signals;
 use crate::dispatcher::{Dispatcher, Summary};
+use crate::display::consumers::lag;
 use crate::inbox::Received;
+use crate::inspect::behind::Behind;
 use crate::inspect::stats::Left;
 use crate::model::config::DispatcherConfig;
 use crate::model::target::HoldKind;
 use crate::monitor::Monitor;
 use crate::publisher::Publisher as _;
-use crate::store::Store;
+use crate::store::{Store, StoreError};
 use crate::telemetry::health::Health;
 use crate::transport::client::Clients;
 use crate::transport::lines::LinePublisher;
@@ -46,7 +49,7 @@ pub(crate) struct RunArgs {
     /// Exit once no messages are due
     #[arg(long)]
     drain: bool,
-    /// With --drain, fail if any message is dead or waiting for a retry
+    /// With --drain, fail if any message is dead, waiting for a retry, or owed to an inbox
     #[arg(long, requires = "drain")]
     fail_if_left: bool,
     /// Address that serves /metrics, /healthz and /readyz; `off` disables them
@@ -112,6 +115,7 @@ pub(crate) async fn dispatch(
         () = stop.cancelled() => return report(None, &Summary::default(), &setup, output),
     };
     let Started { store, source, publisher, lines, config } = started;
+    start::warn_of(&Box::pin(consumer_checks(&setup, &store)).await);
     store.spare_connections();
     let queues = setup.target.as_ref().map(Target::to_string).unwrap_or_default();
     let outbox = inspect::surroundings(&store).await.map(|surroundings| surroundings.place()).unwrap_or_default();
@@ -159,7 +163,7 @@ pub(crate) async fn dispatch(
         never = reaching => never,
         never = giving_up => never,
     };
-    let left = if job.fail_if_left && ended.is_ok() { inspect::left(&store).await } else { Ok(Left::default()) };
+    let left = if job.fail_if_left && ended.is_ok() { left_in_table(&store).await } else { Ok(Vec::new()) };
     tokio::join!(store.close(), publisher.disconnect());
     if let Some(obstacle) = obstacle {
         bail!("the drain cannot finish: {obstacle}");
@@ -170,17 +174,21 @@ pub(crate) async fn dispatch(
         bail!("the reader closed {queues}: unwritten messages remain in the outbox, run again to get them");
     }
     let in_queue = counts.filter(|_| job.fail_if_left).and_then(|it| receiving::left(it, stop.is_cancelled()));
-    fail_if_left(left?, in_queue)
+    let reasons: Vec<_> = left?.into_iter().chain(in_queue).collect();
+    if reasons.is_empty() { Ok(()) } else { bail!(reasons.join("; ")) }
 }
 
-fn fail_if_left(Left { dead, tried }: Left, in_queue: Option<String>) -> anyhow::Result<()> {
-    let in_table = (dead > 0 || tried > 0).then(|| {
+/// Why `--fail-if-left` fails. What a held inbox is owed does not count, like any held message.
+async fn left_in_table(store: &Store) -> Result<Vec<String>, StoreError> {
+    let Left { dead, tried } = inspect::left(store).await?;
+    let unsent = (dead > 0 || tried > 0).then(|| {
         format!(
             "unsent messages remain: {dead} dead, {tried} waiting for a retry; see `outbox gates` and `outbox status`"
         )
     });
-    let reasons: Vec<_> = in_table.into_iter().chain(in_queue).collect();
-    if reasons.is_empty() { Ok(()) } else { bail!(reasons.join("; ")) }
+    let behind = inspect::behind(store).await?.into_iter().filter(Behind::may_lack_messages);
+    let owed = behind.filter(|it| !it.consumer.is_held).filter_map(|it| lag(&it.consumer, it.owed));
+    Ok(unsent.into_iter().chain(owed).collect())
 }
 
 /// Ends when waiting no longer helps. The route lease of a killed dispatcher has expired by then.

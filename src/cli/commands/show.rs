@@ -17,6 +17,7 @@ use crate::display::text::{self, one_line};
 use crate::inbox::Receipt;
 use crate::input::message_ref::MessageRef;
 use crate::inspect::audit::{Answered, AuditFilter};
+use crate::inspect::behind::OwedMessages;
 use crate::inspect::chain::{self, Replayed};
 use crate::inspect::show::{Contents, Failure, Head, HeldBy, Original, Row};
 use crate::message::MessageId;
@@ -52,6 +53,9 @@ struct Document<'a> {
     row: &'a Row,
     #[serde(skip_serializing_if = "Option::is_none")]
     received: Option<&'a Receipt>,
+    /// The inboxes of direct routes that have not got it yet, although it is done.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    owed_to: &'a [&'a str],
     /// The advice for each kind of gate that a dead message is, the most serious first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     gate_kinds: Vec<&'static Guidance>,
@@ -139,6 +143,8 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
     let received = receipts.get(&id);
     let other_version = chain::replayed(&store, id).await?;
     let row = inspect::show(&store, id).await?.ok_or_else(|| absent(id, received, other_version.as_ref()))?;
+    let owed = OwedMessages::read(&store, &[id]).await?;
+    let owed_to = owed.inboxes(id);
     let links = links::find(&store, id, database, &args.connect).await?;
     let other_contents = match &other_version {
         Some(original) if args.payload => inspect::contents(&store, original.id).await?,
@@ -166,6 +172,7 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
     let document = Document {
         row: &row,
         received,
+        owed_to: &owed_to,
         gate_kinds: kinds.all(id).iter().map(|kind| kind.guidance()).collect(),
         history: &history,
         resends: &resends,
@@ -197,7 +204,7 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
         let advice = advice.map(|advice| format!("\n\n{}", completed(advice))).unwrap_or_default();
         format!(
             "{}{}\n\n{}{}{}{advice}{cut}",
-            text(&row, received, contents.as_ref(), &written),
+            text(&row, received, &owed_to, contents.as_ref(), &written),
             other_version.as_ref().map(|it| replayed_text(id, it, other_contents.as_ref())).unwrap_or_default(),
             story(&row, &history, &replaced, &resends),
             failures_text(&failures),
@@ -350,15 +357,20 @@ fn record(receipt: &Receipt) -> [(&'static str, String); 4] {
 fn text(
     row: &Row,
     received: Option<&Receipt>,
+    owed_to: &[&str],
     contents: Option<&Contents>,
     written: &[(&'static str, String)],
 ) -> String {
+    let status = match owed_to {
+        [] => row.status.to_string(),
+        inboxes => format!("{}, but still owed to {}", row.status, one_line(&inboxes.join(", "))),
+    };
     let mut fields = vec![
         ("id", row.id.to_string()),
         ("aggregate", one_line(&row.aggregate_id)),
         ("type", one_line(&row.aggregate_type)),
         ("event", one_line(&row.event_type)),
-        ("status", row.status.to_string()),
+        ("status", status),
         ("attempts", row.attempts.to_string()),
         ("created at", time(row.created_at)),
         ("available at", time(row.available_at)),

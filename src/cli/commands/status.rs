@@ -10,6 +10,7 @@ use crate::display::text::{self, age, exact_name, one_line};
 use crate::inbox::discards::Discard;
 use crate::inbox::effects::{Blocker, Contradictions};
 use crate::inbox::gaps::Gap;
+use crate::inspect::behind::Behind;
 use crate::inspect::gates::GateFilter;
 use crate::inspect::guard_waits::GuardWait;
 use crate::inspect::stats::{Failing, Stats};
@@ -33,6 +34,9 @@ struct Document {
     blocked_causes: Vec<Cause>,
     /// Destinations that are down, and aggregate types without a route.
     troubles: Vec<InTrouble>,
+    /// Of direct routes. What they are owed counts as done in `stats`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    inboxes_behind: Vec<InboxReport>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     handlers: Vec<HandlerReport>,
     /// The ten oldest that fail at a handler.
@@ -52,7 +56,7 @@ struct Document {
     /// Of an inbox, by event type.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     discards: Vec<Discard>,
-    /// Whether messages wait, and no dispatcher has registered.
+    /// Whether messages wait or are owed, and no dispatcher has registered.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     lacks_dispatcher: bool,
     /// Of an inbox; the ten newest are listed.
@@ -74,6 +78,24 @@ struct Document {
     broken_adoptions: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unfinished_resends: Vec<Resend>,
+}
+
+#[derive(Serialize)]
+struct InboxReport {
+    #[serde(flatten)]
+    behind: Behind,
+    state: &'static str,
+}
+
+impl InboxReport {
+    fn new(behind: Behind) -> Self {
+        Self { state: display::consumers::state(&behind.consumer), behind }
+    }
+
+    fn text(&self) -> Option<String> {
+        let lag = display::consumers::lag(&self.behind.consumer, self.behind.owed)?;
+        Some(format!("inbox behind: {lag}"))
+    }
 }
 
 /// What one running dispatcher last reported about one handler.
@@ -112,11 +134,14 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
     let causes = blocked::causes(&store, &GateFilter::default()).await?;
     let stats = inspect::stats(&store).await?;
     let leases = registry::route_leases(&store).await?;
+    let behind = inspect::behind(&store).await?;
+    let has_work = stats.oldest_undelivered_seconds.is_some() || behind.iter().any(Behind::may_lack_messages);
     let document = Document {
         blocked_aggregates: causes.iter().map(|cause| cause.aggregates).sum(),
         waiting_behind_blocked: causes.iter().map(|cause| cause.waiting).sum(),
         blocked_causes: causes.into_iter().take(10).map(Cause::without_response).collect(),
         troubles,
+        inboxes_behind: behind.into_iter().map(InboxReport::new).collect(),
         handlers: handler_reports(&leases),
         failing_messages: inspect::failing(&store, None).await?,
         blocking_sessions: inbox::blockers(&store).await?,
@@ -136,7 +161,7 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
             .collect(),
         event_types: inbox::subscription::read(&store).await?.names(),
         discards: inbox::discards::discards(&store).await?,
-        lacks_dispatcher: stats.oldest_undelivered_seconds.is_some() && leases.is_empty(),
+        lacks_dispatcher: has_work && leases.is_empty(),
         stats,
     };
     output.write(&document, || text(&document))
@@ -149,6 +174,7 @@ fn text(
         waiting_behind_blocked,
         blocked_causes,
         troubles,
+        inboxes_behind,
         handlers,
         failing_messages,
         blocking_sessions,
@@ -168,8 +194,10 @@ fn text(
     }: &Document,
 ) -> String {
     let depth = stats.depth.iter().map(|depth| [depth.status.clone(), depth.count.to_string()]);
+    let is_owed = inboxes_behind.iter().any(|it| it.behind.may_lack_messages());
+    let no_oldest = if is_owed { "none, but an inbox is owed done messages" } else { "none" };
     let waiting = [
-        ("oldest undelivered", stats.oldest_undelivered_seconds.map_or_else(|| "none".to_owned(), age)),
+        ("oldest undelivered", stats.oldest_undelivered_seconds.map_or_else(|| no_oldest.to_owned(), age)),
         ("not yet due (backoff, deferral)", stats.not_yet_due.to_string()),
         ("waiting behind a head not yet due", stats.waiting_behind_not_yet_due.to_string()),
         ("blocked aggregates", blocked_aggregates.to_string()),
@@ -180,6 +208,7 @@ fn text(
     ];
     let mode = require_apply.map(|is_on| ("outbox_apply", if is_on { "required" } else { "optional" }.to_owned()));
     let mut parts = vec![text::table(["status", "messages"], depth), text::fields(waiting.into_iter().chain(mode))];
+    parts.extend(inboxes_behind.iter().filter_map(InboxReport::text));
     if *lacks_dispatcher {
         parts.push("no dispatcher is running, so nothing is delivered: start one, or read its log".to_owned());
     }

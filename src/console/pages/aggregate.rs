@@ -19,9 +19,10 @@ use crate::console::extract::Params;
 use crate::console::failure::Failure;
 use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, aggregate_href, href, message_href, pager};
-use crate::console::ui::state::{remark, state};
+use crate::console::ui::state::{owed_to, remark, state_or_owed};
 use crate::console::ui::text::{name, quote, since, time};
 use crate::inbox::Receipt;
+use crate::inspect::behind::OwedMessages;
 use crate::inspect::history::HistoryPart;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
@@ -47,6 +48,7 @@ pub(crate) struct Address {
 /// What the table shows beside each message.
 struct Records {
     receipts: BTreeMap<MessageId, Receipt>,
+    owed: OwedMessages,
     resent: Vec<Resent>,
     inboxes: Vec<Arrivals>,
     chain: Chain,
@@ -65,9 +67,11 @@ pub(crate) async fn show(
     let all = [&history.messages[..], &unordered].concat();
     let ids: Vec<_> = all.iter().map(|row| row.id).collect();
     let head = timeline::head(&live, &id).await?;
-    let (inboxes, chain, unavailable) = timeline::follow(&app, &live, &id, &all, MAX_EFFECTS).await;
+    let owed = OwedMessages::read(&live.store, &ids).await?;
+    let (inboxes, chain, unavailable) = timeline::follow(&app, &live, &id, &all, &owed, MAX_EFFECTS).await;
     let records = Records {
         receipts: inbox::receipts(&live.store, &ids).await?,
+        owed,
         resent: crate::resend::resent(&live.store, &ids).await?,
         inboxes,
         chain,
@@ -183,7 +187,7 @@ fn obstacle(live: &Live, head: &Row) -> Markup {
     notice(tone, &body)
 }
 
-fn messages(live: &Live, messages: &[Row], Records { receipts, resent, inboxes, chain }: &Records) -> Markup {
+fn messages(live: &Live, messages: &[Row], Records { receipts, owed, resent, inboxes, chain }: &Records) -> Markup {
     let mut headings = vec!["Message", if live.is_inbox { "Received" } else { "Written" }, &live.name];
     headings.extend(inboxes.iter().map(|it| it.inbox.name.as_str()));
     let has_effects = chain.has_effects();
@@ -192,7 +196,8 @@ fn messages(live: &Live, messages: &[Row], Records { receipts, resent, inboxes, 
         let receipt = receipts.get(&row.id);
         let identity = receipt.map_or_else(|| row.id.to_string(), display::inbox::identity);
         let own = html! {
-            (state(live, row, receipt))
+            (state_or_owed(live, row, receipt, owed))
+            (owed_to(row, owed))
             (remark(row))
             @if let Some(at) = receipt.and_then(|it| it.applied_at).or(row.died_at) { p.detail { (time(at)) } }
             // It is recorded after the response, so it can be later than an inbox's receipt.

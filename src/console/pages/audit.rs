@@ -21,6 +21,7 @@ use crate::console::ui::form::input;
 use crate::console::ui::layout::{Page, Tone, empty, notice, table, tabs};
 use crate::console::ui::link::{self, href, pager};
 use crate::console::ui::text::{name, prose, quote, time};
+use crate::display::consumers::change;
 use crate::display::sentence::sentence;
 use crate::input::message_ref::MessageRef;
 use crate::input::name::Name;
@@ -111,6 +112,7 @@ pub(super) fn entries(live: &Live, entries: &[Answered]) -> Markup {
                 @if let Some(aggregate) = &entry.aggregate_id { (link::aggregate(&live.name, aggregate)) }
                 @if let Some(id) = message { p.detail { (link::message(&live.name, id)) } }
                 @else if entry.aggregate_id.as_ref() != Some(&entry.name) { p { (name(&entry.name)) } }
+                @if let Some(change) = change(entry) { p.detail { (quote(&change)) } }
             },
             quote(entry.reason.as_deref().unwrap_or("–")),
         ]

@@ -20,11 +20,13 @@ use crate::console::ui::form::{buttons, needs_operator, read_only};
 use crate::console::ui::json::indented;
 use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, cause_href, href};
-use crate::console::ui::state::{dropped, state};
+use crate::console::ui::state::{dropped, state_or_owed};
 use crate::console::ui::text::{name, number, quote, time};
+use crate::consumers::Consumer;
 use crate::inbox::Receipt;
 use crate::inbox::effects::Effect;
 use crate::inspect::audit::AuditFilter;
+use crate::inspect::behind::OwedMessages;
 use crate::inspect::blocked::{self, Blocked};
 use crate::inspect::chain::{Replayed, replayed};
 use crate::inspect::show::{self, Row};
@@ -91,8 +93,9 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
     };
     let entries =
         inspect::audit(&live.store, AuditFilter { message: Some(id), ..AuditFilter::default() }, MAX_ENTRIES).await?;
+    let owed = OwedMessages::read(&live.store, &[id]).await?;
     let (inboxes, links, unavailable) =
-        timeline::follow(app, live, &row.aggregate_id, std::slice::from_ref(&row), MAX_EFFECTS).await;
+        timeline::follow(app, live, &row.aggregate_id, std::slice::from_ref(&row), &owed, MAX_EFFECTS).await;
     let blocked = blocked::of(&live.store, id).await?;
     let blocked = blocked.as_ref();
     let (seen, can_skip) = (Seen::of(live, &row, blocked), operator::can_skip(&live.store, &row).await?);
@@ -102,9 +105,10 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
     let parameters = [("outbox", live.name.as_str()), ("id", &id_text)];
     let body = html! {
         p.crumbs { (live.name) " / " (link::aggregate(&live.name, &row.aggregate_id)) " / " span.id { (id) } }
-        h1.long { (name(&row.event_type)) " " (state(live, &row, receipt.as_ref())) }
+        h1.long { (name(&row.event_type)) " " (state_or_owed(live, &row, receipt.as_ref(), &owed)) }
         @if let Some(outcome) = address.done { (outcome.notice(&row, effect, blocked.is_some_and(Blocked::has_failed))) }
         (obstacles)
+        @for consumer in owed.consumers(id) { (debt(consumer)) }
         (unavailable)
         @for it in &inboxes { (it.loss(live, user, &row.aggregate_id)) }
         div.columns {
@@ -160,6 +164,16 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
         }
     };
     Ok(Page::new("", &format!("Message {id}"), body))
+}
+
+fn debt(consumer: &Consumer) -> Markup {
+    let body = html! {
+        span {
+            "It is done, but still owed to " (name(&consumer.inbox)) ", which is " (display::consumers::state(consumer)) ". The "
+            a href=(link::to("/")) { "overview" } " says what to do."
+        }
+    };
+    notice(Tone::Warning, &body)
 }
 
 /// A dropped replay has only a record.

@@ -17,10 +17,11 @@ use crate::console::failure::Failure;
 use crate::console::ui::form::input;
 use crate::console::ui::layout::{Page, empty, table, tabs};
 use crate::console::ui::link::{self, href, message_href, pager};
-use crate::console::ui::state::{remark, state};
+use crate::console::ui::state::{owed_to, remark, state_or_owed};
 use crate::console::ui::text::{name, number, time};
 use crate::inbox;
 use crate::input::time::moment;
+use crate::inspect::behind::OwedMessages;
 use crate::inspect::list::{self, Filter, Listed, Position, Shelf};
 
 const PAGE_SIZE: usize = 50;
@@ -118,12 +119,14 @@ pub(crate) async fn show(
         return Err(Failure::invalid("The period ends before it starts. Go back and swap Since and Until."));
     }
     let Listed { messages, searched, next } = list::list(&live.store, &filter, address.position()?, PAGE_SIZE).await?;
-    let receipts = inbox::receipts(&live.store, &messages.iter().map(|(row, _)| row.id).collect::<Vec<_>>()).await?;
+    let ids: Vec<_> = messages.iter().map(|(row, _)| row.id).collect();
+    let receipts = inbox::receipts(&live.store, &ids).await?;
+    let owed = OwedMessages::read(&live.store, &ids).await?;
     let rows = messages.iter().map(|(row, at)| {
         vec![
             html! { a href=(message_href(&live.name, row.id)) { (name(&row.event_type)) } p.detail.id { (row.id) } },
             html! { (link::aggregate(&live.name, &row.aggregate_id)) p.detail { (name(&row.aggregate_type)) } },
-            html! { (state(&live, row, receipts.get(&row.id))) (remark(row)) },
+            html! { (state_or_owed(&live, row, receipts.get(&row.id), &owed)) (owed_to(row, &owed)) (remark(row)) },
             time(*at),
         ]
     });

@@ -20,6 +20,7 @@ use crate::display;
 use crate::display::text::age;
 use crate::inbox::discards;
 use crate::inbox::effects::Contradictions;
+use crate::inspect::behind::Behind;
 use crate::inspect::blocked::Blocked;
 use crate::inspect::guard_waits::GuardWait;
 use crate::inspect::lookup::Waiting;
@@ -42,7 +43,7 @@ const LONG_GUARD_WAIT_SECONDS: f64 = 60.0;
 type Finding = (Tone, Markup);
 
 pub(crate) async fn show(State(app): State<Arc<App>>) -> Page {
-    let cards = join_all(app.connections.iter().map(|connection| card(connection))).await;
+    let cards = join_all(app.connections.iter().map(|connection| card(&app, connection))).await;
     let named = |tone| {
         let matching = app.connections.iter().zip(&cards).filter(|(_, card)| card.0 == tone);
         matching.map(|(connection, _)| connection.name.as_str()).collect::<Vec<_>>()
@@ -69,7 +70,7 @@ pub(crate) async fn show(State(app): State<Arc<App>>) -> Page {
     Page::new("/", "Overview", body).refreshed(5)
 }
 
-async fn card(connection: &Connection) -> Finding {
+async fn card(app: &App, connection: &Connection) -> Finding {
     let frame = |tone: Tone, label: &str, about: Markup, body: Markup| {
         let heading = html! { header { h2 { (connection.name) } (chip(tone, label)) span.about { (about) } } };
         (tone, html! { section.card { (heading) (body) } })
@@ -79,7 +80,8 @@ async fn card(connection: &Connection) -> Finding {
         Ok(live) => live,
         Err(failure) => return unavailable(&failure.text),
     };
-    let (reading, census) = tokio::join!(live.status(SHARED_PAGE_WAIT), live.blocked(SHARED_PAGE_WAIT));
+    let (reading, census, owed) =
+        tokio::join!(live.status(SHARED_PAGE_WAIT), live.blocked(SHARED_PAGE_WAIT), owed_findings(app, &live));
     let Some(reading) = reading else {
         return frame(Tone::Neutral, "Reading", html! {}, html! { p.empty { "Waiting for the database." } });
     };
@@ -93,6 +95,8 @@ async fn card(connection: &Connection) -> Finding {
         Some(Err(error)) => Some((Tone::Bad, html! { "Blocked aggregates cannot be counted: " (prose(error)) })),
         Some(Ok(heads)) => blocked_finding(&live, heads),
     });
+    findings.extend(status.behind.iter().filter_map(|behind| behind_finding(&live, behind)));
+    findings.extend(owed);
     findings.extend(reconciliation_findings(status));
     findings.extend(contradiction_finding(&live, &status.contradictions));
     findings.extend(status.gaps.iter().map(|gap| {
@@ -171,6 +175,31 @@ fn blocked_finding(live: &Live, heads: &[Blocked]) -> Option<Finding> {
         a.button href=(href("/causes", &[("outbox", &live.name)])) { "See causes" }
     };
     Some((states.into_keys().map(tone).max()?, finding))
+}
+
+fn behind_finding(live: &Live, behind: &Behind) -> Option<Finding> {
+    let Behind { consumer, owed } = behind;
+    let text = with_schema(live, &display::consumers::lag(consumer, *owed)?);
+    let is_late = behind.may_lack_messages() && owed.age_seconds > TOO_OLD_SECONDS;
+    let tone = if is_late || consumer.trouble.is_some() { Tone::Bad } else { Tone::Warning };
+    Some((tone, html! { span { strong { "Inbox behind: " } (prose(&text)) "." } }))
+}
+
+/// What the console's outboxes owe this inbox, which shows nowhere in its own tables.
+async fn owed_findings(app: &App, inbox: &Live) -> Vec<Finding> {
+    let reachable = app.connections.iter().filter_map(|connection| connection.live().ok());
+    let outboxes: Vec<_> = reachable.filter(|other| inbox.is_inbox && !other.is_inbox).collect();
+    let readings = join_all(outboxes.iter().map(|outbox| outbox.status(SHARED_PAGE_WAIT))).await;
+    let mut findings = Vec::new();
+    for (outbox, reading) in outboxes.iter().zip(&readings) {
+        let Some(Ok(status)) = reading.as_ref().map(|reading| &reading.value) else { continue };
+        let own = status.behind.iter().filter(|it| it.may_lack_messages() && inbox.is_consumer(outbox, &it.consumer));
+        findings.extend(own.map(|behind| {
+            let owed = display::consumers::owed(behind.owed);
+            (Tone::Warning, html! { span { strong { "Behind: " } (outbox.name) " still owes it " (owed) "." } })
+        }));
+    }
+    findings
 }
 
 fn reconciliation_findings(status: &Status) -> impl Iterator<Item = Finding> {

@@ -16,11 +16,12 @@ use crate::console::extract::Params;
 use crate::console::failure::Failure;
 use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, aggregate_href, message_href};
-use crate::console::ui::state::state;
+use crate::console::ui::state::state_or_owed;
 use crate::console::ui::text::{name, prose};
 use crate::input::message_ref::MessageRef;
 use crate::input::name::Name;
 use crate::input::values::bare;
+use crate::inspect::behind::OwedMessages;
 use crate::model::target::HoldKind;
 use crate::store::{Store, StoreError};
 use crate::{inbox, inspect, operator, registry};
@@ -107,8 +108,9 @@ async fn find(live: Arc<Live>, typed: &Name) -> Result<Found, StoreError> {
     }
     let ids = MessageRef::search(typed.typed(), store, live.is_inbox).await?;
     let receipts = inbox::receipts(store, &ids).await?;
+    let owed = OwedMessages::read(store, &ids).await?;
     for row in inspect::rows(store, &ids).await? {
-        let state = state(&live, &row, receipts.get(&row.id));
+        let state = state_or_owed(&live, &row, receipts.get(&row.id), &owed);
         let label = html! { (name(&row.event_type)) " of " (name(&row.aggregate_id)) " " (state) };
         hits.push(Hit { live: Arc::clone(&live), is_aggregate: false, href: message_href(&live.name, row.id), label });
     }

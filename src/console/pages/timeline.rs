@@ -17,6 +17,7 @@ use crate::console::ui::text::{counted, prose, time};
 use crate::inbox::effects::Effect;
 use crate::inbox::{self, Receipt, Replay};
 use crate::inspect;
+use crate::inspect::behind::OwedMessages;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::resend;
@@ -33,6 +34,8 @@ pub(super) struct Arrivals {
     replays: BTreeMap<MessageId, Replay>,
     /// The messages that may be meant for it. Only `outbox.toml` can rule one out.
     meant: BTreeSet<MessageId>,
+    /// Done messages that the outbox still owes it (P12).
+    owed: BTreeSet<MessageId>,
     /// Sent messages that it lacks, although a later one has arrived from the same destination.
     lost: BTreeSet<MessageId>,
     /// The first unfinished message of the aggregate, from any source.
@@ -40,12 +43,13 @@ pub(super) struct Arrivals {
 }
 
 /// The inboxes' records of `rows`, their causes and effects, and a notice for each connection that
-/// could not be read.
+/// could not be read. Since `owed` was read earlier, a message that arrives meanwhile does not look lost.
 pub(super) async fn follow(
     app: &App,
     live: &Live,
     aggregate: &str,
     rows: &[Row],
+    owed: &OwedMessages,
     max_effects: usize,
 ) -> (Vec<Arrivals>, Chain, Markup) {
     let others: Vec<_> = app.connections.iter().filter(|other| !live.is_inbox && other.name != live.name).collect();
@@ -53,7 +57,7 @@ pub(super) async fn follow(
         if !inbox.is_inbox {
             return Ok(None);
         }
-        let arrivals = Arrivals::read(inbox, live, aggregate, rows).await?;
+        let arrivals = Arrivals::read(inbox, live, aggregate, rows, owed).await?;
         Ok(arrivals.is_involved(live, rows).then_some(arrivals))
     };
     let ids: Vec<_> = rows.iter().map(|row| row.id).collect();
@@ -74,7 +78,13 @@ pub(super) async fn head(live: &Live, aggregate: &str) -> Result<Option<Row>, St
 }
 
 impl Arrivals {
-    async fn read(inbox: Arc<Live>, outbox: &Live, aggregate: &str, sent: &[Row]) -> Result<Self, StoreError> {
+    async fn read(
+        inbox: Arc<Live>,
+        outbox: &Live,
+        aggregate: &str,
+        sent: &[Row],
+        owed: &OwedMessages,
+    ) -> Result<Self, StoreError> {
         let (store, sources) = (&inbox.store, &outbox.access.sources);
         // First: a successor that arrives after the receipts were read proves nothing.
         let successors = inspect::received_successors(store, &sent.iter().collect::<Vec<_>>(), sources).await?;
@@ -92,7 +102,9 @@ impl Arrivals {
         let routes = outbox.declared.as_ref().filter(|_| inbox.declared.is_some());
         let meant = sent.iter().filter(|row| routes.is_none_or(|routes| routes.sends(row, &inbox.name)));
         let meant = meant.map(|row| row.id).collect();
-        let mut arrivals = Self { inbox, receipts, rows, copies, replays, meant, lost: BTreeSet::new(), head };
+        let is_owed = |id: &MessageId| owed.consumers(*id).any(|consumer| inbox.is_consumer(outbox, consumer));
+        let owed = sent.iter().map(|row| row.id).filter(is_owed).collect();
+        let mut arrivals = Self { inbox, receipts, rows, copies, replays, meant, owed, lost: BTreeSet::new(), head };
 
         let lacked = |(id, successor): &(MessageId, MessageId)| {
             sent.iter().find(|row| row.id == *id && arrivals.lacks(row)).map(|row| (row, *successor))
@@ -111,7 +123,7 @@ impl Arrivals {
         let is_reader = outbox.declared.as_ref().is_none_or(|it| it.readers.contains_key(&self.inbox.name));
         // All messages can be purged, while one still waits in the inbox.
         let may_have_purged = sent.is_empty() && (is_reader || self.inbox.declared.is_none());
-        may_have_purged || !self.meant.is_empty() || !self.receipts.is_empty()
+        may_have_purged || !self.meant.is_empty() || !self.owed.is_empty() || !self.receipts.is_empty()
     }
 
     pub(super) fn has_loss(&self) -> bool {
@@ -139,7 +151,7 @@ impl Arrivals {
     /// Whether the message was sent, may be meant for this inbox, and has no record in it.
     fn lacks(&self, sent: &Row) -> bool {
         let id = sent.id.to_string();
-        let was_sent = sent.status == Status::Done && sent.skip_reason.is_none();
+        let was_sent = sent.status == Status::Done && sent.skip_reason.is_none() && !self.owed.contains(&sent.id);
         was_sent && self.meant.contains(&sent.id) && self.receipts.iter().all(|it| it.producer_id != id)
     }
 
@@ -168,6 +180,7 @@ impl Arrivals {
                 }
             }
             @if self.lost.contains(&sent.id) { (chip(Tone::Bad, "Lost")) }
+            @else if receipts.is_empty() && self.owed.contains(&sent.id) { (chip(Tone::Warning, "Owed")) }
             @else if self.lacks(sent) { (chip(Tone::Neutral, "No record")) } @else if receipts.is_empty() { span.muted { "–" } }
         }
     }

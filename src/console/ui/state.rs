@@ -4,11 +4,12 @@ use maud::{Markup, html};
 
 use super::layout::{Tone, chip};
 use super::link;
-use super::text::quote;
+use super::text::{name, quote};
 use crate::console::connection::Live;
 use crate::display::text::shortened;
 use crate::inbox::Receipt;
 use crate::inbox::effects::Effect;
+use crate::inspect::behind::OwedMessages;
 use crate::inspect::blocked::HeadState;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
@@ -37,6 +38,16 @@ pub(crate) fn state(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup
         Status::Pending => (Tone::Neutral, "Scheduled"),
     };
     chip(tone, label)
+}
+
+/// Like [`state`], but a done message is not sent while an inbox is owed it.
+pub(crate) fn state_or_owed(live: &Live, row: &Row, receipt: Option<&Receipt>, owed: &OwedMessages) -> Markup {
+    if owed.inboxes(row.id).is_empty() { state(live, row, receipt) } else { chip(Tone::Warning, "Owed") }
+}
+
+/// Names the inboxes that are owed this message.
+pub(crate) fn owed_to(row: &Row, owed: &OwedMessages) -> Markup {
+    html! { @for inbox in owed.inboxes(row.id) { p.detail { "still owed to " (name(inbox)) } } }
 }
 
 /// A message of which an inbox has only the record.

@@ -1,6 +1,6 @@
 //! Exports the state of the table as metrics. One dispatcher samples it, and all export the sample.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -8,6 +8,8 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::Task;
+use crate::consumers::Backlog;
+use crate::inspect::behind::sample_backlogs;
 use crate::inspect::blocked::{self, Count, HeadState};
 use crate::inspect::sample::Sample;
 use crate::store::{Store, StoreError};
@@ -27,8 +29,15 @@ const NAMED_WAIT_SECONDS: f64 = 30.0;
 static CONTRADICTED: Repeated = Repeated::new();
 static GUARD_WAIT: Repeated = Repeated::new();
 
-/// The last sample, and when it was read.
-type Latest = Option<(Sample, Instant)>;
+/// The last sample.
+struct Reading {
+    sample: Sample,
+    /// What each inbox of a direct route is owed, by its name.
+    backlogs: BTreeMap<String, Backlog>,
+    read_at: Instant,
+}
+
+type Latest = Option<Reading>;
 
 pub(in crate::dispatcher) struct Sampler {
     store: Store,
@@ -73,7 +82,11 @@ impl Task for Sampler {
 
     async fn step(&mut self) -> Result<Duration, StoreError> {
         let sample = sample(&self.store, self.interval, &mut self.logged_discards).await?;
-        self.latest.send_replace(Some((sample, Instant::now())));
+        // A series cannot be removed, so that of a removed or renamed inbox stays at zero.
+        let former: Vec<_> = self.latest.borrow().iter().flat_map(|last| last.backlogs.keys().cloned()).collect();
+        let mut backlogs: BTreeMap<_, _> = former.into_iter().map(|inbox| (inbox, Backlog::default())).collect();
+        backlogs.extend(sample_backlogs(&self.store).await?);
+        self.latest.send_replace(Some(Reading { sample, backlogs, read_at: Instant::now() }));
         export(&self.store, self.latest.borrow().as_ref());
         Ok(self.interval)
     }
@@ -206,11 +219,11 @@ async fn count_contradictions(store: &Store, interval: Duration) -> Result<(), S
     Ok(())
 }
 
-fn export(store: &Store, last: Option<&(Sample, Instant)>) {
+fn export(store: &Store, last: Option<&Reading>) {
     let pool = store.pool();
     metrics::connections(pool.size() as usize, pool.num_idle(), pool.options().get_max_connections());
-    let Some((sample, read)) = last else { return };
-    let age = |age: Option<Duration>| age.map_or(0.0, |age| age.saturating_add(read.elapsed()).as_secs_f64());
+    let Some(Reading { sample, backlogs, read_at }) = last else { return };
+    let age = |age: Option<Duration>| age.map_or(0.0, |age| age.saturating_add(read_at.elapsed()).as_secs_f64());
     for (gauge, value) in [
         (metrics::PARKED_MESSAGES, sample.parked as f64),
         (metrics::OLDEST_PENDING, age(sample.oldest_pending)),
@@ -234,6 +247,10 @@ fn export(store: &Store, last: Option<&(Sample, Instant)>) {
     }
     for (attempts, count) in ATTEMPTS_SPENT.iter().zip(&sample.by_attempts) {
         metrics::set_of(&metrics::BY_ATTEMPTS, attempts, *count as f64);
+    }
+    for (inbox, owed) in backlogs {
+        let oldest = Duration::try_from_secs_f64(owed.age_seconds).ok().filter(|age| !age.is_zero());
+        metrics::owed(inbox, owed.messages, age(oldest));
     }
     metrics::count_up_to(&metrics::PURGED, sample.purged);
 }

@@ -308,6 +308,12 @@ pub(crate) fn set_of(gauge: &Metric, value_of_label: &'static str, value: f64) {
     }
 }
 
+/// How far an inbox of a direct route is behind.
+pub(crate) fn owed(inbox: &str, messages: i64, age_seconds: f64) {
+    gauge!(super::OWED.name, "queue" => inbox.to_owned()).set(messages as f64);
+    gauge!(super::OLDEST_OWED.name, "queue" => inbox.to_owned()).set(age_seconds);
+}
+
 /// A counter that the table keeps.
 pub(crate) fn count_up_to(counter: &Metric, count: u64) {
     counter!(counter.name).absolute(count);

@@ -122,7 +122,7 @@ fn log_obstacle(obstacle: &str) {
     warn!(target: LOG, "not ready, retrying: {obstacle}");
 }
 
-fn warn_of(checks: &[Check]) {
+pub(super) fn warn_of(checks: &[Check]) {
     for check in checks.iter().filter(|check| check.state != State::Ok) {
         let queue = check.subject.as_deref();
         let finding = completed(safe(&check.finding));
