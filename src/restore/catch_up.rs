@@ -82,14 +82,14 @@ impl Backfill {
             let mut sent = Vec::new();
             let mut in_flight = Vec::new();
             let select = |Observation { message, standing }: Observation<'_>| {
-                let list = match standing {
+                let selected = match standing {
                     Standing::Absent { .. } => &mut sent,
                     // The lost database may have confirmed it, and then nothing sends it again.
                     Standing::Unsent if message.is_processing => &mut in_flight,
                     _ => return,
                 };
                 if survey.is_meant(message) {
-                    list.push((message.aggregate_id.clone(), message.id));
+                    selected.push((message.aggregate_id.clone(), message.id));
                 }
             };
             if !link.step(&mut reconciliation, stop, select).await? {
