@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use aws_sdk_sqs::Client;
-use aws_sdk_sqs::types::{Message, MessageSystemAttributeName};
+use aws_sdk_sqs::types::{DeleteMessageBatchRequestEntry, Message, MessageSystemAttributeName};
 use ordered_outbox::without_inbox::{self, Arrival, Delivery};
 use sqlx::PgPool;
 use sqlx::postgres::PgConnectOptions;
 use tokio::time::Instant;
 
-/// A topic passes messages on after `outbox run` has ended.
-const PATIENCE: Duration = Duration::from_mins(1);
+/// How long the queue may stay empty. A topic passes messages on after `outbox run` has ended.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(crate) struct Consumer {
     name: &'static str,
@@ -33,18 +33,26 @@ impl Consumer {
 
     /// Until so many were applied.
     pub(crate) async fn receive(&mut self, client: &Client, queue: &str, count: u64) -> Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+        let mut deadline = Instant::now() + IDLE_TIMEOUT;
         while self.applied < count {
-            ensure!(Instant::now() < deadline, "{} applied {} of {count} messages", self.name, self.applied);
+            let Self { name, applied, out_of_order, .. } = self;
+            ensure!(
+                Instant::now() < deadline,
+                "{name} applied {applied} of {count} messages, {out_of_order} were out of order, and no more arrive"
+            );
             for delivery in without_inbox::admitted(&self.pool, self.name).await? {
                 self.apply(delivery).await?;
             }
             let request = client.receive_message().queue_url(queue).max_number_of_messages(10).wait_time_seconds(1);
             let request = request.message_attribute_names("All");
             let request = request.message_system_attribute_names(MessageSystemAttributeName::All);
-            for message in request.send().await?.messages.unwrap_or_default() {
-                self.apply(delivery(&message)?).await?;
-                client.delete_message().queue_url(queue).set_receipt_handle(message.receipt_handle).send().await?;
+            let messages = request.send().await?.messages.unwrap_or_default();
+            for message in &messages {
+                self.apply(delivery(message)?).await?;
+            }
+            if !messages.is_empty() {
+                delete(client, queue, messages).await?;
+                deadline = Instant::now() + IDLE_TIMEOUT;
             }
         }
         Ok(())
@@ -63,6 +71,17 @@ impl Consumer {
         }
         Ok(())
     }
+}
+
+async fn delete(client: &Client, queue: &str, messages: Vec<Message>) -> Result<()> {
+    let mut request = client.delete_message_batch().queue_url(queue);
+    for (place, message) in messages.into_iter().enumerate() {
+        let entry = DeleteMessageBatchRequestEntry::builder().id(place.to_string());
+        request = request.entries(entry.set_receipt_handle(message.receipt_handle).build()?);
+    }
+    let failed = request.send().await?.failed;
+    ensure!(failed.is_empty(), "the queue did not delete {} messages", failed.len());
+    Ok(())
 }
 
 /// Without raw delivery the attributes are in the body. `Delivery` finds them there.
