@@ -6,6 +6,7 @@ use serde_json::json;
 use sqlx::PgPool;
 use test_support::server::{self, Server};
 
+use crate::fixture::shop::{NEAR, Shop};
 use crate::fixture::{Inbox, ours, receive};
 use crate::handler::{Act, Ledger};
 
@@ -55,4 +56,32 @@ async fn a_result_without_a_record_is_not_replayed() {
     ledger.inbox.sql(crash).await;
     ledger.reaches(&["done"]).await;
     assert_eq!(ledger.entries().await, [1]);
+}
+
+/// As a crash would, this takes back the first result and ends its connection. A further message follows.
+const CRASH_AFTER_FIRST_RESULT: &str = "
+CREATE SEQUENCE crashes;
+CREATE FUNCTION crash() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF nextval('crashes') = 1 THEN
+        UPDATE outbox SET status = 'processing', done_at = NULL, queue = NULL, lease_owner = OLD.lease_owner,
+                          lease_until = now() + interval '1 hour'
+        WHERE id = NEW.id;
+        INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, available_at)
+        VALUES ('order', 'b', 'Placed', '1', now() + interval '200 milliseconds');
+        PERFORM set_config('idle_session_timeout', '1ms', false);
+    END IF;
+    RETURN NULL;
+END
+$$;
+CREATE TRIGGER crash AFTER UPDATE ON outbox FOR EACH ROW WHEN (NEW.status = 'done') EXECUTE FUNCTION crash();
+DELETE FROM outbox WHERE id = 2";
+
+/// In light traffic, the finalizer keeps no connection whose failure would show the crash.
+#[tokio::test]
+async fn a_result_is_written_again_after_a_crash_between_two_statements() {
+    let shop = Shop::new().await;
+    sqlx::raw_sql(CRASH_AFTER_FIRST_RESULT).execute(shop.outbox.pool()).await.unwrap();
+    let _running = shop.start(&format!("{NEAR} --poll-interval=50ms"));
+    shop.until("SELECT FROM outbox WHERE status = 'done' AND lease_version = 1 HAVING count(*) = 2").await;
 }
