@@ -69,8 +69,9 @@ COMMENT ON COLUMN outbox_destination.knows_debts IS
 -- The generated part below has the function's body.
 CREATE FUNCTION outbox_record_routes() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
 REVOKE ALL ON FUNCTION outbox_record_routes FROM PUBLIC;
+-- A lease that a dump restores is no news, and the dump has the record too.
 CREATE TRIGGER outbox_record_routes AFTER INSERT OR UPDATE OF routes ON outbox_destination
-    FOR EACH ROW WHEN (NEW.kind = 'dispatcher') EXECUTE FUNCTION outbox_record_routes();
+    FOR EACH ROW WHEN (NEW.kind = 'dispatcher' AND NEW.reported_at = now()) EXECUTE FUNCTION outbox_record_routes();
 
 ALTER TABLE outbox_audit
     DROP CONSTRAINT outbox_audit_action_known,

@@ -32,6 +32,15 @@ async fn a_dispatcher_records_its_inboxes_and_their_sources() {
 }
 
 #[tokio::test]
+async fn a_lease_from_a_dump_records_nothing() {
+    let shop = Shop::new().await;
+    let lease = r#"INSERT INTO outbox_destination (kind, name, reported_by, reported_at, routes, routes_until)
+                   VALUES ('dispatcher', 'd', 'd', 'yesterday', '{"order": "inbox:ledger"}', 'yesterday')"#;
+    execute(&shop.outbox, lease).await;
+    assert_eq!(listed(&shop, "inbox"), json!([]));
+}
+
+#[tokio::test]
 async fn a_new_consumer_starts_where_the_operator_says() {
     for (start, expected) in [("all", "Placed Paid Packed Sent"), ("1d", "Paid Packed Sent"), ("now", "Packed Sent")] {
         let shop = Shop::new().await;
