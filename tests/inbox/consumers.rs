@@ -94,6 +94,16 @@ async fn the_history_of_a_new_consumer_is_not_purged() {
 }
 
 #[tokio::test]
+async fn verify_accepts_a_further_inbox_on_the_route() {
+    let shop = Shop::new().await;
+    shop.ok(NEAR);
+    seed(&shop.outbox, &[("a", "Sent")]).await;
+    shop.ok(BOTH);
+    let verified = shop.ok("verify");
+    assert!(!verified.stdout.contains("more than one queue"), "{verified}");
+}
+
+#[tokio::test]
 async fn repeating_an_addition_changes_nothing() {
     let shop = Shop::new().await;
     shop.ok(&format!("{ADD} --from=all"));

@@ -16,8 +16,9 @@ SELECT o.id AS "id!",
        o.status = 'done' AND o.skip_reason IS NULL AS "is_sent!",
        o.status IN ('pending', 'dead') AS "is_waiting!",
        o.broker_sequence,
-       -- a change of webhook keeps the order
-       hashtext(CASE WHEN o.queue LIKE 'webhook:%' THEN 'webhook:' ELSE o.queue END) AS queue,
+       -- A change of webhook keeps the order, and so does one of the inboxes on a direct route.
+       hashtext(CASE WHEN o.queue LIKE 'webhook:%' THEN 'webhook:'
+                     WHEN o.queue LIKE 'inbox:%' THEN 'inbox:' ELSE o.queue END) AS queue,
        (date_part('epoch', o.first_tried_at) * 1000000)::bigint AS first_tried
 FROM outbox AS o
 WHERE o.id >= (SELECT s.first_id FROM step AS s)
