@@ -4864,7 +4864,7 @@ CREATE OR REPLACE TRIGGER outbox_audit_is_unchanged BEFORE UPDATE ON outbox_audi
 
 --- trigger outbox_record_routes on outbox_destination
 CREATE OR REPLACE TRIGGER outbox_record_routes AFTER INSERT OR UPDATE OF routes ON outbox_destination
-    FOR EACH ROW WHEN (new.kind = 'dispatcher'::text)
+    FOR EACH ROW WHEN (new.kind = 'dispatcher'::text AND new.reported_at = now())
     EXECUTE FUNCTION outbox_record_routes();
 
 --- trigger outbox_new_message_insert on outbox_new_message

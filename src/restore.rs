@@ -96,7 +96,7 @@ impl Restore {
                 backfill.complete(id, mandate, stop, &mut observe).await?;
                 backfill.compare(stop).await?;
             }
-            backfill.is_owed = Box::pin(backfill.catch_up(mandate.rate, stop, &mut count_paid)).await?;
+            backfill.is_owed = Box::pin(backfill.catch_up(mandate, stop, &mut count_paid)).await?;
         }
         for inbox in 0..self.locals.len() {
             for (index, draft) in self.drafts(inbox, Some(mandate), stop).await? {

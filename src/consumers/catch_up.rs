@@ -9,6 +9,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 
 use super::debts::{self, ConsumerId, Debt};
+use crate::message::MessageId;
 use crate::model::outcome::Outcome;
 use crate::publisher::Destination;
 use crate::store::{Store, StoreError};
@@ -64,17 +65,22 @@ pub(crate) struct Payer {
 
 impl Payer {
     /// Pays in the given order, which must begin each aggregate with its lowest debt.
-    pub(crate) async fn pay(&self, consumer: ConsumerId, mut debts: &[Debt]) -> Result<Paid, PayError> {
+    pub(crate) async fn pay(&self, consumer: ConsumerId, debts: &[Debt]) -> Result<Paid, PayError> {
         let mut paid = Paid::default();
-        while let Some(first) = debts.first() {
-            let of_source = debts.iter().take_while(|debt| debt.source == first.source);
-            let count = Kind::Inbox.traits().limits.fit(of_source.map(|debt| debt.size_bytes as usize));
-            let (request, rest) = debts.split_at(count);
+        for request in requests(debts) {
             paid = paid.and(self.send(request).await?);
             debts::delete(&self.store, consumer, request).await?;
-            debts = rest;
         }
         Ok(paid)
+    }
+
+    /// Sends like [`pay`](Self::pay), but keeps the debts. Returns how many messages it has stored.
+    pub(crate) async fn send_ahead(&self, debts: &[Debt]) -> Result<usize, PayError> {
+        let mut messages = 0;
+        for request in requests(debts) {
+            messages += self.send(request).await?.messages;
+        }
+        Ok(messages)
     }
 
     /// Stores no message, to see whether the inbox responds.
@@ -106,6 +112,16 @@ impl Payer {
     }
 }
 
+/// Consecutive debts that fit into one request, which has one source.
+fn requests(mut debts: &[Debt]) -> impl Iterator<Item = &[Debt]> {
+    std::iter::from_fn(move || {
+        let first = debts.first()?;
+        let of_source = debts.iter().take_while(|debt| debt.source == first.source);
+        let count = Kind::Inbox.traits().limits.fit(of_source.map(|debt| debt.size_bytes as usize));
+        debts.split_off(..count)
+    })
+}
+
 /// What one step has done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -120,32 +136,25 @@ pub(crate) enum Step {
 #[derive(Debug)]
 pub(crate) struct CatchUp {
     pub(crate) payer: Payer,
-    /// Whether a hold on an aggregate or on its type keeps its debts back.
-    respects_holds: bool,
     /// The last aggregate that this pass has read. Empty at its start.
     position: String,
     pass_found_any: bool,
 }
 
 impl CatchUp {
-    pub(crate) const fn new(payer: Payer, respects_holds: bool) -> Self {
-        Self { payer, respects_holds, position: String::new(), pass_found_any: false }
+    pub(crate) const fn new(payer: Payer) -> Self {
+        Self { payer, position: String::new(), pass_found_any: false }
     }
 
-    /// Lists missed messages if there are any, and otherwise pays up to `limit` debts.
-    pub(crate) async fn step(
-        &mut self,
-        consumer: ConsumerId,
-        has_unlisted: bool,
-        limit: usize,
-    ) -> Result<Step, PayError> {
+    /// Lists missed messages if there are any, and otherwise pays the next debts.
+    pub(crate) async fn step(&mut self, consumer: ConsumerId, has_unlisted: bool) -> Result<Step, PayError> {
         let store = &self.payer.store;
         if has_unlisted {
             debts::list(store, consumer).await?;
             return Ok(Step::Searched);
         }
-        let found = debts::next(store, consumer, &self.position, limit, self.respects_holds).await?;
-        let last = found.last().filter(|_| found.len() == limit);
+        let found = debts::next(store, consumer, (&self.position, MessageId::MAX), MAX_DEBTS, true).await?;
+        let last = found.last().filter(|_| found.len() == MAX_DEBTS);
         self.position = last.map(|debt| debt.aggregate_id.clone()).unwrap_or_default();
         let requests = due_by_request(&found);
         self.pass_found_any |= !requests.is_empty();
@@ -155,38 +164,13 @@ impl CatchUp {
         if requests.is_empty() {
             return Ok(Step::Searched);
         }
-        self.pay(consumer, &requests).await.map(Step::Paid)
-    }
-
-    /// A step of a single pass, which pays each aggregate's due debts up to message `last` before it goes
-    /// on. Returns `None` at its end, however many later debts are recorded meanwhile.
-    #[cfg(feature = "cli")]
-    pub(crate) async fn step_up_to(
-        &mut self,
-        consumer: ConsumerId,
-        last: crate::message::MessageId,
-        limit: usize,
-    ) -> Result<Option<Paid>, PayError> {
-        let mut found = debts::next(&self.payer.store, consumer, &self.position, limit, self.respects_holds).await?;
-        for debt in &mut found {
-            debt.is_due &= debt.id <= last;
-        }
-        let Some(tail) = found.last() else { return Ok(None) };
-        let paid = self.pay(consumer, &due_by_request(&found)).await?;
-        if let Some(finished) = found.iter().rfind(|debt| !debt.is_due || debt.aggregate_id != tail.aggregate_id) {
-            self.position.clone_from(&finished.aggregate_id);
-        }
-        Ok(Some(paid))
-    }
-
-    async fn pay(&self, consumer: ConsumerId, requests: &[Vec<Debt>]) -> Result<Paid, PayError> {
         let results = join_all(requests.iter().map(|debts| self.payer.pay(consumer, debts))).await;
-        results.into_iter().try_fold(Paid::default(), |sum, paid| Ok(sum.and(paid?)))
+        results.into_iter().try_fold(Paid::default(), |sum, paid| Ok(sum.and(paid?))).map(Step::Paid)
     }
 }
 
 /// The debts that may be paid, in parts that share no aggregate. Only the last part is shorter than a request.
-fn due_by_request(debts: &[Debt]) -> Vec<Vec<Debt>> {
+pub(crate) fn due_by_request(debts: &[Debt]) -> Vec<Vec<Debt>> {
     let mut parts: Vec<Vec<Debt>> = Vec::new();
     for aggregate in debts.chunk_by(|one, next| one.aggregate_id == next.aggregate_id) {
         let due = aggregate.iter().take_while(|debt| debt.is_due).cloned();

@@ -69,20 +69,23 @@ pub(crate) fn is_refusal(error: &StoreError) -> bool {
 }
 
 /// Records debts for the next messages that were sent while the consumer was on no route.
-pub(super) async fn list(store: &Store, consumer: ConsumerId) -> Result<(), StoreError> {
+pub(crate) async fn list(store: &Store, consumer: ConsumerId) -> Result<(), StoreError> {
     let query = sqlx::query_file_scalar!("src/consumers/sql/list.sql", consumer, LISTED_PER_STATEMENT);
     query.fetch_one(store.executor()).await.map(drop).map_err(failed("list what an inbox has missed"))
 }
 
-/// The first debts of the aggregates after this one, by aggregate and id.
-pub(super) async fn next(
+/// The first debts after this aggregate and id, in that order. With `respects_holds`, those of a held
+/// aggregate or type are not due.
+pub(crate) async fn next(
     store: &Store,
     consumer: ConsumerId,
-    after: &str,
+    (aggregate, id): (&str, MessageId),
     limit: usize,
     respects_holds: bool,
 ) -> Result<Vec<Debt>, StoreError> {
-    let query = sqlx::query_file_as!(Debt, "src/consumers/sql/next.sql", consumer, after, limit as i64, respects_holds);
+    let limit = limit as i64;
+    let query =
+        sqlx::query_file_as!(Debt, "src/consumers/sql/next.sql", consumer, aggregate, limit, respects_holds, id);
     query.fetch_all(store.executor()).await.map_err(failed("read what an inbox is owed"))
 }
 

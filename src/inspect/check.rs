@@ -23,8 +23,6 @@ use crate::{inbox, registry, without_inbox};
 
 #[cfg(feature = "cli")]
 pub(crate) mod budget;
-#[cfg(feature = "cli")]
-pub(crate) mod consumers;
 mod probes;
 pub(super) mod risks;
 mod roles;

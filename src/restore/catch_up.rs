@@ -1,18 +1,21 @@
-//! The backfill of a recorded consumer: the producer owes it what it lacks, and this process pays (P12).
+//! The backfill of a recorded consumer: the producer owes it what it lacks, and this process sends that (P12).
 //!
 //! It holds no aggregate, so no other consumer waits. The debts outlast a killed run, and keep later
-//! messages behind them.
+//! messages behind them. Only a dispatcher deletes them, after it has sent them by the route itself: the
+//! restored database may be a mere copy of the consumer's, as in a rehearsal.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::backfill::Backfill;
 use super::error::{RestoreError, at};
+use super::request::Mandate;
 use crate::consumers::Consumer;
-use crate::consumers::catch_up::{CatchUp, MAX_DEBTS, Payer};
+use crate::consumers::catch_up::{MAX_DEBTS, Payer, due_by_request};
 use crate::consumers::debts::{self, Missed};
 use crate::consumers::standing;
 use crate::message::MessageId;
@@ -20,6 +23,7 @@ use crate::publisher::Destination;
 use crate::publisher::routes::Routes;
 use crate::reconcile::{Observation, Standing};
 use crate::resend::{Draft, Purpose};
+use crate::store::failed;
 use crate::transport::client::Client as _;
 use crate::transport::inbox::{InboxPublisher, Logins};
 
@@ -39,7 +43,7 @@ impl Backfill {
     /// Returns false if this backfill needs a resend instead. `observe` gets the size of each step.
     pub(super) async fn catch_up(
         &mut self,
-        rate: NonZeroU32,
+        mandate: Mandate<'_>,
         stop: &CancellationToken,
         observe: impl FnMut(u64),
     ) -> Result<bool, RestoreError> {
@@ -48,10 +52,15 @@ impl Backfill {
         if self.has_blocking_question() || survey.lacks_brokered() {
             return Ok(false);
         }
-        if survey.counts().lacking() + survey.unsent() == 0 {
+        let lacking = survey.counts().lacking();
+        if lacking + survey.unsent() == 0 {
             return Ok(true);
         }
         let Recording::UpTo(last) = self.record_debts(&consumer, stop).await? else { return Ok(false) };
+        let Mandate { by, reason, rate } = mandate;
+        let audit = sqlx::query_file!("src/restore/sql/audit_backfill.sql", consumer.inbox, lacking as i64, by, reason);
+        let audited = audit.execute(self.link.producer.executor()).await;
+        audited.map_err(failed("audit the backfill")).map_err(at(&self.link.subject))?;
         let logins = Logins::only(&consumer.inbox, self.login.clone(), CONNECTIONS);
         let inboxes = InboxPublisher::new(&Routes::All(consumer.inbox.clone()), logins, &self.link.source);
         let payer = Payer {
@@ -60,10 +69,8 @@ impl Backfill {
             inbox: Destination::new(&consumer.inbox),
             timeout: REQUEST_TIMEOUT,
         };
-        // An operator's hold on an aggregate does not concern what the inbox had before.
-        let catch_up = CatchUp::new(payer, false);
-        let paying = Box::pin(self.pay(catch_up, &consumer, last, rate, observe));
-        let result = stop.run_until_cancelled(paying).await;
+        let sending = Box::pin(self.send(&payer, &consumer, last, rate, observe));
+        let result = stop.run_until_cancelled(sending).await;
         inboxes.disconnect().await;
         result.unwrap_or(Err(RestoreError::Interrupted)).map(|()| true)
     }
@@ -109,32 +116,43 @@ impl Backfill {
         }
     }
 
-    /// Pays the debts up to message `last`. Later ones are left to the dispatchers, so that it ends.
-    async fn pay(
+    /// Sends the debts up to message `last`, in one pass. Later ones are left to the dispatchers, so that it ends.
+    async fn send(
         &mut self,
-        mut catch_up: CatchUp,
+        payer: &Payer,
         consumer: &Consumer,
         last: MessageId,
         rate: NonZeroU32,
         mut observe: impl FnMut(u64),
     ) -> Result<(), RestoreError> {
         let subject = &self.link.subject;
-        let store = catch_up.payer.store.clone();
-        let limit = (rate.get() as usize / STEPS_PER_SECOND).clamp(1, MAX_DEBTS);
+        let store = &payer.store;
         loop {
-            let standings = standing::standings(&store, &[&consumer.inbox]).await.map_err(at(subject))?;
+            let standings = standing::standings(store, &[&consumer.inbox]).await.map_err(at(subject))?;
             if !standings.iter().any(|standing| standing.has_unlisted) {
                 break;
             }
-            catch_up.step(consumer.id, true, limit).await.map_err(at(subject))?;
+            debts::list(store, consumer.id).await.map_err(at(subject))?;
         }
+        let limit = (rate.get() as usize / STEPS_PER_SECOND).clamp(1, MAX_DEBTS);
+        let mut position = (String::new(), 0);
         loop {
             let started = Instant::now();
-            let Some(paid) = catch_up.step_up_to(consumer.id, last, limit).await.map_err(at(subject))? else { break };
-            self.report.resent += paid.messages as u64;
-            observe(paid.messages as u64);
-            sleep_until(started + Duration::from_secs(paid.messages as u64) / rate.get()).await;
+            // An operator's hold on an aggregate does not concern what the inbox had before.
+            let found = debts::next(store, consumer.id, (&position.0, position.1), limit, false).await;
+            let mut found = found.map_err(at(subject))?;
+            for debt in &mut found {
+                debt.is_due &= debt.id <= last;
+            }
+            let Some(tail) = found.last() else { return Ok(()) };
+            // The rest of an aggregate must not pass a debt that was left out.
+            position = (tail.aggregate_id.clone(), if tail.is_due { tail.id } else { MessageId::MAX });
+            let parts = due_by_request(&found);
+            let sent = try_join_all(parts.iter().map(|debts| payer.send_ahead(debts))).await.map_err(at(subject))?;
+            let messages = sent.iter().sum::<usize>() as u64;
+            self.report.resent += messages;
+            observe(messages);
+            sleep_until(started + Duration::from_secs(messages) / rate.get()).await;
         }
-        standing::end_catch_up(&store, consumer.id).await.map(drop).map_err(at(subject))
     }
 }

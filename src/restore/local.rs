@@ -79,7 +79,7 @@ pub(super) async fn find(request: &Request) -> Result<(Vec<Local>, Vec<Decision>
         if schema.kind == Kind::Marks {
             let text = "a consumer without an inbox keeps its record here, and only a queue can reach it: keep it \
                         stopped, and backfill it as docs/operations/restoring.md describes";
-            decisions.push(Decision::new(Topic::NoInbox, &schema.kind.subject(&schema.name), text.to_owned()));
+            decisions.push(Decision::new(Topic::NoInbox, &format!("schema {}", schema.name), text.to_owned()));
         } else {
             locals.push(Local::open(request, schema).await?);
         }
@@ -94,7 +94,7 @@ pub(super) async fn find(request: &Request) -> Result<(Vec<Local>, Vec<Decision>
 impl Local {
     async fn open(request: &Request, Schema { name, kind, is_usable }: Schema) -> Result<Self, RestoreError> {
         let is_inbox = kind == Kind::Inbox;
-        let subject = kind.subject(&name);
+        let subject = format!("{} {name}", if is_inbox { "inbox" } else { "outbox" });
         let roles = if is_inbox { "operator and receiver roles" } else { "operator role" };
         let denied = || {
             at(&subject)(format!(

@@ -207,11 +207,11 @@ GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_compare, outbox_compare_done
     outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply, outbox_unapplied TO
     outbox_dispatcher;
 GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_apply_again,
-    outbox_apply_lock, outbox_effects, outbox_end_catch_up, outbox_erase, outbox_list_debts,
-    outbox_owe, outbox_owed, outbox_raise_ids, outbox_record_reconciliation, outbox_recover,
-    outbox_refused_gates, outbox_remove_consumer, outbox_rename_consumer, outbox_repair,
-    outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle, outbox_unapplied,
-    outbox_with_cause TO outbox_operator;
+    outbox_apply_lock, outbox_effects, outbox_erase, outbox_list_debts, outbox_owe, outbox_owed,
+    outbox_raise_ids, outbox_record_reconciliation, outbox_recover, outbox_refused_gates,
+    outbox_remove_consumer, outbox_rename_consumer, outbox_repair, outbox_requires_apply,
+    outbox_resend_copy, outbox_resend_obstacle, outbox_unapplied, outbox_with_cause TO
+    outbox_operator;
 GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_effects, outbox_owed,
     outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply, outbox_unapplied TO
     outbox_reader;

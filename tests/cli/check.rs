@@ -44,7 +44,7 @@ async fn all_is_well_where_all_is_well_and_no_row_or_queue_is_touched() {
         ok     privileges           the role has all privileges that a dispatcher needs
         ok     indexes              8 present and valid
         ok     schema drift         none
-        ok     statements           these writes succeed in a dry run: dispatch, delivery to handlers, gates and holds, erase, move, resend, purge, enqueue
+        ok     statements           these writes succeed in a dry run: dispatch, delivery to handlers, catch-up, gates and holds, erase, move, resend, consumers, purge, enqueue
         ok     identity             the source was set in this database
         ok     route conflicts      no running dispatcher uses another destination
         ok     source name          SOURCE

@@ -249,6 +249,17 @@ async fn a_killed_catching_up_delays_no_other_consumer_and_continues_in_order() 
     assert_eq!(count(&chain.orders, "outbox_resend").await, 0);
 }
 
+/// Its database may be a copy, and then the real consumer still needs what it is owed.
+#[tokio::test]
+async fn a_backfill_is_audited_and_deletes_no_debt() {
+    let chain = held_after_losing(3).await;
+    chain.send(BOTH, 4..=4).await;
+    assert_eq!(chain.restore("--producer orders").await.verdict(), (1, vec!["held"]));
+    assert_eq!(numbers(&chain.billing, INBOX).await, [1, 2, 3, 4]);
+    assert_eq!(count(&chain.orders, "outbox_debt JOIN outbox ON id = message_id WHERE payload = '4'").await, 1);
+    assert_eq!(count(&chain.orders, "outbox_audit WHERE action = 'resend' AND kind = 'queue'").await, 1);
+}
+
 #[tokio::test]
 async fn the_procedure_ends_under_live_traffic() {
     let chain = held_after_losing(300).await;

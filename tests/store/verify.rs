@@ -124,6 +124,7 @@ async fn the_lease_limit_follows_the_dispatchers() {
         .bind(None::<serde_json::Value>)
         .bind(None::<serde_json::Value>)
         .bind(None::<serde_json::Value>)
+        .bind(false)
         .execute(store.pool())
         .await
         .unwrap();

@@ -151,7 +151,7 @@ BEGIN
         (40, 'positions', 'ded03846b62dcaea61c5bfe678f0fae8e20215f0d2035cc3f1448aec3f247bfb244584768a8d3a2dcf8f41be900d7836'),
         (41, 'store', '87265bc6849a1367b8c7f5088092201eeecd47caf686c58b8a5786445676eff6eb3e984c2b77ce94321bb9f8f02441f9'),
         (42, 'typed store', 'fe71b95a6a5d979c33d091a3f8cffc13b90388c81d925c043c604db645075765c89ee9f0f4e4ceed571ec702b5936faa'),
-        (43, 'handler load', 'eeb5e6f3bdf13e69764ce523478098de8e3ac95261f685083e6e1317097e6e660563c10535122a211096a88761e5188d')
+        (43, 'consumers', '230676757f08d645772524720c1c67cb855c650ec37d59de01956b313e7ada91c1ab25b75e4ebd02070df9374dee454f')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -8843,11 +8843,11 @@ REVOKE ALL ON FUNCTION outbox_apply_check_predecessor, outbox_apply_check_wrappe
     outbox_store_insert, outbox_store_lock, outbox_store_records FROM PUBLIC;
 $outbox_sql$),
 
-(43, 'handler load', 'eeb5e6f3bdf13e69764ce523478098de8e3ac95261f685083e6e1317097e6e660563c10535122a211096a88761e5188d',
+(43, 'consumers', '230676757f08d645772524720c1c67cb855c650ec37d59de01956b313e7ada91c1ab25b75e4ebd02070df9374dee454f',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 43;',
-$outbox_sql$-- Records the consumers of direct routes and what each is owed, lets `outbox status` show each
--- handler's concurrency limit and bottleneck, and stores the kinds of a gate as codes. It neither scans
--- nor rewrites a table.
+$outbox_sql$-- Records the consumers of direct routes and what each is owed, and counts what an inbox discards. It also
+-- lets `outbox status` show each handler's concurrency limit and bottleneck, and stores the kinds of a gate
+-- as codes. It neither scans nor rewrites a table.
 
 ALTER TABLE outbox_destination ADD COLUMN handlers jsonb;
 COMMENT ON COLUMN outbox_destination.handlers IS
@@ -8916,8 +8916,9 @@ COMMENT ON COLUMN outbox_destination.knows_debts IS
 -- The generated part below has the function's body.
 CREATE FUNCTION outbox_record_routes() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
 REVOKE ALL ON FUNCTION outbox_record_routes FROM PUBLIC;
+-- A lease that a dump restores is no news, and the dump has the record too.
 CREATE TRIGGER outbox_record_routes AFTER INSERT OR UPDATE OF routes ON outbox_destination
-    FOR EACH ROW WHEN (NEW.kind = 'dispatcher') EXECUTE FUNCTION outbox_record_routes();
+    FOR EACH ROW WHEN (NEW.kind = 'dispatcher' AND NEW.reported_at = now()) EXECUTE FUNCTION outbox_record_routes();
 
 ALTER TABLE outbox_audit
     DROP CONSTRAINT outbox_audit_action_known,
@@ -9105,7 +9106,7 @@ COMMENT ON FUNCTION outbox_dispatcher_without_debts IS
 
 -- Whoever records debts has a lock on the consumer. The second statement sees what they have committed.
 --
--- Execute: dispatcher, operator
+-- Execute: dispatcher
 CREATE OR REPLACE FUNCTION outbox_end_catch_up(consumer integer) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
 BEGIN
@@ -10002,7 +10003,7 @@ BEGIN
         SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
         WHERE p.oid = 'outbox_erase'::regproc AND g.grantee NOT IN (0, p.proowner)
     LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer TO %s', grantee);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer TO %s', grantee);
     END LOOP;
 END
 $$;

@@ -1,6 +1,6 @@
 -- Whoever records debts has a lock on the consumer. The second statement sees what they have committed.
 --
--- Execute: dispatcher, operator
+-- Execute: dispatcher
 CREATE OR REPLACE FUNCTION outbox_end_catch_up(consumer integer) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
 BEGIN

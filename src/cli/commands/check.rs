@@ -5,22 +5,19 @@ use std::collections::BTreeSet;
 use clap::Args;
 use serde_json::json;
 
+use self::consumers::consumer_checks;
 use super::receive::QUEUE_VARIABLE;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::dispatch::{DispatchArgs, Setup};
 use crate::cli::options::kafka::SubscriptionArgs;
-use crate::cli::options::routing::Target;
 use crate::cli::output::Output;
 use crate::display::sentence::safe;
 use crate::display::text;
 use crate::input::values::bare;
 use crate::inspect::check::budget::check_budgets;
-use crate::inspect::check::consumers::check_consumers;
 use crate::model::check::{Check, State};
-use crate::registry::lease::RouteTable;
-use crate::store::Store;
-use crate::transport::routing::Routing;
 
+pub(super) mod consumers;
 pub(crate) mod system;
 
 const NO_DISPATCHER: &str = "\n\nto check a dispatcher, connect with its role";
@@ -88,19 +85,6 @@ async fn work_checks(setup: &Setup, database: &DatabaseArgs) -> Option<Vec<Check
         store.close().await;
     }
     Some(checks)
-}
-
-/// The inboxes that are behind, and the recorded ones that the routes of `setup` lack.
-pub(super) async fn consumer_checks(setup: &Setup, store: &Store) -> Vec<Check> {
-    let routes = match &setup.target {
-        Some(lines @ Target::Lines(_)) => RouteTable::from([(String::new(), Some(lines.to_string()))]),
-        target => {
-            let routes = target.iter().filter_map(Target::routing).flat_map(Routing::routes);
-            let by_type = routes.map(|route| (route.aggregate_type.clone().unwrap_or_default(), &route.destination));
-            by_type.map(|(name, to)| (name, Some(to.label().to_owned()))).collect()
-        }
-    };
-    check_consumers(store, &routes).await
 }
 
 async fn setup(mut args: CheckArgs, database: &DatabaseArgs) -> anyhow::Result<Setup> {

@@ -13,7 +13,7 @@ use tracing::{info, warn};
 use self::listen::Listen;
 use self::receiving::Source;
 use self::start::{Started, Waiting};
-use super::check::consumer_checks;
+use super::check::consumers::consumer_checks;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::dispatch::{DispatchArgs, Setup};
 use crate::cli::options::routing::{Target, To};

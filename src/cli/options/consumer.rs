@@ -73,7 +73,7 @@ impl ConsumerName {
                 match found.iter_mut().find(|routed| routed.inbox == inbox) {
                     Some(routed) => routed.aggregate_types.push(aggregate_type.clone()),
                     None => {
-                        found.push(Routed { inbox: inbox.to_owned(), aggregate_types: vec![aggregate_type.clone()] })
+                        found.push(Routed { inbox: inbox.to_owned(), aggregate_types: vec![aggregate_type.clone()] });
                     }
                 }
             }

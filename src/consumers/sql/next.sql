@@ -1,13 +1,13 @@
--- Called by consumers::debts. The first $3 debts of consumer $1 in the aggregates after $2. With $4, holds apply.
+-- Called by consumers::debts. The first $3 debts of consumer $1 after the position ($2, $5). With $4, holds apply.
 -- Locks nothing.
--- Zero rows: it has no debt in those aggregates.
+-- Zero rows: it has no debt after that position.
 --
 -- The order rule holds here too: a debt is due only if its aggregate has no unfinished message up to its
 -- own, whether that is owed or not. The hold that a move leaves on the old shard only stops new messages.
 WITH debt AS MATERIALIZED (
     SELECT d.aggregate_id, d.message_id, d.source, d.moved_to
     FROM outbox_debt AS d
-    WHERE (d.consumer_id, d.aggregate_id, d.message_id) > ($1::integer, $2::text, 9223372036854775807::bigint)
+    WHERE (d.consumer_id, d.aggregate_id, d.message_id) > ($1::integer, $2::text, $5::bigint)
       AND d.consumer_id = $1
     ORDER BY d.consumer_id, d.aggregate_id, d.message_id
     LIMIT $3::bigint

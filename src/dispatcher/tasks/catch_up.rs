@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::route_lease::RouteKeeper;
 use super::{DATABASE_BACKOFF, Task};
 use crate::consumers;
-use crate::consumers::catch_up::{CatchUp, MAX_DEBTS, Paid, PayError, Payer, Step};
+use crate::consumers::catch_up::{CatchUp, Paid, PayError, Payer, Step};
 use crate::consumers::debts::ConsumerId;
 use crate::consumers::standing::{self, Standing};
 use crate::dispatcher::fan_out::slow;
@@ -59,7 +59,7 @@ impl CatchingUp {
     ) -> Self {
         Self {
             store: payer.store.clone(),
-            catch_up: CatchUp::new(payer, true),
+            catch_up: CatchUp::new(payer),
             aggregate_types,
             routes,
             lag,
@@ -86,7 +86,7 @@ impl CatchingUp {
 
     async fn pay_all(&mut self) -> Result<(), StoreError> {
         while let Some((consumer, standing)) = self.work().await? {
-            match self.catch_up.step(consumer, standing.has_unlisted, MAX_DEBTS).await {
+            match self.catch_up.step(consumer, standing.has_unlisted).await {
                 Ok(Step::Idle) => return self.end(consumer).await,
                 Ok(Step::Paid(_) | Step::Searched) => {}
                 Err(error) => sleep(self.pause_after(consumer, error).await?).await,
@@ -127,7 +127,7 @@ impl CatchingUp {
 
     /// Returns the pause before the next step.
     async fn advance(&mut self, consumer: ConsumerId, standing: Standing) -> Result<Duration, PayError> {
-        match self.catch_up.step(consumer, standing.has_unlisted, MAX_DEBTS).await? {
+        match self.catch_up.step(consumer, standing.has_unlisted).await? {
             Step::Searched => return Ok(Duration::ZERO),
             Step::Paid(paid) => {
                 self.idle_steps = 0;

@@ -232,13 +232,13 @@ fn debts() -> Vec<Probe> {
     vec![
         run("record debts", query_file!("src/consumers/sql/owe.sql", NO_TEXTS, NO_TEXTS, NO_TEXTS, NO_IDS, "")),
         explain("list debts", query_file!("src/consumers/sql/list.sql", 0, 0)),
-        run("delete debts", query_file!("src/consumers/sql/paid.sql", 0, NO_TEXTS, NO_IDS)),
-        run("end a catch-up", query_file!("src/consumers/sql/end.sql", 0)),
     ]
 }
 
 fn catch_up() -> Vec<Probe> {
     let own = [
+        run("delete debts", query_file!("src/consumers/sql/paid.sql", 0, NO_TEXTS, NO_IDS)),
+        run("end a catch-up", query_file!("src/consumers/sql/end.sql", 0)),
         run("record an inbox's source", query_file!("src/consumers/sql/identify.sql", "", "")),
         run("record an inbox's trouble", query_file!("src/consumers/sql/trouble.sql", 0, "")),
         run("take a turn", query_file!("src/consumers/sql/turn.sql", 0, "", 0.0)),
@@ -252,6 +252,7 @@ fn consumers() -> Vec<Probe> {
         explain("add a consumer", query_file!("src/consumers/sql/add.sql", "", NO_TEXTS, EPOCH, 0.0, "", "")),
         explain("remove a consumer", query_file!("src/consumers/sql/remove.sql", "", NO_TEXTS, "", "")),
         run("delete a removed consumer's debts", query_file!("src/consumers/sql/orphans.sql", 0)),
+        explain("audit a backfill", query_file!("src/restore/sql/audit_backfill.sql", "", 0, "", "")),
         explain("rename a consumer", query_file!("src/consumers/sql/rename.sql", "", "", "", "")),
     ];
     debts().into_iter().chain(own).collect()

@@ -78,8 +78,8 @@ async fn an_inbox_has_statements_of_its_own() {
         let (_database, store) = inbox(postgres).await;
         assert_eq!(
             statements(&store).await.finding,
-            "these writes succeed in a dry run: dispatch, delivery to handlers, comparison with records, gates and \
-             holds, erase, move, resend, purge, enqueue, outbox_receive, outbox_apply"
+            "these writes succeed in a dry run: dispatch, delivery to handlers, catch-up, comparison with records, \
+             gates and holds, erase, move, resend, consumers, purge, enqueue, outbox_receive, outbox_apply"
         );
     }
 }

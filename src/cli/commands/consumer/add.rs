@@ -92,10 +92,10 @@ async fn add((args, routed): (&AddArgs, Routed), database: &DatabaseArgs, output
     let mut added: Vec<String> = Vec::new();
     let mut is_overtaken = false;
     for name in aggregate_types {
-        let routes: Vec<_> = routes_of(known.as_ref(), &name).collect();
+        let recorded: Vec<_> = routes_of(known.as_ref(), &name).collect();
         // `None` is the earliest.
-        if routes.iter().all(|route| since < route.since) {
-            is_overtaken |= history.messages > 0 && routes.iter().any(|route| route.is_routed);
+        if recorded.iter().all(|route| since < route.since) {
+            is_overtaken |= history.messages > 0 && recorded.iter().any(|route| route.is_routed);
             added.push(name);
         }
     }

@@ -1,6 +1,6 @@
--- Records the consumers of direct routes and what each is owed, lets `outbox status` show each
--- handler's concurrency limit and bottleneck, and stores the kinds of a gate as codes. It neither scans
--- nor rewrites a table.
+-- Records the consumers of direct routes and what each is owed, and counts what an inbox discards. It also
+-- lets `outbox status` show each handler's concurrency limit and bottleneck, and stores the kinds of a gate
+-- as codes. It neither scans nor rewrites a table.
 
 ALTER TABLE outbox_destination ADD COLUMN handlers jsonb;
 COMMENT ON COLUMN outbox_destination.handlers IS
@@ -259,7 +259,7 @@ COMMENT ON FUNCTION outbox_dispatcher_without_debts IS
 
 -- Whoever records debts has a lock on the consumer. The second statement sees what they have committed.
 --
--- Execute: dispatcher, operator
+-- Execute: dispatcher
 CREATE OR REPLACE FUNCTION outbox_end_catch_up(consumer integer) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
 BEGIN
@@ -1156,7 +1156,7 @@ BEGIN
         SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
         WHERE p.oid = 'outbox_erase'::regproc AND g.grantee NOT IN (0, p.proowner)
     LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer TO %s', grantee);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer TO %s', grantee);
     END LOOP;
 END
 $$;

@@ -2,6 +2,8 @@
 
 use tokio::time::timeout;
 
+use crate::cli::options::dispatch::Setup;
+use crate::cli::options::routing::Target;
 use crate::consumers::{self, Backlog, Consumer, ConsumerRoute};
 use crate::display::consumers::{lag, owed, removal, types};
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
@@ -9,12 +11,14 @@ use crate::registry::lease::{RouteTable, destination};
 use crate::store::{Store, StoreError};
 use crate::transport::Kind;
 use crate::transport::inbox::members;
+use crate::transport::routing::Routing;
 
 const NAME: &str = "inbox behind";
 
 /// At most one finding for each consumer. Never worse than a warning, since only a running dispatcher
 /// lets an inbox catch up. A role that may not read the record gets no finding.
-pub(crate) async fn check_consumers(store: &Store, routes: &RouteTable) -> Vec<Check> {
+pub(crate) async fn consumer_checks(setup: &Setup, store: &Store) -> Vec<Check> {
+    let routes = &route_table(setup);
     let read = async {
         let mut checks = Vec::new();
         for consumer in consumers::recorded(store).await? {
@@ -24,6 +28,15 @@ pub(crate) async fn check_consumers(store: &Store, routes: &RouteTable) -> Vec<C
         Ok::<_, StoreError>(checks)
     };
     timeout(CHECK_TIMEOUT, read).await.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+fn route_table(setup: &Setup) -> RouteTable {
+    if let Some(lines @ Target::Lines(_)) = &setup.target {
+        return RouteTable::from([(String::new(), Some(lines.to_string()))]);
+    }
+    let routes = setup.target.iter().filter_map(Target::routing).flat_map(Routing::routes);
+    let by_type = routes.map(|route| (route.aggregate_type.clone().unwrap_or_default(), &route.destination));
+    by_type.map(|(name, to)| (name, Some(to.label().to_owned()))).collect()
 }
 
 /// Where `routes` send the messages of a recorded route. Empty if they leave them to other dispatchers.
