@@ -39,9 +39,11 @@ def system(flat: Object | None = None) -> Object:
     return render(SYSTEM, values(flat or {}))
 
 
-def config_map(objects: Object, name: str) -> Object:
-    source = pod(objects[name])["volumes"][0]["projected"]["sources"][0]
-    return objects[f"ConfigMap/{source['configMap']['name']}"]
+def mounted_file(workload: Object) -> str:
+    [item] = pod(workload)["volumes"][0]["projected"]["sources"][0]["downwardAPI"]["items"]
+    assert item["path"] == "outbox.toml"
+    [key] = re.findall(r"^metadata\.annotations\['(.+)'\]$", item["fieldRef"]["fieldPath"])
+    return str(workload["spec"]["template"]["metadata"]["annotations"][key])
 
 
 def logins(workload: Object) -> dict[str, str]:
@@ -68,10 +70,11 @@ class Services(unittest.TestCase):
             self.assertEqual(program(objects[name])["args"], [command])
             self.assertEqual(env(objects[name])["OUTBOX_SERVICE"], "billing")
             self.assertEqual(env(objects[name])["OUTBOX_CONFIG"], "/run/secrets/outbox/outbox.toml")
-            self.assertEqual(config_map(objects, name)["data"], {"outbox.toml": FILE})
+            self.assertEqual(mounted_file(objects[name]), FILE)
 
-    def test_the_file_exists_before_the_migration(self) -> None:
-        self.assertEqual(config_map(system(), MIGRATION)["metadata"]["annotations"]["helm.sh/hook-weight"], "-1")
+    def test_a_pod_gets_the_file_unchanged(self) -> None:
+        for file in [FILE + "\n\n", FILE.rstrip(), "\n  " + FILE, FILE.replace("\n", "\r\n"), FILE + "# {{ é }}\t\n"]:
+            self.assertEqual(mounted_file(system({"system.file": file})[BILLING]), file)
 
     def test_a_changed_file_replaces_the_pods(self) -> None:
         self.assertNotEqual(system()[BILLING], system({"system.file": ON_KAFKA})[BILLING])

@@ -4,7 +4,7 @@ The template of every pod. Besides the keys of outbox.selector, it takes:
   pods        `pod` values, merged in this order
   args, env   of the program; empty variables are left out
   files       {secret, key} by file name, mounted in /run/secrets/outbox
-  system      optional: the ConfigMap with outbox.toml, which is mounted beside the files
+  system      optional: true mounts outbox.toml beside the files
   port        optional: serves metrics and probes
   spec        optional: further fields of the pod
   containers  optional: further containers
@@ -16,8 +16,9 @@ The template of every pod. Besides the keys of outbox.selector, it takes:
 {{- $restricted := include "outbox.restricted" . | fromYaml -}}
 {{- $ca := .root.Values.databaseCa -}}
 {{- if .system -}}
-  {{- /* The program reads the file only at startup. */ -}}
-  {{- $_ := merge $pod (dict "annotations" (dict "ordered-outbox/system" (sha256sum .root.Values.system.file))) -}}
+  {{- /* A pod carries its own file. All revisions would share a ConfigMap, or Helm would delete the old one,
+         and an old pod that restarts after a broken upgrade would then fail too. */ -}}
+  {{- $_ := merge $pod (dict "annotations" (dict "ordered-outbox/system" .root.Values.system.file)) -}}
   {{- $_ := set .env "OUTBOX_CONFIG" "/run/secrets/outbox/outbox.toml" -}}
   {{- range $name, $_ := $pod.env -}}
     {{- if get $.env $name }}{{ fail (printf "the chart sets %s itself: remove it from `variables`" $name) }}{{ end -}}
@@ -111,8 +112,9 @@ spec:
       projected:
         defaultMode: 288 # 0440
         sources:
-          {{- with .system }}
-          - configMap: { name: {{ quote . }} }
+          {{- if .system }}
+          - downwardAPI:
+              items: [{ path: outbox.toml, fieldRef: { fieldPath: "metadata.annotations['ordered-outbox/system']" } }]
           {{- end }}
           {{- range $path, $file := .files }}
           - secret:

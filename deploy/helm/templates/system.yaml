@@ -1,10 +1,8 @@
-{{- /* outbox.toml, and a Deployment and a migration Job for each of its chosen services. */ -}}
+{{- /* A Deployment and a migration Job for each chosen service of outbox.toml. */ -}}
 {{- $services := include "outbox.services" . | fromJson }}
 {{- if and (.Values.system).file (not $services) }}
   {{- fail "system.file has no effect: list the services to run in system.services" }}
 {{- end }}
-{{- /* The annotations of each ConfigMap, by its name. */}}
-{{- $configMaps := dict }}
 {{- range $name, $service := $services }}
   {{- $entry := replace "_" "-" $name }}
   {{- if or (hasKey $.Values.outboxes $entry) (hasKey $.Values.inboxes $entry) }}
@@ -20,9 +18,8 @@
 
   {{- $run := dict
     "args" (list "run") "env" (merge (dict "OUTBOX_LISTEN" "[::]:9464") $env) "files" (.files | default dict)
-    "system" (include "outbox.name" (list $ "system"))
+    "system" true
   }}
-  {{- $_ := set $configMaps $run.system dict }}
   {{- include "outbox.connectService" (list $ $name "dispatcher" $run) }}
   {{- range $peer, $role := .peers }}
     {{- if $service.hasLogin }}
@@ -44,20 +41,9 @@
   {{- include "outbox.deployment" (list . $id $run $grace) }}
 
   {{- if .migration.enabled }}
-    {{- /* A hook runs before the ordinary ConfigMap is created or updated, so it has its own. */}}
-    {{- $migrate := dict "args" (list "migrate") "env" $env "files" dict "system" (include "outbox.name" (list $ "migration")) }}
-    {{- $_ := set $configMaps $migrate.system (include "outbox.beforeMigration" $ | fromYaml) }}
+    {{- $migrate := dict "args" (list "migrate") "env" $env "files" dict "system" true }}
     {{- include "outbox.connectService" (list $ $name "owner" $migrate) }}
     {{- $id := dict "root" $ "component" "migration" "service" $name "name" (include "outbox.name" (list $ "migration" $name)) }}
     {{- include "outbox.migration" (list . $id $migrate) }}
   {{- end }}
-{{- end }}
-
-{{- range $name, $annotations := $configMaps }}
----
-apiVersion: v1
-kind: ConfigMap
-{{ include "outbox.metadata" (dict "root" $ "name" $name "annotations" $annotations) }}
-data:
-  outbox.toml: {{ toJson $.Values.system.file }}
 {{- end }}
