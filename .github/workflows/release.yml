@@ -3,6 +3,8 @@ name: Release
 on:
   push:
     tags: ["v*"]
+  # A rehearsal: it builds and tries every package, and publishes nothing.
+  workflow_dispatch:
 
 permissions: {}
 
@@ -10,6 +12,7 @@ jobs:
   # Read-only permissions, because compiling runs code from every dependency.
   dist:
     strategy:
+      fail-fast: false
       matrix:
         system: [ubuntu-24.04, ubuntu-24.04-arm, macos-15-intel, macos-15]
     runs-on: ${{ matrix.system }}
@@ -20,10 +23,11 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Compare the tag with the version
+      - name: Read the version, and compare a tag with it
         run: |
           version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
-          if [ "$GITHUB_REF_NAME" != "v$version" ]; then
+          echo "RELEASE_VERSION=$version" >>"$GITHUB_ENV"
+          if [ "$GITHUB_REF_TYPE" = tag ] && [ "$GITHUB_REF_NAME" != "v$version" ]; then
             echo "::error::The tag is $GITHUB_REF_NAME, but Cargo.toml has version $version: tag v$version, or change the version."
             exit 1
           fi
@@ -52,7 +56,7 @@ jobs:
         shell: bash # with pipefail
         run: |
           features=$(sed -n 's/^DIST_FEATURES := //p' Makefile)
-          sbom=ordered-outbox-${GITHUB_REF_NAME#v}-$(rustc --print host-tuple).cdx.json
+          sbom=ordered-outbox-$RELEASE_VERSION-$(rustc --print host-tuple).cdx.json
           cargo tree --locked --package ordered-outbox --features "${features:?}" --edges normal,build \
             --prefix none --format '{p}|{l}|' |
             jq --null-input --raw-input --from-file .github/sbom.jq >"target/dist/$sbom"
@@ -82,10 +86,11 @@ jobs:
       # Go needs no artifact: its proxy reads a tag.
       - name: Build the client packages
         run: |
+          version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
           for client in typescript python java; do make -C "clients/$client" dist; done
           mkdir files
           mv target/dist/clients/{typescript,python}/* files
-          (cd target/dist/clients/java && zip --recurse-paths "$GITHUB_WORKSPACE/files/ordered-outbox-java-${GITHUB_REF_NAME#v}.zip" io)
+          (cd target/dist/clients/java && zip --recurse-paths "$GITHUB_WORKSPACE/files/ordered-outbox-java-$version.zip" io)
           cd files
           for file in *; do sha256sum "$file" >"$file.sha256"; done
       - uses: actions/upload-artifact@v6
@@ -94,7 +99,9 @@ jobs:
           path: files/
           if-no-files-found: error
 
+  # Every job that publishes needs this one, so a rehearsal skips them all.
   publish:
+    if: github.event_name == 'push'
     needs: [dist, clients]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
@@ -154,13 +161,22 @@ jobs:
           if [[ $version = *-* ]]; then set -- --prerelease; fi
           gh release create "$GITHUB_REF_NAME" --verify-tag --title "$version" --notes-file notes "$@" dist/*
 
-  # The registries trust this workflow in the environment `release`; see docs/internals/releasing.md.
+  # The registries trust this workflow in a job's environment; see docs/internals/releasing.md.
   # Each job skips what is already published, so it can be run again.
+  #
+  # PyPI allows one pending publisher for a repository, workflow and environment, so each of our two
+  # projects has an environment of its own.
   pypi:
     needs: publish
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { project: ordered_outbox, environment: release }
+          - { project: ordered_outbox_cli, environment: release-cli }
     runs-on: ubuntu-24.04
     timeout-minutes: 20
-    environment: release
+    environment: ${{ matrix.environment }}
     permissions:
       id-token: write
     steps:
@@ -168,7 +184,13 @@ jobs:
         with:
           path: dist
           merge-multiple: true
-      - run: mkdir wheels && mv dist/*.whl dist/ordered_outbox-*.tar.gz wheels
+      - name: Select the project's files
+        env:
+          PROJECT: ${{ matrix.project }}
+        run: |
+          mkdir wheels
+          mv dist/"$PROJECT"-* wheels
+          rm wheels/*.sha256
       - uses: pypa/gh-action-pypi-publish@release/v1
         with:
           packages-dir: wheels
@@ -248,13 +270,13 @@ jobs:
   maven:
     needs: publish
     runs-on: ubuntu-24.04
-    timeout-minutes: 20
+    timeout-minutes: 45
     environment: release
     steps:
       - uses: actions/download-artifact@v7
         with:
           name: clients
-      - name: Sign and upload the Java packages
+      - name: Sign and upload the Java packages, and wait for their validation
         env:
           MAVEN_GPG_KEY: ${{ secrets.MAVEN_GPG_KEY }}
           MAVEN_CENTRAL_TOKEN: ${{ secrets.MAVEN_CENTRAL_TOKEN }}
@@ -266,5 +288,20 @@ jobs:
             for sum in md5 sha1; do "${sum}sum" <"$file" | cut -d ' ' -f 1 >"$file.$sum"; done
           done
           zip --recurse-paths bundle.zip io
-          curl --fail-with-body --form bundle=@bundle.zip --header @- \
-            https://central.sonatype.com/api/v1/publisher/upload <<<"Authorization: Bearer $MAVEN_CENTRAL_TOKEN"
+          portal() {
+            curl --silent --show-error --fail-with-body --request POST --header @- "${@:2}" \
+              "https://central.sonatype.com/api/v1/publisher/$1" <<<"Authorization: Bearer $MAVEN_CENTRAL_TOKEN"
+          }
+          id=$(portal upload --form bundle=@bundle.zip) || { echo "$id"; exit 1; }
+          while sleep 15; do
+            portal "status?id=$id" >status.json || { cat status.json; exit 1; }
+            case $(jq --raw-output .deploymentState status.json) in
+              PENDING | VALIDATING) ;;
+              VALIDATED | PUBLISHING | PUBLISHED) exit ;;
+              *)
+                jq . status.json
+                echo "::error::Maven Central rejected the upload $id: correct the errors above, and run this job again."
+                exit 1
+                ;;
+            esac
+          done
