@@ -293,6 +293,7 @@ CREATE TABLE outbox_direct_consumer (
     id integer NOT NULL GENERATED ALWAYS AS IDENTITY,
     inbox text COLLATE "C" NOT NULL,
     next_name text COLLATE "C",
+    former_name text COLLATE "C",
     inbox_source text,
     behind_since timestamp with time zone,
     trouble text,
@@ -2024,7 +2025,8 @@ BEGIN
         DELETE FROM outbox_direct_consumer AS c WHERE c.id = second.id;
     END IF;
     UPDATE outbox_direct_consumer AS c
-    SET inbox = c.next_name, next_name = NULL, behind_since = least(c.behind_since, second.behind_since)
+    SET inbox = c.next_name, next_name = NULL, former_name = c.inbox,
+        behind_since = least(c.behind_since, second.behind_since)
     WHERE c.id = consumer;
     -- A hold on the former name would stop nothing.
     UPDATE outbox_hold AS h SET name = renamed.next_name
@@ -3552,6 +3554,13 @@ BEGIN
     END IF;
     LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
 
+    -- A route that is rolled back has a consumer's former name in its place. As a new consumer, the same
+    -- inbox would get messages despite its hold, and ahead of those that it is owed.
+    UPDATE outbox_direct_consumer AS c SET next_name = c.former_name
+    WHERE c.former_name = ANY (inboxes) AND c.inbox <> ALL (inboxes)
+      AND NOT EXISTS (SELECT FROM outbox_direct_consumer AS other WHERE other.inbox = c.former_name)
+      AND EXISTS (SELECT FROM outbox_direct_route AS r
+                  WHERE r.consumer_id = c.id AND outbox_route_reaches(NEW.routes, r.aggregate_type, c.former_name));
     PERFORM outbox_complete_rename(c.id)
     FROM outbox_direct_consumer AS c
     WHERE c.next_name = ANY (inboxes) AND c.inbox <> ALL (inboxes);

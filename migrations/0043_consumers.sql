@@ -17,6 +17,7 @@ CREATE TABLE outbox_direct_consumer (
     id           integer GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
     inbox        text COLLATE "C" NOT NULL UNIQUE,
     next_name    text COLLATE "C",
+    former_name  text COLLATE "C",
     inbox_source text,
     behind_since timestamptz,
     trouble      text,
@@ -25,6 +26,7 @@ CREATE TABLE outbox_direct_consumer (
 ) WITH (fillfactor = 20);
 COMMENT ON TABLE outbox_direct_consumer IS 'The inboxes of direct routes, by the names that routes have for them';
 COMMENT ON COLUMN outbox_direct_consumer.next_name IS 'Replaces the name once a dispatcher has it on its route';
+COMMENT ON COLUMN outbox_direct_consumer.former_name IS 'Becomes the name again if the route is rolled back';
 COMMENT ON COLUMN outbox_direct_consumer.inbox_source IS 'The inbox''s own source, by which a restore recognizes it';
 COMMENT ON COLUMN outbox_direct_consumer.behind_since IS 'NULL while the inbox is owed nothing';
 COMMENT ON COLUMN outbox_direct_consumer.trouble IS 'Why new messages are owed to it without an attempt';
@@ -231,7 +233,8 @@ BEGIN
         DELETE FROM outbox_direct_consumer AS c WHERE c.id = second.id;
     END IF;
     UPDATE outbox_direct_consumer AS c
-    SET inbox = c.next_name, next_name = NULL, behind_since = least(c.behind_since, second.behind_since)
+    SET inbox = c.next_name, next_name = NULL, former_name = c.inbox,
+        behind_since = least(c.behind_since, second.behind_since)
     WHERE c.id = consumer;
     -- A hold on the former name would stop nothing.
     UPDATE outbox_hold AS h SET name = renamed.next_name
@@ -511,6 +514,13 @@ BEGIN
     END IF;
     LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
 
+    -- A route that is rolled back has a consumer's former name in its place. As a new consumer, the same
+    -- inbox would get messages despite its hold, and ahead of those that it is owed.
+    UPDATE outbox_direct_consumer AS c SET next_name = c.former_name
+    WHERE c.former_name = ANY (inboxes) AND c.inbox <> ALL (inboxes)
+      AND NOT EXISTS (SELECT FROM outbox_direct_consumer AS other WHERE other.inbox = c.former_name)
+      AND EXISTS (SELECT FROM outbox_direct_route AS r
+                  WHERE r.consumer_id = c.id AND outbox_route_reaches(NEW.routes, r.aggregate_type, c.former_name));
     PERFORM outbox_complete_rename(c.id)
     FROM outbox_direct_consumer AS c
     WHERE c.next_name = ANY (inboxes) AND c.inbox <> ALL (inboxes);

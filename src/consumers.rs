@@ -32,6 +32,8 @@ pub(crate) struct Consumer {
     pub(crate) inbox: String,
     /// Set from a rename until a dispatcher has the new name on its route.
     pub(crate) next_name: Option<String>,
+    /// Its name before the last rename, which it gets back if the route is rolled back.
+    pub(crate) former_name: Option<String>,
     /// The inbox's own source, once a dispatcher has connected to it. A restore keeps that.
     pub(crate) inbox_source: Option<String>,
     /// `None` while it is owed nothing.
@@ -97,6 +99,7 @@ pub(crate) async fn recorded(store: &Store) -> Result<Vec<Consumer>, StoreError>
                 id: row.id,
                 inbox: row.inbox,
                 next_name: row.next_name,
+                former_name: row.former_name,
                 inbox_source: row.inbox_source,
                 behind_since: row.behind_since,
                 trouble: row.trouble,

@@ -204,6 +204,6 @@ mod tests {
     #[test]
     fn concurrent_requests_share_no_aggregate() {
         let debts: Vec<_> = (0..250).map(|id| debt(if id < 150 { "a" } else { "b" }, id, true)).collect();
-        assert_eq!(ids(&debts), [Vec::from_iter(0..150), Vec::from_iter(150..250)]);
+        assert_eq!(ids(&debts), [(0..150).collect::<Vec<_>>(), (150..250).collect()]);
     }
 }

@@ -45,8 +45,8 @@ pub(crate) fn lag(consumer: &Consumer, backlog: Backlog) -> Option<String> {
     let unrouted: Vec<_> = consumer.unrouted().collect();
     let cause = if !unrouted.is_empty() {
         format!(
-            "no dispatcher has it on the route of {}, and nothing of that is purged. Deploy a route that has it, or \
-             run {}",
+            "no dispatcher has it on the route of {}, and nothing of that is purged. Deploy a route that has it. \
+             If it has a new name, run `outbox consumer rename`. If it is retired, run {}",
             types(unrouted.iter().map(|route| route.aggregate_type.as_deref())),
             removal(consumer, &unrouted)
         )

@@ -199,12 +199,16 @@ async fn no_function_of_the_outbox_that_does_anything_by_itself_is_open_to_every
         open,
         [
             "outbox_check_row",
+            "outbox_dispatcher_without_debts",
             "outbox_due_at",
             "outbox_enqueue_bytes",
             "outbox_enqueue_text",
+            "outbox_held_routes",
+            "outbox_inbox_is_held",
             "outbox_is_other_server",
             "outbox_location",
             "outbox_oldest_program",
+            "outbox_route_inboxes",
             "outbox_unpurgeable"
         ]
     );
@@ -222,6 +226,7 @@ async fn a_reader_can_write_only_the_result_of_a_reconciliation() {
         [
             "outbox_apply_lock",
             "outbox_effects",
+            "outbox_owed",
             "outbox_record_reconciliation",
             "outbox_refused_gates",
             "outbox_requires_apply",

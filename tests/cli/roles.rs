@@ -119,7 +119,7 @@ async fn check_does_not_pass_a_denied_statement() {
     let logins = Logins::on(Postgres::Latest).await;
     logins.execute(&format!("REVOKE ALL ON FUNCTION outbox_erase FROM {}", logins.role("operator"))).await;
     let ran = logins.run("operator", &["check"]);
-    assert!(ran.code == 0 && ran.stdout.contains("dry run: gates and holds, move, resend\n"), "{ran}");
+    assert!(ran.code == 0 && ran.stdout.contains("dry run: gates and holds, move, resend, consumers\n"), "{ran}");
     assert!(ran.stdout.contains("may not run some statements (erase)"), "{ran}");
 }
 

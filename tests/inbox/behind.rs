@@ -22,7 +22,8 @@ async fn with_new_consumer() -> Shop {
 fn findings(shop: &Shop, drain: &str) -> String {
     let report = shop.run(&drain.replacen("run", "check --json", 1)).json();
     let checks = report["checks"].as_array().unwrap().iter();
-    let own = checks.filter(|check| check["name"] == "inbox behind" || check["name"] == "new consumer");
+    let own = checks
+        .filter(|check| ["inbox behind", "new consumer", "former consumer"].iter().any(|name| check["name"] == *name));
     let lines = own.map(|check| [&check["state"], &check["finding"]].map(|it| it.as_str().unwrap()).join(": "));
     lines.collect::<Vec<_>>().join("\n")
 }
@@ -116,10 +117,18 @@ async fn check_and_run_warn_of_a_route_without_an_added_consumer() {
 }
 
 #[tokio::test]
-async fn a_route_may_drop_an_inbox_that_is_owed_nothing() {
+async fn check_warns_that_an_inbox_off_its_route_is_no_consumer() {
     let shop = Shop::new().await;
     shop.ok(BOTH);
-    assert_eq!(findings(&shop, NEAR), "");
+    assert_has(&findings(&shop, NEAR), "warning: these routes no longer send order to inbox:ledger@bank");
+}
+
+#[tokio::test]
+async fn check_warns_of_an_inbox_that_joins_without_its_history() {
+    let shop = Shop::new().await;
+    assert_eq!(findings(&shop, BOTH), "");
+    shop.ok(NEAR);
+    assert_has(&findings(&shop, BOTH), "warning: inbox:ledger@bank is new on the route of order");
 }
 
 #[tokio::test]

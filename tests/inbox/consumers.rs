@@ -211,6 +211,20 @@ async fn a_renamed_consumer_keeps_its_debts_and_its_hold() {
 }
 
 #[tokio::test]
+async fn a_rename_is_rolled_back_with_its_route() {
+    let shop = Shop::with_debts().await;
+    shop.ok(RENAME);
+    for (event, drain) in [("Packed", RENAMED), ("Sent", BOTH)] {
+        seed(&shop.outbox, &[("a", event)]).await;
+        shop.ok(drain);
+    }
+    assert_eq!(shop.stored().await, ["Placed Paid Packed Sent", ""]);
+    shop.ok("unhold --queue=inbox:ledger@bank");
+    shop.ok(BOTH);
+    assert_eq!(shop.stored().await, ["Placed Paid Packed Sent"; 2]);
+}
+
+#[tokio::test]
 async fn a_rename_after_the_deployment_joins_both_records() {
     let shop = Shop::with_debts().await;
     shop.ok("unhold --queue=inbox:ledger@bank");

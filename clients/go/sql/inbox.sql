@@ -151,7 +151,7 @@ BEGIN
         (40, 'positions', 'ded03846b62dcaea61c5bfe678f0fae8e20215f0d2035cc3f1448aec3f247bfb244584768a8d3a2dcf8f41be900d7836'),
         (41, 'store', '87265bc6849a1367b8c7f5088092201eeecd47caf686c58b8a5786445676eff6eb3e984c2b77ce94321bb9f8f02441f9'),
         (42, 'typed store', 'fe71b95a6a5d979c33d091a3f8cffc13b90388c81d925c043c604db645075765c89ee9f0f4e4ceed571ec702b5936faa'),
-        (43, 'consumers', '230676757f08d645772524720c1c67cb855c650ec37d59de01956b313e7ada91c1ab25b75e4ebd02070df9374dee454f')
+        (43, 'consumers', '27d7f1d9e7f876e05fa221fe06246c4de27e9cc061d72a04abb99276d4085a2edf6d00416bf17c52d3191e8da6a50e2b')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -8876,7 +8876,7 @@ REVOKE ALL ON FUNCTION outbox_apply_check_predecessor, outbox_apply_check_wrappe
     outbox_store_insert, outbox_store_lock, outbox_store_records FROM PUBLIC;
 $outbox_sql$),
 
-(43, 'consumers', '230676757f08d645772524720c1c67cb855c650ec37d59de01956b313e7ada91c1ab25b75e4ebd02070df9374dee454f',
+(43, 'consumers', '27d7f1d9e7f876e05fa221fe06246c4de27e9cc061d72a04abb99276d4085a2edf6d00416bf17c52d3191e8da6a50e2b',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 43;',
 $outbox_sql$-- Records the consumers of direct routes and what each is owed, and counts what an inbox discards. It also
 -- lets `outbox status` show each handler's concurrency limit and bottleneck, and stores the kinds of a gate
@@ -8897,6 +8897,7 @@ CREATE TABLE outbox_direct_consumer (
     id           integer GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
     inbox        text COLLATE "C" NOT NULL UNIQUE,
     next_name    text COLLATE "C",
+    former_name  text COLLATE "C",
     inbox_source text,
     behind_since timestamptz,
     trouble      text,
@@ -8905,6 +8906,7 @@ CREATE TABLE outbox_direct_consumer (
 ) WITH (fillfactor = 20);
 COMMENT ON TABLE outbox_direct_consumer IS 'The inboxes of direct routes, by the names that routes have for them';
 COMMENT ON COLUMN outbox_direct_consumer.next_name IS 'Replaces the name once a dispatcher has it on its route';
+COMMENT ON COLUMN outbox_direct_consumer.former_name IS 'Becomes the name again if the route is rolled back';
 COMMENT ON COLUMN outbox_direct_consumer.inbox_source IS 'The inbox''s own source, by which a restore recognizes it';
 COMMENT ON COLUMN outbox_direct_consumer.behind_since IS 'NULL while the inbox is owed nothing';
 COMMENT ON COLUMN outbox_direct_consumer.trouble IS 'Why new messages are owed to it without an attempt';
@@ -9111,7 +9113,8 @@ BEGIN
         DELETE FROM outbox_direct_consumer AS c WHERE c.id = second.id;
     END IF;
     UPDATE outbox_direct_consumer AS c
-    SET inbox = c.next_name, next_name = NULL, behind_since = least(c.behind_since, second.behind_since)
+    SET inbox = c.next_name, next_name = NULL, former_name = c.inbox,
+        behind_since = least(c.behind_since, second.behind_since)
     WHERE c.id = consumer;
     -- A hold on the former name would stop nothing.
     UPDATE outbox_hold AS h SET name = renamed.next_name
@@ -9391,6 +9394,13 @@ BEGIN
     END IF;
     LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
 
+    -- A route that is rolled back has a consumer's former name in its place. As a new consumer, the same
+    -- inbox would get messages despite its hold, and ahead of those that it is owed.
+    UPDATE outbox_direct_consumer AS c SET next_name = c.former_name
+    WHERE c.former_name = ANY (inboxes) AND c.inbox <> ALL (inboxes)
+      AND NOT EXISTS (SELECT FROM outbox_direct_consumer AS other WHERE other.inbox = c.former_name)
+      AND EXISTS (SELECT FROM outbox_direct_route AS r
+                  WHERE r.consumer_id = c.id AND outbox_route_reaches(NEW.routes, r.aggregate_type, c.former_name));
     PERFORM outbox_complete_rename(c.id)
     FROM outbox_direct_consumer AS c
     WHERE c.next_name = ANY (inboxes) AND c.inbox <> ALL (inboxes);

@@ -26,7 +26,8 @@ BEGIN
         DELETE FROM outbox_direct_consumer AS c WHERE c.id = second.id;
     END IF;
     UPDATE outbox_direct_consumer AS c
-    SET inbox = c.next_name, next_name = NULL, behind_since = least(c.behind_since, second.behind_since)
+    SET inbox = c.next_name, next_name = NULL, former_name = c.inbox,
+        behind_since = least(c.behind_since, second.behind_since)
     WHERE c.id = consumer;
     -- A hold on the former name would stop nothing.
     UPDATE outbox_hold AS h SET name = renamed.next_name

@@ -13,6 +13,13 @@ BEGIN
     END IF;
     LOCK TABLE outbox_direct_route IN SHARE ROW EXCLUSIVE MODE;
 
+    -- A route that is rolled back has a consumer's former name in its place. As a new consumer, the same
+    -- inbox would get messages despite its hold, and ahead of those that it is owed.
+    UPDATE outbox_direct_consumer AS c SET next_name = c.former_name
+    WHERE c.former_name = ANY (inboxes) AND c.inbox <> ALL (inboxes)
+      AND NOT EXISTS (SELECT FROM outbox_direct_consumer AS other WHERE other.inbox = c.former_name)
+      AND EXISTS (SELECT FROM outbox_direct_route AS r
+                  WHERE r.consumer_id = c.id AND outbox_route_reaches(NEW.routes, r.aggregate_type, c.former_name));
     PERFORM outbox_complete_rename(c.id)
     FROM outbox_direct_consumer AS c
     WHERE c.next_name = ANY (inboxes) AND c.inbox <> ALL (inboxes);

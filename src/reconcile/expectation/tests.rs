@@ -17,6 +17,7 @@ fn consumer(inbox: &str, is_declared: bool) -> Consumer {
         id: 1,
         inbox: inbox.to_owned(),
         next_name: None,
+        former_name: None,
         inbox_source: Some(inbox.to_owned()),
         behind_since: None,
         trouble: None,

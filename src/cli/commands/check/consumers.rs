@@ -21,7 +21,9 @@ pub(crate) async fn consumer_checks(setup: &Setup, store: &Store) -> Vec<Check> 
     let routes = &route_table(setup);
     let read = async {
         let mut checks = Vec::new();
-        for consumer in consumers::recorded(store).await? {
+        let recorded = consumers::recorded(store).await?;
+        checks.extend(check_joining(&recorded, routes));
+        for consumer in recorded {
             let backlog = consumers::backlog(store, &consumer).await?;
             checks.extend(check_dropped(&consumer, backlog, routes).or_else(|| check_lag(consumer, backlog, routes)));
         }
@@ -48,19 +50,49 @@ fn destinations<'r>(routes: &'r RouteTable, recorded: &ConsumerRoute) -> Vec<&'r
 }
 
 fn has_inbox(destination: &str, consumer: &Consumer) -> bool {
-    members(destination).any(|member| consumer.is_named(member))
+    members(destination).any(|member| consumer.is_named(member) || consumer.former_name.as_deref() == Some(member))
 }
 
-/// Warns if the routes lack a consumer that stays recorded without them, as `outbox_leave_route` decides.
+/// Warns of each inbox that joins the consumers of an aggregate type without `outbox consumer add`. Once it
+/// has new messages, older ones can only arrive late.
+fn check_joining(recorded: &[Consumer], routes: &RouteTable) -> Vec<Check> {
+    let mut checks = Vec::new();
+    for (key, to) in routes {
+        let aggregate_type = Some(key.as_str()).filter(|key| !key.is_empty());
+        let overlaps = |route: &ConsumerRoute| {
+            route.aggregate_type.as_deref().zip(aggregate_type).is_none_or(|(own, routed)| own == routed)
+        };
+        let consumers: Vec<_> = recorded.iter().filter(|consumer| consumer.routes.iter().any(overlaps)).collect();
+        let inboxes =
+            to.iter().filter(|to| !consumers.is_empty() && Kind::Inbox.matches(to)).flat_map(|to| members(to));
+        for inbox in inboxes.filter(|inbox| !consumers.iter().any(|consumer| has_inbox(inbox, consumer))) {
+            let finding = format!(
+                "{inbox} is new on the route of {}, and gets only what is sent from now on. Before you deploy, give \
+                 it earlier messages with `outbox consumer add`, or run `outbox consumer rename` if it had another name",
+                types([aggregate_type])
+            );
+            checks.push(Check::new("new consumer", State::Warning, finding));
+        }
+    }
+    checks
+}
+
+/// Warns if the routes lack a consumer. Whether it then stays recorded is as `outbox_leave_route` decides.
 fn check_dropped(consumer: &Consumer, backlog: Backlog, routes: &RouteTable) -> Option<Check> {
     let is_dropped = |route: &&ConsumerRoute| destinations(routes, route).iter().any(|to| !has_inbox(to, consumer));
-    let staying = consumer.routes.iter().filter(|route| route.is_declared || consumer.behind_since.is_some());
-    let dropped: Vec<_> = staying.filter(is_dropped).collect();
+    let dropped: Vec<_> = consumer.routes.iter().filter(is_dropped).collect();
     if dropped.is_empty() {
         return None;
     }
     let inbox = &consumer.inbox;
     let names = types(dropped.iter().map(|route| route.aggregate_type.as_deref()));
+    if consumer.behind_since.is_none() && !dropped.iter().any(|route| route.is_declared) {
+        let finding = format!(
+            "these routes no longer send {names} to {inbox}, which ends it as a consumer. If it is to return, keep \
+             it on the route and hold it instead, or it misses what is sent meanwhile"
+        );
+        return Some(Check::new("former consumer", State::Warning, finding));
+    }
     let remove = removal(consumer, &dropped);
     let owed = owed(backlog);
     let broker = dropped.iter().flat_map(|route| destinations(routes, route)).find(|to| !Kind::Inbox.matches(to));
@@ -71,7 +103,8 @@ fn check_dropped(consumer: &Consumer, backlog: Backlog, routes: &RouteTable) -> 
         ),
         _ => format!(
             "these routes do not send {names} to {inbox}, which is a recorded consumer. It is owed {owed} and all \
-             that it misses, and none of that is purged: add it to the route, or deploy and run {remove}"
+             that it misses, and none of that is purged: add it to the route. If it has a new name, run \
+             `outbox consumer rename`. If it is retired, deploy and run {remove}"
         ),
     };
     Some(Check::new(NAME, State::Warning, finding))
