@@ -31,8 +31,9 @@ use crate::telemetry::repeated::{Repeated, repeated};
 /// The released log target.
 const LOG: &str = "ordered_outbox::dispatcher::routes";
 
-/// The maximum interval between renewals during a conflict.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum interval between renewals during a conflict. When a deployment changes a route, its
+/// consumers wait up to this long after the last old dispatcher has stopped.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The maximum interval between renewals, which also report the load of the handlers.
 const MAX_INTERVAL: Duration = Duration::from_secs(10);

@@ -138,7 +138,7 @@ const PLACEHOLDERS: &[(&str, &str)] = &[
     ("{destination} --caught-up", "kafka:orders --caught-up"),
     ("{destination}", "--queue-url=inbox:ledger"),
     ("acknowledge {}", "acknowledge kafka:orders"),
-    ("remove {inbox}{selection}", "remove inbox:ledger"),
+    ("remove {inbox}{selection}", "remove inbox:retired"),
     ("unhold {}", "unhold a"),
     ("add {arguments}", "add inbox:ledger --aggregate-type=invoice --from=all"),
     ("--queue-url URL --webhook URL", "--queue-url http://127.0.0.1:1/1/q.fifo --webhook http://127.0.0.1:1"),
