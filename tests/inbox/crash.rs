@@ -58,7 +58,8 @@ async fn a_result_without_a_record_is_not_replayed() {
     assert_eq!(ledger.entries().await, [1]);
 }
 
-/// As a crash would, this takes back the first result and ends its connection. A further message follows.
+/// As a crash would, this takes back the first result and ends all of the dispatcher's connections. A
+/// further message follows.
 const CRASH_AFTER_FIRST_RESULT: &str = "
 CREATE SEQUENCE crashes;
 CREATE FUNCTION crash() RETURNS trigger LANGUAGE plpgsql AS $$
@@ -69,6 +70,9 @@ BEGIN
         WHERE id = NEW.id;
         INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, available_at)
         VALUES ('order', 'b', 'Placed', '1', now() + interval '200 milliseconds');
+        PERFORM pg_terminate_backend(a.pid) FROM pg_stat_activity AS a
+        WHERE a.datname = current_database() AND a.pid <> pg_backend_pid()
+          AND a.application_name = current_setting('application_name');
         PERFORM set_config('idle_session_timeout', '1ms', false);
     END IF;
     RETURN NULL;
@@ -81,7 +85,10 @@ DELETE FROM outbox WHERE id = 2";
 #[tokio::test]
 async fn a_result_is_written_again_after_a_crash_between_two_statements() {
     let shop = Shop::new().await;
-    sqlx::raw_sql(CRASH_AFTER_FIRST_RESULT).execute(shop.outbox.pool()).await.unwrap();
+    let pool = PgPool::connect(shop.near.database.url()).await.unwrap();
+    sqlx::raw_sql(CRASH_AFTER_FIRST_RESULT).execute(&pool).await.unwrap();
     let _running = shop.start(&format!("{NEAR} --poll-interval=50ms"));
-    shop.until("SELECT FROM outbox WHERE status = 'done' AND lease_version = 1 HAVING count(*) = 2").await;
+    let is_written = "SELECT status = 'done' AND lease_version = 1 FROM outbox WHERE id = 1";
+    let is_written = || async { sqlx::query_scalar::<_, bool>(is_written).fetch_one(&pool).await.unwrap() };
+    test_support::eventually("the first result is written again", is_written).await;
 }

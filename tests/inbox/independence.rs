@@ -110,6 +110,17 @@ async fn a_new_message_does_not_overtake_the_debts_of_its_aggregate() {
     }
 }
 
+/// One claim takes both messages, and each needs a request of its own. So no claim has seen the debt.
+#[tokio::test]
+async fn a_lane_does_not_overtake_its_own_debt() {
+    let shop = Shop::new().await;
+    execute(&shop.outbox, "UPDATE outbox SET payload = to_jsonb(repeat('x', 600000))").await;
+    shop.far.sql("ALTER TABLE outbox ADD CONSTRAINT broken CHECK (event_type <> 'Placed')").await;
+    let _running = shop.start(&format!("{BOTH} --poll-interval=10s"));
+    shop.until_sent().await;
+    assert_eq!(shop.stored().await, ["Placed Paid", ""]);
+}
+
 /// Another dispatcher has the turn, so only the request itself can pay.
 #[tokio::test]
 async fn a_request_pays_the_last_debts_of_its_aggregate() {
