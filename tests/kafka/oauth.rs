@@ -63,6 +63,16 @@ async fn client_credentials_log_in_at_both_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_provider_that_does_not_decode_the_secret_gets_it_as_it_is() {
+    let Some(it) = secure().await else { return };
+    // The endpoint compares the text, so to it this secret is right only if it is not encoded.
+    let secret = TempFile::new("s3%2Bcret");
+    let (_endpoint, connection) = provider(&secret, 300);
+    it.ok(&format!("run --drain {SEND} {connection}"));
+    assert_eq!(it.topic.end(0), Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_token_is_renewed_before_it_expires() {
     let Some(it) = secure().await else { return };
     let secret = TempFile::new("s3+cret");

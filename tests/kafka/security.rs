@@ -127,11 +127,22 @@ async fn certificates_joined_without_a_newline_are_trusted() {
 async fn properties_reach_the_client() {
     let it = Pipeline::with(1, &[("max.message.bytes", "2000")]).await;
     it.enqueue(&[NewMessage::from_text("order", "a", "Noted", "x".repeat(100_000))]).await;
-    let file = TempFile::new("compression.type=zstd\nclient.rack=a\nsession.timeout.ms=6000\n");
+    let file =
+        TempFile::new("compression.type=zstd\nclient.rack=a\nsession.timeout.ms=6000\nacks=all\nclient.id=shop\n");
     for command in ["run --drain SEND", "receive --drain RECEIVE"] {
         it.ok(&format!("{command} --kafka-properties-file={}", file.path()));
     }
     assert_eq!(it.handler.requests().len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_fetch_does_not_stop_a_receiver() {
+    let (it, file) = (Pipeline::new(1).await, TempFile::new("fetch.wait.max.ms=5000\nfetch.min.bytes=100000\n"));
+    it.topic.write_all(&["1"]).await;
+    it.ok("receive --drain RECEIVE");
+    it.topic.write_all(&["2"]).await;
+    it.ok(&format!("receive --drain RECEIVE --kafka-properties-file={}", file.path()));
+    assert_eq!(it.handler.requests().len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -98,6 +98,10 @@ impl Context {
         for (name, value) in properties.iter().copied().chain(secrets.properties()) {
             config.set(name, value);
         }
+        // The members of a group recognize their own inbox by this id.
+        if config.get("group.id").is_some() {
+            config.set("client.id", client_id(source));
+        }
         config.create_with_context(Self { secrets: secrets.clone(), ..self.clone() }).map_err(|error| {
             // This variant's own text has the property's value.
             let cause = if let KafkaError::ClientConfig(_, cause, ..) = error { cause } else { error.to_string() };

@@ -38,7 +38,7 @@ const ERRORS: [&str; 6] = [
 pub(super) async fn token(login: &OAuth, secrets: &Secrets) -> Result<OAuthToken, Box<dyn Error + Send + Sync>> {
     #[expect(clippy::disallowed_methods, reason = "the client compares it with this machine's clock")]
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
-    let (status, body) = request(login, secrets).await.map_err(|error| {
+    let (status, body) = request_in_either_form(login, secrets).await.map_err(|error| {
         let cause = std::iter::successors(Some(&*error as &dyn Error), |error| (*error).source()).last();
         format!("the request to --kafka-oauth-url failed ({})", cause.unwrap_or(&*error))
     })?;
@@ -46,7 +46,25 @@ pub(super) async fn token(login: &OAuth, secrets: &Secrets) -> Result<OAuthToken
     Ok(OAuthToken { token, principal_name: login.client_id.clone(), lifetime_ms: (now + lifetime).as_millis() as i64 })
 }
 
-async fn request(login: &OAuth, secrets: &Secrets) -> Result<(StatusCode, Vec<u8>), Box<dyn Error + Send + Sync>> {
+type Response = Result<(StatusCode, Vec<u8>), Box<dyn Error + Send + Sync>>;
+
+/// The RFC has the credentials percent-encoded. Kafka's own client sends them as they are, and some providers
+/// accept only that.
+async fn request_in_either_form(login: &OAuth, secrets: &Secrets) -> Response {
+    let (id, secret) = (login.client_id.as_str(), secrets.password().unwrap_or_default());
+    let (encoded_id, encoded_secret) = (escaped(id), escaped(secret));
+    let (status, body) = request(login, secrets, &encoded_id, &encoded_secret).await?;
+    let is_refused = matches!(status, StatusCode::BAD_REQUEST | StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+    if is_refused && (encoded_id != id || encoded_secret != secret) {
+        let second = request(login, secrets, id, secret).await?;
+        if second.0.is_success() {
+            return Ok(second);
+        }
+    }
+    Ok((status, body))
+}
+
+async fn request(login: &OAuth, secrets: &Secrets, id: &str, secret: &str) -> Response {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     let private = CertificateDer::pem_slice_iter(secrets.authorities().unwrap_or_default().as_bytes());
@@ -60,7 +78,7 @@ async fn request(login: &OAuth, secrets: &Secrets) -> Result<(StatusCode, Vec<u8
     let scope = login.scope.as_deref().map(|scope| format!("&scope={}", escaped(scope))).unwrap_or_default();
     let request = client
         .post(login.url.clone())
-        .basic_auth(escaped(&login.client_id), secrets.password().map(escaped))
+        .basic_auth(id, Some(secret))
         .header(ACCEPT, "application/json")
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
         .body(format!("grant_type=client_credentials{scope}"));

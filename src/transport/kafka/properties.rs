@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 
 /// None of them changes what is acknowledged, the order of records, or what is read.
-const ALLOWED: [&str; 31] = [
+const ALLOWED: [&str; 32] = [
     "batch.size",
     "broker.address.family",
     "broker.address.ttl",
     "client.dns.lookup",
+    "client.id",
     "client.rack",
     "compression.level",
     "compression.type",
@@ -40,8 +41,37 @@ const ALLOWED: [&str; 31] = [
     "ssl.keystore.password",
 ];
 
+/// What the program sets anyway. Such a line is left out, since `check` needs another value for its probe.
+const OWN_VALUES: [(&str, &str); 8] = [
+    ("acks", "all"),
+    ("acks", "-1"),
+    ("request.required.acks", "all"),
+    ("request.required.acks", "-1"),
+    ("enable.idempotence", "true"),
+    ("enable.auto.commit", "false"),
+    ("allow.auto.create.topics", "false"),
+    ("isolation.level", "read_committed"),
+];
+
+/// Names of the Java client and librdkafka's aliases, each with the name that is allowed.
+const OTHER_NAMES: [(&str, &str); 9] = [
+    ("compression.codec", "compression.type"),
+    ("compression.gzip.level", "compression.level"),
+    ("compression.zstd.level", "compression.level"),
+    ("fetch.max.wait.ms", "fetch.wait.max.ms"),
+    ("fetch.message.max.bytes", "max.partition.fetch.bytes"),
+    ("queue.buffering.max.ms", "linger.ms"),
+    ("receive.buffer.bytes", "socket.receive.buffer.bytes"),
+    ("request.timeout.ms", "socket.timeout.ms"),
+    ("send.buffer.bytes", "socket.send.buffer.bytes"),
+];
+
+/// A broker answers a connection's requests in order, so a receiver's other requests wait for its fetch. They
+/// would time out behind a longer one.
+const MAX_FETCH_WAIT_MS: i32 = 1_000;
+
 /// The start of a property's name, and what sets it instead.
-const OPTIONS: [(&str, &str); 10] = [
+const OPTIONS: [(&str, &str); 11] = [
     ("bootstrap.", "--kafka-brokers"),
     ("security.", "--kafka-tls and --kafka-sasl"),
     ("sasl.", "--kafka-sasl and its options"),
@@ -51,6 +81,7 @@ const OPTIONS: [(&str, &str); 10] = [
     ("ssl.key.", "--kafka-key-file"),
     ("group.id", "--kafka-group"),
     ("auto.offset.reset", "--kafka-start-at"),
+    ("delivery.timeout.ms", "--publish-timeout"),
     ("message.timeout.ms", "--publish-timeout"),
 ];
 
@@ -60,10 +91,12 @@ pub(super) fn parse(text: &str, has_tls: bool) -> Result<BTreeMap<String, String
     lines
         .filter(|(_, line)| !line.is_empty() && !line.starts_with(['#', '!']))
         .map(|(number, line)| property(line, has_tls).map_err(|problem| format!("line {number} {problem}")))
+        .filter_map(Result::transpose)
         .collect()
 }
 
-fn property(line: &str, has_tls: bool) -> Result<(String, String), String> {
+/// `None` for a line that changes nothing.
+fn property(line: &str, has_tls: bool) -> Result<Option<(String, String)>, String> {
     // Anything else could be a secret.
     let is_name =
         |name: &str| name == "acks" || name.contains('.') && name.bytes().all(|it| matches!(it, b'a'..=b'z' | b'.'));
@@ -71,14 +104,10 @@ fn property(line: &str, has_tls: bool) -> Result<(String, String), String> {
     let (name, value) = pair
         .filter(|(name, _)| is_name(name))
         .ok_or("has no property that may be set: write NAME=VALUE with a name from docs/reference/kafka.md")?;
-    if !ALLOWED.contains(&name) {
-        return Err(match OPTIONS.iter().find(|(start, _)| name.starts_with(start)) {
-            Some((_, option)) => format!("sets {name}: remove it, and use {option}"),
-            None => format!(
-                "sets {name}, which is unknown or could lose, repeat or reorder records: remove it; \
-                 docs/reference/kafka.md lists the properties that may be set"
-            ),
-        });
+    if OWN_VALUES.contains(&(name, value)) {
+        return Ok(None);
+    } else if !ALLOWED.contains(&name) {
+        return Err(refusal(name));
     }
     if name.starts_with("ssl.") && !has_tls {
         return Err(format!("sets {name}, but TLS is off: add --kafka-tls"));
@@ -88,6 +117,7 @@ fn property(line: &str, has_tls: bool) -> Result<(String, String), String> {
         // The client would read `5s` as 5, and `010` as 8.
         Some("ms" | "bytes" | "kbytes" | "size" | "ttl" | "level") => value
             .parse::<i32>()
+            .map(|number| if name == "fetch.wait.max.ms" { number.min(MAX_FETCH_WAIT_MS) } else { number })
             .map_err(|_| format!("sets {name}: write an integer, without a unit or comment"))?
             .to_string(),
         _ if value.contains(['"', '\'', '#']) => {
@@ -95,7 +125,22 @@ fn property(line: &str, has_tls: bool) -> Result<(String, String), String> {
         }
         _ => value.to_owned(),
     };
-    Ok((name.to_owned(), value))
+    Ok(Some((name.to_owned(), value)))
+}
+
+fn refusal(name: &str) -> String {
+    if let Some((_, option)) = OPTIONS.iter().find(|(start, _)| name.starts_with(start)) {
+        format!("sets {name}: remove it, and use {option}")
+    } else if let Some((_, allowed)) = OTHER_NAMES.iter().find(|(other, _)| *other == name) {
+        format!("sets {name}: write {allowed}, which is its name in librdkafka")
+    } else if name.ends_with("serializer") {
+        format!("sets {name}, which only the Java client has: remove it")
+    } else {
+        format!(
+            "sets {name}, which is unknown or could lose, repeat or reorder records: remove it; \
+             docs/reference/kafka.md lists the properties that may be set"
+        )
+    }
 }
 
 #[cfg(test)]
@@ -109,6 +154,16 @@ mod tests {
     }
 
     #[test]
+    fn a_value_that_the_program_sets_anyway_is_accepted() {
+        assert_eq!(parse("acks=all\nenable.idempotence = true", false), Ok(BTreeMap::new()));
+    }
+
+    #[test]
+    fn another_name_leads_to_an_allowed_one() {
+        assert_eq!(OTHER_NAMES.iter().find(|(_, allowed)| !ALLOWED.contains(allowed)), None);
+    }
+
+    #[test]
     fn a_refusal_has_a_remedy_and_no_value() {
         for (line, remedy) in [
             ("acks=1", "could lose, repeat or reorder"),
@@ -116,6 +171,8 @@ mod tests {
             ("isolation.level=read_uncommitted", "could lose, repeat or reorder"),
             ("sasl.jaas.config=a required password=\"s3cret\";", "use --kafka-sasl"),
             ("ssl.key.password=s3cret", "add --kafka-tls"),
+            ("fetch.max.wait.ms=100", "write fetch.wait.max.ms"),
+            ("value.deserializer=s3cret", "only the Java client"),
             ("linger.ms=5s", "without a unit"),
             ("client.rack=\"s3cret\"", "without quotes"),
             ("s3cret==", "write NAME=VALUE"),
