@@ -130,12 +130,14 @@ class PydanticCodec(JsonCodec):
             numbers.append(_json.exact_number(text))
             return numbers[-1]
 
-        payload = self._cls.model_validate_json(body)
+        readable = _json.without_lone_surrogates(body)
+        payload = self._cls.model_validate_json(readable)
         exact = _json.loads(body, parse_number)
-        if all(type(number) is float for number in numbers):
+        if readable == body and all(type(number) is float for number in numbers):
             return payload
         # Pydantic reads a fraction as a float, even for a Decimal field. That changes its digits, so
-        # build the model again. Strictness has been checked, and would now reject dates as strings.
+        # build the model again, as after a replaced surrogate. Strictness has been checked, and would
+        # now reject dates as strings.
         return _json.without_digits(self._cls.model_validate(exact, strict=False), float)
 
 

@@ -3,6 +3,7 @@
 import dataclasses
 import json
 import operator
+import re
 from collections.abc import Callable, Mapping
 from datetime import date
 from decimal import Decimal
@@ -11,6 +12,9 @@ from typing import Any
 from uuid import UUID
 
 from pydantic import BaseModel
+
+# Any escape, so that a backslash is never taken for the start of one. The group is half of a surrogate pair.
+_ESCAPE = re.compile(r"\\(?:ud[89ab]..\\ud[c-f]..|(ud[89a-f][0-9a-f]{2})|.)", re.IGNORECASE)
 
 
 class PayloadError(Exception):
@@ -65,6 +69,11 @@ def without_digits(value: Any, number_type: type[float | Decimal]) -> Any:
             if (new := without_digits(old, number_type)) is not old:
                 object.__setattr__(value, field.name, new)
     return value
+
+
+def without_lone_surrogates(text: str) -> str:
+    """Pydantic's parser rejects half of a surrogate pair, even in a field that the model does not have."""
+    return _ESCAPE.sub(lambda escape: r"\ufffd" if escape[1] else escape[0], text)
 
 
 def loads(text: str, parse_float: Callable[[str], object] = Decimal) -> Any:
