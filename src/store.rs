@@ -26,6 +26,7 @@ pub(crate) mod pool;
 pub(crate) mod refusal;
 mod session;
 mod shared;
+mod tls;
 pub(crate) mod url;
 
 #[doc(hidden)]

@@ -1,6 +1,5 @@
 //! Read-only checks of whether a dispatcher can run on this database.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
@@ -146,8 +145,6 @@ async fn check_session(store: &Store, deadline: Instant) -> Result<Vec<Check>, S
     let (oldest, newest) = (POSTGRES_VERSIONS.start(), POSTGRES_VERSIONS.end());
     let version = format!("PostgreSQL {}", found.version);
     let options = store.pool.connect_options();
-    // through a pooler, what is asked is how the pooler is connected
-    let is_open = !store.is_pooled && !found.has_tls && is_remote(options.get_host());
     let mut checks = vec![
         Check::ok(CONNECTION, target(&options)),
         if found.major < *oldest {
@@ -182,11 +179,7 @@ async fn check_session(store: &Store, deadline: Instant) -> Result<Vec<Check>, S
             Check::new(PLANNER, State::Warning, finding)
         },
     ];
-    if is_open {
-        let finding = "the connection is not encrypted, so messages can be read and modified in transit: set \
-                       sslmode=verify-full in the database URL";
-        checks.push(Check::new(TLS, State::Warning, finding));
-    }
+    checks.extend(store.tls_weaknesses().await.into_iter().map(|finding| Check::new(TLS, State::Warning, finding)));
     Ok(checks)
 }
 
@@ -321,12 +314,6 @@ pub(crate) async fn check_routes(store: &Store, aggregate_types: &[String]) -> C
     Check::new(ROUTES, State::Warning, finding)
 }
 
-/// Whether this is another machine, as far as its name shows. A path is that of a socket.
-fn is_remote(host: &str) -> bool {
-    let is_loopback = host.parse::<IpAddr>().map_or(host == "localhost", |address| address.is_loopback());
-    !is_loopback && !host.starts_with('/')
-}
-
 /// What both clocks say is distinguished from what the network adds: `ahead` is known to within `within`.
 fn skew(ahead: TimeDelta, within: TimeDelta) -> Check {
     let apart = ahead.abs();
@@ -394,20 +381,6 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_socket_and_a_loopback_address_are_on_this_machine() {
-        for (host, expected) in [
-            ("localhost", false),
-            ("127.0.0.2", false),
-            ("::1", false),
-            ("/run/postgresql", false),
-            ("10.0.0.7", true),
-            ("db.example.com", true),
-        ] {
-            assert_eq!(is_remote(host), expected, "{host}");
-        }
-    }
 
     #[test]
     fn clocks_are_apart_by_what_the_network_cannot_explain() {

@@ -109,6 +109,11 @@ fn parameter_problem(name: &str) -> String {
         "sslrootcert" | "ssl-root-cert" | "ssl-ca" | "sslcert" | "ssl-cert" | "sslkey" | "ssl-key" => {
             "name a PEM file of at most 8 MiB"
         }
+        "jdbc:" => {
+            return "is a JDBC URL: write it as postgres://user:password@host:5432/database, and pass any \
+                    currentSchema as the schema"
+                .to_owned();
+        }
         "#" => return "has a TLS parameter after a `#`, where it has no effect: write the `#` as %23".to_owned(),
         _ => {
             return format!(

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tracing::subscriber::NoSubscriber;
 
 use super::error::{PROTOCOL_VIOLATION, StoreError, failed};
+use super::tls::{self, Wishes};
 use super::{Store, url};
 
 /// The released log target.
@@ -118,8 +119,14 @@ impl Login {
     pub(crate) fn address(&self) -> Option<Address> {
         let url = (self.url)().ok()?;
         // Warnings are logged once, when the URL is used.
-        let (url, _schema) = tracing::subscriber::with_default(NoSubscriber::default(), || url::filter(&url)).ok()?;
+        let url = tracing::subscriber::with_default(NoSubscriber::default(), || url::filter(&url)).ok()?.for_driver;
         Some(Address(Sha256::digest(url).into()))
+    }
+
+    /// `None` if the URL cannot be read now.
+    fn wishes(&self) -> Option<Wishes> {
+        let url = (self.url)().ok()?;
+        Some(tracing::subscriber::with_default(NoSubscriber::default(), || url::filter(&url)).ok()?.wishes)
     }
 
     /// The connection options and the URL's schema.
@@ -138,6 +145,14 @@ impl Login {
         let is_weak = matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer);
         let options = if is_weak { options.ssl_mode(PgSslMode::Require) } else { options };
         Ok((options.password(&password), schema))
+    }
+}
+
+impl Store {
+    /// Where this store's own connections are not encrypted, or verify less than libpq would.
+    pub(crate) async fn tls_weaknesses(&self) -> Vec<String> {
+        let wishes = self.renewal.as_ref().and_then(|renewal| renewal.login.wishes()).unwrap_or_default();
+        tls::weaknesses(&self.pool.connect_options(), &wishes).await
     }
 }
 

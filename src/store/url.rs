@@ -1,5 +1,6 @@
 //! Parses the database URL without ever printing a part that may be secret.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _};
 use std::net::IpAddr;
@@ -9,6 +10,7 @@ use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use url::form_urlencoded;
 
 use super::error::StoreError;
+use super::tls::{self, Wishes};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::store::connection::url";
@@ -35,34 +37,61 @@ const KNOWN: [&str; 17] = [
     "statement-cache-capacity",
 ];
 
+/// Parameters of libpq that providers print, and that change only how TLS is set up.
+const WITHOUT_EFFECT: [&str; 3] = ["sslnegotiation", "sslsni", "sslcompression"];
+
 /// The limit for a certificate or key file. The driver would read any amount.
 const MAX_PEM_BYTES: u64 = 8 << 20;
 
 /// Returns the connection options and the `schema` parameter, a convention from Prisma.
 pub(crate) fn read(url: &str) -> Result<(PgConnectOptions, Option<String>), StoreError> {
-    let (for_driver, schema) = filter(url)?;
-    Ok((for_driver.parse().map_err(|_| StoreError::Url)?, schema))
+    let Filtered { for_driver, schema, wishes } = filter(url)?;
+    let options = wishes.apply(for_driver.parse().map_err(|_| StoreError::Url)?);
+    tls::warn_of_unsupported(&wishes, options.get_ssl_mode());
+    Ok((options, schema))
 }
 
-/// Returns the URL with only the driver's parameters, and the `schema` parameter.
+/// The parts of a URL.
+pub(super) struct Filtered {
+    /// The URL with only the driver's parameters.
+    pub(super) for_driver: String,
+    schema: Option<String>,
+    pub(super) wishes: Wishes,
+}
+
+/// Separates the driver's parameters from the others.
 ///
 /// A URL parser cannot do this: it rejects libpq's empty host, and ends the query at a `#` in the
 /// value of another tool's parameter.
-pub(super) fn filter(url: &str) -> Result<(String, Option<String>), StoreError> {
+pub(super) fn filter(url: &str) -> Result<Filtered, StoreError> {
     let (protocol, rest) = url.trim().split_once("://").ok_or(StoreError::Url)?;
     let (authority, rest) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let protocol = protocol.to_ascii_lowercase();
+    if protocol.starts_with("jdbc:") {
+        // Its parameters have other names, and one that is ignored could select another schema.
+        return Err(StoreError::UrlProtection("jdbc:".to_owned()));
+    }
+    // SQLAlchemy appends its driver, as in `postgresql+psycopg`.
+    let protocol = protocol.split_once('+').map_or(&*protocol, |(dialect, _driver)| dialect);
     // An @ after the host means that an unescaped character in the password ended the authority
     // early. The rest of the password would show up in errors as a port, database or parameter.
-    if !matches!(&*protocol.to_ascii_lowercase(), "postgres" | "postgresql") || rest.contains('@') {
+    if !matches!(protocol, "postgres" | "postgresql") || rest.contains('@') {
         return Err(StoreError::Url);
     }
     let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (authority, mut parameters) = without_empty_host(authority);
     let (mut schema, mut is_in_fragment) = (None, path.contains('#'));
+    let mut given = BTreeMap::new();
     for parameter in query.split('&') {
+        // libpq reads it so too.
+        let parameter = if parameter == "ssl=true" { "sslmode=require" } else { parameter };
         let Some((name, value)) = form_urlencoded::parse(before_hash(parameter).as_bytes()).next() else { continue };
         let is_known = KNOWN.contains(&&*name) || name.starts_with("options");
         let is_tls = name.to_ascii_lowercase().starts_with("ssl");
+        given.insert(name.to_string(), value.to_string());
+        if WITHOUT_EFFECT.contains(&&*name) || tls::is_unsupported(&name) {
+            continue;
+        }
         if name == "schema" {
             schema = Some(value.into_owned()).filter(|schema| !schema.is_empty());
         } else if is_known && !is_in_fragment {
@@ -92,7 +121,7 @@ pub(super) fn filter(url: &str) -> Result<(String, Option<String>), StoreError> 
         }
     }
     let for_driver = format!("postgres://{authority}{}?{}", before_hash(path), parameters.join("&"));
-    Ok((for_driver, schema))
+    Ok(Filtered { for_driver, schema, wishes: Wishes::new(&given) })
 }
 
 fn before_hash(text: &str) -> &str {
@@ -189,6 +218,25 @@ mod tests {
         let (options, schema) = read("postgres://db/shop?tag=a#b&sslmode=require&schema=app").unwrap();
         assert!(matches!(options.get_ssl_mode(), PgSslMode::Require));
         assert_eq!(schema.as_deref(), Some("app"));
+    }
+
+    #[test]
+    fn the_urls_that_providers_and_frameworks_print_are_read() {
+        for (url, mode) in [
+            ("postgresql://ann@db/shop?sslmode=verify-full&sslrootcert=system&sslnegotiation=direct", "VerifyFull"),
+            ("postgresql://ann@db/shop?sslmode=verify-ca&sslrootcert=system", "VerifyFull"),
+            ("postgresql://ann@db/shop?sslmode=require&channel_binding=require", "Require"),
+            ("postgresql+psycopg://ann@db/shop?ssl=true", "Require"),
+        ] {
+            let (options, _) = read(url).unwrap();
+            assert_eq!((options.get_host(), &*format!("{:?}", options.get_ssl_mode())), ("db", mode), "{url}");
+        }
+    }
+
+    #[test]
+    fn a_jdbc_url_is_named() {
+        let error = refused("jdbc:postgresql://db/shop?user=ann&password=hunter2");
+        assert!(error.contains("is a JDBC URL") && !error.contains("hunter2"), "{error}");
     }
 
     #[test]

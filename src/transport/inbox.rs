@@ -278,6 +278,10 @@ pub(super) async fn checks(routes: &Routes, logins: Logins) -> Vec<Check> {
     let (publisher, mut checks) = (InboxPublisher::new(routes, logins, ""), Vec::new());
     for (name, inbox) in &publisher.0.inboxes {
         checks.push(inbox.check(name).await.of(name.as_str()));
+        if let Some(store) = inbox.store.get() {
+            let weaknesses = store.tls_weaknesses().await.into_iter();
+            checks.extend(weaknesses.map(|finding| Check::new("TLS", State::Warning, finding).of(name.as_str())));
+        }
     }
     publisher.disconnect().await;
     checks

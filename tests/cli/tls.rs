@@ -139,3 +139,58 @@ async fn a_bundle_without_a_newline_is_a_warning() {
         assert_eq!((ran.code, ran.stderr.contains("BEGIN does not start a line")), (0, warns), "{ran}");
     }
 }
+
+/// What `outbox check` says of TLS. `authority` stands in for the system's CAs.
+fn tls_findings(url: &str, authority: &TempFile) -> Vec<String> {
+    let program = || Outbox::new().env("DATABASE_URL", url).env("SSL_CERT_FILE", authority.path());
+    let ran = program().run(&["migrate"]);
+    assert_eq!(ran.code, 0, "{ran}");
+    let checked = program().run(&["check", "--json", "--to=stdout"]).json();
+    let findings = checked["checks"].as_array().unwrap().iter().filter(|check| check["name"] == "TLS");
+    findings.map(|check| check["finding"].as_str().unwrap().to_owned()).collect()
+}
+
+#[tokio::test]
+async fn the_systems_authorities_are_trusted_for_the_right_host_only() {
+    let authority = Authority::new();
+    let Some(server) = TlsServer::start(&authority) else { return };
+    let system = TempFile::new(&authority.pem);
+    let url = |host, mode| {
+        format!("postgres://outbox:hunter2@{host}:{}/postgres?sslmode={mode}&sslrootcert=system", server.port)
+    };
+    assert_eq!(tls_findings(&url("localhost", "verify-full"), &system), [""; 0]);
+    for mode in ["verify-full", "verify-ca"] {
+        let program = Outbox::new().env("DATABASE_URL", &url("127.0.0.1", mode)).env("SSL_CERT_FILE", system.path());
+        assert!(program.run(&["status"]).stderr.contains("certificate not valid for name"));
+    }
+}
+
+#[tokio::test]
+async fn a_url_that_psql_would_refuse_connects_with_a_warning() {
+    let authority = Authority::new();
+    let Some(server) = TlsServer::start(&authority) else { return };
+    let (system, other) = (TempFile::new(&authority.pem), TempFile::new(Authority::new().pem));
+    for (parameters, finding) in [
+        (format!("sslmode=verify-ca&sslrootcert={}", other.path()), "a public certificate for any host"),
+        (format!("sslmode=verify-full&sslrootcert={}", other.path()), "the system's CAs are trusted"),
+        (format!("sslmode=require&sslrootcert={}", other.path()), "is not verified"),
+        ("sslmode=require&channel_binding=require".to_owned(), "nothing authenticates the server"),
+    ] {
+        let url = format!("postgres://outbox:hunter2@localhost:{}/postgres?{parameters}", server.port);
+        let findings = tls_findings(&url, &system);
+        assert!(findings.len() == 1 && findings[0].contains(finding), "{parameters}: {findings:?}");
+    }
+}
+
+/// The name looks remote, and `hostaddr` leads to the test's own server.
+#[tokio::test]
+async fn encryption_is_judged_by_our_own_connection() {
+    let authority = Authority::new();
+    let Some(server) = TlsServer::start(&authority) else { return };
+    let system = TempFile::new(&authority.pem);
+    let encrypted = format!("postgres://outbox:hunter2@db.invalid:{}/postgres?hostaddr=127.0.0.1", server.port);
+    assert_eq!(tls_findings(&encrypted, &system), [""; 0]);
+    let plain = test_support::Database::new().await;
+    let plain = format!("{}?hostaddr=127.0.0.1", plain.url().replace("127.0.0.1", "db.invalid"));
+    assert!(tls_findings(&plain, &system)[0].contains("not encrypted"));
+}

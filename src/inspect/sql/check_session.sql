@@ -3,7 +3,6 @@
 -- Never zero rows: always one.
 SELECT current_setting('server_version_num')::integer / 10000 AS "major!",
        current_setting('server_version') AS "version!",
-       coalesce((SELECT s.ssl FROM pg_stat_ssl AS s WHERE s.pid = pg_backend_pid()), false) AS "has_tls!",
        current_setting('transaction_read_only') = 'on' AS "is_read_only!",
        current_setting('transaction_isolation') AS "isolation!",
        current_setting('jit') = 'off'
