@@ -332,8 +332,8 @@ endif
 .PHONY: release-check
 release-check: export CI := true
 release-check: ## Run all recipes and the targets below (as root on Debian 12)
-release-check: release-tools features check-workflows check-manual check-semver check-upgrade check-resend
-release-check: check-package check-registries check-install check-clients check-shop check-independence recipes
+release-check: release-tools features check-workflows check-manual check-semver check-upgrade check-resend check-postgres19
+release-check: check-package check-registries check-install check-clients check-shop check-independence recipes providers
 release-check: check-direct check-kafka check-debezium check-chain check-containers check-image check-chart check-shards check-terraform check-emulators fuzz
 
 .PHONY: release-tools
@@ -360,6 +360,11 @@ check-upgrade: up ## Upgrade each released program under load, and run released 
 	@$(WITH_SERVICES) for client in $(CLIENTS); do \
 		$(MAKE) --no-print-directory -C clients/$$client check-upgrade PROGRAM="$(abspath target/debug/outbox)" || exit; \
 	done
+
+.PHONY: check-postgres19
+check-postgres19: ## Run the Rust tests on PostgreSQL 19 [POSTGRES_BIN=]
+	@localstack/up --with-postgres15 --with-kafka --without-fsync
+	@$(WITH_SERVICES) .ci/postgres19
 
 .PHONY: check-resend
 check-resend: up ## Check that a resend waits out SQS's five-minute deduplication window

@@ -41,7 +41,7 @@ pub use script::Script;
 const LOG: &str = "ordered_outbox::migrate";
 
 /// Lowest and highest PostgreSQL major version this is tested on.
-pub const POSTGRES_VERSIONS: std::ops::RangeInclusive<i32> = 15..=18;
+pub const POSTGRES_VERSIONS: std::ops::RangeInclusive<i32> = 15..=19;
 
 /// SQLSTATE of a table that does not exist.
 const UNDEFINED_TABLE: &str = "42P01";

@@ -14,7 +14,7 @@ fn check(database: &Database, queue: &Queue, args: &[&str]) -> Ran {
 /// What differs from server to server.
 fn stable(assert: impl FnOnce()) {
     let mut settings = insta::Settings::clone_current();
-    settings.add_filter(r"PostgreSQL 18\.\d+", "PostgreSQL 18.X");
+    settings.add_filter(r"PostgreSQL 1[89]\.\d+", "PostgreSQL 18.X");
     settings.add_filter(r"\d+m?s apart, accurate to \d+ms", "N apart, accurate to N");
     settings.add_filter(r"room for \d+ replicas", "room for N replicas");
     settings.add_filter(r"\b[0-9a-f]{12}\b", "SOURCE");

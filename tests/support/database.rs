@@ -15,7 +15,7 @@ const AS_NEW: &str = "UPDATE outbox_identity SET source = DEFAULT, location = DE
 /// Which server to test on.
 #[derive(Clone, Copy, Debug)]
 pub enum Postgres {
-    /// The main one, PostgreSQL 18.
+    /// The main one: PostgreSQL 18, unless `POSTGRES_MAJOR` names another version.
     Latest,
     /// The oldest supported, PostgreSQL 15.
     Oldest,
@@ -28,7 +28,8 @@ impl Postgres {
         let is_set = |name| std::env::var_os(name).is_some();
         let has_oldest = is_set("DATABASE_URL_PG15") || is_set("CI") || !is_set("DATABASE_URL");
         let oldest = has_oldest.then_some((Self::Oldest, 15));
-        oldest.into_iter().chain([(Self::Latest, 18)]).collect()
+        let latest = std::env::var("POSTGRES_MAJOR").map_or(18, |major| major.parse().unwrap());
+        oldest.into_iter().chain([(Self::Latest, latest)]).collect()
     }
 
     fn url(self) -> String {

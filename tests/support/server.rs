@@ -178,7 +178,7 @@ pub fn free_port() -> u16 {
 pub fn installed() -> Option<PathBuf> {
     let folders = ["/usr/lib/postgresql/MAJOR/bin", "/usr/pgsql-MAJOR/bin", "/opt/homebrew/opt/postgresql@MAJOR/bin"];
     let newest_first =
-        (15..=18).rev().flat_map(|major| folders.map(|folder| folder.replace("MAJOR", &major.to_string())));
+        (15..=19).rev().flat_map(|major| folders.map(|folder| folder.replace("MAJOR", &major.to_string())));
     newest_first.map(PathBuf::from).find(|folder| folder.join("initdb").exists())
 }
 

@@ -72,7 +72,7 @@ pub(crate) struct DevArgs {
     /// Folder for the signing secret, and for PostgreSQL's data
     #[arg(long, value_name = "PATH", default_value = ".outbox")]
     data_dir: PathBuf,
-    /// Folder with initdb and postgres [default: search for PostgreSQL 15 to 18]
+    /// Folder with initdb and postgres [default: search for PostgreSQL 15 to 19]
     #[arg(long, value_name = "PATH")]
     postgres_bin: Option<PathBuf>,
 }
