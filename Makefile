@@ -77,6 +77,13 @@ recipes: up ## Run the example services in examples/recipes [RECIPES=rails,inbox
 	@cargo build --all-features --bin outbox --test project
 	@$(WITH_SERVICES) RECIPES=$(RECIPES) examples/recipes/run
 
+.PHONY: providers
+providers: up ## Test the recipes for Stripe, Adyen and a provider that sends only ids [PROGRAM=]
+	@$(BUILD_PROGRAM)
+	@$(MAKE) --silent -C clients/python service
+	@$(WITH_SERVICES) OUTBOX_PROGRAM="$(abspath $(DEBUG_PROGRAM))" \
+		target/clients/python/venv/bin/python -B -m pytest -p no:cacheprovider -q tests/providers
+
 ##@ Develop
 
 .PHONY: tools

@@ -196,7 +196,7 @@ ALTER SEQUENCE outbox_audit_id_seq SET LOGGED;
 
 --- constraint outbox_audit_action_known on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_action_known
-    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text, 'reschedule'::text, 'repartition'::text, 'acknowledge'::text, 'add'::text, 'remove'::text, 'rename'::text]));
+    CHECK (action = ANY (ARRAY['retry'::text, 'replace'::text, 'skip'::text, 'hold'::text, 'unhold'::text, 'recover'::text, 'source'::text, 'erase'::text, 'resend'::text, 'cancel'::text, 'view'::text, 'reapply'::text, 'reschedule'::text, 'repartition'::text, 'acknowledge'::text, 'add'::text, 'remove'::text, 'rename'::text, 'unskip'::text]));
 
 --- constraint outbox_audit_by_not_empty on outbox_audit
 ALTER TABLE outbox_audit ADD CONSTRAINT outbox_audit_by_not_empty
@@ -565,7 +565,8 @@ CREATE TABLE outbox_received_traits (
     written_at timestamp with time zone,
     body_hash bigint,
     type_hash integer,
-    is_foreign boolean NOT NULL
+    is_foreign boolean NOT NULL,
+    external_hash bytea
 );
 
 --- constraint outbox_received_traits_pkey on outbox_received_traits
@@ -598,6 +599,20 @@ CREATE TABLE outbox_reopened (
 --- constraint outbox_reopened_pkey on outbox_reopened
 ALTER TABLE outbox_reopened ADD CONSTRAINT outbox_reopened_pkey
     PRIMARY KEY (aggregate_id, entry);
+
+--- table outbox_repeat
+CREATE TABLE outbox_repeat (
+    message_id bigint NOT NULL,
+    number integer NOT NULL,
+    deliveries bigint NOT NULL DEFAULT 1,
+    last_at timestamp with time zone NOT NULL DEFAULT now(),
+    body_hash bytea NOT NULL,
+    body text
+);
+
+--- constraint outbox_repeat_pkey on outbox_repeat
+ALTER TABLE outbox_repeat ADD CONSTRAINT outbox_repeat_pkey
+    PRIMARY KEY (message_id, number);
 
 --- table outbox_replaced
 CREATE TABLE outbox_replaced (
@@ -796,6 +811,19 @@ CREATE TABLE outbox_topic (
 --- constraint outbox_topic_pkey on outbox_topic
 ALTER TABLE outbox_topic ADD CONSTRAINT outbox_topic_pkey
     PRIMARY KEY (name);
+
+--- table outbox_unhandled
+CREATE TABLE outbox_unhandled (
+    message_id bigint NOT NULL,
+    event_type text COLLATE "C" NOT NULL
+);
+
+--- constraint outbox_unhandled_pkey on outbox_unhandled
+ALTER TABLE outbox_unhandled ADD CONSTRAINT outbox_unhandled_pkey
+    PRIMARY KEY (message_id);
+
+--- index outbox_unhandled_type on outbox_unhandled
+CREATE INDEX outbox_unhandled_type ON outbox_unhandled USING btree (event_type, message_id);
 
 --- view outbox_new_message
 CREATE OR REPLACE VIEW outbox_new_message AS
@@ -1087,6 +1115,34 @@ BEGIN
 END
 $function$;
 
+--- function outbox_append_copy(outbox, bigint)
+CREATE OR REPLACE FUNCTION outbox_append_copy(m outbox, label bigint)
+ RETURNS bigint
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    copy_id bigint;
+BEGIN
+    IF m.ordered THEN
+        INSERT INTO outbox_guard (aggregate_id) VALUES (m.aggregate_id)
+        ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+    ELSE
+        -- The trigger outbox_unordered appends the new id.
+        m.aggregate_id := regexp_replace(m.aggregate_id, '#[0-9]+$', '');
+    END IF;
+    m.headers := m.headers - 'outbox-cause' || jsonb_strip_nulls(jsonb_build_object(
+        'outbox-original-id', coalesce(m.headers ->> 'outbox:id', m.id::text),
+        'outbox:id', (m.headers ->> 'outbox:id') || '-again-' || label));
+    INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, ordered)
+    VALUES (m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers, m.ordered)
+    RETURNING id INTO copy_id;
+    INSERT INTO outbox_received (message_id, source, producer_id, aggregate_id, digest)
+    SELECT copy_id, r.source, m.headers ->> 'outbox:id', r.aggregate_id, r.digest
+    FROM outbox_received AS r WHERE r.message_id = m.id;
+    RETURN copy_id;
+END
+$function$;
+
 --- function outbox_apply(text)
 CREATE OR REPLACE FUNCTION outbox_apply(idempotency_key text)
  RETURNS boolean
@@ -1101,7 +1157,7 @@ AS $function$
 DECLARE
     key CONSTANT text COLLATE "C" := idempotency_key;
     own_source CONSTANT text COLLATE "C" :=
-        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_location());
+        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_audited_source());
     suffix CONSTANT text COLLATE "C" := substr(key, length(own_source) + 2);
     wanted bigint;
     key_revision integer;
@@ -1414,6 +1470,21 @@ BEGIN
             USING HINT = 'In a test suite, use DELETE, or TRUNCATE under READ COMMITTED.';
     END IF;
     RETURN NULL;
+END
+$function$;
+
+--- function outbox_audited_source()
+CREATE OR REPLACE FUNCTION outbox_audited_source()
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    RETURN coalesce(
+        (SELECT a.after ->> 'source' FROM outbox_audit AS a
+         WHERE a.kind = 'outbox' AND a.action = 'source' ORDER BY a.id DESC LIMIT 1),
+        outbox_location());
 END
 $function$;
 
@@ -2049,6 +2120,8 @@ BEGIN
         DELETE FROM outbox_replaced WHERE true;
         DELETE FROM outbox_failure WHERE true;
         DELETE FROM outbox_cause WHERE true;
+        DELETE FROM outbox_repeat WHERE true;
+        DELETE FROM outbox_unhandled WHERE true;
         RETURN NULL;
     END IF;
     IF EXISTS (SELECT FROM outbox_replaced) THEN
@@ -2056,6 +2129,12 @@ BEGIN
     END IF;
     IF EXISTS (SELECT FROM outbox_failure) THEN
         DELETE FROM outbox_failure AS f WHERE f.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_repeat) THEN
+        UPDATE outbox_repeat AS p SET body = NULL WHERE p.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_unhandled) THEN
+        DELETE FROM outbox_unhandled AS u WHERE u.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     END IF;
     DELETE FROM outbox_cause AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     RETURN NULL;
@@ -2410,12 +2489,17 @@ CREATE OR REPLACE FUNCTION outbox_forget_traits()
  SET search_path TO :"schema", 'pg_temp'
 AS $function$
 BEGIN
+    IF (TG_OP = 'DELETE' OR NEW.digest IS NULL) AND OLD.outbox_id IS NULL THEN
+        DELETE FROM outbox_repeat WHERE message_id = OLD.message_id;
+        DELETE FROM outbox_unhandled WHERE message_id = OLD.message_id;
+    END IF;
     IF TG_OP = 'DELETE' THEN
         DELETE FROM outbox_received_traits WHERE message_id = OLD.message_id;
         DELETE FROM outbox_received_cause WHERE message_id = OLD.message_id;
         DELETE FROM outbox_received_alias WHERE message_id = OLD.message_id;
     ELSIF NEW.digest IS NULL THEN
-        UPDATE outbox_received_traits SET body_hash = NULL WHERE message_id = OLD.message_id;
+        UPDATE outbox_received_traits SET body_hash = NULL, external_hash = NULL
+        WHERE message_id = OLD.message_id;
         UPDATE outbox_received_cause SET digest = NULL WHERE message_id = OLD.message_id;
     END IF;
     RETURN NULL;
@@ -3180,32 +3264,12 @@ CREATE OR REPLACE FUNCTION outbox_receive_event(source text, id text, aggregate_
  RETURNS boolean
  LANGUAGE plpgsql
  SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
  SET search_path TO :"schema", 'pg_temp'
 AS $function$
-DECLARE
-    problem CONSTANT text := CASE
-        WHEN num_nulls(source, id, aggregate_type, aggregate_id, event_type, body) > 0
-        THEN 'an argument is NULL: provide a value for each'
-        WHEN length(source) > 100 OR source COLLATE "C" !~ '^[A-Za-z0-9_.-]+$'
-        THEN 'the source is invalid: name the provider with up to 100 letters, digits, _, . and -'
-        -- What a missing field becomes in a template would make all events repeats of the first.
-        WHEN length(id) > 128 OR btrim(id) IN ('', 'null', 'undefined', 'None', '<nil>')
-        THEN 'the id is missing or too long: pass the provider''s id of the event, up to 128 characters'
-        WHEN '' IN (aggregate_type, aggregate_id, event_type)
-          OR greatest(length(aggregate_type), length(aggregate_id), length(event_type)) > 256
-        THEN 'a type or the aggregate id is empty or too long: use 1 to 256 characters'
-        WHEN octet_length(body) > 1048576
-        THEN 'the body exceeds 1 MiB: store it elsewhere, and pass a reference' END;
 BEGIN
-    IF problem IS NOT NULL THEN
-        RAISE EXCEPTION '%', problem USING ERRCODE = 'invalid_parameter_value';
-    END IF;
-    -- The digest leaves the body out, since a provider's retry can have a new delivery counter.
-    RETURN (SELECT s.stored + s.gated > 0 FROM outbox_store(
-        ARRAY[source], ARRAY[id], '{NULL}', ARRAY[aggregate_type], ARRAY[aggregate_id], ARRAY[event_type],
-        ARRAY[body], ARRAY['{}'::jsonb], are_external => true,
-        digests => ARRAY[sha256(convert_to(jsonb_build_array(source, aggregate_type, event_type)::text,
-                                           getdatabaseencoding()))]) AS s);
+    RETURN outbox_store_event(source, id, aggregate_type, aggregate_id, event_type, body) IS NOT NULL;
 END
 $function$;
 
@@ -3427,6 +3491,30 @@ BEGIN
         SELECT f.source FROM found AS f WHERE f.source <> ''
         UNION
         SELECT e.source FROM outbox_received_expired AS e WHERE e.aggregate_id = aggregate);
+END
+$function$;
+
+--- function outbox_receive_unhandled_event(text, text, text, text, text, text)
+CREATE OR REPLACE FUNCTION outbox_receive_unhandled_event(source text, id text, aggregate_type text, aggregate_id text, event_type text, body text)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    stored_id CONSTANT bigint :=
+        outbox_store_event(source, id, aggregate_type, aggregate_id, event_type, body);
+BEGIN
+    IF stored_id IS NULL THEN
+        RETURN false;
+    END IF;
+    UPDATE outbox AS o
+    SET status = 'done', done_at = now(), died_at = NULL, skip_reason = 'its event type had no function'
+    WHERE o.id = stored_id;
+    INSERT INTO outbox_unhandled (message_id, event_type) VALUES (stored_id, event_type);
+    RETURN true;
 END
 $function$;
 
@@ -4052,34 +4140,16 @@ CREATE OR REPLACE FUNCTION outbox_resend_copy(resend bigint, ids bigint[])
  SET lock_timeout TO '50ms'
  SET search_path TO :"schema", 'pg_temp'
 AS $function$
-DECLARE
-    m record;
 BEGIN
     FOREACH original_id IN ARRAY ids LOOP
-        SELECT o.*, outbox_resend_obstacle(o.id, true) AS obstacle INTO m
-        FROM outbox AS o WHERE o.id = original_id;
-        result := CASE WHEN FOUND THEN coalesce(m.obstacle, 'resent') ELSE 'purged' END;
+        result := coalesce(outbox_resend_obstacle(original_id, true), 'resent');
         copy_id := NULL;
         IF result = 'resent' THEN
             BEGIN
-                IF m.ordered THEN
-                    INSERT INTO outbox_guard (aggregate_id) VALUES (m.aggregate_id)
-                    ON CONFLICT (aggregate_id)
-                    DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
-                ELSE
-                    -- The trigger outbox_unordered appends the new id.
-                    m.aggregate_id := regexp_replace(m.aggregate_id, '#[0-9]+$', '');
+                SELECT outbox_append_copy(o, resend) INTO copy_id FROM outbox AS o WHERE o.id = original_id;
+                IF NOT FOUND THEN
+                    result := 'purged';
                 END IF;
-                -- In an inbox, the copy gets an id that its producer cannot use.
-                m.headers := m.headers - 'outbox-cause' || jsonb_strip_nulls(jsonb_build_object(
-                    'outbox-original-id', coalesce(m.headers ->> 'outbox:id', m.id::text),
-                    'outbox:id', (m.headers ->> 'outbox:id') || '-again-' || resend));
-                INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, ordered)
-                VALUES (m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers, m.ordered)
-                RETURNING id INTO copy_id;
-                INSERT INTO outbox_received (message_id, source, producer_id, aggregate_id, digest)
-                SELECT copy_id, r.source, m.headers ->> 'outbox:id', r.aggregate_id, r.digest
-                FROM outbox_received AS r WHERE r.message_id = original_id;
             EXCEPTION WHEN lock_not_available THEN
                 -- Yield, so that a producer does not become the victim of a deadlock.
                 RETURN;
@@ -4263,6 +4333,9 @@ BEGIN
     IF cardinality(messages) > 0 THEN
         -- All locks come first, so that the next statement sees what their holders have committed.
         PERFORM outbox_store_lock(messages, has_sourceless, has_foreign AND NOT are_external);
+        IF are_external THEN
+            PERFORM outbox_store_lock_ids(messages);
+        END IF;
         -- For a single message, a verdict costs less than this shortcut.
         IF cardinality(messages) > 1 AND NOT (has_sourceless OR has_foreign) THEN
             ordinary := outbox_classify_ordinary(messages);
@@ -4405,6 +4478,57 @@ BEGIN
 END
 $function$;
 
+--- function outbox_store_event(text, text, text, text, text, text)
+CREATE OR REPLACE FUNCTION outbox_store_event(source text, id text, aggregate_type text, aggregate_id text, event_type text, body text)
+ RETURNS bigint
+ LANGUAGE plpgsql
+AS $function$
+<<event>>
+DECLARE
+    problem CONSTANT text := CASE
+        WHEN num_nulls(source, id, aggregate_type, aggregate_id, event_type, body) > 0
+        THEN 'an argument is NULL: provide a value for each'
+        WHEN length(source) > 100 OR source COLLATE "C" !~ '^[A-Za-z0-9_.-]+$'
+        THEN 'the source is invalid: name the provider with up to 100 letters, digits, _, . and -'
+        -- What a missing field becomes in a template would make all events repeats of the first.
+        WHEN length(id) > 128 OR btrim(id) IN ('', 'null', 'undefined', 'None', '<nil>')
+        THEN 'the id is missing or too long: pass the provider''s id of the event, up to 128 characters'
+        WHEN '' IN (aggregate_type, aggregate_id, event_type)
+          OR greatest(length(aggregate_type), length(aggregate_id), length(event_type)) > 256
+        THEN 'a type or the aggregate id is empty or too long: use 1 to 256 characters'
+        WHEN octet_length(body) > 1048576
+        THEN 'the body exceeds 1 MiB: store it elsewhere, and pass a reference' END;
+    digest bytea;
+    is_new boolean;
+    message_id bigint;
+BEGIN
+    IF problem IS NOT NULL THEN
+        RAISE EXCEPTION '%', problem USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+    -- The digest leaves the body out, since a provider's retry can have a new delivery counter.
+    digest := sha256(convert_to(jsonb_build_array(source, aggregate_type, event_type)::text,
+                                getdatabaseencoding()));
+    SELECT s.stored + s.gated > 0 INTO is_new FROM outbox_store(
+        ARRAY[source], ARRAY[id], '{NULL}', ARRAY[aggregate_type], ARRAY[aggregate_id], ARRAY[event_type],
+        ARRAY[body], ARRAY['{}'::jsonb], are_external => true, digests => ARRAY[digest]) AS s;
+
+    -- An erased event has no digest, so nothing of its repeats is kept. OFFSET 0 selects the index by id.
+    SELECT known.message_id INTO message_id
+    FROM (SELECT r.* FROM outbox_received AS r WHERE r.producer_id = id OFFSET 0) AS known
+    WHERE (known.source, known.aggregate_id, known.digest)
+        = (outbox_store_event.source, outbox_store_event.aggregate_id, event.digest)
+    ORDER BY known.message_id DESC LIMIT 1;
+    IF is_new THEN
+        UPDATE outbox_received_traits AS t SET external_hash = sha256(convert_to(body, getdatabaseencoding()))
+        WHERE t.message_id = event.message_id;
+        RETURN message_id;
+    ELSIF message_id IS NOT NULL THEN
+        PERFORM outbox_store_repeat(message_id, body);
+    END IF;
+    RETURN NULL;
+END
+$function$;
+
 --- function outbox_store_gate(outbox_incoming, outbox_verdict)
 CREATE OR REPLACE FUNCTION outbox_store_gate(message outbox_incoming, verdict outbox_verdict)
  RETURNS outbox_incoming
@@ -4485,6 +4609,21 @@ BEGIN
 END
 $function$;
 
+--- function outbox_store_lock_ids(outbox_incoming[])
+CREATE OR REPLACE FUNCTION outbox_store_lock_ids(messages outbox_incoming[])
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    keys CONSTANT text[] := ARRAY(
+        SELECT DISTINCT format('the id %s/%s', m.source, m.producer_id) COLLATE "C"
+        FROM unnest(messages) AS m ORDER BY 1);
+BEGIN
+    INSERT INTO outbox_guard (aggregate_id) SELECT unnest(keys) ON CONFLICT (aggregate_id) DO NOTHING;
+    DELETE FROM outbox_guard AS g WHERE g.aggregate_id = ANY (keys);
+END
+$function$;
+
 --- function outbox_store_records(outbox_incoming[])
 CREATE OR REPLACE FUNCTION outbox_store_records(messages outbox_incoming[])
  RETURNS integer
@@ -4506,6 +4645,45 @@ BEGIN
 END
 $function$;
 
+--- function outbox_store_repeat(bigint, text)
+CREATE OR REPLACE FUNCTION outbox_store_repeat(original_id bigint, repeated_body text)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    -- Any further body takes the last place, so the first ones and the latest are kept.
+    max_bodies CONSTANT integer := 10;
+    hash CONSTANT bytea := sha256(convert_to(repeated_body, getdatabaseencoding()));
+    stored_hash bytea;
+    is_purged boolean;
+    place integer;
+BEGIN
+    -- An erasure or a purge of the record waits for this transaction, and then deletes the repeat too.
+    PERFORM FROM outbox_received AS r WHERE r.message_id = original_id AND r.digest IS NOT NULL FOR SHARE;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    SELECT sha256(convert_to(o.payload #>> '{}', getdatabaseencoding())) INTO stored_hash
+    FROM outbox AS o WHERE o.id = original_id;
+    is_purged := NOT FOUND;
+    -- Only an event from before schema 43 has no hash of the body that it came with.
+    stored_hash := coalesce(
+        (SELECT t.external_hash FROM outbox_received_traits AS t WHERE t.message_id = original_id),
+        stored_hash);
+    IF (hash <> stored_hash) IS NOT TRUE THEN
+        RETURN;
+    END IF;
+
+    SELECT coalesce(min(p.number) FILTER (WHERE p.body_hash = hash), least(count(*) + 1, max_bodies))
+    INTO place FROM outbox_repeat AS p WHERE p.message_id = original_id;
+    -- No body outlives the retention of its message.
+    INSERT INTO outbox_repeat AS p (message_id, number, body_hash, body)
+    VALUES (original_id, place, hash, CASE WHEN NOT is_purged THEN repeated_body END)
+    ON CONFLICT (message_id, number) DO UPDATE
+    SET deliveries = p.deliveries + 1, last_at = now(), body_hash = excluded.body_hash, body = excluded.body;
+END
+$function$;
+
 --- function outbox_test_request(text, text, text, jsonb, jsonb, text, text)
 CREATE OR REPLACE FUNCTION outbox_test_request(aggregate_type text, aggregate_id text, event_type text, payload jsonb, message_headers jsonb DEFAULT '{}'::jsonb, secret text DEFAULT NULL::text, format text DEFAULT 'cloudevents'::text, OUT body text, OUT headers jsonb)
  RETURNS record
@@ -4514,7 +4692,7 @@ CREATE OR REPLACE FUNCTION outbox_test_request(aggregate_type text, aggregate_id
 AS $function$
 DECLARE
     own_source CONSTANT text :=
-        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_location());
+        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_audited_source());
     written CONSTANT text :=
         to_char(now() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"');
     seconds CONSTANT text := floor(extract(epoch FROM clock_timestamp()));
@@ -4603,7 +4781,7 @@ BEGIN
                            THEN ',"datacontenttype":' || to_json(binary_type) || ',"data_base64":"'
                                 || translate(encode(decode(data, 'base64'), 'base64'), E'\n', '') || '"'
                            WHEN is_json
-                           THEN ',"datacontenttype":"application/json","data":' || btrim(data, E' \t\r\n')
+                           THEN ',"datacontenttype":"application/json","data":' || data
                            ELSE ',"datacontenttype":"text/plain; charset=utf-8","data":' || to_json(data)
                       END, '}')
         INTO body FROM jsonb_each(attributes) AS a;
@@ -4662,6 +4840,25 @@ BEGIN
 END
 $function$;
 
+--- function outbox_unacknowledged(bigint[])
+CREATE OR REPLACE FUNCTION outbox_unacknowledged(ids bigint[])
+ RETURNS bigint[]
+ LANGUAGE plpgsql
+ STABLE SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    RETURN ARRAY(
+        SELECT u.message_id FROM outbox_unhandled AS u
+        WHERE u.message_id = ANY (ids) AND NOT EXISTS (
+            SELECT FROM outbox_discard AS d
+            WHERE d.event_type = left(regexp_replace(u.event_type, '([.]v[0-9]+)+$', ''), 200)
+              AND d.is_acknowledged));
+END
+$function$;
+
 --- function outbox_unapplied(bigint[])
 CREATE OR REPLACE FUNCTION outbox_unapplied(ids bigint[])
  RETURNS bigint[]
@@ -4712,10 +4909,72 @@ BEGIN
     IF pg_relation_size('outbox_received') > 0 THEN
         kept := outbox_unapplied(ids);
     END IF;
+    IF pg_relation_size('outbox_unhandled') > 0 THEN
+        kept := kept || outbox_unacknowledged(ids);
+    END IF;
     IF EXISTS (SELECT FROM outbox_direct_consumer AS c WHERE c.behind_since IS NOT NULL) THEN
         kept := kept || ARRAY(SELECT DISTINCT o.message_id FROM outbox_owed(ids) AS o);
     END IF;
     RETURN kept;
+END
+$function$;
+
+--- function outbox_unskip(bigint, text, text)
+CREATE OR REPLACE FUNCTION outbox_unskip(wanted bigint, operator_name text, why text, OUT obstacle text, OUT copy_id bigint)
+ RETURNS record
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET lock_timeout TO '5s'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    m outbox;
+BEGIN
+    SELECT * INTO m FROM outbox AS o WHERE o.id = wanted FOR UPDATE;
+    -- A handler that had the message when it was skipped can still commit.
+    IF m.skip_reason IS NOT NULL AND m.lease_version > 0 THEN
+        PERFORM pg_advisory_xact_lock(outbox_apply_lock(m.aggregate_id));
+    END IF;
+    obstacle := outbox_unskip_obstacle(wanted);
+    IF obstacle IS NOT NULL THEN
+        RETURN;
+    END IF;
+    copy_id := outbox_append_copy(m, wanted);
+    UPDATE outbox AS o SET skip_reason = format('unskipped as message %s', copy_id) WHERE o.id = wanted;
+    DELETE FROM outbox_unhandled AS u WHERE u.message_id = wanted;
+    INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
+    VALUES (operator_name, 'unskip', 'message', wanted::text, m.aggregate_id, why,
+            jsonb_build_object('status', m.status, 'attempts', m.attempts, 'skip_reason', m.skip_reason),
+            jsonb_build_object('status', m.status, 'copy_id', copy_id));
+END
+$function$;
+
+--- function outbox_unskip_obstacle(bigint)
+CREATE OR REPLACE FUNCTION outbox_unskip_obstacle(wanted bigint)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    m record;
+BEGIN
+    SELECT o.skip_reason, o.size_bytes, o.headers ->> 'outbox:body' AS body INTO m
+    FROM outbox AS o WHERE o.id = wanted;
+    RETURN CASE
+        WHEN NOT FOUND THEN 'purged'
+        WHEN m.skip_reason IS NULL THEN 'not_skipped'
+        WHEN NOT EXISTS (SELECT FROM outbox_received AS r WHERE r.message_id = wanted AND r.outbox_id IS NULL)
+        THEN 'of_an_outbox'
+        WHEN EXISTS (SELECT FROM outbox_audit AS a
+                     WHERE a.kind = 'message' AND a.name = wanted::text AND a.after ? 'copy_id')
+        THEN 'copied'
+        WHEN EXISTS (SELECT FROM outbox_applied AS a WHERE a.message_id = wanted) THEN 'applied'
+        WHEN m.body IN ('erased', 'invalid') OR m.size_bytes > 4194000 THEN 'no_contents' END;
 END
 $function$;
 
@@ -4910,6 +5169,9 @@ REVOKE EXECUTE ON FUNCTION outbox_advance_positions(jsonb) FROM PUBLIC;
 --- revoke EXECUTE on outbox_aggregate_is_owed(text)
 REVOKE EXECUTE ON FUNCTION outbox_aggregate_is_owed(text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_append_copy(outbox, bigint)
+REVOKE EXECUTE ON FUNCTION outbox_append_copy(outbox, bigint) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_apply(text)
 REVOKE EXECUTE ON FUNCTION outbox_apply(text) FROM PUBLIC;
 
@@ -4939,6 +5201,9 @@ REVOKE EXECUTE ON FUNCTION outbox_apply_wait(bigint, bigint) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_audit_advance_ids()
 REVOKE EXECUTE ON FUNCTION outbox_audit_advance_ids() FROM PUBLIC;
+
+--- grant EXECUTE on outbox_audited_source()
+GRANT EXECUTE ON FUNCTION outbox_audited_source() TO PUBLIC;
 
 --- grant EXECUTE on outbox_check_row(bigint, text, text, text, jsonb, integer, text, integer, text, text, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone)
 GRANT EXECUTE ON FUNCTION outbox_check_row(bigint, text, text, text, jsonb, integer, text, integer, text, text, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone) TO PUBLIC;
@@ -5132,6 +5397,9 @@ REVOKE EXECUTE ON FUNCTION outbox_receive_replay(record, bigint) FROM PUBLIC;
 --- revoke EXECUTE on outbox_receive_sources(text)
 REVOKE EXECUTE ON FUNCTION outbox_receive_sources(text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_receive_unhandled_event(text, text, text, text, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_receive_unhandled_event(text, text, text, text, text, text) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_receive_verdict(record)
 REVOKE EXECUTE ON FUNCTION outbox_receive_verdict(record) FROM PUBLIC;
 
@@ -5210,6 +5478,9 @@ REVOKE EXECUTE ON FUNCTION outbox_store_alias(outbox_incoming, bigint) FROM PUBL
 --- revoke EXECUTE on outbox_store_discards(text[])
 REVOKE EXECUTE ON FUNCTION outbox_store_discards(text[]) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_store_event(text, text, text, text, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_store_event(text, text, text, text, text, text) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_store_gate(outbox_incoming, outbox_verdict)
 REVOKE EXECUTE ON FUNCTION outbox_store_gate(outbox_incoming, outbox_verdict) FROM PUBLIC;
 
@@ -5219,17 +5490,32 @@ REVOKE EXECUTE ON FUNCTION outbox_store_insert(outbox_incoming[]) FROM PUBLIC;
 --- revoke EXECUTE on outbox_store_lock(outbox_incoming[], boolean, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_store_lock(outbox_incoming[], boolean, boolean) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_store_lock_ids(outbox_incoming[])
+REVOKE EXECUTE ON FUNCTION outbox_store_lock_ids(outbox_incoming[]) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_store_records(outbox_incoming[])
 REVOKE EXECUTE ON FUNCTION outbox_store_records(outbox_incoming[]) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_store_repeat(bigint, text)
+REVOKE EXECUTE ON FUNCTION outbox_store_repeat(bigint, text) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_test_request(text, text, text, jsonb, jsonb, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_test_request(text, text, text, jsonb, jsonb, text, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_unacknowledged(bigint[])
+REVOKE EXECUTE ON FUNCTION outbox_unacknowledged(bigint[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_unapplied(bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_unapplied(bigint[]) FROM PUBLIC;
 
 --- grant EXECUTE on outbox_unpurgeable(bigint[])
 GRANT EXECUTE ON FUNCTION outbox_unpurgeable(bigint[]) TO PUBLIC;
+
+--- revoke EXECUTE on outbox_unskip(bigint, text, text)
+REVOKE EXECUTE ON FUNCTION outbox_unskip(bigint, text, text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_unskip_obstacle(bigint)
+REVOKE EXECUTE ON FUNCTION outbox_unskip_obstacle(bigint) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_with_cause(jsonb, text)
 REVOKE EXECUTE ON FUNCTION outbox_with_cause(jsonb, text) FROM PUBLIC;

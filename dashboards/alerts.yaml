@@ -476,6 +476,25 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxrecordsexpired
           console_url: *overview
 
+      # A ticket: the events are kept, and block nothing. `for` covers a deployment that adds the function.
+      - alert: OutboxUnhandledEvents
+        expr: |
+          max by (namespace, outbox) (
+            outbox_unhandled_events{job="outbox"}
+            and on (namespace, outbox, instance)
+            topk by (namespace, outbox) (1, outbox_sample_timestamp_seconds{job="outbox"})
+          ) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: >-
+            {{ with $labels.outbox }}{{ . }}: {{ end }}A provider's events were skipped, because their type
+            has no function: {{ $value }}.
+          description: Run `outbox status`, and unskip or acknowledge each type.
+          runbook_url: docs/operations/runbook.md#outboxunhandledevents
+          console_url: *overview
+
       # A page: an effect may be missing, and a done message fires no other alert. `for` lets a retry
       # repair a single failed commit.
       - alert: OutboxHandlerContradiction

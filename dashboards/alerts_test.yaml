@@ -1468,6 +1468,24 @@ tests:
               runbook_url: docs/operations/runbook.md#outboxreceiverlagging
               console_url: http://127.0.0.1:9470/
 
+  - name: unhandled events open a ticket, until they are resolved
+    interval: 1m
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '0+60x40'}
+      - {series: 'outbox_unhandled_events{job="outbox", instance="a"}', values: '0 3x30 0x9'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: OutboxUnhandledEvents}
+      - eval_time: 20m
+        alertname: OutboxUnhandledEvents
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: "A provider's events were skipped, because their type has no function: 3."
+              description: Run `outbox status`, and unskip or acknowledge each type.
+              runbook_url: docs/operations/runbook.md#outboxunhandledevents
+              console_url: http://127.0.0.1:9470/
+      - {eval_time: 35m, alertname: OutboxUnhandledEvents}
+
   - name: a gap pages once, until it is acknowledged
     interval: 1m
     input_series:

@@ -14,6 +14,7 @@ use crate::store::{Store, StoreError, failed};
 
 pub(crate) mod discards;
 pub(crate) mod effects;
+pub(crate) mod external;
 pub(crate) mod gaps;
 pub mod handler;
 #[cfg(feature = "sqs")]

@@ -25,6 +25,8 @@ pub(crate) mod overrides;
 pub(crate) mod recover;
 pub(crate) mod repair;
 pub(crate) mod resolution;
+#[cfg(feature = "cli")]
+pub(crate) mod unskip;
 mod view;
 mod wait;
 

@@ -93,8 +93,21 @@ func parseEnvelope(body []byte) (*envelope, bool) {
 		return &e, true
 	}
 	if e.isJSON() {
-		e.body = string(e.Data)
+		e.body = string(withWhitespace(body, e.Data))
 		return &e, true
 	}
 	return &e, json.Unmarshal(e.Data, &e.body) == nil
+}
+
+// withWhitespace returns the envelope's last member with the whitespace at its ends, which
+// encoding/json drops. If data is not the last member, it is returned as it is.
+func withWhitespace(envelope, data []byte) []byte {
+	const whitespace = " \t\r\n"
+	members := bytes.TrimSuffix(bytes.TrimRight(envelope, whitespace), []byte("}"))
+	before, isLast := bytes.CutSuffix(bytes.TrimRight(members, whitespace), data)
+	before = bytes.TrimRight(before, whitespace)
+	if !isLast || !bytes.HasSuffix(before, []byte(`"data":`)) {
+		return data
+	}
+	return members[len(before):]
 }

@@ -136,14 +136,25 @@ func (in *Inbox[Tx]) register(r route, f function[Tx]) {
 	in.functions[r] = f
 }
 
+func (in *Inbox[Tx]) hasFunctions() bool {
+	in.mutex.RLock()
+	defer in.mutex.RUnlock()
+	return len(in.functions) > 0
+}
+
+// functionOf returns nil for an event that is neither handled nor ignored.
+func (in *Inbox[Tx]) functionOf(aggregateType, eventType string) function[Tx] {
+	in.mutex.RLock()
+	defer in.mutex.RUnlock()
+	if f := in.functions[route{aggregateType, eventType}]; f != nil {
+		return f
+	}
+	return in.functions[route{eventType: eventType}]
+}
+
 // call runs the function of the event's type.
 func (in *Inbox[Tx]) call(ctx context.Context, e *envelope, tx Tx) error {
-	in.mutex.RLock()
-	f := in.functions[route{e.AggregateType, e.Type}]
-	if f == nil {
-		f = in.functions[route{eventType: e.Type}]
-	}
-	in.mutex.RUnlock()
+	f := in.functionOf(e.AggregateType, e.Type)
 	if f == nil {
 		return fmt.Errorf("no function for the event type %s of the aggregate type %s: add one with Handle, or call Ignore",
 			e.Type, e.AggregateType)

@@ -2,6 +2,7 @@ package outbox
 
 import (
 	"context"
+	"errors"
 	"strconv"
 
 	"github.com/ordered-outbox/ordered-outbox/clients/go/internal/driver"
@@ -11,7 +12,8 @@ const (
 	readCommittedSQL = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED`
 	receiveLimitsSQL = `
 SELECT set_config('statement_timeout', $1, true), set_config('idle_in_transaction_session_timeout', $1, true)`
-	receiveSQL = `SELECT %s.outbox_receive_event($1, $2, $3, $4, $5, $6)::text`
+	receiveSQL   = `SELECT %s.outbox_receive_event($1, $2, $3, $4, $5, $6)::text`
+	unhandledSQL = `SELECT %s.outbox_receive_unhandled_event($1, $2, $3, $4, $5, $6)::text`
 )
 
 // An ExternalEvent comes from no outbox, but for example from a payment provider's webhook.
@@ -36,16 +38,34 @@ type ExternalEvent struct {
 //
 // It needs schema version 41 and the inbox's receiver role. The inbox's timeout applies.
 func (in *Inbox[Tx]) Receive(ctx context.Context, event ExternalEvent) (stored bool, err error) {
+	return in.receive(ctx, event, receiveSQL, receiveVersion)
+}
+
+// ReceiveOrSkip is like [Inbox.Receive], but an event that this inbox neither handles nor ignores is
+// stored as skipped. So a provider's new event type blocks nothing. "outbox status" counts such events,
+// and "outbox unskip" has them applied later. It needs schema version 43.
+func (in *Inbox[Tx]) ReceiveOrSkip(ctx context.Context, event ExternalEvent) (stored bool, err error) {
+	if !in.hasFunctions() {
+		return false, errors.New("outbox: this inbox has no function, so it would skip every event: " +
+			"call ReceiveOrSkip on the inbox that handles them, or call Receive")
+	}
+	if in.functionOf(event.AggregateType, event.Type) == nil {
+		return in.receive(ctx, event, unhandledSQL, skipVersion)
+	}
+	return in.receive(ctx, event, receiveSQL, skipVersion)
+}
+
+func (in *Inbox[Tx]) receive(ctx context.Context, event ExternalEvent, statement string, version int64) (stored bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, in.timeout)
 	defer cancel()
-	if err := in.schema.check(ctx, in.db.Query, receiveVersion); err != nil {
+	if err := in.schema.check(ctx, in.db.Query, version); err != nil {
 		return false, err
 	}
 	tx, err := in.db.Begin(ctx)
 	if err != nil {
 		return false, writeError("receive", err)
 	}
-	if stored, err = in.store(ctx, in.db.Join(tx.Tx()), event); err != nil {
+	if stored, err = in.store(ctx, in.db.Join(tx.Tx()), statement, event); err != nil {
 		_ = tx.Rollback(ctx) // a lost connection rolls back too
 		return false, writeError("receive", err)
 	}
@@ -55,14 +75,14 @@ func (in *Inbox[Tx]) Receive(ctx context.Context, event ExternalEvent) (stored b
 	return stored, nil
 }
 
-func (in *Inbox[Tx]) store(ctx context.Context, query driver.Query, e ExternalEvent) (bool, error) {
+func (in *Inbox[Tx]) store(ctx context.Context, query driver.Query, statement string, e ExternalEvent) (bool, error) {
 	if _, err := query(ctx, readCommittedSQL); err != nil {
 		return false, err
 	}
 	if _, err := query(ctx, receiveLimitsSQL, strconv.FormatInt(in.timeout.Milliseconds(), 10)); err != nil {
 		return false, err
 	}
-	rows, err := query(ctx, in.schema.qualify(receiveSQL), e.Source, e.ID, e.AggregateType, e.AggregateID, e.Type, string(e.Body))
+	rows, err := query(ctx, in.schema.qualify(statement), e.Source, e.ID, e.AggregateType, e.AggregateID, e.Type, string(e.Body))
 	if err != nil {
 		return false, err
 	}

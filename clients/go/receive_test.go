@@ -63,3 +63,15 @@ func TestReceiveChecksTheSchema(t *testing.T) {
 	_, err := newInbox(t, pgxDB, outbox.InboxConfig{Schema: "absent"}, book).Receive(t.Context(), external("{}"))
 	fails(t, err, outbox.ErrOutdatedSchema, "outbox migrate")
 }
+
+func TestReceiveOrSkipSkipsOnlyAnEventWithoutAFunction(t *testing.T) {
+	inbox := newInbox(t, pgxDB, outbox.InboxConfig{}, book)
+	inbox.Ignore("Viewed")
+	for eventType, status := range map[string]string{"Paid": "pending", "Viewed": "pending", "Disputed": "done"} {
+		event := external("{}")
+		event.Type = eventType
+		_, err := inbox.ReceiveOrSkip(t.Context(), event)
+		must(t, err)
+		equal(t, scalar[string](t, pool, "SELECT status FROM inbox.outbox WHERE aggregate_id = $1", event.AggregateID), status)
+	}
+}

@@ -24,6 +24,7 @@ const (
 	deliverVersion = 36
 	binaryVersion  = 37
 	receiveVersion = 41
+	skipVersion    = 43
 )
 
 // versionFor raises the version of a use to what its messages need.

@@ -11,7 +11,7 @@ use clap::{Arg, ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Pars
 use super::commands::{
     acknowledge, adopt, audit, blocked, check, consumer, enqueue, erase, gates, history, hold, holds, migrate, moves,
     purge, receive, reconcile, recover, repartition, replace, resend, restore, retry, run, show, skip, source, unhold,
-    verify,
+    unskip, verify,
 };
 use super::help;
 use super::options::database::DatabaseArgs;
@@ -30,7 +30,7 @@ pub(crate) const TASKS: [(&str, &[&str]); 7] = [
     ("Set up", &["dev", "migrate", "adopt", "check"]),
     ("Deliver", &["run", "receive", "enqueue"]),
     ("Inspect", &["status", "console", "blocked", "gates", "show", "history", "holds", "audit", "verify"]),
-    ("Unblock and pause", &["retry", "replace", "skip", "hold", "unhold"]),
+    ("Unblock and pause", &["retry", "replace", "skip", "unskip", "hold", "unhold"]),
     ("Repair", &["restore", "reconcile", "resend", "acknowledge", "consumer"]),
     ("Maintain", &["purge", "erase", "recover", "source"]),
     ("Scale", &["move", "repartition"]),
@@ -126,6 +126,8 @@ pub(crate) enum Command {
     Replace(replace::ReplaceArgs),
     /// Mark dead or blocked messages as done without sending them
     Skip(skip::SkipArgs),
+    /// In an inbox: have a provider's skipped events applied after all; audited
+    Unskip(unskip::UnskipArgs),
     /// Pause dispatch for an aggregate, aggregate type, queue or topic
     Hold(hold::HoldArgs),
     /// Release a hold
@@ -141,7 +143,7 @@ pub(crate) enum Command {
     /// Deliver sent messages that a consumer is missing, or have them processed again; audited
     #[command(arg_required_else_help = false)]
     Resend(resend::ResendArgs),
-    /// Close a Kafka topic's gaps, or confirm that an inbox is meant to discard an event type; audited
+    /// Close a Kafka topic's gaps, or confirm that an inbox does not need an event type; audited
     Acknowledge(acknowledge::AcknowledgeArgs),
     /// Repair a database that lost commits in a restore or a failover; audited, and safe to repeat
     Restore(restore::RestoreArgs),

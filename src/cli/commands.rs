@@ -34,4 +34,5 @@ pub(super) mod skip;
 pub(super) mod source;
 pub(super) mod status;
 pub(super) mod unhold;
+pub(super) mod unskip;
 pub(super) mod verify;

@@ -295,6 +295,7 @@ pub(crate) struct Status {
     /// Of an inbox that discards all others.
     pub(crate) event_types: Vec<String>,
     pub(crate) discards: Vec<inbox::discards::Discard>,
+    pub(crate) unhandled: Vec<inbox::external::Unhandled>,
     pub(crate) late: Vec<Check>,
     pub(crate) contradictions: Contradictions,
     pub(crate) unfinished_resends: Vec<Resend>,
@@ -319,6 +320,7 @@ impl Status {
             gaps: inbox::gaps::gaps(store).await?,
             event_types: inbox::subscription::read(store).await?.names(),
             discards: inbox::discards::discards(store).await?,
+            unhandled: inbox::external::unhandled(store).await?,
             late: without_inbox::late_checks(store).await,
             contradictions: inbox::contradictions(store, OLDEST_LISTED as usize, false).await?,
             unfinished_resends: resend::resends(store)

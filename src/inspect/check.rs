@@ -44,6 +44,7 @@ const GUARD: &str = "order guard";
 const APPLYING: &str = "outbox_apply";
 const GAPS: &str = "gaps";
 const DISCARDS: &str = "discards";
+const UNHANDLED: &str = "unhandled events";
 
 /// How far apart clocks may be before somebody reading logs is misled.
 const CLOCKS_APART: TimeDelta = TimeDelta::seconds(1);
@@ -111,6 +112,7 @@ async fn check_objects(store: &Store, deadline: Instant, version: i64, checks: &
     checks.extend(check_guard_waits(store, deadline).await);
     checks.extend(check_gaps(store, deadline).await);
     checks.extend(check_discards(store, deadline).await);
+    checks.extend(check_unhandled(store, deadline).await);
     // Producers and handlers may not read the leases.
     let shared = timeout_at(deadline, registry::shared_inbox(store)).await.ok().and_then(Result::ok);
     checks.extend(shared.into_iter().flatten().map(shared_inbox::as_check));
@@ -130,6 +132,12 @@ async fn check_gaps(store: &Store, deadline: Instant) -> Option<Check> {
 async fn check_discards(store: &Store, deadline: Instant) -> Option<Check> {
     let discards = timeout_at(deadline, inbox::discards::discards(store)).await.ok()?.ok()?;
     inbox::discards::warning(&discards).map(|finding| Check::new(DISCARDS, State::Warning, finding))
+}
+
+/// A role that may not read them gets no finding.
+async fn check_unhandled(store: &Store, deadline: Instant) -> Option<Check> {
+    let unhandled = timeout_at(deadline, inbox::external::unhandled(store)).await.ok()?.ok()?;
+    inbox::external::warning(&unhandled).map(|finding| Check::new(UNHANDLED, State::Warning, finding))
 }
 
 /// The ten longest. Never worse than a warning: a dispatcher must start, to export the metrics.

@@ -45,7 +45,7 @@ pub enum OperatorError {
     /// The message is done, and nothing contradicts that.
     #[error(
         "message {0} is done, and is not listed as a contradiction: see `outbox show {0}`; to process it a second \
-         time, use `outbox resend again`"
+         time, use `outbox resend again`, or `outbox unskip` if it was skipped"
     )]
     NotContradicted(MessageId),
     /// A bulk action with a new aggregate id would merge aggregates.

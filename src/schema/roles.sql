@@ -19,7 +19,8 @@ BEGIN
                       outbox_sample_history, outbox_response, outbox_received_traits, outbox_failure,
                       outbox_reconciliation, outbox_topic, outbox_received_horizon, outbox_cause,
                       outbox_received_cause, outbox_position, outbox_gap, outbox_received_alias,
-                      outbox_discard, outbox_subscription, outbox_direct_consumer, outbox_direct_route, outbox_debt
+                      outbox_discard, outbox_subscription, outbox_direct_consumer, outbox_direct_route, outbox_debt,
+                      outbox_repeat, outbox_unhandled
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
         REVOKE ALL ON SEQUENCE outbox_server, outbox_sleep
             FROM outbox_producer, outbox_dispatcher, outbox_operator, outbox_reader, outbox_housekeeper;
@@ -125,6 +126,12 @@ GRANT DELETE ON outbox_gap TO outbox_operator;
 GRANT SELECT ON outbox_discard TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT INSERT (event_type, is_acknowledged) ON outbox_discard TO outbox_operator;
 
+-- A provider's unhandled events and changed repeats. The bodies are for those who may read payloads.
+GRANT SELECT ON outbox_unhandled TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT SELECT (message_id, number, deliveries, last_at) ON outbox_repeat
+    TO outbox_dispatcher, outbox_operator, outbox_reader;
+GRANT SELECT (body) ON outbox_repeat TO outbox_operator;
+
 -- The consumers of direct routes, and what they are owed. Every claim and every purge reads behind_since.
 GRANT SELECT (behind_since) ON outbox_direct_consumer TO PUBLIC;
 GRANT SELECT ON outbox_direct_consumer, outbox_direct_route, outbox_debt
@@ -176,14 +183,14 @@ $$;
 
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
 REVOKE ALL ON FUNCTION outbox_add_consumer, outbox_advance_ids, outbox_advance_positions,
-    outbox_aggregate_is_owed, outbox_apply, outbox_apply_again, outbox_apply_check_predecessor,
-    outbox_apply_check_wrapper, outbox_apply_duplicate, outbox_apply_lock, outbox_apply_reject,
-    outbox_apply_reject_key, outbox_apply_wait, outbox_audit_advance_ids, outbox_audit_is_kept,
-    outbox_classify, outbox_classify_by_age, outbox_classify_by_body, outbox_classify_by_id,
-    outbox_classify_by_order, outbox_classify_kafka, outbox_classify_ordinary,
-    outbox_classify_replay, outbox_compare, outbox_compare_done, outbox_compat_incoming,
-    outbox_compat_verdict, outbox_complete_rename, outbox_delete_replaced, outbox_effects,
-    outbox_end_catch_up, outbox_enqueue_or_gate, outbox_erase, outbox_fall_behind,
+    outbox_aggregate_is_owed, outbox_append_copy, outbox_apply, outbox_apply_again,
+    outbox_apply_check_predecessor, outbox_apply_check_wrapper, outbox_apply_duplicate,
+    outbox_apply_lock, outbox_apply_reject, outbox_apply_reject_key, outbox_apply_wait,
+    outbox_audit_advance_ids, outbox_audit_is_kept, outbox_classify, outbox_classify_by_age,
+    outbox_classify_by_body, outbox_classify_by_id, outbox_classify_by_order, outbox_classify_kafka,
+    outbox_classify_ordinary, outbox_classify_replay, outbox_compare, outbox_compare_done,
+    outbox_compat_incoming, outbox_compat_verdict, outbox_complete_rename, outbox_delete_replaced,
+    outbox_effects, outbox_end_catch_up, outbox_enqueue_or_gate, outbox_erase, outbox_fall_behind,
     outbox_forget_routes, outbox_forget_traits, outbox_guard_in_time, outbox_guard_insert,
     outbox_is_behind_move, outbox_keep_identity, outbox_keep_schedule, outbox_leave_route,
     outbox_list_debts, outbox_may_precede, outbox_move_refusal, outbox_new_message_insert,
@@ -193,27 +200,29 @@ REVOKE ALL ON FUNCTION outbox_add_consumer, outbox_advance_ids, outbox_advance_p
     outbox_receive_by_body, outbox_receive_by_id, outbox_receive_event,
     outbox_receive_is_behind_move, outbox_receive_json, outbox_receive_kafka, outbox_receive_lock,
     outbox_receive_may_precede, outbox_receive_parse, outbox_receive_replay, outbox_receive_sources,
-    outbox_receive_verdict, outbox_record_cause, outbox_record_failure,
-    outbox_record_reconciliation, outbox_record_routes, outbox_recover, outbox_refusal,
-    outbox_refused_gates, outbox_remove_consumer, outbox_rename_consumer, outbox_reopen,
-    outbox_repair, outbox_repaired, outbox_require_apply, outbox_requires_apply, outbox_resend_copy,
-    outbox_resend_obstacle, outbox_route_reaches, outbox_server_key, outbox_statement_sees_record,
-    outbox_store, outbox_store_admit, outbox_store_alias, outbox_store_discards, outbox_store_gate,
-    outbox_store_insert, outbox_store_lock, outbox_store_records, outbox_test_request,
-    outbox_truncate, outbox_unapplied, outbox_unordered, outbox_wake, outbox_with_cause FROM PUBLIC;
+    outbox_receive_unhandled_event, outbox_receive_verdict, outbox_record_cause,
+    outbox_record_failure, outbox_record_reconciliation, outbox_record_routes, outbox_recover,
+    outbox_refusal, outbox_refused_gates, outbox_remove_consumer, outbox_rename_consumer,
+    outbox_reopen, outbox_repair, outbox_repaired, outbox_require_apply, outbox_requires_apply,
+    outbox_resend_copy, outbox_resend_obstacle, outbox_route_reaches, outbox_server_key,
+    outbox_statement_sees_record, outbox_store, outbox_store_admit, outbox_store_alias,
+    outbox_store_discards, outbox_store_event, outbox_store_gate, outbox_store_insert,
+    outbox_store_lock, outbox_store_lock_ids, outbox_store_records, outbox_store_repeat,
+    outbox_test_request, outbox_truncate, outbox_unacknowledged, outbox_unapplied, outbox_unordered,
+    outbox_unskip, outbox_unskip_obstacle, outbox_wake, outbox_with_cause FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION outbox_enqueue, outbox_enqueue_or_gate TO outbox_producer;
 GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_compare, outbox_compare_done, outbox_effects,
     outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_owed, outbox_raise_horizon,
-    outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply, outbox_unapplied TO
-    outbox_dispatcher;
+    outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply,
+    outbox_unacknowledged, outbox_unapplied, outbox_unskip_obstacle TO outbox_dispatcher;
 GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_apply_again,
     outbox_apply_lock, outbox_effects, outbox_erase, outbox_list_debts, outbox_owe, outbox_owed,
     outbox_raise_ids, outbox_record_reconciliation, outbox_recover, outbox_refused_gates,
     outbox_remove_consumer, outbox_rename_consumer, outbox_repair, outbox_requires_apply,
-    outbox_resend_copy, outbox_resend_obstacle, outbox_unapplied, outbox_with_cause TO
-    outbox_operator;
+    outbox_resend_copy, outbox_resend_obstacle, outbox_unacknowledged, outbox_unapplied,
+    outbox_unskip, outbox_unskip_obstacle, outbox_with_cause TO outbox_operator;
 GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_effects, outbox_owed,
-    outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply, outbox_unapplied TO
-    outbox_reader;
-GRANT EXECUTE ON FUNCTION outbox_owed, outbox_purge_records, outbox_purge_resends, outbox_unapplied
-    TO outbox_housekeeper;
+    outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply,
+    outbox_unacknowledged, outbox_unapplied, outbox_unskip_obstacle TO outbox_reader;
+GRANT EXECUTE ON FUNCTION outbox_owed, outbox_purge_records, outbox_purge_resends,
+    outbox_unacknowledged, outbox_unapplied TO outbox_housekeeper;

@@ -392,6 +392,16 @@ pub(crate) const DISCARDED: Metric = Metric {
         "Messages that an inbox has discarded, because its list lacks their type; types after the first 500 count as `*`",
     )
 };
+pub(crate) const UNHANDLED_EVENTS: Metric = of_table(
+    "outbox_unhandled_events",
+    &[],
+    "A provider's events that were skipped because their type had no function, until they are unskipped or acknowledged",
+);
+pub(crate) const CHANGED_REPEATS: Metric = of_table(
+    "outbox_changed_repeats",
+    &[],
+    "Dropped repeats of a provider's events that had another body, for as long as the inbox keeps their records",
+);
 pub(crate) const WAITING_MOVES: Metric =
     of_table("outbox_waiting_moves", &[], "Aggregates whose messages wait under a hold of `outbox move`");
 const OWED: Metric = of_table(
@@ -545,6 +555,8 @@ pub const CATALOG: &[Metric] = &[
     BROKEN_ADOPTIONS,
     GAPS,
     DISCARDED,
+    UNHANDLED_EVENTS,
+    CHANGED_REPEATS,
     WAITING_MOVES,
     OWED,
     OLDEST_OWED,

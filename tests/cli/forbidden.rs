@@ -175,9 +175,12 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
     outbox_received_traits.body_hash
     outbox_received_traits.type_hash
     outbox_received_traits.is_foreign
+    outbox_received_traits.external_hash
     outbox_reopened.aggregate_id
     outbox_reopened.message_id
     outbox_reopened.entry
+    outbox_repeat.body_hash
+    outbox_repeat.body
     outbox_replaced.message_id
     outbox_replaced.audit_id
     outbox_replaced.payload
@@ -194,10 +197,11 @@ async fn no_function_of_the_outbox_that_does_anything_by_itself_is_open_to_every
     let logins = Logins::on(Postgres::Latest).await;
     let open = "SELECT proname::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace AND has_function_privilege('public', oid, 'EXECUTE') ORDER BY 1";
     let open: Vec<String> = sqlx::query_scalar(open).fetch_all(logins.store("reader").await.pool()).await.unwrap();
-    // Each reads no table, or runs with the privileges of its caller.
+    // Each reads no table, runs with the privileges of its caller, or returns what every role may read.
     assert_eq!(
         open,
         [
+            "outbox_audited_source",
             "outbox_check_row",
             "outbox_dispatcher_without_debts",
             "outbox_due_at",
@@ -230,7 +234,9 @@ async fn a_reader_can_write_only_the_result_of_a_reconciliation() {
             "outbox_record_reconciliation",
             "outbox_refused_gates",
             "outbox_requires_apply",
-            "outbox_unapplied"
+            "outbox_unacknowledged",
+            "outbox_unapplied",
+            "outbox_unskip_obstacle"
         ]
     );
 }

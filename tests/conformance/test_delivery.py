@@ -39,6 +39,7 @@ def test_ids_and_amounts_keep_their_digits(account, cents):
 
 def test_a_text_body_arrives_unchanged(account):
     texts = ['<a b="ü"/>\r\n😀 \\n', '{"b":1,  "a":2.50,"data":1e3}', '"quoted"', "9007199254740993", "null"]
+    texts += ['{"id": 1}\n', " \t[1]\r\n"]
     for text in texts:
         account.send("Noted", text)
     account.finishes(len(texts))

@@ -4,7 +4,7 @@ from datetime import timedelta
 import psycopg
 import pytest
 from libraries import enter, resolved
-from support import SECRET, external_event, received
+from support import PAID, SECRET, external_event, received
 
 from ordered_outbox import Inbox, InvalidMessageError, OutdatedSchemaError, TransactionError, inbox_sql
 
@@ -48,3 +48,27 @@ def test_an_older_schema_is_refused(url, database):
     with pytest.raises(OutdatedSchemaError, match="needs 41"):
         inbox.receive(**external_event())
     database.execute("DROP SCHEMA before_receive CASCADE")
+
+
+@pytest.mark.parametrize(
+    ("changes", "status"),
+    [
+        ({}, "pending"),
+        ({"type": "Viewed"}, "pending"),
+        ({"type": "Disputed"}, "done"),
+        ({"aggregate_type": "invoice"}, "done"),
+    ],
+)
+def test_only_an_event_without_a_function_is_skipped(url, database, changes, status):
+    inbox = Inbox(lambda: psycopg.connect(url), secrets=SECRET)
+    inbox.on(PAID)(lambda _event, _tx: None)
+    inbox.ignore("Viewed")
+    event = external_event(**{"aggregate_type": PAID.aggregate_type} | changes)
+    assert [inbox.receive_or_skip(**event) for _ in range(2)] == [True, False]
+    query = "SELECT status FROM inbox.outbox WHERE aggregate_id = %s"
+    assert database.execute(query, [event["aggregate_id"]]).fetchall() == [(status,)]
+
+
+async def test_an_inbox_without_functions_refuses_to_skip_everything(library):
+    with pytest.raises(ValueError, match="would skip every event"):
+        await resolved(library.inbox.receive_or_skip(**external_event()))

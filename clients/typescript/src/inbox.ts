@@ -127,6 +127,21 @@ export class Inbox<Tx> {
         return storeExternal(this.adapter, this.schema, this.#timeoutMs, event);
     }
 
+    /**
+     * Like {@link receive}, but an event that this inbox neither handles nor ignores is stored as skipped.
+     * So a provider's new event type blocks nothing. `outbox status` counts such events, and
+     * `outbox unskip` has them applied later. It needs schema version 43.
+     */
+    async receiveOrSkip(event: ExternalEvent): Promise<boolean> {
+        if (this.#handlers.size === 0) {
+            throw new TypeError(
+                "this inbox has no handler, so it would skip every event: call receiveOrSkip on the inbox that handles them, or call receive",
+            );
+        }
+        const isHandled = this.#handlerOf(event) !== undefined;
+        return await storeExternal(this.adapter, this.schema, this.#timeoutMs, event, isHandled);
+    }
+
     /** A Fetch API handler, for Hono, Next.js and others. It needs no `this`. */
     readonly fetch = async (request: Request): Promise<Response> => {
         if (typeof request?.bodyUsed !== "boolean") {
@@ -181,9 +196,13 @@ export class Inbox<Tx> {
         return outcomes;
     }
 
+    #handlerOf(route: Route): ((envelope: Envelope, tx: Tx) => Promise<void>) | undefined {
+        return this.#handlers.get(routeKey(route)) ?? this.#handlers.get(routeKey({ type: route.type }));
+    }
+
     #route(envelope: Envelope, tx: Tx): Promise<void> {
         const { type, aggregateType } = envelope.attributes;
-        const handler = this.#handlers.get(routeKey({ type, aggregateType })) ?? this.#handlers.get(routeKey({ type }));
+        const handler = this.#handlerOf({ type, aggregateType });
         if (!handler) {
             throw new OutboxError(
                 `${type} has no handler for the aggregate type ${aggregateType}: add one with inbox.on, or use inbox.ignore`,

@@ -25,20 +25,23 @@ const ARGUMENTS = ["source", "id", "aggregateType", "aggregateId", "type", "body
 const LIMITS = `SELECT set_config('statement_timeout', $1::text, true) AS busy,
        set_config('idle_in_transaction_session_timeout', $1::text, true) AS idle`;
 
+/** Without `isHandled`, the event is to reach the handler whatever its type. */
 export async function storeExternal<Tx>(
     adapter: Adapter<Tx>,
     schema: Schema,
     timeoutMs: number,
     event: ExternalEvent,
+    isHandled?: boolean,
 ): Promise<boolean> {
-    const values = ARGUMENTS.map((name) => toText(name, event[name]));
-    const statement = `SELECT ${schema.identifier}.outbox_receive_event(
+    const values = ARGUMENTS.map((member) => toText(member, event[member]));
+    const name = isHandled === false ? "outbox_receive_unhandled_event" : "outbox_receive_event";
+    const statement = `SELECT ${schema.identifier}.${name}(
         $1::text, $2::text, $3::text, $4::text, $5::text, $6::text)::text AS stored`;
     const store = async (tx: Tx) => {
         const session = new Session(adapter, tx);
         await session.rows("SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
         await session.rows(LIMITS, String(timeoutMs));
-        await schema.check(session, NEEDED_VERSION.receive);
+        await schema.check(session, isHandled === undefined ? NEEDED_VERSION.receive : NEEDED_VERSION.receiveOrSkip);
         const [stored] = await session.row<[string]>(statement, ...values);
         return stored === "true";
     };

@@ -4,7 +4,14 @@ import type { EventDefinition } from "./event.js";
 import { NEWEST_VERSION } from "./version.generated.js";
 
 /** The oldest version that has what each use needs. */
-export const NEEDED_VERSION = { enqueue: 19, handle: 30, deliver: 36, binary: 37, receive: 41 } as const;
+export const NEEDED_VERSION = {
+    enqueue: 19,
+    handle: 30,
+    deliver: 36,
+    binary: 37,
+    receive: 41,
+    receiveOrSkip: 43,
+} as const;
 
 export function versionFor(
     use: "enqueue" | "deliver",

@@ -85,6 +85,16 @@ export function describeAdapter<Tx>(name: string, connect: (url: string) => Prom
             assert.deepEqual((await database.pool.query(query, [event.aggregateId])).rows, [event]);
         });
 
+        test("receiveOrSkip skips only an event without a handler", async () => {
+            const [inbox, aggregateId] = [booking().ignore("Viewed"), newId()];
+            for (const type of ["Paid", "Viewed", "Disputed"]) {
+                assert.equal(await inbox.receiveOrSkip({ ...external(), aggregateId, type }), true);
+            }
+            const query = "SELECT status FROM inbox.outbox WHERE aggregate_id = $1 ORDER BY id";
+            const statuses = (await database.pool.query(query, [aggregateId])).rows.map((row) => row.status);
+            assert.deepEqual(statuses, ["pending", "pending", "done"]);
+        });
+
         test("receive survives an outer rollback", async () => {
             const event = external();
             const outer = driver.transaction(async () => {

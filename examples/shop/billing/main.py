@@ -62,7 +62,7 @@ async def provider_webhook(request: Request) -> None:
     if not hmac.compare_digest(signature.encode(), request.headers.get("signature", "").encode()):
         raise HTTPException(401)
     event = json.loads(body)
-    await inbox.receive(
+    await inbox.receive_or_skip(
         source="provider",
         id=event["id"],
         aggregate_type="payment",

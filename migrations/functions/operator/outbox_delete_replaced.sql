@@ -8,6 +8,8 @@ BEGIN
         DELETE FROM outbox_replaced WHERE true;
         DELETE FROM outbox_failure WHERE true;
         DELETE FROM outbox_cause WHERE true;
+        DELETE FROM outbox_repeat WHERE true;
+        DELETE FROM outbox_unhandled WHERE true;
         RETURN NULL;
     END IF;
     IF EXISTS (SELECT FROM outbox_replaced) THEN
@@ -15,6 +17,12 @@ BEGIN
     END IF;
     IF EXISTS (SELECT FROM outbox_failure) THEN
         DELETE FROM outbox_failure AS f WHERE f.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_repeat) THEN
+        UPDATE outbox_repeat AS p SET body = NULL WHERE p.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_unhandled) THEN
+        DELETE FROM outbox_unhandled AS u WHERE u.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     END IF;
     DELETE FROM outbox_cause AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
     RETURN NULL;

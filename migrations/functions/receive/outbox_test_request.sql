@@ -7,7 +7,7 @@ LANGUAGE plpgsql
 SET search_path FROM CURRENT AS $$
 DECLARE
     own_source CONSTANT text :=
-        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_location());
+        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_audited_source());
     written CONSTANT text :=
         to_char(now() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"');
     seconds CONSTANT text := floor(extract(epoch FROM clock_timestamp()));
@@ -96,7 +96,7 @@ BEGIN
                            THEN ',"datacontenttype":' || to_json(binary_type) || ',"data_base64":"'
                                 || translate(encode(decode(data, 'base64'), 'base64'), E'\n', '') || '"'
                            WHEN is_json
-                           THEN ',"datacontenttype":"application/json","data":' || btrim(data, E' \t\r\n')
+                           THEN ',"datacontenttype":"application/json","data":' || data
                            ELSE ',"datacontenttype":"text/plain; charset=utf-8","data":' || to_json(data)
                       END, '}')
         INTO body FROM jsonb_each(attributes) AS a;

@@ -8,6 +8,9 @@ BEGIN
     IF pg_relation_size('outbox_received') > 0 THEN
         kept := outbox_unapplied(ids);
     END IF;
+    IF pg_relation_size('outbox_unhandled') > 0 THEN
+        kept := kept || outbox_unacknowledged(ids);
+    END IF;
     IF EXISTS (SELECT FROM outbox_direct_consumer AS c WHERE c.behind_since IS NOT NULL) THEN
         kept := kept || ARRAY(SELECT DISTINCT o.message_id FROM outbox_owed(ids) AS o);
     END IF;
@@ -16,4 +19,4 @@ END
 $$;
 
 COMMENT ON FUNCTION outbox_unpurgeable IS
-    'Those of these done messages that a handler has not applied (P10), or that an inbox is owed (P12)';
+    'Those of these done messages that no handler has applied (P10), or that an inbox is owed (P12)';

@@ -97,6 +97,9 @@ BEGIN
     IF cardinality(messages) > 0 THEN
         -- All locks come first, so that the next statement sees what their holders have committed.
         PERFORM outbox_store_lock(messages, has_sourceless, has_foreign AND NOT are_external);
+        IF are_external THEN
+            PERFORM outbox_store_lock_ids(messages);
+        END IF;
         -- For a single message, a verdict costs less than this shortcut.
         IF cardinality(messages) > 1 AND NOT (has_sourceless OR has_foreign) THEN
             ordinary := outbox_classify_ordinary(messages);

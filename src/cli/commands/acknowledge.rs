@@ -11,8 +11,9 @@ use crate::cli::output::Output;
 use crate::display::gaps::summary;
 use crate::display::text::{exact_name, messages};
 use crate::inbox::subscription::{self, Subscription};
-use crate::inbox::{self, discards, gaps};
+use crate::inbox::{self, discards, external, gaps};
 use crate::input::values::{name, not_blank};
+use crate::model::event_type::unversioned;
 use crate::store::Store;
 use crate::transport::KAFKA_PREFIX;
 
@@ -23,7 +24,7 @@ pub(crate) struct AcknowledgeArgs {
     /// The topic, as `outbox status` names it
     #[arg(value_name = "kafka:TOPIC", value_parser = topic)]
     topic: Option<String>,
-    /// An event type that the inbox is meant to discard, in all its versions; repeatable
+    /// An event type that the inbox is meant to discard or to leave unhandled, in all its versions; repeatable
     #[arg(long, value_name = "NAME", value_parser = name)]
     event_type: Vec<String>,
     /// Reason, for the audit log
@@ -33,7 +34,7 @@ pub(crate) struct AcknowledgeArgs {
     by: By,
 }
 
-/// Ends the alert about a topic's gaps, or the warning about discarded event types.
+/// Ends the alert about a topic's gaps, or the warning about discarded or unhandled event types.
 pub(crate) async fn execute(args: AcknowledgeArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open_to_write().await?;
     let by = args.by.name();
@@ -58,7 +59,12 @@ async fn of_event_types(store: &Store, typed: &[String], by: &str, reason: &str,
     ensure!(inbox::is_inbox(store).await?, "this is an outbox, which discards nothing: select an inbox with --schema");
     let names = Subscription::new(typed).names();
     let list = subscription::read(store).await?;
-    if let Some(taken) = names.iter().find(|name| list.takes(name)) {
+    let unhandled = external::unhandled(store).await?;
+    let skipped = |name: &str| {
+        let of_type = unhandled.iter().filter(|it| unversioned(&it.event_type) == name);
+        of_type.map(|it| it.events.unsigned_abs()).sum::<u64>()
+    };
+    if let Some(taken) = names.iter().find(|name| list.takes(name) && skipped(name) == 0) {
         bail!(
             "the inbox takes {}, so nothing was acknowledged: `outbox status` lists what it discards",
             exact_name(taken)
@@ -67,6 +73,10 @@ async fn of_event_types(store: &Store, typed: &[String], by: &str, reason: &str,
     discards::acknowledge(store, &names, by, reason).await?;
     let counted = discards::discards(store).await?;
     let line = |name: &String| {
+        if skipped(name) > 0 {
+            let count = messages(skipped(name));
+            return format!("acknowledged that {} needs no function: {count} can now be purged", exact_name(name));
+        }
         let count = counted.iter().find(|discard| discard.event_type == *name).map_or(0, |discard| discard.messages);
         format!("acknowledged that the inbox discards {}: {} so far", exact_name(name), messages(count))
     };

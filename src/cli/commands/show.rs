@@ -15,6 +15,7 @@ use crate::display::inbox::identity;
 use crate::display::suggestion::completed;
 use crate::display::text::{self, one_line};
 use crate::inbox::Receipt;
+use crate::inbox::external::{self, Repeat};
 use crate::input::message_ref::MessageRef;
 use crate::inspect::audit::{Answered, AuditFilter};
 use crate::inspect::behind::OwedMessages;
@@ -23,6 +24,7 @@ use crate::inspect::show::{Contents, Failure, Head, HeldBy, Original, Row};
 use crate::message::MessageId;
 use crate::model::gate_kind::Guidance;
 use crate::operator::resolution::{AnswerError, Replaced};
+use crate::operator::unskip;
 use crate::resend::records::Resent;
 use crate::{display, inbox, inspect, operator, resend};
 
@@ -66,6 +68,9 @@ struct Document<'a> {
     /// The first and the last 19, oldest first.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     failures: &'a [Failure],
+    /// Dropped repeats of a provider's event that had another body, with that if it was asked for.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    changed_repeats: &'a [Repeat],
     #[serde(flatten)]
     links: &'a links::Found,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -142,7 +147,9 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
     let receipts = inbox::receipts(&store, &[id]).await?;
     let received = receipts.get(&id);
     let other_version = chain::replayed(&store, id).await?;
-    let row = inspect::show(&store, id).await?.ok_or_else(|| absent(id, received, other_version.as_ref()))?;
+    let repeats = external::repeats(&store, id, args.payload).await?;
+    let row = inspect::show(&store, id).await?.ok_or_else(|| absent(id, received, other_version.as_ref(), &repeats))?;
+    let can_unskip = row.skip_reason.is_some() && received.is_some() && unskip::refusal(&store, id).await?.is_none();
     let owed = OwedMessages::read(&store, &[id]).await?;
     let owed_to = owed.inboxes(id);
     let links = links::find(&store, id, database, &args.connect).await?;
@@ -177,6 +184,7 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
         history: &history,
         resends: &resends,
         failures: &failures,
+        changed_repeats: &repeats,
         links: &links,
         replay_of: other_version.as_ref().map(|it| ReplayOf::new(it, other_contents.as_ref())).transpose()?,
         original: original.as_ref(),
@@ -191,6 +199,7 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
             .chain(&other_contents)
             .flat_map(|contents| [&contents.payload, &contents.headers])
             .chain(replaced.iter().flat_map(|old| old.payload.iter().chain(&old.headers)))
+            .chain(repeats.iter().flat_map(|repeat| &repeat.body))
             .chain(written.iter().map(|(_, text)| text));
         let cut = if whole.any(|text| text::excerpt(text) != *text) {
             completed(format!(
@@ -200,21 +209,24 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
         } else {
             String::new()
         };
-        let advice = display::gates::advice(id, kinds.all(id), args.payload);
+        let advice = display::gates::advice(id, kinds.all(id), args.payload).or_else(|| {
+            can_unskip.then(|| format!("To have it applied after all, run `outbox unskip row:{id} --reason TEXT`."))
+        });
         let advice = advice.map(|advice| format!("\n\n{}", completed(advice))).unwrap_or_default();
         format!(
-            "{}{}\n\n{}{}{}{advice}{cut}",
+            "{}{}\n\n{}{}{}{}{advice}{cut}",
             text(&row, received, &owed_to, contents.as_ref(), &written),
             other_version.as_ref().map(|it| replayed_text(id, it, other_contents.as_ref())).unwrap_or_default(),
             story(&row, &history, &replaced, &resends),
             failures_text(&failures),
+            repeats_text(&repeats),
             links.text()
         )
     })
 }
 
 /// Why a message has no row.
-fn absent(id: MessageId, received: Option<&Receipt>, replayed: Option<&Replayed>) -> anyhow::Error {
+fn absent(id: MessageId, received: Option<&Receipt>, replayed: Option<&Replayed>, repeats: &[Repeat]) -> anyhow::Error {
     match (received, replayed.filter(|it| it.is_replay_dropped)) {
         (None, _) => AnswerError::Unknown(id).into(),
         (Some(receipt), Some(original)) => anyhow::anyhow!(
@@ -226,7 +238,9 @@ fn absent(id: MessageId, received: Option<&Receipt>, replayed: Option<&Replayed>
         ),
         (Some(receipt), None) => {
             let record = record(receipt).map(|(name, value)| format!("{name}: {value}"));
-            anyhow::anyhow!("message {id} was purged; {}", record.join(", "))
+            let changed: i64 = repeats.iter().map(|repeat| repeat.deliveries).sum();
+            let changed = if changed > 0 { format!(", repeats with another body: {changed}") } else { String::new() };
+            anyhow::anyhow!("message {id} was purged; {}{changed}", record.join(", "))
         }
     }
 }
@@ -302,6 +316,17 @@ fn failures_text(failures: &[Failure]) -> String {
     }
     let rows = failures.iter().map(|it| [it.number.to_string(), time(it.failed_at), one_line(&it.error)]);
     format!("\n\n{}", text::wrapped(["failure", "at", "error"], rows))
+}
+
+fn repeats_text(repeats: &[Repeat]) -> String {
+    if repeats.is_empty() {
+        return String::new();
+    }
+    let rows = repeats.iter().map(|it| {
+        let body = it.body.as_ref().map_or_else(|| "add --payload".to_owned(), |body| one_line(&text::excerpt(body)));
+        [it.deliveries.to_string(), time(it.last_at), body]
+    });
+    format!("\n\n{}", text::table(["dropped repeats", "last at", "their other body"], rows))
 }
 
 /// A time with PostgreSQL's precision and a fixed length, so that columns stay aligned.

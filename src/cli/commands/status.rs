@@ -9,6 +9,7 @@ use crate::cli::output::Output;
 use crate::display::text::{self, age, exact_name, one_line};
 use crate::inbox::discards::Discard;
 use crate::inbox::effects::{Blocker, Contradictions};
+use crate::inbox::external::{ChangedRepeats, Unhandled};
 use crate::inbox::gaps::Gap;
 use crate::inspect::behind::Behind;
 use crate::inspect::gates::GateFilter;
@@ -56,6 +57,11 @@ struct Document {
     /// Of an inbox, by event type.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     discards: Vec<Discard>,
+    /// Of a provider, by event type.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unhandled_events: Vec<Unhandled>,
+    #[serde(skip_serializing_if = "ChangedRepeats::is_empty")]
+    changed_repeats: ChangedRepeats,
     /// Whether messages wait or are owed, and no dispatcher has registered.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     lacks_dispatcher: bool,
@@ -161,6 +167,8 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
             .collect(),
         event_types: inbox::subscription::read(&store).await?.names(),
         discards: inbox::discards::discards(&store).await?,
+        unhandled_events: inbox::external::unhandled(&store).await?,
+        changed_repeats: inbox::external::changed_repeats(&store).await?,
         lacks_dispatcher: has_work && leases.is_empty(),
         stats,
     };
@@ -182,6 +190,8 @@ fn text(
         require_apply,
         event_types,
         discards,
+        unhandled_events,
+        changed_repeats,
         lacks_dispatcher,
         contradictions,
         gaps,
@@ -219,6 +229,7 @@ fn text(
         parts.push(discards_text(discards));
     }
     parts.extend(inbox::discards::warning(discards).map(|warning| one_line(&warning)));
+    parts.extend(external_events(unhandled_events, changed_repeats));
     if !stats.attempts.is_empty() {
         let attempts = stats.attempts.iter().map(|spent| [spent.attempts.to_string(), spent.count.to_string()]);
         parts.push(text::table(["attempts", "undelivered messages"], attempts));
@@ -261,6 +272,24 @@ fn discards_text(discards: &[Discard]) -> String {
         ]
     });
     text::table(["discarded event type", "messages", "first", "last", "state"], rows)
+}
+
+fn external_events(unhandled: &[Unhandled], changed: &ChangedRepeats) -> Vec<String> {
+    let rows = unhandled.iter().map(|it| {
+        let state = if it.is_acknowledged { "acknowledged" } else { "new" };
+        [exact_name(&it.event_type), it.events.to_string(), format!("row:{}", it.oldest), state.to_owned()]
+    });
+    let table =
+        (!unhandled.is_empty()).then(|| text::table(["unhandled event type", "events", "oldest", "state"], rows));
+    let warning = inbox::external::warning(unhandled).map(|warning| one_line(&warning));
+    let repeats = changed.newest_events.first().map(|id| {
+        format!(
+            "dropped repeats whose body differed from their event's: {}. Compare one with \
+             `outbox show row:{id} --payload`",
+            changed.repeats
+        )
+    });
+    [table, warning, repeats].into_iter().flatten().collect()
 }
 
 fn failures(troubles: &[InTrouble]) -> String {

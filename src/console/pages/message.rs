@@ -100,6 +100,7 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
     let blocked = blocked.as_ref();
     let (seen, can_skip) = (Seen::of(live, &row, blocked), operator::can_skip(&live.store, &row).await?);
     let failures = inspect::failures(&live.store, id).await?;
+    let repeats: i64 = inbox::external::repeats(&live.store, id, false).await?.iter().map(|it| it.deliveries).sum();
     let obstacles = obstacles(live, &row).await?;
     let id_text = id.to_string();
     let parameters = [("outbox", live.name.as_str()), ("id", &id_text)];
@@ -147,6 +148,9 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
                 h2 { "Details" }
                 dl {
                     (details(live, &row, receipt.as_ref()))
+                    @if repeats > 0 {
+                        dt { "Changed repeats" } dd { (number(repeats)) " dropped; " code { "outbox show --payload" } " has their bodies" }
+                    }
                     dt { "Trace id" } dd { (trace) }
                     (links.origin(id))
                     @for it in &inboxes { dt { "In " (it.inbox.name) } dd { (it.cell(&row)) } }

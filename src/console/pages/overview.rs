@@ -18,8 +18,8 @@ use crate::console::ui::state::{remark, state, tone};
 use crate::console::ui::text::{as_of, counted, name, number, prose, quote, rate, since};
 use crate::display;
 use crate::display::text::age;
-use crate::inbox::discards;
 use crate::inbox::effects::Contradictions;
+use crate::inbox::{discards, external};
 use crate::inspect::behind::Behind;
 use crate::inspect::blocked::Blocked;
 use crate::inspect::guard_waits::GuardWait;
@@ -132,7 +132,7 @@ async fn card(app: &App, connection: &Connection) -> Finding {
     frame(tone, label, about, body)
 }
 
-/// An inbox's list of event types, and what it has discarded. That delays nothing, so it is no finding.
+/// An inbox's list of event types, and what it has discarded or left unhandled. That delays nothing, so it is no finding.
 fn discarded(live: &Live, status: &Status) -> Markup {
     let mut shown: Vec<_> = status.discards.iter().collect();
     shown.sort_by_key(|discard| (!discard.is_new(), Reverse(discard.last_at)));
@@ -151,6 +151,9 @@ fn discarded(live: &Live, status: &Status) -> Markup {
         }
         @if let Some(warning) = discards::warning(&status.discards) {
             (notice(Tone::Warning, &html! { span { strong { "Discarded: " } (prose(&with_schema(live, &warning))) "." } }))
+        }
+        @if let Some(warning) = external::warning(&status.unhandled) {
+            (notice(Tone::Warning, &html! { span { strong { "Unhandled: " } (prose(&with_schema(live, &warning))) "." } }))
         }
         @if !shown.is_empty() { (table(&["Discarded event type", "Messages", "First", "Last", "State"], rows)) }
         @if shown.len() > MAX_DISCARDED_TYPES { p.detail { code { "outbox status" } " lists all discarded types." } }

@@ -27,6 +27,7 @@ const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 const NAMED_WAIT_SECONDS: f64 = 30.0;
 
 static CONTRADICTED: Repeated = Repeated::new();
+static UNHANDLED: Repeated = Repeated::new();
 static GUARD_WAIT: Repeated = Repeated::new();
 
 /// The last sample.
@@ -158,6 +159,7 @@ async fn sample(
         let gaps = inbox::gaps::gaps(store).await?;
         metrics::set(&metrics::GAPS, gaps.iter().map(|gap| gap.partitions.len()).sum::<usize>() as f64);
         count_discards(store, logged_discards).await?;
+        count_external_events(store).await?;
         count_contradictions(store, interval).await?;
     }
     Ok(sample)
@@ -176,6 +178,17 @@ async fn count_discards(store: &Store, logged: &mut BTreeSet<String>) -> Result<
     if !unlogged.is_empty() {
         let event_types = inbox::discards::counted(&unlogged);
         warn!(target: LOG, event_types, "the inbox discards a new event type; see `outbox status`");
+    }
+    Ok(())
+}
+
+async fn count_external_events(store: &Store) -> Result<(), StoreError> {
+    metrics::set(&metrics::CHANGED_REPEATS, inbox::external::changed_repeats(store).await?.repeats as f64);
+    let unhandled = inbox::external::unhandled(store).await?;
+    let events: i64 = unhandled.iter().filter(|it| !it.is_acknowledged).map(|it| it.events).sum();
+    metrics::set(&metrics::UNHANDLED_EVENTS, events as f64);
+    if events > 0 {
+        repeated!(target: LOG, UNHANDLED, warn, events, "a provider's events have no function; see `outbox status`");
     }
     Ok(())
 }

@@ -21,7 +21,7 @@ const UNUSED_ID: &[i64] = &[0];
 
 /// `outbox_apply` raises an error for an unknown message, after it has run its statements.
 const APPLY: &str = "DO $$ BEGIN
-    PERFORM outbox_apply(coalesce((SELECT source FROM outbox_identity), outbox_location()) || '-0');
+    PERFORM outbox_apply(coalesce((SELECT source FROM outbox_identity), outbox_audited_source()) || '-0');
 EXCEPTION WHEN object_not_in_prerequisite_state THEN
     IF SQLERRM NOT LIKE 'message 0 is unknown%' THEN RAISE; END IF;
 END $$";
@@ -200,6 +200,7 @@ fn operator() -> Vec<Probe> {
         explain("recover", query_file!("src/operator/sql/recover.sql", "", "")),
         run("repair", query_file!("src/operator/sql/repair.sql", 0, 0, json!({}), "", "", false)),
         run("apply again", query_file!("src/operator/sql/apply_again.sql", UNUSED_ID, UNUSED_ID, "", "")),
+        run("unskip", query_file!("src/operator/sql/unskip.sql", 0, "", "")),
         run("audit a view", query_file!("src/operator/sql/view.sql", 0, "")),
         run("acknowledge gaps", query_file!("src/inbox/sql/acknowledge.sql", "", "", "")),
         run("acknowledge discards", query_file!("src/inbox/sql/discards_acknowledge.sql", NO_TEXTS, "", "")),

@@ -18,5 +18,5 @@ $$;
 
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
 GRANT EXECUTE ON FUNCTION outbox_advance_positions, outbox_receive, outbox_receive_event,
-    outbox_store TO outbox_receiver;
+    outbox_receive_unhandled_event, outbox_store TO outbox_receiver;
 GRANT EXECUTE ON FUNCTION outbox_apply TO outbox_handler;

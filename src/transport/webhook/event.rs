@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chrono::SecondsFormat;
+use serde::de::IgnoredAny;
 use serde::{Serialize, Serializer};
-use serde_json::value::RawValue;
 
 use crate::binary::{self, BINARY_HEADER};
 use crate::message::{BODY_HEADER, Message};
@@ -26,8 +26,10 @@ pub(super) struct Event<'m> {
 #[derive(Serialize)]
 #[serde(untagged)]
 pub(super) enum Data<'m> {
+    /// [`Event::write`] appends it, since a serializer would drop the whitespace at its ends.
     Json {
-        data: &'m RawValue,
+        #[serde(skip)]
+        data: &'m str,
     },
     Text {
         data: &'m str,
@@ -73,13 +75,25 @@ impl<'m> Event<'m> {
         let bytes = headers.contains_key(BINARY_HEADER).then(|| binary::decode_unless_json(&message.payload));
         let bytes = bytes.transpose().map_err(|error| error.to_string())?.flatten();
         let binary = bytes.and_then(|bytes| Some((headers.remove(BINARY_HEADER)?, bytes)));
-        let (content_type, data) = match (binary, serde_json::from_str(&message.payload)) {
+        let (content_type, data) = match (binary, serde_json::from_str::<IgnoredAny>(&message.payload)) {
             (Some((content_type, bytes)), _) => (content_type, Data::Binary { bytes }),
-            (None, Ok(data)) => ("application/json".to_owned(), Data::Json { data }),
+            (None, Ok(_)) => ("application/json".to_owned(), Data::Json { data: &message.payload }),
             (None, Err(_)) => ("text/plain; charset=utf-8".to_owned(), Data::Text { data: &message.payload }),
         };
         attributes.insert("headers", serde_json::Value::from_iter(headers).to_string());
         Ok(Self { attributes, content_type, data })
+    }
+
+    /// Appends the envelope, whose last member is the body.
+    pub(super) fn write(&self, to: &mut Vec<u8>) -> Result<(), String> {
+        serde_json::to_writer(&mut *to, self).map_err(|error| error.to_string())?;
+        if let Data::Json { data } = self.data {
+            let closing_brace = to.pop();
+            to.extend(br#","data":"#);
+            to.extend(data.as_bytes());
+            to.extend(closing_brace);
+        }
+        Ok(())
     }
 }
 

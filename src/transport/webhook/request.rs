@@ -46,7 +46,7 @@ impl Request {
         let mut request = Self { headers: HeaderMap::new(), body: Vec::new() };
         match format {
             Format::CloudEvents => {
-                request.body = serde_json::to_vec(&event).map_err(|error| error.to_string())?;
+                event.write(&mut request.body)?;
                 request.set("content-type", "application/cloudevents+json")?;
             }
             Format::Payload => {
@@ -79,8 +79,7 @@ impl Request {
         let mut request = Self { headers: HeaderMap::new(), body: Vec::new() };
         for message in messages {
             request.body.push(RECORD_SEPARATOR);
-            serde_json::to_writer(&mut request.body, &Event::new(message, source)?)
-                .map_err(|error| error.to_string())?;
+            Event::new(message, source)?.write(&mut request.body)?;
             request.body.push(b'\n');
         }
         request.set("content-type", "application/json-seq")?;

@@ -94,9 +94,18 @@ class BaseInbox(ABC, Generic[Tx, Result]):
         async with self._connection() as tx:
             await self._schema.check_at_startup(self._driver(tx), HANDLE)
 
-    async def _receive(self, event: ExternalEvent) -> bool:
+    async def _receive(self, event: ExternalEvent, is_handled: bool | None = None) -> bool:
         async with self._connection() as tx:
-            return await store(self._driver(tx), self._schema, self._timeout, event)
+            return await store(self._driver(tx), self._schema, self._timeout, event, is_handled)
+
+    async def _receive_or_skip(self, event: ExternalEvent) -> bool:
+        if not self._routes:
+            raise ValueError(
+                "this inbox has no function, so it would skip every event: call receive_or_skip on the inbox "
+                "that handles them, or call receive"
+            )
+        routes = [(event.type, event.aggregate_type), (event.type, None)]
+        return await self._receive(event, is_handled=any(known in routes for known in self._routes))
 
     async def _respond(self, clock: Clock, body: bytes, headers: Mapping[str, str]) -> Response:
         announcement = {}
@@ -205,6 +214,16 @@ class Inbox(BaseInbox[Tx, None]):
         """
         return _sync.run(self._receive(ExternalEvent(source, id, aggregate_type, aggregate_id, type, body)))
 
+    def receive_or_skip(
+        self, *, source: str, id: str, aggregate_type: str, aggregate_id: str, type: str, body: str | bytes
+    ) -> bool:
+        """Like `receive`, but an event that this inbox neither handles nor ignores is stored as skipped.
+
+        So a provider's new event type blocks nothing. `outbox status` counts such events, and
+        `outbox unskip` has them applied later. It needs schema version 43.
+        """
+        return _sync.run(self._receive_or_skip(ExternalEvent(source, id, aggregate_type, aggregate_id, type, body)))
+
     def respond(self, body: bytes, headers: Mapping[str, str]) -> Response:
         """Handles a request in any framework. `body` must be the raw bytes."""
         return _sync.run(self._respond(Clock(self._timeout), body, headers))
@@ -252,6 +271,12 @@ class AsyncInbox(BaseInbox[Tx, Awaitable[None]]):
     ) -> bool:
         """Stores an external event and commits, as `Inbox.receive` does."""
         return await self._receive(ExternalEvent(source, id, aggregate_type, aggregate_id, type, body))
+
+    async def receive_or_skip(
+        self, *, source: str, id: str, aggregate_type: str, aggregate_id: str, type: str, body: str | bytes
+    ) -> bool:
+        """Stores an external event, as skipped if it has no function, as `Inbox.receive_or_skip` does."""
+        return await self._receive_or_skip(ExternalEvent(source, id, aggregate_type, aggregate_id, type, body))
 
     async def respond(self, body: bytes, headers: Mapping[str, str]) -> Response:
         """Handles a request in any framework. `body` must be the raw bytes."""

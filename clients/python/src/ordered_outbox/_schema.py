@@ -16,7 +16,7 @@ FIRST_VERSION = 37
 """The oldest version that a migration can install, and the one that it installs if it names none."""
 
 # The oldest version that has what each use needs.
-ENQUEUE, HANDLE, DELIVER, BINARY, RECEIVE = 19, 30, 36, 37, 41
+ENQUEUE, HANDLE, DELIVER, BINARY, RECEIVE, RECEIVE_OR_SKIP = 19, 30, 36, 37, 41, 43
 
 _LAST_VERSION = re.compile(r"(?<=last_version CONSTANT integer := )\d+")
 _TITLE = re.compile(r"^-- ordered_outbox: (outbox|inbox) (\d+) in (.+)$", re.MULTILINE)

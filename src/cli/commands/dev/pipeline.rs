@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::chaos::Chaos;
 use super::plan::{InboxPlan, OutboxPlan, Plan};
-use super::report::{Report, Success};
+use super::report::{LeftOut, Report, Success};
 use crate::cli::commands::migrate::check_place;
 use crate::cli::options::transports::TransportArgs;
 use crate::console::connection::Target;
@@ -47,9 +47,9 @@ const MAX_GATES: u32 = 20;
 
 const REFUSAL: &str = "`outbox dev` would take their messages: stop them, or use a database of its own";
 
-/// The counts of discarded messages, by the index of the inbox and the event type. Acknowledged types
-/// are left out.
-type Discarded = BTreeMap<(usize, String), u64>;
+/// The counts of messages that get no line of their own, by the index of the inbox, the reason and the event
+/// type. Acknowledged types are left out.
+type Discarded = BTreeMap<(usize, LeftOut, String), u64>;
 
 /// An outbox or an inbox.
 pub(super) struct Part {
@@ -287,7 +287,11 @@ impl Pipeline {
         for (index, (inbox, _)) in self.inboxes.iter().enumerate() {
             let discards = inbox::discards::discards(&inbox.store).await?.into_iter();
             let unexpected = discards.filter(|discard| discard.state != DiscardState::Acknowledged);
-            counts.extend(unexpected.map(|discard| ((index, discard.event_type), discard.messages)));
+            counts
+                .extend(unexpected.map(|discard| ((index, LeftOut::NotListed, discard.event_type), discard.messages)));
+            let unhandled =
+                inbox::external::unhandled(&inbox.store).await?.into_iter().filter(|it| !it.is_acknowledged);
+            counts.extend(unhandled.map(|it| ((index, LeftOut::NoFunction, it.event_type), it.events.unsigned_abs())));
         }
         Ok(counts)
     }
@@ -295,10 +299,10 @@ impl Pipeline {
     /// Reports what was discarded since `known` was counted, and updates it.
     async fn report_discards(&self, known: &mut Discarded) -> Result<(), StoreError> {
         let counts = self.discarded().await?;
-        for (key @ (index, event_type), count) in &counts {
+        for (key @ (index, reason, event_type), count) in &counts {
             let added = count.saturating_sub(known.get(key).copied().unwrap_or(0));
             if added > 0 {
-                self.inboxes[*index].0.report.discarded(event_type, added);
+                self.inboxes[*index].0.report.left_out(*reason, event_type, added);
             }
         }
         *known = counts;

@@ -65,6 +65,13 @@ pub(super) struct Report {
     failures: Arc<Mutex<HashMap<String, MessageId>>>,
 }
 
+/// Why an inbox has not sent a message to its handler.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum LeftOut {
+    NotListed,
+    NoFunction,
+}
+
 impl Report {
     pub(super) fn new(output: Output) -> Self {
         Self { output, has_kept_write: Arc::default(), service: None, schema: String::new(), failures: Arc::default() }
@@ -192,10 +199,13 @@ impl Report {
         self.line("gate", &gate.aggregate_id, &gate.event_type, &detail);
     }
 
-    /// The inbox only counts what it discards, so the line has no aggregate.
-    pub(super) fn discarded(&self, event_type: &str, count: u64) {
-        let detail = format!("{}, because the inbox's `event-type` list lacks this type", messages(count));
-        self.line("discarded", "-", event_type, &detail);
+    /// These messages are only counted, so the line has no aggregate.
+    pub(super) fn left_out(&self, reason: LeftOut, event_type: &str, count: u64) {
+        let (state, cause) = match reason {
+            LeftOut::NotListed => ("discarded", "the inbox's `event-type` list lacks this type"),
+            LeftOut::NoFunction => ("skipped", "this type has no function"),
+        };
+        self.line(state, "-", event_type, &format!("{}, because {cause}", messages(count)));
     }
 
     pub(super) fn warning(&self, text: &str) {

@@ -3,6 +3,7 @@ package tests;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import io.github.orderedoutbox.Handler;
 import io.github.orderedoutbox.Inbox;
 import io.github.orderedoutbox.InvalidMessageException;
 import io.github.orderedoutbox.OutdatedSchemaException;
@@ -16,6 +17,20 @@ class ReceiveTest extends Fixture {
         assertThat(receive(inbox, "5 €")).isTrue();
         assertThat(receive(inbox, "again")).isFalse();
         assertThat(Database.received(account)).containsExactly("acquirer account Paid 5 €");
+    }
+
+    @Test
+    void onlyAnEventWithoutAHandlerIsSkipped() throws Exception {
+        Inbox handling = builder()
+                .handler(Handler.of(PAID, (event, tx) -> {}))
+                .handler(Handler.ignoring("Viewed"))
+                .build();
+        for (String type : new String[] {"Paid", "Viewed", "Disputed"}) {
+            handling.receiveOrSkip("acquirer", type + account, "account", account, type, "{}");
+        }
+        String query = "SELECT status FROM inbox.outbox WHERE aggregate_id = ? ORDER BY id";
+        var statuses = Database.JDBC.queryForList(query, String.class, account);
+        assertThat(statuses).containsExactly("pending", "pending", "done");
     }
 
     @Test

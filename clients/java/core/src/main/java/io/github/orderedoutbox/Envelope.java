@@ -65,7 +65,8 @@ record Envelope(String idempotencyKey, Event<Body> event) {
             }
             boolean isJson = get(attributes, "datacontenttype").equals("application/json");
             String data = readData(parser, body, isJson);
-            boolean isTombstone = data.equals("null") && headers(attributes).containsKey(Body.Tombstone.HEADER);
+            boolean isNull = data.strip().equals("null");
+            boolean isTombstone = isNull && headers(attributes).containsKey(Body.Tombstone.HEADER);
             return of(attributes, isTombstone ? new Body.Tombstone() : new Body.Text(data));
         } catch (JacksonException | DateTimeException | IllegalArgumentException error) {
             throw malformed();
@@ -75,11 +76,12 @@ record Envelope(String idempotencyKey, Event<Body> event) {
     /** Relies on {@code data} being the last member. */
     private static String readData(JsonParser parser, String body, boolean isJson) {
         require(parser.nextToken() == JsonToken.VALUE_STRING || isJson);
-        int start = (int) parser.currentTokenLocation().getCharOffset();
+        // The whitespace around the value belongs to the body.
+        int start = body.lastIndexOf(':', (int) parser.currentTokenLocation().getCharOffset()) + 1;
         String data = isJson ? null : parser.getString();
         parser.skipChildren();
         require(parser.nextToken() == JsonToken.END_OBJECT && parser.nextToken() == null);
-        return isJson ? body.substring(start, body.lastIndexOf('}')).strip() : data;
+        return isJson ? body.substring(start, body.lastIndexOf('}')) : data;
     }
 
     private static Map<String, String> headers(Map<String, String> attributes) {

@@ -8,13 +8,29 @@ import java.util.Objects;
 
 /** Stores an event that comes from no outbox. */
 final class ExternalEvent implements TransactionRunner.Work {
+    /** How it is stored. */
+    enum Mode {
+        ANY_TYPE("outbox_receive_event", Schema.RECEIVE),
+        HANDLED("outbox_receive_event", Schema.RECEIVE_OR_SKIP),
+        UNHANDLED("outbox_receive_unhandled_event", Schema.RECEIVE_OR_SKIP);
+
+        private final String function;
+        private final int version;
+
+        Mode(String function, int version) {
+            this.function = function;
+            this.version = version;
+        }
+    }
+
+    private final Mode mode;
     private final Schema schema;
     private final String timeoutMillis;
     private final Object[] arguments;
     private boolean isStored;
 
     /** The arguments are those of {@code outbox_receive_event}. */
-    ExternalEvent(Schema schema, Duration timeout, String... arguments) {
+    ExternalEvent(Mode mode, Schema schema, Duration timeout, String... arguments) {
         for (String argument : arguments) {
             // The driver would send a question mark instead.
             if (argument != null && !StandardCharsets.UTF_8.newEncoder().canEncode(argument)) {
@@ -22,6 +38,7 @@ final class ExternalEvent implements TransactionRunner.Work {
                         "the event has half of a surrogate pair: cut strings only between code points");
             }
         }
+        this.mode = mode;
         this.schema = schema;
         this.timeoutMillis = Long.toString(timeout.toMillis());
         this.arguments = arguments;
@@ -47,8 +64,8 @@ final class ExternalEvent implements TransactionRunner.Work {
             statement.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
         }
         Sql.rows(connection, Attempt.LIMIT, timeoutMillis, timeoutMillis);
-        schema.require(connection, Schema.RECEIVE);
-        String query = "SELECT " + schema.identifier() + ".outbox_receive_event(?, ?, ?, ?, ?, ?)::text";
+        schema.require(connection, mode.version);
+        String query = "SELECT " + schema.identifier() + "." + mode.function + "(?, ?, ?, ?, ?, ?)::text";
         try {
             isStored = Boolean.parseBoolean(Sql.value(connection, query, arguments));
         } catch (SQLException error) {

@@ -93,7 +93,29 @@ public final class Inbox {
      */
     public boolean receive(String source, String id, String aggregateType, String aggregateId, String type, String body)
             throws SQLException {
-        return new ExternalEvent(schema, timeout, source, id, aggregateType, aggregateId, type, body)
+        var mode = ExternalEvent.Mode.ANY_TYPE;
+        return new ExternalEvent(mode, schema, timeout, source, id, aggregateType, aggregateId, type, body)
+                .store(transactions);
+    }
+
+    /**
+     * Like {@link #receive}, but an event that this inbox neither handles nor ignores is stored as skipped. So a
+     * provider's new event type blocks nothing. {@code outbox status} counts such events, and {@code outbox unskip} has
+     * them applied later. It needs schema version 43.
+     *
+     * @throws IllegalStateException if this inbox has no handler at all
+     */
+    public boolean receiveOrSkip(
+            String source, String id, String aggregateType, String aggregateId, String type, String body)
+            throws SQLException {
+        if (handlers.isEmpty()) {
+            throw new IllegalStateException("this inbox has no handler, so it would skip every event: "
+                    + "call receiveOrSkip on the inbox that handles them, or call receive");
+        }
+        boolean isHandled = handlers.containsKey(new Handler.Route(type, aggregateType))
+                || handlers.containsKey(new Handler.Route(type, null));
+        var mode = isHandled ? ExternalEvent.Mode.HANDLED : ExternalEvent.Mode.UNHANDLED;
+        return new ExternalEvent(mode, schema, timeout, source, id, aggregateType, aggregateId, type, body)
                 .store(transactions);
     }
 

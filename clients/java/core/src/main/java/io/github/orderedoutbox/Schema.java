@@ -14,6 +14,7 @@ final class Schema {
     static final int TEST_DELIVERY = 36;
     static final int BINARY = 37;
     static final int RECEIVE = 41;
+    static final int RECEIVE_OR_SKIP = 43;
 
     // The catalog works for every role, and after a schema-only dump.
     private static final String VERSION = """

@@ -1,0 +1,45 @@
+"""Some providers, such as Mollie, send only a payment's id whenever anything about it has changed."""
+
+import os
+import re
+from decimal import Decimal
+from uuid import uuid4
+
+import httpx
+from ordered_outbox import Event, EventType
+from psycopg import Connection
+from service import RefusedError, inbox
+
+CHANGED = EventType("PaymentChanged", aggregate_type="payment", payload=str)
+
+
+def receive(payment_id: str) -> None:
+    """Call it with the form field `id`, and then respond with 200. Anyone can send one, so it proves nothing."""
+    if not re.fullmatch(r"tr_[A-Za-z0-9]{1,64}", payment_id):
+        raise RefusedError
+    inbox.receive(
+        source="mollie",
+        id=str(uuid4()),
+        aggregate_type="payment",
+        aggregate_id=payment_id,
+        type=CHANGED.name,
+        body=payment_id,
+    )
+
+
+@inbox.on(CHANGED)
+def fetch_state(event: Event[str], tx: Connection) -> None:
+    response = httpx.get(
+        f"{os.environ['PAYMENTS_URL']}/{event.aggregate_id}",
+        headers={"Authorization": f"Bearer {os.environ['PAYMENTS_KEY']}"},
+        timeout=3,
+    )
+    if response.status_code == httpx.codes.NOT_FOUND:
+        return  # Someone has made the id up.
+    payment = response.raise_for_status().json()
+    refunded = Decimal(payment.get("amountRefunded", {"value": "0"})["value"])
+    tx.execute(
+        """INSERT INTO payment (id, is_paid, refunded_cents) VALUES (%s, %s, %s) ON CONFLICT (id)
+           DO UPDATE SET is_paid = excluded.is_paid, refunded_cents = excluded.refunded_cents""",
+        (event.aggregate_id, payment["status"] == "paid", int(refunded * 100)),
+    )

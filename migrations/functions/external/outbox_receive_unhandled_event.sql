@@ -1,0 +1,24 @@
+-- The event is done before any dispatcher can see it, so it delays nothing. That holds also if it would be
+-- a gate, since no function could apply it.
+--
+-- Execute: receiver
+CREATE OR REPLACE FUNCTION outbox_receive_unhandled_event(
+    source text, id text, aggregate_type text, aggregate_id text, event_type text, body text)
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    stored_id CONSTANT bigint :=
+        outbox_store_event(source, id, aggregate_type, aggregate_id, event_type, body);
+BEGIN
+    IF stored_id IS NULL THEN
+        RETURN false;
+    END IF;
+    UPDATE outbox AS o
+    SET status = 'done', done_at = now(), died_at = NULL, skip_reason = 'its event type had no function'
+    WHERE o.id = stored_id;
+    INSERT INTO outbox_unhandled (message_id, event_type) VALUES (stored_id, event_type);
+    RETURN true;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_receive_unhandled_event IS
+    'Like outbox_receive_event, for a type without a function: stores it as skipped, for `outbox unskip`';
