@@ -18,6 +18,8 @@ pub(crate) mod inbox;
 mod index;
 pub(crate) mod install;
 mod roles;
+#[cfg(feature = "cli")]
+pub(crate) mod row_security;
 mod script;
 pub(crate) mod source;
 
@@ -58,6 +60,9 @@ const LOCK_TIMEOUT: &str = "SET lock_timeout = '2s'";
 
 /// The delay before a retry, in which queued sessions proceed.
 pub(crate) const LET_PASS: Duration = Duration::from_secs(5);
+
+const HIDDEN: &str = "row level security hides the outbox from this role: run `outbox migrate` as the owner of the \
+                      tables, which prints the statements that disable it";
 
 pub(crate) static LOCKED_OUT: Repeated = Repeated::new();
 
@@ -203,7 +208,7 @@ async fn apply(pool: &PgPool, from: &mut i64) -> Result<(), SqlxMigrateError> {
             *from = history::restore(&own).await?.unwrap_or(0);
             history::create(&own).await?;
         }
-        history::migrator().run(&own).await
+        history::migrator(*from == 0).run(&own).await
     }
     .await;
     // a migration that failed left its connection with the lock that keeps other migrations out
@@ -250,6 +255,9 @@ pub(crate) async fn installed(database: impl PgExecutor<'_>) -> Result<Option<In
         Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(UNDEFINED_TABLE) => return Ok(None),
         other => other?,
     };
+    if row.version.is_none() && row.has_row_security {
+        return Err(sqlx::Error::Configuration(HIDDEN.into()));
+    }
     // a schema always allows the program that made it
     let oldest = |version: i64| row.oldest_program.map_or(version, |oldest| oldest.min(version));
     Ok(row.version.map(|version| Installed { version, oldest_program: oldest(version) }))

@@ -23,18 +23,25 @@ pub(crate) const RESTORE_SOURCE: &str = "INSERT INTO outbox_identity (source) VA
              WHERE kind = 'outbox' AND action = 'source' ORDER BY id DESC LIMIT 1),
             outbox_location())) ON CONFLICT DO NOTHING";
 
+/// The migration that stores the source which older programs compute.
+pub(super) const STORES_SOURCE: i64 = 18;
+
+/// Follows that migration, but only in a new installation, for which no program has computed one.
+pub(super) const DRAW_SOURCE: &str = include_str!("history/draw_source.sql");
+
 /// The migration files.
 pub(super) fn files() -> Migrator {
     sqlx::migrate!()
 }
 
 /// Applies each file together with its [`stamp`]. The checksums remain those of the files.
-pub(super) fn migrator() -> Migrator {
+pub(super) fn migrator(is_new: bool) -> Migrator {
     let mut migrator = files();
     // The application may run sqlx migrations of its own under the default table name.
     migrator.dangerous_set_table_name("outbox_migrations");
     for migration in migrator.migrations.to_mut() {
-        let sql = defaults::suspended(defaults::OUTBOX, &(stamp(migration) + migration.sql.as_str()));
+        let draw = if is_new && migration.version == STORES_SOURCE { DRAW_SOURCE } else { "" };
+        let sql = defaults::suspended(defaults::OUTBOX, &(stamp(migration) + migration.sql.as_str() + draw));
         migration.sql = AssertSqlSafe(sql).into_sql_str();
     }
     migrator
@@ -65,6 +72,7 @@ pub(super) fn lock_and_restore() -> String {
         known = files.iter().map(|file| file.version).max().unwrap_or(0),
         history = files.iter().map(|file| format!("({})", entry(file))).collect::<Vec<_>>().join(",\n        "),
         restore_source = RESTORE_SOURCE,
+        draw_source = DRAW_SOURCE,
     )
 }
 
@@ -88,7 +96,7 @@ pub(super) async fn restore(pool: &PgPool) -> Result<Option<i64>, sqlx::Error> {
     let restored: Option<i64> = pool.fetch_one(AssertSqlSafe(sql)).await?.try_get(0)?;
     if let Some(version) = restored {
         let hint = "if this outbox has consumers, check `outbox source`: a lost source is reset to the \
-                    last audited one, or else the default";
+                    last audited one, and a schema without data gets a new one";
         tracing::warn!(target: LOG, version, hint, "restored the empty migration history from the catalog");
     }
     Ok(restored)

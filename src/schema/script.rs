@@ -80,7 +80,13 @@ impl<'a> Script<'a> {
         let files = history::files();
         let migrations = files.iter().map(row).collect::<Vec<_>>().join(",\n\n");
         let last_version = files.iter().map(|file| file.version).max().unwrap_or_default();
-        let apply = format!(include_str!("script/apply.sql"), migrations = migrations, last_version = last_version);
+        let apply = format!(
+            include_str!("script/apply.sql"),
+            migrations = migrations,
+            last_version = last_version,
+            stores_source = history::STORES_SOURCE,
+            draw_source = history::DRAW_SOURCE
+        );
         let apply = defaults::suspended(defaults::OUTBOX, &[history::CREATE, &apply].concat());
         let mut steps = vec![history::lock_and_restore(), apply];
         if is_inbox {

@@ -98,8 +98,18 @@ pub(crate) async fn check_identity(store: &Store, configured: Option<&str>) -> C
 }
 
 async fn identity(store: &Store) -> Result<Identity, StoreError> {
-    let identity = sqlx::query_file_as!(Identity, "src/schema/sql/source.sql").fetch_one(store.executor()).await;
-    identity.map_err(failed("read the source name"))
+    let failed = failed("read the source name");
+    let row = sqlx::query_file!("src/schema/sql/source.sql").fetch_one(store.executor()).await.map_err(&failed)?;
+    // A query of its own, since a consumer's older schema lacks the function.
+    let source = if row.is_in_audit_log {
+        sqlx::query_file_scalar!("src/schema/sql/source_audited.sql")
+            .fetch_one(store.executor())
+            .await
+            .map_err(&failed)?
+    } else {
+        row.source
+    };
+    Ok(Identity { source, has_moved: row.has_moved })
 }
 
 impl Store {

@@ -8,7 +8,9 @@ mod defaults;
 mod drift;
 mod emptied;
 mod fixture;
+mod identity;
 mod print;
+mod row_security;
 mod upgrade;
 
 #[tokio::test(flavor = "multi_thread")]

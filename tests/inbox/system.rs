@@ -378,3 +378,19 @@ fn an_unset_variable_still_links_two_services() {
     let ran = Outbox::new().run(&["reconcile", "--config", file.path()]);
     assert_has(&ran, "A_DATABASE_URL is not set");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_outboxes_with_one_source_fail_the_check() {
+    let mut system = System::new("").await;
+    let with_source = |file: &str, service| {
+        file.replace(&format!("[service.{service}.outbox]"), &format!("[service.{service}.outbox]\nsource = 'shop'"))
+    };
+    let bank = with_source(FILE, "bank");
+    // The source of shop is the stored one, and then in the file too.
+    for file in [bank.clone(), with_source(&bank, "shop")] {
+        system.file = TempFile::new(file);
+        let ran = system.run("check --json");
+        assert_has(&ran, "bank.public has the same `source` as shop.public");
+        assert_eq!(ran.code, 1);
+    }
+}

@@ -12,6 +12,10 @@ use super::containers::Service;
 const AS_NEW: &str = "UPDATE outbox_identity SET source = DEFAULT, location = DEFAULT; \
                       SELECT setval('outbox_server', outbox_server_key()), setval('outbox_id_seq', 1, false)";
 
+/// The audit entry of a template's source would be wrong for its clones.
+const EMPTY_AUDIT_LOG: &str = "BEGIN; SET LOCAL session_replication_role = replica; \
+                               TRUNCATE outbox_audit RESTART IDENTITY; COMMIT";
+
 /// Which server to test on.
 #[derive(Clone, Copy, Debug)]
 pub enum Postgres {
@@ -153,11 +157,13 @@ async fn template(admin_url: &str, has_inbox: bool) -> String {
         execute(&mut admin, format!("CREATE DATABASE {name}")).await;
         let store = Store::connect(&with_database(admin_url, &name), 1).await.unwrap();
         store.migrate().await.unwrap();
+        sqlx::raw_sql(EMPTY_AUDIT_LOG).execute(store.pool()).await.unwrap();
         store.pool().close().await;
         if has_inbox {
             let url = with_database(admin_url, &name);
             let inbox = Store::log_in_by(Login::new(move || Ok(url.clone())).in_schema("ledger"), 1).await.unwrap();
             inbox.migrate_inbox().await.unwrap();
+            sqlx::raw_sql(EMPTY_AUDIT_LOG).execute(inbox.pool()).await.unwrap();
             inbox.pool().close().await;
         }
         execute(&mut admin, format!("ALTER DATABASE {name} IS_TEMPLATE true")).await;

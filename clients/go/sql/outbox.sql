@@ -66,6 +66,7 @@ DECLARE
     stamp bigint;
     installed bigint;
     first_missing bigint;
+    is_new boolean;
 BEGIN
     EXIT restore WHEN NOT EXISTS (
         SELECT FROM pg_class WHERE relnamespace = here AND relname = 'outbox');
@@ -151,7 +152,7 @@ BEGIN
         (40, 'positions', 'ded03846b62dcaea61c5bfe678f0fae8e20215f0d2035cc3f1448aec3f247bfb244584768a8d3a2dcf8f41be900d7836'),
         (41, 'store', '87265bc6849a1367b8c7f5088092201eeecd47caf686c58b8a5786445676eff6eb3e984c2b77ce94321bb9f8f02441f9'),
         (42, 'typed store', 'fe71b95a6a5d979c33d091a3f8cffc13b90388c81d925c043c604db645075765c89ee9f0f4e4ceed571ec702b5936faa'),
-        (43, 'consumers', '27d7f1d9e7f876e05fa221fe06246c4de27e9cc061d72a04abb99276d4085a2edf6d00416bf17c52d3191e8da6a50e2b')
+        (43, 'consumers', 'ed837a49a70498a4f99a057f594173976ea0b371a969207186952ba3787a2a6b6f6775655da1319254500af58e8e3d96')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -160,10 +161,24 @@ BEGIN
         PERFORM setval('outbox_server', 1);
     END IF;
     IF installed >= 18 THEN
+        -- A schema that was loaded without its data has never drawn an id.
+        is_new := NOT EXISTS (SELECT FROM outbox_identity) AND NOT EXISTS (SELECT FROM outbox_audit)
+            AND pg_sequence_last_value(pg_get_serial_sequence('outbox', 'id')) IS NULL;
         INSERT INTO outbox_identity (source) VALUES (coalesce(
             (SELECT after ->> 'source' FROM outbox_audit
              WHERE kind = 'outbox' AND action = 'source' ORDER BY id DESC LIMIT 1),
             outbox_location())) ON CONFLICT DO NOTHING;
+        IF is_new THEN
+-- Give a new installation a random source. Servers that were started from one machine image have the same
+-- location. The audit entry lets a lost row of outbox_identity be restored.
+WITH drawn AS (
+    UPDATE outbox_identity SET source = right(gen_random_uuid()::text, 12) WHERE one RETURNING source
+)
+INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+SELECT session_user, 'source', 'outbox', 'outbox', 'a new installation', jsonb_build_object(),
+       jsonb_build_object('source', source)
+FROM drawn;
+        END IF;
     END IF;
     PERFORM set_config('outbox.restored', installed::text, true);
 END;
@@ -208,6 +223,10 @@ BEGIN
     END IF;
     PERFORM set_config('outbox.restore_defaults', coalesce(restore, ''), true);
     PERFORM set_config('outbox.withheld_from', CASE WHEN anchor IS NULL THEN coalesce(roles, '') ELSE '' END, true);
+    -- Where the anchor has row level security, it is the administrator's choice, also for new tables.
+    PERFORM set_config('outbox.secured_tables', coalesce(
+        (SELECT 'all' FROM pg_class WHERE oid = anchor AND relrowsecurity),
+        ARRAY(SELECT oid FROM pg_class WHERE relnamespace = here AND relrowsecurity)::text), true);
     IF anchor IS NULL AND roles IS NOT NULL THEN
         RAISE WARNING 'default privileges were not applied for %: grant them what they need, such as a role of `outbox migrate --roles`, or EXECUTE on outbox_enqueue or on outbox_deduplicate and outbox_admitted', roles;
     END IF;
@@ -228,6 +247,7 @@ END IF;
 DECLARE
     -- A client package lowers this, so that a committed migration always installs the same version.
     last_version CONSTANT integer := 43;
+    is_new CONSTANT boolean := to_regclass('outbox') IS NULL;
     migration record;
     is_intact boolean;
 BEGIN
@@ -8843,11 +8863,11 @@ REVOKE ALL ON FUNCTION outbox_apply_check_predecessor, outbox_apply_check_wrappe
     outbox_store_insert, outbox_store_lock, outbox_store_records FROM PUBLIC;
 $outbox_sql$),
 
-(43, 'consumers', '27d7f1d9e7f876e05fa221fe06246c4de27e9cc061d72a04abb99276d4085a2edf6d00416bf17c52d3191e8da6a50e2b',
+(43, 'consumers', 'ed837a49a70498a4f99a057f594173976ea0b371a969207186952ba3787a2a6b6f6775655da1319254500af58e8e3d96',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 43;',
-$outbox_sql$-- Records the consumers of direct routes and what each is owed, and counts what an inbox discards. It also
--- lets `outbox status` show each handler's concurrency limit and bottleneck, and stores the kinds of a gate
--- as codes. It neither scans nor rewrites a table.
+$outbox_sql$-- Records the consumers of direct routes and what each is owed, and counts what an inbox discards. It keeps
+-- a provider's unhandled events and changed repeats, lets `outbox status` show each handler's concurrency limit
+-- and bottleneck, and stores the kinds of a gate as codes. It neither scans nor rewrites a table.
 
 ALTER TABLE outbox_destination ADD COLUMN handlers jsonb;
 COMMENT ON COLUMN outbox_destination.handlers IS
@@ -8927,7 +8947,7 @@ ALTER TABLE outbox_audit
     ADD CONSTRAINT outbox_audit_action_known CHECK (
         action IN ('retry', 'replace', 'skip', 'hold', 'unhold', 'recover', 'source', 'erase', 'resend',
                    'cancel', 'view', 'reapply', 'reschedule', 'repartition', 'acknowledge', 'add', 'remove',
-                   'rename')) NOT VALID;
+                   'rename', 'unskip')) NOT VALID;
 
 -- Every claim and every purge reads this column, whatever privileges their logins were given.
 GRANT SELECT (behind_since) ON outbox_direct_consumer TO PUBLIC;
@@ -8994,7 +9014,177 @@ BEGIN
 END
 $$;
 
+-- A provider's events.
+ALTER TABLE outbox_received_traits ADD COLUMN external_hash bytea;
+COMMENT ON COLUMN outbox_received_traits.external_hash IS
+    'For an external event: a hash of its body, with which its repeats are compared';
+
+CREATE TABLE outbox_repeat (
+    message_id bigint NOT NULL,
+    number     integer NOT NULL,
+    deliveries bigint NOT NULL DEFAULT 1,
+    last_at    timestamptz NOT NULL DEFAULT now(),
+    body_hash  bytea NOT NULL,
+    body       text,
+    PRIMARY KEY (message_id, number)
+);
+COMMENT ON TABLE outbox_repeat IS 'The dropped repeats of an external event that had another body, by that body';
+COMMENT ON COLUMN outbox_repeat.body IS 'NULL once the message is purged';
+
+CREATE TABLE outbox_unhandled (
+    message_id bigint PRIMARY KEY,
+    event_type text COLLATE "C" NOT NULL
+);
+CREATE INDEX outbox_unhandled_type ON outbox_unhandled (event_type, message_id);
+COMMENT ON TABLE outbox_unhandled IS 'The external events that were stored as skipped, since their type had no function';
+
+DO $$
+DECLARE
+    owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
+    name text;
+    privilege text;
+BEGIN
+    EXECUTE format('ALTER TABLE outbox_repeat OWNER TO %s', owner);
+    EXECUTE format('ALTER TABLE outbox_unhandled OWNER TO %s', owner);
+    -- A role that may read gaps may count these, and one that may read replaced contents may read the bodies.
+    FOR privilege, name IN
+        SELECT rule.gets, g.grantee::regrole::text
+        FROM (VALUES
+            ('outbox_gap', 'SELECT ON outbox_unhandled'),
+            ('outbox_gap', 'SELECT (message_id, number, deliveries, last_at) ON outbox_repeat'),
+            ('outbox_replaced', 'SELECT (body) ON outbox_repeat')
+        ) AS rule (reads, gets)
+        JOIN pg_class AS c ON c.oid = rule.reads::regclass
+        CROSS JOIN aclexplode(c.relacl) AS g
+        WHERE g.privilege_type = 'SELECT' AND g.grantee NOT IN (0, owner)
+    LOOP
+        EXECUTE format('GRANT %s TO %s', privilege, name);
+    END LOOP;
+END
+$$;
+
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
+
+-- This function locks the message's aggregate and records the message (P10). It also makes the message
+-- the cause of what the transaction enqueues from then on (P11).
+--
+-- Execute: handler
+CREATE OR REPLACE FUNCTION outbox_apply(idempotency_key text) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER
+SET enable_seqscan = off SET jit = off SET plan_cache_mode = force_generic_plan
+SET lock_timeout = '500ms' AS $$
+DECLARE
+    key CONSTANT text COLLATE "C" := idempotency_key;
+    own_source CONSTANT text COLLATE "C" :=
+        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_audited_source());
+    suffix CONSTANT text COLLATE "C" := substr(key, length(own_source) + 2);
+    wanted bigint;
+    key_revision integer;
+    lock_key bigint;
+    last_applied bigint;
+    is_next boolean;
+    message record;
+    revisions text[];
+    applied record;
+    is_earlier_statement boolean;
+    callers text;
+BEGIN
+    IF (starts_with(key, own_source || '-') AND suffix ~ '^[0-9]{1,18}(?:-r[0-9]{1,9})?$') IS NOT TRUE
+    THEN
+        PERFORM outbox_apply_reject_key(key, own_source);
+    END IF;
+    wanted := split_part(suffix, '-r', 1);
+    key_revision := '0' || split_part(suffix, '-r', 2);
+
+    SELECT outbox_apply_lock(o.aggregate_id),
+           (SELECT l.message_id FROM outbox_applied_last AS l WHERE l.aggregate_id = o.aggregate_id)
+    INTO lock_key, last_applied FROM outbox AS o WHERE o.id = wanted;
+    IF NOT pg_try_advisory_xact_lock(lock_key) THEN
+        PERFORM outbox_apply_wait(wanted, lock_key);
+    END IF;
+    -- If another handler has committed since a REPEATABLE READ snapshot, this is a serialization
+    -- failure.
+    INSERT INTO outbox_applied_last AS l (aggregate_id, message_id)
+    SELECT o.aggregate_id, o.id FROM outbox AS o WHERE o.id = wanted
+    ON CONFLICT (aggregate_id) DO UPDATE SET message_id = excluded.message_id
+    WHERE l.message_id < excluded.message_id;
+    is_next := FOUND;
+
+    SELECT o.aggregate_id, o.skip_reason,
+           o.headers ->> 'outbox:source' AS source, o.headers ->> 'outbox:id' AS producer_id,
+           (SELECT jsonb_build_array(c.sender, c.key, c.place) FROM outbox_received_cause AS c
+            WHERE c.message_id = wanted AND c.original_id IS NULL) AS first_identity,
+           CASE o.status WHEN 'processing' THEN o.lease_version ELSE 0 END AS lease_version,
+           ARRAY(SELECT a.action FROM outbox_audit AS a
+                 WHERE a.kind = 'message' AND a.name = wanted::text
+                   AND a.action IN ('retry', 'replace', 'reapply')
+                 -- Plain `a.id` could select a scan of the primary key.
+                 ORDER BY a.id + 0) AS actions,
+           (SELECT p.id FROM outbox AS p
+            WHERE (p.aggregate_id, p.id) > (o.aggregate_id, coalesce(last_applied, 0))
+              AND (p.aggregate_id, p.id) < (o.aggregate_id, o.id)
+              AND p.status IN ('pending', 'processing', 'dead')
+            ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) AS predecessor
+    INTO message FROM outbox AS o WHERE o.id = wanted;
+    revisions := array_remove(message.actions, 'reapply');
+    IF NOT FOUND THEN
+        PERFORM outbox_apply_reject(wanted, 'is unknown or was purged: roll back, and check that the '
+            'handler uses the database of the inbox');
+    ELSIF message.skip_reason IS NOT NULL THEN
+        PERFORM outbox_apply_reject(wanted, 'was skipped by an operator: roll back');
+    ELSIF cardinality(revisions) <> key_revision THEN
+        PERFORM outbox_apply_reject(wanted, 'was retried or replaced by an operator, so this request is '
+            'stale: roll back');
+    END IF;
+
+    -- In the usual case, the message is later than all that its aggregate has applied.
+    IF is_next THEN
+        IF message.predecessor IS NOT NULL THEN
+            IF outbox_requires_apply() THEN
+                PERFORM outbox_apply_check_predecessor(wanted, message.predecessor);
+            END IF;
+        END IF;
+        INSERT INTO outbox_applied (message_id, revision, aggregate_id, lease_version, transaction_id)
+        VALUES (wanted, key_revision, message.aggregate_id, message.lease_version,
+                pg_current_xact_id());
+        -- The dispatcher trusts the response, so a crash must not undo the commit.
+        IF current_setting('synchronous_commit') = 'off' THEN
+            PERFORM set_config('synchronous_commit', 'on', true);
+        END IF;
+        -- P11. `identity` is what a restore does not change. A message that has a cause may be
+        -- a replay with a new id, so it is known by that cause. Two inboxes are two consumers,
+        -- and `--apply-again` is a deliberate repeat.
+        PERFORM set_config('outbox.cause', jsonb_build_object(
+            'source', message.source, 'id', message.producer_id,
+            'identity', jsonb_build_array(
+                current_schema(),
+                coalesce(message.first_identity,
+                         jsonb_build_array(message.source, message.producer_id)),
+                cardinality(message.actions) - key_revision),
+            'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text, true);
+        RETURN true;
+    END IF;
+
+    SELECT a.revision, a.transaction_id, a.applied_at INTO applied
+    FROM outbox_applied AS a WHERE a.message_id = wanted;
+    IF applied.transaction_id = pg_current_xact_id_if_assigned() THEN
+        -- A statement calls this once for each row, and again after it has waited for a row. Only
+        -- this function has that statement's snapshot, so the next line cannot move into another.
+        is_earlier_statement := outbox_statement_sees_record(wanted);
+        GET DIAGNOSTICS callers = PG_CONTEXT;
+        IF is_earlier_statement AND applied.applied_at >= statement_timestamp()
+            AND strpos(callers, E'\n') > 0
+        THEN
+            PERFORM outbox_apply_check_wrapper(wanted, callers);
+        END IF;
+        RETURN NOT is_earlier_statement;
+    END IF;
+    RETURN outbox_apply_duplicate(wanted, applied.revision, revisions);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_apply IS
+    'Call it first in the transaction of a handler. True: apply the message. False: applied before';
 
 -- Dispatchers without the inbox on their route need not know of it: the first one that has it lists
 -- what they have sent. Repeating a call changes nothing, and neither does a later start.
@@ -9605,6 +9795,277 @@ $$;
 COMMENT ON FUNCTION outbox_enqueue_or_gate IS
     'Like outbox_enqueue, but a message that cannot be sent becomes a gate instead of an error';
 
+-- Execute: receiver
+CREATE OR REPLACE FUNCTION outbox_receive_event(
+    source text, id text, aggregate_type text, aggregate_id text, event_type text, body text)
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN outbox_store_event(source, id, aggregate_type, aggregate_id, event_type, body) IS NOT NULL;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_receive_event IS
+    'Stores an event from outside in an inbox. Returns false for a repeat of its source and id';
+
+-- The event is done before any dispatcher can see it, so it delays nothing. That holds also if it would be
+-- a gate, since no function could apply it.
+--
+-- Execute: receiver
+CREATE OR REPLACE FUNCTION outbox_receive_unhandled_event(
+    source text, id text, aggregate_type text, aggregate_id text, event_type text, body text)
+RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    stored_id CONSTANT bigint :=
+        outbox_store_event(source, id, aggregate_type, aggregate_id, event_type, body);
+BEGIN
+    IF stored_id IS NULL THEN
+        RETURN false;
+    END IF;
+    UPDATE outbox AS o
+    SET status = 'done', done_at = now(), died_at = NULL, skip_reason = 'its event type had no function'
+    WHERE o.id = stored_id;
+    INSERT INTO outbox_unhandled (message_id, event_type) VALUES (stored_id, event_type);
+    RETURN true;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_receive_unhandled_event IS
+    'Like outbox_receive_event, for a type without a function: stores it as skipped, for `outbox unskip`';
+
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_store_event(
+    source text, id text, aggregate_type text, aggregate_id text, event_type text, body text)
+RETURNS bigint LANGUAGE plpgsql AS $$
+<<event>>
+DECLARE
+    problem CONSTANT text := CASE
+        WHEN num_nulls(source, id, aggregate_type, aggregate_id, event_type, body) > 0
+        THEN 'an argument is NULL: provide a value for each'
+        WHEN length(source) > 100 OR source COLLATE "C" !~ '^[A-Za-z0-9_.-]+$'
+        THEN 'the source is invalid: name the provider with up to 100 letters, digits, _, . and -'
+        -- What a missing field becomes in a template would make all events repeats of the first.
+        WHEN length(id) > 128 OR btrim(id) IN ('', 'null', 'undefined', 'None', '<nil>')
+        THEN 'the id is missing or too long: pass the provider''s id of the event, up to 128 characters'
+        WHEN '' IN (aggregate_type, aggregate_id, event_type)
+          OR greatest(length(aggregate_type), length(aggregate_id), length(event_type)) > 256
+        THEN 'a type or the aggregate id is empty or too long: use 1 to 256 characters'
+        WHEN octet_length(body) > 1048576
+        THEN 'the body exceeds 1 MiB: store it elsewhere, and pass a reference' END;
+    digest bytea;
+    is_new boolean;
+    message_id bigint;
+BEGIN
+    IF problem IS NOT NULL THEN
+        RAISE EXCEPTION '%', problem USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+    -- The digest leaves the body out, since a provider's retry can have a new delivery counter.
+    digest := sha256(convert_to(jsonb_build_array(source, aggregate_type, event_type)::text,
+                                getdatabaseencoding()));
+    SELECT s.stored + s.gated > 0 INTO is_new FROM outbox_store(
+        ARRAY[source], ARRAY[id], '{NULL}', ARRAY[aggregate_type], ARRAY[aggregate_id], ARRAY[event_type],
+        ARRAY[body], ARRAY['{}'::jsonb], are_external => true, digests => ARRAY[digest]) AS s;
+
+    -- An erased event has no digest, so nothing of its repeats is kept. OFFSET 0 selects the index by id.
+    SELECT known.message_id INTO message_id
+    FROM (SELECT r.* FROM outbox_received AS r WHERE r.producer_id = id OFFSET 0) AS known
+    WHERE (known.source, known.aggregate_id, known.digest)
+        = (outbox_store_event.source, outbox_store_event.aggregate_id, event.digest)
+    ORDER BY known.message_id DESC LIMIT 1;
+    IF is_new THEN
+        UPDATE outbox_received_traits AS t SET external_hash = sha256(convert_to(body, getdatabaseencoding()))
+        WHERE t.message_id = event.message_id;
+        RETURN message_id;
+    ELSIF message_id IS NOT NULL THEN
+        PERFORM outbox_store_repeat(message_id, body);
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_store_event IS
+    'Internal: validates and stores an external event. Returns its row id, or NULL for a repeat';
+
+-- Two deliveries of one id can name different aggregates, whose guards do not keep them apart. An INSERT
+-- waits for the transaction that has inserted the same key, even if that has deleted it again. So this is a
+-- lock that leaves no row, and of which a transaction can take any number, unlike advisory locks.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_store_lock_ids(messages outbox_incoming[]) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    keys CONSTANT text[] := ARRAY(
+        SELECT DISTINCT format('the id %s/%s', m.source, m.producer_id) COLLATE "C"
+        FROM unnest(messages) AS m ORDER BY 1);
+BEGIN
+    INSERT INTO outbox_guard (aggregate_id) SELECT unnest(keys) ON CONFLICT (aggregate_id) DO NOTHING;
+    DELETE FROM outbox_guard AS g WHERE g.aggregate_id = ANY (keys);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_store_lock_ids IS
+    'Internal: waits for other transactions that store external events with these ids';
+
+-- The caller has the guard of the event's aggregate, so its repeats come one at a time.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_store_repeat(original_id bigint, repeated_body text) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    -- Any further body takes the last place, so the first ones and the latest are kept.
+    max_bodies CONSTANT integer := 10;
+    hash CONSTANT bytea := sha256(convert_to(repeated_body, getdatabaseencoding()));
+    stored_hash bytea;
+    is_purged boolean;
+    place integer;
+BEGIN
+    -- An erasure or a purge of the record waits for this transaction, and then deletes the repeat too.
+    PERFORM FROM outbox_received AS r WHERE r.message_id = original_id AND r.digest IS NOT NULL FOR SHARE;
+    IF NOT FOUND THEN
+        RETURN;
+    END IF;
+    SELECT sha256(convert_to(o.payload #>> '{}', getdatabaseencoding())) INTO stored_hash
+    FROM outbox AS o WHERE o.id = original_id;
+    is_purged := NOT FOUND;
+    -- Only an event from before schema 43 has no hash of the body that it came with.
+    stored_hash := coalesce(
+        (SELECT t.external_hash FROM outbox_received_traits AS t WHERE t.message_id = original_id),
+        stored_hash);
+    IF (hash <> stored_hash) IS NOT TRUE THEN
+        RETURN;
+    END IF;
+
+    SELECT coalesce(min(p.number) FILTER (WHERE p.body_hash = hash), least(count(*) + 1, max_bodies))
+    INTO place FROM outbox_repeat AS p WHERE p.message_id = original_id;
+    -- No body outlives the retention of its message.
+    INSERT INTO outbox_repeat AS p (message_id, number, body_hash, body)
+    VALUES (original_id, place, hash, CASE WHEN NOT is_purged THEN repeated_body END)
+    ON CONFLICT (message_id, number) DO UPDATE
+    SET deliveries = p.deliveries + 1, last_at = now(), body_hash = excluded.body_hash, body = excluded.body;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_store_repeat IS
+    'Internal: counts a dropped repeat of an external event, and keeps its body, if that differs';
+
+-- Execute: dispatcher, operator, reader, housekeeper
+CREATE OR REPLACE FUNCTION outbox_unacknowledged(ids bigint[]) RETURNS bigint[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    RETURN ARRAY(
+        SELECT u.message_id FROM outbox_unhandled AS u
+        WHERE u.message_id = ANY (ids) AND NOT EXISTS (
+            SELECT FROM outbox_discard AS d
+            WHERE d.event_type = left(regexp_replace(u.event_type, '([.]v[0-9]+)+$', ''), 200)
+              AND d.is_acknowledged));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_unacknowledged IS
+    'Those of the ids that are unhandled events of a type that no operator has acknowledged';
+
+-- A done message is never reopened, since later ones may have passed it. Its record stays, so the provider's
+-- repeats are still dropped.
+--
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_unskip(
+    wanted bigint, operator_name text, why text, OUT obstacle text, OUT copy_id bigint)
+LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off SET lock_timeout = '5s' AS $$
+DECLARE
+    m outbox;
+BEGIN
+    SELECT * INTO m FROM outbox AS o WHERE o.id = wanted FOR UPDATE;
+    -- A handler that had the message when it was skipped can still commit.
+    IF m.skip_reason IS NOT NULL AND m.lease_version > 0 THEN
+        PERFORM pg_advisory_xact_lock(outbox_apply_lock(m.aggregate_id));
+    END IF;
+    obstacle := outbox_unskip_obstacle(wanted);
+    IF obstacle IS NOT NULL THEN
+        RETURN;
+    END IF;
+    copy_id := outbox_append_copy(m, wanted);
+    UPDATE outbox AS o SET skip_reason = format('unskipped as message %s', copy_id) WHERE o.id = wanted;
+    DELETE FROM outbox_unhandled AS u WHERE u.message_id = wanted;
+    INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
+    VALUES (operator_name, 'unskip', 'message', wanted::text, m.aggregate_id, why,
+            jsonb_build_object('status', m.status, 'attempts', m.attempts, 'skip_reason', m.skip_reason),
+            jsonb_build_object('status', m.status, 'copy_id', copy_id));
+END
+$$;
+
+COMMENT ON FUNCTION outbox_unskip IS
+    'For `outbox unskip`: appends a copy of a skipped event that no outbox could send again';
+
+-- Execute: dispatcher, operator, reader
+CREATE OR REPLACE FUNCTION outbox_unskip_obstacle(wanted bigint) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+DECLARE
+    m record;
+BEGIN
+    SELECT o.skip_reason, o.size_bytes, o.headers ->> 'outbox:body' AS body INTO m
+    FROM outbox AS o WHERE o.id = wanted;
+    RETURN CASE
+        WHEN NOT FOUND THEN 'purged'
+        WHEN m.skip_reason IS NULL THEN 'not_skipped'
+        WHEN NOT EXISTS (SELECT FROM outbox_received AS r WHERE r.message_id = wanted AND r.outbox_id IS NULL)
+        THEN 'of_an_outbox'
+        WHEN EXISTS (SELECT FROM outbox_audit AS a
+                     WHERE a.kind = 'message' AND a.name = wanted::text AND a.after ? 'copy_id')
+        THEN 'copied'
+        WHEN EXISTS (SELECT FROM outbox_applied AS a WHERE a.message_id = wanted) THEN 'applied'
+        WHEN m.body IN ('erased', 'invalid') OR m.size_bytes > 4194000 THEN 'no_contents' END;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_unskip_obstacle IS
+    'Internal: why `outbox unskip` would refuse a message, or NULL';
+
+-- This stands in for a lost row of outbox_identity. An installation from before schema 43 has no audit entry
+-- unless its source was changed.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_audited_source() RETURNS text LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
+BEGIN
+    RETURN coalesce(
+        (SELECT a.after ->> 'source' FROM outbox_audit AS a
+         WHERE a.kind = 'outbox' AND a.action = 'source' ORDER BY a.id DESC LIMIT 1),
+        outbox_location());
+END
+$$;
+
+COMMENT ON FUNCTION outbox_audited_source IS
+    'The source that `outbox migrate` would restore: the last audited one, or else the location';
+
+-- This trigger function deletes what belongs to a deleted message.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_delete_replaced() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    IF TG_OP = 'TRUNCATE' THEN
+        DELETE FROM outbox_replaced WHERE true;
+        DELETE FROM outbox_failure WHERE true;
+        DELETE FROM outbox_cause WHERE true;
+        DELETE FROM outbox_repeat WHERE true;
+        DELETE FROM outbox_unhandled WHERE true;
+        RETURN NULL;
+    END IF;
+    IF EXISTS (SELECT FROM outbox_replaced) THEN
+        DELETE FROM outbox_replaced AS r WHERE r.message_id IN (SELECT d.id FROM deleted AS d);
+    END IF;
+    IF EXISTS (SELECT FROM outbox_failure) THEN
+        DELETE FROM outbox_failure AS f WHERE f.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_repeat) THEN
+        UPDATE outbox_repeat AS p SET body = NULL WHERE p.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    IF EXISTS (SELECT FROM outbox_unhandled) THEN
+        DELETE FROM outbox_unhandled AS u WHERE u.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    END IF;
+    DELETE FROM outbox_cause AS c WHERE c.message_id = ANY (ARRAY(SELECT d.id FROM deleted AS d));
+    RETURN NULL;
+END
+$$;
+
 -- With `"status": "pending"` among its changes, a repair accepts a pending message.
 --
 -- Execute: operator
@@ -9714,6 +10175,222 @@ $$;
 COMMENT ON FUNCTION outbox_repair IS
     'For `outbox replace`: changes a dead message, if the result can be sent and keeps the order';
 
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_test_request(
+    aggregate_type text, aggregate_id text, event_type text, payload jsonb,
+    message_headers jsonb DEFAULT '{}', secret text DEFAULT NULL, format text DEFAULT 'cloudevents',
+    OUT body text, OUT headers jsonb)
+LANGUAGE plpgsql
+SET search_path FROM CURRENT AS $$
+DECLARE
+    own_source CONSTANT text :=
+        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_audited_source());
+    written CONSTANT text :=
+        to_char(now() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"');
+    seconds CONSTANT text := floor(extract(epoch FROM clock_timestamp()));
+    encoded CONSTANT text COLLATE "C" := rtrim(substring(secret FROM '^\s*whsec_(\S+)\s*$'), '=');
+    binary_type CONSTANT text := message_headers ->> 'outbox-binary';
+    problem text;
+    producer_id text;
+    row_id bigint;
+    data text;
+    is_json boolean := true;
+    rest jsonb;
+    attributes jsonb;
+    name text;
+    header record;
+    request_id text;
+    inner_key bytea;
+    outer_key bytea;
+BEGIN
+    IF NOT EXISTS (SELECT FROM pg_trigger AS t
+                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox') THEN
+        RAISE EXCEPTION 'schema % is an outbox: call outbox_test_request in the schema of the inbox',
+            current_schema() USING ERRCODE = 'object_not_in_prerequisite_state';
+    END IF;
+    message_headers := coalesce(message_headers, '{}');
+    problem := CASE
+        WHEN num_nulls(aggregate_type, aggregate_id, event_type, payload) > 0
+        THEN 'a type, the aggregate id or the payload is NULL: provide a value'
+        WHEN (format IN ('cloudevents', 'payload')) IS NOT TRUE
+        THEN 'the format is unknown: use cloudevents or payload'
+        WHEN format = 'payload' AND binary_type IS NOT NULL
+        THEN 'a binary body cannot be returned as text: use the format cloudevents'
+        WHEN secret IS NOT NULL AND (encoded ~ '^[A-Za-z0-9+/]+$' AND length(encoded) % 4 <> 1) IS NOT TRUE
+        THEN 'the secret is malformed: pass the one of the handler, whsec_ followed by Base64'
+        ELSE outbox_refusal(aggregate_type, aggregate_id, event_type, payload, message_headers, true) END;
+    IF problem IS NOT NULL THEN
+        RAISE EXCEPTION '%', problem USING ERRCODE = 'invalid_parameter_value';
+    END IF;
+
+    data := CASE message_headers ->> 'outbox:body' WHEN 'text' THEN payload #>> '{}' ELSE payload::text END;
+    BEGIN
+        PERFORM data::json;
+    EXCEPTION WHEN invalid_text_representation THEN
+        is_json := false;
+    END;
+    SELECT coalesce(jsonb_object_agg(h.key, coalesce(h.value, 'null')), '{}') INTO rest
+    FROM jsonb_each_text(message_headers - 'outbox:body') AS h;
+
+    -- As any INSERT does before it draws ids: advance them after a restart or a restore.
+    INSERT INTO outbox (aggregate_id) SELECT '' WHERE false;
+    producer_id := nextval(pg_get_serial_sequence('outbox', 'id'));
+    -- Stored as done: no dispatcher sends it, and one that a test leaves unapplied blocks no other.
+    INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, status, done_at)
+    VALUES (aggregate_type, aggregate_id, event_type, to_jsonb(data),
+            rest || jsonb_build_object('outbox:body', 'text', 'outbox:source', 'test',
+                                       'outbox:id', producer_id, 'outbox:time', written),
+            'done', now())
+    RETURNING id INTO row_id;
+
+    -- From here on, this follows the program's webhook. A test compares the two.
+    rest := rest - 'outbox-binary';
+    attributes := jsonb_build_object(
+        'specversion', '1.0', 'id', producer_id, 'source', 'test', 'time', written,
+        'type', event_type, 'subject', aggregate_id, 'aggregatetype', aggregate_type,
+        'idempotencykey', own_source || '-' || row_id);
+    headers := jsonb_build_object('idempotency-key', attributes -> 'idempotencykey');
+    FOREACH name IN ARRAY ARRAY['traceparent', 'tracestate'] LOOP
+        SELECT h.key, h.value INTO header FROM jsonb_each_text(rest) AS h
+        WHERE lower(h.key COLLATE "C") = name AND length(h.value) <= 512
+          AND h.value COLLATE "C" ~ CASE name WHEN 'tracestate' THEN '^[ -~]+$'
+              ELSE '^(?!ff)[0-9a-f]{2}-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}$' END
+        ORDER BY h.key COLLATE "C" LIMIT 1;
+        EXIT WHEN NOT FOUND;
+        rest := rest - header.key;
+        headers := headers || jsonb_build_object(name, header.value);
+        attributes := attributes || jsonb_build_object(name, header.value);
+    END LOOP;
+    attributes := attributes || jsonb_build_object('headers', (
+        SELECT concat('{', string_agg(to_json(h.key) || ':' || h.value::text, ','
+                                      ORDER BY h.key COLLATE "C"), '}')
+        FROM jsonb_each(rest) AS h));
+
+    IF format = 'cloudevents' THEN
+        SELECT concat('{', string_agg(to_json(a.key) || ':' || a.value::text, ','
+                                      ORDER BY a.key COLLATE "C"),
+                      CASE WHEN binary_type IS NOT NULL
+                           THEN ',"datacontenttype":' || to_json(binary_type) || ',"data_base64":"'
+                                || translate(encode(decode(data, 'base64'), 'base64'), E'\n', '') || '"'
+                           WHEN is_json
+                           THEN ',"datacontenttype":"application/json","data":' || data
+                           ELSE ',"datacontenttype":"text/plain; charset=utf-8","data":' || to_json(data)
+                      END, '}')
+        INTO body FROM jsonb_each(attributes) AS a;
+        headers := headers || '{"content-type": "application/cloudevents+json"}';
+    ELSE
+        body := data;
+        SELECT headers || jsonb_object_agg('ce-' || a.key, outbox_percent_encode(a.value, ''))
+               || jsonb_build_object('content-type', CASE WHEN is_json THEN 'application/json'
+                                                          ELSE 'text/plain; charset=utf-8' END)
+        INTO headers FROM jsonb_each_text(attributes) AS a;
+    END IF;
+
+    request_id := outbox_percent_encode(own_source, '.') || '-' || row_id;
+    headers := headers || jsonb_build_object('webhook-id', request_id, 'webhook-timestamp', seconds);
+    IF secret IS NOT NULL THEN
+        -- HMAC-SHA256 (RFC 2104), since pgcrypto may not be installed.
+        inner_key := decode(rpad(encoded, (length(encoded) + 3) / 4 * 4, '='), 'base64');
+        IF length(inner_key) > 64 THEN
+            inner_key := sha256(inner_key);
+        END IF;
+        inner_key := inner_key || decode(repeat('00', 64 - length(inner_key)), 'hex');
+        outer_key := inner_key;
+        FOR place IN 0..63 LOOP
+            inner_key := set_byte(inner_key, place, get_byte(inner_key, place) # 54);
+            outer_key := set_byte(outer_key, place, get_byte(outer_key, place) # 92);
+        END LOOP;
+        headers := headers || jsonb_build_object('webhook-signature', 'v1,' || encode(sha256(
+            outer_key || sha256(inner_key || convert_to(concat_ws('.', request_id, seconds, body), 'UTF8'))
+        ), 'base64'));
+    END IF;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_test_request IS
+    'For tests: stores an event in this inbox, and returns the request that a handler would get';
+
+-- In an inbox, the copy gets an id that its producer cannot use, which ends in `label`.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_append_copy(m outbox, label bigint) RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+    copy_id bigint;
+BEGIN
+    IF m.ordered THEN
+        INSERT INTO outbox_guard (aggregate_id) VALUES (m.aggregate_id)
+        ON CONFLICT (aggregate_id) DO UPDATE SET aggregate_id = excluded.aggregate_id WHERE false;
+    ELSE
+        -- The trigger outbox_unordered appends the new id.
+        m.aggregate_id := regexp_replace(m.aggregate_id, '#[0-9]+$', '');
+    END IF;
+    m.headers := m.headers - 'outbox-cause' || jsonb_strip_nulls(jsonb_build_object(
+        'outbox-original-id', coalesce(m.headers ->> 'outbox:id', m.id::text),
+        'outbox:id', (m.headers ->> 'outbox:id') || '-again-' || label));
+    INSERT INTO outbox (aggregate_type, aggregate_id, event_type, payload, headers, ordered)
+    VALUES (m.aggregate_type, m.aggregate_id, m.event_type, m.payload, m.headers, m.ordered)
+    RETURNING id INTO copy_id;
+    INSERT INTO outbox_received (message_id, source, producer_id, aggregate_id, digest)
+    SELECT copy_id, r.source, m.headers ->> 'outbox:id', r.aggregate_id, r.digest
+    FROM outbox_received AS r WHERE r.message_id = m.id;
+    RETURN copy_id;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_append_copy IS
+    'Internal: appends a copy of a message to its aggregate, and returns the id';
+
+-- Execute: operator
+CREATE OR REPLACE FUNCTION outbox_resend_copy(resend bigint, ids bigint[])
+RETURNS TABLE (original_id bigint, result text, copy_id bigint) LANGUAGE plpgsql SECURITY DEFINER
+SET enable_seqscan = off SET jit = off SET lock_timeout = '50ms' AS $$
+BEGIN
+    FOREACH original_id IN ARRAY ids LOOP
+        result := coalesce(outbox_resend_obstacle(original_id, true), 'resent');
+        copy_id := NULL;
+        IF result = 'resent' THEN
+            BEGIN
+                SELECT outbox_append_copy(o, resend) INTO copy_id FROM outbox AS o WHERE o.id = original_id;
+                IF NOT FOUND THEN
+                    result := 'purged';
+                END IF;
+            EXCEPTION WHEN lock_not_available THEN
+                -- Yield, so that a producer does not become the victim of a deadlock.
+                RETURN;
+            END;
+        END IF;
+        RETURN NEXT;
+    END LOOP;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_resend_copy IS
+    'For `outbox resend again`: appends copies of sent messages, up to the first locked aggregate';
+
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_forget_traits() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+    IF (TG_OP = 'DELETE' OR NEW.digest IS NULL) AND OLD.outbox_id IS NULL THEN
+        DELETE FROM outbox_repeat WHERE message_id = OLD.message_id;
+        DELETE FROM outbox_unhandled WHERE message_id = OLD.message_id;
+    END IF;
+    IF TG_OP = 'DELETE' THEN
+        DELETE FROM outbox_received_traits WHERE message_id = OLD.message_id;
+        DELETE FROM outbox_received_cause WHERE message_id = OLD.message_id;
+        DELETE FROM outbox_received_alias WHERE message_id = OLD.message_id;
+    ELSIF NEW.digest IS NULL THEN
+        UPDATE outbox_received_traits SET body_hash = NULL, external_hash = NULL
+        WHERE message_id = OLD.message_id;
+        UPDATE outbox_received_cause SET digest = NULL WHERE message_id = OLD.message_id;
+    END IF;
+    RETURN NULL;
+END
+$$;
+
+COMMENT ON FUNCTION outbox_forget_traits IS
+    'Purges and erases traits with their record';
+
 -- Purging needs a further privilege only in an inbox, or while a consumer is behind.
 --
 -- Execute: public
@@ -9724,6 +10401,9 @@ BEGIN
     IF pg_relation_size('outbox_received') > 0 THEN
         kept := outbox_unapplied(ids);
     END IF;
+    IF pg_relation_size('outbox_unhandled') > 0 THEN
+        kept := kept || outbox_unacknowledged(ids);
+    END IF;
     IF EXISTS (SELECT FROM outbox_direct_consumer AS c WHERE c.behind_since IS NOT NULL) THEN
         kept := kept || ARRAY(SELECT DISTINCT o.message_id FROM outbox_owed(ids) AS o);
     END IF;
@@ -9732,7 +10412,7 @@ END
 $$;
 
 COMMENT ON FUNCTION outbox_unpurgeable IS
-    'Those of these done messages that a handler has not applied (P10), or that an inbox is owed (P12)';
+    'Those of these done messages that no handler has applied (P10), or that an inbox is owed (P12)';
 
 -- Each array has one element per message, in arrival order. Those with a default describe what a
 -- broker has done to a message, so a direct route omits them. An external event has passed no broker
@@ -9833,6 +10513,9 @@ BEGIN
     IF cardinality(messages) > 0 THEN
         -- All locks come first, so that the next statement sees what their holders have committed.
         PERFORM outbox_store_lock(messages, has_sourceless, has_foreign AND NOT are_external);
+        IF are_external THEN
+            PERFORM outbox_store_lock_ids(messages);
+        END IF;
         -- For a single message, a verdict costs less than this shortcut.
         IF cardinality(messages) > 1 AND NOT (has_sourceless OR has_foreign) THEN
             ordinary := outbox_classify_ordinary(messages);
@@ -9959,14 +10642,18 @@ DECLARE
     schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
     created CONSTANT name[] := '{
-        outbox_add_consumer, outbox_aggregate_is_owed, outbox_complete_rename,
-        outbox_dispatcher_without_debts, outbox_end_catch_up, outbox_fall_behind,
-        outbox_forget_routes, outbox_held_routes, outbox_inbox_is_held, outbox_leave_route,
-        outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer,
-        outbox_route_inboxes, outbox_route_reaches, outbox_store_discards}';
+        outbox_add_consumer, outbox_aggregate_is_owed, outbox_append_copy, outbox_audited_source,
+        outbox_complete_rename, outbox_dispatcher_without_debts, outbox_end_catch_up,
+        outbox_fall_behind, outbox_forget_routes, outbox_held_routes, outbox_inbox_is_held,
+        outbox_leave_route, outbox_list_debts, outbox_owe, outbox_owed,
+        outbox_receive_unhandled_event, outbox_remove_consumer, outbox_rename_consumer,
+        outbox_route_inboxes, outbox_route_reaches, outbox_store_discards, outbox_store_event,
+        outbox_store_lock_ids, outbox_store_repeat, outbox_unacknowledged, outbox_unskip,
+        outbox_unskip_obstacle}';
     replaced CONSTANT name[] := '{
-        outbox_enqueue_or_gate, outbox_record_routes, outbox_repair, outbox_store,
-        outbox_store_gate, outbox_store_insert, outbox_unpurgeable}';
+        outbox_apply, outbox_delete_replaced, outbox_enqueue_or_gate, outbox_forget_traits,
+        outbox_receive_event, outbox_record_routes, outbox_repair, outbox_resend_copy, outbox_store,
+        outbox_store_gate, outbox_store_insert, outbox_test_request, outbox_unpurgeable}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP
@@ -9982,13 +10669,15 @@ BEGIN
 END
 $$;
 
-REVOKE ALL ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_complete_rename,
-    outbox_end_catch_up, outbox_fall_behind, outbox_forget_routes, outbox_leave_route,
-    outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer,
-    outbox_route_reaches, outbox_store_discards FROM PUBLIC;
+REVOKE ALL ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_append_copy,
+    outbox_complete_rename, outbox_end_catch_up, outbox_fall_behind, outbox_forget_routes,
+    outbox_leave_route, outbox_list_debts, outbox_owe, outbox_owed, outbox_receive_unhandled_event,
+    outbox_remove_consumer, outbox_rename_consumer, outbox_route_reaches, outbox_store_discards,
+    outbox_store_event, outbox_store_lock_ids, outbox_store_repeat, outbox_unacknowledged,
+    outbox_unskip, outbox_unskip_obstacle FROM PUBLIC;
 
-GRANT EXECUTE ON FUNCTION outbox_dispatcher_without_debts, outbox_held_routes, outbox_inbox_is_held,
-    outbox_route_inboxes TO PUBLIC;
+GRANT EXECUTE ON FUNCTION outbox_audited_source, outbox_dispatcher_without_debts,
+    outbox_held_routes, outbox_inbox_is_held, outbox_route_inboxes TO PUBLIC;
 
 -- The role dispatcher can have any prefix, so its privilege on outbox_raise_horizon identifies it.
 DO $$
@@ -9999,7 +10688,7 @@ BEGIN
         SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
         WHERE p.oid = 'outbox_raise_horizon'::regproc AND g.grantee NOT IN (0, p.proowner)
     LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_owed TO %s', grantee);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_owed, outbox_unacknowledged, outbox_unskip_obstacle TO %s', grantee);
     END LOOP;
 END
 $$;
@@ -10013,7 +10702,7 @@ BEGIN
         SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
         WHERE p.oid = 'outbox_erase'::regproc AND g.grantee NOT IN (0, p.proowner)
     LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer TO %s', grantee);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer, outbox_unacknowledged, outbox_unskip, outbox_unskip_obstacle TO %s', grantee);
     END LOOP;
 END
 $$;
@@ -10027,7 +10716,7 @@ BEGIN
         SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
         WHERE p.oid = 'outbox_effects'::regproc AND g.grantee NOT IN (0, p.proowner)
     LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_owed TO %s', grantee);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_owed, outbox_unacknowledged, outbox_unskip_obstacle TO %s', grantee);
     END LOOP;
 END
 $$;
@@ -10041,7 +10730,21 @@ BEGIN
         SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
         WHERE p.oid = 'outbox_purge_records'::regproc AND g.grantee NOT IN (0, p.proowner)
     LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_owed TO %s', grantee);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_owed, outbox_unacknowledged TO %s', grantee);
+    END LOOP;
+END
+$$;
+
+-- The role receiver can have any prefix, so its privilege on outbox_receive identifies it.
+DO $$
+DECLARE
+    grantee regrole;
+BEGIN
+    FOR grantee IN
+        SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
+        WHERE p.oid = 'outbox_receive'::regproc AND g.grantee NOT IN (0, p.proowner)
+    LOOP
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_receive_unhandled_event TO %s', grantee);
     END LOOP;
 END
 $$;
@@ -10066,12 +10769,47 @@ $outbox_sql$)
             LOCK TABLE outbox_migrations, outbox IN ACCESS EXCLUSIVE MODE;
         END IF;
         EXECUTE migration.stamp || migration.body;
+        IF is_new AND migration.version = 18 THEN
+-- Give a new installation a random source. Servers that were started from one machine image have the same
+-- location. The audit entry lets a lost row of outbox_identity be restored.
+WITH drawn AS (
+    UPDATE outbox_identity SET source = right(gen_random_uuid()::text, 12) WHERE one RETURNING source
+)
+INSERT INTO outbox_audit (answered_by, action, kind, name, reason, before, after)
+SELECT session_user, 'source', 'outbox', 'outbox', 'a new installation', jsonb_build_object(),
+       jsonb_build_object('source', source)
+FROM drawn;
+        END IF;
         INSERT INTO outbox_migrations (version, description, success, checksum, execution_time)
         VALUES (migration.version, migration.description, true, migration.checksum, 0);
     END LOOP;
 END;
 
-DO $outbox_defaults$ BEGIN EXECUTE current_setting('outbox.restore_defaults'); END $outbox_defaults$;
+
+-- Restore the default privileges. If an event trigger has enabled row level security for a new table, undo
+-- that: it would hide all rows from every role but the owner.
+DO $outbox_defaults$
+DECLARE
+    secured CONSTANT text := current_setting('outbox.secured_tables');
+    tables regclass[];
+    name regclass;
+BEGIN
+    EXECUTE current_setting('outbox.restore_defaults');
+    IF secured <> 'all' THEN
+        SELECT array_agg(c.oid::regclass) INTO tables
+        FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
+        WHERE n.nspname = current_schema() AND starts_with(c.relname, 'outbox') AND c.relrowsecurity
+          AND c.oid <> ALL (secured::oid[]);
+    END IF;
+    PERFORM set_config('outbox.undid_row_security', (tables IS NOT NULL)::text, true);
+    IF tables IS NOT NULL THEN
+        FOREACH name IN ARRAY tables LOOP
+            EXECUTE format('ALTER TABLE %s DISABLE ROW LEVEL SECURITY', name);
+        END LOOP;
+        RAISE NOTICE 'row level security was not enabled for the new tables: privileges protect them';
+    END IF;
+END
+$outbox_defaults$;
 
 PERFORM set_config('search_path', callers_search_path, true);
 PERFORM set_config('lock_timeout', callers_lock_timeout, true);

@@ -219,6 +219,7 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
             remaining = rest;
         }
     }
+    remaining.extend(schema::row_security::warning(&store).await?);
     for (key, label, findings) in [("repaired", "repaired", repaired), ("not_repaired", "not repaired", remaining)] {
         if !findings.is_empty() {
             text.extend(findings.iter().map(|finding| format!("\n{label}: {}", safe(finding))));

@@ -6,7 +6,7 @@ use super::{Part, Schedule, System};
 use crate::cli::failure::BadUsage;
 use crate::display::sentence::sentence;
 use crate::inbox::subscription::{self, Subscription};
-use crate::input::values::Span;
+use crate::input::values::{Span, bare};
 use crate::model::check::{Check, State};
 use crate::model::event_type::unversioned;
 use crate::store::Store;
@@ -141,6 +141,29 @@ fn routes(system: &System, outbox: &Part) -> Vec<Check> {
     checks
 }
 
+/// Only for `check`: `run` accepts them, since two outboxes that share no consumer do no harm.
+pub(crate) fn shared_sources(system: &System) -> Vec<Check> {
+    let mut checks = Vec::new();
+    for outbox in system.selected().into_iter().filter(|part| !part.is_inbox()) {
+        let Some(source) = configured_source(outbox) else { continue };
+        let is_namesake = |other: &&Part| other.name() != outbox.name() && configured_source(other) == Some(source);
+        checks.extend(system.outboxes().find(is_namesake).map(|other| shared_source(&outbox.name(), &other.name())));
+    }
+    checks
+}
+
+fn configured_source(outbox: &Part) -> Option<&str> {
+    outbox.setting("source").ok().flatten().map(bare).filter(|source| !source.is_empty())
+}
+
+fn shared_source(outbox: &str, other: &str) -> Check {
+    let finding = format!(
+        "{outbox} has the same `source` as {other}, so a broker or an inbox can drop its messages as duplicates: \
+         remove that key, or give each outbox its own"
+    );
+    Check::new("sources", State::Problem, finding)
+}
+
 /// Compares the file with the databases of the selected parts.
 pub(crate) async fn of_databases(system: &System) -> Vec<Check> {
     let mut checks = Vec::new();
@@ -161,6 +184,10 @@ pub(crate) async fn of_databases(system: &System) -> Vec<Check> {
         match Box::pin(read).await {
             Ok((types, source)) => {
                 checks.extend(types);
+                if configured_source(part).is_none() {
+                    let namesakes = system.outboxes().filter(|other| configured_source(other) == Some(&source));
+                    checks.extend(namesakes.map(|other| shared_source(&other.name(), &name)));
+                }
                 checks.extend(sources.insert(source, name.clone()).map(|other| {
                     let finding =
                         format!("{other} and {name} are the same, or one is a copy: check their database URLs");

@@ -38,6 +38,10 @@ BEGIN
     END IF;
     PERFORM set_config('outbox.restore_defaults', coalesce(restore, ''), true);
     PERFORM set_config('outbox.withheld_from', CASE WHEN anchor IS NULL THEN coalesce(roles, '') ELSE '' END, true);
+    -- Where the anchor has row level security, it is the administrator's choice, also for new tables.
+    PERFORM set_config('outbox.secured_tables', coalesce(
+        (SELECT 'all' FROM pg_class WHERE oid = anchor AND relrowsecurity),
+        ARRAY(SELECT oid FROM pg_class WHERE relnamespace = here AND relrowsecurity)::text), true);
     IF anchor IS NULL AND roles IS NOT NULL THEN
         RAISE WARNING 'default privileges were not applied for %: {hint}', roles;
     END IF;

@@ -25,6 +25,7 @@ DECLARE
     stamp bigint;
     installed bigint;
     first_missing bigint;
+    is_new boolean;
 BEGIN
     EXIT restore WHEN NOT EXISTS (
         SELECT FROM pg_class WHERE relnamespace = here AND relname = 'outbox');
@@ -77,7 +78,12 @@ BEGIN
         PERFORM setval('outbox_server', 1);
     END IF;
     IF installed >= 18 THEN
+        -- A schema that was loaded without its data has never drawn an id.
+        is_new := NOT EXISTS (SELECT FROM outbox_identity) AND NOT EXISTS (SELECT FROM outbox_audit)
+            AND pg_sequence_last_value(pg_get_serial_sequence('outbox', 'id')) IS NULL;
         {restore_source};
+        IF is_new THEN
+{draw_source}        END IF;
     END IF;
     PERFORM set_config('outbox.restored', installed::text, true);
 END;

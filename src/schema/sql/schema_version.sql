@@ -9,6 +9,7 @@ SELECT max(version) AS version,
         JOIN pg_class AS c ON c.relnamespace = p.pronamespace
         WHERE c.oid = 'outbox_migrations'::regclass
           AND p.proname = 'outbox_oldest_program'
-          AND p.pronargs = 0) AS oldest_program
+          AND p.pronargs = 0) AS oldest_program,
+       row_security_active('outbox_migrations'::regclass) AS "has_row_security!"
 FROM outbox_migrations
 WHERE success

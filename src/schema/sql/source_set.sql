@@ -2,7 +2,7 @@
 -- Locks the row of outbox_identity.
 -- Zero rows: the source would change while a dispatcher is running; nothing is written.
 WITH previous AS MATERIALIZED (
-    SELECT coalesce((SELECT i.source FROM outbox_identity AS i FOR UPDATE), outbox_location()) AS source
+    SELECT coalesce((SELECT i.source FROM outbox_identity AS i FOR UPDATE), outbox_audited_source()) AS source
 ), stored AS (
     INSERT INTO outbox_identity (source)
     SELECT $1::text

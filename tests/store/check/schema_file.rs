@@ -36,6 +36,8 @@ async fn generate(postgres: Postgres) -> String {
         let count = sqlx::query_scalar(AssertSqlSafe(format!("SELECT count(*) FROM {table}")));
         match count.fetch_one(store.pool()).await.unwrap() {
             0_i64 => {}
+            // The entry of a new source is history, and an older installation has none.
+            1 if table == "outbox_audit" => {}
             1 => writeln!(file, "\n--- row required on {table}\nINSERT INTO {table} DEFAULT VALUES;").unwrap(),
             rows => panic!("{table} starts with {rows} rows, but check supports one required row"),
         }

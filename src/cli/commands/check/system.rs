@@ -15,6 +15,7 @@ pub(crate) async fn execute(args: CheckArgs, system: &System, output: Output) ->
     }
     let parts = Box::pin(system.each(parts, output, super::execute_part)).await;
     let mut checks = findings::of_file(system);
+    checks.extend(findings::shared_sources(system));
     checks.extend(findings::of_databases(system).await);
     if checks.is_empty() {
         checks.push(Check::ok("consumers", "every destination and every recent event type has one"));

@@ -1,0 +1,77 @@
+//! A new installation's source does not follow from its location, which two servers of one image share. P9
+
+use ordered_outbox::Store;
+use test_support::{Database, Postgres, execute, migrate_to};
+
+use super::fixture::{RELEASED, run, script, succeed};
+
+async fn assert_is_drawn_and_audited(store: &Store) {
+    let query = "SELECT FROM outbox_identity AS i JOIN outbox_audit AS a ON a.after ->> 'source' = i.source \
+                 WHERE i.source ~ '^[0-9a-f]{12}$' AND i.source <> outbox_location() AND i.location = outbox_location()";
+    assert_eq!(execute(store, query).await, 1);
+}
+
+#[tokio::test]
+async fn migrate_draws_a_source_once() {
+    for (postgres, _) in Postgres::all() {
+        let database = Database::unmigrated(postgres).await;
+        let store = database.store().await;
+        succeed(&database, &["migrate"]);
+        let source = store.source().await.unwrap();
+        succeed(&database, &["migrate"]);
+        assert_eq!(store.source().await.unwrap(), source);
+        assert_is_drawn_and_audited(&store).await;
+    }
+}
+
+#[tokio::test]
+async fn a_script_draws_a_source_each_time_that_it_installs() {
+    let whole = script(&[]);
+    let version = format!("last_version CONSTANT integer := {}", ordered_outbox::migrate::known_version());
+    // As a package prints it for a committed migration.
+    let older = whole.replace(&version, "last_version CONSTANT integer := 37");
+    let mut sources = std::collections::BTreeSet::new();
+    for first in [&whole, &whole, &older] {
+        let database = Database::unmigrated(Postgres::Latest).await;
+        let store = database.store().await;
+        run(&store, first).await;
+        run(&store, &whole).await;
+        assert_is_drawn_and_audited(&store).await;
+        assert!(sources.insert(store.source().await.unwrap()));
+    }
+}
+
+#[tokio::test]
+async fn an_existing_installation_keeps_its_source() {
+    for released in RELEASED {
+        let database = Database::unmigrated(Postgres::Latest).await;
+        let store = database.store().await;
+        migrate_to(&store, released).await;
+        run(&store, &script(&[])).await;
+        assert_eq!(execute(&store, "SELECT FROM outbox_identity WHERE source = outbox_location()").await, 1);
+    }
+}
+
+#[tokio::test]
+async fn a_schema_without_its_data_gets_a_source_of_its_own() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    run(&store, "TRUNCATE outbox_migrations, outbox_identity").await;
+    succeed(&database, &["migrate"]);
+    assert_is_drawn_and_audited(&store).await;
+}
+
+#[tokio::test]
+async fn a_lost_row_changes_no_source_before_or_after_its_repair() {
+    let database = Database::unmigrated(Postgres::Latest).await;
+    let store = database.store().await;
+    succeed(&database, &["migrate", "--inbox", "--schema=public"]);
+    let source = store.source().await.unwrap();
+    run(&store, "SELECT outbox_receive_event('bank', '1', 'order', 'a', 'Paid', ''); DELETE FROM outbox_identity")
+        .await;
+    assert_eq!(store.source().await.unwrap(), source);
+    run(&store, &format!("SELECT outbox_apply('{source}-' || id) FROM outbox")).await;
+    succeed(&database, &["migrate"]);
+    assert_eq!(store.source().await.unwrap(), source);
+    assert_is_drawn_and_audited(&store).await;
+}
