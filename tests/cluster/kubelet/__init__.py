@@ -29,6 +29,7 @@ class Kubelet:
             if uid not in self.pods:
                 self.pods[uid] = Pod(manifest)
                 background(self.pods[uid].run)
+            self.pods[uid].manifest["metadata"] = manifest["metadata"]
             if "deletionTimestamp" in manifest["metadata"]:
                 self.pods[uid].deleted.set()
         require(False, "the API server ended the watch of pods")

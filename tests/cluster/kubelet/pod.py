@@ -28,8 +28,7 @@ class Pod:
         self.namespace, address = network.add_host()
         self.manifest["status"]["podIP"] = address
         directory = WORK / "pods" / self.manifest["metadata"]["uid"] / "volumes"
-        fs_group = self.spec.get("securityContext", {}).get("fsGroup")
-        self.volumes = {it["name"]: Volume(it, directory, fs_group) for it in self.spec.get("volumes", [])}
+        self.volumes = {it["name"]: Volume(it, self.manifest, directory) for it in self.spec.get("volumes", [])}
         for spec in self.spec.get("initContainers", []):
             require(self._start(spec).process.wait() == 0, f"the init container {spec['name']} of {self.name} failed")
         self.containers = [self._start(spec) for spec in self.spec["containers"]]

@@ -1,14 +1,17 @@
-"""A pod's volumes. Those from Secrets and ConfigMaps follow their source, by a swap of symlinks."""
+"""A pod's volumes. Those from Secrets, ConfigMaps and its metadata follow their source, by a swap of symlinks."""
 
 import base64
 import os
 import pathlib
+import re
 import shutil
 import tempfile
 from typing import Any
 
 from control_plane import CORE, api
 from harness import require
+
+PROJECTIONS = ["secret", "configMap", "downwardAPI"]
 
 
 def read(kind: str, name: str) -> dict[str, bytes]:
@@ -17,13 +20,23 @@ def read(kind: str, name: str) -> dict[str, bytes]:
     return {key: base64.b64decode(text) if kind == "secret" else text.encode() for key, text in data.items()}
 
 
+def _read_field(item: Any, metadata: Any) -> bytes:
+    """One label or annotation is written as it is, without quotes or a newline. A missing one is empty."""
+    path = item.get("fieldRef", {}).get("fieldPath", "")
+    if entry := re.fullmatch(r"metadata\.(annotations|labels)\['(.+)'\]", path):
+        return str(metadata.get(entry[1], {}).get(entry[2], "")).encode()
+    require(path in ["metadata.name", "metadata.namespace", "metadata.uid"], f"not implemented for downwardAPI: {item}")
+    return str(metadata[path.removeprefix("metadata.")]).encode()
+
+
 class Volume:
-    def __init__(self, spec: Any, directory: pathlib.Path, fs_group: int | None) -> None:
+    def __init__(self, spec: Any, pod: Any, directory: pathlib.Path) -> None:
         [self.kind] = spec.keys() - {"name"}
-        require(self.kind in ["emptyDir", "secret", "configMap", "projected"], f"{self.kind} is not implemented")
+        require(self.kind in ["emptyDir", "projected", *PROJECTIONS], f"{self.kind} is not implemented")
         self.source = spec[self.kind]
         self.path = directory / spec["name"]
-        self.fs_group = fs_group
+        self.pod = pod
+        self.fs_group: int | None = pod["spec"].get("securityContext", {}).get("fsGroup")
         self.files: dict[str, tuple[bytes, int]] = {}
         self.path.mkdir(parents=True)
         self.path.chmod(0o777)
@@ -54,10 +67,18 @@ class Volume:
         files = {}
         for projection in self.source.get("sources", [{self.kind: self.source}]):
             [(kind, source)] = projection.items()
-            require(kind in ["secret", "configMap"], f"a projection of {kind} is not implemented")
-            name = source.get("secretName") or source["name"]
-            data = read(kind, name)
-            for item in source.get("items", [{"key": key, "path": key} for key in data]):
-                require(item["key"] in data, f"the {kind} {name} has no key {item['key']}")
-                files[item["path"]] = data[item["key"]], item.get("mode", self.source["defaultMode"])
+            for item, content in self._project(kind, source):
+                files[item["path"]] = content, item.get("mode", self.source["defaultMode"])
         return files
+
+    def _project(self, kind: str, source: Any) -> list[tuple[Any, bytes]]:
+        """Each item of a source, with its content."""
+        require(kind in PROJECTIONS, f"a projection of {kind} is not implemented")
+        if kind == "downwardAPI":
+            return [(item, _read_field(item, self.pod["metadata"])) for item in source["items"]]
+        name = source.get("secretName") or source["name"]
+        data = read(kind, name)
+        items = source.get("items", [{"key": key, "path": key} for key in data])
+        for item in items:
+            require(item["key"] in data, f"the {kind} {name} has no key {item['key']}")
+        return [(item, data[item["key"]]) for item in items]
