@@ -57,7 +57,7 @@ externalInboxes: {}
 # program's options. So from `defaults`, a service takes only the keys shown below, `settings.log`
 # and `settings.logFormat`.
 system:
-  file: "" # its text: pass --set-file system.file=outbox.toml
+  file: "" # its text, of less than 256 KiB: pass --set-file system.file=outbox.toml
   variables: {} # for ${NAME}, as NAME: value, or NAME: { secretKeyRef: { name: ..., key: ... } }
   files: {} # by the relative path that the file names, as PATH: { secret: ..., key: ... }
   services: {} # those to run, each in one Deployment

@@ -76,6 +76,28 @@ class Services(unittest.TestCase):
         for file in [FILE + "\n\n", FILE.rstrip(), "\n  " + FILE, FILE.replace("\n", "\r\n"), FILE + "# {{ é }}\t\n"]:
             self.assertEqual(mounted_file(system({"system.file": file})[BILLING]), file)
 
+    def test_the_file_must_fit_into_a_pod_s_annotations(self) -> None:
+        room = 256 * 1024 - len("ordered-outbox/system")
+        # Kubernetes counts bytes, not characters.
+        largest = f"{FILE}# é".encode().ljust(room, b"x").decode()
+        self.assertEqual(mounted_file(system({"system.file": largest})[BILLING]), largest)
+        with self.assertRaisesRegex(Rejected, f"system.file has {room + 1} bytes, but only {room} fit"):
+            system({"system.file": largest + "x"})
+
+    def test_other_annotations_leave_less_room_for_the_file(self) -> None:
+        annotations = {"note": "x" * (256 * 1024 - len("ordered-outbox/system") - len("note") - 100)}
+        for pods, room in [
+            ("system.services.billing.pod", 100),
+            ("system.services.billing.migration.pod", 100),
+            ("console.pod", 100 - len("eks.amazonaws.com/skip-containers") - len("oauth2-proxy")),
+        ]:
+            with self.subTest(pods), self.assertRaisesRegex(Rejected, f"but only {room} fit"):
+                system(CONSOLE | {f"{pods}.annotations": annotations})
+
+    def test_an_annotation_in_the_values_does_not_replace_the_file(self) -> None:
+        objects = system({"defaults.pod.annotations": {"ordered-outbox/system": "stale"}})
+        self.assertEqual(mounted_file(objects[BILLING]), FILE)
+
     def test_a_changed_file_replaces_the_pods(self) -> None:
         self.assertNotEqual(system()[BILLING], system({"system.file": ON_KAFKA})[BILLING])
 

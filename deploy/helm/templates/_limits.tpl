@@ -64,6 +64,20 @@ TEXT: "true" if it has a placeholder that a later tool fills in, such as <path:s
 {{- end -}}
 {{- end -}}
 
+{{/*
+(list FILE ANNOTATIONS): rejects an outbox.toml that does not fit into these annotations of a pod, which include it.
+The API server adds up the bytes of all keys and values.
+*/}}
+{{- define "outbox.checkFileSize" -}}
+{{- $total := 0 -}}
+{{- range $key, $value := last . }}{{ $total = add $total (len $key) (len (toString $value)) }}{{ end -}}
+{{- $excess := sub $total 262144 -}}
+{{- if gt $excess 0 -}}
+  {{- $size := len (first .) -}}
+  {{- fail (printf "system.file has %d bytes, but only %d fit, since a pod carries it in an annotation and Kubernetes limits all of those together to 256 KiB: shorten the file, such as by its comments, or `pod.annotations`" $size (sub $size $excess | max 0)) -}}
+{{- end -}}
+{{- end -}}
+
 {{/* (list $ IMAGE PATH OWN): rejects an invalid reference. OWN are the keys of IMAGE that were set under PATH. */}}
 {{- define "outbox.checkImage" -}}
 {{- $image := index . 1 -}}

@@ -18,7 +18,8 @@ The template of every pod. Besides the keys of outbox.selector, it takes:
 {{- if .system -}}
   {{- /* A pod carries its own file. All revisions would share a ConfigMap, or Helm would delete the old one,
          and an old pod that restarts after a broken upgrade would then fail too. */ -}}
-  {{- $_ := merge $pod (dict "annotations" (dict "ordered-outbox/system" .root.Values.system.file)) -}}
+  {{- include "outbox.merge" (list $pod (dict "annotations" (dict "ordered-outbox/system" .root.Values.system.file))) -}}
+  {{- include "outbox.checkFileSize" (list .root.Values.system.file $pod.annotations) -}}
   {{- $_ := set .env "OUTBOX_CONFIG" "/run/secrets/outbox/outbox.toml" -}}
   {{- range $name, $_ := $pod.env -}}
     {{- if get $.env $name }}{{ fail (printf "the chart sets %s itself: remove it from `variables`" $name) }}{{ end -}}

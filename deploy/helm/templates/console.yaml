@@ -36,9 +36,8 @@
 {{- end }}
 {{- /* The proxy needs no AWS credentials. */}}
 {{- $own := dict "annotations" (dict "eks.amazonaws.com/skip-containers" "oauth2-proxy") }}
-{{- $system := "" }}
-{{- if ($.Values.system).services }}
-  {{- $system = include "outbox.name" (list $ "system") }}
+{{- $system := not (empty ($.Values.system).services) }}
+{{- if $system }}
   {{- $_ := set $own "env" ($.Values.system.variables | default dict) }}
   {{- range $service, $_ := (include "outbox.systemFile" $ | fromJson).service }}
     {{- include "outbox.connectService" (list $ $service "operator" (dict "env" $env "files" $files)) }}
