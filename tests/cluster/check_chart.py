@@ -1,4 +1,4 @@
-"""Installs, upgrades and rolls back the chart's examples while four producers write."""
+"""Installs, upgrades and rolls back the chart's examples while producers write."""
 
 import pathlib
 from typing import Any
@@ -7,9 +7,11 @@ import console
 import harness
 import monitoring
 import network
+import system
 from control_plane import CORE, api, items
 from harness import HERE, Failure, require, say, wait
-from installation import CHART, INBOX, Installation, pods
+from installation import INBOX, Installation, pods
+from release import CHART, helm
 from services import sqs
 
 VERIFIED = "?sslmode=verify-full&sslrootcert=/etc/outbox/ca/ca.pem"
@@ -41,9 +43,10 @@ def check(program: pathlib.Path) -> None:
         console.check_action(it, "after-rotation")
         it.verify()
         monitoring.check_reconciliation(it)
-        it.helm("uninstall")
+        helm("uninstall")
         wait("no pod runs", lambda: "Running" not in [pod["status"]["phase"] for pod in items("pods")])
         say(f"helm uninstall: all {len(it.kubelet.pods)} pods of the run have stopped, and none was restarted")
+    system.check(it.kubelet)
 
 
 def delivers(it: Installation, step: str) -> None:
@@ -143,7 +146,7 @@ def upgrade(it: Installation) -> None:
 
 def rollback(it: Installation) -> None:
     # The first revision in which the shards send to the queue.
-    it.helm("rollback", 3)
+    helm("rollback", 3)
     require(tags() == {"first"}, f"after the rollback, pods run {tags()}")
     say("helm rollback: every pod was replaced")
     delivers(it, "rollback")

@@ -1,21 +1,19 @@
 """Everything that deploy/helm/examples/shards.yaml expects to exist, and its Helm release."""
 
-import itertools
-import os
 import pathlib
 from typing import Any
 
 import control_plane
 import ledger
-from control_plane import KUBECONFIG, items, put_secret
-from harness import HERE, LOGS, ROOT, TIMEOUT, WORK, require, say, spawn, wait
+from control_plane import items, put_secret
+from harness import HERE, require, say
 from kubelet import Kubelet
 from network import GATEWAY_NAME
+from release import CHART, helm
 from services import handler
 from services.postgres import Server
 from services.producer import ENTRIES, Producer
 
-CHART = ROOT / "deploy/helm"
 INBOX = "billing"
 ROLES = ["producer", "dispatcher", "operator", "reader", "housekeeper"]
 
@@ -25,7 +23,6 @@ class Installation:
         self.values = [CHART / "examples/shards.yaml", HERE / "values/local.yaml", *further_values]
         self.queue_url = queue_url
         self.producers: list[Producer] = []
-        self._calls = itertools.count(1)
         control_plane.start()
         self.kubelet = Kubelet(program)
         self.shards = [Server(f"shard-{number}", 5432 + number) for number in range(1, 5)]
@@ -74,21 +71,7 @@ class Installation:
         if reads_queue:
             # LocalStack can break a group's order when a visibility timeout expires.
             settings += (f"inboxes.{INBOX}.visibilityTimeout=60s",)
-        self.helm(command, CHART, *[f"--values={it}" for it in self.values], *[f"--set={it}" for it in settings])
-
-    def helm(self, command: str, *arguments: object) -> None:
-        """Returns once the pods of the previous revision are gone."""
-        env = {"PATH": os.environ["PATH"], "HOME": str(WORK), "KUBECONFIG": str(KUBECONFIG)}
-        log = f"helm-{next(self._calls)}-{command}"
-        process = spawn(log, "helm", command, "outbox", *arguments, "--wait", f"--timeout={TIMEOUT}s", env=env)
-        try:
-            wait(f"helm {command} exits", lambda: process.poll() is not None, 3 * TIMEOUT)
-        finally:
-            # A pod that the API server rejects has no log, only an event.
-            events = [f"{it['type']} {it['involvedObject']['name']}: {it['message']}\n" for it in items("events")]
-            (LOGS / "events.log").write_text("".join(events))
-        require(process.returncode == 0, f"helm {command} failed:\n{(LOGS / f'{log}.log').read_text()}")
-        wait("the old pods stop", lambda: not any("deletionTimestamp" in it["metadata"] for it in items("pods")))
+        helm(command, CHART, *[f"--values={it}" for it in self.values], *[f"--set={it}" for it in settings])
 
 
 def pods(component: str = "", outbox: str = "") -> list[Any]:

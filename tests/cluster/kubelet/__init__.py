@@ -1,11 +1,13 @@
 """A stand-in for the kubelet and the container runtime of every node.
 
 It runs pods as the API server holds them, and fails on a field that it does not implement. It is
-stricter than Kubernetes: a container that would be restarted fails the check. Resource limits and
-seccomp profiles are not applied.
+stricter than Kubernetes: a container that would be restarted fails the check, unless the check asked
+for that. Resource limits and seccomp profiles are not applied.
 """
 
 import pathlib
+from collections.abc import Callable
+from typing import Any
 
 from control_plane import CORE, watch
 from harness import background, require
@@ -18,6 +20,8 @@ class Kubelet:
     def __init__(self, program: pathlib.Path) -> None:
         # Every pod that was scheduled, by uid.
         self.pods: dict[str, Pod] = {}
+        # Decides by its manifest whether a new pod's containers are restarted when they exit.
+        self.may_crash: Callable[[Any], bool] = lambda _: False
         images.build(program)
         background(self._follow)
 
@@ -27,7 +31,7 @@ class Kubelet:
             if "nodeName" not in manifest["spec"]:
                 continue
             if uid not in self.pods:
-                self.pods[uid] = Pod(manifest)
+                self.pods[uid] = Pod(manifest, self.may_crash(manifest))
                 background(self.pods[uid].run)
             self.pods[uid].manifest["metadata"] = manifest["metadata"]
             if "deletionTimestamp" in manifest["metadata"]:

@@ -26,10 +26,11 @@ def port_number(container: Any, port: int | str) -> int:
 
 
 class Container:
-    def __init__(self, spec: Any, pod: Any, volumes: dict[str, Volume], namespace: str) -> None:
+    def __init__(self, spec: Any, pod: Any, volumes: dict[str, Volume], namespace: str, restarts: int) -> None:
         unknown = spec.keys() - IMPLEMENTED - PROBES - IGNORED
         require(not unknown, f"not implemented for containers: {unknown}")
         self.spec, self.address = spec, pod["status"]["podIP"]
+        self.restarts = restarts
         self.name = f"{pod['metadata']['name']}.{spec['name']}"
         self.is_started, self.is_ready = "startupProbe" not in spec, "readinessProbe" not in spec
         self.due = {kind: time.monotonic() + spec[kind].get("initialDelaySeconds", 0) for kind in PROBES & spec.keys()}
@@ -39,17 +40,17 @@ class Container:
         security = pod["spec"].get("securityContext", {}) | spec.get("securityContext", {})
         user, group = image.user.split(":")
         group = security.get("runAsGroup", group)
-        root = WORK / "pods" / pod["metadata"]["uid"] / "roots" / spec["name"]
-        self._mount(root, image, volumes, security.get("readOnlyRootFilesystem", False))
+        self.root = WORK / "pods" / pod["metadata"]["uid"] / "roots" / f"{spec['name']}.{restarts}"
+        self._mount(self.root, image, volumes, security.get("readOnlyRootFilesystem", False))
         env = environment.variables(spec, pod)
         # The restricted standard forbids privilege escalation. The change of user drops all capabilities.
         self.process = spawn(
             self.name,
             *[shutil.which("nsenter"), f"--net={namespace}", shutil.which("setpriv"), "--no-new-privs"],
-            *[shutil.which("unshare"), "--pid", "--fork", f"--mount-proc={root}/proc", shutil.which("chroot")],
+            *[shutil.which("unshare"), "--pid", "--fork", f"--mount-proc={self.root}/proc", shutil.which("chroot")],
             f"--userspec=+{security.get('runAsUser', user)}:+{group}",
             f"--groups=+{security.get('fsGroup', group)}",
-            root,
+            self.root,
             *environment.command(spec, image.entrypoint, env),
             env=env,
             process_group=0,
@@ -86,6 +87,7 @@ class Container:
         return {
             "name": self.spec["name"],
             "image": self.spec["image"],
+            "restartCount": self.restarts,
             "ready": code is None and self.is_started and self.is_ready,
             "state": {"running": {}} if code is None else {"terminated": {"exitCode": code}},
         }

@@ -25,7 +25,7 @@ _KEY = secrets.token_bytes(32)
 SECRET = f"whsec_{base64.b64encode(_KEY).decode()}"
 
 
-def start(server: Server, schema: str) -> None:
+def start(server: Server, schema: str, port: int = PORT) -> None:
     server.query(LEDGER)
     insert = f"INSERT INTO ledger (account, sequence) SELECT %s, %s WHERE {schema}.outbox_apply(%s)"
     pool: queue.Queue[psycopg.Connection[Any]] = queue.Queue()
@@ -55,6 +55,6 @@ def start(server: Server, schema: str) -> None:
         def log_message(self, *_: object) -> None:
             pass
 
-    listener = ThreadingHTTPServer((GATEWAY, PORT), Handler)
+    listener = ThreadingHTTPServer((GATEWAY, port), Handler)
     listener.socket.listen(256)
     background(listener.serve_forever)
