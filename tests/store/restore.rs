@@ -16,7 +16,7 @@ async fn pg_dump(store: &Store, major: i32) -> Option<PathBuf> {
         .unwrap();
     let fits = |program: &PathBuf| {
         let version = Command::new(program).arg("--version").output();
-        version.is_ok_and(|ran| String::from_utf8_lossy(&ran.stdout).contains(&format!(") {major}.")))
+        version.is_ok_and(|ran| String::from_utf8_lossy(&ran.stdout).contains(&format!(") {major}")))
     };
     let found = [Path::new(&folder).join("pg_dump"), "pg_dump".into()].into_iter().find(fits);
     if found.is_none() {

@@ -480,21 +480,21 @@ def test_a_dataclass_reads_the_first_type_that_fits(hint, written, expected):
     assert decode(dataclass_of(hint), f'{{"value": {written}}}').value == expected
 
 
-class Charge(BaseModel):
+class Remark(BaseModel):
     note: str
 
 
 @dataclass
-class PlainCharge:
+class PlainRemark:
     note: str
 
 
-@pytest.mark.parametrize("payload_type", [Charge, PlainCharge])
+@pytest.mark.parametrize("payload_type", [Remark, PlainRemark])
 def test_half_an_emoji_in_an_unread_field_is_accepted(payload_type):
     body = r'{"note": "\ud83d\ude00 \\ud83d", "name": "cut \uD83D"}'
     assert decode(payload_type, body).note == "😀 \\ud83d"
 
 
-@pytest.mark.parametrize("payload_type", [Charge, PlainCharge])
+@pytest.mark.parametrize("payload_type", [Remark, PlainRemark])
 def test_half_an_emoji_in_a_read_field_is_not_replaced(payload_type):
     assert decode(payload_type, r'{"note": "cut \ud83d"}').note == "cut \ud83d"
