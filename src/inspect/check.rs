@@ -250,6 +250,7 @@ async fn check_version(store: &Store, deadline: Instant) -> (Check, Option<i64>)
             let missing = surroundings.and_then(|surroundings| surroundings.missing());
             Check::problem(SCHEMA, &missing.unwrap_or_else(|| SchemaError::Unmigrated.to_string()))
         }
+        Ok(Err(SchemaError::Query(sqlx::Error::Configuration(cause)))) => Check::problem(SCHEMA, &cause.to_string()),
         // on a schema of which nobody knows that it fits nothing is started, so this is a problem as well
         Ok(Err(SchemaError::Query(error))) => Check::problem(SCHEMA, &Unchecked::new(&error).finding),
         Ok(Err(error)) => Check::problem(SCHEMA, &error),

@@ -134,9 +134,7 @@ fn connect_remedy(error: &sqlx::Error) -> &'static str {
         sqlx::Error::Configuration(_) => "",
         sqlx::Error::Tls(_) => "; check that the server has ssl = on, and any certificate files in DATABASE_URL",
         // How rustls reports a failed handshake.
-        sqlx::Error::Io(io) if io.kind() == ErrorKind::InvalidData => {
-            "; use the host name in the server's certificate, and set sslrootcert to the CA that signed it"
-        }
+        sqlx::Error::Io(io) if io.kind() == ErrorKind::InvalidData => certificate_remedy(&io.to_string()),
         sqlx::Error::Io(io) if io.kind() == ErrorKind::NotFound => {
             "; check that the files or the socket named in DATABASE_URL exist"
         }
@@ -146,6 +144,18 @@ fn connect_remedy(error: &sqlx::Error) -> &'static str {
             _ => CHECK_SERVER,
         },
         _ => CHECK_SERVER,
+    }
+}
+
+/// OpenSSL accepts the first two kinds of certificate. Only the text tells them apart, since this crate may be
+/// built without its own dependency on rustls.
+fn certificate_remedy(problem: &str) -> &'static str {
+    if problem.contains("UnsupportedCertVersion") {
+        "; the server's certificate is X.509 version 1: issue it again with a subjectAltName"
+    } else if problem.contains("CaUsedAsEndEntity") {
+        "; the server's certificate is its own CA: issue it again with basicConstraints=CA:FALSE, or from a separate CA"
+    } else {
+        "; use the host name in the server's certificate, and set sslrootcert to the CA that signed it"
     }
 }
 

@@ -83,8 +83,13 @@ pub(super) fn filter(url: &str) -> Result<Filtered, StoreError> {
     let (mut schema, mut is_in_fragment) = (None, path.contains('#'));
     let mut given = BTreeMap::new();
     for parameter in query.split('&') {
-        // libpq reads it so too.
-        let parameter = if parameter == "ssl=true" { "sslmode=require" } else { parameter };
+        // libpq reads the first so too, and asyncpg the others.
+        let parameter = match parameter {
+            "ssl=true" | "ssl=require" => "sslmode=require",
+            "ssl=verify-ca" => "sslmode=verify-ca",
+            "ssl=verify-full" => "sslmode=verify-full",
+            other => other,
+        };
         let Some((name, value)) = form_urlencoded::parse(before_hash(parameter).as_bytes()).next() else { continue };
         let is_known = KNOWN.contains(&&*name) || name.starts_with("options");
         let is_tls = name.to_ascii_lowercase().starts_with("ssl");
@@ -227,6 +232,7 @@ mod tests {
             ("postgresql://ann@db/shop?sslmode=verify-ca&sslrootcert=system", "VerifyFull"),
             ("postgresql://ann@db/shop?sslmode=require&channel_binding=require", "Require"),
             ("postgresql+psycopg://ann@db/shop?ssl=true", "Require"),
+            ("postgresql+asyncpg://ann@db/shop?ssl=verify-full", "VerifyFull"),
         ] {
             let (options, _) = read(url).unwrap();
             assert_eq!((options.get_host(), &*format!("{:?}", options.get_ssl_mode())), ("db", mode), "{url}");

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-use tracing::error;
+use tracing::{error, warn};
 
 use super::receive::ReceiveArgs;
 use super::reconcile::schedule;
@@ -41,6 +41,10 @@ pub(crate) async fn execute(system: &System, output: Output) -> anyhow::Result<(
     }
     if !problems.is_empty() {
         return Err(StartupFailed { problems, is_bad_usage: true }.into());
+    }
+
+    for check in findings::shared_sources(system) {
+        warn!(warning = check.finding, "two outboxes have one source");
     }
 
     let stop = signals::stop_token()?;

@@ -141,7 +141,7 @@ fn routes(system: &System, outbox: &Part) -> Vec<Check> {
     checks
 }
 
-/// Only for `check`: `run` accepts them, since two outboxes that share no consumer do no harm.
+/// `run` only logs them, since two outboxes that share no consumer do no harm.
 pub(crate) fn shared_sources(system: &System) -> Vec<Check> {
     let mut checks = Vec::new();
     for outbox in system.selected().into_iter().filter(|part| !part.is_inbox()) {

@@ -1,7 +1,7 @@
 -- Called by schema::row_security. The tables of this installation whose row level security has no policy.
 -- Locks nothing.
 -- Zero rows: there is none, or only the owner uses the installation.
-SELECT c.oid::regclass::text AS "name!"
+SELECT format('%s.%I', c.relnamespace::regnamespace, c.relname) AS "name!"
 FROM pg_class AS anchor
 JOIN pg_class AS c ON c.relnamespace = anchor.relnamespace AND c.relowner = anchor.relowner
   AND (c.relname = 'outbox' OR starts_with(c.relname, 'outbox_'))
