@@ -1455,8 +1455,17 @@ CREATE OR REPLACE FUNCTION outbox_audit_is_kept()
  SET row_security TO 'off'
  SET search_path TO :"schema", 'pg_temp'
 AS $function$
+DECLARE
+    -- One TRUNCATE can empty the logs of several schemas.
+    kept CONSTANT text := 'outbox.audit_' || TG_RELID;
 BEGIN
-    IF TG_OP = 'UPDATE' OR EXISTS (SELECT FROM outbox_audit) THEN
+    IF TG_WHEN = 'AFTER' THEN
+        INSERT INTO outbox_audit OVERRIDING SYSTEM VALUE
+        SELECT * FROM jsonb_populate_recordset(NULL::outbox_audit, nullif(current_setting(kept, true), '')::jsonb)
+        ON CONFLICT (id) DO NOTHING;
+        RETURN NULL;
+    ELSIF TG_OP = 'UPDATE' OR EXISTS (SELECT FROM outbox_audit AS a WHERE (a.action, a.before) <> ('source', '{}'))
+    THEN
         RAISE EXCEPTION 'outbox_audit is append-only: entries cannot be changed or deleted'
             USING HINT = 'In a test suite, exclude outbox_audit from the cleaner.';
     END IF;
@@ -1465,10 +1474,13 @@ BEGIN
     IF TG_OP = 'TRUNCATE'
         AND current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
         AND pg_relation_size(TG_RELID) > 0
+        AND pg_sequence_last_value(pg_get_serial_sequence('outbox_audit', 'id'))
+            > coalesce((SELECT max(a.id) FROM outbox_audit AS a), 0)
     THEN
         RAISE EXCEPTION 'outbox_audit is append-only, and may have entries newer than this snapshot'
             USING HINT = 'In a test suite, use DELETE, or TRUNCATE under READ COMMITTED.';
     END IF;
+    PERFORM set_config(kept, coalesce((SELECT jsonb_agg(a) FROM outbox_audit AS a), '[]')::text, true);
     RETURN NULL;
 END
 $function$;
@@ -3510,10 +3522,11 @@ BEGIN
     IF stored_id IS NULL THEN
         RETURN false;
     END IF;
-    UPDATE outbox AS o
-    SET status = 'done', done_at = now(), died_at = NULL, skip_reason = 'its event type had no function'
-    WHERE o.id = stored_id;
-    INSERT INTO outbox_unhandled (message_id, event_type) VALUES (stored_id, event_type);
+    UPDATE outbox AS o SET status = 'done', done_at = now(), skip_reason = 'its event type had no function'
+    WHERE o.id = stored_id AND o.status = 'pending';
+    IF FOUND THEN
+        INSERT INTO outbox_unhandled (message_id, event_type) VALUES (stored_id, event_type);
+    END IF;
     RETURN true;
 END
 $function$;
@@ -4840,25 +4853,6 @@ BEGIN
 END
 $function$;
 
---- function outbox_unacknowledged(bigint[])
-CREATE OR REPLACE FUNCTION outbox_unacknowledged(ids bigint[])
- RETURNS bigint[]
- LANGUAGE plpgsql
- STABLE SECURITY DEFINER
- SET enable_seqscan TO 'off'
- SET jit TO 'off'
- SET search_path TO :"schema", 'pg_temp'
-AS $function$
-BEGIN
-    RETURN ARRAY(
-        SELECT u.message_id FROM outbox_unhandled AS u
-        WHERE u.message_id = ANY (ids) AND NOT EXISTS (
-            SELECT FROM outbox_discard AS d
-            WHERE d.event_type = left(regexp_replace(u.event_type, '([.]v[0-9]+)+$', ''), 200)
-              AND d.is_acknowledged));
-END
-$function$;
-
 --- function outbox_unapplied(bigint[])
 CREATE OR REPLACE FUNCTION outbox_unapplied(ids bigint[])
  RETURNS bigint[]
@@ -4882,6 +4876,20 @@ BEGIN
         )) AS e
         WHERE e.effect IN ('unapplied', 'refused')
           AND (SELECT o.status FROM outbox AS o WHERE o.id = e.message_id) = 'done');
+END
+$function$;
+
+--- function outbox_unhandled_among(bigint[])
+CREATE OR REPLACE FUNCTION outbox_unhandled_among(ids bigint[])
+ RETURNS bigint[]
+ LANGUAGE plpgsql
+ STABLE SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+BEGIN
+    RETURN ARRAY(SELECT u.message_id FROM outbox_unhandled AS u WHERE u.message_id = ANY (ids));
 END
 $function$;
 
@@ -4910,7 +4918,7 @@ BEGIN
         kept := outbox_unapplied(ids);
     END IF;
     IF pg_relation_size('outbox_unhandled') > 0 THEN
-        kept := kept || outbox_unacknowledged(ids);
+        kept := kept || outbox_unhandled_among(ids);
     END IF;
     IF EXISTS (SELECT FROM outbox_direct_consumer AS c WHERE c.behind_since IS NOT NULL) THEN
         kept := kept || ARRAY(SELECT DISTINCT o.message_id FROM outbox_owed(ids) AS o);
@@ -5128,6 +5136,11 @@ CREATE OR REPLACE TRIGGER outbox_audit_is_kept BEFORE DELETE OR TRUNCATE ON outb
 --- trigger outbox_audit_is_unchanged on outbox_audit
 CREATE OR REPLACE TRIGGER outbox_audit_is_unchanged BEFORE UPDATE ON outbox_audit
     FOR EACH ROW WHEN (to_jsonb(new.*) <> (to_jsonb(old.*) #- '{before,last_error}'::text[]))
+    EXECUTE FUNCTION outbox_audit_is_kept();
+
+--- trigger outbox_audit_keeps_source on outbox_audit
+CREATE OR REPLACE TRIGGER outbox_audit_keeps_source AFTER DELETE OR TRUNCATE ON outbox_audit
+    FOR EACH STATEMENT
     EXECUTE FUNCTION outbox_audit_is_kept();
 
 --- trigger outbox_record_routes on outbox_destination
@@ -5502,11 +5515,11 @@ REVOKE EXECUTE ON FUNCTION outbox_store_repeat(bigint, text) FROM PUBLIC;
 --- revoke EXECUTE on outbox_test_request(text, text, text, jsonb, jsonb, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_test_request(text, text, text, jsonb, jsonb, text, text) FROM PUBLIC;
 
---- revoke EXECUTE on outbox_unacknowledged(bigint[])
-REVOKE EXECUTE ON FUNCTION outbox_unacknowledged(bigint[]) FROM PUBLIC;
-
 --- revoke EXECUTE on outbox_unapplied(bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_unapplied(bigint[]) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_unhandled_among(bigint[])
+REVOKE EXECUTE ON FUNCTION outbox_unhandled_among(bigint[]) FROM PUBLIC;
 
 --- grant EXECUTE on outbox_unpurgeable(bigint[])
 GRANT EXECUTE ON FUNCTION outbox_unpurgeable(bigint[]) TO PUBLIC;

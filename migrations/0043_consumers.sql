@@ -147,6 +147,10 @@ BEGIN
 END
 $$;
 
+-- The entry of a new installation's source outlives a test cleaner.
+CREATE TRIGGER outbox_audit_keeps_source AFTER DELETE OR TRUNCATE ON outbox_audit
+    FOR EACH STATEMENT EXECUTE FUNCTION outbox_audit_is_kept();
+
 -- A provider's events.
 ALTER TABLE outbox_received_traits ADD COLUMN external_hash bytea;
 COMMENT ON COLUMN outbox_received_traits.external_hash IS
@@ -169,7 +173,8 @@ CREATE TABLE outbox_unhandled (
     event_type text COLLATE "C" NOT NULL
 );
 CREATE INDEX outbox_unhandled_type ON outbox_unhandled (event_type, message_id);
-COMMENT ON TABLE outbox_unhandled IS 'The external events that were stored as skipped, since their type had no function';
+COMMENT ON TABLE outbox_unhandled IS
+    'The external events that were skipped because their type had no function, until an operator decides';
 
 DO $$
 DECLARE
@@ -179,17 +184,19 @@ DECLARE
 BEGIN
     EXECUTE format('ALTER TABLE outbox_repeat OWNER TO %s', owner);
     EXECUTE format('ALTER TABLE outbox_unhandled OWNER TO %s', owner);
-    -- A role that may read gaps may count these, and one that may read replaced contents may read the bodies.
+    -- A role that may read or acknowledge gaps may do the same with these. One that may read replaced contents may
+    -- read the bodies.
     FOR privilege, name IN
         SELECT rule.gets, g.grantee::regrole::text
         FROM (VALUES
-            ('outbox_gap', 'SELECT ON outbox_unhandled'),
-            ('outbox_gap', 'SELECT (message_id, number, deliveries, last_at) ON outbox_repeat'),
-            ('outbox_replaced', 'SELECT (body) ON outbox_repeat')
-        ) AS rule (reads, gets)
-        JOIN pg_class AS c ON c.oid = rule.reads::regclass
+            ('outbox_gap', 'SELECT', 'SELECT ON outbox_unhandled'),
+            ('outbox_gap', 'DELETE', 'DELETE ON outbox_unhandled'),
+            ('outbox_gap', 'SELECT', 'SELECT (message_id, number, deliveries, last_at) ON outbox_repeat'),
+            ('outbox_replaced', 'SELECT', 'SELECT (body) ON outbox_repeat')
+        ) AS rule (on_table, has, gets)
+        JOIN pg_class AS c ON c.oid = rule.on_table::regclass
         CROSS JOIN aclexplode(c.relacl) AS g
-        WHERE g.privilege_type = 'SELECT' AND g.grantee NOT IN (0, owner)
+        WHERE g.privilege_type = rule.has AND g.grantee NOT IN (0, owner)
     LOOP
         EXECUTE format('GRANT %s TO %s', privilege, name);
     END LOOP;
@@ -940,8 +947,8 @@ $$;
 COMMENT ON FUNCTION outbox_receive_event IS
     'Stores an event from outside in an inbox. Returns false for a repeat of its source and id';
 
--- The event is done before any dispatcher can see it, so it delays nothing. That holds also if it would be
--- a gate, since no function could apply it.
+-- The event is done before any dispatcher can see it, so it delays nothing. One with a reused id stays a gate:
+-- `outbox unskip` would otherwise apply it without that decision.
 --
 -- Execute: receiver
 CREATE OR REPLACE FUNCTION outbox_receive_unhandled_event(
@@ -954,10 +961,11 @@ BEGIN
     IF stored_id IS NULL THEN
         RETURN false;
     END IF;
-    UPDATE outbox AS o
-    SET status = 'done', done_at = now(), died_at = NULL, skip_reason = 'its event type had no function'
-    WHERE o.id = stored_id;
-    INSERT INTO outbox_unhandled (message_id, event_type) VALUES (stored_id, event_type);
+    UPDATE outbox AS o SET status = 'done', done_at = now(), skip_reason = 'its event type had no function'
+    WHERE o.id = stored_id AND o.status = 'pending';
+    IF FOUND THEN
+        INSERT INTO outbox_unhandled (message_id, event_type) VALUES (stored_id, event_type);
+    END IF;
     RETURN true;
 END
 $$;
@@ -1080,21 +1088,18 @@ $$;
 COMMENT ON FUNCTION outbox_store_repeat IS
     'Internal: counts a dropped repeat of an external event, and keeps its body, if that differs';
 
+-- It runs as the owner, so that no policy can hide an event from a purge.
+--
 -- Execute: dispatcher, operator, reader, housekeeper
-CREATE OR REPLACE FUNCTION outbox_unacknowledged(ids bigint[]) RETURNS bigint[]
+CREATE OR REPLACE FUNCTION outbox_unhandled_among(ids bigint[]) RETURNS bigint[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
 BEGIN
-    RETURN ARRAY(
-        SELECT u.message_id FROM outbox_unhandled AS u
-        WHERE u.message_id = ANY (ids) AND NOT EXISTS (
-            SELECT FROM outbox_discard AS d
-            WHERE d.event_type = left(regexp_replace(u.event_type, '([.]v[0-9]+)+$', ''), 200)
-              AND d.is_acknowledged));
+    RETURN ARRAY(SELECT u.message_id FROM outbox_unhandled AS u WHERE u.message_id = ANY (ids));
 END
 $$;
 
-COMMENT ON FUNCTION outbox_unacknowledged IS
-    'Those of the ids that are unhandled events of a type that no operator has acknowledged';
+COMMENT ON FUNCTION outbox_unhandled_among IS
+    'Those of the ids that are unhandled events, which no operator has unskipped or acknowledged';
 
 -- A done message is never reopened, since later ones may have passed it. Its record stays, so the provider's
 -- repeats are still dropped.
@@ -1167,6 +1172,45 @@ $$;
 
 COMMENT ON FUNCTION outbox_audited_source IS
     'The source that `outbox migrate` would restore: the last audited one, or else the location';
+
+-- This trigger function keeps the audit log from being changed or emptied. With row_security off, a
+-- policy that would hide entries raises an error instead.
+--
+-- A test cleaner must be able to empty a new installation, whose log has only the entry of its source. So
+-- that statement succeeds, and the entry is put back after it.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_audit_is_kept() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET row_security = off AS $$
+DECLARE
+    -- One TRUNCATE can empty the logs of several schemas.
+    kept CONSTANT text := 'outbox.audit_' || TG_RELID;
+BEGIN
+    IF TG_WHEN = 'AFTER' THEN
+        INSERT INTO outbox_audit OVERRIDING SYSTEM VALUE
+        SELECT * FROM jsonb_populate_recordset(NULL::outbox_audit, nullif(current_setting(kept, true), '')::jsonb)
+        ON CONFLICT (id) DO NOTHING;
+        RETURN NULL;
+    ELSIF TG_OP = 'UPDATE' OR EXISTS (SELECT FROM outbox_audit AS a WHERE (a.action, a.before) <> ('source', '{}'))
+    THEN
+        RAISE EXCEPTION 'outbox_audit is append-only: entries cannot be changed or deleted'
+            USING HINT = 'In a test suite, exclude outbox_audit from the cleaner.';
+    END IF;
+    -- DELETE removes only rows that the query above sees. TRUNCATE also removes those committed
+    -- after the snapshot, which only READ COMMITTED takes after the table is locked.
+    IF TG_OP = 'TRUNCATE'
+        AND current_setting('transaction_isolation') IN ('repeatable read', 'serializable')
+        AND pg_relation_size(TG_RELID) > 0
+        AND pg_sequence_last_value(pg_get_serial_sequence('outbox_audit', 'id'))
+            > coalesce((SELECT max(a.id) FROM outbox_audit AS a), 0)
+    THEN
+        RAISE EXCEPTION 'outbox_audit is append-only, and may have entries newer than this snapshot'
+            USING HINT = 'In a test suite, use DELETE, or TRUNCATE under READ COMMITTED.';
+    END IF;
+    PERFORM set_config(kept, coalesce((SELECT jsonb_agg(a) FROM outbox_audit AS a), '[]')::text, true);
+    RETURN NULL;
+END
+$$;
 
 -- This trigger function deletes what belongs to a deleted message.
 --
@@ -1535,7 +1579,7 @@ BEGIN
         kept := outbox_unapplied(ids);
     END IF;
     IF pg_relation_size('outbox_unhandled') > 0 THEN
-        kept := kept || outbox_unacknowledged(ids);
+        kept := kept || outbox_unhandled_among(ids);
     END IF;
     IF EXISTS (SELECT FROM outbox_direct_consumer AS c WHERE c.behind_since IS NOT NULL) THEN
         kept := kept || ARRAY(SELECT DISTINCT o.message_id FROM outbox_owed(ids) AS o);
@@ -1781,12 +1825,13 @@ DECLARE
         outbox_leave_route, outbox_list_debts, outbox_owe, outbox_owed,
         outbox_receive_unhandled_event, outbox_remove_consumer, outbox_rename_consumer,
         outbox_route_inboxes, outbox_route_reaches, outbox_store_discards, outbox_store_event,
-        outbox_store_lock_ids, outbox_store_repeat, outbox_unacknowledged, outbox_unskip,
+        outbox_store_lock_ids, outbox_store_repeat, outbox_unhandled_among, outbox_unskip,
         outbox_unskip_obstacle}';
     replaced CONSTANT name[] := '{
-        outbox_apply, outbox_delete_replaced, outbox_enqueue_or_gate, outbox_forget_traits,
-        outbox_receive_event, outbox_record_routes, outbox_repair, outbox_resend_copy, outbox_store,
-        outbox_store_gate, outbox_store_insert, outbox_test_request, outbox_unpurgeable}';
+        outbox_apply, outbox_audit_is_kept, outbox_delete_replaced, outbox_enqueue_or_gate,
+        outbox_forget_traits, outbox_receive_event, outbox_record_routes, outbox_repair,
+        outbox_resend_copy, outbox_store, outbox_store_gate, outbox_store_insert,
+        outbox_test_request, outbox_unpurgeable}';
     name text;
 BEGIN
     FOREACH name IN ARRAY created LOOP
@@ -1806,7 +1851,7 @@ REVOKE ALL ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_app
     outbox_complete_rename, outbox_end_catch_up, outbox_fall_behind, outbox_forget_routes,
     outbox_leave_route, outbox_list_debts, outbox_owe, outbox_owed, outbox_receive_unhandled_event,
     outbox_remove_consumer, outbox_rename_consumer, outbox_route_reaches, outbox_store_discards,
-    outbox_store_event, outbox_store_lock_ids, outbox_store_repeat, outbox_unacknowledged,
+    outbox_store_event, outbox_store_lock_ids, outbox_store_repeat, outbox_unhandled_among,
     outbox_unskip, outbox_unskip_obstacle FROM PUBLIC;
 
 GRANT EXECUTE ON FUNCTION outbox_audited_source, outbox_dispatcher_without_debts,
@@ -1821,7 +1866,7 @@ BEGIN
         SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
         WHERE p.oid = 'outbox_raise_horizon'::regproc AND g.grantee NOT IN (0, p.proowner)
     LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_owed, outbox_unacknowledged, outbox_unskip_obstacle TO %s', grantee);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_owed, outbox_unhandled_among, outbox_unskip_obstacle TO %s', grantee);
     END LOOP;
 END
 $$;
@@ -1835,7 +1880,7 @@ BEGIN
         SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
         WHERE p.oid = 'outbox_erase'::regproc AND g.grantee NOT IN (0, p.proowner)
     LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer, outbox_unacknowledged, outbox_unskip, outbox_unskip_obstacle TO %s', grantee);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_list_debts, outbox_owe, outbox_owed, outbox_remove_consumer, outbox_rename_consumer, outbox_unhandled_among, outbox_unskip, outbox_unskip_obstacle TO %s', grantee);
     END LOOP;
 END
 $$;
@@ -1849,7 +1894,7 @@ BEGIN
         SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
         WHERE p.oid = 'outbox_effects'::regproc AND g.grantee NOT IN (0, p.proowner)
     LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_owed, outbox_unacknowledged, outbox_unskip_obstacle TO %s', grantee);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_owed, outbox_unhandled_among, outbox_unskip_obstacle TO %s', grantee);
     END LOOP;
 END
 $$;
@@ -1863,7 +1908,7 @@ BEGIN
         SELECT g.grantee FROM pg_proc AS p CROSS JOIN aclexplode(p.proacl) AS g
         WHERE p.oid = 'outbox_purge_records'::regproc AND g.grantee NOT IN (0, p.proowner)
     LOOP
-        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_owed, outbox_unacknowledged TO %s', grantee);
+        EXECUTE format('GRANT EXECUTE ON FUNCTION outbox_owed, outbox_unhandled_among TO %s', grantee);
     END LOOP;
 END
 $$;

@@ -16,15 +16,13 @@ const MAX_COUNTED: i64 = 10_000;
 /// A sentence names no more types.
 const MAX_NAMED: usize = 10;
 
-/// The events of one type that were stored as skipped, because it had no function.
+/// The events of one type that were stored as skipped, because it had no function. They are not purged.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Unhandled {
     pub(crate) event_type: String,
     /// Capped at 10,000.
     pub(crate) events: i64,
     pub(crate) oldest: MessageId,
-    /// The inbox does not need the type, so its events can be purged.
-    pub(crate) is_acknowledged: bool,
 }
 
 /// The dropped repeats whose body differed from that of their event.
@@ -65,16 +63,31 @@ pub(crate) async fn unhandled_ids(store: &Store, event_types: &[String]) -> Resu
     query.fetch_all(store.executor()).await.map_err(failed("list unhandled events"))
 }
 
-/// Names the types that no operator has acknowledged, and both remedies. The text is not escaped.
+/// Lets the present events of these types be purged, and counts them by type. Audited.
+///
+/// It does not cover later events: one of a type that a release has lost must not vanish.
+#[cfg(feature = "cli")]
+pub(crate) async fn acknowledge(
+    store: &Store,
+    event_types: &[String],
+    by: &str,
+    reason: &str,
+) -> Result<BTreeMap<String, u64>, StoreError> {
+    let query = sqlx::query_file!("src/inbox/sql/unhandled_acknowledge.sql", event_types, by, reason);
+    let rows = query.fetch_all(store.executor()).await.map_err(failed("acknowledge unhandled events"))?;
+    Ok(rows.into_iter().map(|row| (row.event_type, row.events.unsigned_abs())).collect())
+}
+
+/// Names the types and both remedies, if there are any. The text is not escaped.
 pub(crate) fn warning(unhandled: &[Unhandled]) -> Option<String> {
-    let new: Vec<_> = unhandled.iter().filter(|it| !it.is_acknowledged).collect();
-    let named: Vec<_> = new.iter().take(MAX_NAMED).map(|it| format!("{} ({})", it.event_type, it.events)).collect();
-    let more = if new.len() > MAX_NAMED { " and more" } else { "" };
-    (!new.is_empty()).then(|| {
+    let named: Vec<_> =
+        unhandled.iter().take(MAX_NAMED).map(|it| format!("{} ({})", it.event_type, it.events)).collect();
+    let more = if unhandled.len() > MAX_NAMED { " and more" } else { "" };
+    (!unhandled.is_empty()).then(|| {
         format!(
             "events were skipped because their type had no function: {}{more}. If you need a type, deploy a function \
-             for it, and run `outbox unskip --event-type NAME --reason TEXT`. If not, run \
-             `outbox acknowledge --event-type NAME --reason TEXT`",
+             for it, and run `outbox unskip --event-type NAME --reason TEXT`. If not, have the handler ignore it, \
+             and run `outbox acknowledge --event-type NAME --reason TEXT`",
             named.join(", ")
         )
     })

@@ -26,7 +26,10 @@ pub(crate) const RESTORE_SOURCE: &str = "INSERT INTO outbox_identity (source) VA
 /// The migration that stores the source which older programs compute.
 pub(super) const STORES_SOURCE: i64 = 18;
 
-/// Follows that migration, but only in a new installation, for which no program has computed one.
+/// In an older schema, the audit entry of a drawn source would make every test cleaner fail.
+pub(super) const KEEPS_SOURCE: i64 = 43;
+
+/// Follows migration [`STORES_SOURCE`], but only in a new installation, for which no program has computed one.
 pub(super) const DRAW_SOURCE: &str = include_str!("history/draw_source.sql");
 
 /// The migration files.
@@ -73,6 +76,7 @@ pub(super) fn lock_and_restore() -> String {
         history = files.iter().map(|file| format!("({})", entry(file))).collect::<Vec<_>>().join(",\n        "),
         restore_source = RESTORE_SOURCE,
         draw_source = DRAW_SOURCE,
+        keeps_source = KEEPS_SOURCE,
     )
 }
 

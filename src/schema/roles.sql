@@ -131,6 +131,7 @@ GRANT SELECT ON outbox_unhandled TO outbox_dispatcher, outbox_operator, outbox_r
 GRANT SELECT (message_id, number, deliveries, last_at) ON outbox_repeat
     TO outbox_dispatcher, outbox_operator, outbox_reader;
 GRANT SELECT (body) ON outbox_repeat TO outbox_operator;
+GRANT DELETE ON outbox_unhandled TO outbox_operator;
 
 -- The consumers of direct routes, and what they are owed. Every claim and every purge reads behind_since.
 GRANT SELECT (behind_since) ON outbox_direct_consumer TO PUBLIC;
@@ -208,21 +209,22 @@ REVOKE ALL ON FUNCTION outbox_add_consumer, outbox_advance_ids, outbox_advance_p
     outbox_statement_sees_record, outbox_store, outbox_store_admit, outbox_store_alias,
     outbox_store_discards, outbox_store_event, outbox_store_gate, outbox_store_insert,
     outbox_store_lock, outbox_store_lock_ids, outbox_store_records, outbox_store_repeat,
-    outbox_test_request, outbox_truncate, outbox_unacknowledged, outbox_unapplied, outbox_unordered,
-    outbox_unskip, outbox_unskip_obstacle, outbox_wake, outbox_with_cause FROM PUBLIC;
+    outbox_test_request, outbox_truncate, outbox_unapplied, outbox_unhandled_among,
+    outbox_unordered, outbox_unskip, outbox_unskip_obstacle, outbox_wake, outbox_with_cause FROM
+    PUBLIC;
 GRANT EXECUTE ON FUNCTION outbox_enqueue, outbox_enqueue_or_gate TO outbox_producer;
 GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_compare, outbox_compare_done, outbox_effects,
     outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_owed, outbox_raise_horizon,
-    outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply,
-    outbox_unacknowledged, outbox_unapplied, outbox_unskip_obstacle TO outbox_dispatcher;
+    outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply, outbox_unapplied,
+    outbox_unhandled_among, outbox_unskip_obstacle TO outbox_dispatcher;
 GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_apply_again,
     outbox_apply_lock, outbox_effects, outbox_erase, outbox_list_debts, outbox_owe, outbox_owed,
     outbox_raise_ids, outbox_record_reconciliation, outbox_recover, outbox_refused_gates,
     outbox_remove_consumer, outbox_rename_consumer, outbox_repair, outbox_requires_apply,
-    outbox_resend_copy, outbox_resend_obstacle, outbox_unacknowledged, outbox_unapplied,
+    outbox_resend_copy, outbox_resend_obstacle, outbox_unapplied, outbox_unhandled_among,
     outbox_unskip, outbox_unskip_obstacle, outbox_with_cause TO outbox_operator;
 GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_effects, outbox_owed,
-    outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply,
-    outbox_unacknowledged, outbox_unapplied, outbox_unskip_obstacle TO outbox_reader;
-GRANT EXECUTE ON FUNCTION outbox_owed, outbox_purge_records, outbox_purge_resends,
-    outbox_unacknowledged, outbox_unapplied TO outbox_housekeeper;
+    outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply, outbox_unapplied,
+    outbox_unhandled_among, outbox_unskip_obstacle TO outbox_reader;
+GRANT EXECUTE ON FUNCTION outbox_owed, outbox_purge_records, outbox_purge_resends, outbox_unapplied,
+    outbox_unhandled_among TO outbox_housekeeper;

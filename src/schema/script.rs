@@ -84,6 +84,7 @@ impl<'a> Script<'a> {
             include_str!("script/apply.sql"),
             migrations = migrations,
             last_version = last_version,
+            keeps_source = history::KEEPS_SOURCE,
             stores_source = history::STORES_SOURCE,
             draw_source = history::DRAW_SOURCE
         );

@@ -234,8 +234,8 @@ async fn a_reader_can_write_only_the_result_of_a_reconciliation() {
             "outbox_record_reconciliation",
             "outbox_refused_gates",
             "outbox_requires_apply",
-            "outbox_unacknowledged",
             "outbox_unapplied",
+            "outbox_unhandled_among",
             "outbox_unskip_obstacle"
         ]
     );

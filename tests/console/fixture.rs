@@ -134,9 +134,13 @@ pub(crate) async fn texts(store: &Store, query: &str) -> Vec<String> {
     sqlx::query_scalar(AssertSqlSafe(query)).fetch_all(store.pool()).await.unwrap()
 }
 
-/// `BY ACTION NAME` of each audit entry, oldest first.
+/// `BY ACTION NAME` of each audit entry after that of the installation, oldest first.
 pub(crate) async fn audited(store: &Store) -> Vec<String> {
-    texts(store, "SELECT concat_ws(' ', answered_by, action, name) FROM outbox_audit ORDER BY id").await
+    texts(
+        store,
+        "SELECT concat_ws(' ', answered_by, action, name) FROM outbox_audit WHERE action <> 'source' ORDER BY id",
+    )
+    .await
 }
 
 pub(crate) async fn dead(store: &Store) -> Vec<i64> {

@@ -247,21 +247,25 @@ async fn unhandled_events_are_applied_later_in_the_order_of_their_arrival() {
 
 // P1
 #[tokio::test]
-async fn an_unhandled_event_is_purged_only_once_its_type_is_acknowledged() {
+async fn only_the_acknowledged_ones_of_the_unhandled_events_are_purged() {
     let inbox = Inbox::new().await;
-    receive_unhandled(&inbox, "kept", "Disputed").await;
-    receive_unhandled(&inbox, "purged", "Viewed.v2").await;
-    inbox.ok("acknowledge --event-type=Viewed --reason=unneeded");
-    assert_has(&inbox.ok("status"), "had no function: Disputed (1).");
+    receive_unhandled(&inbox, "other version", "Viewed").await;
+    receive_unhandled(&inbox, "acknowledged", "Viewed.v2").await;
+    assert_has(
+        &inbox.ok("acknowledge --event-type=Viewed.v2 --reason=unneeded"),
+        "acknowledged 1 message of Viewed.v2",
+    );
+    receive_unhandled(&inbox, "later", "Viewed.v2").await;
     inbox.ok("purge --older-than=0s");
-    assert_eq!(inbox.bodies().await, ["kept"]);
-    assert_eq!(execute(&inbox.store, "SELECT FROM outbox_unhandled").await, 1);
+    assert_eq!(inbox.bodies().await, ["other version", "later"]);
+    assert_has(&inbox.ok("status"), "had no function: Viewed (1), Viewed.v2 (1).");
 }
 
+// P10
 #[tokio::test]
-async fn an_unhandled_event_with_a_reused_id_blocks_nothing_either() {
+async fn an_unhandled_event_with_a_reused_id_is_a_gate() {
     let inbox = with_repeats(&["first"]).await;
     assert!(receive_unhandled(&inbox, "1", "Disputed").await);
-    receive(&inbox, ["bank", "2", "a", "Paid", "last"]).await.unwrap();
-    assert_eq!(sent(&inbox), ["Paid first", "Paid last"]);
+    assert_eq!(inbox.each("status, ' ', error_code").await, ["pending ", "dead ConflictingId"]);
+    assert_has(&inbox.run("unskip --event-type=Disputed --reason=test --yes"), "has no unhandled event");
 }

@@ -1,5 +1,5 @@
--- The event is done before any dispatcher can see it, so it delays nothing. That holds also if it would be
--- a gate, since no function could apply it.
+-- The event is done before any dispatcher can see it, so it delays nothing. One with a reused id stays a gate:
+-- `outbox unskip` would otherwise apply it without that decision.
 --
 -- Execute: receiver
 CREATE OR REPLACE FUNCTION outbox_receive_unhandled_event(
@@ -12,10 +12,11 @@ BEGIN
     IF stored_id IS NULL THEN
         RETURN false;
     END IF;
-    UPDATE outbox AS o
-    SET status = 'done', done_at = now(), died_at = NULL, skip_reason = 'its event type had no function'
-    WHERE o.id = stored_id;
-    INSERT INTO outbox_unhandled (message_id, event_type) VALUES (stored_id, event_type);
+    UPDATE outbox AS o SET status = 'done', done_at = now(), skip_reason = 'its event type had no function'
+    WHERE o.id = stored_id AND o.status = 'pending';
+    IF FOUND THEN
+        INSERT INTO outbox_unhandled (message_id, event_type) VALUES (stored_id, event_type);
+    END IF;
     RETURN true;
 END
 $$;

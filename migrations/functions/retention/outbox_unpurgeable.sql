@@ -9,7 +9,7 @@ BEGIN
         kept := outbox_unapplied(ids);
     END IF;
     IF pg_relation_size('outbox_unhandled') > 0 THEN
-        kept := kept || outbox_unacknowledged(ids);
+        kept := kept || outbox_unhandled_among(ids);
     END IF;
     IF EXISTS (SELECT FROM outbox_direct_consumer AS c WHERE c.behind_since IS NOT NULL) THEN
         kept := kept || ARRAY(SELECT DISTINCT o.message_id FROM outbox_owed(ids) AS o);

@@ -13,7 +13,6 @@ use crate::display::text::{exact_name, messages};
 use crate::inbox::subscription::{self, Subscription};
 use crate::inbox::{self, discards, external, gaps};
 use crate::input::values::{name, not_blank};
-use crate::model::event_type::unversioned;
 use crate::store::Store;
 use crate::transport::KAFKA_PREFIX;
 
@@ -24,7 +23,8 @@ pub(crate) struct AcknowledgeArgs {
     /// The topic, as `outbox status` names it
     #[arg(value_name = "kafka:TOPIC", value_parser = topic)]
     topic: Option<String>,
-    /// An event type that the inbox is meant to discard or to leave unhandled, in all its versions; repeatable
+    /// An event type that the inbox is meant to discard, in all its versions, or whose unhandled events so far
+    /// it does not need; repeatable
     #[arg(long, value_name = "NAME", value_parser = name)]
     event_type: Vec<String>,
     /// Reason, for the audit log
@@ -57,28 +57,32 @@ async fn of_topic(store: &Store, topic: &str, by: &str, reason: &str, output: Ou
 /// A type need not have arrived yet, so that it can be acknowledged in advance, or after a restore.
 async fn of_event_types(store: &Store, typed: &[String], by: &str, reason: &str, output: Output) -> anyhow::Result<()> {
     ensure!(inbox::is_inbox(store).await?, "this is an outbox, which discards nothing: select an inbox with --schema");
-    let names = Subscription::new(typed).names();
-    let list = subscription::read(store).await?;
     let unhandled = external::unhandled(store).await?;
-    let skipped = |name: &str| {
-        let of_type = unhandled.iter().filter(|it| unversioned(&it.event_type) == name);
-        of_type.map(|it| it.events.unsigned_abs()).sum::<u64>()
-    };
-    if let Some(taken) = names.iter().find(|name| list.takes(name) && skipped(name) == 0) {
+    let (skipped, discarded): (Vec<_>, Vec<_>) =
+        typed.iter().cloned().partition(|name| unhandled.iter().any(|it| it.event_type == *name));
+    let names = Subscription::new(&discarded).names();
+    let list = subscription::read(store).await?;
+    if let Some(taken) = names.iter().find(|name| list.takes(name)) {
         bail!(
-            "the inbox takes {}, so nothing was acknowledged: `outbox status` lists what it discards",
+            "the inbox takes {}, so nothing was acknowledged: `outbox status` lists what it discards, and its \
+             unhandled events",
             exact_name(taken)
         );
     }
     discards::acknowledge(store, &names, by, reason).await?;
+    let dismissed = external::acknowledge(store, &skipped, by, reason).await?;
     let counted = discards::discards(store).await?;
-    let line = |name: &String| {
-        if skipped(name) > 0 {
-            let count = messages(skipped(name));
-            return format!("acknowledged that {} needs no function: {count} can now be purged", exact_name(name));
-        }
+    let of_discards = names.iter().map(|name| {
         let count = counted.iter().find(|discard| discard.event_type == *name).map_or(0, |discard| discard.messages);
         format!("acknowledged that the inbox discards {}: {} so far", exact_name(name), messages(count))
-    };
-    output.write(&json!({ "event_types": names }), || names.iter().map(line).collect::<Vec<_>>().join("\n"))
+    });
+    let of_unhandled = dismissed.iter().map(|(name, count)| {
+        format!(
+            "acknowledged {} of {}, which can now be purged. Further ones are reported unless the handler ignores the type",
+            messages(*count),
+            exact_name(name)
+        )
+    });
+    let lines: Vec<_> = of_discards.chain(of_unhandled).collect();
+    output.write(&json!({ "event_types": names, "unhandled_events": dismissed }), || lines.join("\n"))
 }

@@ -275,12 +275,9 @@ fn discards_text(discards: &[Discard]) -> String {
 }
 
 fn external_events(unhandled: &[Unhandled], changed: &ChangedRepeats) -> Vec<String> {
-    let rows = unhandled.iter().map(|it| {
-        let state = if it.is_acknowledged { "acknowledged" } else { "new" };
-        [exact_name(&it.event_type), it.events.to_string(), format!("row:{}", it.oldest), state.to_owned()]
-    });
-    let table =
-        (!unhandled.is_empty()).then(|| text::table(["unhandled event type", "events", "oldest", "state"], rows));
+    let rows =
+        unhandled.iter().map(|it| [exact_name(&it.event_type), it.events.to_string(), format!("row:{}", it.oldest)]);
+    let table = (!unhandled.is_empty()).then(|| text::table(["unhandled event type", "events", "oldest"], rows));
     let warning = inbox::external::warning(unhandled).map(|warning| one_line(&warning));
     let repeats = changed.newest_events.first().map(|id| {
         format!(

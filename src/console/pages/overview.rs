@@ -103,6 +103,9 @@ async fn card(app: &App, connection: &Connection) -> Finding {
         let text = with_schema(&live, &display::gaps::explanation(gap));
         (Tone::Bad, html! { span { strong { "Gap: " } (prose(&text)) "." } })
     }));
+    findings.extend(external::warning(&status.unhandled).map(|warning| {
+        (Tone::Warning, html! { span { strong { "Unhandled: " } (prose(&with_schema(&live, &warning))) "." } })
+    }));
     findings.extend(guard_findings(&live, &status.guard_waits));
     findings.extend(other_findings(&live, status));
     let tone = findings.iter().map(|finding| finding.0).max().unwrap_or(Tone::Good);
@@ -132,7 +135,7 @@ async fn card(app: &App, connection: &Connection) -> Finding {
     frame(tone, label, about, body)
 }
 
-/// An inbox's list of event types, and what it has discarded or left unhandled. That delays nothing, so it is no finding.
+/// An inbox's list of event types, and what it has discarded. That delays nothing, so it is no finding.
 fn discarded(live: &Live, status: &Status) -> Markup {
     let mut shown: Vec<_> = status.discards.iter().collect();
     shown.sort_by_key(|discard| (!discard.is_new(), Reverse(discard.last_at)));
@@ -151,9 +154,6 @@ fn discarded(live: &Live, status: &Status) -> Markup {
         }
         @if let Some(warning) = discards::warning(&status.discards) {
             (notice(Tone::Warning, &html! { span { strong { "Discarded: " } (prose(&with_schema(live, &warning))) "." } }))
-        }
-        @if let Some(warning) = external::warning(&status.unhandled) {
-            (notice(Tone::Warning, &html! { span { strong { "Unhandled: " } (prose(&with_schema(live, &warning))) "." } }))
         }
         @if !shown.is_empty() { (table(&["Discarded event type", "Messages", "First", "Last", "State"], rows)) }
         @if shown.len() > MAX_DISCARDED_TYPES { p.detail { code { "outbox status" } " lists all discarded types." } }

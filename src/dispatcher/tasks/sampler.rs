@@ -185,7 +185,7 @@ async fn count_discards(store: &Store, logged: &mut BTreeSet<String>) -> Result<
 async fn count_external_events(store: &Store) -> Result<(), StoreError> {
     metrics::set(&metrics::CHANGED_REPEATS, inbox::external::changed_repeats(store).await?.repeats as f64);
     let unhandled = inbox::external::unhandled(store).await?;
-    let events: i64 = unhandled.iter().filter(|it| !it.is_acknowledged).map(|it| it.events).sum();
+    let events: i64 = unhandled.iter().map(|it| it.events).sum();
     metrics::set(&metrics::UNHANDLED_EVENTS, events as f64);
     if events > 0 {
         repeated!(target: LOG, UNHANDLED, warn, events, "a provider's events have no function; see `outbox status`");

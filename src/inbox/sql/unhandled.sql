@@ -7,8 +7,7 @@ WITH RECURSIVE types (event_type) AS (
     SELECT (SELECT min(u.event_type) FROM outbox_unhandled AS u WHERE u.event_type > t.event_type)
     FROM types AS t WHERE t.event_type IS NOT NULL
 )
-SELECT t.event_type AS "event_type!", own.events AS "events!", own.oldest AS "oldest!",
-       outbox_unacknowledged(ARRAY[own.oldest]) = '{}' AS "is_acknowledged!"
+SELECT t.event_type AS "event_type!", own.events AS "events!", own.oldest AS "oldest!"
 FROM (SELECT event_type FROM types WHERE event_type IS NOT NULL LIMIT 500) AS t
 CROSS JOIN LATERAL (
     SELECT count(*) AS events, min(first.message_id) AS oldest

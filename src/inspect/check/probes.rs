@@ -204,6 +204,7 @@ fn operator() -> Vec<Probe> {
         run("audit a view", query_file!("src/operator/sql/view.sql", 0, "")),
         run("acknowledge gaps", query_file!("src/inbox/sql/acknowledge.sql", "", "", "")),
         run("acknowledge discards", query_file!("src/inbox/sql/discards_acknowledge.sql", NO_TEXTS, "", "")),
+        run("acknowledge events", query_file!("src/inbox/sql/unhandled_acknowledge.sql", NO_TEXTS, "", "")),
         run("repartition", query_file!("src/transport/kafka/sql/repartition.sql", "", "", "")),
     ]
 }

@@ -79,7 +79,8 @@ BEGIN
     END IF;
     IF installed >= 18 THEN
         -- A schema that was loaded without its data has never drawn an id.
-        is_new := NOT EXISTS (SELECT FROM outbox_identity) AND NOT EXISTS (SELECT FROM outbox_audit)
+        is_new := installed >= {keeps_source}
+            AND NOT EXISTS (SELECT FROM outbox_identity) AND NOT EXISTS (SELECT FROM outbox_audit)
             AND pg_sequence_last_value(pg_get_serial_sequence('outbox', 'id')) IS NULL;
         {restore_source};
         IF is_new THEN

@@ -2,7 +2,7 @@
 DECLARE
     -- A client package lowers this, so that a committed migration always installs the same version.
     last_version CONSTANT integer := {last_version};
-    is_new CONSTANT boolean := to_regclass('outbox') IS NULL;
+    draws_source CONSTANT boolean := to_regclass('outbox') IS NULL AND last_version >= {keeps_source};
     migration record;
     is_intact boolean;
 BEGIN
@@ -32,7 +32,7 @@ BEGIN
             LOCK TABLE outbox_migrations, outbox IN ACCESS EXCLUSIVE MODE;
         END IF;
         EXECUTE migration.stamp || migration.body;
-        IF is_new AND migration.version = {stores_source} THEN
+        IF draws_source AND migration.version = {stores_source} THEN
 {draw_source}        END IF;
         INSERT INTO outbox_migrations (version, description, success, checksum, execution_time)
         VALUES (migration.version, migration.description, true, migration.checksum, 0);

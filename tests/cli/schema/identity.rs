@@ -27,17 +27,34 @@ async fn migrate_draws_a_source_once() {
 #[tokio::test]
 async fn a_script_draws_a_source_each_time_that_it_installs() {
     let whole = script(&[]);
-    let version = format!("last_version CONSTANT integer := {}", ordered_outbox::migrate::known_version());
-    // As a package prints it for a committed migration.
-    let older = whole.replace(&version, "last_version CONSTANT integer := 37");
     let mut sources = std::collections::BTreeSet::new();
-    for first in [&whole, &whole, &older] {
+    for _ in 0..2 {
         let database = Database::unmigrated(Postgres::Latest).await;
         let store = database.store().await;
-        run(&store, first).await;
+        run(&store, &whole).await;
         run(&store, &whole).await;
         assert_is_drawn_and_audited(&store).await;
         assert!(sources.insert(store.source().await.unwrap()));
+    }
+}
+
+#[tokio::test]
+async fn a_test_cleaner_works_after_a_script_of_any_version_and_changes_no_source() {
+    let newest = ordered_outbox::migrate::known_version();
+    for version in [41, newest] {
+        let database = Database::unmigrated(Postgres::Latest).await;
+        let store = database.store().await;
+        // As a package prints it for a committed migration.
+        let declaration = |version| format!("last_version CONSTANT integer := {version}");
+        run(&store, &script(&[]).replace(&declaration(newest), &declaration(version))).await;
+        let source = store.source().await.unwrap();
+        for cleaner in [
+            "BEGIN ISOLATION LEVEL REPEATABLE READ; TRUNCATE outbox_audit, outbox_identity RESTART IDENTITY; COMMIT",
+            "DELETE FROM outbox_audit",
+        ] {
+            run(&store, cleaner).await;
+            assert_eq!(store.source().await.unwrap(), source);
+        }
     }
 }
 

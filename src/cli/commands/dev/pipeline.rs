@@ -289,8 +289,7 @@ impl Pipeline {
             let unexpected = discards.filter(|discard| discard.state != DiscardState::Acknowledged);
             counts
                 .extend(unexpected.map(|discard| ((index, LeftOut::NotListed, discard.event_type), discard.messages)));
-            let unhandled =
-                inbox::external::unhandled(&inbox.store).await?.into_iter().filter(|it| !it.is_acknowledged);
+            let unhandled = inbox::external::unhandled(&inbox.store).await?.into_iter();
             counts.extend(unhandled.map(|it| ((index, LeftOut::NoFunction, it.event_type), it.events.unsigned_abs())));
         }
         Ok(counts)
