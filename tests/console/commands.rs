@@ -46,7 +46,7 @@ async fn retry_and_skip_resolve_the_message() {
         for (page, store, id) in [(RECEIVED, &inbox, 101), (MESSAGE, &it.store, 1)] {
             run(&it, it.form(page, "/message/resolve").await.with("action", action).because(REASON), "").await;
             assert_eq!(audited(store).await, [format!("local {action} {id}")]);
-            assert_eq!(texts(store, "SELECT reason FROM outbox_audit").await, [REASON]);
+            assert_eq!(texts(store, "SELECT reason FROM outbox_audit WHERE kind = 'message'").await, [REASON]);
         }
     }
 }
