@@ -13,7 +13,8 @@ export function connect(url: string) {
         transaction: (body) => db.transaction(body),
         execute: (tx, statement) => tx.execute(statement),
         book: (tx, entry) => tx.insert(ledger).values(entry),
-        close: () => db.$client.end(),
+        // Without a timeout, version 3 waits for ever for a connection that it has lost.
+        close: () => db.$client.end({ timeout: 1 }),
     };
     return driver;
 }
