@@ -30,7 +30,7 @@ pub(crate) enum Effect {
     Refused,
     /// It is done, in an inbox where no handler has committed any record.
     Unverified,
-    /// An operator skipped, erased or copied it.
+    /// An operator skipped, erased or copied it, or its type had no function.
     Resolved,
     /// It was purged, and has no record.
     Purged,
@@ -50,7 +50,7 @@ impl Effect {
             Self::Unapplied => "not applied",
             Self::Refused => "refused but recorded",
             Self::Unverified => "not recorded as applied",
-            Self::Resolved => "resolved by an operator",
+            Self::Resolved => "skipped, erased or copied",
             Self::Purged => "purged without a record",
         }
     }
