@@ -1157,7 +1157,7 @@ AS $function$
 DECLARE
     key CONSTANT text COLLATE "C" := idempotency_key;
     own_source CONSTANT text COLLATE "C" :=
-        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_audited_source());
+        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_apply_lost_source(key));
     suffix CONSTANT text COLLATE "C" := substr(key, length(own_source) + 2);
     wanted bigint;
     key_revision integer;
@@ -1378,6 +1378,24 @@ CREATE OR REPLACE FUNCTION outbox_apply_lock(aggregate_id text)
  STABLE
 AS $function$
     SELECT hashtextextended(aggregate_id, 'outbox'::regclass::oid::bigint)
+$function$;
+
+--- function outbox_apply_lost_source(text)
+CREATE OR REPLACE FUNCTION outbox_apply_lost_source(key text)
+ RETURNS text
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    parts CONSTANT text[] :=
+        regexp_match(key COLLATE "C", '^([0-9a-f]{12})-([0-9]{1,18})(?:-r[0-9]{1,9})?$');
+BEGIN
+    IF NOT EXISTS (SELECT FROM outbox_audit AS a WHERE a.kind = 'outbox' AND a.action = 'source')
+        AND EXISTS (SELECT FROM outbox AS o WHERE o.id = parts[2]::bigint AND o.status = 'processing')
+    THEN
+        RETURN parts[1];
+    END IF;
+    RETURN outbox_audited_source();
+END
 $function$;
 
 --- function outbox_apply_reject(bigint, text)
@@ -4950,7 +4968,9 @@ BEGIN
         RETURN;
     END IF;
     copy_id := outbox_append_copy(m, wanted);
-    UPDATE outbox AS o SET skip_reason = format('unskipped as message %s', copy_id) WHERE o.id = wanted;
+    UPDATE outbox AS o SET skip_reason = format('unskipped as message %s', copy_id)
+    WHERE o.id = wanted AND o.status = 'done' AND o.lease_version = m.lease_version
+    RETURNING o.id INTO STRICT wanted;
     DELETE FROM outbox_unhandled AS u WHERE u.message_id = wanted;
     INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
     VALUES (operator_name, 'unskip', 'message', wanted::text, m.aggregate_id, why,
@@ -5202,6 +5222,9 @@ REVOKE EXECUTE ON FUNCTION outbox_apply_duplicate(bigint, integer, text[]) FROM 
 
 --- revoke EXECUTE on outbox_apply_lock(text)
 REVOKE EXECUTE ON FUNCTION outbox_apply_lock(text) FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_apply_lost_source(text)
+REVOKE EXECUTE ON FUNCTION outbox_apply_lost_source(text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_apply_reject(bigint, text)
 REVOKE EXECUTE ON FUNCTION outbox_apply_reject(bigint, text) FROM PUBLIC;

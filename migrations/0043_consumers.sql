@@ -216,7 +216,7 @@ SET lock_timeout = '500ms' AS $$
 DECLARE
     key CONSTANT text COLLATE "C" := idempotency_key;
     own_source CONSTANT text COLLATE "C" :=
-        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_audited_source());
+        coalesce((SELECT i.source FROM outbox_identity AS i WHERE i.one), outbox_apply_lost_source(key));
     suffix CONSTANT text COLLATE "C" := substr(key, length(own_source) + 2);
     wanted bigint;
     key_revision integer;
@@ -325,6 +325,27 @@ $$;
 
 COMMENT ON FUNCTION outbox_apply IS
     'Call it first in the transaction of a handler. True: apply the message. False: applied before';
+
+-- A test cleaner that disables triggers empties the audit log too. Then only a running dispatcher knows the
+-- source that was drawn, so a key is trusted if its message is in flight here.
+--
+-- Execute: owner
+CREATE OR REPLACE FUNCTION outbox_apply_lost_source(key text) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+    parts CONSTANT text[] :=
+        regexp_match(key COLLATE "C", '^([0-9a-f]{12})-([0-9]{1,18})(?:-r[0-9]{1,9})?$');
+BEGIN
+    IF NOT EXISTS (SELECT FROM outbox_audit AS a WHERE a.kind = 'outbox' AND a.action = 'source')
+        AND EXISTS (SELECT FROM outbox AS o WHERE o.id = parts[2]::bigint AND o.status = 'processing')
+    THEN
+        RETURN parts[1];
+    END IF;
+    RETURN outbox_audited_source();
+END
+$$;
+
+COMMENT ON FUNCTION outbox_apply_lost_source IS
+    'Internal: the source that a key must have if outbox_identity is empty';
 
 -- Dispatchers without the inbox on their route need not know of it: the first one that has it lists
 -- what they have sent. Repeating a call changes nothing, and neither does a later start.
@@ -1121,7 +1142,9 @@ BEGIN
         RETURN;
     END IF;
     copy_id := outbox_append_copy(m, wanted);
-    UPDATE outbox AS o SET skip_reason = format('unskipped as message %s', copy_id) WHERE o.id = wanted;
+    UPDATE outbox AS o SET skip_reason = format('unskipped as message %s', copy_id)
+    WHERE o.id = wanted AND o.status = 'done' AND o.lease_version = m.lease_version
+    RETURNING o.id INTO STRICT wanted;
     DELETE FROM outbox_unhandled AS u WHERE u.message_id = wanted;
     INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
     VALUES (operator_name, 'unskip', 'message', wanted::text, m.aggregate_id, why,
@@ -1819,10 +1842,10 @@ DECLARE
     schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
     created CONSTANT name[] := '{
-        outbox_add_consumer, outbox_aggregate_is_owed, outbox_append_copy, outbox_audited_source,
-        outbox_complete_rename, outbox_dispatcher_without_debts, outbox_end_catch_up,
-        outbox_fall_behind, outbox_forget_routes, outbox_held_routes, outbox_inbox_is_held,
-        outbox_leave_route, outbox_list_debts, outbox_owe, outbox_owed,
+        outbox_add_consumer, outbox_aggregate_is_owed, outbox_append_copy, outbox_apply_lost_source,
+        outbox_audited_source, outbox_complete_rename, outbox_dispatcher_without_debts,
+        outbox_end_catch_up, outbox_fall_behind, outbox_forget_routes, outbox_held_routes,
+        outbox_inbox_is_held, outbox_leave_route, outbox_list_debts, outbox_owe, outbox_owed,
         outbox_receive_unhandled_event, outbox_remove_consumer, outbox_rename_consumer,
         outbox_route_inboxes, outbox_route_reaches, outbox_store_discards, outbox_store_event,
         outbox_store_lock_ids, outbox_store_repeat, outbox_unhandled_among, outbox_unskip,
@@ -1848,11 +1871,11 @@ END
 $$;
 
 REVOKE ALL ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_append_copy,
-    outbox_complete_rename, outbox_end_catch_up, outbox_fall_behind, outbox_forget_routes,
-    outbox_leave_route, outbox_list_debts, outbox_owe, outbox_owed, outbox_receive_unhandled_event,
-    outbox_remove_consumer, outbox_rename_consumer, outbox_route_reaches, outbox_store_discards,
-    outbox_store_event, outbox_store_lock_ids, outbox_store_repeat, outbox_unhandled_among,
-    outbox_unskip, outbox_unskip_obstacle FROM PUBLIC;
+    outbox_apply_lost_source, outbox_complete_rename, outbox_end_catch_up, outbox_fall_behind,
+    outbox_forget_routes, outbox_leave_route, outbox_list_debts, outbox_owe, outbox_owed,
+    outbox_receive_unhandled_event, outbox_remove_consumer, outbox_rename_consumer,
+    outbox_route_reaches, outbox_store_discards, outbox_store_event, outbox_store_lock_ids,
+    outbox_store_repeat, outbox_unhandled_among, outbox_unskip, outbox_unskip_obstacle FROM PUBLIC;
 
 GRANT EXECUTE ON FUNCTION outbox_audited_source, outbox_dispatcher_without_debts,
     outbox_held_routes, outbox_inbox_is_held, outbox_route_inboxes TO PUBLIC;

@@ -18,7 +18,9 @@ BEGIN
         RETURN;
     END IF;
     copy_id := outbox_append_copy(m, wanted);
-    UPDATE outbox AS o SET skip_reason = format('unskipped as message %s', copy_id) WHERE o.id = wanted;
+    UPDATE outbox AS o SET skip_reason = format('unskipped as message %s', copy_id)
+    WHERE o.id = wanted AND o.status = 'done' AND o.lease_version = m.lease_version
+    RETURNING o.id INTO STRICT wanted;
     DELETE FROM outbox_unhandled AS u WHERE u.message_id = wanted;
     INSERT INTO outbox_audit (answered_by, action, kind, name, aggregate_id, reason, before, after)
     VALUES (operator_name, 'unskip', 'message', wanted::text, m.aggregate_id, why,

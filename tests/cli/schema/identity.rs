@@ -58,6 +58,42 @@ async fn a_test_cleaner_works_after_a_script_of_any_version_and_changes_no_sourc
     }
 }
 
+/// A new inbox, emptied as by a cleaner that disables triggers, and the source that a running dispatcher has.
+async fn cleaned_inbox(database: &Database, tables: &str) -> (Store, String) {
+    let store = database.store().await;
+    succeed(database, &["migrate", "--inbox", "--schema=public"]);
+    let source = store.source().await.unwrap();
+    run(&store, &format!("BEGIN; SET LOCAL session_replication_role = replica; TRUNCATE {tables}; COMMIT")).await;
+    run(&store, "SELECT outbox_receive_event('bank', '1', 'order', 'a', 'Paid', '')").await;
+    (store, source)
+}
+
+async fn apply(store: &Store, source: &str) -> Result<bool, String> {
+    let query = sqlx::query_scalar("SELECT outbox_apply($1 || '-' || id) FROM outbox").bind(source);
+    query.fetch_one(store.pool()).await.map_err(|error| error.to_string())
+}
+
+const CLAIM: &str = "UPDATE outbox SET status = 'processing', lease_version = 1, lease_owner = 'test', \
+                     lease_until = now() + interval '1 hour'";
+
+#[tokio::test]
+async fn a_running_dispatchers_keys_work_after_a_cleaner_that_disables_triggers() {
+    let database = Database::unmigrated(Postgres::Latest).await;
+    let (store, source) = cleaned_inbox(&database, "outbox_identity, outbox_audit").await;
+    assert!(apply(&store, &source).await.unwrap_err().contains("is not from source"));
+    run(&store, CLAIM).await;
+    assert_eq!(apply(&store, &source).await, Ok(true));
+}
+
+// P10
+#[tokio::test]
+async fn another_inboxs_key_is_rejected_while_the_audit_log_has_the_source() {
+    let database = Database::unmigrated(Postgres::Latest).await;
+    let (store, _) = cleaned_inbox(&database, "outbox_identity").await;
+    run(&store, CLAIM).await;
+    assert!(apply(&store, "0123456789ab").await.unwrap_err().contains("is not from source"));
+}
+
 #[tokio::test]
 async fn an_existing_installation_keeps_its_source() {
     for released in RELEASED {
