@@ -13,12 +13,11 @@ use test_support::{self, Database, eventually, rows, seed};
 struct Process(Child);
 
 impl Process {
-    /// `outbox run` on this database and queue. Leases are short, so that what a kill leaves behind comes back soon.
+    /// `outbox run` on this database and queue.
     fn start(database: &Database, queue: &Queue, arguments: &[&str]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
         command
-            .args(["--json", "run", "--queue-url", queue.url(), "--lease", "2s", "--publish-timeout", "1s"])
-            .args(["--poll-interval", "50ms"])
+            .args(["--json", "run", "--queue-url", queue.url(), "--poll-interval", "50ms"])
             .args(arguments)
             .env("DATABASE_URL", database.url())
             .env("AWS_ENDPOINT_URL", queue.endpoint())
@@ -59,6 +58,20 @@ async fn all_done(store: &Store) -> bool {
     rows(store).await.iter().all(|(_, status, _)| status == "done")
 }
 
+async fn count_done(store: &Store) -> usize {
+    rows(store).await.iter().filter(|(_, status, _)| status == "done").count()
+}
+
+/// Waits until `count` messages are done. The timeout applies to each step, because the total time
+/// depends on how busy other tests keep LocalStack.
+async fn wait_until_done(store: &Store, count: usize) {
+    let mut done = count_done(store).await;
+    while done < count {
+        eventually(&format!("more than {done} are done"), || async { count_done(store).await > done }).await;
+        done = count_done(store).await;
+    }
+}
+
 /// What a verification that does not wait finds on record.
 async fn violations(store: &Store) -> u64 {
     store.verify(10, Duration::ZERO, |_, _| {}).await.unwrap().violations()
@@ -82,7 +95,7 @@ async fn four_processes_publish_one_aggregate_in_exact_order() {
                 Process::start(&database, &queue, &["--run-length", run_length, "--group-batching", group_batching])
             })
             .collect();
-        eventually("all done", || all_done(&store)).await;
+        wait_until_done(&store, seeded.len()).await;
         for process in &processes {
             process.signal("-TERM");
         }
@@ -107,22 +120,21 @@ async fn dispatchers_killed_in_the_middle_of_sending_lose_nothing_and_keep_order
     for round in 0..3 {
         let messages: Vec<_> = (0..100).map(|n| (names[n % 5].as_str(), "e")).collect();
         seeded.extend(seed(&store, &messages).await);
-        let process = Process::start(&database, &queue, &[]);
-        let target = round * 100 + 30;
+        // The lease is short, so that what the kill leaves behind comes back soon.
+        let process = Process::start(&database, &queue, &["--lease", "8s", "--publish-timeout", "4s"]);
         // killed while it surely holds leases: some of this round's rows are done, and not all of them
-        eventually("it is in the middle of sending", || async {
-            rows(&store).await.iter().filter(|(_, status, _)| status == "done").count() > target
-        })
-        .await;
+        wait_until_done(&store, round * 100 + 31).await;
         process.kill();
         assert_eq!(violations(&store).await, 0, "right after the kill");
     }
     let last = Process::start(&database, &queue, &[]);
-    eventually("all done", || async {
-        assert_eq!(violations(&store).await, 0, "while it works");
-        all_done(&store).await
-    })
-    .await;
+    for count in count_done(&store).await..=seeded.len() {
+        eventually(&format!("{count} are done"), || async {
+            assert_eq!(violations(&store).await, 0, "while it works");
+            count_done(&store).await >= count
+        })
+        .await;
+    }
     assert_eq!(violations(&store).await, 0, "at the end");
     last.signal("-TERM");
     assert!(last.wait().0.success());
