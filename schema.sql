@@ -4946,7 +4946,7 @@ END
 $function$;
 
 --- function outbox_unskip(bigint, text, text)
-CREATE OR REPLACE FUNCTION outbox_unskip(wanted bigint, operator_name text, why text, OUT obstacle text, OUT copy_id bigint)
+CREATE OR REPLACE FUNCTION outbox_unskip(wanted bigint, operator_name text, why text, OUT obstacle text, OUT copy_id bigint, OUT is_gate boolean)
  RETURNS record
  LANGUAGE plpgsql
  SECURITY DEFINER
@@ -4957,6 +4957,7 @@ CREATE OR REPLACE FUNCTION outbox_unskip(wanted bigint, operator_name text, why 
 AS $function$
 DECLARE
     m outbox;
+    gate record;
 BEGIN
     SELECT * INTO m FROM outbox AS o WHERE o.id = wanted FOR UPDATE;
     -- A handler that had the message when it was skipped can still commit.
@@ -4968,6 +4969,28 @@ BEGIN
         RETURN;
     END IF;
     copy_id := outbox_append_copy(m, wanted);
+
+    IF m.lease_version = 0 AND m.last_error IS NOT NULL THEN
+        SELECT m.error_code AS code, m.last_error AS error INTO gate;
+    ELSE
+        -- OFFSET 0 selects the index by id.
+        SELECT 'ConflictingId' AS code,
+               format('ConflictingId: message %s has the same producer''s id as the skipped message %s; '
+                      'compare the two: retry admits it, skip dismisses it', other.message_id, wanted) AS error
+        INTO gate
+        FROM outbox_received AS own CROSS JOIN LATERAL (
+            SELECT r.* FROM outbox_received AS r WHERE r.producer_id = own.producer_id OFFSET 0) AS other
+        WHERE own.message_id = wanted AND other.message_id <> wanted AND other.source = own.source
+        ORDER BY other.message_id LIMIT 1;
+    END IF;
+    is_gate := gate.error IS NOT NULL;
+    IF is_gate THEN
+        UPDATE outbox AS o
+        SET status = 'dead', died_at = now(), newest_at_death = 0, error_code = gate.code, last_error = gate.error
+        WHERE o.id = copy_id AND o.status = 'pending' AND o.lease_version = 0
+        RETURNING o.id INTO STRICT copy_id;
+    END IF;
+
     UPDATE outbox AS o SET skip_reason = format('unskipped as message %s', copy_id)
     WHERE o.id = wanted AND o.status = 'done' AND o.lease_version = m.lease_version
     RETURNING o.id INTO STRICT wanted;

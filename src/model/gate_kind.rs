@@ -54,7 +54,8 @@ const CONFLICTING_ID: Guidance = Guidance {
     code: "ConflictingId",
     guards_promise: true,
     meaning: "The inbox has another message with the same producer's id. Either a copy of the producer's database \
-              sent one of them, or the producer replaced the message after an unconfirmed send.",
+              sent one of them, the producer replaced the message after an unconfirmed send, or a provider used \
+              one id for both.",
     check: "Compare the message with the one that its error names, and decide whether they are two events or \
             two versions of one.",
     retry: "A retry applies the message in addition to the other one, so one event can be booked twice.",

@@ -1,5 +1,7 @@
 //! Brings back a skipped event that no outbox could send again.
 
+use serde::Serialize;
+
 use crate::message::MessageId;
 use crate::store::{Store, StoreError, failed};
 
@@ -36,6 +38,14 @@ impl Refusal {
     }
 }
 
+/// The message that [`unskip`] has appended.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Appended {
+    pub(crate) copy_id: MessageId,
+    /// The event arrived as a gate, or another message has its id, so the copy waits for a decision.
+    pub(crate) is_gate: bool,
+}
+
 /// What [`unskip`] would refuse it for. Read-only.
 pub(crate) async fn refusal(store: &Store, id: MessageId) -> Result<Option<Refusal>, StoreError> {
     let query = sqlx::query_file_scalar!("src/operator/sql/unskip_obstacle.sql", id);
@@ -43,18 +53,19 @@ pub(crate) async fn refusal(store: &Store, id: MessageId) -> Result<Option<Refus
     Ok(code.as_deref().map(Refusal::of))
 }
 
-/// Appends a copy to the event's aggregate, and returns its id. Audited.
+/// Appends a copy to the event's aggregate. Audited.
 pub(crate) async fn unskip(
     store: &Store,
     id: MessageId,
     by: &str,
     reason: &str,
-) -> Result<Result<MessageId, Refusal>, StoreError> {
+) -> Result<Result<Appended, Refusal>, StoreError> {
     let failed = failed("unskip");
     // Read committed, whatever the default is: it must see what a handler commits while it waits.
     let mut tx = store.begin().await.map_err(&failed)?;
     let query = sqlx::query_file!("src/operator/sql/unskip.sql", id, by, reason);
     let row = query.fetch_one(store.within(&mut tx)).await.map_err(&failed)?;
     tx.commit().await.map_err(&failed)?;
-    Ok(row.copy_id.ok_or_else(|| Refusal::of(row.obstacle.as_deref().unwrap_or_default())))
+    let appended = row.copy_id.zip(row.is_gate).map(|(copy_id, is_gate)| Appended { copy_id, is_gate });
+    Ok(appended.ok_or_else(|| Refusal::of(row.obstacle.as_deref().unwrap_or_default())))
 }

@@ -269,3 +269,51 @@ async fn an_unhandled_event_with_a_reused_id_is_a_gate() {
     assert_eq!(inbox.each("status, ' ', error_code").await, ["pending ", "dead ConflictingId"]);
     assert_has(&inbox.run("unskip --event-type=Disputed --reason=test --yes"), "has no unhandled event");
 }
+
+// P10
+#[tokio::test]
+async fn the_copy_of_an_event_whose_id_was_reused_later_is_a_gate() {
+    let inbox = Inbox::new().await;
+    for id in ["x", "y"] {
+        receive_unhandled(&inbox, id, "Disputed").await;
+    }
+    receive(&inbox, ["bank", "y", "b", "Disputed", "reused"]).await.unwrap();
+    inbox.ok("retry --aggregate=b --yes");
+    assert_eq!(sent(&inbox), ["Disputed reused"]);
+
+    let report = inbox.ok("unskip --event-type=Disputed --reason=deployed --yes");
+    let [_, _, reused, copy, gate] = <[String; 5]>::try_from(inbox.each("id").await).unwrap();
+    assert_has(&report, &format!("behind any later messages: 1 message ({copy})"));
+    assert_has(&report, &format!("waits for your decision: 1 message ({gate})"));
+    assert_eq!(sent(&inbox), ["Disputed x"]);
+    assert_has(&inbox.ok(&format!("show row:{gate}")), &format!("ConflictingId: message {reused} has the same"));
+
+    assert_has(&inbox.run(&format!("retry row:{gate}")).stderr, "one event can be booked twice");
+    assert_eq!(sent(&inbox), ["Disputed y"]);
+    inbox.ok("verify");
+}
+
+#[tokio::test]
+async fn another_providers_event_with_the_same_id_does_not_gate_a_copy() {
+    let inbox = with_a_skipped_event().await;
+    receive(&inbox, ["card", "1", "b", "Paid", "other"]).await.unwrap();
+    let unskipped = inbox.run("unskip bank/1 --reason=now --json").json();
+    assert_eq!(unskipped["unskipped"][0]["is_gate"], false);
+    assert_eq!(inbox.each("status").await, ["done", "pending", "pending"]);
+}
+
+// P10
+#[tokio::test]
+async fn the_copy_of_an_event_that_arrived_as_a_gate_is_that_gate() {
+    let inbox = with_repeats(&["first"]).await;
+    receive(&inbox, ["bank", "1", "b", "Paid", "reused"]).await.unwrap();
+    // A copy has an id of its own, so in the second round only the stored error says what it is.
+    for _ in 0..2 {
+        let gate = inbox.each("id").await.pop().unwrap();
+        inbox.ok(&format!("skip row:{gate} --reason=duplicate --yes"));
+        let unskipped = inbox.run(&format!("unskip row:{gate} --reason=mistake --json")).json();
+        assert_eq!(unskipped["unskipped"][0]["is_gate"], true);
+    }
+    assert_eq!(sent(&inbox), ["Paid first"]);
+    assert_eq!(inbox.each("status, ' ', error_code").await[3], "dead ConflictingId");
+}

@@ -152,7 +152,7 @@ BEGIN
         (40, 'positions', 'ded03846b62dcaea61c5bfe678f0fae8e20215f0d2035cc3f1448aec3f247bfb244584768a8d3a2dcf8f41be900d7836'),
         (41, 'store', '87265bc6849a1367b8c7f5088092201eeecd47caf686c58b8a5786445676eff6eb3e984c2b77ce94321bb9f8f02441f9'),
         (42, 'typed store', 'fe71b95a6a5d979c33d091a3f8cffc13b90388c81d925c043c604db645075765c89ee9f0f4e4ceed571ec702b5936faa'),
-        (43, 'consumers', '9a9f1fe1a9eae2f72cff05201102b521201dcc4c8798a7633c9f86a40ec642cd60684b4548423cb32f07fbf6b8afb29a')
+        (43, 'consumers', 'b333e7910f6f712a0f9c609f9eb32df2bc8ff1a55fba8b4d83cd8c695ad1e63dfb65145c1836640856d0701a0336967a')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -8897,7 +8897,7 @@ REVOKE ALL ON FUNCTION outbox_apply_check_predecessor, outbox_apply_check_wrappe
     outbox_store_insert, outbox_store_lock, outbox_store_records FROM PUBLIC;
 $outbox_sql$),
 
-(43, 'consumers', '9a9f1fe1a9eae2f72cff05201102b521201dcc4c8798a7633c9f86a40ec642cd60684b4548423cb32f07fbf6b8afb29a',
+(43, 'consumers', 'b333e7910f6f712a0f9c609f9eb32df2bc8ff1a55fba8b4d83cd8c695ad1e63dfb65145c1836640856d0701a0336967a',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 43;',
 $outbox_sql$-- Records the consumers of direct routes and what each is owed, and counts what an inbox discards. It keeps
 -- a provider's unhandled events and changed repeats, lets `outbox status` show each handler's concurrency limit
@@ -10024,14 +10024,16 @@ COMMENT ON FUNCTION outbox_unhandled_among IS
     'Those of the ids that are unhandled events, which no operator has unskipped or acknowledged';
 
 -- A done message is never reopened, since later ones may have passed it. Its record stays, so the provider's
--- repeats are still dropped.
+-- repeats are still dropped. The copy has an id of its own, so nothing else would compare it with other
+-- messages: it is a gate if the event arrived as one, or if another message has the event's id.
 --
 -- Execute: operator
 CREATE OR REPLACE FUNCTION outbox_unskip(
-    wanted bigint, operator_name text, why text, OUT obstacle text, OUT copy_id bigint)
+    wanted bigint, operator_name text, why text, OUT obstacle text, OUT copy_id bigint, OUT is_gate boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET enable_seqscan = off SET jit = off SET lock_timeout = '5s' AS $$
 DECLARE
     m outbox;
+    gate record;
 BEGIN
     SELECT * INTO m FROM outbox AS o WHERE o.id = wanted FOR UPDATE;
     -- A handler that had the message when it was skipped can still commit.
@@ -10043,6 +10045,28 @@ BEGIN
         RETURN;
     END IF;
     copy_id := outbox_append_copy(m, wanted);
+
+    IF m.lease_version = 0 AND m.last_error IS NOT NULL THEN
+        SELECT m.error_code AS code, m.last_error AS error INTO gate;
+    ELSE
+        -- OFFSET 0 selects the index by id.
+        SELECT 'ConflictingId' AS code,
+               format('ConflictingId: message %s has the same producer''s id as the skipped message %s; '
+                      'compare the two: retry admits it, skip dismisses it', other.message_id, wanted) AS error
+        INTO gate
+        FROM outbox_received AS own CROSS JOIN LATERAL (
+            SELECT r.* FROM outbox_received AS r WHERE r.producer_id = own.producer_id OFFSET 0) AS other
+        WHERE own.message_id = wanted AND other.message_id <> wanted AND other.source = own.source
+        ORDER BY other.message_id LIMIT 1;
+    END IF;
+    is_gate := gate.error IS NOT NULL;
+    IF is_gate THEN
+        UPDATE outbox AS o
+        SET status = 'dead', died_at = now(), newest_at_death = 0, error_code = gate.code, last_error = gate.error
+        WHERE o.id = copy_id AND o.status = 'pending' AND o.lease_version = 0
+        RETURNING o.id INTO STRICT copy_id;
+    END IF;
+
     UPDATE outbox AS o SET skip_reason = format('unskipped as message %s', copy_id)
     WHERE o.id = wanted AND o.status = 'done' AND o.lease_version = m.lease_version
     RETURNING o.id INTO STRICT wanted;

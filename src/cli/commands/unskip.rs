@@ -14,7 +14,7 @@ use crate::inbox::{self, external};
 use crate::input::message_ref::MessageRef;
 use crate::input::values::{name, not_blank};
 use crate::message::MessageId;
-use crate::operator::unskip::{Refusal, refusal, unskip};
+use crate::operator::unskip::{Appended, Refusal, refusal, unskip};
 use crate::store::Store;
 
 /// Which of a provider's skipped events to apply after all.
@@ -25,7 +25,7 @@ pub(crate) struct UnskipArgs {
     #[arg(value_parser = MessageRef::parse, allow_negative_numbers = true)]
     id: Option<MessageRef>,
     /// All events that were skipped because this type had no function; repeatable. It leaves out those
-    /// that an operator has skipped
+    /// that an operator has skipped or acknowledged
     #[arg(long, value_name = "NAME", value_parser = name)]
     event_type: Vec<String>,
     /// Reason, for the audit log
@@ -50,9 +50,9 @@ struct Document {
 #[derive(Serialize)]
 struct Unskipped {
     id: MessageId,
-    /// The new message that the handler gets. A dry run has none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    copy_id: Option<MessageId>,
+    /// A dry run has none.
+    #[serde(flatten)]
+    copy: Option<Appended>,
 }
 
 /// Appends a copy of each event to its aggregate, in the order of their arrival.
@@ -75,7 +75,7 @@ pub(crate) async fn execute(args: UnskipArgs, database: &DatabaseArgs, output: O
     }
     let dry_run = args.dry_run;
     let unskipped = if dry_run {
-        ids.into_iter().map(|id| Unskipped { id, copy_id: None }).collect()
+        ids.into_iter().map(|id| Unskipped { id, copy: None }).collect()
     } else {
         copy_all(&store, ids, args).await?
     };
@@ -97,7 +97,7 @@ async fn of_types(store: &Store, event_types: &[String]) -> anyhow::Result<Vec<M
     if let Some(unknown) = event_types.iter().find(|name| known.iter().all(|it| it.event_type != **name)) {
         bail!(
             "{} has no unhandled event, so nothing was unskipped: `outbox status` lists the types. For an event \
-             that an operator has skipped, pass its id",
+             that an operator has skipped or acknowledged, pass its id",
             exact_name(unknown)
         );
     }
@@ -114,7 +114,7 @@ async fn copy_all(store: &Store, ids: Vec<MessageId>, args: UnskipArgs) -> anyho
             format!("{} unskipped before it failed, run it again for the rest", messages(unskipped.len() as u64))
         })?;
         match result {
-            Ok(copy_id) => unskipped.push(Unskipped { id, copy_id: Some(copy_id) }),
+            Ok(copy) => unskipped.push(Unskipped { id, copy: Some(copy) }),
             // Another operator runs the same command.
             Err(Refusal::Copied) if args.id.is_none() => {}
             Err(refusal) => return Err(refused(id, refusal)),
@@ -127,15 +127,22 @@ async fn copy_all(store: &Store, ids: Vec<MessageId>, args: UnskipArgs) -> anyho
 
 fn text(Document { unskipped, dry_run }: &Document) -> String {
     let ids: Vec<_> = unskipped.iter().map(|it| it.id).collect();
-    let copies: Vec<_> = unskipped.iter().filter_map(|it| it.copy_id).collect();
-    let count = messages(ids.len() as u64);
     if *dry_run {
-        format!("would be unskipped: {count}{}", listed(&ids))
-    } else {
-        format!(
-            "unskipped: {count}{}\nthe handler gets a copy of each{}, behind any later messages of its aggregate",
-            listed(&ids),
-            listed(&copies)
-        )
+        return format!("would be unskipped: {}", counted(&ids));
     }
+    let copies = unskipped.iter().filter_map(|it| it.copy);
+    let pending: Vec<_> = copies.clone().filter(|it| !it.is_gate).map(|it| it.copy_id).collect();
+    let gates: Vec<_> = copies.filter(|it| it.is_gate).map(|it| it.copy_id).collect();
+    let mut lines = vec![format!("unskipped: {}", counted(&ids))];
+    if !pending.is_empty() {
+        lines.push(format!("copied for the handler, behind any later messages: {}", counted(&pending)));
+    }
+    if !gates.is_empty() {
+        lines.push(format!("copied as a gate, which waits for your decision: {}; see `outbox gates`", counted(&gates)));
+    }
+    lines.join("\n")
+}
+
+fn counted(ids: &[MessageId]) -> String {
+    format!("{}{}", messages(ids.len() as u64), listed(ids))
 }
