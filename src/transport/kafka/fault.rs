@@ -21,6 +21,8 @@ impl Fault {
     pub(super) fn of(code: Code, detail: &str) -> Self {
         const BROKERS: &str =
             "check --kafka-brokers, the brokers' advertised listeners, and whether they expect TLS or SASL";
+        // Depending on timing, librdkafka reports an untrusted certificate as a transport failure.
+        let code = if detail.contains("certificate verify failed") { Code::SSL } else { code };
         let (trouble, remedy) = match code {
             Code::Authentication
             | Code::SaslAuthenticationFailed
@@ -80,4 +82,17 @@ impl From<Code> for Fault {
 /// Whether a broker has rejected a batch for the contents of one of its records.
 pub(crate) const fn is_rejection(code: Code) -> bool {
     matches!(code, Code::MessageSizeTooLarge | Code::MessageBatchTooLarge | Code::InvalidRecord)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_untrusted_certificate_has_its_remedy_also_as_a_transport_failure() {
+        let detail = "ssl://broker:9093/bootstrap: error:0A000086:SSL routines::certificate verify failed";
+        let fault = Fault::of(Code::BrokerTransportFailure, detail);
+        assert_eq!(fault.trouble, Trouble::Endpoint);
+        assert!(fault.text.contains("check --kafka-ca-file"), "{}", fault.text);
+    }
 }
