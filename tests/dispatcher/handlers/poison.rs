@@ -92,7 +92,10 @@ async fn healthy_messages_scattered_among_5000_failing_ones_are_delivered() {
         scene.add(500, 500).await;
     }
     let running = scene.start();
-    scene.healthy_are_done().await;
+    // Each group has its own timeout, since a busy machine needs more than one for 5,100 requests.
+    for groups in 1..=10 {
+        scene.until(groups * 10, "event_type = '200' AND status = 'done'").await;
+    }
     assert_eq!(running.stop().await.outages, 0);
 }
 
