@@ -92,7 +92,10 @@ impl Publisher for Script {
                 state.outage.unwrap_or_else(|| messages[0].event_type.parse().unwrap())
             }
         };
-        if self.is_handler(destination) {
+        if self.latency.is_zero() {
+            // Even a timer of zero can fire after the publish timeout, if the thread was preempted.
+            tokio::task::yield_now().await;
+        } else if self.is_handler(destination) {
             tokio::time::sleep(self.latency).await;
         }
         let error = format!("HTTP {status}; response: secret");
