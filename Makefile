@@ -171,6 +171,10 @@ fuzz: up ## Feed the readers of input random and damaged samples (Linux) [SECOND
 lint: code ## Run code, then clippy on the default features
 	@cargo clippy --package ordered-outbox --package macro-features -- -D warnings
 
+.PHONY: lint-clients
+lint-clients: ## Lint the client packages, without their tests [CLIENTS="python go"]
+	@for client in $(CLIENTS); do $(MAKE) --no-print-directory -C clients/$$client lint || exit; done
+
 .PHONY: format
 format: ## Run rustfmt --check, shellcheck, tsc, gofmt, go vet, ruff and mypy, and check the manual's links and quoted code
 	@cargo fmt --all --check
@@ -339,7 +343,8 @@ endif
 .PHONY: release-check
 release-check: export CI := true
 release-check: ## Run all recipes and the targets below (as root on Debian 12)
-release-check: release-tools features check-workflows check-manual check-semver check-upgrade check-resend check-postgres19
+release-check: release-tools lint features clients chaos chaos-inbox
+release-check: check-workflows check-manual check-semver check-upgrade check-resend check-postgres19
 release-check: check-package check-registries check-install check-clients check-shop check-independence recipes providers
 release-check: check-direct check-kafka check-debezium check-chain check-containers check-image check-chart check-shards check-terraform check-emulators fuzz
 
