@@ -57,6 +57,8 @@ mod v0_3;
 mod v0_4;
 #[path = "released_api/v0_5.rs"]
 mod v0_5;
+#[path = "released_api/v0_6.rs"]
+mod v0_6;
 
 #[path = "released_api/deprecated.rs"]
 mod deprecated;

@@ -24,7 +24,7 @@ outboxes: {}
 #    kafka: { debezium: [customer], typeHeader: eventType }
 #    webhook: { url: "https://billing.example/events" }
 #    source: shop # overrides the stored source; rarely needed
-#    image: { tag: 0.6.0 } # pins this outbox, or tries a version on it first
+#    image: { tag: 0.7.0 } # pins this outbox, or tries a version on it first
 #    serviceAccount: { annotations: {} } # its own account; keys as in `serviceAccounts`
 
 # One entry per inbox, with the same keys except `source`. From `defaults`, it inherits neither
