@@ -48,7 +48,7 @@ pub(crate) async fn check_drift(store: &Store, deadline: Instant) -> Vec<Check> 
         Err(_) => checks.push(Check::new(DRIFT, State::Unknown, "the comparison timed out: check again")),
     }
     if checks.iter().all(|check| check.name != INDEXES) {
-        let indexes = object::expected().into_iter().filter(Object::is_dispatch_index).count();
+        let indexes = object::expected().iter().filter(|it| it.is_dispatch_index()).count();
         checks.insert(0, Check::ok(INDEXES, format!("{indexes} present and valid")));
     }
     if checks.iter().all(|check| check.name != DRIFT) {
@@ -73,8 +73,8 @@ async fn drift(store: &Store) -> Result<Compared, sqlx::Error> {
 
     let definitions = objects.into_iter().map(|object| (object.title, object.definition)).collect();
     let catalog = Catalog { definitions, tables };
-    let mut compared = Compared { drift: catalog.compare(&expected), is_complete: true };
-    for object in &expected {
+    let mut compared = Compared { drift: catalog.compare(expected), is_complete: true };
+    for object in expected {
         if let Some(table) = catalog.table(object.parent) {
             compare_contents(store, &mut tx, object, table, &mut compared).await?;
         }

@@ -24,7 +24,7 @@ struct Access {
 
 /// One check for each set of roles with the same access.
 pub(crate) async fn check_other_roles(store: &Store, deadline: Instant) -> Vec<Check> {
-    let objects = object::expected().into_iter().filter(|it| it.is_relation() || it.kind == "sequence");
+    let objects = object::expected().iter().filter(|it| it.is_relation() || it.kind == "sequence");
     let relations: Vec<_> = objects.map(|it| it.name).chain([defaults::OUTBOX]).map(str::to_owned).collect();
     let query = sqlx::query_file_as!(Access, "src/inspect/sql/check_roles.sql", &relations);
     match query_by(deadline, query.fetch_all(store.executor())).await {

@@ -75,11 +75,11 @@ impl Catalog {
 
     /// The objects that are missing or changed.
     pub(super) fn compare(&self, expected: &[Object<'_>]) -> Vec<Drift> {
-        let is_missing =
-            |name| expected.iter().any(|it| it.parent.is_empty() && it.name == name && self.definition(it).is_none());
+        let parents = expected.iter().filter(|it| it.parent.is_empty());
+        let missing: Vec<_> = parents.filter(|it| self.definition(it).is_none()).map(|it| it.name).collect();
         let (mut drift, mut public) = (Vec::new(), Vec::new());
         // A missing object stands for all that belongs to it.
-        for object in expected.iter().filter(|object| !is_missing(object.parent)) {
+        for object in expected.iter().filter(|object| !missing.contains(&object.parent)) {
             match (object.kind, self.definition(object)) {
                 ("row", _) => {}
                 ("index" | "constraint", found) => drift.extend(self.index_or_constraint(object, found)),

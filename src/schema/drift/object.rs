@@ -1,5 +1,7 @@
 //! Schema objects as `schema.sql` and `check_catalog.sql` describe them.
 
+use std::sync::LazyLock;
+
 /// Generated from a freshly migrated database by `make schema`.
 const SCHEMA: &str = include_str!("../../../schema.sql");
 
@@ -17,7 +19,12 @@ pub(crate) struct Object<'a> {
 }
 
 /// What the migrations make, in an order in which it can be repaired.
-pub(crate) fn expected() -> Vec<Object<'static>> {
+pub(crate) fn expected() -> &'static [Object<'static>] {
+    static OBJECTS: LazyLock<Vec<Object<'static>>> = LazyLock::new(parse_schema);
+    &OBJECTS
+}
+
+fn parse_schema() -> Vec<Object<'static>> {
     let blocks = SCHEMA.split("\n--- ").skip(1).filter_map(|block| block.split_once('\n'));
     let mut objects: Vec<_> = blocks.map(|(heading, ddl)| Object::new(heading, ddl.trim_end())).collect();
     // Column defaults call functions, whose arguments have types.
