@@ -83,18 +83,20 @@ pub(crate) fn table<const N: usize>(header: [&str; N], rows: impl IntoIterator<I
     plain(&table)
 }
 
-/// Names and values below each other.
+/// Names and values below each other. A value may be a whole payload, which a `Table` would break
+/// into lines of 65,535 columns, in quadratic time.
 pub(crate) fn fields(rows: impl IntoIterator<Item = (&'static str, String)>) -> String {
-    let mut table = Table::new();
-    table.load_style(NOTHING);
-    for (name, value) in rows {
-        table.add_row([name.to_owned(), value]);
-    }
-    plain(&table)
+    let rows: Vec<_> = rows.into_iter().collect();
+    let width = rows.iter().map(|(name, _)| name.width()).max().unwrap_or(0);
+    trimmed(rows.iter().map(|(name, value)| format!("{name:width$}  {value}")))
 }
 
 fn plain(table: &Table) -> String {
-    let lines: Vec<_> = table.lines().map(|line| line.trim_end().trim_start_matches(' ').to_owned()).collect();
+    trimmed(table.lines())
+}
+
+fn trimmed(lines: impl Iterator<Item = String>) -> String {
+    let lines: Vec<_> = lines.map(|line| line.trim_end().trim_start_matches(' ').to_owned()).collect();
     lines.join("\n")
 }
 
@@ -185,6 +187,13 @@ pub(crate) fn other_versions(versions: &BTreeSet<String>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_field_stays_on_its_line() {
+        let payload = "x".repeat(100_000);
+        let shown = fields([("id", "1".to_owned()), ("payload", payload.clone())]);
+        assert_eq!(shown.replace(&payload, "PAYLOAD"), "id       1\npayload  PAYLOAD");
+    }
 
     #[test]
     fn what_a_terminal_would_obey_is_seen_instead() {
