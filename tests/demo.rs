@@ -26,6 +26,9 @@ fn a_small_demo_loses_and_reorders_nothing_and_says_so_in_its_last_line() {
     let output = demo().args(["--orders", "50"]).output().unwrap();
     let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{}\n{stdout}\n{stderr}", output.status);
+    let claimed = stdout.lines().find_map(|line| line.strip_prefix("  outbox_claimed_total "));
+    assert!(claimed.is_some_and(|claimed| claimed.parse::<u64>().unwrap() > 0), "{stdout}");
+    assert!(stdout.contains("`make demo METRICS=1`"), "{stdout}");
     let last = stdout.lines().last().unwrap();
     let rest = last
         .strip_prefix("demo: 300 committed, 299 delivered, 1 skipped, 0 lost, 0 out of order, ")

@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 use crate::board::Board;
 use crate::outbox::Outbox;
 use crate::queue::Queue;
+use crate::scrape::Scrape;
 
 pub(crate) const DISPATCHERS: usize = 2;
 pub(crate) const RECEIVERS: usize = 2;
@@ -153,6 +154,14 @@ impl Fleet {
         select_all(waits).await.0
     }
 
+    /// The metrics of the first one that still runs.
+    pub(crate) async fn scrape(&self) -> Result<Scrape> {
+        let Member { name, log, .. } = self.members.first().context("no process is left")?;
+        let logged = std::fs::read_to_string(log).with_context(|| format!("cannot read {}", log.display()))?;
+        let address = logged.split_whitespace().find_map(|field| field.strip_prefix("listen="));
+        Scrape::of(name, address.with_context(|| format!("{name} did not log its address"))?).await
+    }
+
     /// SIGTERM to all that still run; waits for their end.
     pub(crate) async fn stop(&mut self) -> Result<Vec<End>> {
         for member in &self.members {
@@ -175,7 +184,7 @@ impl Member {
         let log = logs.join(format!("{name}.log"));
         let file = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
         let child = command
-            .args(["--owner", &name, "--listen", listen.map_or("off", String::as_str)])
+            .args(["--owner", &name, "--listen", listen.map_or("127.0.0.1:0", String::as_str)])
             .args(["--lease", LEASE, "--publish-timeout", PUBLISH_TIMEOUT])
             .args(["--poll-interval", POLL_INTERVAL])
             .stdout(file.try_clone()?)

@@ -24,6 +24,7 @@ mod prometheus;
 mod queue;
 mod report;
 mod scenario;
+mod scrape;
 mod scratch;
 mod tracker;
 mod verify;

@@ -1,4 +1,4 @@
-//! The result: a short table and one last line, or one JSON object.
+//! The result: a scrape, a short table and one last line, or one JSON object.
 
 use std::process::ExitCode;
 use std::sync::atomic::Ordering;
@@ -12,6 +12,7 @@ use crate::fleet::{End, Kill};
 use crate::gate::Story;
 use crate::ledger::Ledger;
 use crate::lifecycle::{LIFECYCLE, POISON_SEQ, REJECTED_SEQ};
+use crate::scrape::Scrape;
 
 /// How many of a long list an error names.
 const SHOWN: usize = 5;
@@ -38,6 +39,7 @@ pub(crate) struct Report {
     #[serde(flatten)]
     outbox: Side,
     inbox: Side,
+    scrape: Scrape,
     /// Its URL, where one was asked for.
     prometheus: Option<String>,
     /// Empty if the demo shows what it promises.
@@ -51,6 +53,7 @@ impl Report {
         ledger: Ledger,
         outbox: Side,
         inbox: Side,
+        scrape: Scrape,
         prometheus: Option<String>,
     ) -> Self {
         let mut report = Self {
@@ -63,6 +66,7 @@ impl Report {
             latency_p99_ms: board.latency(0.99).as_millis(),
             outbox,
             inbox,
+            scrape,
             prometheus,
             problems: Vec::new(),
         };
@@ -121,7 +125,7 @@ impl Report {
     /// Prints the result. Success only if there is no problem.
     pub(crate) fn publish(&self, json: bool) -> ExitCode {
         if !json {
-            println!("{}", self.table());
+            println!("{}\n{}\n{}", self.scrape, self.how_to_watch(), self.table());
         }
         for problem in &self.problems {
             eprintln!("demo: {problem}");
@@ -132,6 +136,13 @@ impl Report {
             println!("{}", self.line());
         }
         if self.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
+
+    fn how_to_watch(&self) -> String {
+        match &self.prometheus {
+            Some(url) => format!("Prometheus runs at {url} until `make down`; {url}/alerts shows the alerts."),
+            None => "To watch all metrics and the alerts in Prometheus, run `make demo METRICS=1`.".to_owned(),
+        }
     }
 
     fn line(&self) -> String {
@@ -178,9 +189,6 @@ impl Report {
                     gate.aggregate_id, gate.seen_seconds, gate.resolved_seconds, gate.others_meanwhile
                 ),
             );
-        }
-        if let Some(url) = &self.prometheus {
-            row("Prometheus", format!("{url} until `make down`; {url}/alerts shows the alerts"));
         }
         table
     }

@@ -78,6 +78,7 @@ pub(crate) async fn run(
         () = board.show() => Err(anyhow!("the progress display ended")),
         ended = Box::pin(course) => ended,
     }?;
+    let scrape = dispatchers.scrape().await?;
     let sending = Side { kill: kills.0, gate: skipped, dispatchers: dispatchers.stop().await? };
     let receiving = Side { kill: kills.1, gate: retried, dispatchers: receivers.stop().await? };
 
@@ -88,7 +89,7 @@ pub(crate) async fn run(
     let (rows, ledger) = tokio::try_join!(verify::rows(&pool), verify::ledger(&pool))?;
     let count = Count::new(&rows, &board.tracker());
     tokio::join!(pool.close(), handler_pool.close());
-    let report = Report::new(&board, count, ledger, sending, receiving, prometheus.map(|it| it.url));
+    let report = Report::new(&board, count, ledger, sending, receiving, scrape, prometheus.map(|it| it.url));
     if report.problems.is_empty() {
         std::fs::remove_dir_all(&logs).with_context(|| format!("cannot remove {}", logs.display()))?;
     }
