@@ -62,14 +62,8 @@ async fn count_done(store: &Store) -> usize {
     rows(store).await.iter().filter(|(_, status, _)| status == "done").count()
 }
 
-/// Waits until `count` messages are done. The timeout applies to each step, because the total time
-/// depends on how busy other tests keep LocalStack.
 async fn wait_until_done(store: &Store, count: usize) {
-    let mut done = count_done(store).await;
-    while done < count {
-        eventually(&format!("more than {done} are done"), || async { count_done(store).await > done }).await;
-        done = count_done(store).await;
-    }
+    eventually(&format!("{count} are done"), || async { count_done(store).await >= count }).await;
 }
 
 /// What a verification that does not wait finds on record.

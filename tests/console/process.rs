@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::Value;
 use test_support::eventually;
 use test_support::queue::localstack;
+use test_support::wait::Watchdog;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
@@ -144,10 +145,10 @@ impl Client {
 
     /// Reloads the page until it has this text.
     pub(crate) async fn until(&self, path: &str, part: &str) -> Page {
-        let deadline = tokio::time::Instant::now() + TIMEOUT;
+        let mut watchdog = Watchdog::new(TIMEOUT);
         loop {
             let page = self.get(path).await;
-            if page.text().contains(part) || tokio::time::Instant::now() > deadline {
+            if page.text().contains(part) || watchdog.has_expired().await {
                 page.has(part);
                 return page;
             }

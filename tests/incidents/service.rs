@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use sqlx::PgPool;
 use test_support::queue::localstack;
+use test_support::wait::Watchdog;
 use test_support::{Database, Postgres};
 use tokio::process::{Child, Command};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use crate::entries::{self, Entry, LEDGER};
 
@@ -82,9 +83,9 @@ pub(crate) async fn succeed(command: &mut Command) -> String {
 
 /// Polls less often than `eventually`, because a check reads a whole ledger or runs a command.
 pub(crate) async fn wait_until(what: &str, mut check: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
+    let mut watchdog = Watchdog::new(WAIT_TIMEOUT);
     while !check().await {
-        assert!(Instant::now() < deadline, "not within {WAIT_TIMEOUT:?}: {what}");
+        assert!(!watchdog.has_expired().await, "timed out: {what}");
         sleep(Duration::from_millis(100)).await;
     }
 }

@@ -33,3 +33,4 @@ mod sample_history;
 mod session;
 mod source;
 mod verify;
+mod watchdog;

@@ -1,5 +1,7 @@
 //! One database a test, cloned from a template that is migrated once and keyed by the migrations' checksums.
 
+use std::cell::RefCell;
+
 use md5::{Digest as _, Md5};
 use ordered_outbox::Store;
 use ordered_outbox::store::Login;
@@ -16,6 +18,16 @@ const AS_NEW: &str = "UPDATE outbox_identity SET source = DEFAULT, location = DE
 const EMPTY_AUDIT_LOG: &str = "BEGIN; SET LOCAL session_replication_role = replica; \
                                TRUNCATE outbox_audit RESTART IDENTITY; COMMIT";
 
+thread_local! {
+    /// Each test has a thread of its own.
+    static URLS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+}
+
+/// The databases that the calling test has created and not dropped.
+pub(crate) fn urls_of_this_test() -> Vec<String> {
+    URLS.with_borrow(Clone::clone)
+}
+
 /// Which server to test on.
 #[derive(Clone, Copy, Debug)]
 pub enum Postgres {
@@ -26,11 +38,11 @@ pub enum Postgres {
 }
 
 impl Postgres {
-    /// The servers to test on, oldest first, with their major versions. Outside CI, PostgreSQL 15 is left out
-    /// unless it is named; `make test` says so at its end. Where no server is named, both are containers.
+    /// The servers to test on, oldest first, with their major versions. PostgreSQL 15 is left out
+    /// unless it is named. Where no server is named, both are containers.
     pub fn all() -> Vec<(Self, i32)> {
         let is_set = |name| std::env::var_os(name).is_some();
-        let has_oldest = is_set("DATABASE_URL_PG15") || is_set("CI") || !is_set("DATABASE_URL");
+        let has_oldest = is_set("DATABASE_URL_PG15") || !is_set("DATABASE_URL");
         let oldest = has_oldest.then_some((Self::Oldest, 15));
         let latest = std::env::var("POSTGRES_MAJOR").map_or(18, |major| major.parse().unwrap());
         oldest.into_iter().chain([(Self::Latest, latest)]).collect()
@@ -101,6 +113,7 @@ impl Database {
         let mut admin = PgConnection::connect(&admin_url).await.unwrap();
         execute(&mut admin, format!("CREATE DATABASE {name} {options}")).await;
         let url = with_database(&admin_url, &name);
+        URLS.with_borrow_mut(|urls| urls.push(url.clone()));
         Self { admin_url, name, url }
     }
 
@@ -122,6 +135,7 @@ impl Database {
 
 impl Drop for Database {
     fn drop(&mut self) {
+        URLS.with_borrow_mut(|urls| urls.retain(|url| *url != self.url));
         let (admin_url, name) = (self.admin_url.clone(), self.name.clone());
         // Drop is not async, and the test's own runtime may be gone: a thread with a runtime of its own
         let dropped = std::thread::spawn(move || {

@@ -20,8 +20,10 @@ pub mod server;
 pub mod sqs;
 pub mod topic;
 pub mod transitions;
+pub mod wait;
 
 pub use database::{Database, Postgres};
+pub use wait::{eventually, eventually_within};
 
 use std::time::Duration;
 
@@ -108,20 +110,6 @@ pub async fn execute(store: &Store, sql: &'static str) -> u64 {
 /// `id status attempts` of every row, by id.
 pub async fn rows(store: &Store) -> Vec<(MessageId, String, i32)> {
     sqlx::query_as("SELECT id, status, attempts FROM outbox ORDER BY id").fetch_all(store.pool()).await.unwrap()
-}
-
-/// Waits until `check` holds; fails after 30 s. For what other tasks and processes do, never to order things.
-pub async fn eventually<F: Future<Output = bool>>(what: &str, check: impl Fn() -> F) {
-    eventually_within(Duration::from_secs(30), what, check).await;
-}
-
-/// As [`eventually`], with another limit.
-pub async fn eventually_within<F: Future<Output = bool>>(limit: Duration, what: &str, check: impl Fn() -> F) {
-    let deadline = tokio::time::Instant::now() + limit;
-    while !check().await {
-        assert!(tokio::time::Instant::now() < deadline, "not within {limit:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
 }
 
 /// Hands this lease back untried, as if the claim had been the first of its row.

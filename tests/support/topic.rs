@@ -3,6 +3,7 @@
 use aws_sdk_sns::Client;
 
 use super::queue::{Queue, Received, Server, localstack};
+use super::wait::{STALL_TIMEOUT, Watchdog};
 
 /// A FIFO topic with a name of its own.
 #[derive(Debug)]
@@ -85,10 +86,10 @@ impl Topic {
 
 /// The next messages of a queue, so many of them, in the order received.
 pub async fn receive(queue: &Queue, count: usize) -> Vec<Received> {
-    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(30);
+    let mut watchdog = Watchdog::new(STALL_TIMEOUT);
     let mut received = Vec::new();
     while received.len() < count {
-        assert!(tokio::time::Instant::now() < deadline, "{} of {count} messages arrived", received.len());
+        assert!(!watchdog.has_expired().await, "{} of {count} messages arrived", received.len());
         received.extend(queue.receive_all().await);
     }
     received
