@@ -32,18 +32,27 @@ impl Inbox {
     }
 
     pub(crate) async fn on(postgres: Postgres) -> Self {
-        Self::of(Database::with_inbox(postgres).await).await
+        Self::connect(Database::with_inbox(postgres).await).await.with_known_ids().await
+    }
+
+    /// Installs one in this database.
+    pub(crate) async fn of(database: Database) -> Self {
+        let inbox = Self::connect(database).await;
+        inbox.store.migrate_inbox().await.unwrap();
+        inbox.with_known_ids().await
+    }
+
+    async fn connect(database: Database) -> Self {
+        let url = database.url().to_owned();
+        let login = ordered_outbox::store::Login::new(move || Ok(url.clone())).in_schema("ledger");
+        Self { store: Store::log_in_by(login, 8).await.unwrap(), database }
     }
 
     /// Its source is `in`, and its row ids start at 101.
-    pub(crate) async fn of(database: Database) -> Self {
-        let url = database.url().to_owned();
-        let login = ordered_outbox::store::Login::new(move || Ok(url.clone())).in_schema("ledger");
-        let inbox = Self { store: Store::log_in_by(login, 8).await.unwrap(), database };
-        inbox.store.migrate_inbox().await.unwrap();
-        inbox.sql("UPDATE outbox_identity SET source = 'in', location = DEFAULT").await;
-        inbox.sql("SELECT setval('outbox_server', outbox_server_key()), setval('outbox_id_seq', 100)").await;
-        inbox
+    async fn with_known_ids(self) -> Self {
+        self.sql("UPDATE outbox_identity SET source = 'in', location = DEFAULT").await;
+        self.sql("SELECT setval('outbox_server', outbox_server_key()), setval('outbox_id_seq', 100)").await;
+        self
     }
 
     pub(crate) async fn sql(&self, sql: &str) {
