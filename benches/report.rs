@@ -7,18 +7,8 @@ use sqlx::{Connection as _, PgConnection};
 use bench_support::report::{Asked, Report, Row, folder, require_passing};
 use bench_support::{BATCH, count, is_quick};
 
-const BENCHES: [&str; 10] = [
-    "workloads",
-    "claim",
-    "dispatch",
-    "retention",
-    "hot_aggregate",
-    "latency",
-    "producers",
-    "memory",
-    "metrics_cost",
-    "baseline",
-];
+const BENCHES: [&str; 8] =
+    ["workloads", "claim", "dispatch", "retention", "latency", "producers", "memory", "metrics_cost"];
 
 fn main() {
     bench_support::run(async {

@@ -1,123 +1,153 @@
-//! A claim of 100 rows, ours beside the naive one, on tables whose shape makes a claim cheap or dear.
+//! Claim throughput in messages/s, by criterion. `benches/README.md` says what is timed.
 //!
-//! Ours is measured as the dispatcher claims: in windows from a position on, with its own cursor, all rows finalized
-//! between two claims (untimed). *Cold* is a table that nobody has read, *settled* the same table once everything that
-//! waits has been parked. What the first claim of a new connection on such a table takes, which reads it into PostgreSQL's
-//! memory, is reported by itself. The naive loop's rows are finalized in bulk between its claims, untimed.
+//! `make bench-claim` runs the group `throughput`, and `make bench` all three.
 
-mod claimer;
+mod live;
 mod scenario;
+mod snapshot;
+mod summary;
+mod supply;
+mod worker;
 
-use bench_support::report::{RATIO_MARGIN, Report, TIME_MARGIN};
-use bench_support::samples::{Samples, ms};
-use bench_support::{naive, progress, quick_or};
-use claimer::{Claims, Ours};
-use scenario::Scenario;
+use std::cell::LazyCell;
+use std::time::Duration;
 
-use std::time::{Duration, Instant};
+use criterion::measurement::WallTime;
+use criterion::{BenchmarkGroup, BenchmarkId, Criterion, SamplingMode, Throughput};
+use tokio::runtime::Runtime;
 
+use bench_support::BATCH;
 use bench_support::database::Database;
+use bench_support::report::{self, Report};
+use live::{Live, SMALL_CLAIM};
+use scenario::{ONE_AGGREGATE, Scenario};
+use snapshot::Snapshot;
+use summary::Compared;
+use supply::{Sample, Supply};
+use worker::Contender;
 
-/// Everything about one scenario that a ratio is made of.
-struct Found {
-    ours: Ours,
-    naive: Samples,
-}
+const SAMPLES: usize = 10;
 
 fn main() {
-    bench_support::run(async {
-        let mut report = Report::new("claim");
-        let mut found = Vec::new();
-        for scenario in scenario::all() {
-            let template = Database::load(&scenario.table).await;
-            let _progress = progress::step(&format!("claiming from {}", scenario.name));
-            let ours = claimer::measure(&template, &scenario).await;
-            let (naive, naive_rows) = measure_naive(&template, &scenario).await;
-            write(&mut report, &scenario.name, &ours, &naive, &naive_rows);
-            found.push((scenario, Found { ours, naive }));
+    if !bench_support::is_benching() {
+        return;
+    }
+    let runtime = Runtime::new().unwrap();
+    // Connections are dropped outside of async code.
+    let _entered = runtime.enter();
+    let mut criterion = Criterion::default()
+        .warm_up_time(Duration::from_millis(300))
+        .measurement_time(Duration::from_secs(3))
+        .configure_from_args();
+    let mut report = Report::new("claim");
+    let results = throughput(&mut criterion, &runtime);
+    obstacles(&mut criterion, &runtime, &mut report);
+    live_traffic(&mut criterion, &runtime);
+    criterion.final_summary();
+
+    record(&mut report, &results);
+    report.write();
+    if !results.is_empty() {
+        summary::print_table(&results);
+        let path = report::folder().join("claim.svg");
+        summary::plot(&path, &results).unwrap();
+        println!("The plot is in {}.", path.display());
+    }
+    report::require_passing(&report.asked);
+}
+
+/// A group whose samples all have the same number of iterations.
+fn flat_group<'a>(criterion: &'a mut Criterion, name: &str) -> BenchmarkGroup<'a, WallTime> {
+    let mut group = criterion.benchmark_group(name);
+    group.sampling_mode(SamplingMode::Flat).sample_size(SAMPLES);
+    group
+}
+
+fn throughput(criterion: &mut Criterion, runtime: &Runtime) -> Vec<Compared> {
+    let mut group = flat_group(criterion, "throughput");
+    let compare = |scenario| {
+        let [ours, plain] = measure(&mut group, runtime, &scenario, [Contender::Ours, Contender::Plain]);
+        Some(Compared { scenario, ours: ours?, plain: plain? })
+    };
+    scenario::throughput().into_iter().filter_map(compare).collect()
+}
+
+/// Each contender's total of the samples that criterion reports, unless a filter has left it out.
+fn measure<const N: usize>(
+    group: &mut BenchmarkGroup<'_, WallTime>,
+    runtime: &Runtime,
+    scenario: &Scenario,
+    contenders: [Contender; N],
+) -> [Option<Sample>; N] {
+    let template = LazyCell::new(|| runtime.block_on(Database::load(&scenario.table)));
+    contenders.map(|contender| {
+        let per_iteration = match contender {
+            // The samples add up to whole drains, so they include the start, where nothing is parked.
+            Contender::Ours => scenario.table.deliverable / SAMPLES as u64,
+            // One claim. It would need hours to drain a hot aggregate.
+            Contender::Plain => scenario.heads.min(BATCH.into()),
+        };
+        let mut supply = None;
+        let mut samples = Vec::new();
+        let id = BenchmarkId::new(contender.name(), format!("{}/{}", scenario.shape, scenario.backlog));
+        group.throughput(Throughput::Elements(per_iteration)).bench_function(id, |bencher| {
+            let template = &*template;
+            let supply = supply.get_or_insert_with(|| runtime.block_on(Supply::new(scenario, template, contender)));
+            bencher.iter_custom(|iterations| {
+                let sample = runtime.block_on(supply.take(iterations * per_iteration));
+                samples.push(sample);
+                sample.took
+            });
+        });
+        // The earlier ones are the warm-up.
+        samples.last_chunk::<SAMPLES>().map(|samples| Sample::total(samples))
+    })
+}
+
+fn obstacles(criterion: &mut Criterion, runtime: &Runtime, report: &mut Report) {
+    let mut group = flat_group(criterion, "obstacles");
+    for scenario in scenario::obstacles() {
+        if let [Some(ours)] = measure(&mut group, runtime, &scenario, [Contender::Ours]) {
+            report.row(scenario.shape, "ours", ours.rate(), "messages/s");
         }
-        ask(&mut report, &found);
-        report.write();
+    }
+    group.throughput(Throughput::Elements(BATCH.into()));
+    for (name, is_bounded) in [("claims with bounds", true), ("claims without bounds", false)] {
+        let mut snapshot = None;
+        group.bench_function(BenchmarkId::new(name, "old snapshot, 240,000 done"), |bencher| {
+            let snapshot = snapshot.get_or_insert_with(|| runtime.block_on(Snapshot::new(2_400, is_bounded)));
+            bencher.iter_custom(|claims| runtime.block_on(snapshot.take(claims)));
+        });
+    }
+}
+
+fn live_traffic(criterion: &mut Criterion, runtime: &Runtime) {
+    let mut group = flat_group(criterion, "live traffic");
+    let connect = || runtime.block_on(Live::new());
+    let mut live = None;
+    group.throughput(Throughput::Elements(1)).bench_function("one enqueue", |bencher| {
+        let live = live.get_or_insert_with(connect);
+        bencher.iter_custom(|times| runtime.block_on(live.enqueue(times)));
+    });
+    let mut live = None;
+    group.throughput(Throughput::Elements(SMALL_CLAIM as u64)).bench_function("a small claim", |bencher| {
+        let live = live.get_or_insert_with(connect);
+        bencher.iter_custom(|times| runtime.block_on(live.claim(times)));
     });
 }
 
-/// The naive loop's claims until there are enough of them, or too long, or nothing is left.
-async fn measure_naive(template: &Database, scenario: &Scenario) -> (Samples, Samples) {
-    let database = template.copy().await;
-    let _snapshot = scenario.snapshot(&database).await;
-    let pool = database.plain_pool(1).await;
-    let (mut times, mut rows) = (Samples::default(), Samples::default());
-    let give_up = Instant::now() + quick_or(Duration::from_secs(1), Duration::from_secs(30));
-    while times.len() < quick_or(30, 300) && Instant::now() < give_up {
-        let start = Instant::now();
-        let claimed = naive::claim(&pool, "bench").await;
-        let took = start.elapsed();
-        if claimed.is_empty() {
-            break;
-        }
-        times.push_ms(took);
-        rows.push(claimed.len() as f64);
-        naive::mark_all_done(&pool, &claimed).await;
+/// The rates, and the targets of P8: a claim's cost does not follow the backlog.
+fn record(report: &mut Report, results: &[Compared]) {
+    for result in results {
+        report.row(&result.name(), "ours", result.ours.rate(), "messages/s");
+        report.row(&result.name(), "plain", result.plain.rate(), "messages/s");
     }
-    pool.close().await;
-    (times, rows)
-}
-
-fn write(report: &mut Report, name: &str, ours: &Ours, naive: &Samples, naive_rows: &Samples) {
-    report.row(name, "ours, first 100 rows in hand, median", ours.first_total.median(), "ms");
-    report.row(name, "ours, claims until then, median", ours.first_claims.median(), "claims");
-    report.row(name, "ours, parking: time to its end", ms(ours.park_took), "ms");
-    report.row(name, "ours, parking: rows parked", ours.parked as f64, "rows");
-    for (state, claims) in [("cold", &ours.cold), ("settled", &ours.settled)] {
-        let mut row = |what: &str, value, unit| report.row(name, &format!("ours, {state}: {what}"), value, unit);
-        row("claim p50", claims.all.median(), "ms");
-        row("claim p99", claims.all.percentile(99), "ms");
-        row("rows per claim, median", claims.rows.median(), "rows");
-        row("samples", claims.all.len() as f64, "");
-        if !claims.full.is_empty() {
-            row("p50 of claims that returned 100", claims.full.median(), "ms");
-            row("how many did", claims.full.len() as f64, "");
+    for sizes in results.chunk_by(|one, other| one.scenario.shape == other.scenario.shape) {
+        let [small, large] = sizes else { continue };
+        let slowdown = small.ours.rate() / large.ours.rate();
+        report.at_most(3.0, large.scenario.shape, "our slowdown with ten times the backlog", slowdown, "x");
+        if large.scenario.shape == ONE_AGGREGATE {
+            report.at_least(200.0, &large.name(), "ours / plain", large.ratio(), "x");
         }
     }
-    report.row(name, "naive: claim p50", naive.median(), "ms");
-    report.row(name, "naive: claim p99", naive.percentile(99), "ms");
-    report.row(name, "naive: rows per claim, median", naive_rows.median(), "rows");
-    report.row(name, "naive: samples", naive.len() as f64, "");
-}
-
-type State = fn(&Ours) -> &Claims;
-
-/// The scenario whose number is the largest.
-fn slowest(found: &[(Scenario, Found)], number: impl Fn(&Ours) -> f64) -> (f64, &str) {
-    found
-        .iter()
-        .map(|(scenario, found)| (number(&found.ours), scenario.name.as_str()))
-        .max_by(|one, other| one.0.total_cmp(&other.0))
-        .expect("there are scenarios")
-}
-
-fn ask(report: &mut Report, found: &[(Scenario, Found)]) {
-    let states: [(&str, State); 2] = [("cold", |ours| &ours.cold), ("settled", |ours| &ours.settled)];
-    for (name, state) in states {
-        let p50 = |ours: &Ours| state(ours).p50();
-        let (most, slowest_name) = slowest(found, p50);
-        let least = -slowest(found, |ours| -p50(ours)).0;
-        report
-            .at_most(5.0, &format!("slowest of all, {name}: {slowest_name}"), "slowest claim p50", most, "ms")
-            .known_miss(25.0, TIME_MARGIN);
-        report
-            .at_most(3.0, &format!("slowest beside fastest, {name}"), "slowest / fastest claim p50", most / least, "x")
-            .known_miss(3.6, RATIO_MARGIN);
-        for (scenario, found) in found.iter().filter(|(scenario, _)| scenario.is_deep) {
-            let ours = state(&found.ours);
-            for (which, p50) in [("", ours.all.median()), (" that returned 100", ours.p50())] {
-                let claims = format!("{}, {name} claims{which}", scenario.name);
-                report.at_least(200.0, &claims, "naive claim p50 / ours", found.naive.median() / p50, "x");
-            }
-        }
-        let (most, slowest_name) = slowest(found, |ours| state(ours).all.percentile(99));
-        report.row(&format!("slowest of all, {name}: {slowest_name}"), "claim p99", most, "ms");
-    }
-    let (most, name) = slowest(found, |ours| ours.first_total.median());
-    report.row(&format!("slowest of all: {name}"), "first 100 rows in hand", most, "ms");
 }

@@ -5,6 +5,7 @@
 
 mod contestant;
 mod floor;
+mod hot_aggregate;
 
 use bench_support::database::Database;
 use bench_support::progress;
@@ -94,6 +95,7 @@ fn main() {
             }
         }
         ask(&mut report, &rates);
+        hot_aggregate::measure_all(&mut report).await;
         report.write();
     });
 }

@@ -25,9 +25,7 @@ pub struct Asked {
     pub regression_limit: f64,
 }
 
-/// The margin of a known miss that is a time: the reference machine's speed varies by a factor of two.
-pub const TIME_MARGIN: f64 = 1.0;
-/// The margin of a known miss that compares two figures of one run, in which most of that cancels.
+/// The margin of a known miss. Each compares two figures of one run, so the machine's speed mostly cancels.
 pub const RATIO_MARGIN: f64 = 0.25;
 
 impl Asked {

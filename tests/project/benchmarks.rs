@@ -1,11 +1,11 @@
 //! Which results fail a benchmark.
 
-use bench_support::report::{RATIO_MARGIN, Report, TIME_MARGIN};
+use bench_support::report::{RATIO_MARGIN, Report};
 
 fn time_passes(ms: f64) -> bool {
     let mut report = Report::new("bench");
     let asked = report.at_most(5.0, "scenario", "time", ms, "ms");
-    asked.known_miss(25.0, TIME_MARGIN);
+    asked.known_miss(25.0, 1.0);
     asked.passes()
 }
 

@@ -12,21 +12,17 @@ use bench_support::table::Table;
 
 const LATENCY: Duration = Duration::from_millis(10);
 
-fn main() {
-    bench_support::run(async {
-        let mut report = Report::new("hot_aggregate");
-        let strict = DispatcherConfig::default();
-        let batching = DispatcherConfig { group_batching: 10, ..strict.clone() };
-        let long = DispatcherConfig { run_length: 100, ..batching.clone() };
-        for (config, rows, limit) in [
-            (strict, quick_or(500, 2_000), 0.95),
-            (batching, quick_or(3_000, 15_000), 8.0),
-            (long, quick_or(3_000, 15_000), 8.0),
-        ] {
-            measure(&mut report, config, rows, limit).await;
-        }
-        report.write();
-    });
+pub(crate) async fn measure_all(report: &mut Report) {
+    let strict = DispatcherConfig::default();
+    let batching = DispatcherConfig { group_batching: 10, ..strict.clone() };
+    let long = DispatcherConfig { run_length: 100, ..batching.clone() };
+    for (config, rows, limit) in [
+        (strict, quick_or(500, 2_000), 0.95),
+        (batching, quick_or(3_000, 15_000), 8.0),
+        (long, quick_or(3_000, 15_000), 8.0),
+    ] {
+        measure(report, config, rows, limit).await;
+    }
 }
 
 async fn measure(report: &mut Report, config: DispatcherConfig, rows: u64, limit: f64) {

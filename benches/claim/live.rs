@@ -11,7 +11,7 @@ use bench_support::table::Table;
 use bench_support::{BATCH, ours};
 
 /// What a claim finds at 500 messages a second.
-const SMALL_CLAIM: usize = 8;
+pub(crate) const SMALL_CLAIM: usize = 8;
 
 const ENQUEUE: &str = "SELECT outbox_enqueue('order', gen_random_uuid()::text, 'OrderPlaced', $1::jsonb)";
 
