@@ -18,17 +18,21 @@ DIST_PROGRAM := $(or $(PROGRAM),$(DIST_TARGET)/release/outbox)
 DIST_FEATURES := kafka,opentelemetry,rdkafka/ssl-vendored,rdkafka/libz-static
 LYCHEE := lychee --offline --include-fragments --no-progress --no-ignore --files-from -
 CLIENTS ?= typescript python java go
-BENCHES := workloads claim dispatch retention hot_aggregate hot_inbox latency producers memory metrics_cost baseline
+BENCHES := workloads claim dispatch retention hot_inbox latency producers memory metrics_cost
 
 # $(call missing,TOOL): a failure in CI, a warning elsewhere.
 missing = { echo "NOT TESTED with $(1): it is not installed; run 'make tools'" >&2; [ -z "$$CI" ]; }
-# The same build as that of `recipes`, unless PROGRAM names a binary.
-BUILD_PROGRAM := $(if $(PROGRAM),,cargo build --all-features --bin outbox --test project)
-# Shares the dependencies of the tests, without Kafka or a dev-dependency: see tests/features.
-BUILD_DEMO := cargo build --package ordered-outbox --package test-features --features demo --bin outbox
+# These targets share the build of `make test`, which has no Kafka. The others share that of `make test-all`.
+TEST_FEATURES := --all-features
+quick conformance chaos test-browser: TEST_FEATURES := --features demo
+# The same build as that of the tests, unless PROGRAM names a binary.
+BUILD_PROGRAM = $(if $(PROGRAM),,cargo build $(TEST_FEATURES) --bin outbox --test project)
+# The library and the program of `make test`, without compiling a dev-dependency: see tests/features.
+BUILD_DEMO := cargo build --package ordered-outbox --package test-features --features demo,internals --bin outbox
+WITH_METRICS := $(filter-out 0,$(METRICS))
 DEBUG_PROGRAM := $(or $(PROGRAM),target/debug/outbox)
 
-USUAL_TARGETS := down demo shop tools quick test clients conformance lint prepare migration help-all
+USUAL_TARGETS := down demo shop tools quick test test-all bench-claim clients conformance lint prepare migration help-all
 
 .PHONY: help
 help: ## List the usual targets
@@ -49,10 +53,14 @@ up: ## Start PostgreSQL 18 and LocalStack (idempotent)
 down: ## Stop the servers and delete their data
 	@localstack/down
 
+.PHONY: prerequisites
+prerequisites:
+	@localstack/prerequisites $(if $(WITH_METRICS),--with-prometheus)
+
 .PHONY: demo
-demo: up ## Deliver 12,000 messages in order despite a crash and a gate [METRICS=1]
+demo: prerequisites up ## Deliver 12,000 messages in order despite a crash and a gate [METRICS=1]
 	@$(BUILD_DEMO) --bin demo
-	@$(WITH_SERVICES) target/debug/demo $(if $(filter-out 0,$(METRICS)),--metrics)
+	@$(WITH_SERVICES) target/debug/demo $(if $(WITH_METRICS),--metrics)
 
 .PHONY: topic
 topic: up ## Deliver through an SNS topic to two consumers, one with a filter
@@ -71,7 +79,7 @@ shop: ## Run three services in three languages with `outbox dev` [PROGRAM=]
 	@$(BUILD_PROGRAM)
 	@cd examples/shop && exec ./run "$(abspath $(DEBUG_PROGRAM))"
 
-# Selecting a test resolves the same dependency features as `make test`, so both share a build.
+# Selecting a test resolves the same dependency features as `make test-all`, so both share a build.
 .PHONY: recipes
 recipes: up ## Run the example services in examples/recipes [RECIPES=rails,inbox-rails]
 	@cargo build --all-features --bin outbox --test project
@@ -87,7 +95,7 @@ providers: up ## Test the recipes for Stripe, Adyen and a provider that sends on
 ##@ Develop
 
 .PHONY: tools
-tools: ## Install missing system packages for lint and test (Debian, Ubuntu)
+tools: ## Install missing system packages for lint and test-all (Debian, Ubuntu)
 	@.ci/tools
 
 # What `make quick` samples and leaves out; docs/internals/testing.md explains each.
@@ -98,22 +106,27 @@ QUICK_SKIPS := localstack interleavings::pairs_race plans:: check::drift:: hundr
 quick: ## Run the unit, model and store tests on one PostgreSQL, without the slowest
 	@url=$$(localstack/up --without-localstack --without-fsync) && $(TEST_THREADS) \
 		env -u CI -u DATABASE_URL_PG15 DATABASE_URL="$$url" $(QUICK_SAMPLES) \
-		cargo test --all-features --no-fail-fast --lib --test model --test store -- --quiet $(addprefix --skip ,$(QUICK_SKIPS))
+		cargo test $(TEST_FEATURES) --no-fail-fast --lib --test model --test store -- --quiet $(addprefix --skip ,$(QUICK_SKIPS))
 
-# Tests of version-sensitive SQL repeat on PostgreSQL 15 in CI, and on request.
-ALSO_OLDEST := $(or $(CI),$(filter 15,$(POSTGRES)))
-WITH_TEST_SERVICES := $(WITH_SERVICES) $(if $(ALSO_OLDEST),,unset DATABASE_URL_PG15 &&)
+# Tests of version-sensitive SQL repeat on PostgreSQL 15 on request, and in CI's `make test-all`.
+ALSO_OLDEST := $(filter 15,$(POSTGRES))
+WITH_TEST_SERVICES = $(WITH_SERVICES) $(if $(ALSO_OLDEST),,unset DATABASE_URL_PG15 &&)
 
 .PHONY: test
-test: ## Run the tests on PostgreSQL 18, LocalStack and Kafka; also on 15 with [POSTGRES=15]
+test: prerequisites ## Test the engine on PostgreSQL 18 and LocalStack; also on 15 with [POSTGRES=15]
+	@localstack/up $(if $(ALSO_OLDEST),--with-postgres15) --without-fsync
+	@$(WITH_TEST_SERVICES) .ci/test
+
+.PHONY: test-all
+test-all: ALSO_OLDEST := $(or $(CI),$(ALSO_OLDEST))
+test-all: prerequisites ## Also test Kafka, the console, upgrades, alerts and the chart; needs `make tools` [POSTGRES=15]
 	@localstack/up $(if $(ALSO_OLDEST),--with-postgres15) --without-fsync
 	@localstack/up --with-kafka --without-fsync || [ -z "$$CI" ]
-	@$(WITH_TEST_SERVICES) .ci/test
-	@$(WITH_SERVICES) cargo test --all-features --test dispatcher -- --ignored
+	@$(WITH_TEST_SERVICES) .ci/test --all
 	@$(WITH_SERVICES) tests/browser/run target/debug/outbox
 	@tests/helm/run
 	@if command -v node >/dev/null; then node --test benches/peers/*/*.test.mjs; else $(call missing,Node.js); fi
-	@$(if $(ALSO_OLDEST),,echo "NOT TESTED with PostgreSQL 15: CI does that, and so does 'make test POSTGRES=15'" >&2)
+	@$(if $(ALSO_OLDEST),,echo "NOT TESTED with PostgreSQL 15: CI does that, and so does 'make test-all POSTGRES=15'" >&2)
 	@$(WITH_SERVICES) [ -n "$$KAFKA_BROKERS" ] || $(call missing,Kafka)
 	@$(WITH_SERVICES) [ -z "$$KAFKA_BROKERS" ] || [ -n "$$KAFKA_FILES" ] || { \
 		echo "NOT TESTED with Kafka's TLS and SASL: run 'make down', and set ORDERED_OUTBOX_NO_DOCKER=1" >&2; [ -z "$$CI" ]; }
@@ -151,7 +164,7 @@ screenshot: up ## Regenerate docs/console.png, or picture every page in target/s
 chaos: ## Inject random faults, then verify [SECONDS=180 SEED=7 DESTINATION=topic]
 	@localstack/up $(if $(filter 15,$(POSTGRES)),--with-postgres15)
 	@$(WITH_SERVICES) CHAOS_SECONDS=$(SECONDS) CHAOS_SEED=$(SEED) CHAOS_POSTGRES=$(POSTGRES) \
-		cargo test --all-features --test chaos -- --ignored --nocapture
+		cargo test $(TEST_FEATURES) --test chaos -- --ignored --nocapture
 
 .PHONY: chaos-inbox
 chaos-inbox: up ## Inject faults from the producers to a consumer's ledger [SECONDS=180 SEED=7 DESTINATION=inbox|kafka PROGRAM=]
@@ -226,7 +239,7 @@ migration: up ## Write the changed SQL functions into the newest migration, or i
 	@$(MAKE) --no-print-directory schema reference
 
 .PHONY: reference
-reference: ## Regenerate the generated pages in docs/reference; `make test` fails if they are stale
+reference: ## Regenerate the generated pages in docs/reference; `make test-all` fails if they are stale
 	@UPDATE_REFERENCE=1 cargo test --all-features --test project reference::
 
 .PHONY: manual
@@ -250,6 +263,10 @@ bench: up ## Run the benchmarks [QUICK=1], or compare with other projects [PEERS
 		[ "$$(uname)" != Linux ] || $(MAKE) --no-print-directory --keep-going bench-live bench-handler PROGRAM=target/release/outbox || measured=1; \
 		exit $$measured; }
 endif
+
+.PHONY: bench-claim
+bench-claim: prerequisites up ## Measure claim throughput under hot aggregates, beside a plain NOT EXISTS claim [QUICK=1]
+	@$(WITH_SERVICES) QUICK=$(QUICK) cargo bench --bench claim -- '^throughput/'
 
 .PHONY: bench-live
 bench-live: up ## Measure the database's cost per event in live traffic [QUICK=1 RATES=500 PROGRAM=]

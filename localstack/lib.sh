@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2034
-# Shared by up, down, kafka and prometheus. Works in the bash 3.2 of macOS, without flock, timeout or setsid.
+# Shared by the scripts in this folder. Works in the bash 3.2 of macOS, without flock, timeout or setsid.
 
 umask 022
 
@@ -157,5 +157,24 @@ for port in random.sample(range(20000, 30000), 200):
 print(*ports[: int(sys.argv[1])])
 PYTHON
 }
+
+docker_answers() {
+    command -v docker >/dev/null 2>&1 &&
+        within 5 docker info >/dev/null 2>&1 &&
+        within 5 docker compose version >/dev/null 2>&1
+}
+
+find_python() {
+    local name
+    for name in python3.13 python3.12 python3.11 python3; do
+        if "$name" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 13))' >/dev/null 2>&1; then
+            command -v "$name"
+            return 0
+        fi
+    done
+    return 1
+}
+
+venv_works() { "$venv/bin/python" -I -c '' >/dev/null 2>&1; }
 
 compose() { docker compose --project-name "$project" --file "$here/compose.yaml" "$@"; }

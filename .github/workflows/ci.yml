@@ -18,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [lint, test, clients, chaos]
+        part: [lint, test, test-all, clients, chaos]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:

@@ -144,7 +144,6 @@ impl Scene {
         let config = DispatcherConfig {
             patience: Patience { max_attempts, max_defer_age: MS, backoff },
             breaker: backoff,
-            publish_timeout: 100 * MS,
             poll_interval: 20 * MS,
             ..DispatcherConfig::default()
         };

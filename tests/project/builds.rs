@@ -5,7 +5,7 @@ use std::process::Command;
 
 /// Each dependency with its features, such as `either v1.19.0 [std,use_std]`.
 fn dependencies(selection: &[&str]) -> BTreeSet<String> {
-    let tree = ["tree", "--frozen", "--prefix=none", "--format={p} [{f}]"];
+    let tree = ["tree", "--locked", "--prefix=none", "--format={p} [{f}]"];
     let output = Command::new(env!("CARGO")).args(tree).args(selection).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let printed = String::from_utf8(output.stdout).unwrap();

@@ -9,8 +9,10 @@ mod circles;
 mod clients;
 mod docs;
 mod log_targets;
+mod prerequisites;
 #[cfg(all(feature = "console", feature = "internals", feature = "kafka"))]
 mod reference;
+mod suites;
 
 /// Every Rust file below a folder, with its text.
 fn sources(folder: &Path) -> Vec<(PathBuf, String)> {

@@ -10,6 +10,7 @@ use crate::outage::log::Log;
 async fn an_outage_in_full_flow_spends_no_attempt() {
     for status in [500, HANG, REFUSED, 401, 404, 409, 502, 503] {
         let mut scene = Scene::new(1).await;
+        scene.config.publish_timeout = 100 * MS;
         (scene.script.latency, scene.config.concurrency) = (10 * MS, 8);
         scene.add(200, 200).await;
         let running = scene.start();

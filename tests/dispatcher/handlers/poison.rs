@@ -17,7 +17,8 @@ async fn light_traffic_until_dead(scene: &Scene, count: i64) {
 #[tokio::test]
 async fn each_success_costs_a_poison_message_one_attempt() {
     for status in [500, HANG, 403, 404] {
-        let scene = Scene::new(3).await;
+        let mut scene = Scene::new(3).await;
+        scene.config.publish_timeout = 100 * MS;
         scene.add(1, status).await;
         let running = scene.start();
         for _ in 0..3 {
@@ -68,7 +69,8 @@ async fn attempts_survive_a_restart() {
 #[tokio::test]
 async fn a_new_message_passes_5000_failing_ones() {
     for status in [500, HANG, 503] {
-        let scene = Scene::new(12).await;
+        let mut scene = Scene::new(12).await;
+        scene.config.publish_timeout = 100 * MS;
         scene.add(5_000, status).await;
         let running = scene.start();
         scene.outage_is_reported().await;

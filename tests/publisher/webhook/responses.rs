@@ -153,8 +153,8 @@ async fn a_response_may_have_1000_headers() {
     assert!(format!("{outcome:?}").contains("at most 1000 headers"), "{outcome:?}");
 }
 
+/// Takes 45 s, to outlast a timer of the kernel.
 #[tokio::test]
-#[ignore = "waits for a timer of the kernel: 45 s"]
 async fn an_unread_request_waits_for_our_timeout() {
     let busy = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let config = WebhookConfig::new(&format!("http://{}", busy.local_addr().unwrap())).unwrap();

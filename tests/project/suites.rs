@@ -1,0 +1,60 @@
+//! `tests/suites.txt` agrees with the tests.
+
+use std::path::Path;
+
+use crate::sources;
+
+/// The rule, the program and the part of a name in each line.
+fn lines() -> Vec<[String; 3]> {
+    let text = std::fs::read_to_string("tests/suites.txt").unwrap();
+    let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines.map(|line| line.split(' ').map(str::to_owned).collect::<Vec<_>>().try_into().unwrap()).collect()
+}
+
+/// Each function under `tests/`, as `program::module::name`, with its source.
+fn functions() -> Vec<(String, String)> {
+    let mut functions = Vec::new();
+    for (path, source) in sources(Path::new("tests")) {
+        let module = path.strip_prefix("tests").unwrap().with_extension("").to_str().unwrap().replace('/', "::");
+        for function in source.split("fn ").skip(1) {
+            functions.push((format!("{module}::{}", function.split('(').next().unwrap()), function.to_owned()));
+        }
+    }
+    functions
+}
+
+fn selects([_, program, part]: &[String; 3], function: &str) -> bool {
+    function.strip_prefix(&format!("{program}::")).is_some_and(|name| name.contains(part))
+}
+
+#[test]
+fn every_line_has_a_known_rule_and_selects_a_test() {
+    let functions = functions();
+    for line in lines() {
+        assert!(["alone", "all"].contains(&line[0].as_str()), "{line:?}");
+        assert!(functions.iter().any(|(name, _)| selects(&line, name)), "{line:?} selects no test");
+    }
+}
+
+/// Recognizes the usual forms, such as `publish_timeout: Duration::from_millis(50)` and `100 * MS`.
+fn sets_a_short_timeout(line: &str) -> bool {
+    let line = line.to_lowercase();
+    let mut values = ["publish_timeout", "shutdown_grace", "lease:"].iter().filter_map(|name| line.split_once(name));
+    values.any(|(_, value)| {
+        let value = value.split(',').next().unwrap().replace('_', "");
+        let number = value.split(|c: char| !c.is_ascii_digit()).find_map(|digits| digits.parse::<u32>().ok());
+        (value.contains("frommillis(") || value.contains("* ms")) && number.is_some_and(|ms| ms < 1_000)
+    })
+}
+
+#[test]
+fn a_test_with_a_timeout_under_a_second_runs_alone() {
+    let lines = lines();
+    let mut short = functions();
+    short.retain(|(name, source)| !name.starts_with("project::") && source.lines().any(sets_a_short_timeout));
+    assert!(!short.is_empty());
+    for (name, _) in short {
+        let is_alone = lines.iter().any(|line| line[0] == "alone" && selects(line, &name));
+        assert!(is_alone, "{name} can fail on busy cores: give it a longer timeout, or list it in tests/suites.txt");
+    }
+}
