@@ -36,6 +36,7 @@ mod pipes;
 mod processes;
 mod purge;
 mod queues;
+mod readme;
 mod recover;
 mod recovery;
 mod responder;
