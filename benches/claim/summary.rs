@@ -58,7 +58,7 @@ pub(crate) fn plot(path: &Path, results: &[Compared]) -> Result<(), Box<dyn Erro
     let name = |row: &usize| Some(from_the_bottom.get(row.checked_sub(1)?)?.name());
     chart
         .configure_mesh()
-        .max_light_lines(0)
+        .light_line_style(TRANSPARENT)
         .label_style(("sans-serif", 15))
         .x_desc("messages/s (logarithmic)")
         .x_label_formatter(&|rate| rounded(*rate))
