@@ -2,6 +2,8 @@
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
 SHELL := /bin/bash -o pipefail
+# It would redirect the `cd` of a script.
+unexport CDPATH
 # Debian installs PgBouncer in /usr/sbin, which only root has on its PATH.
 # .ci/tools installs programs from conda-forge in the user's cache.
 TOOLS := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/ordered-outbox
@@ -32,7 +34,7 @@ BUILD_DEMO := cargo build --package ordered-outbox --package test-features --fea
 WITH_METRICS := $(filter-out 0,$(METRICS))
 DEBUG_PROGRAM := $(or $(PROGRAM),target/debug/outbox)
 
-USUAL_TARGETS := down demo shop tools quick test test-all bench-claim clients conformance lint prepare migration help-all
+USUAL_TARGETS := up down demo shop tools quick test test-all bench-claim clients conformance lint prepare migration help-all
 
 .PHONY: help
 help: ## List the usual targets
@@ -181,7 +183,7 @@ fuzz: up ## Feed the readers of input random and damaged samples (Linux) [SECOND
 	@$(WITH_SERVICES) FUZZ_SECONDS=$(SECONDS) FUZZ_SEED=$(SEED) .ci/fuzz
 
 .PHONY: lint
-lint: code ## Run code, then clippy on the default features
+lint: code ## Run the linters of `make code`, then clippy on the default features
 	@cargo clippy --package ordered-outbox --package macro-features -- -D warnings
 
 .PHONY: lint-clients

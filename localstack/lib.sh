@@ -2,6 +2,7 @@
 # Shared by the scripts in this folder. Works in the bash 3.2 of macOS, without flock, timeout or setsid.
 
 umask 022
+unset CDPATH
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd -P)
 env_file=$here/env
