@@ -11,11 +11,17 @@ fn lines() -> Vec<[String; 3]> {
     lines.map(|line| line.split(' ').map(str::to_owned).collect::<Vec<_>>().try_into().unwrap()).collect()
 }
 
-/// Each function under `tests/`, as `program::module::name`, with its source.
+/// Each file under `tests/`, as `program::module`, with its source.
+fn modules() -> impl Iterator<Item = (String, String)> {
+    sources(Path::new("tests")).into_iter().map(|(path, source)| {
+        (path.strip_prefix("tests").unwrap().with_extension("").to_str().unwrap().replace('/', "::"), source)
+    })
+}
+
+/// Each function, as `program::module::name`, with its source.
 fn functions() -> Vec<(String, String)> {
     let mut functions = Vec::new();
-    for (path, source) in sources(Path::new("tests")) {
-        let module = path.strip_prefix("tests").unwrap().with_extension("").to_str().unwrap().replace('/', "::");
+    for (module, source) in modules() {
         for function in source.split("fn ").skip(1) {
             functions.push((format!("{module}::{}", function.split('(').next().unwrap()), function.to_owned()));
         }
@@ -29,10 +35,14 @@ fn selects([_, program, part]: &[String; 3], function: &str) -> bool {
 
 #[test]
 fn every_line_has_a_known_rule_and_selects_a_test() {
-    let functions = functions();
+    let mut names: Vec<_> = functions().into_iter().map(|(name, _)| name).collect();
+    // A macro that defines tests has their names at the start of its lines.
+    for (module, source) in modules().filter(|(_, source)| source.contains("fn $")) {
+        names.extend(source.lines().map(|line| format!("{module}::{}", line.trim())));
+    }
     for line in lines() {
         assert!(["alone", "all"].contains(&line[0].as_str()), "{line:?}");
-        assert!(functions.iter().any(|(name, _)| selects(&line, name)), "{line:?} selects no test");
+        assert!(names.iter().any(|name| selects(&line, name)), "{line:?} selects no test");
     }
 }
 
