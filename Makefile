@@ -141,6 +141,10 @@ test-browser: up ## Test the console in Chromium [TEST=pattern CHROMIUM= PROGRAM
 	@$(BUILD_PROGRAM)
 	@$(WITH_SERVICES) tests/browser/run "$(DEBUG_PROGRAM)" $(if $(TEST),--test-name-pattern="$(TEST)")
 
+.PHONY: test-chart
+test-chart: ## Test what the Helm chart renders
+	@tests/helm/run
+
 .PHONY: clients
 clients: up ## Lint and test the client packages [CLIENTS="python go"]
 	@$(WITH_SERVICES) for client in $(CLIENTS); do $(MAKE) --no-print-directory -C clients/$$client lint test || exit; done
