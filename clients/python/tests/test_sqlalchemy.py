@@ -320,3 +320,45 @@ def test_a_commit_listener_sees_every_message(engine, database, name):
 
     results = batch_statuses(engine, database, "aaa", book, **{name: lambda session: seen.extend(session)})
     assert (results, seen) == ([204] * 3, entries)
+
+
+def reject(*_):
+    raise ValueError("the ledger is unbalanced")
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("library", ["session", "async-session"], indirect=True)
+async def test_an_error_before_the_commit_is_the_handlers_failure(library, database):
+    listen(library.tx.sync_session if library.is_async else library.tx, "before_commit", reject)
+    library.handle_with(lambda: library.execute(BOOK))
+    response = await library.respond(*signed_request(database))
+    assert (response.status, response.body) == (500, b"ValueError: the ledger is unbalanced")
+    assert is_untouched(database)
+
+
+def test_an_error_in_the_commits_flush_is_the_handlers_failure(engine, database):
+    listeners = {"before_commit": lambda session: session.add(Entry(cents=1)), "before_flush": reject}
+    assert batch_statuses(engine, database, "a", lambda event, tx: None, **listeners) == [500]
+
+
+def test_an_error_after_the_commit_is_not_the_handlers_failure(engine, database):
+    results = batch_statuses(engine, database, "a", lambda event, tx: tx.add(Entry(cents=1)), after_commit=reject)
+    assert (results, count(database, "ledger")) == ([503], 1)
+
+
+def test_a_connection_lost_before_the_commit_is_an_outage(engine, database):
+    def disconnect(session):
+        session.execute(text("SELECT pg_terminate_backend(pg_backend_pid())"))
+
+    assert batch_statuses(engine, database, "a", lambda event, tx: None, before_commit=disconnect) == [503]
+
+
+class ByModel(Session):
+    def get_bind(self, mapper=None, **options):
+        return super().get_bind(mapper.class_)
+
+
+@pytest.mark.parametrize("session_class", [Session, ByModel])
+def test_a_session_without_a_default_engine_is_no_outage(engine, database, session_class):
+    response = respond(sessionmaker(class_=session_class, binds={Base: engine}), database)
+    assert (response.status, b"bind=engine" in response.body) == (500, True)

@@ -68,6 +68,9 @@ class Attempt:
                     raise
         except Exception:
             self._is_lost = driver.is_lost()
+            if self._stage is Stage.COMMITTING and not driver.may_have_committed():
+                # An ORM runs the application's listeners before it sends the commit.
+                self._stage = Stage.HANDLING
             raise
         if self._stage is not Stage.COMMITTING:
             # The block has swallowed an exception, as psycopg does with Rollback.

@@ -43,6 +43,10 @@ class Driver(ABC):
     def is_lost(self) -> bool:
         """Whether the connection broke during `transaction`."""
 
+    def may_have_committed(self) -> bool:
+        """False if `transaction` is known to have failed before it sent the commit."""
+        return True
+
     async def can_commit(self) -> bool:
         """Whether the end of `transaction` would be a real commit."""
         return not await self.in_transaction()

@@ -6,9 +6,10 @@ from functools import partial
 from typing import Any, TypeVar
 
 from sqlalchemy import Connection, Engine, MetaData, Table, event, text
+from sqlalchemy.exc import UnboundExecutionError
 from sqlalchemy.orm import Session, SessionTransaction, SessionTransactionOrigin, scoped_session
 
-from .._errors import TransactionError
+from .._errors import NoTransactionError, TransactionError
 from .._writes import Unit, Writes
 from . import Driver, Rows, with_names
 
@@ -45,6 +46,7 @@ class SqlAlchemy(Driver):
         self.tx, self._facade = tx, facade
         self.is_async = facade is not None
         self._is_lost = False
+        self._has_sent_commit = False
 
     async def _call(self, function: Callable[[], T]) -> T:
         result: T = await self._facade.run_sync(lambda _: function()) if self.is_async else function()
@@ -163,6 +165,9 @@ class SqlAlchemy(Driver):
     def is_lost(self) -> bool:
         return self._is_lost
 
+    def may_have_committed(self) -> bool:
+        return self._has_sent_commit
+
     def _connection(self) -> Connection:
         return (
             self.tx.connection(bind_arguments={"bind": _writer(self.tx)}) if isinstance(self.tx, Session) else self.tx
@@ -173,12 +178,17 @@ class SqlAlchemy(Driver):
 
     @contextmanager
     def _transaction(self) -> Iterator[None]:
-        with ExitStack() as stack:
+        def note_commit(*_: object) -> None:
+            self._has_sent_commit = True
+
+        with ExitStack() as through_commit, ExitStack() as stack:
             if not self.tx.in_transaction():
                 stack.enter_context(self.tx.begin())
             elif not self._is_autocommit():
                 stack.enter_context(self.tx.begin_nested())
             connection = self._connection()
+            for name in ("commit", "prepare_twophase"):
+                through_commit.enter_context(_listening(connection, name, note_commit))
             # A function of its own, since SQLAlchemy would merge the listeners of nested blocks.
             stack.enter_context(_listening(connection, "commit", lambda tx: _refuse_commit(tx)))
             if isinstance(self.tx, Session):
@@ -195,6 +205,12 @@ def _writer(session: Session) -> Engine | Connection:
     was_flushing, session._flushing = session._flushing, True
     try:
         return session.get_bind(clause=_A_WRITE)
+    except (UnboundExecutionError, AssertionError, AttributeError, LookupError) as error:
+        # The last three come from a `get_bind` that expects a model.
+        raise NoTransactionError(
+            f"the session has no engine for a statement without a model ({type(error).__name__} in get_bind): "
+            "pass bind=engine beside `binds`, or return a default engine from get_bind"
+        ) from error
     finally:
         session._flushing = was_flushing
 
