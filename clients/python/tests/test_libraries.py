@@ -2,9 +2,10 @@
 
 import asyncio
 import traceback
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 
 import pytest
+from fastapi import BackgroundTasks
 from libraries import LIBRARIES, enter, resolved
 from support import BOOK, PAID, Paid, count, is_untouched, signed_request
 
@@ -15,6 +16,9 @@ pytestmark = pytest.mark.anyio
 MESSAGE = PAID("order-1", Paid(1))
 TIMEOUTS = "SELECT string_agg(setting, ' ' ORDER BY name) FROM pg_settings WHERE name ~ '_timeout$'"
 
+every_async = pytest.mark.parametrize(
+    "library", [name for name in LIBRARIES if name.startswith("async")], indirect=True
+)
 async_sqlalchemy = pytest.mark.parametrize("library", ["async-session", "async-connection"], indirect=True)
 
 
@@ -69,11 +73,54 @@ async def test_a_forgotten_await_fails_the_commit(library, database, method, arg
     assert (count(database, "ledger"), count(database, "outbox")) == (0, 1)
 
 
-@async_sqlalchemy
+@every_async
 async def test_a_forgotten_await_fails_the_handler(library, database):
     library.handle_with(lambda: library.execute(BOOK), lambda: library.outbox.aenqueue(library.tx, MESSAGE).close())
     response = await library.respond(*signed_request(database))
     assert (response.status, b"add `await`" in response.body, is_untouched(database)) == (500, True, True)
+
+
+@every_async
+async def test_a_forgotten_await_fails_the_test(begun):
+    begun.handle_with(lambda: begun.outbox.aenqueue_many(begun.tx, [MESSAGE]).close())
+    with pytest.raises(TransactionError, match="add `await`"):
+        await begun.deliver(MESSAGE)
+
+
+@every_async
+@pytest.mark.parametrize(("second", "status", "messages"), [(MESSAGE, 204, 2), ("no message", 500, 0)])
+async def test_a_handlers_commit_waits_for_calls_in_tasks(library, database, second, status, messages):
+    tasks = []
+
+    @library.inbox.on(PAID)
+    async def forward(event, tx):
+        tasks.extend(asyncio.create_task(library.outbox.aenqueue(tx, message)) for message in (MESSAGE, second))
+
+    response = await library.respond(*signed_request(database))
+    await asyncio.gather(*tasks, return_exceptions=True)
+    assert (response.status, count(database, "outbox")) == (status, messages)
+
+
+@every_async
+async def test_a_handler_can_catch_an_awaited_calls_error(library, database):
+    @library.inbox.on(PAID)
+    async def forward(event, tx):
+        with suppress(TypeError):
+            await library.outbox.aenqueue(tx, "no message")
+
+    assert (await library.respond(*signed_request(database))).status == 204
+
+
+@every_async
+@pytest.mark.parametrize(("method", "argument"), [("aenqueue", MESSAGE), ("aenqueue_many", [MESSAGE])])
+async def test_a_background_task_is_awaited(library, database, method, argument):
+    tasks = BackgroundTasks()
+    async with library.begin():
+        tasks.add_task(getattr(library.outbox, method), library.tx, argument, allow_no_transaction=True)
+        tasks.add_task(getattr(library.outbox, method), library.tx, argument)
+    with pytest.raises(NoTransactionError):
+        await tasks()
+    assert count(database, "outbox") == 1
 
 
 async def test_an_invalid_message_hides_its_payload(begun):
@@ -148,7 +195,7 @@ async def test_a_database_error_omits_statement_and_row(library, database):
     assert response.body.endswith(b': new row for relation "t" violates check constraint "short"')
 
 
-@pytest.mark.parametrize("library", [name for name in LIBRARIES if name.startswith("async")], indirect=True)
+@every_async
 async def test_concurrent_calls_keep_their_order(begun):
     ids = await asyncio.gather(*(begun.outbox.aenqueue(begun.tx, MESSAGE) for _ in range(5)))
     assert ids == sorted(ids)

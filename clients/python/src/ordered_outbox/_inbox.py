@@ -10,6 +10,7 @@ from datetime import timedelta
 from typing import Any, ClassVar, Generic, TypeVar, cast
 
 from . import _sync
+from ._async_calls import finishing_calls
 from ._attempt import Attempt
 from ._batch import Clock, apply_each, batch_response
 from ._drivers import Driver, driver_for
@@ -154,7 +155,8 @@ class BaseInbox(ABC, Generic[Tx, Result]):
         event_type, function = route
         result = function(dataclasses.replace(event, payload=event_type._decode(event.payload)), tx)
         if self._is_async:
-            result = await result
+            async with finishing_calls(tx):
+                result = await result
         # An error response, a generator or a coroutine would otherwise count as success.
         if result is not None:
             if inspect.iscoroutine(result):

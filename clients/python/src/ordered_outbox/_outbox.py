@@ -1,14 +1,13 @@
 """Writes messages in the caller's transaction."""
 
-import asyncio
 import json
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import nullcontext
 from datetime import timedelta
 from typing import Any
-from weakref import WeakValueDictionary
 
 from . import _sync
+from ._async_calls import NOT_AWAITED, Call, returns_coroutine
 from ._drivers import Driver, driver_for
 from ._drivers.errors import typed_errors
 from ._errors import InvalidMessageError, NoTransactionError
@@ -31,15 +30,10 @@ FROM ROWS FROM (json_to_recordset(CAST(CAST($1 AS text) AS json)) AS (
 ORDER BY m.aggregate_id COLLATE "C", m.place
 """
 
-_NOT_AWAITED = "aenqueue or aenqueue_many was not awaited, so its messages are missing from the commit: add `await`"
-
 _NOT_COMMITTED = (
     "a message of the type {} is lost: it was the first write of a transaction that the session began by itself, "
     "and nothing committed that. If its change was committed earlier, enqueue before that commit, after flush()"
 )
-
-# By the id of a `tx`, while calls on it are running. A lock is fair, so they are written in their order.
-_turns: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()
 
 
 class Outbox:
@@ -71,6 +65,7 @@ class Outbox:
         driver = driver_for(tx, is_async=False, remedy="use `await outbox.aenqueue(...)` or aenqueue_many")
         return _sync.run(self._write(tx, driver, messages, allow_no_transaction))
 
+    @returns_coroutine
     def aenqueue(self, tx: object, message: Message, *, allow_no_transaction: bool = False) -> Coroutine[Any, Any, int]:
         """`enqueue` for an async connection or session. With SQLAlchemy, a commit fails until this is awaited."""
         write = self._prepare_async(tx, [message], allow_no_transaction)
@@ -80,6 +75,7 @@ class Outbox:
 
         return aenqueue()
 
+    @returns_coroutine
     def aenqueue_many(
         self, tx: object, messages: Iterable[Message], *, allow_no_transaction: bool = False
     ) -> Coroutine[Any, Any, list[int]]:
@@ -91,12 +87,13 @@ class Outbox:
     ) -> Callable[[], Coroutine[Any, Any, list[int]]]:
         """Not `async def`, so that these checks run even if the caller forgets `await`."""
         driver = driver_for(tx, is_async=True, remedy="use outbox.enqueue(...) or enqueue_many")
-        allow_commit = driver.forbid_commit(_NOT_AWAITED)
+        allow_commit = driver.forbid_commit(NOT_AWAITED)
+        call = Call(tx)
 
         # Python's "never awaited" warning shows this name.
         async def aenqueue_many() -> list[int]:
             allow_commit()
-            async with _turns.setdefault(id(tx), asyncio.Lock()):
+            async with call.turn():
                 return await self._write(tx, driver, messages, allow_no_transaction)
 
         return aenqueue_many
