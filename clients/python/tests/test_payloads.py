@@ -117,6 +117,22 @@ class Stamped:
     id: UUID = field(init=False, default_factory=uuid4)
 
 
+@dataclass
+class ScaledByInit:
+    amount: int
+
+    def __init__(self, amount):
+        self.amount = round(amount * 100)
+
+
+@dataclass
+class ScaledAfterInit:
+    amount: int
+
+    def __post_init__(self):
+        self.amount = round(self.amount * 100)
+
+
 def message_of(payload, **options):
     return EventType("T", aggregate_type="t", payload=type(payload), **options)("t-1", payload)
 
@@ -388,7 +404,9 @@ CONVERSIONS = {
     "validator": (model_of(Annotated[int, AfterValidator(lambda cents: cents + 1)])(value=1999), 2001),
     "alias choices": (model_of(TwoWay)(value=TwoWay(euros=1.9)), TwoWay(euros=2)),
     "renaming validator": (model_of(Renamed)(value=Renamed(euros=1.9)), Renamed(euros=2)),
-    "generated field": (dataclass_of(Stamped)(Stamped()), ANY),
+    "generated field in a model": (model_of(Stamped)(value=Stamped()), ANY),
+    "__init__": (dataclass_of(ScaledByInit)(ScaledByInit(19.99)), ScaledByInit(1999)),
+    "__post_init__": (dataclass_of(ScaledAfterInit)(ScaledAfterInit(19.99)), ScaledAfterInit(1999)),
 }
 
 
@@ -404,6 +422,23 @@ def test_deliver_reports_a_conversion(inbox, tx, name):
     with pytest.raises(AssertionError, match=r"payload\.value\S* would reach .* exact=False") as raised:
         deliver(inbox, tx, message_of(CONVERSIONS[name][0]))
     assert "1999" not in str(raised.value)
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("name", CONVERSIONS)
+def test_enqueue_logs_a_conversion_once_for_its_type(tx, caplog, name):
+    payload, _ = CONVERSIONS[name]
+    event_type = EventType("T", aggregate_type="t", payload=type(payload))
+    for _ in range(2):
+        Outbox().enqueue_many(tx, [event_type("t-1", payload), event_type("t-2", payload)])
+    [warning] = caplog.messages
+    assert re.match(r"in T, payload\.value\S* would reach .* exact=False", warning)
+    assert "1999" not in warning
+
+
+def test_enqueue_logs_no_declared_conversion(tx, caplog):
+    Outbox().enqueue_many(tx, [message_of(Charge(1)), message_of(ScaledByInit(1), exact=False)])
+    assert caplog.messages == []
 
 
 def test_assert_enqueued_reports_a_conversion(tx):

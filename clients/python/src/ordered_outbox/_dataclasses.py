@@ -5,22 +5,25 @@ takes exact numbers, but reads `true` as 1 and "20260131" as a Unix time. So thi
 and converts each single value before Pydantic sees it.
 
 Pydantic would also fill an instance without calling its `__init__`, and so skip the class's own checks.
+And it would ignore the stored value of a field with `init=False`, such as a generated id.
 """
 
+import dataclasses
 import inspect
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import date, datetime
 from decimal import Decimal
 from enum import Enum
-from functools import partial
-from typing import Any
+from functools import cache, partial
+from typing import Any, get_type_hints
 from uuid import UUID
 
+from pydantic import PydanticUserError, TypeAdapter, ValidationError
 from pydantic.dataclasses import is_pydantic_dataclass
 from pydantic_core import PydanticCustomError, SchemaValidator, core_schema
 
-from ._json import Digits, fits_float, without_digits
+from ._json import Digits, PayloadError, dumps, fits_float, loads, without_digits
 
 UNION_LABEL = "|"
 """Stands for a union's member in the location of an error."""
@@ -110,7 +113,7 @@ def _adapted(node: Any) -> Any:
     if kind == "union":
         return node | {"choices": _with_best_dataclass(original["choices"], node["choices"]), "mode": "left_to_right"}
     if kind == "dataclass":
-        return _with_constructor(node)
+        return _with_stored_values(original["cls"], _with_constructor(node))
     if kind == "any":
         read = partial(without_digits, number_type=Decimal)
     elif kind in _SCALARS:
@@ -181,3 +184,65 @@ def _takes(cls: type, names: list[str]) -> bool:
     except (TypeError, ValueError):
         return False
     return True
+
+
+def _with_stored_values(cls: type, node: dict[str, Any]) -> Any:
+    """Sets the generated fields once the instance is built, since `__init__` does not take them."""
+    names = [field.name for field in dataclasses.fields(cls) if _is_generated(field)]
+    if not names:
+        return node
+    # Built at the first use, because a field's type can refer to the class.
+    validator_of = cache(partial(_field_validator, cls))
+
+    def restore(instance: object, stored: object) -> object:
+        if not isinstance(stored, dict):
+            return instance
+        for name in names:
+            if name in stored and not _has_value(instance, name, stored[name]) and (validator := validator_of(name)):
+                # The class can do without this member, so a wrong type or a read-only property is no failure.
+                with suppress(ValidationError, AttributeError):
+                    value = validator.validate_python(stored[name], strict=False)
+                    object.__setattr__(instance, name, without_digits(value, Decimal))
+        return instance
+
+    return _after_with_input(restore, node)
+
+
+def _after_with_input(function: Callable[[object, object], object], node: dict[str, Any]) -> Any:
+    """Calls `function` with the node's result and its input.
+
+    In older versions of Pydantic, a wrap validator would hide from a union how many fields the node has read.
+    """
+    reference = node.pop("ref", None)
+    # An error's location has the parameter's name, and is printed without this label.
+    result = core_schema.arguments_parameter(UNION_LABEL, node)
+    unchanged = core_schema.arguments_parameter("input", core_schema.any_schema())
+    call = core_schema.call_schema(
+        core_schema.arguments_schema([result, unchanged]), lambda **named: function(named[UNION_LABEL], named["input"])
+    )
+    return core_schema.no_info_before_validator_function(
+        lambda value: {UNION_LABEL: value, "input": value}, call, ref=reference
+    )
+
+
+def _is_generated(field: dataclasses.Field[Any]) -> bool:
+    """A default such as `kind = "charge"` is the class's own value, whereas None and "" are placeholders."""
+    return not field.init and field.default in (dataclasses.MISSING, None, "")
+
+
+def _has_value(instance: object, name: str, stored: object) -> bool:
+    """An equal value is kept, because JSON lacks details such as its subclass or the name of its time zone."""
+    try:
+        return bool(loads(dumps(getattr(instance, name))) == loads(dumps(stored)))
+    except (AttributeError, PayloadError):
+        return False
+
+
+def _field_validator(cls: type, name: str) -> SchemaValidator | None:
+    """None for an unsupported type. The class's own schema lacks a generated field that has no default."""
+    classes = dict(inspect.getmembers(cls, inspect.isclass))
+    try:
+        hints = get_type_hints(cls, localns=classes | {cls.__name__: cls}, include_extras=True)
+        return validator_for(dict(TypeAdapter(hints[name]).core_schema))
+    except (NameError, PydanticUserError):
+        return None

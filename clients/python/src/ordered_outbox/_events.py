@@ -32,8 +32,8 @@ class EventType(Generic[P]):
     `decode` convert, such as a Protobuf message with its `SerializeToString` and `FromString`. An
     exception from either makes the payload invalid.
 
-    The test helpers fail if a handler would get another value than the one that was passed. If the
-    payload's type converts values on purpose, pass `exact=False`. It has no effect in production.
+    If a handler would get another value than the one that was passed, `enqueue` logs one warning for
+    the type, and the test helpers fail. If the payload's type converts values on purpose, pass `exact=False`.
     """
 
     def __init__(
@@ -53,6 +53,7 @@ class EventType(Generic[P]):
         self._codec = codec_for(payload, content_type, encode, decode)
         self._accepts_tombstone = False
         self._exact = exact
+        self._has_warned = False
 
     def __call__(
         self,
@@ -176,6 +177,12 @@ class Message:
     @property
     def _is_binary(self) -> bool:
         return BINARY_HEADER in self._headers
+
+    def _describe_change(self) -> str:
+        return (
+            f"in {self.type.name}, {self._changed_field} would reach the handler with another value: use a type "
+            "that is read as it is written. If the conversion is deliberate, define the EventType with exact=False"
+        )
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -46,10 +46,19 @@ def _in_object(sent: object, written: dict[str, Any], received: object, path: st
         if key not in written:
             # The declared class or a serializer has left it out on purpose.
             continue
+        if key in read and not _is_argument(received, name):
+            # The handler's class can fill this field by itself.
+            continue
         if key in read or not reads_only_fields:
             yield from losses(value, written[key], read.get(key), place)
         elif name not in arrived or difference(value, arrived[name], place):
             yield f"{place} {_IGNORED}"
+
+
+def _is_argument(received: object, name: object) -> bool:
+    """False for a dataclass's field with `init=False`."""
+    field = getattr(received, "__dataclass_fields__", {}).get(name)
+    return field is None or bool(field.init)
 
 
 def _reads_only_fields(received: object) -> bool:

@@ -176,10 +176,7 @@ class assert_enqueued:  # noqa: N801
 
 def _require_exact(message: Message) -> None:
     if message._changed_field:
-        raise AssertionError(
-            f"in {message.type.name}, {message._changed_field} would reach the handler with another value: use a type "
-            "that is read as it is written. If the conversion is deliberate, define the EventType with exact=False"
-        )
+        raise AssertionError(message._describe_change())
 
 
 def _describe(
