@@ -36,6 +36,16 @@ test("a batch stays in the handler's transaction", { skip }, async (t) => {
     assert.equal((await database.pool.query("SELECT FROM ledger")).rowCount, 0);
 });
 
+test("Prisma reports a write without await in a savepoint", { skip }, async (t) => {
+    const database = await migratedDatabase();
+    const { adapter, close } = connect(database.url);
+    t.after(() => close().then(database.drop));
+    const inbox = new Inbox(adapter, { secrets }).on(Paid, (_, tx) =>
+        tx.$transaction(async (nested) => void nested.ledger.deleteMany()),
+    );
+    await assert.rejects(deliver(inbox, Paid.message("order-1", { cents: 1 })), /never ran/);
+});
+
 test("tx keeps a client's extensions", async (t) => {
     const database = await migratedDatabase();
     const prisma = newClient(database.url).$extends({

@@ -8,6 +8,7 @@ import { deliver } from "ordered-outbox/testing";
 import postgres3 from "postgres3";
 import { newPool } from "../conformance/driver.js";
 import { connect as connectDrizzle, ledger } from "../conformance/drivers/drizzle.js";
+import { connect as connectDrizzlePostgres } from "../conformance/drivers/drizzlepostgres.js";
 import { connect as connectKysely } from "../conformance/drivers/kysely.js";
 import { connect as connectPostgres } from "../conformance/drivers/postgres.js";
 import { migratedDatabase, newId, Paid, secrets } from "./support.js";
@@ -55,6 +56,35 @@ test("Drizzle accepts subqueries and savepoints", () =>
         await tx.transaction((nested) => nested.delete(ledger));
         assert.deepEqual(await tx.select().from(ledger), []);
     }));
+
+for (const [name, connect] of Object.entries({ pg: connectDrizzle, "postgres.js": connectDrizzlePostgres })) {
+    test(`Drizzle on ${name} reports a write without await in a savepoint`, async (t) => {
+        const { adapter, close } = connect(url) as typeof drizzle;
+        t.after(close);
+        type Tx = Parameters<typeof adapter.guard>[0];
+        const forget = async (tx: Tx) => void tx.insert(ledger).values(entry);
+        const inSavepoint = (tx: Tx) => tx.transaction(forget);
+        await assert.rejects(run(adapter, inSavepoint), /never ran/);
+        await assert.rejects(
+            run(adapter, (tx) => tx.transaction(inSavepoint)),
+            /never ran/,
+        );
+    });
+}
+
+test("Drizzle accepts an unfinished write in a savepoint that was rolled back", () =>
+    run(drizzle.adapter, (tx) =>
+        assert.rejects(
+            tx.transaction(async (nested) => await nested.insert(ledger).values([])),
+            /at least one value/,
+        ),
+    ));
+
+test("Drizzle reports a write after with", () =>
+    assert.rejects(
+        run(drizzle.adapter, async (tx) => void tx.with(tx.$with("all").as(tx.select().from(ledger))).delete(ledger)),
+        /never ran/,
+    ));
 
 test("Drizzle's relational queries run in tx", async (t) => {
     // Drizzle 1 takes relations in place of a schema.

@@ -4,8 +4,8 @@
  * @module ordered-outbox/drizzle
  */
 import { type SQL, sql } from "drizzle-orm";
-import type { Adapter } from "../adapter.js";
-import { expectWrites, guardCalls, surviveDisconnect, whileConnected } from "./shared.js";
+import type { Adapter, Guard } from "../adapter.js";
+import { expectWrites, guardCalls, guardSavepoint, surviveDisconnect, whileConnected } from "./shared.js";
 
 /** What the adapter uses of a Drizzle database or transaction. */
 export interface DrizzleLike<Tx> {
@@ -53,7 +53,19 @@ export function drizzleAdapter<Tx extends DrizzleLike<Tx>>(db: DrizzleLike<Tx> &
             const { constructor: Transaction, dialect, session, schema, _, nestedIndex } = tx as unknown as Internals;
             const guarded = Object.create(session, { client: { value: guardCalls(session.client, guard) } });
             const copy = new Transaction(dialect, guarded, _.relations ?? schema, nestedIndex) as Tx;
-            return guardCalls(copy, guard, expectWrites(guard, /^(insert|update|delete|execute)$/));
+            return guardWrites(copy, guard);
         },
     };
+}
+
+/** A savepoint's handle and the result of `with` can start a write too. */
+function guardWrites<Tx extends DrizzleLike<Tx>>(tx: Tx, guard: Guard): Tx {
+    const expect = expectWrites(guard, /^(insert|update|delete|execute)$/);
+    const guarded = guardCalls(tx, guard, (name, result, args) =>
+        name === "with" ? guardCalls(result as object, guard, expect) : expect(name, result, args),
+    );
+    const transaction = (body: (tx: Tx) => unknown) => guarded.transaction(guardSavepoint(body, guard, guardWrites));
+    return new Proxy(guarded, {
+        get: (object, name) => (name === "transaction" ? transaction : Reflect.get(object, name)),
+    });
 }

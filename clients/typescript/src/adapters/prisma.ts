@@ -3,8 +3,8 @@
  *
  * @module ordered-outbox/prisma
  */
-import type { Adapter } from "../adapter.js";
-import { expectWrites, guardCalls } from "./shared.js";
+import type { Adapter, Guard } from "../adapter.js";
+import { expectWrites, guardCalls, guardSavepoint } from "./shared.js";
 
 /** What the adapter uses of your generated client. */
 export interface PrismaLike {
@@ -32,31 +32,31 @@ export function prismaAdapter<Client extends PrismaLike>(prisma: Client): Adapte
         // Prisma's defaults of 2 s and 5 s would end a handler early.
         transaction: <T>(body: (tx: PrismaTransaction<Client>) => Promise<T>, timeoutMs: number) =>
             prisma.$transaction(body, { maxWait: timeoutMs, timeout: timeoutMs }) as Promise<T>,
-        guard(tx, guard) {
-            const after = expectWrites(
-                guard,
-                /^((create|update|delete)(Many(AndReturn)?)?|upsert|\$executeRaw(Unsafe)?)$/,
-            );
-            return new Proxy(guardCalls(tx, guard, after), {
-                get(client, name) {
-                    const member: unknown = Reflect.get(client, name);
-                    if (name === "$transaction" && typeof member === "function") return nesting(member as Nest);
-                    const isModel = typeof name === "string" && /^[a-z]/i.test(name);
-                    return isModel && typeof member === "object" && member ? guardCalls(member, guard, after) : member;
-                },
-            });
-        },
+        guard: guardWrites,
     };
 }
 
-type Nest = (body: unknown, ...options: unknown[]) => Promise<unknown>;
+function guardWrites<Tx extends object>(tx: Tx, guard: Guard): Tx {
+    const after = expectWrites(guard, /^((create|update|delete)(Many(AndReturn)?)?|upsert|\$executeRaw(Unsafe)?)$/);
+    return new Proxy(guardCalls(tx, guard, after), {
+        get(client, name) {
+            const member: unknown = Reflect.get(client, name);
+            if (name === "$transaction" && typeof member === "function") return nesting(member as Nest, guard);
+            const isModel = typeof name === "string" && /^[a-z]/i.test(name);
+            return isModel && typeof member === "object" && member ? guardCalls(member, guard, after) : member;
+        },
+    });
+}
+
+type Nest = (body: unknown[] | ((tx: object) => unknown), ...options: unknown[]) => Promise<unknown>;
 
 /** Prisma would commit a batch on another connection. Awaited in turn, its statements stay in `tx`. */
-function nesting(nest: Nest): Nest {
+function nesting(nest: Nest, guard: Guard): Nest {
     const inTurn = (statements: unknown[]) => async () => {
         const results: unknown[] = [];
         for (const statement of statements) results.push(await statement);
         return results;
     };
-    return (body, ...options) => nest(Array.isArray(body) ? inTurn(body) : body, ...options);
+    return (body, ...options) =>
+        nest(Array.isArray(body) ? inTurn(body) : guardSavepoint(body, guard, guardWrites), ...options);
 }

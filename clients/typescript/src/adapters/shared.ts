@@ -67,6 +67,27 @@ export function expectWrites(guard: Guard, writes: RegExp): AfterCall {
     };
 }
 
+/** Gives a savepoint's callback a guarded `view` of its handle. After a rollback, its writes need not have run. */
+export function guardSavepoint<Tx>(
+    body: (tx: Tx) => unknown,
+    guard: Guard,
+    view: (tx: Tx, guard: Guard) => Tx,
+): (tx: Tx) => Promise<unknown> {
+    return async (tx) => {
+        let isRolledBack = false;
+        const nested: Guard = {
+            assertOpen: () => guard.assertOpen(),
+            expectWrite: (hasRun) => guard.expectWrite(() => isRolledBack || hasRun()),
+        };
+        try {
+            return await body(view(tx, nested));
+        } catch (error) {
+            isRolledBack = true;
+            throw error;
+        }
+    };
+}
+
 /**
  * Runs `body` in the transaction of `begin`. If the connection closes, postgres.js 3 rejects at once, but
  * still sends its ROLLBACK when the callback ends. That crashes the process, or reaches the connection's
