@@ -3,12 +3,15 @@
 import json
 import os
 from dataclasses import dataclass
-from typing import Literal
+from hashlib import sha256
+from typing import Any, Literal
 
 from Adyen.util import is_valid_hmac_notification  # type: ignore[import-untyped]
 from ordered_outbox import Event, EventType
 from psycopg import Connection
 from service import RefusedError, inbox
+
+MAX_ID_LENGTH = 128
 
 
 @dataclass
@@ -17,6 +20,12 @@ class Notification:
 
 
 AUTHORISATION = EventType("AUTHORISATION", aggregate_type="payment", payload=Notification)
+
+
+def event_id(item: dict[str, Any]) -> str:
+    names = ("merchantAccountCode", "originalReference", "pspReference", "eventCode", "success")
+    key = ":".join(str(item.get(name) or "") for name in names)
+    return key if len(key) <= MAX_ID_LENGTH else sha256(key.encode()).hexdigest()
 
 
 def receive(body: bytes) -> None:
@@ -31,7 +40,7 @@ def receive(body: bytes) -> None:
     for item in items:
         inbox.receive_or_skip(
             source="adyen",
-            id=f"{item['pspReference']}:{item['eventCode']}:{item['success']}",
+            id=event_id(item),
             aggregate_type="payment",
             aggregate_id=item.get("originalReference") or item["pspReference"],
             type=item["eventCode"],

@@ -3,6 +3,7 @@
 import os
 import re
 from decimal import Decimal
+from typing import Any
 from uuid import uuid4
 
 import httpx
@@ -35,11 +36,20 @@ def fetch_state(event: Event[str], tx: Connection) -> None:
         timeout=3,
     )
     if response.status_code == httpx.codes.NOT_FOUND:
+        # The shop inserts this row when it creates the payment.
+        if tx.execute("SELECT 1 FROM payment WHERE id = %s", (event.aggregate_id,)).fetchone():
+            raise LookupError("the provider does not know this payment: check the profile and mode of PAYMENTS_KEY")
         return  # Someone has made the id up.
     payment = response.raise_for_status().json()
-    refunded = Decimal(payment.get("amountRefunded", {"value": "0"})["value"])
+    refunded = cents(payment.get("amountRefunded"))
+    charged_back = cents(payment.get("amountChargedBack"))
     tx.execute(
-        """INSERT INTO payment (id, is_paid, refunded_cents) VALUES (%s, %s, %s) ON CONFLICT (id)
-           DO UPDATE SET is_paid = excluded.is_paid, refunded_cents = excluded.refunded_cents""",
-        (event.aggregate_id, payment["status"] == "paid", int(refunded * 100)),
+        """INSERT INTO payment (id, is_paid, refunded_cents, charged_back_cents) VALUES (%s, %s, %s, %s)
+           ON CONFLICT (id) DO UPDATE SET is_paid = excluded.is_paid, refunded_cents = excluded.refunded_cents,
+                                          charged_back_cents = excluded.charged_back_cents""",
+        (event.aggregate_id, payment["status"] == "paid", refunded, charged_back),
     )
+
+
+def cents(amount: dict[str, Any] | None) -> int:
+    return int(Decimal(amount["value"]) * 100) if amount else 0

@@ -46,8 +46,8 @@ class Service:
     def __init__(self, handler_url, secret_file):
         self.run_options = ["--listen=off", f"--webhook={handler_url}", f"--webhook-secret-file={secret_file}"]
 
-    def outbox(self, *arguments):
-        command = [os.environ["OUTBOX_PROGRAM"], "--schema=inbox", "--json", *arguments]
+    def outbox(self, *arguments, schema="inbox"):
+        command = [os.environ["OUTBOX_PROGRAM"], f"--schema={schema}", "--json", *arguments]
         return subprocess.run(command, check=True, stdout=subprocess.PIPE, timeout=60).stdout
 
     def status(self):
@@ -56,8 +56,11 @@ class Service:
     def payments(self):
         """The table, once the handler has had every event."""
         self.outbox("run", "--drain", "--fail-if-left", *self.run_options)
+        return self.query("SELECT id, is_paid, refunded_cents FROM payment ORDER BY id")
+
+    def query(self, statement):
         with psycopg.connect(os.environ["DATABASE_URL"]) as connection:
-            return connection.execute("SELECT * FROM payment ORDER BY id").fetchall()
+            return connection.execute(statement).fetchall()
 
 
 @pytest.fixture

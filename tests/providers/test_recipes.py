@@ -20,7 +20,7 @@ def stripe_sends(event_id, event_type, subject, secret=os.environ["STRIPE_SECRET
 
 def adyen_sends(reference, code, success, key=os.environ["ADYEN_HMAC_KEY"], **more):
     item = {"pspReference": reference, "eventCode": code, "success": success, "merchantReference": "order-42"}
-    item |= {"amount": {"value": 1999, "currency": "EUR"}} | more
+    item |= {"amount": {"value": 1999, "currency": "EUR"}, "merchantAccountCode": "ShopEU"} | more
     item["additionalData"] = {"hmacSignature": generate_notification_sig(item, key).decode()}
     adyen_events.receive(json.dumps({"notificationItems": [{"NotificationRequestItem": item}]}).encode())
 
@@ -66,7 +66,21 @@ def test_adyens_failure_alone_pays_nothing(service):
 
 def test_adyens_modifications_belong_to_their_payment(service):
     adyen_sends("PSP2", "CAPTURE", "true", originalReference="PSP1")
-    assert json.loads(service.outbox("show", "adyen/PSP2:CAPTURE:true"))["aggregate_id"] == "PSP1"
+    assert json.loads(service.outbox("show", "adyen/ShopEU:PSP1:PSP2:CAPTURE:true"))["aggregate_id"] == "PSP1"
+
+
+@pytest.mark.parametrize("file_name", ["settlement_detail_report_batch_7.csv", "report_" * 20 + ".csv"])
+def test_adyens_accounts_can_report_the_same_file_name(service, file_name):
+    for account in ("ShopEU", "ShopUS", "ShopEU"):
+        adyen_sends(file_name, "REPORT_AVAILABLE", "true", merchantAccountCode=account)
+    assert service.query("SELECT count(*) FROM inbox.outbox") == [(2,)]
+
+
+def test_adyens_payments_can_share_a_cards_token(service):
+    for payment in ("PSP1", "PSP2"):
+        adyen_sends("TOKEN", "RECURRING_CONTRACT", "true", originalReference=payment)
+        adyen_sends(payment, "AUTHORISATION", "true")
+    assert service.payments() == [("PSP1", True, 0), ("PSP2", True, 0)]
 
 
 def test_a_forged_webhook_is_refused(service):
@@ -90,3 +104,24 @@ def test_each_call_with_an_id_fetches_the_payment_again(service, provider_paymen
 def test_an_invented_id_has_no_effect_and_blocks_nothing(service):
     id_only_events.receive("tr_invented")
     assert service.payments() == []
+
+
+def test_a_known_payment_that_the_provider_denies_fails_visibly(service, provider_payments):
+    service.query("INSERT INTO payment (id) VALUES ('tr_1') RETURNING id")
+    id_only_events.receive("tr_1")
+    service.outbox("run", "--drain", "--backoff-base=5m", *service.run_options)
+    [(status, error)] = service.query("SELECT status, last_error FROM inbox.outbox")
+    assert status == "pending"
+    assert "PAYMENTS_KEY" in error
+
+    provider_payments["tr_1"] = {"status": "paid"}
+    service.query("UPDATE inbox.outbox SET available_at = now() RETURNING id")
+    assert service.payments() == [("tr_1", True, 0)]
+
+
+def test_a_chargeback_and_its_reversal_are_booked(service, provider_payments):
+    for chargeback, cents in [({"amountChargedBack": {"value": "19.99"}}, 1999), ({}, 0)]:
+        provider_payments["tr_1"] = {"status": "paid"} | chargeback
+        id_only_events.receive("tr_1")
+        assert service.payments() == [("tr_1", True, 0)]
+        assert service.query("SELECT charged_back_cents FROM payment") == [(cents,)]
