@@ -1,6 +1,8 @@
 # Every alert fires when it should, and not just below that: promtool test rules dashboards/alerts_test.yaml
 # A scrape every 15 s, so `0x8` is 2 minutes; `stale` is a scrape that found nobody, and `_` goes on from there. Time begins at 0.
 # `outbox_sample_timestamp_seconds` of 0+15 is a sample that is always fresh; 600+0x is one that is never taken again.
+# A window includes the sample at its very start in Prometheus 2, but not in 3. No assertion may depend on that sample: where the
+# value in a summary would, query `ALERTS`.
 rule_files:
   - alerts.yaml
 evaluation_interval: 15s
@@ -66,14 +68,14 @@ tests:
     input_series:
       - {series: 'outbox_sample_timestamp_seconds{job="other", instance="x"}', values: '9000000000x600'}
       - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '0+15x60'}
-      - {series: 'outbox_oldest_pending_age_seconds{job="outbox", instance="a"}', values: '0+15x60'}
+      - {series: 'outbox_oldest_pending_age_seconds{job="outbox", instance="a"}', values: '0+15x20 315x39'}
     alert_rule_test:
-      - {eval_time: 6m, alertname: OutboxOldestPendingTooOld}
+      - {eval_time: 5m45s, alertname: OutboxOldestPendingTooOld}
       - eval_time: 6m15s
         alertname: OutboxOldestPendingTooOld
         exp_alerts:
           - exp_labels: {severity: page}
-            exp_annotations: &too_old
+            exp_annotations:
               summary: The oldest undelivered message has waited for more than 5m 15s.
               description: >-
                 The delivery target is 5 minutes. Check destinations, the database, failing messages
@@ -135,12 +137,10 @@ tests:
       - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="b"}', values: '0+15x7 105x61'}
       - {series: 'outbox_oldest_pending_age_seconds{job="outbox", instance="a"}', values: '0x7 0+15x60'}
       - {series: 'outbox_oldest_pending_age_seconds{job="outbox", instance="b"}', values: '0x68'}
-    alert_rule_test:
-      - eval_time: 8m15s
-        alertname: OutboxOldestPendingTooOld
-        exp_alerts:
-          - exp_labels: {severity: page}
-            exp_annotations: *too_old
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="OutboxOldestPendingTooOld", alertstate="firing"})
+        eval_time: 8m15s
+        exp_samples: [{labels: '{severity="page"}', value: 1}]
 
   - name: dispatchers that live for half a minute and die do not hide an old message
     interval: 15s
@@ -148,7 +148,7 @@ tests:
       - {series: 'outbox_sample_timestamp_seconds{job="outbox", instance="a"}', values: '600 615 stale _ 660 675 stale _ 720 735 stale _ 780'}
       - {series: 'outbox_oldest_pending_age_seconds{job="outbox", instance="a"}', values: '290 305 stale _ 350 365 stale _ 410 425 stale _ 470'}
     alert_rule_test:
-      - {eval_time: 1m, alertname: OutboxOldestPendingTooOld}
+      - {eval_time: 45s, alertname: OutboxOldestPendingTooOld}
       - eval_time: 1m45s
         alertname: OutboxOldestPendingTooOld
         exp_alerts:
@@ -275,7 +275,7 @@ tests:
               description: Run `outbox blocked --by-cause` for the common cause, and what to check first.
               runbook_url: docs/operations/runbook.md#outboxgateopened
               console_url: http://127.0.0.1:9470/causes
-      - eval_time: 34m45s
+      - eval_time: 34m30s
         alertname: OutboxGateOpened
         exp_alerts:
           - {exp_labels: {severity: ticket}, exp_annotations: *forty}
@@ -409,7 +409,7 @@ tests:
       - {series: 'outbox_outcomes_total{job="outbox", instance="b", class="published"}', values: '0+90x20 1800x80'}
       - {series: 'outbox_outcomes_total{job="outbox", instance="a", class="unavailable"}', values: '0x20 1x6 2x6 3x6 4x6 5x6'}
     alert_rule_test:
-      - {eval_time: 8m45s, alertname: OutboxNotPublishing}
+      - {eval_time: 8m30s, alertname: OutboxNotPublishing}
       - {eval_time: 9m, alertname: OutboxNotPublishing, exp_alerts: *nothing_published}
 
   - name: a message that was refused once and then skipped or scheduled for later does not
@@ -445,12 +445,12 @@ tests:
       - {series: 'outbox_breaker_state{job="outbox", instance="a", queue="orders.fifo"}', values: '0x19 2x5 1x5 0x2 2x40'}
       - {series: 'outbox_breaker_state{job="outbox", instance="b", queue="orders.fifo"}', values: '0x80'}
       - {series: 'outbox_breaker_state{job="outbox", instance="a", queue="payments.fifo"}', values: '0x80'}
-      - {series: 'outbox_destination_trouble_total{job="outbox", instance="a", queue="orders.fifo", trouble="network"}', values: '0x19 1x4 2x6 0 1x4 2x4 3x40'}
+      - {series: 'outbox_destination_trouble_total{job="outbox", instance="a", queue="orders.fifo", trouble="network"}', values: '0x19 1x5 2x5 0 1x4 2x4 3x40'}
       - {series: 'outbox_destination_trouble_total{job="outbox", instance="a", queue="payments.fifo", trouble="network"}', values: '0x80'}
       - {series: 'outbox_end_to_end_seconds_count{job="outbox", instance="a", queue="orders.fifo"}', values: '0+5x19 95x60'}
       - {series: 'outbox_end_to_end_seconds_count{job="outbox", instance="a", queue="payments.fifo"}', values: '0+5x80'}
     alert_rule_test:
-      - {eval_time: 8m30s, alertname: OutboxBreakerOpen}
+      - {eval_time: 8m15s, alertname: OutboxBreakerOpen}
       - eval_time: 8m45s
         alertname: OutboxBreakerOpen
         exp_alerts:
@@ -691,15 +691,10 @@ tests:
       - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="a", le="+Inf"}', values: '0+15x20 330+15x31 825+15x31 1320+15x31'}
     alert_rule_test:
       - {eval_time: 20m, alertname: OutboxClaimSlow}
-      - eval_time: 20m15s
-        alertname: OutboxClaimSlow
-        exp_alerts:
-          - exp_labels: {severity: ticket}
-            exp_annotations:
-              summary: The slowest 1% of claims take 397.5ms or more.
-              description: Check database load, planner settings and long transactions.
-              runbook_url: docs/operations/runbook.md#outboxclaimslow
-              console_url: http://127.0.0.1:9470/
+    promql_expr_test:
+      - expr: count by (severity) (ALERTS{alertname="OutboxClaimSlow", alertstate="firing"})
+        eval_time: 20m15s
+        exp_samples: [{labels: '{severity="ticket"}', value: 1}]
 
   - name: two minutes of slow claims are none
     interval: 15s
@@ -712,13 +707,13 @@ tests:
       - {eval_time: 21m, alertname: OutboxClaimSlow}
       - {eval_time: 25m, alertname: OutboxClaimSlow}
 
-  - name: claims up to the bound, and one slow one in a hundred, are none
+  - name: claims up to the bound, and nine slow ones in a thousand, are none
     interval: 15s
     input_series:
       - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="a", le="0.1"}', values: '0x120'}
-      - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="a", le="0.25"}', values: '0+198x120'}
-      - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="a", le="0.5"}', values: '0+200x120'}
-      - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="a", le="+Inf"}', values: '0+200x120'}
+      - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="a", le="0.25"}', values: '0+991x120'}
+      - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="a", le="0.5"}', values: '0+1000x120'}
+      - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", instance="a", le="+Inf"}', values: '0+1000x120'}
     alert_rule_test:
       - {eval_time: 29m, alertname: OutboxClaimSlow}
 
