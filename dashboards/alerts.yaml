@@ -13,7 +13,10 @@
 # * A dispatcher that loses the database exports stale table metrics with rising ages. So rules use
 #   each outbox's newest sample, which `topk` selects. If all lose it, the rising ages are correct.
 #   `max` drops `instance`, whose changes would reset `for`.
-# * Counters start at zero, and are summed after `increase` to survive restarts.
+# * Counters are summed after `increase` to survive restarts. But `increase` misses what a process
+#   counts before its first scrape. So a rule for rare events takes a counter's whole value if the
+#   counter was zero or absent before the window, or if its process started within the window. The
+#   former looks back a day, so that a gap in the scrapes does not make old events new.
 # * An age counts from when a message first became due: its creation, unless it was scheduled.
 # * Every alert links to the page of `outbox console` that explains it. Set the external label
 #   `console_url` to the console's URL, in which `{outbox}` and `{namespace}` stand for the alert's
@@ -229,7 +232,16 @@ groups:
       # One burst is harmless: a lost commit response counts every message of that write. It stays
       # in the window for 5 minutes, less than `for`.
       - alert: OutboxLeaseLost
-        expr: sum by (namespace, outbox) (increase(outbox_lease_lost_total{job="outbox"}[5m])) > 0
+        expr: |
+          sum by (namespace, outbox) (
+            (
+              max_over_time(outbox_lease_lost_total{job="outbox"}[5m])
+              unless last_over_time(outbox_lease_lost_total{job="outbox"}[1d] offset 5m) > 0
+            ) or (
+              outbox_lease_lost_total{job="outbox"} > 0
+              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 300
+            ) or increase(outbox_lease_lost_total{job="outbox"}[5m])
+          ) > 0
         for: 10m
         labels:
           severity: ticket
@@ -453,16 +465,17 @@ groups:
           console_url: *overview
 
       # The same for receivers of 0.4.0, which store no gap. One usually finds it when it starts after
-      # an outage, before its first scrape. `increase` misses that, so a series that is less than an
-      # hour old counts in full. "Up to", because not every offset holds a record.
+      # an outage, before its first scrape. "Up to", because not every offset holds a record.
       - alert: OutboxRecordsExpired
         expr: |
           sum by (namespace, outbox, queue) (
             (
-              outbox_receive_expired_total{job="outbox"}
-              unless last_over_time(outbox_receive_expired_total{job="outbox"}[5m] offset 1h)
-            ) > 0
-            or increase(outbox_receive_expired_total{job="outbox"}[1h])
+              max_over_time(outbox_receive_expired_total{job="outbox"}[1h])
+              unless last_over_time(outbox_receive_expired_total{job="outbox"}[1d] offset 1h) > 0
+            ) or (
+              outbox_receive_expired_total{job="outbox"} > 0
+              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+            ) or increase(outbox_receive_expired_total{job="outbox"}[1h])
           ) > 0
           unless on (namespace, outbox) last_over_time(outbox_receive_gaps{job="outbox"}[1h])
         labels:
@@ -571,7 +584,15 @@ groups:
       # an hour.
       - alert: OutboxStrandedHeads
         expr: |
-          sum by (namespace, outbox) (increase(outbox_stranded_heads_total{job="outbox"}[1h])) > 0
+          sum by (namespace, outbox) (
+            (
+              max_over_time(outbox_stranded_heads_total{job="outbox"}[1h])
+              unless last_over_time(outbox_stranded_heads_total{job="outbox"}[1d] offset 1h) > 0
+            ) or (
+              outbox_stranded_heads_total{job="outbox"} > 0
+              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+            ) or increase(outbox_stranded_heads_total{job="outbox"}[1h])
+          ) > 0
         labels:
           severity: ticket
         annotations:
@@ -861,7 +882,13 @@ groups:
       - alert: OutboxDuplicatesPossible
         expr: |
           sum by (namespace, outbox) (
-            increase(outbox_dedup_window_exceeded_total{job="outbox"}[1h])
+            (
+              max_over_time(outbox_dedup_window_exceeded_total{job="outbox"}[1h])
+              unless last_over_time(outbox_dedup_window_exceeded_total{job="outbox"}[1d] offset 1h) > 0
+            ) or (
+              outbox_dedup_window_exceeded_total{job="outbox"} > 0
+              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+            ) or increase(outbox_dedup_window_exceeded_total{job="outbox"}[1h])
           ) > 0
         labels:
           severity: ticket
@@ -877,7 +904,13 @@ groups:
       - alert: OutboxUnclassified
         expr: |
           sum by (namespace, outbox) (
-            increase(outbox_outcomes_total{job="outbox", class="unclassified"}[1h])
+            (
+              max_over_time(outbox_outcomes_total{job="outbox", class="unclassified"}[1h])
+              unless last_over_time(outbox_outcomes_total{job="outbox", class="unclassified"}[1d] offset 1h) > 0
+            ) or (
+              outbox_outcomes_total{job="outbox", class="unclassified"} > 0
+              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+            ) or increase(outbox_outcomes_total{job="outbox", class="unclassified"}[1h])
           ) > 0
         labels:
           severity: ticket
@@ -894,7 +927,16 @@ groups:
       # Only with --group-batching. The consumer does not apply the message on its own, so the first
       # one pages.
       - alert: OutboxOrderGap
-        expr: sum by (namespace, outbox) (increase(outbox_order_gaps_total{job="outbox"}[1h])) > 0
+        expr: |
+          sum by (namespace, outbox) (
+            (
+              max_over_time(outbox_order_gaps_total{job="outbox"}[1h])
+              unless last_over_time(outbox_order_gaps_total{job="outbox"}[1d] offset 1h) > 0
+            ) or (
+              outbox_order_gaps_total{job="outbox"} > 0
+              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+            ) or increase(outbox_order_gaps_total{job="outbox"}[1h])
+          ) > 0
         labels:
           severity: page
         annotations:
@@ -910,7 +952,15 @@ groups:
       # The effect on consumers is that of an order gap.
       - alert: OutboxOrderInversion
         expr: |
-          sum by (namespace, outbox) (increase(outbox_order_inversions_total{job="outbox"}[1h])) > 0
+          sum by (namespace, outbox) (
+            (
+              max_over_time(outbox_order_inversions_total{job="outbox"}[1h])
+              unless last_over_time(outbox_order_inversions_total{job="outbox"}[1d] offset 1h) > 0
+            ) or (
+              outbox_order_inversions_total{job="outbox"} > 0
+              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+            ) or increase(outbox_order_inversions_total{job="outbox"}[1h])
+          ) > 0
         labels:
           severity: page
         annotations:
@@ -923,17 +973,17 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxorderinversion
           console_url: *overview
 
-      # The message is done, and a subscriber probably never got it: a page at the first one. A series
-      # that is less than an hour old counts in full, since `increase` misses what a dispatcher sends
-      # before its first scrape.
+      # The message is done, and a subscriber probably never got it: a page at the first one.
       - alert: OutboxUnsafeAttributes
         expr: |
           sum by (namespace, outbox, queue) (
             (
-              outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}
-              unless last_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}[1d] offset 1h)
-            ) > 0
-            or increase(outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}[1h])
+              max_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}[1h])
+              unless last_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}[1d] offset 1h) > 0
+            ) or (
+              outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"} > 0
+              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+            ) or increase(outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}[1h])
           ) > 0
         labels:
           severity: page
@@ -950,10 +1000,12 @@ groups:
         expr: |
           sum by (namespace, outbox, queue) (
             (
-              outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}
-              unless last_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}[1d] offset 1h)
-            ) > 0
-            or increase(outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}[1h])
+              max_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}[1h])
+              unless last_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}[1d] offset 1h) > 0
+            ) or (
+              outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"} > 0
+              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+            ) or increase(outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}[1h])
           ) > 0
         labels:
           severity: ticket

@@ -151,7 +151,7 @@ fn promtool_finds_nothing_wrong_with_the_alerts_and_each_fires_and_does_not_fire
         return;
     }
     promtool(&["check", "rules", "alerts.yaml"]);
-    promtool(&["test", "rules", "alerts_test.yaml"]);
+    promtool(&["test", "rules", "alerts_test.yaml", "alerts_first_scrape_test.yaml"]);
     promtool(&["check", "config", "prometheus.yaml"]);
 }
 
