@@ -104,6 +104,19 @@ fn panels_have_a_description_a_unit_and_no_data_source_of_their_own() {
     }
 }
 
+/// With colours from thresholds, Grafana shows ranges such as "2+" instead of the mapped names.
+#[test]
+fn timelines_take_their_states_from_value_mappings() {
+    for dashboard in DASHBOARDS {
+        let parsed: Value = serde_json::from_str(&read(dashboard)).unwrap();
+        for panel in parsed["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] == "state-timeline") {
+            let defaults = &panel["fieldConfig"]["defaults"];
+            assert_eq!(defaults["color"]["mode"], "fixed", "{dashboard}, {}", panel["title"]);
+            assert_eq!(defaults["mappings"][0]["type"], "value", "{dashboard}, {}", panel["title"]);
+        }
+    }
+}
+
 #[test]
 fn every_alert_has_its_section_in_the_runbook_and_a_severity_and_the_runbook_has_no_other() {
     let alerts = read("dashboards/alerts.yaml");
