@@ -9,6 +9,7 @@ mod circles;
 mod clients;
 mod docs;
 mod log_targets;
+mod pins;
 mod prerequisites;
 #[cfg(all(feature = "console", feature = "internals", feature = "kafka"))]
 mod reference;
