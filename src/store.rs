@@ -16,6 +16,7 @@ use self::login::Renewal;
 use self::shared::Shared;
 
 pub(crate) mod bounds;
+mod certificates;
 mod demand;
 pub(crate) mod error;
 pub(crate) mod executor;

@@ -114,6 +114,11 @@ fn parameter_problem(name: &str) -> String {
                     currentSchema as the schema"
                 .to_owned();
         }
+        "host" => {
+            return "has several hosts, which is not supported: use one address that leads to the primary, such as \
+                    your provider's writer endpoint, a Kubernetes service or HAProxy"
+                .to_owned();
+        }
         "#" => return "has a TLS parameter after a `#`, where it has no effect: write the `#` as %23".to_owned(),
         _ => {
             return format!(

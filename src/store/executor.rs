@@ -27,7 +27,7 @@ use super::{Store, quoted};
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL plan_cache_mode = force_generic_plan; \
                                 SET LOCAL enable_seqscan = off; SET LOCAL jit = off; \
                                 SET LOCAL idle_in_transaction_session_timeout = '10s'; \
-                                SELECT set_config('synchronous_commit', 'local', true) \
+                                SELECT set_config('synchronous_commit', 'on', true) \
                                 WHERE current_setting('synchronous_commit') = 'off'";
 
 /// The SQL that starts a transaction.

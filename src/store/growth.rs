@@ -27,12 +27,39 @@ const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(5);
 
 const SHRINK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A new connection whose first statement takes this long is waiting in a pooler's queue.
+const QUEUED_AFTER: Duration = Duration::from_millis(300);
+
+/// The connections that a pool has opened.
+#[derive(Debug, Default)]
+pub(super) struct Openings {
+    count: AtomicU64,
+    /// Each connection that waits in a pooler's queue holds a clone.
+    queued: Arc<()>,
+}
+
+impl Openings {
+    /// Runs a new connection's first statement. A full session pool refuses no connection, but lets that wait.
+    pub(super) async fn observe<T>(&self, statement: impl Future<Output = T>) -> T {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        let mut statement = pin!(statement);
+        if let Ok(result) = timeout(QUEUED_AFTER, &mut statement).await {
+            return result;
+        }
+        let _queued = Arc::clone(&self.queued);
+        statement.await
+    }
+
+    fn queued(&self) -> u32 {
+        Arc::strong_count(&self.queued) as u32 - 1
+    }
+}
+
 /// The state of a pool that its store has opened.
 #[derive(Debug)]
 pub(crate) struct Growth {
     pool: PgPool,
-    /// How many connections the pool has opened so far.
-    opened: Arc<AtomicU64>,
+    openings: Arc<Openings>,
     demand: Mutex<Demand>,
     /// Statements that take turns wait here, in order.
     queue: tokio::sync::Mutex<()>,
@@ -41,10 +68,10 @@ pub(crate) struct Growth {
 }
 
 impl Growth {
-    pub(super) fn new(pool: PgPool, opened: Arc<AtomicU64>) -> Self {
+    pub(super) fn new(pool: PgPool, openings: Arc<Openings>) -> Self {
         Self {
             pool,
-            opened,
+            openings,
             demand: Mutex::new(Demand::new(Instant::now())),
             queue: tokio::sync::Mutex::default(),
             diagnosed_at: tokio::sync::Mutex::default(),
@@ -56,7 +83,7 @@ impl Growth {
     }
 
     pub(super) fn opened(&self) -> u64 {
-        self.opened.load(Ordering::Relaxed)
+        self.openings.count.load(Ordering::Relaxed)
     }
 
     /// From now on, the pool keeps only the connections that it needs.
@@ -127,11 +154,15 @@ impl Growth {
         would_grow && demand.takes_turns(now) && !demand.grows(arrived, now)
     }
 
-    /// Returns once a statement is known to wait for a connection that the server's limits refuse.
+    /// Returns once a statement is known to wait for a connection beyond a server's or a pooler's limit.
     /// Unless it `is_suspect`, it could also be waiting for a full pool, which has no idle connection.
     async fn limit_reached(&self, mut is_suspect: bool) {
         loop {
             sleep(SUSPECT_AFTER).await;
+            // With no open connection to wait for, it keeps its place in the pooler's queue.
+            if (1..self.pool.size()).contains(&self.openings.queued()) {
+                return;
+            }
             let is_opening = std::mem::take(&mut is_suspect) || self.pool.num_idle() > 0;
             if is_opening && self.diagnose().await.is_some_and(|refusal| refusal::is_limit(&refusal)) {
                 return;

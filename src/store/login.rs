@@ -12,6 +12,7 @@ use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use tokio::time::Instant;
 use tracing::subscriber::NoSubscriber;
 
+use super::certificates::CertificateFiles;
 use super::error::{PROTOCOL_VIOLATION, StoreError, failed};
 use super::tls::{self, Wishes};
 use super::{Store, url};
@@ -129,13 +130,16 @@ impl Login {
         Some(tracing::subscriber::with_default(NoSubscriber::default(), || url::filter(&url)).ok()?.wishes)
     }
 
-    /// The connection options and the URL's schema.
-    pub(crate) async fn options(&self) -> Result<(PgConnectOptions, Option<String>), StoreError> {
+    /// Reads the URL, and the password if that is separate.
+    pub(super) async fn resolve(&self) -> Result<Resolved, StoreError> {
         let unknown = |source| StoreError::Connect { target: "?".into(), source: sqlx::Error::Configuration(source) };
-        let (options, schema) = url::read(&(self.url)().map_err(unknown)?)?;
+        let url = (self.url)().map_err(unknown)?;
+        let (options, schema) = url::read(&url)?;
+        let wishes = tracing::subscriber::with_default(NoSubscriber::default(), || url::filter(&url))?.wishes;
+        let certificates = CertificateFiles::new(wishes.files);
         // Poolers reject extra_float_digits as a startup parameter, and no query needs it.
         let options = options.application_name("outbox").extra_float_digits(None);
-        let Some(password) = &self.password else { return Ok((options, schema)) };
+        let Some(password) = &self.password else { return Ok(Resolved { options, schema, certificates }) };
         let (host, port, user) = (options.get_host(), options.get_port(), options.get_username());
         let account = Account { host: host.to_owned(), port, user: user.to_owned() };
         let target = url::target(&options);
@@ -144,8 +148,17 @@ impl Login {
             password.map_err(|source| StoreError::Connect { target, source: sqlx::Error::Configuration(source) })?;
         let is_weak = matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer);
         let options = if is_weak { options.ssl_mode(PgSslMode::Require) } else { options };
-        Ok((options.password(&password), schema))
+        Ok(Resolved { options: options.password(&password), schema, certificates })
     }
+}
+
+/// What a login says at one moment.
+#[derive(Clone)]
+pub(super) struct Resolved {
+    pub(super) options: PgConnectOptions,
+    /// The schema in the URL.
+    pub(super) schema: Option<String>,
+    pub(super) certificates: CertificateFiles,
 }
 
 impl Store {
@@ -163,24 +176,29 @@ pub(crate) struct Renewal {
     /// Through a pooler in transaction mode.
     is_pooled: bool,
     asked: Mutex<Instant>,
+    certificates: Mutex<CertificateFiles>,
 }
 
 impl Renewal {
-    pub(crate) fn new(login: Login, is_pooled: bool) -> Self {
-        Self { login, is_pooled, asked: Mutex::new(Instant::now()) }
+    pub(super) fn new(login: Login, is_pooled: bool, certificates: CertificateFiles) -> Self {
+        let certificates = Mutex::new(certificates);
+        Self { login, is_pooled, asked: Mutex::new(Instant::now()), certificates }
     }
 
-    /// Whether new connections need a newer password.
+    /// Whether new connections need a newer password or certificate.
     pub(crate) fn is_due(&self) -> bool {
         let asked = *self.asked.lock().unwrap_or_else(PoisonError::into_inner);
         self.login.password.is_some() && asked.elapsed() >= PASSWORD_TTL
+            || self.certificates.lock().unwrap_or_else(PoisonError::into_inner).have_changed()
     }
 
     /// Fetches new credentials for future connections.
     pub(crate) async fn renew(&self, pool: &PgPool) -> Result<(), sqlx::Error> {
-        let (options, _) = self.login.options().await.map_err(|error| sqlx::Error::Configuration(error.into()))?;
+        let Resolved { options, certificates, .. } =
+            self.login.resolve().await.map_err(|error| sqlx::Error::Configuration(error.into()))?;
         pool.set_connect_options(if self.is_pooled { options.statement_cache_capacity(0) } else { options });
         *self.asked.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *self.certificates.lock().unwrap_or_else(PoisonError::into_inner) = certificates;
         Ok(())
     }
 }

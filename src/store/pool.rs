@@ -1,7 +1,6 @@
 //! Opens the connection pool, configures its connections and discards broken ones.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use sqlx::pool::PoolConnection;
@@ -12,9 +11,9 @@ use tokio::time::Instant;
 use super::Store;
 use super::error::{StoreError, failed};
 use super::executor::Begin;
-use super::growth::Growth;
+use super::growth::{Growth, Openings};
 use super::health::{PING_AFTER_IDLE, PING_TIMEOUT, is_writable, with_timeout};
-use super::login::{self, Address, Login, Renewal};
+use super::login::{self, Address, Login, Renewal, Resolved};
 use super::url::target;
 use crate::store;
 
@@ -29,13 +28,14 @@ const LOG: &str = "ordered_outbox::store::connection::pool";
 /// cannot avoid a disabled node look so expensive that `jit` would compile them for a second.
 ///
 /// Isolation is read committed because each statement must see the latest commits. Commits are
-/// always flushed to disk: if a crash undid a claim, its lease version would be issued twice (P4).
+/// never asynchronous, and reach a synchronous standby: if a crash or a failover undid a claim, its
+/// lease version would be issued twice (P4), and an inbox would lose what it has confirmed (P10).
 const SESSION: &str = "SET plan_cache_mode = force_generic_plan; SET enable_seqscan = off; SET jit = off; \
                        SET default_transaction_isolation = 'read committed'; \
                        SET tcp_user_timeout = '20s'; \
                        SELECT set_config('client_connection_check_interval', '5s', false) \
                        WHERE version() !~* 'visual|msvc|mingw|windows'; \
-                       SELECT set_config('synchronous_commit', 'local', false) \
+                       SELECT set_config('synchronous_commit', 'on', false) \
                        WHERE current_setting('synchronous_commit') = 'off'";
 
 /// Timeout for acquiring a pooled connection or opening a new one.
@@ -64,13 +64,13 @@ impl Store {
     pub async fn log_in_by(login: Login, max_connections: u32) -> Result<Self, StoreError> {
         // Boxed, because this large future would inflate every caller's.
         let opening = async {
-            let (options, schema) = login.options().await?;
-            let is_pooled = probe(&options).await? || login.is_pooled;
+            let resolved = login.resolve().await?;
+            let is_pooled = probe(&resolved.options).await? || login.is_pooled;
             // Pools connect lazily, so this one costs nothing unless it is queried.
-            let catalog = Self::open(login.clone(), options.clone(), None, 1, is_pooled).with_query_timeout();
-            let schema = login.schema.select(schema, &catalog).await;
+            let catalog = Self::open(login.clone(), resolved.clone(), None, 1, is_pooled).with_query_timeout();
+            let schema = login.schema.select(resolved.schema.clone(), &catalog).await;
             catalog.close().await;
-            Ok(Self::open(login, options, schema?.as_deref(), max_connections, is_pooled))
+            Ok(Self::open(login, resolved, schema?.as_deref(), max_connections, is_pooled))
         };
         Box::pin(opening).await
     }
@@ -87,7 +87,7 @@ impl Store {
 
     fn open(
         login: Login,
-        options: PgConnectOptions,
+        Resolved { options, certificates, .. }: Resolved,
         schema: Option<&str>,
         max_connections: u32,
         is_pooled: bool,
@@ -105,14 +105,14 @@ impl Store {
                     Ok(true)
                 })
             });
-        let renewal = Some(Arc::new(Renewal::new(login, is_pooled)));
+        let renewal = Some(Arc::new(Renewal::new(login, is_pooled, certificates)));
         let begin = Begin::in_schema(schema);
-        let opened = Arc::new(AtomicU64::new(0));
-        let counter = Arc::clone(&opened);
+        let openings = Arc::new(Openings::default());
+        let observed = Arc::clone(&openings);
         let store = |pool: PgPool| Self {
             is_pooled,
             renewal,
-            growth: Some(Arc::new(Growth::new(pool.clone(), opened))),
+            growth: Some(Arc::new(Growth::new(pool.clone(), observed))),
             begin,
             schema: schema.map(Arc::from),
             ..Self::new(pool)
@@ -125,10 +125,10 @@ impl Store {
         let pool = pool
             // Not startup parameters: poolers reject those.
             .after_connect(move |connection, _| {
-                counter.fetch_add(1, Ordering::Relaxed);
+                let openings = Arc::clone(&openings);
                 let session = AssertSqlSafe(Arc::clone(&session));
                 Box::pin(async move {
-                    connection.execute(session).await?;
+                    openings.observe(connection.execute(session)).await?;
                     Ok(())
                 })
             })

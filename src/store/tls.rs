@@ -26,12 +26,19 @@ const UNSUPPORTED: [(&str, &str); 4] = [
     ("requiressl", "PGREQUIRESSL"),
 ];
 
+/// The parameters and variables that name a certificate or key file.
+const FILE_PARAMETERS: [&str; 7] =
+    ["sslrootcert", "ssl-root-cert", "ssl-ca", "sslcert", "ssl-cert", "sslkey", "ssl-key"];
+const FILE_VARIABLES: [&str; 4] = ["PGSSLROOTCERT", "PGSSLCERT", "PGSSLKEY", "SSL_CERT_FILE"];
+
 /// What a URL and the environment ask for, beside the mode.
 #[derive(Debug, Default)]
 pub(super) struct Wishes {
     root_certificate: Option<PathBuf>,
     unsupported: Vec<&'static str>,
     has_revocation_list: bool,
+    /// All certificate and key files that are named.
+    pub(super) files: Vec<PathBuf>,
 }
 
 impl Wishes {
@@ -44,7 +51,9 @@ impl Wishes {
         let unsupported = UNSUPPORTED.into_iter().filter(|(parameter, name)| {
             parameters.get(*parameter).cloned().or_else(|| variable(name)).is_some_and(|value| is_required(&value))
         });
+        let files = FILE_PARAMETERS.into_iter().filter_map(|name| parameters.get(name).cloned());
         Self {
+            files: files.chain(FILE_VARIABLES.into_iter().filter_map(variable)).map(PathBuf::from).collect(),
             root_certificate: named.map(PathBuf::from).or_else(|| in_home("root.crt")),
             unsupported: unsupported.map(|(parameter, _)| parameter).collect(),
             has_revocation_list: variable("PGSSLCRL").is_some() || in_home("root.crl").is_some(),

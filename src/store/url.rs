@@ -78,6 +78,9 @@ pub(super) fn filter(url: &str) -> Result<Filtered, StoreError> {
     if !matches!(protocol, "postgres" | "postgresql") || rest.contains('@') {
         return Err(StoreError::Url);
     }
+    if authority.rsplit('@').next().is_some_and(|hosts| hosts.contains(',') && !hosts.starts_with('%')) {
+        return Err(StoreError::UrlProtection("host".to_owned()));
+    }
     let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (authority, mut parameters) = without_empty_host(authority);
     let (mut schema, mut is_in_fragment) = (None, path.contains('#'));
@@ -147,6 +150,7 @@ fn without_empty_host(authority: &str) -> (&str, Vec<String>) {
 fn is_valid(name: &str, value: &str) -> bool {
     match name {
         "sslmode" | "ssl-mode" => value.parse::<PgSslMode>().is_ok(),
+        "host" => value.starts_with('/') || !value.contains(','),
         "port" => value.parse::<u16>().is_ok(),
         "hostaddr" => value.parse::<IpAddr>().is_ok(),
         "statement-cache-capacity" => value.parse::<usize>().is_ok(),
@@ -164,7 +168,7 @@ fn is_too_large(path: &str) -> io::Result<bool> {
 }
 
 /// The number of a line whose PEM section the driver skips, as in files that were joined without a newline.
-/// The file is not repaired in memory, because the driver rereads it for every connection.
+/// The file is not repaired in memory, because the driver reads it again after a renewal.
 fn skipped_pem_line(path: &str) -> Option<usize> {
     // A pipe can be read only once.
     let bytes = Path::new(path).is_file().then(|| std::fs::read(path))?.ok()?;

@@ -282,3 +282,27 @@ async fn an_inbox_behind_the_same_pooler_gets_its_messages() {
     assert_eq!(stored.fetch_all(store.pool()).await.unwrap(), ["a", "b"]);
     bouncer.assert_no_session_state(1).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statements_share_the_open_connections_of_a_full_session_pool() {
+    if !is_installed() {
+        return;
+    }
+    let database = Database::new().await;
+    let bouncer = PgBouncer::start(&database, "session", 2).await;
+    let store = Store::connect(&bouncer.url, 4).await.unwrap();
+    for result in futures::future::join_all((0..4).map(|_| store.check_writable())).await {
+        result.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_check_does_not_take_the_servers_room_for_that_of_a_session_pool() {
+    if !is_installed() {
+        return;
+    }
+    let database = Database::new().await;
+    let bouncer = PgBouncer::start(&database, "session", 10).await;
+    let checked = Outbox::new().env("DATABASE_URL", &bouncer.url).run(&["check", "--to=stdout"]);
+    assert!(checked.stdout.contains("session pool is not visible here: 2 replicas need 10"), "{checked}");
+}

@@ -194,3 +194,29 @@ async fn encryption_is_judged_by_our_own_connection() {
     let plain = format!("{}?hostaddr=127.0.0.1", plain.url().replace("127.0.0.1", "db.invalid"));
     assert!(tls_findings(&plain, &system)[0].contains("not encrypted"));
 }
+
+#[tokio::test]
+async fn a_new_connection_uses_a_renewed_certificate() {
+    let authority = Authority::new();
+    let Some(server) = TlsServer::start(&authority) else { return };
+    let (certificate, key) = authority.sign("outbox");
+    let files = [TempFile::new(certificate), TempFile::new(key)];
+    let url = format!(
+        "postgres://outbox@localhost:{}/postgres?sslmode=require&sslcert={}&sslkey={}",
+        server.port,
+        files[0].path(),
+        files[1].path()
+    );
+    let store = ordered_outbox::Store::connect(&url, 1).await.unwrap();
+    let name_of_next_connection = || async {
+        store.check_writable().await.unwrap();
+        let mut connection = store.pool().acquire().await.unwrap().detach();
+        let name = sqlx::query_scalar::<_, String>("SELECT client_dn FROM pg_stat_ssl WHERE pid = pg_backend_pid()");
+        name.fetch_one(&mut connection).await.unwrap()
+    };
+    assert_eq!(name_of_next_connection().await, "/CN=outbox");
+    let (certificate, key) = authority.sign("renewed");
+    std::fs::write(files[0].path(), certificate).unwrap();
+    std::fs::write(files[1].path(), key).unwrap();
+    test_support::eventually("it is used", || async { name_of_next_connection().await == "/CN=renewed" }).await;
+}

@@ -109,7 +109,7 @@ async fn a_claim_waits_for_the_disk_even_where_the_database_is_set_not_to() {
         assert_eq!(ids(&internals::claim(&claimer, &request("w", 1)).await.unwrap().messages), [id]);
     }
     let seen: Vec<String> = sqlx::query_scalar("SELECT setting FROM seen").fetch_all(store.pool()).await.unwrap();
-    assert_eq!(seen, ["local", "local"]);
+    assert_eq!(seen, ["on", "on"]);
 }
 
 /// What PostgreSQL compiles first (`jit`) took a second each time instead of 2 ms, wherever nobody had set the connection not to.

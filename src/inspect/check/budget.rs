@@ -52,11 +52,19 @@ impl Budget {
         budget
     }
 
-    fn judge(self, database: &str, room: i64) -> Check {
+    fn judge(self, database: &str, room: i64, has_pooler: bool) -> Check {
         let Self { idle, peak, processes } = self;
         let holder = if processes > 1 { "one replica of each service" } else { "one replica" };
         let need = format!("{holder} opens up to {peak} connections to {database}, and keeps {idle} when idle");
         let fitting = (room - i64::from(RESERVE)) / i64::from(peak.max(1));
+        if fitting >= i64::from(REPLICAS) && has_pooler {
+            let finding = format!(
+                "{need}; the size of the pooler's session pool is not visible here: {REPLICAS} replicas need {} of it, \
+                 beside the application's connections",
+                peak.saturating_mul(REPLICAS)
+            );
+            return Check::ok(BUDGET, finding);
+        }
         if fitting >= i64::from(REPLICAS) {
             return Check::ok(BUDGET, format!("{need}; the limits leave room for {fitting} replicas"));
         }
@@ -92,7 +100,7 @@ async fn check_budget(store: &Store, budget: Budget) -> Check {
     let query = sqlx::query_file!("src/inspect/sql/check_connections.sql").fetch_one(store.executor());
     match query_by(Instant::now() + CHECK_TIMEOUT, query).await {
         // Replicas that are running already must not count twice.
-        Ok(found) => budget.judge(&found.database, found.left + found.ours),
+        Ok(found) => budget.judge(&found.database, found.left + found.ours, found.has_pooler),
         Err(failed) => failed.of(BUDGET),
     }
 }
@@ -118,6 +126,6 @@ mod tests {
     #[test]
     fn two_replicas_must_leave_a_reserve() {
         let budget = Budget { idle: 5, peak: 17, processes: 1 };
-        assert_eq!([38, 39].map(|room| budget.judge("bank", room).state), [State::Warning, State::Ok]);
+        assert_eq!([38, 39].map(|room| budget.judge("bank", room, false).state), [State::Warning, State::Ok]);
     }
 }

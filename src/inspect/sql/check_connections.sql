@@ -15,4 +15,6 @@ SELECT LEAST(
        ) AS "left!",
        (SELECT count(*) FROM pg_stat_activity AS a
         WHERE a.application_name = 'outbox' AND a.usename = session_user AND a.datname = current_database()) AS "ours!",
+       -- A pooler consumes the startup packet, and passes the name on with SET.
+       (SELECT s.source <> 'client' FROM pg_settings AS s WHERE s.name = 'application_name') AS "has_pooler!",
        current_database()::text AS "database!"
