@@ -69,6 +69,7 @@ pub struct Dispatcher<P> {
     store: Store,
     publisher: P,
     config: DispatcherConfig,
+    min_concurrency: u32,
     health: Health,
     source_queue: Option<Destination>,
     observer: Option<Observer>,
@@ -123,11 +124,20 @@ impl<P: Publisher> Dispatcher<P> {
             store: store.with_query_timeout(),
             publisher,
             config,
+            min_concurrency: 1,
             health: Health::default(),
             source_queue: None,
             observer: None,
             inboxes: None,
         })
+    }
+
+    /// States how many requests each handler can always take from this dispatcher. The adaptive limit
+    /// stays between this and [`DispatcherConfig::concurrency`], and is fixed at that maximum if this
+    /// is as high. A handler that throttles, as with a 429, still gets fewer. The default is 1.
+    #[must_use]
+    pub fn min_concurrency(self, requests: u32) -> Self {
+        Self { min_concurrency: requests, ..self }
     }
 
     /// Names the queue from which a receiver in this process fills the inbox. Dispatchers warn if
@@ -181,9 +191,9 @@ impl<P: Publisher> Dispatcher<P> {
     }
 
     async fn dispatch(self, stop: CancellationToken, drain: bool) -> Result<Summary, DispatcherError> {
-        let Self { store, publisher, config, health, source_queue, observer, inboxes } = self;
+        let Self { store, publisher, config, min_concurrency, health, source_queue, observer, inboxes } = self;
         metrics::start(config.patience.max_attempts, config.sample_interval);
-        let destinations = Arc::new(Destinations::new(&config, &publisher));
+        let destinations = Arc::new(Destinations::new(&config, min_concurrency, &publisher));
         let wakeup = Arc::new(Wakeup::new(config.poll_interval));
         let survey = bounds::survey(store, drain);
         let (store, source) = (survey.store(), publisher.source_name());

@@ -15,7 +15,7 @@ use self::outages::{Outage, Outages};
 use self::policy::{Concurrency, Policy, TypeSet};
 use crate::message::Message;
 use crate::model::backoff::Backoff;
-use crate::model::bottleneck::{Bottleneck, HandlerLoad};
+use crate::model::bottleneck::{Bottleneck, Decrease, DecreaseCause, HandlerLoad};
 use crate::model::config::DispatcherConfig;
 use crate::model::outcome::{Outcome, Trouble, without_response};
 use crate::model::reply::Reply;
@@ -46,6 +46,7 @@ const MAX_PAUSE: Duration = Duration::from_hours(1);
 pub(super) struct Destinations {
     /// Between two probes.
     pause: Backoff,
+    min_concurrency: u32,
     max_concurrency: u32,
     publish_timeout: Duration,
     max_defer_age: Duration,
@@ -63,6 +64,7 @@ pub(super) struct Target {
     state: Mutex<TargetState>,
     outages: Arc<Outages>,
     overloaded: Repeated,
+    decreased: Repeated,
 }
 
 #[derive(Debug)]
@@ -71,6 +73,7 @@ struct TargetState {
     attribution: Attribution,
     /// Only with [`Concurrency::Adaptive`].
     limit: Option<Limit>,
+    last_decrease: Option<(DecreaseCause, Instant)>,
     /// Whether the claimer has more to claim for it.
     awaits_claim: bool,
     bottleneck: Meter,
@@ -117,9 +120,10 @@ fn since_epoch() -> Duration {
 
 impl Destinations {
     /// Registers those that the publisher knows in advance, so that their metrics exist.
-    pub(super) fn new(config: &DispatcherConfig, publisher: &impl Publisher) -> Self {
+    pub(super) fn new(config: &DispatcherConfig, min_concurrency: u32, publisher: &impl Publisher) -> Self {
         let destinations = Self {
             pause: config.breaker,
+            min_concurrency,
             max_concurrency: config.concurrency,
             publish_timeout: config.publish_timeout,
             max_defer_age: config.patience.max_defer_age,
@@ -141,8 +145,11 @@ impl Destinations {
             let state = TargetState {
                 breaker: Breaker::new(self.pause, self.max_concurrency, now),
                 attribution: Attribution::new(policy.attribution, self.pause, self.max_defer_age, now),
-                limit: (policy.concurrency == Concurrency::Adaptive)
-                    .then(|| Limit::new(self.max_concurrency as usize, self.publish_timeout, now, since_epoch())),
+                limit: (policy.concurrency == Concurrency::Adaptive).then(|| {
+                    Limit::new(self.max_concurrency as usize, self.publish_timeout, now, since_epoch())
+                        .with_min(self.min_concurrency as usize)
+                }),
+                last_decrease: None,
                 awaits_claim: false,
                 bottleneck: Meter::new(now),
                 paused_until: None,
@@ -156,6 +163,7 @@ impl Destinations {
                 state: Mutex::new(state),
                 outages: Arc::clone(&self.outages),
                 overloaded: Repeated::default(),
+                decreased: Repeated::default(),
             })
         });
         Arc::clone(target)
@@ -175,6 +183,9 @@ impl Destinations {
                 limit: state.slots(now),
                 maximum: self.max_concurrency,
                 time_shares: state.bottleneck.shares(now),
+                last_decrease: state
+                    .last_decrease
+                    .map(|(cause, at)| Decrease { cause, age_seconds: (now - at).as_secs() }),
             })
         };
         self.all().into_iter().filter_map(load).collect()
@@ -331,16 +342,28 @@ impl Target {
         let now = Instant::now();
         let Some(limit) = &mut state.limit else { return };
         start.met_overload = limit.request_ends(start.started, Ending::of(outcomes, replies), now);
-        if start.met_overload {
+        if let Some(cause) = limit.take_decrease() {
+            self.record_decrease(&mut state, cause, now);
+        }
+        state.update_bottleneck(now);
+    }
+
+    fn record_decrease(&self, state: &mut TargetState, cause: DecreaseCause, now: Instant) {
+        state.last_decrease = Some((cause, now));
+        let destination = &self.destination;
+        let limit = state.slots(now);
+        // These two are how the limit finds a healthy handler's capacity.
+        if matches!(cause, DecreaseCause::Latency | DecreaseCause::Throttled) {
             repeated!(
-                target: LOG, self.overloaded,
-                warn,
-                destination = %self.destination,
-                limit = limit.slots(now),
+                target: LOG, self.decreased, info, %destination, limit, cause = cause.explanation(),
+                "the handler gets fewer requests at once"
+            );
+        } else {
+            repeated!(
+                target: LOG, self.overloaded, warn, %destination, limit, cause = cause.explanation(),
                 "the handler is overloaded, and gets fewer requests at once"
             );
         }
-        state.update_bottleneck(now);
     }
 
     /// Attributes the request's failures, and updates the breaker.
@@ -362,6 +385,9 @@ impl Target {
         }
         let down_since = state.breaker.down_since().unwrap_or(started);
         let transition = state.breaker.request_ends(signal, is_probe, started, now);
+        if matches!(signal, Signal::Failure(Trouble::Throttled)) && state.limit.is_some() {
+            self.record_decrease(&mut state, DecreaseCause::Throttled, now);
+        }
         if let (Some(Transition::Closed), Some(limit)) = (transition, &mut state.limit) {
             limit.restart(now);
         }
@@ -450,7 +476,7 @@ pub(super) mod tests {
     }
 
     pub(in crate::dispatcher) fn destinations(publisher: &impl Publisher) -> Destinations {
-        Destinations::new(&DispatcherConfig { breaker: PAUSE, ..DispatcherConfig::default() }, publisher)
+        Destinations::new(&DispatcherConfig { breaker: PAUSE, ..DispatcherConfig::default() }, 1, publisher)
     }
 
     /// Ends a request that had only this message.

@@ -36,6 +36,41 @@ impl Shares {
     }
 }
 
+/// Why a handler's concurrency limit has fallen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum DecreaseCause {
+    Latency,
+    Timeouts,
+    Unavailable,
+    NoConnection,
+    Throttled,
+    /// A newer version has reported it.
+    #[serde(other)]
+    Other,
+}
+
+impl DecreaseCause {
+    pub(crate) const fn explanation(self) -> &'static str {
+        match self {
+            Self::Latency => "all requests took longer than usual",
+            Self::Timeouts => "requests timed out",
+            Self::Unavailable => "more than a quarter of the responses were 503",
+            Self::NoConnection => "the handler got no database connection",
+            Self::Throttled => "the handler responded with 429",
+            Self::Other => "the handler seemed overloaded",
+        }
+    }
+}
+
+/// The last time that a limit fell.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Decrease {
+    pub(crate) cause: DecreaseCause,
+    /// As of the dispatcher's report.
+    pub(crate) age_seconds: u64,
+}
+
 /// One dispatcher's view of one handler.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct HandlerLoad {
@@ -46,4 +81,6 @@ pub(crate) struct HandlerLoad {
     /// The value of `--concurrency`.
     pub(crate) maximum: u32,
     pub(crate) time_shares: Shares,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) last_decrease: Option<Decrease>,
 }

@@ -37,6 +37,7 @@ outboxes:
       runLength: 20
       groupBatching: 2
       concurrency: 32
+      minConcurrency: 8
       lease: 2m
       publishTimeout: 20s
       pollInterval: 500ms

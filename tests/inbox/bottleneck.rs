@@ -1,8 +1,9 @@
 //! What `outbox status` and the metrics say about a handler's limit and bottleneck.
 
 use test_support::eventually;
+use test_support::handler::{Handler, Reply};
 
-use crate::fixture::{Inbox, assert_has};
+use crate::fixture::{Inbox, assert_has, ours};
 use crate::handler::{Act, Ledger};
 
 /// A short lease makes the dispatcher report often.
@@ -44,4 +45,34 @@ async fn a_claim_that_waits_makes_the_database_the_bottleneck() {
         line.starts_with("outbox_bottleneck_ratio") && line.contains(r#""database""#) && share > Some(0.5)
     };
     eventually("the metric shows it", || async { ledger.metrics().await.lines().any(is_waiting) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_limit_starts_at_the_stated_minimum() {
+    let ledger = Ledger::start(Inbox::new().await, true, &["--min-concurrency=20"]).await;
+    eventually("it is reported", || async { ledger.inbox.ok("status").contains("20 of 64") }).await;
+}
+
+#[tokio::test]
+async fn a_minimum_above_the_maximum_is_rejected() {
+    let ran = Inbox::new().await.run("run --to=stdout --drain --min-concurrency=65");
+    assert_has(&ran, "--min-concurrency 65 exceeds --concurrency 64");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_429_lowers_a_fixed_limit_and_status_says_so() {
+    let inbox = Inbox::new().await;
+    inbox.receive(&[ours("a", 1)]).await;
+    let handler = Handler::start();
+    handler.script(|_| Reply::status(429));
+    let _running = tokio::process::Command::new(env!("CARGO_BIN_EXE_outbox"))
+        .args(["run", "--schema=ledger", "--listen=off", "--log=off", "--lease=4s", "--publish-timeout=2s"])
+        .args(["--min-concurrency=64", "--webhook", &handler.url()])
+        .env("DATABASE_URL", inbox.database.url())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    let cause = "ago, because the handler responded with 429";
+    eventually("it is reported", || async { inbox.ok("status").contains(cause) }).await;
+    assert!(inbox.run("status --json").json()["handlers"][0]["limit"].as_u64().unwrap() < 64);
 }

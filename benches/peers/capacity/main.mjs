@@ -4,6 +4,7 @@ import { resolve } from 'node:path'
 import { finish, percentile, record } from '../inbox/report.mjs'
 import { failure, settle } from '../sizing/program.mjs'
 import { Server, postgresBin } from '../sizing/server.mjs'
+import { providers } from './provider.mjs'
 import { Inbox } from './rig.mjs'
 
 /** @import { Service, Setup } from './rig.mjs' */
@@ -16,6 +17,8 @@ const DISPATCHERS = words(process.env.DISPATCHERS)?.map(Number) ?? [1, 3]
 const ROUNDS = Number(process.env.ROUNDS || 3)
 /** A release up to 0.5.0, whose `--concurrency` is fixed. Otherwise it is only a maximum. */
 const BASELINE = process.env.BASELINE_PROGRAM
+/** A release whose defaults run beside ours. */
+const PREVIOUS = process.env.PREVIOUS_PROGRAM && resolve(process.env.PREVIOUS_PROGRAM)
 
 const MIN_RATIO = 0.9
 const MAX_CALLS = 1.05
@@ -26,7 +29,7 @@ const [path = '', ...chosen] = process.argv.slice(2)
 const program = resolve(path)
 
 /**
- * The defaults first, and then each fixed concurrency, which the dispatchers share.
+ * The defaults first, then each fixed concurrency, which the dispatchers share, and last the previous release.
  * @param {number} dispatchers
  * @param {number[]} totals
  * @returns {Setup[]}
@@ -34,7 +37,7 @@ const program = resolve(path)
 function setups(dispatchers, totals) {
   const each = new Set(totals.map((total) => Math.ceil(total / dispatchers)))
   const fixed = [...each].map((concurrency) => ({ program: resolve(BASELINE ?? program), dispatchers, concurrency }))
-  return [{ program, dispatchers }, ...fixed]
+  return [{ program, dispatchers }, ...fixed, ...(PREVIOUS ? [{ program: PREVIOUS, dispatchers }] : [])]
 }
 
 /**
@@ -43,10 +46,11 @@ function setups(dispatchers, totals) {
  */
 function report(title, rounds) {
   const rates = rounds[0].map((_, setup) => percentile(rounds.map((round) => round[setup].rate), 50))
-  const best = rates.indexOf(Math.max(...rates.slice(1)), 1)
+  const best = rates.indexOf(Math.max(...rates.slice(1, PREVIOUS ? -1 : undefined)), 1)
   const ratio = percentile(rounds.map((round) => round[0].rate / round[best].rate), 50)
   record(title, 'rate', rates[0], 'messages/s')
   record(title, 'rate / best fixed concurrency', ratio, 'x', MIN_RATIO)
+  if (PREVIOUS) record(title, 'rate / previous release', rates[0] / rates[rates.length - 1], 'x')
   record(title, 'calls per message', Math.max(...rounds.map(([own]) => own.calls)), 'x', MAX_CALLS, 'maximum')
   const wait = Math.max(...rounds.map(([own]) => own.longestWait))
   record(title, 'longest wait of another request', wait, 'ms', MAX_WAIT_MS, 'maximum')
@@ -154,6 +158,7 @@ const PARTS = {
     }
   },
   change: (server) => Promise.all(DISPATCHERS.map((dispatchers) => changingCapacity(server, dispatchers))),
+  provider: (server) => providers(server, program, PREVIOUS),
   nested: nestedConnection,
   async mixed(server) {
     await sideBySide(server, 'a hanging aggregate', { pool: 10, workMs: 100, hasHangingAggregate: true }, 1, 100)

@@ -124,7 +124,9 @@ pub(crate) async fn dispatch(
         warn_of_queues(&store, &publisher).await;
     }
     let lease = config.lease;
-    let dispatcher = Dispatcher::new(store.clone(), publisher.clone(), config)?.with_inboxes(publisher.find());
+    let dispatcher = Dispatcher::new(store.clone(), publisher.clone(), config)?
+        .min_concurrency(setup.min_concurrency)
+        .with_inboxes(publisher.find());
     let (dispatcher, receiver) = match queue.zip(setup.source_queue.as_deref()) {
         Some((queue, name)) => {
             let receiver = match &setup.subscription {

@@ -311,7 +311,18 @@ fn handlers_text(reports: &[HandlerReport]) -> String {
             bottleneck.map_or("none", Bottleneck::as_str).to_owned(),
         ]
     });
-    text::table(["handler", "dispatcher", "concurrency limit", "bottleneck"], rows)
+    let table = text::table(["handler", "dispatcher", "concurrency limit", "bottleneck"], rows);
+    let decreases = reports.iter().filter_map(|HandlerReport { dispatcher, load, .. }| {
+        let decrease = load.last_decrease?;
+        Some(format!(
+            "\nthe limit of {} at {} last fell {} ago, because {}",
+            exact_name(&load.handler),
+            one_line(dispatcher),
+            age(decrease.age_seconds as f64),
+            decrease.cause.explanation()
+        ))
+    });
+    table + &decreases.collect::<String>()
 }
 
 fn failing(messages: &[Failing]) -> String {

@@ -83,6 +83,7 @@ pub(crate) struct Setup {
     /// The findings of that validation.
     pub(crate) checks: Vec<Check>,
     pub(crate) config: DispatcherConfig,
+    pub(crate) min_concurrency: u32,
     /// `None` if the routes are invalid.
     pub(crate) target: Option<Target>,
     /// Also `None` with `--to`, and if the options of a destination are invalid.
@@ -132,6 +133,7 @@ impl DispatchArgs {
 
     /// Checks the command line and the environment alone.
     pub(crate) fn read(mut self, database: &DatabaseArgs) -> Setup {
+        let min_concurrency = self.settings.min_concurrency;
         let mut config = self.settings.config();
         let routed =
             self.routing.add_debezium_routes(self.transports.kafka.debezium()).and_then(|()| self.routing.target());
@@ -140,6 +142,13 @@ impl DispatchArgs {
             Ok((target, _)) if target.routing().is_some_and(has_window) => config.checks(),
             _ => config.checks_without_window(),
         };
+        if min_concurrency > config.concurrency.max(1) {
+            let finding = format!(
+                "--min-concurrency {min_concurrency} exceeds --concurrency {}: lower the first, or raise the second",
+                config.concurrency
+            );
+            checks.push(Check::problem("concurrency", &finding));
+        }
         let (target, webhooks) = routed.map_err(|error| checks.push(problem("routes", error))).ok().unzip();
         let routing = target.as_ref().and_then(Target::routing);
         checks.extend(routing.filter(|_| config.group_batching > 1).map(Routing::check_group_batching));
@@ -174,7 +183,18 @@ impl DispatchArgs {
             Some((cluster, subscription))
         });
         let Self { source, source_queue, database_connections, .. } = self;
-        Setup { checks, config, target, transports, source_queue, subscription, login, source, database_connections }
+        Setup {
+            checks,
+            config,
+            min_concurrency,
+            target,
+            transports,
+            source_queue,
+            subscription,
+            login,
+            source,
+            database_connections,
+        }
     }
 }
 

@@ -49,6 +49,10 @@ pub(crate) struct SettingsArgs {
     #[arg(long, env = "OUTBOX_CONCURRENCY", hide_env_values = true, value_name = "REQUESTS")]
     #[arg(value_parser = number, default_value_t = default(|c| c.concurrency))]
     concurrency: u32,
+    /// Requests that a handler can always take at once, however slow they are; a 429 still lowers that
+    #[arg(long, env = "OUTBOX_MIN_CONCURRENCY", hide_env_values = true, value_name = "REQUESTS")]
+    #[arg(value_parser = number, default_value_t = 1)]
+    pub(crate) min_concurrency: u32,
     /// Maximum interval between polls when idle
     #[arg(long, env = "OUTBOX_POLL_INTERVAL", hide_env_values = true, value_name = "DURATION")]
     #[arg(value_parser = Span::positive, default_value_t = Span(default(|c| c.poll_interval)), allow_hyphen_values = true)]

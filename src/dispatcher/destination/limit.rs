@@ -11,15 +11,18 @@
 //!   so they do that at the same times of the system clock.
 //! * **A delay that outlasts several rounds at a lower limit is no queue.** The handler itself has
 //!   become slower, and the baseline rises.
+//! * **Nor is a delay that begins below the limit.** When the limit comes into use, its first requests
+//!   have had no queue ahead of them. If they are much slower than the baseline, they are the new one.
 //! * **A timeout is overload unless a later request has overtaken it.** Then the message itself hangs,
 //!   and its request does not count against the limit.
 //! * **A server without a queue sheds load with 503.** That is overload if the request took the last
-//!   slot, unless the server refuses single requests too.
+//!   slot. It lowers the limit only while 503s are frequent, since a proxy also sends stray ones.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::model::bottleneck::DecreaseCause;
 use crate::model::outcome::{Outcome, Trouble};
 use crate::model::reply::Reply;
 
@@ -58,8 +61,17 @@ const OVERDUE_AFTER: Duration = Duration::from_secs(1);
 const MIN_CEILING_TIME: Duration = Duration::from_secs(30);
 const MAX_CEILING_TIME: Duration = Duration::from_mins(16);
 
-/// After a 503 to a request that was alone, that status says nothing about the load for this long.
-const UNRELATED_503_TIME: Duration = Duration::from_mins(1);
+/// A 503 lowers the limit while they exceed this share, in a moving average of this many responses.
+const MAX_STRAY_SHARE: f64 = 0.25;
+const RECENT_RESPONSES: f64 = 32.0;
+
+/// The limit is out of use once it has not been reached for this long.
+const UNUSED_AFTER: Duration = Duration::from_secs(1);
+
+/// This many first successes replace the baseline, if their mean exceeds it by the factor plus the margin.
+const ONSET_SUCCESSES: u32 = 4;
+const ONSET_FACTOR: f64 = 1.5;
+const ONSET_MARGIN: Duration = Duration::from_millis(100);
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +81,8 @@ pub(super) enum Ending {
     TimedOut,
     /// A 503, which a server may send instead of letting the request wait.
     Refused,
+    /// A 503 with which a package reports that its pool is exhausted.
+    NoConnection,
     /// Another error of the handler or a gateway. If it was overdue, it may stand for a timeout of theirs.
     Failed,
     /// It says nothing about the handler's capacity.
@@ -83,7 +97,8 @@ impl Ending {
             return Self::Applied(tried.count() as u32);
         }
         match tried.next() {
-            _ if matches!(replies.first(), Some(Reply::ServiceUnavailable | Reply::NoConnection)) => Self::Refused,
+            _ if replies.first() == Some(&Reply::ServiceUnavailable) => Self::Refused,
+            _ if replies.first() == Some(&Reply::NoConnection) => Self::NoConnection,
             Some(Outcome::TimedOut { .. }) => Self::TimedOut,
             Some(Outcome::Unavailable { trouble: Trouble::Throttled, .. }) => Self::Other,
             Some(Outcome::Backoff { .. } | Outcome::Unavailable { .. }) => Self::Failed,
@@ -96,6 +111,7 @@ impl Ending {
 #[derive(Debug)]
 pub(super) struct Limit {
     current: usize,
+    min: usize,
     max: usize,
     timeout: Duration,
     in_flight: Vec<Request>,
@@ -119,8 +135,20 @@ pub(super) struct Limit {
     /// When the limit last fell because of timeouts.
     overloaded_at: Option<Instant>,
     ceiling: Option<Ceiling>,
-    /// When a request last got a 503 although it was alone.
-    refused_alone_at: Option<Instant>,
+    /// The share of 503s among the recent responses.
+    refused_share: f64,
+    /// When as many requests were last in flight as the limit allows.
+    reached_at: Instant,
+    onset: Option<Onset>,
+    /// Until the caller has taken it.
+    decrease: Option<DecreaseCause>,
+}
+
+/// The first successes since the limit came into use. The time is per message.
+#[derive(Clone, Copy, Debug, Default)]
+struct Onset {
+    successes: u32,
+    total: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -193,6 +221,7 @@ impl Limit {
     pub(super) fn new(max: usize, timeout: Duration, now: Instant, since_epoch: Duration) -> Self {
         Self {
             current: INITIAL_LIMIT.min(max),
+            min: 1,
             max,
             timeout,
             in_flight: Vec::new(),
@@ -209,7 +238,29 @@ impl Limit {
             judged_at: None,
             overloaded_at: None,
             ceiling: None,
-            refused_alone_at: None,
+            refused_share: 0.0,
+            reached_at: now,
+            onset: None,
+            decrease: None,
+        }
+    }
+
+    /// Keeps it at or above a capacity that the user has stated. The maximum takes precedence.
+    pub(super) fn with_min(self, min: usize) -> Self {
+        let min = min.max(1).min(self.max);
+        Self { min, current: self.current.max(min), ..self }
+    }
+
+    /// Why the limit has fallen since the last call, if it has.
+    pub(super) const fn take_decrease(&mut self) -> Option<DecreaseCause> {
+        self.decrease.take()
+    }
+
+    fn lower_to(&mut self, wanted: usize, cause: DecreaseCause) {
+        let lowered = wanted.max(self.min);
+        if lowered < self.current {
+            self.current = lowered;
+            self.decrease = Some(cause);
         }
     }
 
@@ -220,6 +271,7 @@ impl Limit {
         self.increases = SLOW_START_AFTER;
         self.retreat = None;
         self.ceiling = None;
+        self.refused_share = 0.0;
     }
 
     /// How many requests may be in flight. That can rise with time alone.
@@ -238,8 +290,8 @@ impl Limit {
         (limit + hanging + usize::from(stalled >= limit)).min(self.max)
     }
 
-    const fn in_effect(&self) -> usize {
-        if self.round.is_check { self.current.div_ceil(4) } else { self.current }
+    fn in_effect(&self) -> usize {
+        if self.round.is_check { self.current.div_ceil(4).max(self.min) } else { self.current }
     }
 
     pub(super) const fn in_flight(&self) -> usize {
@@ -248,6 +300,13 @@ impl Limit {
 
     pub(super) fn request_starts(&mut self, now: Instant) {
         let took_last_slot = self.in_flight.len() + 1 >= self.slots(now);
+        if self.in_flight.len() + 1 == self.in_effect() {
+            let is_unused = !self.is_in_use && !self.round.has_reached_limit;
+            if is_unused || now - self.reached_at >= UNUSED_AFTER {
+                self.onset = Some(Onset::default());
+            }
+            self.reached_at = now;
+        }
         self.round.has_reached_limit |= took_last_slot;
         self.in_flight.push(Request { started: now, is_behind_others: !self.in_flight.is_empty(), took_last_slot });
     }
@@ -255,15 +314,22 @@ impl Limit {
     /// Returns whether overload explains the request's failure.
     pub(super) fn request_ends(&mut self, started: Instant, ending: Ending, now: Instant) -> bool {
         let Some(place) = self.in_flight.iter().position(|request| request.started == started) else { return false };
+        if self.in_flight.len() >= self.in_effect() {
+            self.reached_at = now;
+        }
         let request = self.in_flight.remove(place);
+        self.refused_share += (f64::from(ending == Ending::Refused) - self.refused_share) / RECENT_RESPONSES;
         match ending {
             Ending::Applied(messages) => {
                 self.succeeded(started, messages, now);
                 false
             }
             Ending::TimedOut => self.timed_out(request, now),
-            Ending::Refused | Ending::Failed if self.is_overdue(now - started) => self.timed_out(request, now),
-            Ending::Refused => self.refused(request, now),
+            Ending::Refused | Ending::NoConnection | Ending::Failed if self.is_overdue(now - started) => {
+                self.timed_out(request, now)
+            }
+            Ending::Refused => self.refused(request, DecreaseCause::Unavailable),
+            Ending::NoConnection => self.refused(request, DecreaseCause::NoConnection),
             Ending::Failed | Ending::Other => false,
         }
     }
@@ -289,18 +355,41 @@ impl Limit {
         if now >= self.check_at {
             self.check_baseline(now);
         }
+        let per_message = took / messages.max(1);
+        self.measure_onset(per_message, now);
         let needed = MIN_SUCCESSES.max(self.in_effect() as u32);
         let round = &mut self.round;
         if started < round.began {
             return;
         }
-        let per_message = took / messages.max(1);
         round.successes += 1;
         round.total += per_message;
         round.fastest = round.fastest.min(per_message);
         if round.successes >= needed && now - round.began >= MIN_ROUND {
             self.judge_round(now);
         }
+    }
+
+    fn measure_onset(&mut self, per_message: Duration, now: Instant) {
+        let Some(onset) = &mut self.onset else { return };
+        onset.successes += 1;
+        onset.total += per_message;
+        let Some(onset) = self.onset.take_if(|onset| onset.successes == ONSET_SUCCESSES) else { return };
+        let mean = onset.total / onset.successes;
+        if self.baseline.is_some_and(|baseline| mean > baseline.mul_f64(ONSET_FACTOR) + ONSET_MARGIN) {
+            self.baseline = Some(mean);
+            self.retreat = None;
+            self.current = self.current.max(self.in_flight.len() + 1).min(self.highest(now));
+            self.increases = SLOW_START_AFTER;
+            self.is_in_use = true;
+            self.round = Round::new(now);
+        }
+    }
+
+    /// How far the limit may rise now.
+    fn highest(&self, now: Instant) -> usize {
+        let ceiling = self.ceiling.filter(|ceiling| now < ceiling.since + ceiling.lasts);
+        ceiling.map_or(self.max, |ceiling| ceiling.limit.max(self.min))
     }
 
     fn judge_round(&mut self, now: Instant) {
@@ -348,7 +437,7 @@ impl Limit {
         self.retreat = Some(retreat);
         let has_helped = mean < before.best_mean.mul_f64(0.8);
         if retreat.rounds <= 2 || has_helped {
-            self.current = ((self.current as f64 * DECREASE).round() as usize).max(1);
+            self.lower_to((self.current as f64 * DECREASE).round() as usize, DecreaseCause::Latency);
         }
     }
 
@@ -357,23 +446,17 @@ impl Limit {
         // Even if all further requests queue, they should stay clear of the timeout.
         let headroom = (self.timeout.div_duration_f64(mean) - 1.0) / 2.0;
         let share = headroom.min(if doubles { 1.0 } else { INCREASE });
-        let ceiling = self.ceiling.filter(|ceiling| now < ceiling.since + ceiling.lasts);
         let wanted = self.current + ((self.current as f64 * share) as usize).max(1);
-        let allowed = wanted.min(ceiling.map_or(self.max, |ceiling| ceiling.limit));
+        let allowed = wanted.min(self.highest(now));
         self.increases += u32::from(allowed > self.current);
         self.current = allowed;
     }
 
-    fn refused(&mut self, request: Request, now: Instant) -> bool {
-        if !request.is_behind_others && self.in_flight.is_empty() {
-            // For example, one instance behind a load balancer is down.
-            self.refused_alone_at = Some(now);
-            self.increases = SLOW_START_AFTER;
-        }
-        let is_unrelated = self.refused_alone_at.is_some_and(|at| now < at + UNRELATED_503_TIME);
-        let is_overload = request.is_behind_others && request.took_last_slot && !is_unrelated;
-        if is_overload {
-            self.current = (self.current - 1).max(1);
+    fn refused(&mut self, request: Request, cause: DecreaseCause) -> bool {
+        let is_overload = request.is_behind_others && request.took_last_slot;
+        let may_be_stray = cause == DecreaseCause::Unavailable && self.refused_share <= MAX_STRAY_SHARE;
+        if is_overload && !may_be_stray {
+            self.lower_to(self.current - 1, cause);
             self.increases = 0;
         }
         is_overload
@@ -405,7 +488,8 @@ impl Limit {
     }
 
     fn halve(&mut self, level: usize, now: Instant) {
-        self.current = level / 2;
+        self.lower_to(level / 2, DecreaseCause::Timeouts);
+        self.onset = None;
         self.round = Round::new(now);
         self.increases = 0;
         self.retreat = None;

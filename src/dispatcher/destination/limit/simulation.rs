@@ -8,6 +8,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::Instant;
 
 use super::{Ending, Limit};
+use crate::model::bottleneck::DecreaseCause;
 use crate::model::outcome::Outcome;
 use crate::model::reply::Reply;
 
@@ -273,17 +274,51 @@ fn hanging_requests_give_up_their_slots_once_another_succeeds() {
     assert_eq!(limit.slots(later + MS), 8);
 }
 
-#[test]
-fn a_503_to_single_requests_too_does_not_lower_the_limit() {
+/// Fills the limit, and lets its last request end in each of these ways. Returns whether the limit fell.
+fn decrease_after(endings: impl IntoIterator<Item = Ending>) -> Option<DecreaseCause> {
     let now = Instant::now();
-    let refuse_last_of = |limit: &mut Limit, count: u32| {
-        (1..=count).for_each(|nth| limit.request_starts(now + nth * MS));
-        let is_overload = limit.request_ends(now + count * MS, Ending::Refused, now + count * MS);
-        (1..count).for_each(|nth| _ = limit.request_ends(now + nth * MS, Ending::Other, now + count * MS));
-        (is_overload, limit.slots(now))
-    };
     let mut limit = Limit::new(MAX, TIMEOUT, now, Duration::ZERO);
-    assert_eq!([4, 1, 3].map(|count| refuse_last_of(&mut limit, count)), [(true, 3), (false, 3), (false, 3)]);
+    (0..3).for_each(|_| limit.request_starts(now));
+    for ending in endings {
+        limit.request_starts(now + MS);
+        limit.request_ends(now + MS, ending, now + MS);
+    }
+    limit.take_decrease()
+}
+
+#[test]
+fn only_frequent_503s_lower_the_limit() {
+    let every = |nth| (1..200).map(move |n| if n % nth == 0 { Ending::Refused } else { Ending::Applied(1) });
+    assert_eq!([8, 2].map(every).map(decrease_after), [None, Some(DecreaseCause::Unavailable)]);
+}
+
+#[test]
+fn an_exhausted_pool_lowers_the_limit_at_once() {
+    assert_eq!(decrease_after([Ending::NoConnection]), Some(DecreaseCause::NoConnection));
+}
+
+#[test]
+fn slow_events_after_light_traffic_are_not_taken_for_a_queue() {
+    let mut system = System::new(1, MAX, about(3 * SECOND));
+    for _ in 0..24 {
+        system.limits[0].request_starts(system.now);
+        system.limits[0].request_ends(system.now, Ending::Applied(1), system.now + 20 * MS);
+        system.now += 100 * MS;
+    }
+    let figures = system.run(60);
+    assert!(figures.rate * 60.0 >= 300.0, "{figures:?}");
+    assert_eq!(system.limits[0].take_decrease(), None);
+}
+
+#[test]
+fn neither_a_queue_nor_timeouts_lower_the_limit_below_its_minimum() {
+    let mut system = System::new(1, 50, about(SECOND));
+    system.limits = vec![Limit::new(MAX, TIMEOUT, system.now, Duration::ZERO).with_min(30)];
+    for second in 0..300 {
+        assert!(system.limits[0].slots(system.now) >= 30, "after {second} s");
+        system.pool = if second < 150 { 20 } else { 2 };
+        system.run(1);
+    }
 }
 
 #[test]
