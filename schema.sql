@@ -470,6 +470,17 @@ CREATE TABLE outbox_position (
 ALTER TABLE outbox_position ADD CONSTRAINT outbox_position_pkey
     PRIMARY KEY (source, partition);
 
+--- table outbox_purge_bound
+CREATE TABLE outbox_purge_bound (
+    slot uuid NOT NULL DEFAULT gen_random_uuid(),
+    last_id bigint NOT NULL,
+    done_before timestamp with time zone NOT NULL
+);
+
+--- constraint outbox_purge_bound_pkey on outbox_purge_bound
+ALTER TABLE outbox_purge_bound ADD CONSTRAINT outbox_purge_bound_pkey
+    PRIMARY KEY (slot);
+
 --- table outbox_received
 CREATE TABLE outbox_received (
     message_id bigint NOT NULL,
@@ -2474,7 +2485,12 @@ DECLARE
     consumer integer;
     dispatcher text;
 BEGIN
-    SELECT c.id INTO consumer FROM outbox_direct_consumer AS c WHERE c.inbox = inbox_name FOR KEY SHARE;
+    -- During a rename, dispatchers with either name can run, and neither may hold up its other inboxes.
+    SELECT c.id INTO consumer FROM outbox_direct_consumer AS c
+    WHERE inbox_name IN (c.inbox, c.former_name)
+    ORDER BY c.inbox = inbox_name DESC
+    LIMIT 1
+    FOR KEY SHARE;
     IF NOT FOUND THEN
         RAISE EXCEPTION '% is not a recorded consumer: see `outbox consumer list`', inbox_name
             USING ERRCODE = 'object_not_in_prerequisite_state';
@@ -3636,6 +3652,43 @@ BEGIN
             DELETE FROM outbox_failure AS f WHERE (f.message_id, f.number) = (NEW.id, next_number - 19);
         END IF;
     END IF;
+    RETURN NULL;
+END
+$function$;
+
+--- function outbox_record_purge()
+CREATE OR REPLACE FUNCTION outbox_record_purge()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SECURITY DEFINER
+ SET enable_seqscan TO 'off'
+ SET jit TO 'off'
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    done_until timestamptz;
+BEGIN
+    IF NOT EXISTS (SELECT FROM deleted) THEN
+        RETURN NULL;
+    ELSIF strpos(current_query(), 'AS "purged!"') = 0 THEN
+        IF NOT EXISTS (SELECT FROM outbox_purge_bound) THEN
+            RETURN NULL;
+        END IF;
+        SELECT o.done_at INTO done_until FROM outbox AS o WHERE o.status = 'done' ORDER BY o.done_at, o.id LIMIT 1;
+    END IF;
+    WITH merged AS (
+        DELETE FROM outbox_purge_bound AS b
+        WHERE b.slot = ANY (ARRAY(SELECT l.slot FROM outbox_purge_bound AS l FOR UPDATE SKIP LOCKED))
+        RETURNING b.last_id, b.done_before
+    )
+    INSERT INTO outbox_purge_bound (last_id, done_before)
+    SELECT max(m.last_id), max(m.done_before)
+    FROM (TABLE merged
+          UNION ALL
+          SELECT d.id, d.done_at + interval '1 microsecond'
+          FROM deleted AS d
+          WHERE d.done_at <= coalesce(done_until, 'infinity')) AS m
+    HAVING count(*) > 0;
     RETURN NULL;
 END
 $function$;
@@ -5126,6 +5179,11 @@ CREATE OR REPLACE TRIGGER outbox_record_failure AFTER UPDATE OF last_error, done
     FOR EACH ROW WHEN (old.last_error IS NOT NULL OR new.last_error IS NOT NULL)
     EXECUTE FUNCTION outbox_record_failure();
 
+--- trigger outbox_record_purge on outbox
+CREATE OR REPLACE TRIGGER outbox_record_purge AFTER DELETE ON outbox REFERENCING OLD TABLE AS deleted
+    FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox_record_purge();
+
 --- trigger outbox_reopen_insert on outbox
 CREATE OR REPLACE TRIGGER outbox_reopen_insert AFTER INSERT ON outbox
     FOR EACH ROW WHEN (new.id < pg_sequence_last_value('outbox_horizon'::regclass))
@@ -5315,8 +5373,8 @@ GRANT EXECUTE ON FUNCTION outbox_dispatcher_without_debts(text) TO PUBLIC;
 --- grant EXECUTE on outbox_due_at(timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone)
 GRANT EXECUTE ON FUNCTION outbox_due_at(timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone) TO PUBLIC;
 
---- revoke EXECUTE on outbox_effects(bigint[])
-REVOKE EXECUTE ON FUNCTION outbox_effects(bigint[]) FROM PUBLIC;
+--- grant EXECUTE on outbox_effects(bigint[])
+GRANT EXECUTE ON FUNCTION outbox_effects(bigint[]) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_end_catch_up(integer)
 REVOKE EXECUTE ON FUNCTION outbox_end_catch_up(integer) FROM PUBLIC;
@@ -5390,8 +5448,8 @@ REVOKE EXECUTE ON FUNCTION outbox_move_refusal(record, text) FROM PUBLIC;
 --- revoke EXECUTE on outbox_owe(text[], text[], text[], bigint[], text)
 REVOKE EXECUTE ON FUNCTION outbox_owe(text[], text[], text[], bigint[], text) FROM PUBLIC;
 
---- revoke EXECUTE on outbox_owed(bigint[])
-REVOKE EXECUTE ON FUNCTION outbox_owed(bigint[]) FROM PUBLIC;
+--- grant EXECUTE on outbox_owed(bigint[])
+GRANT EXECUTE ON FUNCTION outbox_owed(bigint[]) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_parse(text, text, text, text, text, text[], boolean, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_parse(text, text, text, text, text, text[], boolean, boolean) FROM PUBLIC;
@@ -5401,6 +5459,9 @@ REVOKE EXECUTE ON FUNCTION outbox_percent_decode(text) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_percent_encode(text, text)
 REVOKE EXECUTE ON FUNCTION outbox_percent_encode(text, text) FROM PUBLIC;
+
+--- grant SELECT on outbox_purge_bound
+GRANT SELECT ON outbox_purge_bound TO PUBLIC;
 
 --- revoke EXECUTE on outbox_purge_records(interval, bigint)
 REVOKE EXECUTE ON FUNCTION outbox_purge_records(interval, bigint) FROM PUBLIC;
@@ -5467,6 +5528,9 @@ REVOKE EXECUTE ON FUNCTION outbox_record_cause() FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_record_failure()
 REVOKE EXECUTE ON FUNCTION outbox_record_failure() FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_record_purge()
+REVOKE EXECUTE ON FUNCTION outbox_record_purge() FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_record_reconciliation(text, interval, bigint, bigint)
 REVOKE EXECUTE ON FUNCTION outbox_record_reconciliation(text, interval, bigint, bigint) FROM PUBLIC;
@@ -5573,8 +5637,8 @@ GRANT EXECUTE ON FUNCTION outbox_unpurgeable(bigint[]) TO PUBLIC;
 --- revoke EXECUTE on outbox_unskip(bigint, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_unskip(bigint, text, text) FROM PUBLIC;
 
---- revoke EXECUTE on outbox_unskip_obstacle(bigint)
-REVOKE EXECUTE ON FUNCTION outbox_unskip_obstacle(bigint) FROM PUBLIC;
+--- grant EXECUTE on outbox_unskip_obstacle(bigint)
+GRANT EXECUTE ON FUNCTION outbox_unskip_obstacle(bigint) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_with_cause(jsonb, text)
 REVOKE EXECUTE ON FUNCTION outbox_with_cause(jsonb, text) FROM PUBLIC;

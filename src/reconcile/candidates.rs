@@ -1,7 +1,6 @@
 //! Applies the scope to a batch, and determines what the producer knows of each message.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::ReconcileError;
 use super::consumer::{Lookup, Record, State};
@@ -16,9 +15,6 @@ use crate::message::MessageId;
 use crate::model::event_type::covers;
 use crate::model::unordered;
 use crate::store::StoreError;
-
-/// A purge counts its rows in a second statement, so the very first one shows with a delay.
-const PURGE_COUNT_DELAY: Duration = Duration::from_secs(1);
 
 /// What the producer knows of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,12 +42,11 @@ pub(super) struct Candidate {
 pub(super) struct Candidates {
     /// The filter values that no message has had so far.
     unused: Scope,
-    has_awaited_purge: bool,
 }
 
 impl Candidates {
     pub(super) fn new(scope: &Scope) -> Self {
-        Self { unused: scope.clone(), has_awaited_purge: false }
+        Self { unused: scope.clone() }
     }
 
     /// Returns the messages in scope by aggregate and id, and counts the others.
@@ -61,7 +56,7 @@ impl Candidates {
         batch: Batch,
         totals: &mut Totals,
     ) -> Result<Vec<Candidate>, ReconcileError> {
-        let mut selected = self.recheck(sides, batch.unmatched, totals).await.map_err(ReconcileError::Producer)?;
+        let mut selected = Self::recheck(sides, batch.unmatched, totals).await.map_err(ReconcileError::Producer)?;
         let owed = owed(sides, &batch.written).await.map_err(ReconcileError::Producer)?;
         for message in batch.written {
             self.unused.aggregates.remove(&message.aggregate_id);
@@ -97,12 +92,7 @@ impl Candidates {
     }
 
     /// Looks up records in the outbox: their messages may have been written since the scan passed.
-    async fn recheck(
-        &mut self,
-        sides: &Sides,
-        records: Vec<Record>,
-        totals: &mut Totals,
-    ) -> Result<Vec<Candidate>, StoreError> {
+    async fn recheck(sides: &Sides, records: Vec<Record>, totals: &mut Totals) -> Result<Vec<Candidate>, StoreError> {
         if records.is_empty() {
             return Ok(Vec::new());
         }
@@ -123,10 +113,10 @@ impl Candidates {
             }
         }
         // After the lookup, so that it covers a purge that ran meanwhile.
-        let purged_below = if absent.is_empty() { 0 } else { self.purged_below(sides).await? };
+        let purged = if absent.is_empty() { None } else { producer::purged_below(&sides.producer).await? };
         let candidates = absent.into_iter().map(|(record, is_id_taken)| {
             let Record { aggregate_id, id, aggregate_type, recorded_at, .. } = record;
-            let origin = if id < purged_below && !is_id_taken {
+            let origin = if purged.as_ref().is_some_and(|bound| id <= bound.id) && !is_id_taken {
                 Origin::Exempt(Reason::Purged)
             } else if sides.is_producer_standby && recorded_at.is_some_and(|time| time > sides.at_consumer.settled) {
                 Origin::Exempt(Reason::InFlight)
@@ -136,16 +126,6 @@ impl Candidates {
             Candidate { aggregate_id, id, aggregate_type, origin, excuse: None, written: None }
         });
         Ok(candidates.collect())
-    }
-
-    async fn purged_below(&mut self, sides: &Sides) -> Result<MessageId, StoreError> {
-        let mut bound = producer::purged_below(&sides.producer).await?;
-        if bound.is_none() && !self.has_awaited_purge {
-            self.has_awaited_purge = true;
-            tokio::time::sleep(PURGE_COUNT_DELAY).await;
-            bound = producer::purged_below(&sides.producer).await?;
-        }
-        Ok(bound.map_or(0, |bound| bound.id))
     }
 
     /// A warning for each filter value that may be mistyped.

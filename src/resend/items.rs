@@ -96,7 +96,7 @@ pub(super) async fn draft_resend(store: &Store, new: NewResend<'_>) -> Result<i6
 /// The time, and after a purge, since when all sent messages remain.
 pub(super) async fn retained(store: &Store) -> Result<(DateTime<Utc>, Option<DateTime<Utc>>), StoreError> {
     let row = sqlx::query_file!("src/resend/sql/retained.sql").fetch_one(store.executor()).await;
-    row.map(|row| (row.now, row.since)).map_err(failed("search for the oldest sent message"))
+    row.map(|row| (row.now, row.since)).map_err(failed("read what was purged"))
 }
 
 pub(super) async fn scan_done(store: &Store, after: &Item) -> Result<Vec<Scanned>, StoreError> {

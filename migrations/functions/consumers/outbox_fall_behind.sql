@@ -7,7 +7,12 @@ DECLARE
     consumer integer;
     dispatcher text;
 BEGIN
-    SELECT c.id INTO consumer FROM outbox_direct_consumer AS c WHERE c.inbox = inbox_name FOR KEY SHARE;
+    -- During a rename, dispatchers with either name can run, and neither may hold up its other inboxes.
+    SELECT c.id INTO consumer FROM outbox_direct_consumer AS c
+    WHERE inbox_name IN (c.inbox, c.former_name)
+    ORDER BY c.inbox = inbox_name DESC
+    LIMIT 1
+    FOR KEY SHARE;
     IF NOT FOUND THEN
         RAISE EXCEPTION '% is not a recorded consumer: see `outbox consumer list`', inbox_name
             USING ERRCODE = 'object_not_in_prerequisite_state';

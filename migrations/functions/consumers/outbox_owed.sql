@@ -1,4 +1,4 @@
--- Execute: dispatcher, operator, reader, housekeeper
+-- Execute: public
 CREATE OR REPLACE FUNCTION outbox_owed(ids bigint[]) RETURNS TABLE (message_id bigint, inbox text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
 BEGIN

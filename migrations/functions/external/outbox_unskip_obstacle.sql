@@ -1,4 +1,4 @@
--- Execute: dispatcher, operator, reader
+-- Execute: public
 CREATE OR REPLACE FUNCTION outbox_unskip_obstacle(wanted bigint) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
 DECLARE

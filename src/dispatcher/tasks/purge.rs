@@ -28,13 +28,15 @@ static UNCOUNTED: Repeated = Repeated::new();
 pub(in crate::dispatcher) struct Purger {
     store: Store,
     retention: Duration,
-    /// When its turn ends, and where the next step continues.
-    turn: Option<(Instant, Option<Position>)>,
+    /// When its turn ends.
+    turn: Option<Instant>,
+    /// Where the next step continues. A pass can need several turns to get past the rows that it keeps.
+    position: Option<Position>,
 }
 
 impl Purger {
     pub(in crate::dispatcher) const fn new(store: Store, retention: Duration) -> Self {
-        Self { store, retention, turn: None }
+        Self { store, retention, turn: None, position: None }
     }
 }
 
@@ -48,11 +50,12 @@ impl Task for Purger {
             None => {
                 // Counted from before the request, so that it ends here first.
                 let until = Instant::now() + TURN;
-                self.turn = purge_turn(&self.store, TURN).await?.then_some((until, None));
+                self.turn = purge_turn(&self.store, TURN).await?.then_some(until);
             }
-            Some((until, from)) if Instant::now() < until => {
-                let purged = purge(&self.store, from, STEP, self.retention).await?;
-                self.turn = (!purged.ended).then_some((until, Some(purged.reached)));
+            Some(until) if Instant::now() < until => {
+                let purged = purge(&self.store, self.position, STEP, self.retention).await?;
+                self.turn = (!purged.ended).then_some(until);
+                self.position = (!purged.ended).then_some(purged.reached);
             }
             Some(_) => {}
         }
