@@ -21,6 +21,7 @@ mod roles;
 #[cfg(feature = "cli")]
 pub(crate) mod row_security;
 mod script;
+mod seal;
 pub(crate) mod source;
 
 pub(crate) use drift::check_drift;
@@ -30,6 +31,8 @@ pub(crate) use install::installation;
 pub(crate) use install::{
     check_schema, install_guard, install_roles, migrate, migrate_consumer, migrate_inbox, require_apply,
 };
+#[cfg(feature = "cli")]
+pub(crate) use roles::responder_statement;
 #[cfg(feature = "cli")]
 pub(crate) use script::{Membership, grant_memberships};
 pub(crate) use source::{check_identity, set_source, source};
@@ -156,7 +159,8 @@ pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
     if oldest_program > known {
         return Err(MigrateError::Newer { found: from, known });
     }
-    if from > known {
+    // sqlx would send DDL even then, which ends a blue/green deployment of RDS.
+    if from > known || from == known && history::is_complete(pool).await? {
         return Ok(Migrated { from, to: from });
     }
     while let Err(error) = apply(pool, &mut from).await {

@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use sqlx::migrate::{Migration, Migrator};
+use sqlx::migrate::{Migrate as _, MigrateError, Migration, Migrator};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool, Row as _, SqlSafeStr as _};
 
 use super::defaults;
@@ -41,13 +41,22 @@ pub(super) fn files() -> Migrator {
 pub(super) fn migrator(is_new: bool) -> Migrator {
     let mut migrator = files();
     // The application may run sqlx migrations of its own under the default table name.
-    migrator.dangerous_set_table_name("outbox_migrations");
+    migrator.dangerous_set_table_name(defaults::OUTBOX);
     for migration in migrator.migrations.to_mut() {
         let draw = if is_new && migration.version == STORES_SOURCE { DRAW_SOURCE } else { "" };
         let sql = defaults::suspended(defaults::OUTBOX, &(stamp(migration) + migration.sql.as_str() + draw));
         migration.sql = AssertSqlSafe(sql).into_sql_str();
     }
     migrator
+}
+
+/// Whether exactly these files are applied, so that the migrator would neither change nor reject anything.
+pub(super) async fn is_complete(pool: &PgPool) -> Result<bool, MigrateError> {
+    let mut connection = pool.acquire().await?;
+    let applied = connection.list_applied_migrations(defaults::OUTBOX).await?;
+    let applied = applied.iter().map(|migration| (migration.version, &migration.checksum));
+    let is_equal = applied.eq(files().iter().map(|file| (file.version, &file.checksum)));
+    Ok(is_equal && connection.dirty_version(defaults::OUTBOX).await?.is_none())
 }
 
 /// Records the version as a column default, which a dump keeps even without rows and comments.

@@ -3,7 +3,7 @@
 use sqlx::{Executor as _, PgPool};
 
 use super::roles::{self, RolePrefix, RolesError};
-use super::{LET_PASS, LOCKED_OUT, MigrateError, Migrated, SchemaError, defaults, is_lock_conflict, limited};
+use super::{LET_PASS, LOCKED_OUT, MigrateError, Migrated, SchemaError, defaults, is_lock_conflict, limited, seal};
 use crate::schema;
 use crate::store::Store;
 use crate::store::pool::needs_session;
@@ -12,6 +12,9 @@ use crate::without_inbox::SCHEMA;
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::migrate::guard";
+
+/// The consumer's table that has the seal.
+const SETTINGS: &str = "outbox_consumer_settings";
 
 pub(super) const TRIGGER: &str = "CREATE OR REPLACE TRIGGER outbox_guard BEFORE INSERT ON outbox \
                        FOR EACH ROW WHEN (NEW.ordered) EXECUTE FUNCTION outbox_guard_insert()";
@@ -23,6 +26,9 @@ pub(super) const TRIGGER: &str = "CREATE OR REPLACE TRIGGER outbox_guard BEFORE 
 /// # Errors
 /// The role does not own the table, or the database is unavailable.
 pub async fn guard_inserts(pool: &PgPool) -> Result<(), sqlx::Error> {
+    if sqlx::query_file_scalar!("src/schema/sql/has_guard.sql").fetch_one(pool).await? {
+        return Ok(());
+    }
     let own = limited(pool).await?;
     let guarded = loop {
         match own.execute(TRIGGER).await {
@@ -78,7 +84,17 @@ pub(crate) async fn migrate_consumer(store: &Store) -> Result<(), sqlx::Error> {
     if let Some(schema) = &store.schema {
         schema::create_schema(&store.pool, schema).await?;
     }
-    create_consumer(&store.pool).await
+    // A pooler keeps no prepared statement.
+    if store.is_pooled() {
+        return create_consumer(&store.pool).await;
+    }
+    // A test cleaner deletes the row of settings, which no seal covers.
+    let has_settings = sqlx::query_file_scalar!("src/schema/sql/has_consumer_settings.sql");
+    if seal::is_intact(&store.pool, SETTINGS, SCHEMA).await? && has_settings.fetch_one(&store.pool).await? {
+        return Ok(());
+    }
+    create_consumer(&store.pool).await?;
+    seal::renew(&mut *store.acquire().await?, SETTINGS, SCHEMA).await
 }
 
 /// Serializes plain `INSERT`s per aggregate; see [`migrate::guard_inserts`].

@@ -2,9 +2,9 @@
 
 use std::str::FromStr;
 
-use sqlx::{AssertSqlSafe, Executor as _, PgPool};
+use sqlx::{AssertSqlSafe, Executor as _, PgExecutor, PgPool};
 
-use super::inbox;
+use super::{defaults, inbox, seal};
 use crate::database_error::describe;
 
 /// Where its role names begin with `outbox`, another prefix is put in.
@@ -123,13 +123,43 @@ pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<Strin
             _ => return Err(failed("create a role")(error)),
         }
     }
-    let step = failed("grant privileges to the roles");
-    let mut tx = pool.begin().await.map_err(&step)?;
-    tx.execute(AssertSqlSafe(with_prefix(prefix, is_inbox))).await.map_err(&step)?;
-    let responder = sqlx::query_file_scalar!("src/schema/sql/member.sql", prefix.of(RESPONDER), prefix.of("reader"));
-    names.extend(responder.fetch_optional(&mut *tx).await.map_err(&step)?);
-    tx.commit().await.map_err(&step)?;
+    names.extend(grant(pool, prefix, is_inbox).await.map_err(failed("grant privileges to the roles"))?);
     Ok(names)
+}
+
+/// Returns the name of the responder, if that is set up.
+async fn grant(pool: &PgPool, prefix: &RolePrefix, is_inbox: bool) -> Result<Option<String>, sqlx::Error> {
+    let script = with_prefix(prefix, is_inbox);
+    // An administrator can set up the responder without a trace in the schema.
+    let sealed = |responder: Option<&str>| script.clone() + responder.unwrap_or_default();
+    let before = responder(pool, prefix).await?;
+    if seal::is_intact(pool, defaults::OUTBOX, &sealed(before.as_deref())).await? {
+        return Ok(before);
+    }
+    let mut tx = pool.begin().await?;
+    tx.execute(AssertSqlSafe(script.clone())).await?;
+    let after = responder(&mut *tx, prefix).await?;
+    seal::renew(&mut tx, defaults::OUTBOX, &sealed(after.as_deref())).await?;
+    tx.commit().await?;
+    Ok(after)
+}
+
+async fn responder(database: impl PgExecutor<'_>, prefix: &RolePrefix) -> Result<Option<String>, sqlx::Error> {
+    let query = sqlx::query_file_scalar!("src/schema/sql/member.sql", prefix.of(RESPONDER), prefix.of("reader"));
+    query.fetch_optional(database).await
+}
+
+/// The statement with which an administrator sets up the optional role.
+#[cfg(feature = "cli")]
+pub(crate) async fn responder_statement(pool: &PgPool, prefix: &RolePrefix) -> Result<String, RolesError> {
+    let responder = prefix.of(RESPONDER);
+    let reader = prefix.of("reader");
+    let found = sqlx::query_file!("src/schema/sql/roles.sql", std::slice::from_ref(&responder)).fetch_one(pool).await;
+    Ok(if found.map_err(failed("search for the roles"))?.missing.is_empty() {
+        format!("GRANT {reader} TO {responder}")
+    } else {
+        format!("CREATE ROLE {responder} NOLOGIN IN ROLE {reader}")
+    })
 }
 
 pub(super) fn names(prefix: &RolePrefix, is_inbox: bool) -> Vec<String> {

@@ -26,6 +26,13 @@ pub(crate) struct Membership {
     pub(crate) login: String,
 }
 
+#[cfg(feature = "cli")]
+impl Membership {
+    pub(crate) fn statement(&self) -> String {
+        format!("GRANT {} TO {}", self.role, crate::store::quoted(&self.login))
+    }
+}
+
 /// Grants all of these, or none. An error has the statements for an administrator.
 #[cfg(feature = "cli")]
 pub(crate) async fn grant_memberships(

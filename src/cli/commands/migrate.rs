@@ -14,7 +14,7 @@ use crate::display::sentence::safe;
 use crate::inbox::subscription::{self, Subscription};
 use crate::input::values::{boolean, name};
 use crate::inspect::surroundings::Surroundings;
-use crate::schema::Script;
+use crate::schema::{RolesError, Script};
 use crate::store::Store;
 use crate::telemetry::scope;
 use crate::{inbox, inspect, schema, without_inbox};
@@ -232,7 +232,20 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
 /// Sets up the roles, and grants them to their logins. Returns lines about that, and adds it to `document`.
 async fn grant(store: &Store, grants: &Grants, document: &mut serde_json::Value) -> anyhow::Result<String> {
     let Grants { prefix, memberships } = grants;
-    let roles = schema::install_roles(store, prefix).await?;
+    let roles = match schema::install_roles(store, prefix).await {
+        Err(RolesError::MayNotCreate { role, statements }) => {
+            let statements = [vec![statements], grants.statements(store).await?].concat().join("; ");
+            return Err(RolesError::MayNotCreate { role, statements }.into());
+        }
+        roles => roles?,
+    };
+    if grants.needs_responder() && !roles.contains(&prefix.of("responder")) {
+        anyhow::bail!(
+            "this login may not set up the role {}: ask an administrator to run `{}`, then repeat this command",
+            prefix.of("responder"),
+            grants.statements(store).await?.join("; ")
+        );
+    }
     document["roles"] = json!(roles);
     let mut text = "\nprivileges are up to date".to_owned();
     if memberships.is_empty() {

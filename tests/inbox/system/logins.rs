@@ -102,3 +102,53 @@ async fn a_missing_login_is_named() {
     assert_has(&ran, "`CREATE ROLE no_such_login LOGIN`");
     assert_eq!(ran.code, 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_login_that_can_read_the_tables_can_inspect_a_gate() {
+    let services = Services::new().await;
+    let Services { shop, bank, .. } = &services;
+    services
+        .sql(0, format!("GRANT pg_read_all_data TO {shop}; GRANT SELECT ON ALL TABLES IN SCHEMA public TO {bank}"))
+        .await;
+    let store = services.databases[0].store().await;
+    test_support::seed(&store, &[("a", "Placed")]).await;
+    test_support::kill(&store, |_| "broken".to_owned()).await;
+    for login in [shop, bank] {
+        for command in
+            ["status", "gates", "blocked", "show 1", "history a", "holds", "audit", "verify", "consumer list"]
+        {
+            assert_has(&services.run(Some(login), &format!("{command} --service={shop}")), "exit 0");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_migration_with_nothing_to_do_sends_no_ddl() {
+    const FORBID_DDL: &str = "
+        CREATE FUNCTION forbid() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'sent %', tg_tag; END $$;
+        CREATE EVENT TRIGGER forbid ON ddl_command_start EXECUTE FUNCTION forbid()";
+    let services = Services::new().await;
+    let migrate = || {
+        for options in [["--order-guard", "--schema=public"], ["--consumer", "--schema=marks"]] {
+            assert_has(&Outbox::on(&services.databases[0]).run(&["migrate", options[0], options[1]]), "exit 0");
+        }
+        assert_has(&services.run(None, "migrate"), "exit 0");
+    };
+    migrate();
+    for database in [0, 1] {
+        services.sql(database, FORBID_DDL.to_owned()).await;
+    }
+    migrate();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_request_to_an_administrator_sets_up_a_responder() {
+    let services = Services::new().await;
+    let Services { shop, bank, .. } = &services;
+    services.sql(1, format!("GRANT CREATE ON DATABASE {} TO {bank}", services.databases[1].name())).await;
+    let migrate = format!("migrate --service={bank} --responder-login={shop}");
+    let refused = services.run(Some(bank), &migrate).to_string();
+    let (_, request) = refused.split_once("ask an administrator to run `").expect(&refused);
+    services.sql(1, request.split('`').next().unwrap().to_owned()).await;
+    assert_has(&services.run(Some(bank), &migrate), "exit 0");
+}

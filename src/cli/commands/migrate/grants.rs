@@ -7,7 +7,8 @@ use clap::Args;
 use crate::cli::failure::BadUsage;
 use crate::cli::system::{Part, System};
 use crate::input::values::name;
-use crate::schema::{Membership, RolePrefix};
+use crate::schema::{self, Membership, RolePrefix, RolesError};
+use crate::store::Store;
 
 /// What the application and `outbox run` need between them.
 const OUTBOX_SERVICE: &[&str] = &["producer", "dispatcher", "housekeeper"];
@@ -42,6 +43,22 @@ fn login(text: &str) -> Result<String, String> {
 pub(super) struct Grants {
     pub(super) prefix: RolePrefix,
     pub(super) memberships: Vec<Membership>,
+}
+
+impl Grants {
+    pub(super) fn needs_responder(&self) -> bool {
+        self.memberships.iter().any(|membership| membership.role == self.prefix.of("responder"))
+    }
+
+    /// What an administrator must run once the required roles exist, so that one request to them is enough.
+    pub(super) async fn statements(&self, store: &Store) -> Result<Vec<String>, RolesError> {
+        let mut statements = Vec::new();
+        if self.needs_responder() {
+            statements.push(schema::responder_statement(store.pool(), &self.prefix).await?);
+        }
+        statements.extend(self.memberships.iter().map(Membership::statement));
+        Ok(statements)
+    }
 }
 
 impl RoleArgs {
