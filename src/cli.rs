@@ -26,6 +26,7 @@ mod signals;
 mod system;
 #[cfg(feature = "opentelemetry")]
 mod traces;
+mod unordered;
 
 /// Runs the program `outbox` with this process's arguments.
 #[must_use]

@@ -64,6 +64,13 @@ pub(crate) async fn unordered(store: &Store, key: &str, limit: u32) -> Result<Ve
     show::rows(store, &query.fetch_all(store.executor()).await.map_err(failed("list unordered messages"))?).await
 }
 
+/// The aggregate ids of a few unsent, unordered messages that were written for these keys.
+#[cfg(feature = "cli")]
+pub(crate) async fn unsent_unordered(store: &Store, keys: &[String]) -> Result<Vec<String>, StoreError> {
+    let query = sqlx::query_file_scalar!("src/inspect/sql/unsent_unordered.sql", keys);
+    query.fetch_all(store.executor()).await.map_err(failed("search for unordered messages"))
+}
+
 /// A message's `traceparent` header, unvalidated.
 pub(crate) async fn traceparent(store: &Store, id: MessageId) -> Result<Option<String>, StoreError> {
     let query = sqlx::query_file_scalar!("src/inspect/sql/traceparent.sql", id);

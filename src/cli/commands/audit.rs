@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
+use crate::cli::unordered;
 use crate::display::consumers::change;
 use crate::display::text::{self, one_line};
 use crate::input::message_ref::MessageRef;
@@ -18,7 +19,7 @@ pub(crate) struct AuditArgs {
     /// Only entries for this message
     #[arg(long, value_name = "ID", value_parser = MessageRef::parse, allow_negative_numbers = true)]
     message: Option<MessageRef>,
-    /// Only entries for this aggregate and its messages
+    /// Only entries for this aggregate and its ordered messages
     #[arg(long, value_name = "ID", value_parser = Name::parse, conflicts_with = "message")]
     aggregate: Option<Name>,
     /// List entries before this entry id
@@ -48,6 +49,10 @@ pub(crate) async fn execute(args: AuditArgs, database: &DatabaseArgs, output: Ou
         Some(aggregate) => Some(aggregate.resolve_audited(&store).await?),
         None => None,
     };
+    if let Some(aggregate) = &aggregate {
+        let newest = inspect::lookup::unordered(&store, aggregate, 1).await?;
+        unordered::warn_of(&newest.into_iter().map(|row| row.aggregate_id).collect::<Vec<_>>());
+    }
     let filter = AuditFilter { before: args.before, message, aggregate: aggregate.as_deref() };
     // one more than asked for shows whether there is a next page
     let mut answers = inspect::audit(&store, filter, args.limit + 1).await?;
@@ -55,7 +60,7 @@ pub(crate) async fn execute(args: AuditArgs, database: &DatabaseArgs, output: Ou
     answers.truncate(args.limit as usize);
     let next_before = answers.last().map(|answer| answer.id).filter(|_| more);
     let page = Page { answers, next_before };
-    output.write(&page, || text(&page))
+    output.write_verbatim(&page, || text(&page))
 }
 
 fn name(answer: &Answered) -> String {

@@ -8,6 +8,7 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::cli::system::System;
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
+use crate::display::suggestion::completed;
 use crate::display::text::{self, one_line, precise_time};
 use crate::inbox::effects::Effect;
 use crate::input::name::Name;
@@ -15,13 +16,13 @@ use crate::input::time::moment;
 use crate::input::values::{Span, message_id};
 use crate::inspect::audit::Answered;
 use crate::inspect::behind::OwedMessages;
-use crate::inspect::history::{History, HistoryPart};
+use crate::inspect::history::{History, HistoryPart, resolutions};
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
 use crate::model::moment::Moment;
 use crate::model::target::HoldKind;
 use crate::resend::records::Resent;
-use crate::store::Store;
+use crate::store::{Store, StoreError};
 use crate::{display, inbox, inspect, operator, registry, resend};
 
 /// Which messages to list.
@@ -50,6 +51,9 @@ struct Document<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     since: Option<DateTime<Utc>>,
     messages: Vec<Listed<'a>>,
+    /// Only on the first page.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unordered: Vec<Listed<'a>>,
     answers: &'a [Answered],
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     resends: &'a [Resent],
@@ -90,46 +94,84 @@ async fn print(args: HistoryArgs, database: &DatabaseArgs, output: Output) -> an
     let store = database.open().await?;
     let aggregate = aggregate.resolve(HoldKind::Aggregate, &store).await?;
     let (history, since) = inspect::history_since(&store, &aggregate, part, since).await?;
-    let troubles = registry::troubles(&store).await?;
-    let unrouted = troubles.into_iter().filter(|known| known.kind == HoldKind::AggregateType).map(|known| known.name);
-    let unrouted: Vec<_> = unrouted.collect();
-    let ids: Vec<_> = history.messages.iter().map(|row| row.id).collect();
-    let (receipts, resends) = (inbox::receipts(&store, &ids).await?, resend::resent(&store, &ids).await?);
-    let owed = OwedMessages::read(&store, &ids).await?;
-    let messages = history.messages.iter().map(|row| Listed {
-        message: WithReceipt { message: row, received: receipts.get(&row.id) },
-        owed_to: owed.inboxes(row.id),
-    });
+    let mut unordered = Vec::new();
+    if before.is_none() {
+        unordered = inspect::lookup::unordered(&store, &aggregate, limit).await?;
+    }
+    let may_have_more = unordered.len() == limit as usize;
+    unordered.retain(|row| since.is_none_or(|since| row.created_at >= since));
+    let records = Records::read(&store, &history, &unordered).await?;
     let document = Document {
         aggregate_id: &aggregate,
         since,
-        messages: messages.collect(),
-        answers: &history.answers,
-        resends: &resends,
+        messages: records.listed(&history.messages),
+        unordered: records.listed(&unordered),
+        answers: &records.answers,
+        resends: &records.resends,
         next_before: history.next_before,
         read_back_to: (),
         passed_over: (),
     };
-    output.write(&document, || {
-        let is_all = before.is_none() && since.is_none();
-        let period = since.map_or_else(String::new, |since| format!("since {}\n\n", precise_time(since)));
-        period + &text(&history, &receipts, &owed, &resends, &one_line(&aggregate), is_all, &unrouted)
+    output.write_verbatim(&document, || {
+        let aggregate = one_line(&aggregate);
+        let mut parts = Vec::from_iter(since.map(|since| format!("since {}", precise_time(since))));
+        if !history.messages.is_empty() {
+            parts.push(records.table(&history.messages));
+        }
+        if let Some(last) = unordered.last() {
+            let example = one_line(&last.aggregate_id);
+            let extent = if may_have_more { "; a higher --limit may list more" } else { "" };
+            parts.push(format!("unordered messages, each with its own aggregate id, such as {example}{extent}"));
+            parts.push(records.table(&unordered));
+        }
+        parts.extend(match history.next_before {
+            Some(before) => Some(format!("more: --before {before}")),
+            None if !history.messages.is_empty() || !unordered.is_empty() => None,
+            None if before.is_none() && since.is_none() => {
+                Some(format!("no messages for {aggregate}: the id is wrong, or they were purged"))
+            }
+            None => Some(format!("no matching messages for {aggregate}")),
+        });
+        parts.join("\n\n")
     })
 }
 
-fn text(
-    history: &History,
-    receipts: &Receipts,
-    owed: &OwedMessages,
-    resends: &[Resent],
-    aggregate: &str,
-    is_all: bool,
-    unrouted: &[String],
-) -> String {
-    let mut parts = Vec::new();
-    if !history.messages.is_empty() {
-        let rows = history.messages.iter().map(|row| {
-            let answers = history.answers.iter().filter(|answer| answer.name == row.id.to_string());
+/// What is shown beside the messages.
+struct Records {
+    answers: Vec<Answered>,
+    receipts: Receipts,
+    owed: OwedMessages,
+    resends: Vec<Resent>,
+    /// The aggregate types without a route.
+    unrouted: Vec<String>,
+}
+
+impl Records {
+    async fn read(store: &Store, history: &History, unordered: &[Row]) -> Result<Self, StoreError> {
+        let ids: Vec<_> = history.messages.iter().chain(unordered).map(|row| row.id).collect();
+        let of_unordered = resolutions(store, &ids[history.messages.len()..]).await?;
+        let troubles = registry::troubles(store).await?.into_iter();
+        Ok(Self {
+            answers: [history.answers.clone(), of_unordered].concat(),
+            receipts: inbox::receipts(store, &ids).await?,
+            owed: OwedMessages::read(store, &ids).await?,
+            resends: resend::resent(store, &ids).await?,
+            unrouted: troubles.filter(|known| known.kind == HoldKind::AggregateType).map(|known| known.name).collect(),
+        })
+    }
+
+    fn listed<'a>(&'a self, messages: &'a [Row]) -> Vec<Listed<'a>> {
+        let listed = messages.iter().map(|row| Listed {
+            message: WithReceipt { message: row, received: self.receipts.get(&row.id) },
+            owed_to: self.owed.inboxes(row.id),
+        });
+        listed.collect()
+    }
+
+    fn table(&self, messages: &[Row]) -> String {
+        let Self { answers, receipts, owed, resends, unrouted } = self;
+        let rows = messages.iter().map(|row| {
+            let answers = answers.iter().filter(|answer| answer.name == row.id.to_string());
             let applied = match receipts.get(&row.id).map(|receipt| (receipt.effect, receipt.applied_at)) {
                 Some((effect, _)) if effect.is_contradiction() || effect == Effect::Unverified => {
                     format!("{}, ", effect.label())
@@ -151,15 +193,8 @@ fn text(
             ]
         });
         let created = if receipts.is_empty() { "created" } else { "received" };
-        parts.push(text::fitted([id_heading(receipts), created, "event", "state"], rows.collect(), &["event"]));
+        text::fitted([id_heading(receipts), created, "event", "state"], rows.collect(), &["event"])
     }
-    parts.extend(match history.next_before {
-        Some(before) => Some(format!("more: --before {before}")),
-        None if !history.messages.is_empty() => None,
-        None if is_all => Some(format!("no messages for {aggregate}: the id is wrong, or they were purged")),
-        None => Some(format!("no matching messages for {aggregate}")),
-    });
-    parts.join("\n\n")
 }
 
 fn time(at: DateTime<Utc>) -> String {
@@ -219,7 +254,8 @@ fn state(row: &Row, unrouted: &[String]) -> String {
             format!("waits: its {} is held by {}: {}", held.kind, held.held_by, held.reason)
         }
         (Status::Pending, None, None) if unrouted.contains(&row.aggregate_type) => {
-            format!("waits: no route for its aggregate type `{}`, see `outbox status`", row.aggregate_type)
+            let advice = completed("see `outbox status`".to_owned());
+            format!("waits: no route for its aggregate type `{}`, {advice}", row.aggregate_type)
         }
         (Status::Pending, None, None) => {
             let due = format!("waits, due {}", time(row.available_at));

@@ -10,6 +10,7 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::held::What;
 use crate::cli::output::Output;
 use crate::cli::system::System;
+use crate::cli::unordered;
 use crate::consumers::Consumer;
 use crate::display::text::{exact_name, one_line};
 use crate::input::values::not_blank;
@@ -57,6 +58,7 @@ async fn hold(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow
     let is_unverified =
         kind == HoldKind::Queue && !needs_no_check && registry::known(&store, kind, name).await?.is_empty();
     let inbox_effect = if is_inbox { Some(effect_on_inbox(&store, name, &recorded).await?) } else { None };
+    let has_unordered = kind == HoldKind::Aggregate && unordered::warn_of_unsent(&store, &[name.to_owned()]).await?;
     if needs_no_check {
         target.hold_in_advance(&store, &by, &reason).await?;
     } else {
@@ -70,6 +72,8 @@ async fn hold(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow
             format!("{held}; no dispatcher has reported its queues yet, so check the spelling")
         } else if let Some(effect) = inbox_effect {
             format!("{held}: {effect}")
+        } else if has_unordered {
+            format!("{held}: its unordered messages, and any that are already claimed, will still be sent")
         } else if is_idle {
             format!("{held}; it has no unsent messages")
         } else {

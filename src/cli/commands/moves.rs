@@ -8,6 +8,7 @@ use crate::cli::options::aggregates::{Aggregates, reject_rows};
 use crate::cli::options::by::By;
 use crate::cli::options::database::{DatabaseArgs, NewShardArgs};
 use crate::cli::output::Output;
+use crate::cli::unordered;
 use crate::display::text::{exact_name, one_line};
 use crate::input::name::Name;
 use crate::input::values::{Span, not_blank};
@@ -111,6 +112,7 @@ pub(crate) async fn execute(args: MoveArgs, database: &DatabaseArgs, output: Out
         reject_rows(&names, &old).await?;
     }
     let aggregates = Vec::from_iter(Name::resolve_all(&names, &old).await.context("old shard")?);
+    unordered::warn_of_unsent(&old, &aggregates).await.context("old shard")?;
     let planned =
         Move { old: &old, new: &new, aggregates: &aggregates, allowed, by: &args.by.name(), reason: &args.reason };
     let Outcome { from, to, unknown, blocked, .. } = planned.run(phase, args.wait.0, args.dry_run).await?;

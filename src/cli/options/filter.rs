@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 
+use crate::cli::unordered;
 use crate::display::text::{one_line, shortened};
 use crate::input::name::Name;
 use crate::input::values::{Span, bare, name};
@@ -20,7 +21,7 @@ const MAX_SUGGESTIONS: usize = 5;
 /// Which gates.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct FilterArgs {
-    /// Of this aggregate
+    /// Of this aggregate, without its unordered messages
     #[arg(long, help_heading = FILTERS, value_name = "ID", value_parser = Name::parse)]
     aggregate: Option<Name>,
     /// Of this aggregate type
@@ -62,6 +63,9 @@ impl FilterArgs {
             if let Some(typed) = typed {
                 *name = Some(typed.resolve(kind, store).await?);
             }
+        }
+        if filter.aggregate.is_some() {
+            unordered::warn_of_unsent(store, filter.aggregate.as_slice()).await?;
         }
         // A gate may be older than the messages that were searched above.
         let typed = self.read(|name| name);

@@ -17,7 +17,7 @@ use crate::transport::inbox::members;
 #[derive(Args, Clone, Debug)]
 #[command(group = ArgGroup::new("what").required(true))]
 pub(crate) struct What {
-    /// The aggregate id
+    /// The aggregate id; each of its unordered messages has an id of its own, such as order-42#17
     #[arg(group = "what", value_parser = parser(HoldKind::Aggregate))]
     aggregate: Option<(HoldKind, Name)>,
     /// All aggregates of this type

@@ -151,7 +151,7 @@ fn hold_section(live: &Live, user: &User, aggregate: &str, hold: Option<Hold>, i
     let body = html! {
         p.muted {
             "It has no hold of its own in " (live.name) ". A hold there pauses its messages for "
-            @if live.is_inbox { "this consumer only" } @else { "every consumer" } ", except those already claimed."
+            @if live.is_inbox { "this consumer only" } @else { "every consumer" } ", except unordered ones and those already claimed."
         }
         @if live.allows(user) { (holds::hold_form(live, aggregate)) }
     };

@@ -82,6 +82,9 @@ pub(crate) async fn show(State(app): State<Arc<App>>, Params(address): Params<Ad
                 a.button href=(address.href("/audit.csv", &connection.name, None)) { "Download CSV" }
             }
         }
+        @if address.aggregate.as_deref().is_some_and(|name| !name.is_empty()) {
+            p.muted { "An aggregate's unordered messages are left out: filter by their own ids." }
+        }
         section.card { @match &listed { Ok(listed) => (listed), Err(failure) => (notice(Tone::Bad, &prose(&failure.text))) } }
     };
     Ok((listed.err().map(|failure| failure.status).unwrap_or_default(), Page::new("/audit", "Audit log", body))

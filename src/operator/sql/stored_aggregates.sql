@@ -21,3 +21,5 @@ CROSS JOIN LATERAL (
      LIMIT 10)
 ) AS near
 WHERE near.aggregate_id IN (wanted.name, wanted.name || '#' || near.id)
+   OR near.aggregate_id = wanted.name || '#'
+       || (SELECT r.outbox_id FROM outbox_received AS r WHERE r.message_id = near.id)
