@@ -1,6 +1,7 @@
 //! Sends done messages again: the code behind `outbox resend`.
 
 mod copy;
+mod debts;
 mod draft;
 mod error;
 mod holds;

@@ -7,6 +7,7 @@ use chrono::{DateTime, Utc};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::debts::DebtsAhead;
 use super::error::ResendError;
 use super::items::{Candidate, Item, NewResend, Scanned};
 use super::{items, records};
@@ -196,6 +197,9 @@ pub struct Draft {
     source: Option<String>,
     may_repeat: bool,
     skips_copied: bool,
+    debts: DebtsAhead,
+    /// A message that is not selected, and that an inbox must get before one that is.
+    overtaken: Option<MessageId>,
     /// For the audit log.
     selection: Value,
     preview: Preview,
@@ -218,6 +222,8 @@ impl Draft {
         let draft = Self {
             store: store.clone(),
             id: None,
+            debts: DebtsAhead::new(store, queue.as_deref()).await?,
+            overtaken: None,
             queue,
             source,
             may_repeat: purpose != Purpose::Again { repeat: false },
@@ -341,6 +347,7 @@ impl Draft {
                     items.push(Item { aggregate_id, id });
                 }
             }
+            self.overtaken = self.debts.add(&self.store, &items).await?;
             if let Some(draft) = self.id {
                 items::add_to_draft(&self.store, draft, &items).await?;
             }
@@ -363,9 +370,12 @@ impl Draft {
     /// Call this before asking for confirmation. [`start`](Self::start) repeats it.
     ///
     /// # Errors
-    /// It would copy messages a second time, and its purpose does not allow that.
+    /// It would copy messages a second time, and its purpose does not allow that. Or it would
+    /// overtake a message that its inbox is owed.
     pub const fn check(&self) -> Result<(), ResendError> {
-        if self.may_repeat || self.preview.repeated == 0 {
+        if let Some(id) = self.overtaken {
+            Err(ResendError::Owed(id))
+        } else if self.may_repeat || self.preview.repeated == 0 {
             Ok(())
         } else {
             Err(ResendError::Repeated(self.preview.repeated))

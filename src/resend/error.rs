@@ -60,6 +60,12 @@ pub enum ResendError {
     /// A database query failed.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The inbox is owed this message, which precedes a selected one of its aggregate.
+    #[error(
+        "the inbox is still owed message {0}, which this resend would overtake: wait until `outbox consumer list` \
+         shows that it has caught up, or select whole aggregates"
+    )]
+    Owed(MessageId),
 }
 
 impl From<LeaseError> for ResendError {
