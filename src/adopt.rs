@@ -10,6 +10,7 @@ use sqlx::PgPool;
 
 use self::table::{Dropped, Table};
 use crate::database_error::describe;
+use crate::model::shell::shell_word;
 
 mod change;
 mod clock;
@@ -186,7 +187,7 @@ pub enum AdoptError {
         parent: String,
     },
     /// There is a trigger already.
-    #[error("{0} is already adopted: to change the mapping, run `outbox adopt {0}` with the options that differ")]
+    #[error("{0} is already adopted: to change the mapping, run `outbox adopt {table}` with the options that differ", table = shell_word(.0))]
     Adopted(String),
     /// There is no trigger.
     #[error("{0} is not adopted: there is nothing to undo")]

@@ -13,5 +13,7 @@ pub(crate) mod locator;
 pub(crate) mod moment;
 pub mod outcome;
 pub(crate) mod reply;
+pub(crate) mod server;
+pub(crate) mod shell;
 pub(crate) mod target;
 pub(crate) mod unordered;

@@ -5,6 +5,7 @@ use sqlx::PgExecutor;
 
 use super::mapping::{Encoding, Mapping};
 use super::text::words;
+use crate::model::shell::shell_word;
 use crate::store::quoted;
 
 /// Precedes the [`Record`] in a trigger function. There it survives TRUNCATE, dumps and the table.
@@ -53,18 +54,19 @@ impl Installed {
             let record = record.unwrap_or_else(|| legacy(&row.source, waits, mark));
 
             let table = row.table;
+            let argument = shell_word(&table);
             let gone: Vec<_> = record.columns.iter().filter(|name| !row.columns.contains(name)).collect();
             let is_covered = row.triggers >= record.triggers;
             let fault = match row.weakest {
-                None => Some(format!("{table} no longer exists: restore it, or run `outbox adopt {table} --drop`")),
+                None => Some(format!("{table} no longer exists: restore it, or run `outbox adopt {argument} --drop`")),
                 Some(weakest) if !is_covered => Some(format!(
                     "rows written to {weakest} are not forwarded, because a trigger is missing or disabled: \
-                     run `outbox adopt {table}`"
+                     run `outbox adopt {argument}`"
                 )),
                 Some(_) => gone.first().map(|column| {
                     let effect =
                         if record.rejects { "INSERTs fail" } else { "new rows become gates and updates may be missed" };
-                    format!("{table} has no column `{column}` any more, so {effect}: run `outbox adopt {table}`")
+                    format!("{table} has no column `{column}` any more, so {effect}: run `outbox adopt {argument}`")
                 }),
             };
             let forwarded = waits.filter(|sql| is_covered && !gone.iter().any(|name| words(sql).contains(name)));

@@ -38,7 +38,7 @@ pub(super) fn system(cli: &Cli, matches: &ArgMatches) -> Result<System, BadUsage
         return Ok(System::of_options(global.database.clone(), global.log_format()));
     };
     let file::File { mut services, mut parts } = file::read(&path)?;
-    let selection = Selection::new(global.service.as_deref().map(bare), schema);
+    let selection = Selection::new(global.service.as_deref().map(bare), schema, &parts);
     selection.ensure_any(&parts)?;
     let mut selected: Vec<_> = parts.iter_mut().filter(|part| selection.has(part)).collect();
     overlay(&mut selected, &cli.command, &typed)?;
@@ -74,7 +74,7 @@ pub(super) fn system(cli: &Cli, matches: &ArgMatches) -> Result<System, BadUsage
 /// The file that this command uses. One that is only lying around changes no command that has a database.
 fn path(cli: &Cli, typed: &Settings) -> Option<PathBuf> {
     if cli.global.config.is_some() || cli.global.service.is_some() {
-        return Some(cli.global.config.clone().unwrap_or_else(|| DEFAULT_PATH.into()));
+        return Some(cli.global.config.as_deref().map_or_else(|| DEFAULT_PATH.into(), unquoted_path));
     }
     let needs_no_database = typed.contains_key("print") || typed.contains_key("connect");
     let is_there = !needs_no_database && Path::new(DEFAULT_PATH).exists();
@@ -85,23 +85,33 @@ fn path(cli: &Cli, typed: &Settings) -> Option<PathBuf> {
     is_there.then(|| DEFAULT_PATH.into())
 }
 
+/// An env file can leave quotes or a carriage return around a path.
+fn unquoted_path(path: &Path) -> PathBuf {
+    path.to_str().filter(|_| !path.exists()).map_or_else(|| path.to_owned(), |text| bare(text).into())
+}
+
 /// What `--service` and `--schema` select.
 struct Selection<'a> {
     service: Option<&'a str>,
-    schema: Option<&'a str>,
+    schema: Option<String>,
 }
 
 impl<'a> Selection<'a> {
     /// `service` can also be a part's name, such as `billing.inbox`, as metrics and alerts have it.
-    fn new(service: Option<&'a str>, schema: Option<&'a str>) -> Self {
-        match service.and_then(|name| name.split_once('.')) {
-            Some((service, own_schema)) => Self { service: Some(service), schema: schema.or(Some(own_schema)) },
-            None => Self { service, schema },
-        }
+    /// `orders.outbox` is that service's outbox, as in the file, unless a schema has this name.
+    fn new(service: Option<&'a str>, schema: Option<&str>, parts: &[Declaration]) -> Self {
+        let Some((service, name)) = service.and_then(|name| name.split_once('.')) else {
+            return Self { service, schema: schema.map(str::to_owned) };
+        };
+        let own = || parts.iter().filter(|part| part.service == service);
+        let is_outbox = name == "outbox" && own().all(|part| part.schema != name);
+        let named = own().find(|part| is_outbox && !part.is_inbox).map_or(name, |outbox| &outbox.schema);
+        Self { service: Some(service), schema: Some(schema.unwrap_or(named).to_owned()) }
     }
 
     fn has(&self, part: &Declaration) -> bool {
-        self.service.is_none_or(|name| name == part.service) && self.schema.is_none_or(|name| name == part.schema)
+        self.service.is_none_or(|name| name == part.service)
+            && self.schema.as_deref().is_none_or(|name| name == part.schema)
     }
 
     fn ensure_any(&self, parts: &[Declaration]) -> Result<(), BadUsage> {
@@ -109,7 +119,7 @@ impl<'a> Selection<'a> {
             return Ok(());
         }
         let choices = choices(parts.iter().map(|part| (&*part.service, &*part.schema)));
-        let wanted = [("service", self.service), ("schema", self.schema)];
+        let wanted = [("service", self.service), ("schema", self.schema.as_deref())];
         let wanted: Vec<_> = wanted.into_iter().filter_map(|(name, value)| Some(option(name, value?))).collect();
         Err(BadUsage::new(format!(
             "the file has no such service or schema as {} (OUTBOX_SERVICE counts too): choose {choices}",

@@ -6,6 +6,7 @@ use super::text::{age, messages, one_line, precise_time};
 use crate::consumers::{Backlog, Consumer, ConsumerRoute};
 use crate::inspect::audit::Answered;
 use crate::model::locator::option;
+use crate::model::shell::shell_word;
 
 /// How an operator writes the aggregate type of a route that has all.
 pub(crate) const ALL_TYPES: &str = "*";
@@ -62,7 +63,7 @@ pub(crate) fn lag(consumer: &Consumer, backlog: Backlog) -> Option<String> {
 
 /// The command that removes these routes of a consumer, in backticks.
 pub(crate) fn removal(consumer: &Consumer, routes: &[&ConsumerRoute]) -> String {
-    let inbox = one_line(&consumer.inbox);
+    let inbox = one_line(&shell_word(&consumer.inbox));
     let selection: String = if routes.len() == consumer.routes.len() {
         String::new()
     } else {

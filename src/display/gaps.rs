@@ -1,6 +1,7 @@
 //! How the commands and the console word a gap in a Kafka topic.
 
 use crate::inbox::gaps::Gap;
+use crate::model::shell::shell_word;
 
 const MAX_PARTITIONS: usize = 10;
 
@@ -25,5 +26,9 @@ pub(crate) fn summary(Gap { source, cause, partitions, offsets, found_at, .. }: 
 
 /// The summary, and what to do.
 pub(crate) fn explanation(gap: &Gap) -> String {
-    format!("{}. Resend what is missing, then run `outbox acknowledge {} --reason TEXT`", summary(gap), gap.source)
+    format!(
+        "{}. Resend what is missing, then run `outbox acknowledge {} --reason TEXT`",
+        summary(gap),
+        shell_word(&gap.source)
+    )
 }

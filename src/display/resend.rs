@@ -6,6 +6,7 @@ use chrono::{DateTime, SecondsFormat, Utc};
 use serde::Serialize;
 
 use super::text::{self, age, messages, one_line, precise_time};
+use crate::display::suggestion::literal;
 use crate::resend::records::{Resend, Resent};
 use crate::resend::{Period, Preview, Purpose, Report};
 
@@ -151,7 +152,7 @@ pub(crate) fn list(resends: &[Resend]) -> String {
             state(resend).to_owned(),
             format!("{} of {}", resend.resent, resend.selected),
             one_line(&resend.started_by),
-            one_line(&resend.reason),
+            literal(&resend.reason),
         ]
     });
     let mut parts = vec![text::table(["id", "started", "purpose", "state", "resent", "by", "reason"], rows)];

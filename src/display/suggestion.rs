@@ -22,6 +22,14 @@ pub(crate) fn repeat_schema(schema: &str) {
     SCHEMA.get_or_init(|| schema.to_owned());
 }
 
+/// Stands for a backtick in a user's text. Unicode reserves it for such internal use.
+const LITERAL_BACKTICK: &str = "\u{FDD0}";
+
+/// Like [`one_line`], for a user's text inside one that will be [`completed`], which leaves it as it is.
+pub(crate) fn literal(text: &str) -> String {
+    one_line(text).replace('`', LITERAL_BACKTICK)
+}
+
 /// Completes each command in backticks.
 pub(crate) fn completed(text: String) -> String {
     let selection = match scope::current().as_deref().and_then(|name| name.split_once('.')) {
@@ -29,7 +37,8 @@ pub(crate) fn completed(text: String) -> String {
         None => SCHEMA.get().iter().map(|schema| one_line(&option("schema", schema))).collect(),
     };
     let options = OPTIONS.get().map_or(&[][..], Vec::as_slice);
-    if options.is_empty() && selection.is_empty() { text } else { complete(&text, options, &selection) }
+    let text = if options.is_empty() && selection.is_empty() { text } else { complete(&text, options, &selection) };
+    text.replace(LITERAL_BACKTICK, "`")
 }
 
 fn complete(text: &str, options: &[String], selection: &[String]) -> String {

@@ -20,7 +20,9 @@ pub(crate) enum MessageRef {
 
 impl MessageRef {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        match (bare(text).rsplit_once('/'), bare(text).strip_prefix("row:")) {
+        // An id can end with a slash. The search tries the other places of the separator too.
+        let halves = if bare(text).ends_with('/') { bare(text).split_once('/') } else { bare(text).rsplit_once('/') };
+        match (halves, bare(text).strip_prefix("row:")) {
             (Some((_, "")), _) => Err("expected the producer's id after the slash, as in SOURCE/17".to_owned()),
             (Some((source, id)), _) => {
                 Ok(Self::Producer { source: (!source.is_empty()).then(|| source.to_owned()), id: id.to_owned() })
@@ -39,7 +41,11 @@ impl MessageRef {
             Ok(Self::Producer { source, id }) => (None, source, id),
             Err(_) => (None, None, bare(text).to_owned()),
         };
-        let received = if is_inbox { inbox::find_received(store, source.as_deref(), &id).await? } else { Vec::new() };
+        let mut received =
+            if is_inbox { inbox::find_received(store, source.as_deref(), &id).await? } else { Vec::new() };
+        if is_inbox && received.is_empty() && source.is_some() {
+            received = inbox::find_received(store, None, bare(text)).await?;
+        }
         Ok(row.into_iter().chain(received.iter().map(|receipt| receipt.message_id)).collect())
     }
 

@@ -1,6 +1,7 @@
 //! Surroundings: which outbox a connection leads to, and what else there is that could be meant.
 
 use crate::store::{Store, StoreError, failed};
+use crate::telemetry::scope;
 
 /// The schema that a connection uses, and its neighbours.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +37,8 @@ impl Surroundings {
         match &self.others[..] {
             _ if self.has_outbox => None,
             [] => Some(format!("{nothing}: run `outbox migrate` first")),
+            // `outbox.toml` has named this schema, so no other can be meant.
+            _ if scope::current().is_some() => Some(format!("{nothing}: run `outbox migrate` first")),
             [other] => Some(format!("{nothing}, but schema {other} has one: use --schema={other:?}")),
             others => Some(format!("{nothing}, but schemas {} have one: select one with --schema", others.join(", "))),
         }

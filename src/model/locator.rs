@@ -1,5 +1,7 @@
 //! How a suggested command names a database and a schema, so that it works when it is pasted.
 
+use super::shell::shell_word;
+
 const OWN_VARIABLE: &str = "DATABASE_URL";
 
 /// Where a database's URL is.
@@ -81,13 +83,6 @@ impl Locator {
 /// `--name=value`, quoted for a shell.
 pub(crate) fn option(name: &str, value: &str) -> String {
     format!("--{name}={}", shell_word(value))
-}
-
-/// One word for a POSIX shell.
-pub(crate) fn shell_word(text: &str) -> String {
-    let is_plain =
-        !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./:@+=".contains(&byte));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 #[cfg(test)]

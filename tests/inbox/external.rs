@@ -317,3 +317,14 @@ async fn the_copy_of_an_event_that_arrived_as_a_gate_is_that_gate() {
     assert_eq!(sent(&inbox), ["Paid first"]);
     assert_eq!(inbox.each("status, ' ', error_code").await[3], "dead ConflictingId");
 }
+
+#[tokio::test]
+async fn an_id_may_have_slashes() {
+    let inbox = Inbox::new().await;
+    for id in ["q3Zk/9xA==", "a/b/"] {
+        receive(&inbox, ["psp", id, "a", "Paid", id]).await.unwrap();
+        for source in ["psp", ""] {
+            assert_has(&inbox.ok(&format!("show {source}/{id}")), id);
+        }
+    }
+}

@@ -10,6 +10,7 @@ use crate::outbox::{Outbox, Ran, TempFile};
 mod advice;
 mod consumers;
 mod discards;
+mod inputs;
 mod logins;
 
 const FILE: &str = r#"

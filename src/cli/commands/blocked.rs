@@ -11,6 +11,7 @@ use crate::cli::options::filter::FilterArgs;
 use crate::cli::output::Output;
 use crate::display::gates::{error_cell, explanations};
 use crate::display::inbox::{Receipts, WithReceipt, id_cell, id_heading};
+use crate::display::suggestion::literal;
 use crate::display::text::{self, age, one_line};
 use crate::inspect::blocked::{self, Blocked, Group, HeadState};
 use crate::inspect::gate_kinds::KindCounts;
@@ -161,14 +162,15 @@ fn heads_text(heads: &[Head<'_>], receipts: &Receipts, next_after: Option<Messag
     let rows = heads.iter().map(|head| {
         [
             id_cell(head.id, receipts),
-            one_line(head.aggregate_id),
-            one_line(head.event_type),
+            literal(head.aggregate_id),
+            literal(head.event_type),
             head.state.label().to_owned(),
             age(head.age_seconds),
             head.waiting.to_string(),
             head.cause.clone(),
             match head.scheduled_for {
                 Some(at) => format!("due at {}", text::precise_time(at)),
+                None if head.state == HeadState::Held => literal(&error_cell(None, head.cause_text, CAUSE_CHARS)),
                 None => error_cell(head.kind, head.cause_text, CAUSE_CHARS),
             },
         ]
@@ -193,13 +195,14 @@ fn heads_text(heads: &[Head<'_>], receipts: &Receipts, next_after: Option<Messag
 pub(super) fn causes_text(causes: &[Cause]) -> String {
     let rows = causes.iter().map(|cause| {
         let states: Vec<_> = cause.states.iter().map(|(state, count)| format!("{count} {}", state.label())).collect();
+        let why = error_cell(cause.kinds.needing_decision().map(|(kind, _)| kind), &cause.text, CAUSE_CHARS);
         [
             cause.key.clone(),
             states.join(", "),
             cause.waiting.to_string(),
             age(cause.oldest_seconds),
             cause.sample_id.to_string(),
-            error_cell(cause.kinds.needing_decision().map(|(kind, _)| kind), &cause.text, CAUSE_CHARS),
+            if cause.states.contains_key(&HeadState::Held) { literal(&why) } else { why },
         ]
     });
     let table =

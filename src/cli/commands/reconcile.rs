@@ -41,10 +41,10 @@ pub(crate) struct ReconcileArgs {
     /// The source that dispatchers send under [default: the stored name, see `outbox source`]
     #[arg(long, env = "OUTBOX_SOURCE", hide_env_values = true, value_name = "NAME", value_parser = name)]
     source: Option<String>,
-    /// A message is missing only if it was sent longer ago than this
+    /// A message is missing only if it was sent longer ago than this [default: 5m, or a shorter
+    /// `reconcile-older-than` of outbox.toml]
     #[arg(long, value_name = "DURATION", value_parser = Span::any)]
-    #[arg(default_value_t = Span(Scope::default().older_than))]
-    older_than: Span,
+    older_than: Option<Span>,
     /// Only this aggregate; repeatable
     #[arg(long, alias = "aggregate-id", help_heading = FILTERS, value_name = "ID", value_parser = Name::parse)]
     aggregate: Vec<Name>,
@@ -71,13 +71,18 @@ fn quotable_name(text: &str) -> Result<String, String> {
     not_blank(unquoted(text))
 }
 
+/// Replaces the default age from which a message counts as missing.
+fn with_age(scope: Scope, older_than: Option<Span>) -> Result<Scope, BadUsage> {
+    let limit = older_than.unwrap_or(Span(scope.older_than));
+    if matches!(scope.since, Some(Moment::Ago(period)) if period <= limit.0) {
+        let problem = format!("no message could count as missing: make --since longer than --older-than ({limit})");
+        return Err(BadUsage::new(problem));
+    }
+    Ok(Scope { older_than: limit.0, ..scope })
+}
+
 /// Reports the differences; fails if there are any.
 pub(crate) async fn execute(args: ReconcileArgs, system: &System, output: Output) -> anyhow::Result<()> {
-    if matches!(args.since, Some(Moment::Ago(period)) if period <= args.older_than.0) {
-        let limit = args.older_than;
-        let problem = format!("no message could count as missing: make --since longer than --older-than ({limit})");
-        return Err(BadUsage::new(problem).into());
-    }
     if system.has_file && (args.consumer.is_some() || args.consumer_database.is_typed()) {
         return Err(BadUsage::new(
             "the file names the consumers: remove the --consumer options, or name both sides by DATABASE_URL and \
@@ -91,7 +96,6 @@ pub(crate) async fn execute(args: ReconcileArgs, system: &System, output: Output
         aggregate_types: args.aggregate_type.into_iter().collect(),
         event_types: args.event_type.into_iter().collect(),
         since: args.since,
-        older_than: args.older_than.0,
         ..Scope::default()
     };
     let every = args.every.map(|span| span.0);
@@ -99,11 +103,16 @@ pub(crate) async fn execute(args: ReconcileArgs, system: &System, output: Output
         // A leftover OUTBOX_SOURCE could belong to any outbox.
         let is_typed = |source: &String| std::env::var("OUTBOX_SOURCE").ok().is_none_or(|it| bare(&it) != source);
         let scope = Scope { source: scope.source.filter(is_typed), ..scope };
-        let job = |link| Job::of_link(system, &link, scope.clone(), args.aggregate.clone(), output, every);
+        let job = |link: Link<'_>| {
+            let scheduled =
+                link.outbox.setting("reconcile-older-than").ok().flatten().and_then(|it| Span::any(it).ok());
+            let older_than = args.older_than.or(scheduled.filter(|span| span.0 < scope.older_than));
+            Job::of_link(system, &link, with_age(scope.clone(), older_than)?, args.aggregate.clone(), output, every)
+        };
         selected_links(system)?.into_iter().map(job).collect::<anyhow::Result<_>>()?
     } else {
         let consumer = args.consumer_database.database(&system.database);
-        vec![Job::new(&system.database, &consumer, scope, args.aggregate, output, every)?]
+        vec![Job::new(&system.database, &consumer, with_age(scope, args.older_than)?, args.aggregate, output, every)?]
     };
     if let Some(interval) = args.every {
         return schedule::serve(&jobs, interval, args.listen).await;

@@ -227,7 +227,10 @@ impl<'a> Reader<'a> {
             let destinations = destinations.iter().map(|name| self.destination(&route, name));
             let destinations = destinations.collect::<Result<Vec<_>, _>>()?;
             if destinations.len() > 1 && !destinations.iter().all(|to| Kind::Inbox.matches(to)) {
-                return Err(route.error("has several destinations, which only inboxes can be: keep one of them"));
+                return Err(route.error(
+                    "has several destinations, which only inboxes can be: for several consumers behind a broker, \
+                     route to one SNS or Kafka topic",
+                ));
             }
             let destination = destinations.join("+");
             if !destination.contains("${") {

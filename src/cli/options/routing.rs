@@ -204,7 +204,11 @@ impl RoutingArgs {
                 let first = Route::parse(None, &public_name(&first)?).map_err(BadUsage::new)?.destination;
                 return Err(BadUsage::new(format!(
                     "aggregate type `{aggregate_type}` has two routes, one to {first}: keep one of them{}",
-                    if Kind::Inbox.matches(first.as_str()) { ", or join inboxes as in inbox:a+inbox:b" } else { "" }
+                    if Kind::Inbox.matches(first.as_str()) {
+                        ", or join inboxes as in inbox:a+inbox:b"
+                    } else {
+                        ", or reach several consumers through an SNS or Kafka topic"
+                    }
                 )));
             }
         }

@@ -43,9 +43,10 @@ fn only_url(text: &str) -> Result<&str, &'static str> {
         return Err("has more than one line: it must contain only the database URL");
     }
     let setting = line.strip_prefix("export ").unwrap_or(line).trim_start();
-    let setting =
-        ["CONSUMER_", "TO_", ""].iter().find_map(|prefix| setting.strip_prefix(prefix)?.strip_prefix("DATABASE_URL"));
-    let value = setting.and_then(|rest| rest.trim_start().strip_prefix('='));
+    let is_variable = |name: &str| {
+        name.ends_with("DATABASE_URL") && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+    };
+    let value = setting.split_once('=').filter(|(name, _)| is_variable(name.trim_end())).map(|(_, value)| value);
     match database_url(value.unwrap_or(line)) {
         "" => Err("is empty: write the database URL into it"),
         url => Ok(url),

@@ -7,7 +7,7 @@ use crate::cli::failure::BadUsage;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::routing::{self, DeclaredRoute};
 use crate::input::time::moment;
-use crate::input::values::{Span, words};
+use crate::input::values::{Span, boolean, words};
 use crate::model::moment::Moment;
 use crate::reconcile::Scope;
 use crate::transport::inbox::{InboxName, members};
@@ -79,7 +79,7 @@ impl Inbox {
         let topics = topics.map(|topic| topic.strip_prefix(KAFKA_PREFIX).unwrap_or(topic).to_owned());
         Self {
             event_types: if takes_all { Vec::new() } else { event_types.to_vec() },
-            requires_apply: written(settings, "require-apply") != ["false"],
+            requires_apply: written(settings, "require-apply").iter().all(|text| boolean(text) != Ok(false)),
             queue: written(settings, "queue-url").first().map(|url| url.trim_end_matches('/').to_owned()),
             sns_topics: written(settings, "subscribed-to").to_vec(),
             kafka_topics: topics.collect(),

@@ -62,9 +62,11 @@ impl QueueUrl {
     pub(crate) fn endpoint(&self) -> Option<&str> {
         let host = self.host.strip_suffix(".cn").unwrap_or(&self.host);
         let is_standard = host == WITHOUT_REGION
-            || host.strip_suffix(".amazonaws.com").is_some_and(|name| match name.split_once('.') {
-                Some(("sqs", region) | (region, "queue")) => looks_like_a_region(region),
-                _ => false,
+            || DOMAINS.iter().find_map(|domain| host.strip_suffix(domain)).is_some_and(|name| {
+                match name.split_once('.') {
+                    Some(("sqs", region) | (region, "queue")) => looks_like_a_region(region),
+                    _ => false,
+                }
             });
         (!is_standard).then_some(&self.origin)
     }
@@ -88,9 +90,13 @@ impl QueueUrl {
     }
 }
 
+/// The domains of AWS's public partitions: the usual one, China, and the European Sovereign Cloud.
+const DOMAINS: [&str; 3] = [".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu"];
+const DUAL_STACK_DOMAINS: [&str; 3] = [".api.aws", ".api.amazonwebservices.com.cn", ".api.amazonwebservices.eu"];
+
 /// `host` is in lower case.
 pub(crate) fn is_aws_host(host: &str) -> bool {
-    [".amazonaws.com", ".amazonaws.com.cn", ".api.aws"].iter().any(|domain| host.ends_with(domain))
+    DOMAINS.iter().chain(&DUAL_STACK_DOMAINS).any(|domain| host.ends_with(domain))
 }
 
 /// The oldest host of all, in `us-east-1`.
@@ -166,6 +172,7 @@ mod tests {
             ("https://sqs.cn-north-1.amazonaws.com.cn", false, true),
             ("https://eu-west-1.queue.amazonaws.com", false, true),
             ("https://queue.amazonaws.com", false, true),
+            ("https://sqs.eusc-de-east-1.amazonaws.eu", false, true),
             ("https://vpce-0a-1b.sqs.eu-west-1.vpce.amazonaws.com", true, true),
             ("https://vpce-0a-1b-eu-west-1a.sqs.eu-west-1.vpce.amazonaws.com", true, true),
             ("https://sqs-fips.us-east-1.amazonaws.com", true, true),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use chrono::{DateTime, Utc};
 use clap::Args;
 use serde_json::json;
 
@@ -14,13 +15,18 @@ use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
 use crate::cli::resolve::confirm;
 use crate::cli::system::System;
-use crate::consumers::changes::{self, History, Start};
+use crate::consumers::changes::{self, ALL_TYPES, History, Start};
 use crate::consumers::{self, Backlog, Consumer, ConsumerRoute};
 use crate::display::consumers::owed;
 use crate::display::text::precise_time;
 use crate::input::time::moment;
 use crate::input::values::{bare, not_blank};
+use crate::model::locator::option;
 use crate::model::moment::Moment;
+use crate::model::shell::shell_word;
+use crate::model::target::HoldKind;
+use crate::registry;
+use crate::store::{Store, StoreError};
 
 const NOW: Start = Start::Since(Moment::Ago(Duration::ZERO));
 
@@ -89,6 +95,10 @@ async fn add((args, routed): (&AddArgs, Routed), database: &DatabaseArgs, output
     if since.is_some_and(|since| since > history.now) {
         return Err(BadUsage::new("--from is in the future by the database's clock: correct it, or write `now`").into());
     }
+    let mut doubts = Vec::from_iter(unknown_types(&store, &aggregate_types).await?);
+    if let Some(known) = &known {
+        doubts.extend(earlier_start(&store, known, &aggregate_types, since).await?);
+    }
     let mut added: Vec<String> = Vec::new();
     let mut is_overtaken = false;
     for name in aggregate_types {
@@ -119,9 +129,9 @@ async fn add((args, routed): (&AddArgs, Routed), database: &DatabaseArgs, output
         "past_messages": if added.is_empty() { 0 } else { history.messages },
         "is_capped": history.is_capped,
         "dry_run": args.dry_run,
-        "warnings": Vec::from_iter(&warning),
+        "warnings": warning.iter().chain(&doubts).collect::<Vec<_>>(),
     });
-    output.write(&document, || {
+    let result = || {
         if added.is_empty() {
             return format!("{inbox} takes those messages already, so nothing changes: see `outbox consumer list`");
         }
@@ -130,7 +140,48 @@ async fn add((args, routed): (&AddArgs, Routed), database: &DatabaseArgs, output
         let next =
             "It gets them once the dispatchers have it on their route. `outbox consumer list` shows its progress";
         format!("{taken}\n{}", warning.as_deref().unwrap_or(next))
-    })
+    };
+    output.write(&document, || doubts.iter().fold(result(), |text, doubt| format!("{text}\nwarning: {doubt}")))
+}
+
+/// A warning if a type may be mistyped.
+async fn unknown_types(store: &Store, wanted: &[String]) -> Result<Option<String>, StoreError> {
+    const MAX_LISTED: usize = 20;
+    let mut known = registry::known(store, HoldKind::AggregateType, "").await?;
+    let unknown: Vec<_> = wanted.iter().filter(|name| *name != ALL_TYPES && !known.contains(name)).cloned().collect();
+    known.sort_unstable();
+    known.truncate(MAX_LISTED);
+    Ok((!unknown.is_empty() && !known.is_empty()).then(|| {
+        format!(
+            "no route or recent message matches {}. The outbox has {}. Names are case-sensitive, and each needs an \
+             --aggregate-type of its own",
+            listed_types(&unknown),
+            listed_types(&known)
+        )
+    }))
+}
+
+/// A warning if the consumer is still going to get messages from before `since`.
+async fn earlier_start(
+    store: &Store,
+    consumer: &Consumer,
+    wanted: &[String],
+    since: Option<DateTime<Utc>>,
+) -> Result<Option<String>, StoreError> {
+    let mut routes = wanted.iter().flat_map(|name| routes_of(Some(consumer), name));
+    let backlog = consumers::backlog(store, consumer).await?;
+    if backlog.messages == 0 || !routes.any(|route| route.is_declared && route.since < since) {
+        return Ok(None);
+    }
+    let selection = |name: &String| option("aggregate-type", if name == ALL_TYPES { "*" } else { name });
+    Ok(Some(format!(
+        "its earlier start stays, so it will still be sent the {} that it is owed. To start over, make sure that \
+         neither a running dispatcher nor outbox.toml has it on a route, run `outbox consumer remove {} {} --reason \
+         TEXT`, and add it again",
+        owed(backlog),
+        shell_word(&consumer.inbox),
+        wanted.iter().map(selection).collect::<Vec<_>>().join(" ")
+    )))
 }
 
 /// The recorded routes by which a consumer takes this type.

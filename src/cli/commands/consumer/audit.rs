@@ -26,7 +26,7 @@ pub(super) async fn execute(args: AuditArgs, store: &Store, output: Output) -> a
     let has_more = actions.len() > args.limit as usize;
     actions.truncate(args.limit as usize);
     let next_before = actions.last().map(|action| action.id).filter(|_| has_more);
-    output.write(&json!({ "actions": actions, "next_before": next_before }), || text(&actions, next_before))
+    output.write_verbatim(&json!({ "actions": actions, "next_before": next_before }), || text(&actions, next_before))
 }
 
 fn text(actions: &[AuditRecord], next_before: Option<i64>) -> String {

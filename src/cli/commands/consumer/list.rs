@@ -9,6 +9,7 @@ use crate::cli::system::System;
 use crate::consumers::{self, Backlog, Consumer, ConsumerRoute};
 use crate::display::consumers::{lag, owed, state, types};
 use crate::display::text::{one_line, precise_time, table};
+use crate::inbox;
 
 #[derive(Serialize)]
 struct Document {
@@ -33,7 +34,10 @@ async fn list((): (), database: &DatabaseArgs, output: Output) -> anyhow::Result
         listed.push(Listed { owed: consumers::backlog(&store, &consumer).await?, consumer });
     }
     let document = Document { consumers: listed };
-    output.write(&document, || text(&document.consumers))
+    let is_inbox = document.consumers.is_empty() && inbox::is_inbox(&store).await?;
+    let warning = "this is an inbox, and only its producers know what it is owed: run this command on the outbox \
+                   that sends to it";
+    output.write_or_warn(&document, is_inbox.then(|| warning.to_owned()), || text(&document.consumers))
 }
 
 fn text(listed: &[Listed]) -> String {

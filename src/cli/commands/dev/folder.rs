@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
-use crate::model::locator::shell_word;
+use crate::model::shell::shell_word;
 
 const LOCK: &str = "dev.lock";
 const SECRET: &str = "secret";
