@@ -65,6 +65,11 @@ impl Consumer {
         self.inbox == inbox || self.next_name.as_deref() == Some(inbox)
     }
 
+    #[cfg(feature = "cli")]
+    pub(crate) fn takes(&self, aggregate_type: &str) -> bool {
+        self.routes.iter().any(|route| route.aggregate_type.as_deref().is_none_or(|name| name == aggregate_type))
+    }
+
     /// The aggregate types that it takes, although no dispatcher sends them to it.
     pub(crate) fn unrouted(&self) -> impl Iterator<Item = &ConsumerRoute> {
         self.routes.iter().filter(|route| !route.is_routed)

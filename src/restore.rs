@@ -14,6 +14,7 @@ use self::error::at;
 use self::link::Link;
 use self::local::Local;
 use self::shards::Shard;
+use crate::consumers;
 use crate::resend::records::Resend;
 use crate::resend::{Draft, Wait};
 
@@ -185,11 +186,19 @@ impl Restore {
         }
         // Only a handler replays.
         is_catching_up &= self.locals.iter().any(Local::is_inbox);
+        let mut compared = Vec::new();
         for (link, began_at) in &self.consumers {
             let comparison = link.compare(*began_at, stop).await?;
             report.decisions.extend(decisions::of_consumer(link, &comparison, is_catching_up));
             report.notes.extend(decisions::owed(link, &comparison));
             report.notes.extend(decisions::queued(link, &comparison));
+            compared.push((link, comparison));
+        }
+        for (index, outbox) in self.locals.iter().enumerate().filter(|(_, local)| !local.is_inbox()) {
+            let compared: Vec<_> = compared.iter().filter(|(link, _)| link.local == index).collect();
+            for consumer in consumers::recorded(&outbox.store).await.map_err(at(&outbox.subject))? {
+                report.decisions.extend(decisions::of_lost_debts(&consumer, &compared, is_catching_up));
+            }
         }
         Ok(report)
     }

@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::debts::{self, ConsumerId, Debt};
 use crate::message::MessageId;
 use crate::model::outcome::Outcome;
+use crate::model::server::ServerStart;
 use crate::publisher::Destination;
 use crate::store::{Store, StoreError};
 use crate::transport::Kind;
@@ -68,7 +69,7 @@ impl Payer {
     pub(crate) async fn pay(&self, consumer: ConsumerId, debts: &[Debt]) -> Result<Paid, PayError> {
         let mut paid = Paid::default();
         for request in requests(debts) {
-            paid = paid.and(self.send(request).await?);
+            paid = paid.and(self.send(request, request.first().map(|debt| debt.server)).await?);
             debts::delete(&self.store, consumer, request).await?;
         }
         Ok(paid)
@@ -78,17 +79,17 @@ impl Payer {
     pub(crate) async fn send_ahead(&self, debts: &[Debt]) -> Result<usize, PayError> {
         let mut messages = 0;
         for request in requests(debts) {
-            messages += self.send(request).await?.messages;
+            messages += self.send(request, None).await?.messages;
         }
         Ok(messages)
     }
 
     /// Stores no message, to see whether the inbox responds.
     pub(crate) async fn probe(&self) -> Result<Paid, PayError> {
-        self.send(&[]).await
+        self.send(&[], None).await
     }
 
-    async fn send(&self, debts: &[Debt]) -> Result<Paid, PayError> {
+    async fn send(&self, debts: &[Debt], server: Option<ServerStart>) -> Result<Paid, PayError> {
         let messages = debts::messages(&self.store, debts).await?;
         let source = debts.first().and_then(|debt| debt.source.as_deref()).unwrap_or(self.inboxes.source());
         let mut valid = Vec::new();
@@ -102,7 +103,7 @@ impl Payer {
             }
         }
         let started = Instant::now();
-        let Ok(stored) = timeout(self.timeout, self.inboxes.store(&self.inbox, source, &valid)).await else {
+        let Ok(stored) = timeout(self.timeout, self.inboxes.store(&self.inbox, source, &valid, server)).await else {
             let timeout = humantime::format_duration(self.timeout);
             return Err(PayError::Inbox(format!("{}: no response within {timeout}", self.inbox)));
         };
@@ -188,7 +189,15 @@ mod tests {
     use super::*;
 
     fn debt(aggregate: &str, id: i64, is_due: bool) -> Debt {
-        Debt { aggregate_id: aggregate.to_owned(), id, source: None, moved_to: None, size_bytes: 1, is_due }
+        Debt {
+            aggregate_id: aggregate.to_owned(),
+            id,
+            source: None,
+            moved_to: None,
+            size_bytes: 1,
+            is_due,
+            server: ServerStart::UNIX_EPOCH,
+        }
     }
 
     fn ids(debts: &[Debt]) -> Vec<Vec<i64>> {

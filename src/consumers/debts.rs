@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::message::{MOVED_TO_HEADER, Message, MessageId};
+use crate::model::server::ServerStart;
 use crate::store::{Store, StoreError, failed};
 use crate::validation::MAX_HEADERS;
 use crate::validation::preflight::CREATED_AT;
@@ -26,6 +27,8 @@ pub(crate) struct Debt {
     pub(crate) size_bytes: i32,
     /// If not, it also keeps back the later debts of its aggregate.
     pub(crate) is_due: bool,
+    /// Where it was read. Only there can it be paid, since a failover can undo the store of an inbox too.
+    pub(crate) server: ServerStart,
 }
 
 /// An inbox that has not taken some messages.
@@ -89,11 +92,13 @@ pub(crate) async fn next(
     query.fetch_all(store.executor()).await.map_err(failed("read what an inbox is owed"))
 }
 
-/// The debts ahead of these claimed messages, by aggregate and id. Name an aggregate at most once.
+/// The debts ahead of these messages, which were claimed on `server`, by aggregate and id.
+/// Name an aggregate at most once.
 pub(crate) async fn earlier(
     store: &Store,
     consumer: ConsumerId,
     heads: &[(&str, MessageId)],
+    server: ServerStart,
     limit: usize,
 ) -> Result<Vec<Debt>, StoreError> {
     let (aggregates, ids): (Vec<_>, Vec<_>) = heads.iter().copied().unzip();
@@ -104,7 +109,8 @@ pub(crate) async fn earlier(
         consumer,
         aggregates as &[&str],
         &ids,
-        limit as i64
+        limit as i64,
+        server
     );
     query.fetch_all(store.executor()).await.map_err(failed("read what an inbox is owed"))
 }
@@ -151,7 +157,8 @@ fn with_move(mut message: Message, moved_to: Option<&str>) -> Message {
 /// Call it only after the inbox has committed their messages.
 pub(super) async fn delete(store: &Store, consumer: ConsumerId, debts: &[Debt]) -> Result<(), StoreError> {
     let (aggregates, ids) = columns(debts);
-    let query = sqlx::query_file!("src/consumers/sql/paid.sql", consumer, &aggregates as &[&str], &ids);
+    let server = debts.first().map(|debt| debt.server);
+    let query = sqlx::query_file!("src/consumers/sql/paid.sql", consumer, &aggregates as &[&str], &ids, server);
     query.execute(store.executor()).await.map(drop).map_err(failed("delete paid debts"))
 }
 

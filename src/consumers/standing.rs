@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::debts::ConsumerId;
+use crate::model::server::ServerStart;
 use crate::store::{Store, StoreError, failed};
 
 /// How long a dispatcher's turn lasts after its last step.
@@ -20,11 +21,25 @@ pub(crate) struct Standing {
     pub(crate) is_held: bool,
     /// It is owed messages that have no debt yet, so that any other could overtake them.
     pub(crate) has_unlisted: bool,
+    /// The record does not route one of the aggregate types to this name, for example during a rename.
+    /// So the other fields may miss its hold and its debts.
+    pub(crate) is_off_route: bool,
+    /// Where this was read.
+    pub(crate) server: ServerStart,
 }
 
 /// One for each inbox, in order.
-pub(crate) async fn standings(store: &Store, inboxes: &[&str]) -> Result<Vec<Standing>, StoreError> {
-    let query = sqlx::query_file_as!(Standing, "src/consumers/sql/standings.sql", inboxes as &[&str]);
+pub(crate) async fn standings(
+    store: &Store,
+    inboxes: &[&str],
+    aggregate_types: &[&str],
+) -> Result<Vec<Standing>, StoreError> {
+    let query = sqlx::query_file_as!(
+        Standing,
+        "src/consumers/sql/standings.sql",
+        inboxes as &[&str],
+        aggregate_types as &[&str]
+    );
     query.fetch_all(store.executor()).await.map_err(failed("read which inboxes are behind"))
 }
 

@@ -8,6 +8,7 @@ use ::metrics::Gauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::message::Message;
+use crate::model::server::ServerStart;
 use crate::telemetry::metrics;
 
 /// Bytes are counted in units of this many, so that a semaphore can count them.
@@ -79,6 +80,8 @@ pub(super) struct Permit {
     held: HeldRows,
     gauge: Gauge,
     pub(super) urgency: Urgency,
+    /// The server on which its lane was claimed.
+    pub(super) server: ServerStart,
 }
 
 /// What waits for a message's success to be written.
@@ -171,7 +174,7 @@ impl Room {
     }
 
     /// Gives each message its permit, and frees the rest.
-    pub(super) fn hold(mut self, messages: Vec<Message>) -> Vec<Held> {
+    pub(super) fn hold(mut self, messages: Vec<Message>, server: ServerStart) -> Vec<Held> {
         let gauge = metrics::held(messages.len());
         self.held.0.fetch_add(messages.len(), Ordering::Relaxed);
         messages
@@ -181,7 +184,7 @@ impl Room {
                 let units = message.size_bytes().div_ceil(UNIT as usize).min(self.units.num_permits());
                 let (held, gauge) = (self.held.clone(), gauge.clone());
                 let (row, units) = (self.rows.split(1), self.units.split(units));
-                Held { message, permit: Permit { row, units, held, gauge, urgency: Urgency::Successor } }
+                Held { message, permit: Permit { row, units, held, gauge, urgency: Urgency::Successor, server } }
             })
             .collect()
     }
@@ -203,6 +206,7 @@ impl Permit {
             held: HeldRows(Arc::new(AtomicUsize::new(1))),
             gauge: Gauge::noop(),
             urgency: Urgency::Successor,
+            server: ServerStart::UNIX_EPOCH,
         }
     }
 }
@@ -257,7 +261,7 @@ pub(super) mod tests {
         let first = capacity.room().await;
         assert_eq!((first.rows(), capacity.is_all_in(&first)), (4, true));
         assert_eq!(first.fill_up_to(), 8);
-        let held = first.hold(messages(3));
+        let held = first.hold(messages(3), ServerStart::UNIX_EPOCH);
         let second = capacity.room().await;
         assert_eq!(second.fill_up_to(), 5);
         assert_eq!(
@@ -265,13 +269,13 @@ pub(super) mod tests {
             (4, false),
             "the row that was not found is free again"
         );
-        let second = second.hold(messages(4));
+        let second = second.hold(messages(4), ServerStart::UNIX_EPOCH);
         let third = capacity.room().await;
         assert_eq!((third.rows(), third.fill_up_to()), (4, 1), "the last batch is for heads");
-        let mut third = third.hold(messages(4));
+        let mut third = third.hold(messages(4), ServerStart::UNIX_EPOCH);
         let fourth = capacity.room().await;
         assert_eq!((fourth.rows(), fourth.fill_up_to()), (1, 0));
-        let fourth = fourth.hold(messages(1));
+        let fourth = fourth.hold(messages(1), ServerStart::UNIX_EPOCH);
         third.pop();
         assert_eq!(capacity.room().await.rows(), 1);
         drop((held, second, third, fourth));
@@ -293,10 +297,10 @@ pub(super) mod tests {
         let capacity = Capacity::new(100, 8 << 20);
         let first = capacity.room().await;
         assert_eq!(first.bytes(), 8 << 20);
-        let held = first.hold((0..8).map(|_| message(1 << 20)).collect());
+        let held = first.hold((0..8).map(|_| message(1 << 20)).collect(), ServerStart::UNIX_EPOCH);
         let second = capacity.room().await;
         assert_eq!(second.bytes(), 8 << 20);
-        let more = second.hold((0..8).map(|_| message(1 << 20)).collect());
+        let more = second.hold((0..8).map(|_| message(1 << 20)).collect(), ServerStart::UNIX_EPOCH);
         let third = capacity.room().await;
         assert_eq!(third.bytes(), 4 << 20);
         drop((held, more, third));
@@ -308,8 +312,8 @@ pub(super) mod tests {
         let capacity = Capacity::new(10, 1 << 20);
         let first = capacity.room().await;
         assert_eq!(first.bytes(), 1 << 20);
-        let held = first.hold(vec![message(1 << 20)]);
-        let large = capacity.room().await.hold(vec![message(4 << 20)]);
+        let held = first.hold(vec![message(1 << 20)], ServerStart::UNIX_EPOCH);
+        let large = capacity.room().await.hold(vec![message(4 << 20)], ServerStart::UNIX_EPOCH);
         let waits = tokio::time::timeout(Duration::from_millis(30), capacity.room());
         assert!(waits.await.is_err(), "more than two batches are held");
         drop(large);

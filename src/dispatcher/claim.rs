@@ -14,7 +14,7 @@ use self::extender::{Extender, Plan};
 use self::polling::{Next, Observed, Polling};
 use self::prefetch::{Budget, Limiter};
 use self::request::{Claim, ClaimRequest, Look, QueueOf};
-use self::statements::{ClaimOptions, Successors};
+use self::statements::{ClaimOptions, Findings};
 use super::capacity::{Capacity, Load, Room, Urgency};
 use super::destination::policy::{Expiry, Identity, TypeSet};
 use super::destination::{Admission, Destinations, PROBE_ROWS};
@@ -26,6 +26,7 @@ use super::tasks::{DATABASE_BACKOFF, listener};
 use super::wakeup::{Reason, Wakeup};
 use crate::message::{Message, MessageId};
 use crate::model::config::DispatcherConfig;
+use crate::model::server::ServerStart;
 use crate::store::{Session, StoreError};
 use crate::telemetry::health::{Health, Pulse};
 use crate::telemetry::metrics;
@@ -90,6 +91,8 @@ struct ClaimerState {
     excluded: TypeSet,
     other_cursors: HashMap<TypeSet, Cursor>,
     extender: Extender,
+    /// Where the lanes of `extender` were claimed. Their extensions count as claimed there too.
+    server: ServerStart,
     limiter: Limiter,
     options: ClaimOptions,
     sent_in_runs: TypeSet,
@@ -127,6 +130,7 @@ impl Claimer {
             excluded: TypeSet::default(),
             other_cursors: HashMap::new(),
             extender: Extender::new(&self.config),
+            server: ServerStart::default(),
             limiter: Limiter::new(&self.destinations),
             options: ClaimOptions {
                 refunded: self.destinations.types_where(|policy| policy.expiry == Expiry::Refunds),
@@ -248,8 +252,12 @@ impl Claimer {
         state.options.untried_first.clone_from(&budget.untried_first);
         let claim = statements::claim(&mut self.session, &request, &state.options);
         let claim = self.pulse.during(claim).await;
-        let (Claim { messages, window }, Successors { mut continued, all_lone }) =
+        let (Claim { messages, window }, Findings { mut continued, all_lone, server }) =
             claim.inspect_err(|_| self.lost.add(request.owner.clone()))?;
+        if let Some(server) = server.filter(|server| *server != state.server) {
+            state.extender.clear();
+            state.server = server;
+        }
         state.claimed += messages.len() as u64;
         record_metrics(&messages, window.ended, sent);
         let heads = messages.chunk_by(|one, next| one.aggregate_id == next.aggregate_id).count();
@@ -279,7 +287,7 @@ impl Claimer {
         for message in messages.iter().filter(|message| !state.limiter.may_extend(message, heads)) {
             continued.remove(&message.id);
         }
-        let mut held = room.hold(messages);
+        let mut held = room.hold(messages, state.server);
         for held in &mut held {
             held.permit.urgency = if all_lone { Urgency::None } else { Urgency::Successor };
         }
@@ -308,7 +316,7 @@ impl Claimer {
         })?;
         state.claimed += messages.len() as u64;
         record_metrics(&messages, true, sent);
-        Ok(state.extender.extended(plan, Lane::split(room.hold(messages), self.start_by(sent, permit))))
+        Ok(state.extender.extended(plan, Lane::split(room.hold(messages, state.server), self.start_by(sent, permit))))
     }
 
     /// A claim that outlasted the route lease is released untried.

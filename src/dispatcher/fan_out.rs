@@ -3,6 +3,9 @@
 //! An inbox that does not take the messages is owed them. Those debts are durable before the request
 //! returns, and so before its lanes continue or its messages become done. If no inbox can take the
 //! messages, nothing is owed, and they wait as for any destination that is down.
+//!
+//! A failover of the outbox's database can lose the debts of a lane's earlier messages. So whatever a
+//! request reads or stores there counts only on the server of its claim.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,8 +20,10 @@ use crate::consumers::debts::{self, ConsumerId, Missed};
 use crate::consumers::standing::{self, Standing};
 use crate::message::{Message, MessageId};
 use crate::model::outcome::{Outcome, Trouble};
+use crate::model::reply::Reply;
+use crate::model::server::ServerStart;
 use crate::publisher::entry::Entry;
-use crate::publisher::{Destination, Limits, Publisher};
+use crate::publisher::{Destination, Publisher as _};
 use crate::store::{Store, StoreError};
 use crate::telemetry::repeated::{Repeated, repeated};
 use crate::transport::inbox::{Failure, InboxPublisher, entries};
@@ -27,7 +32,12 @@ use crate::transport::inbox::{Failure, InboxPublisher, entries};
 /// hot aggregate would find the debt of the previous one, and its catching up would never end.
 const MAX_PAID_AHEAD: usize = 100;
 
-type Batch<'m> = [(&'m Message, Entry)];
+/// The valid messages of a request.
+struct Batch<'m> {
+    messages: Vec<(&'m Message, Entry)>,
+    /// Where their lanes were claimed.
+    server: ServerStart,
+}
 
 /// Publishes to direct routes.
 #[derive(Debug)]
@@ -79,13 +89,14 @@ impl Plan {
     /// `standings` has one for each inbox, in the order of `databases`.
     fn new(databases: &[Vec<Destination>], standings: &[Standing]) -> Self {
         // If no other inbox is available, this request is the probe of the route's own circuit breaker.
-        let has_available = standings.iter().any(|it| !it.is_held && !it.has_trouble);
+        let has_available = standings.iter().any(|it| !it.is_held && !it.is_off_route && !it.has_trouble);
         let mut standings = standings.iter();
         let mut plan = Self::default();
         for inboxes in databases {
             let mut current = Vec::new();
             for (inbox, standing) in inboxes.iter().zip(&mut standings) {
-                if standing.is_held || standing.has_unlisted || standing.has_trouble && has_available {
+                let must_wait = standing.is_held || standing.is_off_route || standing.has_unlisted;
+                if must_wait || standing.has_trouble && has_available {
                     plan.missed.push(missed(inbox, None));
                 } else if let Some(consumer) = standing.id.filter(|_| standing.is_behind) {
                     plan.attempts.push(Attempt::AfterDebts(inbox.clone(), consumer));
@@ -138,10 +149,29 @@ impl FanOut {
         Payer { store: self.store.clone(), inboxes: self.inboxes.clone(), inbox: inbox.clone(), timeout: self.timeout }
     }
 
+    /// Returns one outcome for each message. `server` is `None` if they were claimed on several.
+    pub(super) async fn publish(
+        &self,
+        route: &Destination,
+        messages: &[Message],
+        server: Option<ServerStart>,
+    ) -> Vec<(Outcome, Reply)> {
+        let (messages, mut outcomes) = entries(self.inboxes.source(), messages);
+        let delivered = match server {
+            _ if messages.is_empty() => Ok(()),
+            Some(server) => self.deliver(route, &Batch { messages, server }).await,
+            None => Err(Failure::other_server()),
+        };
+        if let Err(failure) = delivered {
+            outcomes = failure.applied_to(outcomes);
+        }
+        outcomes.into_iter().map(|outcome| (outcome, Reply::None)).collect()
+    }
+
     /// Succeeds once each inbox has the messages, or is owed them.
     async fn deliver(&self, route: &Destination, batch: &Batch<'_>) -> Result<(), Failure> {
         let started = Instant::now();
-        let Plan { attempts, mut missed } = self.plan(route).await.map_err(|error| unrecorded(&error))?;
+        let Plan { attempts, mut missed } = self.plan(route, batch).await?;
         let mut unanswered: BTreeSet<_> = attempts.iter().flat_map(Attempt::inboxes).cloned().collect();
         let mut attempts: FuturesUnordered<_> = attempts.into_iter().map(|it| self.attempt(it, batch)).collect();
         let mut failure = None;
@@ -195,24 +225,30 @@ impl FanOut {
         }
     }
 
-    async fn plan(&self, route: &Destination) -> Result<Plan, StoreError> {
+    async fn plan(&self, route: &Destination, batch: &Batch<'_>) -> Result<Plan, Failure> {
         let databases = self.inboxes.databases(route);
         let names: Vec<_> = databases.iter().flatten().map(Destination::as_str).collect();
-        let standings = if self.lag.is_raised() {
-            standing::standings(&self.store, &names).await?
-        } else {
-            vec![Standing::default(); names.len()]
-        };
+        if self.lag.is_lowered_on(batch.server) {
+            return Ok(Plan::new(databases, &vec![Standing::default(); names.len()]));
+        }
+        let types: BTreeSet<_> = batch.messages.iter().map(|(message, _)| message.aggregate_type.as_str()).collect();
+        let standings = standing::standings(&self.store, &names, &Vec::from_iter(types)).await;
+        let standings = standings.map_err(|error| unrecorded(&error))?;
+        if standings.iter().any(|standing| standing.server != batch.server) {
+            return Err(Failure::other_server());
+        }
         Ok(Plan::new(databases, &standings))
     }
 
     async fn attempt(&self, attempt: Attempt, batch: &Batch<'_>) -> (Attempt, Response) {
         let response = match &attempt {
-            Attempt::Together(inboxes) => match self.inboxes.store_together(inboxes, batch).await {
-                Ok(true) => Response::Stored,
-                Ok(false) => Response::Split,
-                Err(failure) => Response::Failed(failure),
-            },
+            Attempt::Together(inboxes) => {
+                match self.inboxes.store_together(inboxes, &batch.messages, batch.server).await {
+                    Ok(true) => Response::Stored,
+                    Ok(false) => Response::Split,
+                    Err(failure) => Response::Failed(failure),
+                }
+            }
             Attempt::Alone(inbox) => self.store(inbox, batch).await,
             Attempt::AfterDebts(inbox, consumer) => match self.pay_ahead(inbox, *consumer, batch).await {
                 Ok(true) => self.store(inbox, batch).await,
@@ -224,7 +260,7 @@ impl FanOut {
     }
 
     async fn store(&self, inbox: &Destination, batch: &Batch<'_>) -> Response {
-        let stored = self.inboxes.store(inbox, self.inboxes.source(), batch).await;
+        let stored = self.inboxes.store(inbox, self.inboxes.source(), &batch.messages, Some(batch.server)).await;
         stored.map_or_else(Response::Failed, |()| Response::Stored)
     }
 
@@ -232,7 +268,7 @@ impl FanOut {
     async fn pay_ahead(&self, inbox: &Destination, consumer: ConsumerId, batch: &Batch<'_>) -> Result<bool, PayError> {
         let mut heads = keys(batch);
         heads.dedup_by_key(|(aggregate, _)| *aggregate);
-        let earlier = debts::earlier(&self.store, consumer, &heads, MAX_PAID_AHEAD + 1).await?;
+        let earlier = debts::earlier(&self.store, consumer, &heads, batch.server, MAX_PAID_AHEAD + 1).await?;
         if earlier.len() > MAX_PAID_AHEAD || earlier.iter().any(|debt| !debt.is_due) {
             return Ok(false);
         }
@@ -256,7 +292,7 @@ impl FanOut {
 }
 
 fn keys<'m>(batch: &Batch<'m>) -> Vec<(&'m str, MessageId)> {
-    batch.iter().map(|(message, _)| (message.aggregate_id.as_str(), message.id)).collect()
+    batch.messages.iter().map(|(message, _)| (message.aggregate_id.as_str(), message.id)).collect()
 }
 
 /// The outbox's own database has failed, which spends no attempt either (P7).
@@ -264,37 +300,19 @@ fn unrecorded(error: &StoreError) -> Failure {
     Failure { trouble: Trouble::Internal, error: error.to_string() }
 }
 
-impl Publisher for FanOut {
-    fn destination(&self, message: &Message) -> Option<Destination> {
-        self.inboxes.destination(message)
-    }
-
-    fn limits(&self, destination: &Destination) -> Limits {
-        self.inboxes.limits(destination)
-    }
-
-    fn size(&self, message: &Message) -> usize {
-        self.inboxes.size(message)
-    }
-
-    async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
-        let (batch, outcomes) = entries(self.inboxes.source(), messages);
-        if batch.is_empty() {
-            return outcomes;
-        }
-        match self.deliver(destination, &batch).await {
-            Ok(()) => outcomes,
-            Err(failure) => failure.applied_to(outcomes),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const BEHIND: Standing =
-        Standing { id: Some(1), is_behind: true, has_trouble: false, is_held: false, has_unlisted: false };
+    const BEHIND: Standing = Standing {
+        id: Some(1),
+        is_behind: true,
+        has_trouble: false,
+        is_held: false,
+        has_unlisted: false,
+        is_off_route: false,
+        server: ServerStart::UNIX_EPOCH,
+    };
     const FAILING: Standing = Standing { has_trouble: true, ..BEHIND };
 
     fn inbox(name: &str) -> Destination {
@@ -312,9 +330,10 @@ mod tests {
     }
 
     #[test]
-    fn an_inbox_that_fails_is_held_or_has_unlisted_debts_is_not_tried() {
+    fn an_inbox_that_fails_is_held_is_off_the_route_or_has_unlisted_debts_is_not_tried() {
         let held = Standing { is_held: true, ..Standing::default() };
-        for standing in [FAILING, held, Standing { has_unlisted: true, ..BEHIND }] {
+        let off_route = Standing { is_off_route: true, ..Standing::default() };
+        for standing in [FAILING, held, off_route, Standing { has_unlisted: true, ..BEHIND }] {
             let expected = Plan { attempts: vec![Attempt::Alone(inbox("a"))], missed: vec![missed(&inbox("b"), None)] };
             assert_eq!(plan([Standing::default(), standing]), expected);
         }

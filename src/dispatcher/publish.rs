@@ -221,6 +221,7 @@ impl<P: Publisher> PublishStage<P> {
             self.count_late_copies(&shares);
         }
         let label = target.destination.label();
+        let server = request::common_server(&shares);
         let mut sent = Vec::new();
         let rests = shares.into_iter().map(|share| share.take_into(&mut sent)).collect();
         metrics::request_starts(label, sent.len(), sent.iter().map(|message| self.publisher.size(message)).sum());
@@ -231,10 +232,13 @@ impl<P: Publisher> PublishStage<P> {
         let fan_out = self.fan_out.clone().filter(|fan_out| fan_out.has_route(&target.destination));
         let timeout = self.config.publish_timeout;
         self.requests.spawn(async move {
-            let results = match fan_out {
-                Some(fan_out) => request::send(fan_out.as_ref(), &target.destination, &sent, timeout).await,
-                None => request::send(publisher.as_ref(), &target.destination, &sent, timeout).await,
+            let publishing = async {
+                match fan_out {
+                    Some(fan_out) => fan_out.publish(&target.destination, &sent, server).await,
+                    None => publisher.publish_with_replies(&target.destination, &sent).await,
+                }
             };
+            let results = request::send(publishing, &sent, timeout).await;
             let (outcomes, replies) = results.into_iter().unzip();
             EndedRequest {
                 target,

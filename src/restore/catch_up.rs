@@ -128,7 +128,7 @@ impl Backfill {
         let subject = &self.link.subject;
         let store = &payer.store;
         loop {
-            let standings = standing::standings(store, &[&consumer.inbox]).await.map_err(at(subject))?;
+            let standings = standing::standings(store, &[&consumer.inbox], &[]).await.map_err(at(subject))?;
             if !standings.iter().any(|standing| standing.has_unlisted) {
                 break;
             }

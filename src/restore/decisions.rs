@@ -1,10 +1,13 @@
 //! Words what a comparison leaves open, each with its remedy.
 
+use std::collections::BTreeSet;
+
 use chrono::{DateTime, SecondsFormat, Utc};
 
 use super::backfill::Backfill;
 use super::link::{Comparison, Link};
 use super::report::{Decision, Topic, listed};
+use crate::consumers::Consumer;
 use crate::model::locator::option;
 use crate::reconcile::{Reason, Totals};
 
@@ -58,7 +61,7 @@ pub(super) fn of_plan(backfill: &Backfill) -> Vec<Decision> {
 
 /// What an inbox still lacks after its backfill, and what waits in it.
 pub(super) fn of_inbox(backfill: &Backfill) -> Vec<Decision> {
-    let Comparison { survey, totals } = &backfill.comparison;
+    let Comparison { survey, totals, .. } = &backfill.comparison;
     let missing = if backfill.report.is_blocked { 0 } else { survey.counts().missing };
     let unsent = format!(
         "attempted by the producer, but not recorded as sent, so they can still be lost as duplicates: repeat this \
@@ -78,7 +81,7 @@ pub(super) fn of_inbox(backfill: &Backfill) -> Vec<Decision> {
 }
 
 /// What makes the comparison with a consumer doubtful.
-pub(super) fn of_consumer_selection(link: &Link, Comparison { survey, totals }: &Comparison) -> Vec<Decision> {
+pub(super) fn of_consumer_selection(link: &Link, Comparison { survey, totals, .. }: &Comparison) -> Vec<Decision> {
     let mut questions: Vec<_> = link.questions(survey).into_iter().map(|question| question.text).collect();
     let is_related = survey.counts().received + survey.counts().lacking() + totals.unknown > 0
         || [Reason::Replayed, Reason::Purged, Reason::Filtered].iter().any(|it| totals.not_compared.contains_key(it));
@@ -108,7 +111,7 @@ pub(super) fn unprotected(link: &Link) -> String {
 
 /// `is_catching_up`: the restored database has messages that are still to be handled or sent.
 pub(super) fn of_consumer(link: &Link, comparison: &Comparison, is_catching_up: bool) -> Vec<Decision> {
-    let Comparison { survey, totals } = comparison;
+    let Comparison { survey, totals, .. } = comparison;
     let lost = lost(link);
     let missing = "sent, but not received yet: repeat this command once the consumer has emptied its queue. If they \
                    stay, resend them as docs/operations/repairing.md describes";
@@ -128,6 +131,43 @@ pub(super) fn of_consumer(link: &Link, comparison: &Comparison, is_catching_up: 
     };
     let open = counted([(Topic::Missing, survey.counts().missing, missing), (kind, totals.unknown, &unknown)]);
     [of_consumer_selection(link, comparison), about(link, open.chain(stuck(totals, link)))].concat()
+}
+
+/// The lost messages that other consumers have, and that this one takes too. If it was behind, its debts
+/// were lost with them, so no comparison with the outbox shows that it lacks them.
+pub(super) fn of_lost_debts(
+    consumer: &Consumer,
+    compared: &[&(&Link, Comparison)],
+    is_catching_up: bool,
+) -> Option<Decision> {
+    let is_own =
+        |comparison: &Comparison| comparison.survey.expectation().record().is_some_and(|it| it.id == consumer.id);
+    let own = compared.iter().find(|(_, comparison)| is_own(comparison));
+    let mut lacking = BTreeSet::new();
+    let mut holders = BTreeSet::new();
+    for (link, comparison) in compared {
+        for (id, aggregate_type) in &comparison.unknown {
+            let is_meant = aggregate_type.as_deref().is_none_or(|name| consumer.takes(name));
+            if is_meant && own.is_none_or(|(_, own)| !own.unknown.contains_key(id)) {
+                lacking.insert(id.to_string());
+                holders.insert(&link.peer);
+            }
+        }
+    }
+    let (name, finding) = match own {
+        Some((link, _)) => (&link.peer, "it lacks them"),
+        None => (&consumer.inbox, "it is not compared, so it may lack them"),
+    };
+    let text = format!(
+        "lost here, and received by {}: {}. They may be meant for this consumer too, but {finding}. Unless \
+         it does not take their types, a replay replaces them or you reverse them, apply each to it by hand, \
+         before newer messages reach it",
+        listed(holders),
+        listed(&lacking)
+    );
+    let kind = if is_catching_up { Topic::Replaying } else { Topic::Unknown };
+    let (kind, text) = counted([(kind, lacking.len() as u64, text)]).next()?;
+    Some(Decision::new(kind, &format!("consumer {name}"), text))
 }
 
 /// Messages that wait for an operator at the consumer.
@@ -173,7 +213,7 @@ pub(super) fn queued(link: &Link, comparison: &Comparison) -> Option<String> {
 
 /// What a backfill passes over, by the operator's choice or by an erasure.
 pub(super) fn left_out(backfill: &Backfill) -> Vec<String> {
-    let Comparison { survey, totals } = &backfill.comparison;
+    let Comparison { survey, totals, .. } = &backfill.comparison;
     let discarded: u64 = totals.discarded.values().sum();
     let discarded_types = format!(
         "of the messages have a type that the inbox discards ({}), and are left out",

@@ -1,5 +1,6 @@
 //! An outbox and one of its consumers, of which at least one was restored.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chrono::{DateTime, Utc};
@@ -8,9 +9,12 @@ use tokio_util::sync::CancellationToken;
 use super::error::{RestoreError, at};
 use super::request::Filter;
 use super::survey::{Question, Survey};
+use crate::message::MessageId;
 use crate::model::locator::Locator;
-use crate::reconcile::{Description, FileLink, Observation, ReconcileError, Reconciliation, Scope, Totals};
-use crate::store::Store;
+use crate::reconcile::{
+    Description, Difference, FileLink, Kind, Observation, ReconcileError, Reconciliation, Scope, Totals,
+};
+use crate::store::{Store, failed};
 
 #[derive(Debug)]
 pub(super) struct Link {
@@ -40,6 +44,8 @@ pub(super) struct Link {
 pub(super) struct Comparison {
     pub(super) survey: Survey,
     pub(super) totals: Totals,
+    /// The messages that only the consumer has, each with its aggregate type if an inbox still has that.
+    pub(super) unknown: BTreeMap<MessageId, Option<String>>,
 }
 
 impl Link {
@@ -73,10 +79,28 @@ impl Link {
         stop: &CancellationToken,
         observe: impl FnMut(Observation<'_>),
     ) -> Result<bool, RestoreError> {
+        Ok(self.differences(reconciliation, stop, observe).await?.is_some())
+    }
+
+    async fn differences(
+        &self,
+        reconciliation: &mut Reconciliation,
+        stop: &CancellationToken,
+        observe: impl FnMut(Observation<'_>),
+    ) -> Result<Option<Vec<Difference>>, RestoreError> {
         if stop.is_cancelled() {
             return Err(RestoreError::Interrupted);
         }
-        Ok(reconciliation.observed_step(observe).await.map_err(|error| self.failed(&error))?.is_some())
+        reconciliation.observed_step(observe).await.map_err(|error| self.failed(&error))
+    }
+
+    async fn with_types(&self, ids: Vec<MessageId>) -> Result<Vec<(MessageId, Option<String>)>, RestoreError> {
+        if ids.is_empty() || !self.has_inbox {
+            return Ok(ids.into_iter().map(|id| (id, None)).collect());
+        }
+        let query = sqlx::query_file!("src/restore/sql/received_types.sql", self.source, &ids);
+        let types = query.map(|row| (row.id, row.aggregate_type)).fetch_all(self.consumer.executor()).await;
+        types.map_err(failed("read the types of received messages")).map_err(at(&self.subject))
     }
 
     /// `began_at` is when the restore began, by the producer's clock.
@@ -88,8 +112,14 @@ impl Link {
         let mut reconciliation = self.start().await?;
         let mut survey = Survey::new(&self.filter, reconciliation.expectation().clone(), began_at);
         survey.expect_event_types(&reconciliation.listed_event_types());
-        while self.step(&mut reconciliation, stop, |observation| survey.add(observation)).await? {}
-        Ok(Comparison { survey, totals: reconciliation.finish().await.map_err(|error| self.failed(&error))? })
+        let mut unknown = BTreeMap::new();
+        while let Some(differences) =
+            self.differences(&mut reconciliation, stop, |observation| survey.add(observation)).await?
+        {
+            let ids = differences.into_iter().filter(|it| it.kind == Kind::Unknown).flat_map(|it| it.ids);
+            unknown.extend(self.with_types(ids.collect()).await?);
+        }
+        Ok(Comparison { survey, unknown, totals: reconciliation.finish().await.map_err(|error| self.failed(&error))? })
     }
 
     /// The remedies of a reconciliation name the options of its own command.

@@ -17,6 +17,8 @@ use crate::inbox::has_dispatcher;
 use crate::message::Message;
 use crate::model::check::{Check, State};
 use crate::model::outcome::{Outcome, Trouble};
+use crate::model::server::ServerStart;
+use crate::model::shell::shell_word;
 use crate::publisher::entry::{Entry, entry};
 use crate::publisher::routes::{Routes, Targets};
 use crate::publisher::{Destination, Limits, Publisher};
@@ -113,6 +115,12 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
+    /// The request follows earlier ones, whose debts or stores a failover may have undone (P12).
+    pub(crate) fn other_server() -> Self {
+        let error = "the outbox's database has restarted or failed over, so the messages are sent again".to_owned();
+        Self { trouble: Trouble::Internal, error }
+    }
+
     /// The outcomes of a request that has failed so, given those that it would have had.
     pub(crate) fn applied_to(self, mut outcomes: Vec<Outcome>) -> Vec<Outcome> {
         for outcome in outcomes.iter_mut().filter(|outcome| outcome.is_published()) {
@@ -177,15 +185,20 @@ impl Inbox {
         self.store.get_or_try_init(open).await
     }
 
-    /// Returns how many became gates. The messages are committed when this returns.
-    async fn store(&self, source: &str, messages: &[(&Message, Entry)]) -> Result<u64, StoreError> {
+    /// See [`Storing::store`].
+    async fn store(
+        &self,
+        source: &str,
+        messages: &[(&Message, Entry)],
+        server: Option<ServerStart>,
+    ) -> Result<Option<u64>, StoreError> {
         let store = self.connect().await?;
         store.count_messages(messages.len());
-        self.storing.store(store, source, messages).await
+        self.storing.store(store, source, messages, server).await
     }
 
     async fn check(&self, name: &Destination) -> Check {
-        if let Err(error) = self.store("", &[]).await {
+        if let Err(error) = self.store("", &[], None).await {
             return Check::problem("inbox", &classify(name, &error).error);
         }
         let warning = match async { has_dispatcher(self.connect().await?).await }.await {
@@ -230,15 +243,18 @@ impl InboxPublisher {
         async { schema::source(inbox.connect().await?).await }.await.map_err(|error| classify(name, &error))
     }
 
-    /// Stores messages of this source in one inbox. They are committed when this returns.
+    /// Stores messages of this source in one inbox. They are committed when this returns. With
+    /// `server`, an inbox in the outbox's own database takes them only on that server.
     pub(crate) async fn store(
         &self,
         name: &Destination,
         source: &str,
         messages: &[(&Message, Entry)],
+        server: Option<ServerStart>,
     ) -> Result<(), Failure> {
-        let gated = self.inbox(name)?.store(source, messages).await.map_err(|error| classify(name, &error))?;
-        log_gates(name.as_str(), gated);
+        let server = server.filter(|_| is_in_own_database(name));
+        let gated = self.inbox(name)?.store(source, messages, server).await.map_err(|error| classify(name, &error))?;
+        log_gates(name.as_str(), gated.ok_or_else(Failure::other_server)?);
         Ok(())
     }
 
@@ -248,14 +264,16 @@ impl InboxPublisher {
         &self,
         names: &[Destination],
         messages: &[(&Message, Entry)],
+        server: ServerStart,
     ) -> Result<bool, Failure> {
         let [first, _, ..] = names else { return Ok(false) };
         let inbox = self.inbox(first)?;
+        let server = is_in_own_database(first).then_some(server);
         let schemas: Vec<_> = names.iter().map(schema_of).collect();
         let stored = match inbox.connect().await {
             Ok(store) => {
                 store.count_messages(messages.len());
-                storing::store_together(store, &schemas, self.source(), messages).await
+                storing::store_together(store, &schemas, self.source(), messages, server).await
             }
             Err(error) => Err(error),
         };
@@ -290,7 +308,7 @@ pub(super) async fn checks(routes: &Routes, logins: Logins) -> Vec<Check> {
 impl Client for InboxPublisher {
     async fn connect(&self) -> Result<(), String> {
         for (name, inbox) in &self.0.inboxes {
-            inbox.store("", &[]).await.map_err(|error| classify(name, &error).error)?;
+            inbox.store("", &[], None).await.map_err(|error| classify(name, &error).error)?;
         }
         Ok(())
     }
@@ -351,12 +369,16 @@ impl Publisher for InboxPublisher {
             return outcomes;
         }
         // P1: a message is published only once every inbox has it. The others drop its retry.
-        let stored = join_all(inboxes.into_iter().map(|inbox| self.store(inbox, self.source(), &valid))).await;
+        let stored = join_all(inboxes.into_iter().map(|inbox| self.store(inbox, self.source(), &valid, None))).await;
         match stored.into_iter().find_map(Result::err) {
             Some(failure) => failure.applied_to(outcomes),
             None => outcomes,
         }
     }
+}
+
+fn is_in_own_database(inbox: &Destination) -> bool {
+    InboxName::parse(inbox.as_str()).is_ok_and(|name| name.database.is_none())
 }
 
 fn schema_of(inbox: &Destination) -> &str {
@@ -366,7 +388,7 @@ fn schema_of(inbox: &Destination) -> &str {
 /// A command to suggest for this inbox. With `outbox.toml`, the name of its service replaces `options`.
 fn command(inbox: &Destination, subcommand: &str, options: &str) -> String {
     let Some(outbox) = scope::current() else {
-        return format!("`outbox {subcommand} --schema {} {options}` on its database", schema_of(inbox));
+        return format!("`outbox {subcommand} --schema {} {options}` on its database", shell_word(schema_of(inbox)));
     };
     let own_service = outbox.split('.').next();
     let service = InboxName::parse(inbox.as_str()).ok().and_then(|name| name.database).or(own_service);

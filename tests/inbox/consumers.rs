@@ -241,3 +241,47 @@ async fn two_consumers_are_not_renamed_into_one() {
     let shop = Shop::with_debts().await;
     assert_has(&shop.run("consumer rename inbox:ledger@bank inbox:ledger --reason=x"), "are two consumers");
 }
+
+/// The new dispatcher leases only the new type, and that completes the rename.
+#[tokio::test]
+async fn a_dispatcher_with_the_former_name_obeys_the_hold() {
+    let shop = Shop::with_debts().await;
+    let _former = shop.start(BOTH);
+    shop.until("SELECT FROM outbox_destination WHERE routes_until > now()").await;
+    shop.ok(RENAME);
+    let _next = shop.start(&format!("{RENAMED} --route=payment=inbox:ledger@vault"));
+    shop.until("SELECT FROM outbox_direct_consumer WHERE inbox = 'inbox:ledger@vault'").await;
+    seed(&shop.outbox, &[("a", "Sent")]).await;
+    shop.until_sent().await;
+    assert_eq!(shop.stored().await, ["Placed Paid Sent", ""]);
+    assert_eq!(execute(&shop.outbox, "SELECT FROM outbox_debt").await, 3);
+}
+
+#[tokio::test]
+async fn a_later_start_names_a_way_to_start_over() {
+    let shop = Shop::new().await;
+    shop.ok(NEAR);
+    let add = "consumer add inbox:ledger@bank --aggregate-type=order --reason=test";
+    shop.ok(&format!("{add} --from=all"));
+    let warning = shop.ok(&format!("{add} --from=now --json")).json()["warnings"][0].to_string();
+    assert!(warning.contains("will still be sent the 2 messages"), "{warning}");
+    let remove = warning.split('`').nth(1).unwrap().strip_prefix("outbox ").unwrap();
+    shop.ok(&format!("{remove} --yes"));
+    shop.ok(&format!("{add} --from=now"));
+    shop.ok(BOTH);
+    assert_eq!(shop.stored().await, ["Placed Paid", ""]);
+}
+
+#[tokio::test]
+async fn a_type_that_matches_nothing_gets_a_warning() {
+    let shop = Shop::new().await;
+    for name in ["order,payment", "Order"] {
+        let added = shop.ok(&format!("consumer add inbox:mail --from=all --aggregate-type={name} --reason=test"));
+        assert_has(&added, &format!("no route or recent message matches {name}. The outbox has order."));
+    }
+}
+
+#[tokio::test]
+async fn an_inbox_says_who_knows_its_debts() {
+    assert_has(&Shop::new().await.ok("consumer list --schema=ledger"), "run this command on the outbox that sends");
+}

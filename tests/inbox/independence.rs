@@ -229,3 +229,38 @@ async fn a_hold_stops_the_whole_route_beside_a_released_dispatcher() {
     shop.ok("hold --queue=inbox:ledger@bank --in-advance --reason=test");
     assert_has(&shop.ok(BOTH), "claimed 0");
 }
+
+#[tokio::test]
+async fn a_resend_does_not_overtake_debts() {
+    let shop = Shop::with_debts().await;
+    let resend = "resend missing --queue-url=inbox:ledger@bank --reason=test --yes";
+    assert_has(
+        &shop.run(&format!("{resend} --event-type=Paid")),
+        "still owed message 1, which this resend would overtake",
+    );
+    assert_eq!(shop.stored().await, ["Placed Paid", ""]);
+    shop.ok(&format!("{resend} --aggregate=a"));
+    assert_eq!(shop.stored().await, ["Placed Paid"; 2]);
+}
+
+#[tokio::test]
+async fn a_restore_names_the_inbox_whose_debts_were_lost() {
+    let shop = Shop::with_debts().await;
+    execute(
+        &shop.outbox,
+        "WITH debt AS (DELETE FROM outbox_debt WHERE message_id = 2) DELETE FROM outbox WHERE id = 2",
+    )
+    .await;
+    let restore = "restore --ignore-schema=ledger --consumer=near,url-env=DATABASE_URL,schema=ledger,\
+                   destination=inbox:ledger --reason=test --yes";
+    for (more, name, finding) in [
+        (" --consumer=bank,destination=inbox:ledger@bank", "bank", "but it lacks them"),
+        ("", "inbox:ledger@bank", "not compared"),
+    ] {
+        let report = shop.run(&format!("{restore}{more} --json")).json();
+        let last = report["decisions"].as_array().unwrap().last().unwrap();
+        assert_eq!(last["subject"], format!("consumer {name}"));
+        let text = last["text"].as_str().unwrap();
+        assert!(text.starts_with("1 message lost here, and received by near: 2.") && text.contains(finding), "{text}");
+    }
+}

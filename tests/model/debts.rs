@@ -13,8 +13,8 @@ mod system;
 
 use rule::Rule;
 use scenario::{
-    CRASH, LANE, LEAVE_AND_RETURN, LONE_INBOX, NEW_CONSUMER, RESTORE, STALE_ROUTE, Scenario, TAKEOVER, TWO_PAYERS,
-    UNDECLARED, UPGRADE,
+    CRASH, FAILOVER, LANE, LEAVE_AND_RETURN, LONE_INBOX, NEW_CONSUMER, RESTORE, SHARED_FAILOVER, STALE_ROUTE, Scenario,
+    TAKEOVER, TWO_PAYERS, UNDECLARED, UPGRADE,
 };
 use search::Graph;
 use state::{MAIL, PAYMENTS, Restore, State};
@@ -218,5 +218,29 @@ fn each_rule_of_a_restore_is_needed() {
         (Rule::RestoreAwaitsSenders, RESTORE, Promise::InOrder),
         (Rule::RestoreOwesClaims, RESTORE, Promise::NothingLost),
         (Rule::HoldOutlastsRestore, RESTORE, Promise::InOrder),
+    ]);
+}
+
+// P12
+#[test]
+fn a_failover_of_the_outbox_loses_no_debt() {
+    assert_promises(FAILOVER);
+}
+
+// P12
+#[test]
+fn an_inbox_that_fails_over_with_the_outbox_gets_what_it_lost() {
+    assert_promises(SHARED_FAILOVER);
+}
+
+#[test]
+fn each_rule_of_a_failover_is_needed() {
+    assert_needed(&[
+        (Rule::FinalizeChecksServer, FAILOVER, Promise::NothingLost),
+        (Rule::FlagChecksServer, FAILOVER, Promise::InOrder),
+        (Rule::StandingChecksServer, FAILOVER, Promise::InOrder),
+        (Rule::DebtsCheckServer, FAILOVER, Promise::InOrder),
+        (Rule::StoreChecksServer, SHARED_FAILOVER, Promise::InOrder),
+        (Rule::PaymentChecksServer, SHARED_FAILOVER, Promise::NothingLost),
     ]);
 }

@@ -31,7 +31,8 @@ SELECT d.aggregate_id AS "aggregate_id!", d.message_id AS "id!", d.source, d.mov
                CROSS JOIN LATERAL (
                    SELECT FROM outbox_hold AS h
                    WHERE h.kind = its.kind AND h.name = its.name COLLATE "C" AND h.moved_to IS NULL
-                   LIMIT 1) AS hold)) AS "is_due!"
+                   LIMIT 1) AS hold)) AS "is_due!",
+       pg_postmaster_start_time() AS "server!"
 FROM debt AS d
 JOIN aggregate AS a ON a.aggregate_id = d.aggregate_id
 LEFT JOIN LATERAL (

@@ -1,8 +1,8 @@
 -- Called by consumers::debts. Deletes the debts ($2, $3) of consumer $1, whose inbox has committed the messages.
 -- Locks them in order, and waits for another payer of the same debts.
--- Fewer rows: another payer was faster.
+-- Fewer rows: another payer was faster, or this is no longer the server $4, and they are paid again.
 DELETE FROM outbox_debt AS d
-WHERE d.ctid = ANY (ARRAY(
+WHERE pg_postmaster_start_time() = $4::timestamptz AND d.ctid = ANY (ARRAY(
     SELECT own.ctid
     FROM (SELECT * FROM unnest($2::text[], $3::bigint[]) AS p (aggregate_id, id)
           ORDER BY p.aggregate_id COLLATE "C", p.id) AS paid

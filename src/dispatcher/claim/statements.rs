@@ -9,9 +9,10 @@ use sqlx::pool::PoolConnection;
 
 use super::request::{Claim, ClaimRequest, Extension, Window};
 use crate::dispatcher::destination::policy::TypeSet;
-use crate::dispatcher::lag::Lag;
+use crate::dispatcher::lag::{Lag, Sighting};
 use crate::message::{Message, MessageId};
 use crate::model::outcome::HANDLER_FAILED;
+use crate::model::server::ServerStart;
 use crate::store::bounds::Bounds;
 use crate::store::{Position, Session, StoreError, failed, statement};
 
@@ -40,6 +41,13 @@ macro_rules! message {
     };
 }
 
+/// What these rows of a claim have in common, if there are any.
+macro_rules! sighting {
+    ($rows:expr) => {
+        $rows.first().map(|row| Sighting { is_any_behind: row.is_any_behind, server: row.server })
+    };
+}
+
 /// What changes the choice of statements.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ClaimOptions {
@@ -57,13 +65,15 @@ pub(crate) struct ClaimOptions {
     pub(crate) lag: Lag,
 }
 
-/// What is known of the messages behind those of a claim.
+/// What a claim has found beside its messages.
 #[derive(Debug, Default)]
-pub(crate) struct Successors {
+pub(crate) struct Findings {
     /// The heads that have a due message behind them, so that their lanes may be extended.
     pub(crate) continued: HashSet<MessageId>,
     /// Every due message was claimed, and none has a successor.
     pub(crate) all_lone: bool,
+    /// The server of its first statement that returned a row. A pooler can hide a later failover.
+    pub(crate) server: Option<ServerStart>,
 }
 
 /// Leases heads and the messages right behind them (P2). Waits for no lock.
@@ -74,16 +84,16 @@ pub(crate) async fn claim(
     session: &mut Session,
     request: &ClaimRequest,
     options: &ClaimOptions,
-) -> Result<(Claim, Successors), StoreError> {
+) -> Result<(Claim, Findings), StoreError> {
     let mut connection = session.connection("claim").await?;
     let mut scan =
         Scan { successors_per_head: options.successors_per_head, ..Scan::new(session, &mut connection, request) };
     let lag = options.lag.reading();
     let window = scan.all(options).await?;
-    lag.saw(scan.is_any_behind);
-    let (messages, successors) = (scan.messages, scan.successors);
+    lag.saw(scan.sighting);
+    let (messages, findings) = (scan.messages, scan.findings);
     session.keep(connection);
-    Ok((Claim { messages: complete(session, messages, options).await?, window }, successors))
+    Ok((Claim { messages: complete(session, messages, options).await?, window }, findings))
 }
 
 /// Leases the messages that follow these lanes. The caller must send them only after all earlier
@@ -114,7 +124,7 @@ pub(crate) async fn extend(
     );
     let lag = options.lag.reading();
     let rows = query.fetch_all(session.executor(&mut connection)).await.map_err(failed("claim"))?;
-    lag.saw(rows.first().map(|row| row.is_any_behind));
+    lag.saw(sighting!(rows));
     session.keep(connection);
     complete(session, rows.into_iter().filter_map(|row| message!(row)).collect(), options).await
 }
@@ -153,10 +163,10 @@ struct Scan<'c> {
     routes: Value,
     bounds: Bounds,
     messages: Vec<Message>,
-    successors: Successors,
+    findings: Findings,
     successors_per_head: f64,
     /// As of the last statement that returned a row.
-    is_any_behind: Option<bool>,
+    sighting: Option<Sighting>,
 }
 
 /// A range of due rows.
@@ -191,18 +201,8 @@ fn count(count: i64) -> u32 {
 impl<'c> Scan<'c> {
     fn new(session: &'c Session, connection: &'c mut PoolConnection<Postgres>, request: &'c ClaimRequest) -> Self {
         let (routes, bounds) = (request.routes(), session.store.bounds());
-        let (messages, successors, successors_per_head) = Default::default();
-        Self {
-            session,
-            connection,
-            request,
-            routes,
-            bounds,
-            messages,
-            successors,
-            successors_per_head,
-            is_any_behind: None,
-        }
+        let (messages, findings, successors_per_head) = Default::default();
+        Self { session, connection, request, routes, bounds, messages, findings, successors_per_head, sighting: None }
     }
 
     /// Expired leases, then the backlog, then the tail, as far as there is room.
@@ -226,7 +226,7 @@ impl<'c> Scan<'c> {
             && self.messages.is_empty()
             && let Some(end) = self.claim_lone(window.tail).await?
         {
-            self.successors.all_lone = true;
+            self.findings.all_lone = true;
             let aggregates = self.messages.len() as u32;
             return Ok(Window { reached: end, tail: end, ended: true, aggregates, ..window });
         }
@@ -256,6 +256,11 @@ impl<'c> Scan<'c> {
         Ok(window)
     }
 
+    fn saw(&mut self, sighting: Option<Sighting>) {
+        self.sighting = sighting.or(self.sighting);
+        self.findings.server = self.findings.server.or(sighting.map(|it| it.server));
+    }
+
     /// Rows that this claim may still take.
     fn room(&self) -> i64 {
         i64::from(self.request.batch_size) - self.messages.len() as i64
@@ -280,7 +285,7 @@ impl<'c> Scan<'c> {
         .fetch_all(self.session.executor(self.connection))
         .await
         .map_err(failed("claim"))?;
-        self.is_any_behind = rows.first().map(|row| row.is_any_behind).or(self.is_any_behind);
+        self.saw(sighting!(rows));
         self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
         Ok(())
     }
@@ -308,7 +313,7 @@ impl<'c> Scan<'c> {
         .fetch_all(self.session.executor(self.connection))
         .await
         .map_err(failed("claim"))?;
-        self.is_any_behind = rows.first().map(|row| row.is_any_behind).or(self.is_any_behind);
+        self.saw(sighting!(rows));
         self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
         Ok(())
     }
@@ -332,7 +337,7 @@ impl<'c> Scan<'c> {
         .await
         .map_err(failed("claim"))?;
         let seen = rows.first().map(|seen| (seen.rows, Position::new(seen.end, 0)));
-        self.is_any_behind = rows.first().map(|row| row.is_any_behind).or(self.is_any_behind);
+        self.saw(sighting!(rows));
         self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
         Ok(seen.filter(|(rows, _)| *rows < room && *rows == self.messages.len() as i64).map(|(_, end)| end))
     }
@@ -404,8 +409,8 @@ impl<'c> Scan<'c> {
             excepted: count(seen.excepted),
             lost: count(seen.lost),
         };
-        self.successors.continued.extend(rows.iter().filter(|row| row.has_more == Some(true)).filter_map(|row| row.id));
-        self.is_any_behind = rows.first().map(|row| row.is_any_behind).or(self.is_any_behind);
+        self.findings.continued.extend(rows.iter().filter(|row| row.has_more == Some(true)).filter_map(|row| row.id));
+        self.saw(sighting!(rows));
         self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));
         Ok(scanned)
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::message::{Message, MessageId};
 use crate::model::outcome::{ErrorCode, Verdict};
+use crate::model::server::ServerStart;
 use crate::store::{Session, StoreError, failed, statement};
 
 /// The longest delay that is stored, which keeps `now() + delay` within PostgreSQL's range.
@@ -21,6 +22,8 @@ pub struct Settlement {
     pub(crate) error_code: Option<ErrorCode>,
     /// The label of the destination that accepted it.
     pub(crate) queue: Option<Arc<str>>,
+    /// For a success on a direct route: the only server on which it counts (P12).
+    pub(crate) server: Option<ServerStart>,
     /// Its successor was not claimed with it, and becomes due once this one is done.
     pub(crate) ends_lane: bool,
     /// Write it even if that successor is locked, which then waits for a sweep.
@@ -60,6 +63,7 @@ pub(crate) async fn finalize(session: &mut Session, tried: &[Settlement]) -> Res
         tried.iter().filter_map(|it| it.verdict.as_ref()).map(columns_of).collect();
     let (ids, lease_versions) = (column(tried, |it| it.id), column(tried, |it| it.lease_version));
     let queues = column(tried, |it| it.queue.as_deref());
+    let servers = column(tried, |it| it.server);
     let error_codes = column(tried, |it| it.error_code.map(ErrorCode::as_str));
     let (ends_lane, forced) = (column(tried, |it| it.ends_lane), column(tried, |it| it.is_forced));
     let query = statement!(
@@ -75,6 +79,7 @@ pub(crate) async fn finalize(session: &mut Session, tried: &[Settlement]) -> Res
         ends_lane = &ends_lane,
         forced = &forced,
         error_codes = &error_codes as &[Option<&str>],
+        servers = &servers as &[Option<ServerStart>],
     );
     let mut connection = session.connection("finalize").await?;
     let written = query.map(|row| row.id).fetch_all(session.executor(&mut connection)).await;

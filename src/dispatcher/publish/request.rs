@@ -13,7 +13,8 @@ use crate::dispatcher::lane::Lane;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::model::reply::Reply;
-use crate::publisher::{Destination, Limits, Publisher};
+use crate::model::server::ServerStart;
+use crate::publisher::{Limits, Publisher};
 use crate::telemetry::span::Span;
 
 /// A request that has ended.
@@ -33,15 +34,12 @@ pub(super) struct EndedRequest {
 
 /// Returns one outcome per message, in order, whatever the publisher does.
 pub(super) async fn send(
-    publisher: &impl Publisher,
-    destination: &Destination,
+    publishing: impl Future<Output = Vec<(Outcome, Reply)>>,
     messages: &[Message],
     timeout: Duration,
 ) -> Vec<(Outcome, Reply)> {
     // Includes the timeout, since a future can also panic when it is dropped.
-    let publish = AssertUnwindSafe(async {
-        tokio::time::timeout(timeout, publisher.publish_with_replies(destination, messages)).await
-    });
+    let publish = AssertUnwindSafe(async { tokio::time::timeout(timeout, publishing).await });
     let outcome = match publish.catch_unwind().await {
         Ok(Ok(outcomes)) if outcomes.len() == messages.len() => return outcomes,
         Ok(Ok(outcomes)) => {
@@ -90,6 +88,12 @@ impl Share {
         request.extend(messages);
         Rest { permits, lane }
     }
+}
+
+/// The server on which all of these lanes were claimed, unless they differ.
+pub(super) fn common_server(shares: &[Share]) -> Option<ServerStart> {
+    let mut servers = shares.iter().flat_map(|share| &share.messages).map(|held| held.permit.server);
+    servers.next().filter(|first| servers.all(|server| server == *first))
 }
 
 /// The permits and the lane of a share that is in flight.
@@ -172,6 +176,7 @@ mod tests {
 
     use super::*;
     use crate::dispatcher::capacity::tests::held;
+    use crate::publisher::Destination;
 
     /// Messages of type `other` go elsewhere.
     struct ByType;

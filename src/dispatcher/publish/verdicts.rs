@@ -17,6 +17,7 @@ use crate::model::outcome::{ErrorCode, Outcome, Patience, Trouble, Verdict, with
 use crate::model::reply::Reply;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
+use crate::transport::Kind;
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::dispatcher::publish::journal";
@@ -161,7 +162,9 @@ impl Verdicts {
         *count += 1;
         self.log.verdict(&message, class, &verdict, error_code);
         let queue = queue.filter(|_| error_code.is_none()).cloned();
-        let settlement = Settlement { error_code, queue, ends_lane, ..Settlement::new(&message, Some(verdict)) };
+        let server = queue.as_deref().is_some_and(|name| Kind::Inbox.matches(name)).then_some(permit.server);
+        let settlement =
+            Settlement { error_code, queue, server, ends_lane, ..Settlement::new(&message, Some(verdict)) };
         if let Some(Observer(observe)) = &self.observer {
             observe(&message, &settlement);
         }

@@ -2,9 +2,13 @@
 -- Locks each row, then its successor, FOR UPDATE SKIP LOCKED: a locked row delays no other.
 -- A row that is missing from the result was not written: see busy.sql.
 -- Parameters: ids, lease_versions, verdicts, delays, errors, broker_message_ids, broker_sequences
--- Parameters: queues, ends_lane, forced, error_codes
+-- Parameters: queues, ends_lane, forced, error_codes, servers
 --
 -- lease_until is not compared: an expired lease that nobody took over still finalizes.
+--
+-- A success on a direct route can rest on commits in this database: its debts, or an inbox's store. A
+-- failover can keep the claim and lose those. So on another server than the one in `servers`, the
+-- message is sent again at once, and spends no attempt (P12).
 --
 -- If every verdict is `done`, the commit is asynchronous. After a server crash, those rows are
 -- `processing` again, and are resent under the same ids. A claim commits synchronously, and so
@@ -17,12 +21,15 @@
 -- version and leaves the row alone. If not, this verdict is retried. `forced` writes it anyway, so
 -- that a forgotten transaction cannot keep a sent message unfinished; sweep.sql then unparks.
 WITH verdict AS MATERIALIZED (
-    SELECT *
+    SELECT v.id, v.lease_version, v.delay, v.error, v.broker_message_id, v.broker_sequence, v.ends_lane, v.forced,
+           v.error_code,
+           CASE WHEN v.server <> pg_postmaster_start_time() THEN 'defer' ELSE v.verdict END AS verdict,
+           CASE WHEN v.server <> pg_postmaster_start_time() THEN NULL ELSE v.queue END AS queue
     FROM unnest(@ids::bigint[], @lease_versions::bigint[], @verdicts::text[], @delays::double precision[],
                 @errors::text[], @broker_message_ids::text[], @broker_sequences::text[], @queues::text[],
-                @ends_lane::boolean[], @forced::boolean[], @error_codes::text[])
+                @ends_lane::boolean[], @forced::boolean[], @error_codes::text[], @servers::timestamptz[])
         AS v (id, lease_version, verdict, delay, error, broker_message_id, broker_sequence, queue,
-              ends_lane, forced, error_code)
+              ends_lane, forced, error_code, server)
 ), asynchronous AS MATERIALIZED (
     SELECT set_config('synchronous_commit', 'off', true)
     WHERE NOT EXISTS (SELECT FROM verdict AS v WHERE v.verdict <> 'done')

@@ -64,8 +64,9 @@ status = 'processing', parked = false, lease_owner = {{ owner }},
     first_tried_at = coalesce(o.first_tried_at, now())
 {%- endmacro -%}
 
-{#- The columns of a claimed message, as `message!` decodes them. The last one is the same in every
-    row: whether a request to a direct route must first look for debts and holds (P12). -#}
+{#- The columns of a claimed message, as `message!` decodes them. The last two are the same in every
+    row: whether a request to a direct route must first look for debts and holds, and on which server
+    that was read (P12). -#}
 {%- macro message(row) -%}
 {{ row }}.id AS "id?", {{ row }}.lease_version AS "lease_version?", {{ row }}.attempts AS "attempts?",
     {{ row }}.aggregate_type AS "aggregate_type?", {{ row }}.aggregate_id AS "aggregate_id?",
@@ -76,5 +77,6 @@ status = 'processing', parked = false, lease_owner = {{ owner }},
     nullif(extract(epoch FROM now() - {{ row }}.first_tried_at), 0)::double precision AS "first_tried?",
     (SELECT EXISTS (SELECT FROM outbox_direct_consumer AS consumer WHERE consumer.behind_since IS NOT NULL)
             OR EXISTS (SELECT FROM outbox_hold AS h WHERE h.kind = 'queue' AND h.name > 'inbox:' AND h.name < 'inbox;'))
-        AS "is_any_behind!"
+        AS "is_any_behind!",
+    pg_postmaster_start_time() AS "server!"
 {%- endmacro -%}

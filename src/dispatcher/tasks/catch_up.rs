@@ -109,7 +109,7 @@ impl CatchingUp {
         if !self.lag.is_raised() {
             return Ok(None);
         }
-        let standings = standing::standings(&self.store, &[self.catch_up.payer.inbox.as_str()]).await?;
+        let standings = standing::standings(&self.store, &[self.catch_up.payer.inbox.as_str()], &[]).await?;
         let standing = standings.into_iter().find(|standing| standing.is_behind && !standing.is_held);
         Ok(standing.and_then(|standing| Some((standing.id?, standing))))
     }

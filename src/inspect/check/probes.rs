@@ -7,6 +7,7 @@ use sqlx::postgres::PgArguments;
 use sqlx::{Execute, Postgres, query_file};
 
 use crate::inbox::effects::Effect;
+use crate::model::server::ServerStart;
 use crate::store::statement;
 
 const NO_IDS: &[i64] = &[];
@@ -80,7 +81,7 @@ pub(super) fn of(work: &str, is_inbox: bool) -> Vec<(&'static str, Vec<Probe>)> 
     }
 }
 
-fn dispatcher() -> Vec<Probe> {
+fn claims() -> Vec<Probe> {
     let claim = statement!(
         claim,
         owner = "",
@@ -130,6 +131,15 @@ fn dispatcher() -> Vec<Probe> {
         max_bytes = 0,
         front = EPOCH
     );
+    vec![
+        essential("claim", claim),
+        essential("claim lone messages", claim_lone),
+        essential("extend lanes", extend),
+        essential("take over", take_over),
+    ]
+}
+
+fn dispatcher() -> Vec<Probe> {
     let finalize = statement!(
         finalize,
         ids = NO_IDS,
@@ -142,7 +152,8 @@ fn dispatcher() -> Vec<Probe> {
         queues = NO_TEXTS,
         ends_lane = NO_FLAGS,
         forced = NO_FLAGS,
-        error_codes = NO_TEXTS
+        error_codes = NO_TEXTS,
+        servers = &[] as &[ServerStart],
     );
     let renew = query_file!(
         "src/registry/sql/route_lease_renew.sql",
@@ -158,11 +169,7 @@ fn dispatcher() -> Vec<Probe> {
         json!([]),
         false
     );
-    vec![
-        essential("claim", claim),
-        essential("claim lone messages", claim_lone),
-        essential("extend lanes", extend),
-        essential("take over", take_over),
+    let others = [
         essential("finalize", finalize),
         essential("release", query_file!("src/dispatcher/sql/release.sql", NO_IDS, NO_IDS, NO_FLAGS)),
         Probe { is_essential: true, ..explain("renew the route lease", renew) },
@@ -180,7 +187,8 @@ fn dispatcher() -> Vec<Probe> {
         explain("record an outage", query_file!("src/registry/sql/trouble_found.sql", "", "", "", "", "", 0.0, 0.0)),
         run("end an outage", query_file!("src/registry/sql/trouble_over.sql", "", "", "")),
         explain("record a topic", query_file!("src/transport/kafka/sql/layout_record.sql", "", "", 0)),
-    ]
+    ];
+    claims().into_iter().chain(others).collect()
 }
 
 fn responder() -> Vec<Probe> {
@@ -239,7 +247,7 @@ fn debts() -> Vec<Probe> {
 
 fn catch_up() -> Vec<Probe> {
     let own = [
-        run("delete debts", query_file!("src/consumers/sql/paid.sql", 0, NO_TEXTS, NO_IDS)),
+        run("delete debts", query_file!("src/consumers/sql/paid.sql", 0, NO_TEXTS, NO_IDS, EPOCH)),
         run("end a catch-up", query_file!("src/consumers/sql/end.sql", 0)),
         run("record an inbox's source", query_file!("src/consumers/sql/identify.sql", "", "")),
         run("record an inbox's trouble", query_file!("src/consumers/sql/trouble.sql", 0, "")),

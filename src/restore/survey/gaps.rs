@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use chrono::{DateTime, TimeDelta, Utc};
 
 use super::{Counts, Stream, Survey, Verdict, earlier, precise};
-use crate::model::locator::{Locator, option, shell_word};
+use crate::model::locator::{Locator, option};
+use crate::model::shell::shell_word;
 use crate::reconcile::Intent;
 use crate::restore::report::listed;
 use crate::transport::Kind;

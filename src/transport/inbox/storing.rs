@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use crate::inbox::{UNTRANSLATABLE_CHARACTER, receive};
 use crate::message::{MOVED_TO_HEADER, Message};
+use crate::model::server::ServerStart;
 use crate::publisher::entry::Entry;
 use crate::store::executor::StoreExecutor;
 use crate::store::{Store, StoreError, failed};
@@ -30,17 +31,19 @@ pub(super) struct Storing {
 }
 
 impl Storing {
-    /// Returns how many became gates. The messages are committed when this returns.
+    /// Returns how many became gates. The messages are committed when this returns. It stores nothing
+    /// and returns `None` if `server` is not the inbox's server.
     pub(super) async fn store(
         &self,
         inbox: &Store,
         source: &str,
         messages: &[(&Message, Entry)],
-    ) -> Result<u64, StoreError> {
+        server: Option<ServerStart>,
+    ) -> Result<Option<u64>, StoreError> {
         let lacks_store_until = || self.lacks_store_until.lock().unwrap_or_else(PoisonError::into_inner);
         if lacks_store_until().is_none_or(|until| Instant::now() >= until) {
-            let error = match store_columns(inbox.executor(), source, messages).await {
-                Ok(gated) => return Ok(gated as u64),
+            let error = match store_columns(inbox.executor(), source, messages, server).await {
+                Ok(gated) => return Ok(gated),
                 Err(error) => error,
             };
             match error.as_database_error().and_then(DatabaseError::code).as_deref() {
@@ -52,8 +55,14 @@ impl Storing {
                 _ => return Err(failed("store received messages")(error)),
             }
         }
+        if let Some(server) = server {
+            let current = sqlx::query_file_scalar!("src/transport/inbox/sql/server.sql").fetch_one(inbox.executor());
+            if current.await.map_err(failed("store received messages"))? != server {
+                return Ok(None);
+            }
+        }
         let records: Value = messages.iter().map(|(_, entry)| record(entry)).collect();
-        Ok(receive(inbox, &records.to_string()).await?.gated)
+        Ok(Some(receive(inbox, &records.to_string()).await?.gated))
     }
 }
 
@@ -65,18 +74,22 @@ pub(super) async fn store_together(
     schemas: &[&str],
     source: &str,
     messages: &[(&Message, Entry)],
+    server: Option<ServerStart>,
 ) -> Result<Option<u64>, StoreError> {
     let storing = async {
         let mut tx = database.transaction().await?;
         let mut gated = 0;
         for schema in schemas {
             sqlx::query_file!("src/transport/inbox/sql/enter.sql", schema).fetch_one(database.within(&mut tx)).await?;
-            gated += store_columns(database.within(&mut tx), source, messages).await? as u64;
+            let Some(more) = store_columns(database.within(&mut tx), source, messages, server).await? else {
+                return Ok(None);
+            };
+            gated += more;
         }
-        tx.commit().await.map(|()| gated)
+        tx.commit().await.map(|()| Some(gated))
     };
     match storing.await {
-        Ok(gated) => Ok(Some(gated)),
+        Ok(gated) => Ok(gated),
         Err(sqlx::Error::Database(_)) => Ok(None),
         Err(error) => Err(failed("store received messages")(error)),
     }
@@ -86,7 +99,8 @@ async fn store_columns(
     inbox: StoreExecutor<'_>,
     source: &str,
     messages: &[(&Message, Entry)],
-) -> Result<i32, sqlx::Error> {
+    server: Option<ServerStart>,
+) -> Result<Option<u64>, sqlx::Error> {
     let column = |field: fn(&Message) -> &str| messages.iter().map(|(message, _)| field(message)).collect::<Vec<_>>();
     let (ids, headers): (Vec<_>, Vec<_>) = messages.iter().map(|(message, entry)| (message.id, headers(entry))).unzip();
     let query = sqlx::query_file_scalar!(
@@ -98,8 +112,9 @@ async fn store_columns(
         &column(|it| &it.event_type) as &[&str],
         &column(|it| &it.payload) as &[&str],
         &headers,
+        server,
     );
-    query.fetch_one(inbox).await
+    Ok(query.fetch_optional(inbox).await?.map(|gated| gated as u64))
 }
 
 /// The headers that `outbox_receive_parse` makes of these attributes.

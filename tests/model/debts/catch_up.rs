@@ -73,6 +73,7 @@ pub(super) fn take(system: &System, state: &mut State, by: usize, inbox: usize, 
     let before = state.outbox;
     let claims = if system.has(Rule::ListsClaims) { before.processing() } else { Ids::NONE };
     let consumer = &mut state.outbox.consumers[inbox];
+    let is_stale = state.dispatchers[by].before_failover.payers[inbox];
     let payer = &mut state.dispatchers[by].payers[inbox];
     match (step, *payer) {
         (Step::ListPage { id }, _) => {
@@ -93,6 +94,8 @@ pub(super) fn take(system: &System, state: &mut State, by: usize, inbox: usize, 
             let debts = payable(system, &before, inbox);
             *payer = Payer::Read { debts, messages: debts & before.done };
         }
+        (Step::Store, _) if is_stale && system.checks_server(inbox) => *payer = Payer::Idle,
+        (Step::DeleteDebts, _) if is_stale && system.has(Rule::PaymentChecksServer) => *payer = Payer::Idle,
         (Step::Store, Payer::Read { debts, messages }) => {
             state.inboxes[inbox].store(messages);
             *payer = Payer::Paid { debts };
@@ -110,4 +113,5 @@ pub(super) fn take(system: &System, state: &mut State, by: usize, inbox: usize, 
         }
         (Step::Store | Step::DeleteDebts, _) => unreachable!("{step:?} was not offered"),
     }
+    state.dispatchers[by].before_failover.payers[inbox] = is_stale && *payer != Payer::Idle;
 }

@@ -122,6 +122,8 @@ pub(super) fn take(system: &System, state: &mut State, by: usize, step: Step) {
     let State { outbox, dispatchers, inboxes, .. } = state;
     let dispatcher = &mut dispatchers[by];
     let message = dispatcher.lane.first().unwrap_or_default();
+    let is_stale = dispatcher.before_failover.lane;
+    let is_fenced = |rule| is_stale && system.has(rule);
     match step {
         Step::Claim { with_run } => claim(system, state, by, with_run),
         Step::Recover => claim(system, state, by, false),
@@ -130,7 +132,7 @@ pub(super) fn take(system: &System, state: &mut State, by: usize, step: Step) {
             state.has_faulted = true;
         }
         Step::BeginOtherClaim => {
-            let raises_flag = raises_flag(system, outbox);
+            let raises_flag = raises_flag(system, outbox) || is_fenced(Rule::FlagChecksServer);
             dispatcher.other_claim = Some(OtherClaim { raises_flag, predates_raise: false });
         }
         Step::EndOtherClaim => {
@@ -141,6 +143,7 @@ pub(super) fn take(system: &System, state: &mut State, by: usize, step: Step) {
             let leg = |inbox: usize| match system.scenario.programs[by] {
                 Program::WithoutMail if inbox == MAIL => Leg::OffRoute,
                 Program::WithoutMail if !system.has(Rule::LoneInboxObeysFlag) => Leg::Ready { debts: Ids::NONE },
+                _ if dispatcher.flag && is_fenced(Rule::StandingChecksServer) => Leg::Failed,
                 _ if dispatcher.flag => standing(system, outbox.consumers[inbox]),
                 _ => Leg::Ready { debts: Ids::NONE },
             };
@@ -148,9 +151,11 @@ pub(super) fn take(system: &System, state: &mut State, by: usize, step: Step) {
         }
         Step::ReadDebts { inbox } => {
             let debts = outbox.consumers[inbox].debts & Ids::below(message);
-            let is_payable = (debts - outbox.done - outbox.processing()).is_empty();
+            let is_payable =
+                (debts - outbox.done - outbox.processing()).is_empty() && !is_fenced(Rule::DebtsCheckServer);
             *leg(dispatcher, inbox) = if is_payable { Leg::Ready { debts } } else { Leg::Skipped };
         }
+        Step::Store { inbox } if is_stale && system.checks_server(inbox) => *leg(dispatcher, inbox) = Leg::Failed,
         Step::Store { inbox } => {
             let debts = debts_of(*leg(dispatcher, inbox));
             inboxes[inbox].store(debts | Ids::only(message));
@@ -163,6 +168,9 @@ pub(super) fn take(system: &System, state: &mut State, by: usize, step: Step) {
             }
             *leg(dispatcher, inbox) = Leg::Failed;
         }
+        Step::DeleteDebts { inbox } if is_fenced(Rule::PaymentChecksServer) => {
+            advance(dispatcher, inbox, Leg::Confirmed);
+        }
         Step::DeleteDebts { inbox } => {
             let consumer = &mut outbox.consumers[inbox];
             consumer.debts = consumer.debts - debts_of(*leg(dispatcher, inbox));
@@ -170,11 +178,11 @@ pub(super) fn take(system: &System, state: &mut State, by: usize, step: Step) {
         }
         Step::WriteDebts => write_debts(system, outbox, dispatcher, Ids::only(message)),
         Step::Release => {
-            let released = dispatcher.lane & outbox.claimed[by];
-            outbox.claimed[by] = outbox.claimed[by] - released;
-            outbox.pending = outbox.pending | released;
-            dispatcher.lane = Ids::NONE;
+            release(outbox, by, std::mem::take(&mut dispatcher.lane));
             dispatcher.request = None;
+        }
+        Step::Finalize { .. } if is_fenced(Rule::FinalizeChecksServer) => {
+            release(outbox, by, std::mem::take(&mut dispatcher.sent));
         }
         Step::Finalize { is_behind_cursor } => finalize(outbox, dispatcher, by, is_behind_cursor),
         Step::Crash => {
@@ -188,7 +196,14 @@ pub(super) fn take(system: &System, state: &mut State, by: usize, step: Step) {
         dispatcher.flag = false;
         dispatcher.other_claim = None;
         dispatcher.lane_predates_hold = false;
+        dispatcher.before_failover.lane &= !dispatcher.sent.is_empty();
     }
+}
+
+fn release(outbox: &mut Outbox, by: usize, messages: Ids) {
+    let released = messages & outbox.claimed[by];
+    outbox.claimed[by] = outbox.claimed[by] - released;
+    outbox.pending = outbox.pending | released;
 }
 
 fn claim(system: &System, state: &mut State, by: usize, with_run: bool) {

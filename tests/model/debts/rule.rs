@@ -40,6 +40,19 @@ pub(super) enum Rule {
     /// `behind_since` is cleared under the row lock that a writer of debts takes.
     ClearsUnderLock,
 
+    /// On another server than that of its claim, a success is not written, and the message is released.
+    FinalizeChecksServer,
+    /// A flag that was lowered on another server does not count for a lane.
+    FlagChecksServer,
+    /// Nor does a standing that was read there.
+    StandingChecksServer,
+    /// Nor do debts that were read there.
+    DebtsCheckServer,
+    /// An inbox in the outbox's database stores only on the server that the sender has read from.
+    StoreChecksServer,
+    /// A debt is deleted only on the server that it was read from.
+    PaymentChecksServer,
+
     PurgeKeepsOwed,
     PurgeKeepsUnlisted,
 

@@ -32,9 +32,13 @@ pub(super) enum Event {
     LeavingRoute,
     Purge,
     Restore,
+    /// Mail's inbox is in the outbox's database, so a failover takes back its stores too.
+    SharedDatabase,
     // Only one of the following faults happens, and only once.
     DispatcherCrash,
     DatabaseCrash,
+    /// The outbox's database goes back to any earlier state, on another server.
+    Failover,
     /// A message is taken over from a dispatcher that goes on sending.
     Takeover,
 }
@@ -65,6 +69,10 @@ pub(super) const CRASH: Scenario = Scenario {
     events: &[Event::DispatcherCrash, Event::DatabaseCrash],
     ..LANE
 };
+
+pub(super) const FAILOVER: Scenario = Scenario { messages: 2, events: &[Event::Failover, Event::OtherClaims], ..LANE };
+
+pub(super) const SHARED_FAILOVER: Scenario = Scenario { events: &[Event::Failover, Event::SharedDatabase], ..FAILOVER };
 
 pub(super) const TWO_PAYERS: Scenario =
     Scenario { programs: &[Program::Current, Program::Current], events: &[Event::SecondPayer], ..LANE };

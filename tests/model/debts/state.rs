@@ -166,6 +166,21 @@ pub(super) enum Payer {
     Clearing,
 }
 
+/// Which of a dispatcher's work began on the previous server.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct BeforeFailover {
+    pub(super) lane: bool,
+    pub(super) payers: [bool; 2],
+}
+
+/// What a standby has, once its replication has stalled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Standby {
+    pub(super) outbox: Outbox,
+    /// The messages in mail's inbox, if that is in the same database.
+    pub(super) mail: Option<Ids>,
+}
+
 /// A claim of other aggregates, between its snapshot and its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct OtherClaim {
@@ -187,6 +202,7 @@ pub(super) struct Dispatcher {
     pub(super) flag: bool,
     pub(super) other_claim: Option<OtherClaim>,
     pub(super) payers: [Payer; 2],
+    pub(super) before_failover: BeforeFailover,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -228,6 +244,7 @@ pub(super) struct State {
     pub(super) outbox: Outbox,
     /// What a crash of the database would leave, if there are asynchronous commits to lose.
     pub(super) on_disk: Option<Outbox>,
+    pub(super) standby: Option<Standby>,
     pub(super) dispatchers: [Dispatcher; 2],
     pub(super) inboxes: [Inbox; 2],
     pub(super) restore: Restore,

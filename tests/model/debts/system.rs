@@ -2,7 +2,7 @@
 
 use super::rule::Rule;
 use super::scenario::{Event, Joins, Program, Scenario};
-use super::state::{Ids, MAIL, PAYMENTS, Record, State};
+use super::state::{BeforeFailover, Ids, MAIL, PAYMENTS, Payer, Record, Standby, State};
 use super::{catch_up, live, operator};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,6 +12,8 @@ pub(super) enum Step {
     Operator(operator::Step),
     LateCommit { inbox: usize },
     DatabaseCrash,
+    ReplicationStalls,
+    Failover,
 }
 
 impl Step {
@@ -24,7 +26,9 @@ impl Step {
             Self::Live { step: live::Step::Crash | live::Step::TakeOver, .. }
             | Self::Operator(operator::Step::Hold | operator::Step::LeaseWithoutMail { .. })
             | Self::LateCommit { .. }
-            | Self::DatabaseCrash => false,
+            | Self::DatabaseCrash
+            | Self::ReplicationStalls
+            | Self::Failover => false,
             _ => true,
         }
     }
@@ -54,6 +58,11 @@ impl System {
 
     pub(super) fn may_fault(&self, state: &State, fault: Event) -> bool {
         !state.has_faulted && self.allows(fault)
+    }
+
+    /// Whether this inbox refuses a store that follows a read from the previous server.
+    pub(super) fn checks_server(&self, inbox: usize) -> bool {
+        inbox == MAIL && self.allows(Event::SharedDatabase) && self.has(Rule::StoreChecksServer)
     }
 
     pub(super) fn start(&self) -> State {
@@ -89,6 +98,9 @@ impl System {
         if state.on_disk.is_some() {
             steps.push(Step::DatabaseCrash);
         }
+        if self.may_fault(state, Event::Failover) {
+            steps.push(if state.standby.is_some() { Step::Failover } else { Step::ReplicationStalls });
+        }
         steps
     }
 
@@ -110,6 +122,11 @@ impl System {
                 let late = std::mem::take(&mut state.inboxes[inbox].late);
                 state.inboxes[inbox].store(late);
             }
+            Step::ReplicationStalls => {
+                let mail = self.allows(Event::SharedDatabase).then_some(state.inboxes[MAIL].stored);
+                state.standby = Some(Standby { outbox: state.outbox, mail });
+            }
+            Step::Failover => fail_over(&mut state),
             Step::DatabaseCrash => {
                 state.outbox = before.on_disk.unwrap_or(before.outbox);
                 state.has_faulted = true;
@@ -126,5 +143,18 @@ impl System {
 
     pub(super) fn successors(&self, state: &State) -> impl Iterator<Item = (Step, State)> {
         self.steps(state).into_iter().map(|step| (step, self.after(state, step)))
+    }
+}
+
+fn fail_over(state: &mut State) {
+    let Standby { outbox, mail } = state.standby.take().expect("a standby");
+    state.outbox = outbox;
+    state.inboxes[MAIL].stored = mail.unwrap_or(state.inboxes[MAIL].stored);
+    state.has_faulted = true;
+    for dispatcher in &mut state.dispatchers {
+        dispatcher.before_failover = BeforeFailover {
+            lane: !(dispatcher.lane | dispatcher.sent).is_empty(),
+            payers: dispatcher.payers.map(|payer| payer != Payer::Idle),
+        };
     }
 }

@@ -77,6 +77,7 @@ impl Statement {
             .with(vec![true])
             .with(vec![false])
             .with(vec![None::<String>])
+            .with(vec![None::<chrono::DateTime<chrono::Utc>>])
     }
 
     pub(crate) fn release(message: &Message) -> Self {
