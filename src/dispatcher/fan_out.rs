@@ -8,6 +8,8 @@
 //! request reads or stores there counts only on the server of its claim.
 
 use std::collections::BTreeSet;
+use std::future::ready;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -178,13 +180,16 @@ impl FanOut {
         let mut has_available = false;
         let mut has_stored = false;
         let mut deadline = None;
-        while !attempts.is_empty() {
+        let mut responses = Vec::new();
+        while !attempts.is_empty() || !responses.is_empty() {
             let (attempt, response) = tokio::select! {
                 biased;
+                Some(next) = ready(responses.pop()) => next,
                 Some(next) = attempts.next() => next,
                 () = sleep_until(deadline.unwrap_or(started)), if deadline.is_some() => {
                     let late = unanswered.iter().map(|inbox| self::missed(inbox, Some(slow(inbox))));
-                    if self.owe(&missed.iter().cloned().chain(late).collect::<Vec<_>>(), batch).await.is_ok() {
+                    let all: Vec<_> = missed.iter().cloned().chain(late).collect();
+                    if while_polling(self.owe(&all, batch), &mut attempts, &mut responses).await.is_ok() {
                         return Ok(());
                     }
                     // Nothing can be owed now, so only the inboxes themselves can complete the request.
@@ -291,6 +296,22 @@ impl FanOut {
     }
 }
 
+/// Awaits `statement`, and collects the responses that arrive meanwhile. An attempt that is not polled
+/// would keep its connection to the outbox, for which the statement may be waiting.
+async fn while_polling<T, A: Future>(
+    statement: impl Future<Output = T>,
+    attempts: &mut FuturesUnordered<A>,
+    responses: &mut Vec<A::Output>,
+) -> T {
+    let mut statement = pin!(statement);
+    loop {
+        tokio::select! {
+            result = &mut statement => return result,
+            Some(response) = attempts.next() => responses.push(response),
+        }
+    }
+}
+
 fn keys<'m>(batch: &Batch<'m>) -> Vec<(&'m str, MessageId)> {
     batch.messages.iter().map(|(message, _)| (message.aggregate_id.as_str(), message.id)).collect()
 }
@@ -321,6 +342,20 @@ mod tests {
 
     fn plan(standings: [Standing; 2]) -> Plan {
         Plan::new(&[vec![inbox("a"), inbox("b")]], &standings)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_statement_gets_the_connection_of_a_late_attempt() {
+        let pool = tokio::sync::Semaphore::new(1);
+        let connection = pool.acquire().await.unwrap();
+        let mut attempts = FuturesUnordered::from_iter([async {
+            drop(connection);
+            "stored"
+        }]);
+        let mut responses = Vec::new();
+        let statement = while_polling(pool.acquire(), &mut attempts, &mut responses);
+        assert!(tokio::time::timeout(PROMPT, statement).await.is_ok());
+        assert_eq!(responses, ["stored"]);
     }
 
     #[test]
