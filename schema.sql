@@ -3208,6 +3208,24 @@ BEGIN
 END
 $function$;
 
+--- function outbox_read_owed(bigint[])
+CREATE OR REPLACE FUNCTION outbox_read_owed(ids bigint[])
+ RETURNS TABLE(message_id bigint, inbox text)
+ LANGUAGE plpgsql
+ STABLE SECURITY DEFINER
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    -- Here, current_user is the function's owner.
+    caller CONSTANT name := coalesce(nullif(current_setting('role'), 'none'), session_user);
+BEGIN
+    IF NOT has_column_privilege(caller, 'outbox', 'status', 'SELECT') THEN
+        RAISE EXCEPTION 'permission denied for table outbox' USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    RETURN QUERY SELECT * FROM outbox_owed(ids);
+END
+$function$;
+
 --- function outbox_receive(text)
 CREATE OR REPLACE FUNCTION outbox_receive(records text, OUT stored integer, OUT duplicates integer, OUT gated integer)
  RETURNS record
@@ -5373,8 +5391,8 @@ GRANT EXECUTE ON FUNCTION outbox_dispatcher_without_debts(text) TO PUBLIC;
 --- grant EXECUTE on outbox_due_at(timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone)
 GRANT EXECUTE ON FUNCTION outbox_due_at(timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone) TO PUBLIC;
 
---- grant EXECUTE on outbox_effects(bigint[])
-GRANT EXECUTE ON FUNCTION outbox_effects(bigint[]) TO PUBLIC;
+--- revoke EXECUTE on outbox_effects(bigint[])
+REVOKE EXECUTE ON FUNCTION outbox_effects(bigint[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_end_catch_up(integer)
 REVOKE EXECUTE ON FUNCTION outbox_end_catch_up(integer) FROM PUBLIC;
@@ -5448,8 +5466,8 @@ REVOKE EXECUTE ON FUNCTION outbox_move_refusal(record, text) FROM PUBLIC;
 --- revoke EXECUTE on outbox_owe(text[], text[], text[], bigint[], text)
 REVOKE EXECUTE ON FUNCTION outbox_owe(text[], text[], text[], bigint[], text) FROM PUBLIC;
 
---- grant EXECUTE on outbox_owed(bigint[])
-GRANT EXECUTE ON FUNCTION outbox_owed(bigint[]) TO PUBLIC;
+--- revoke EXECUTE on outbox_owed(bigint[])
+REVOKE EXECUTE ON FUNCTION outbox_owed(bigint[]) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_parse(text, text, text, text, text, text[], boolean, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_parse(text, text, text, text, text, text[], boolean, boolean) FROM PUBLIC;
@@ -5474,6 +5492,9 @@ REVOKE EXECUTE ON FUNCTION outbox_raise_horizon() FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_raise_ids(bigint)
 REVOKE EXECUTE ON FUNCTION outbox_raise_ids(bigint) FROM PUBLIC;
+
+--- grant EXECUTE on outbox_read_owed(bigint[])
+GRANT EXECUTE ON FUNCTION outbox_read_owed(bigint[]) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_receive(text)
 REVOKE EXECUTE ON FUNCTION outbox_receive(text) FROM PUBLIC;
@@ -5637,8 +5658,8 @@ GRANT EXECUTE ON FUNCTION outbox_unpurgeable(bigint[]) TO PUBLIC;
 --- revoke EXECUTE on outbox_unskip(bigint, text, text)
 REVOKE EXECUTE ON FUNCTION outbox_unskip(bigint, text, text) FROM PUBLIC;
 
---- grant EXECUTE on outbox_unskip_obstacle(bigint)
-GRANT EXECUTE ON FUNCTION outbox_unskip_obstacle(bigint) TO PUBLIC;
+--- revoke EXECUTE on outbox_unskip_obstacle(bigint)
+REVOKE EXECUTE ON FUNCTION outbox_unskip_obstacle(bigint) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_with_cause(jsonb, text)
 REVOKE EXECUTE ON FUNCTION outbox_with_cause(jsonb, text) FROM PUBLIC;

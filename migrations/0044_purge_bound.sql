@@ -62,9 +62,6 @@ SELECT coalesce((SELECT min(b.found) - 1 FROM bisect AS b),
        (SELECT done_before FROM bound)
 WHERE EXISTS (SELECT FROM outbox_sample AS s WHERE s.purged > 0);
 
--- These only read, and return states but no contents.
-GRANT EXECUTE ON FUNCTION outbox_effects, outbox_owed, outbox_unskip_obstacle TO PUBLIC;
-
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
 
 -- The lock keeps outbox_end_catch_up from clearing the mark before the caller's debts are visible. The
@@ -101,6 +98,25 @@ $$;
 
 COMMENT ON FUNCTION outbox_fall_behind IS
     'Internal: marks a consumer as behind, which must precede its debts, and returns its id';
+
+-- A login with pg_read_all_data, or with grants on the tables, has no privilege on any function. So this
+-- one checks for itself that its caller may read the status of messages.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_read_owed(ids bigint[]) RETURNS TABLE (message_id bigint, inbox text)
+LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
+DECLARE
+    -- Here, current_user is the function's owner.
+    caller CONSTANT name := coalesce(nullif(current_setting('role'), 'none'), session_user);
+BEGIN
+    IF NOT has_column_privilege(caller, 'outbox', 'status', 'SELECT') THEN
+        RAISE EXCEPTION 'permission denied for table outbox' USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    RETURN QUERY SELECT * FROM outbox_owed(ids);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_read_owed IS 'Internal: outbox_owed, for every role that may read the status of messages';
 
 -- This trigger function raises the bound of what was purged. It never waits for a concurrent purge:
 -- each adds a row, and merges those that are not locked.
@@ -147,7 +163,8 @@ DO $$
 DECLARE
     schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
-    created CONSTANT name[] := '{}';
+    created CONSTANT name[] := '{
+        outbox_read_owed}';
     replaced CONSTANT name[] := '{
         outbox_fall_behind, outbox_record_purge}';
     name text;
@@ -164,3 +181,5 @@ BEGIN
     END LOOP;
 END
 $$;
+
+GRANT EXECUTE ON FUNCTION outbox_read_owed TO PUBLIC;

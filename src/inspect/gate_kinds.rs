@@ -38,11 +38,14 @@ pub(crate) async fn gate_kinds(store: &Store, ids: &[MessageId]) -> Result<GateK
     let mut found = BTreeMap::new();
     for ids in ids.chunks(PAGE) {
         let query = sqlx::query_file!("src/inspect/sql/gate_kinds.sql", ids);
-        for row in query.fetch_all(store.executor()).await.map_err(failed("read the kinds of gates"))? {
+        let rows = query.fetch_all(store.executor()).await.map_err(failed("read the kinds of gates"))?;
+        let with_effect: Vec<_> = rows.iter().filter(|row| row.has_effect).map(|row| row.id).collect();
+        let effects = effects(store, &with_effect).await?;
+        for row in rows {
             let mut kinds =
                 GateKind::stored_with(row.lease_version, row.error_code.as_deref(), row.last_error.as_deref());
             // The records decide this, as they do for a retry. They also cover what older dispatchers gated.
-            match row.effect {
+            match effects.get(&row.id) {
                 Some(Effect::Refused) => kinds.push(GateKind::RefusedButRecorded),
                 Some(Effect::Unapplied) => kinds.push(GateKind::NotApplied),
                 _ if kinds.is_empty() => kinds.push(GateKind::Failed),
@@ -53,6 +56,14 @@ pub(crate) async fn gate_kinds(store: &Store, ids: &[MessageId]) -> Result<GateK
         }
     }
     Ok(GateKinds(found))
+}
+
+async fn effects(store: &Store, ids: &[MessageId]) -> Result<BTreeMap<MessageId, Effect>, StoreError> {
+    if ids.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let query = sqlx::query_file!("src/inspect/sql/gate_effects.sql", ids).map(|row| (row.id, row.effect));
+    query.fetch_all(store.executor()).await.map(BTreeMap::from_iter).map_err(failed("read the kinds of gates"))
 }
 
 /// The gates of one kind in a list.

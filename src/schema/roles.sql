@@ -140,9 +140,8 @@ GRANT SELECT ON outbox_direct_consumer, outbox_direct_route, outbox_debt
 GRANT UPDATE (inbox_source, trouble, turn_of, turn_until) ON outbox_direct_consumer TO outbox_dispatcher;
 GRANT UPDATE (owed_at), DELETE ON outbox_debt TO outbox_dispatcher, outbox_operator;
 
--- Any login that reads the tables needs these too. The roles script of an older version revokes the functions.
+-- Any login that reads the tables needs this one too.
 GRANT SELECT ON outbox_purge_bound TO PUBLIC;
-GRANT EXECUTE ON FUNCTION outbox_effects, outbox_owed, outbox_unskip_obstacle TO PUBLIC;
 
 -- Responders are readers who can also retry and hold. A done message needs `done_at`, so without that
 -- column they cannot skip one, even in SQL. The role is optional, because an owner without CREATEROLE
@@ -195,39 +194,41 @@ REVOKE ALL ON FUNCTION outbox_add_consumer, outbox_advance_ids, outbox_advance_p
     outbox_classify_by_age, outbox_classify_by_body, outbox_classify_by_id,
     outbox_classify_by_order, outbox_classify_kafka, outbox_classify_ordinary,
     outbox_classify_replay, outbox_compare, outbox_compare_done, outbox_compat_incoming,
-    outbox_compat_verdict, outbox_complete_rename, outbox_delete_replaced, outbox_end_catch_up,
-    outbox_enqueue_or_gate, outbox_erase, outbox_fall_behind, outbox_forget_routes,
-    outbox_forget_traits, outbox_guard_in_time, outbox_guard_insert, outbox_is_behind_move,
-    outbox_keep_identity, outbox_keep_schedule, outbox_leave_route, outbox_list_debts,
-    outbox_may_precede, outbox_move_refusal, outbox_new_message_insert, outbox_other_server,
-    outbox_owe, outbox_parse, outbox_percent_decode, outbox_percent_encode, outbox_purge_records,
-    outbox_purge_resends, outbox_raise_horizon, outbox_raise_ids, outbox_receive,
-    outbox_receive_alias, outbox_receive_body, outbox_receive_by_body, outbox_receive_by_id,
-    outbox_receive_event, outbox_receive_is_behind_move, outbox_receive_json, outbox_receive_kafka,
-    outbox_receive_lock, outbox_receive_may_precede, outbox_receive_parse, outbox_receive_replay,
-    outbox_receive_sources, outbox_receive_unhandled_event, outbox_receive_verdict,
-    outbox_record_cause, outbox_record_failure, outbox_record_purge, outbox_record_reconciliation,
-    outbox_record_routes, outbox_recover, outbox_refusal, outbox_refused_gates,
-    outbox_remove_consumer, outbox_rename_consumer, outbox_reopen, outbox_repair, outbox_repaired,
-    outbox_require_apply, outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle,
-    outbox_route_reaches, outbox_server_key, outbox_statement_sees_record, outbox_store,
-    outbox_store_admit, outbox_store_alias, outbox_store_discards, outbox_store_event,
-    outbox_store_gate, outbox_store_insert, outbox_store_lock, outbox_store_lock_ids,
-    outbox_store_records, outbox_store_repeat, outbox_test_request, outbox_truncate,
-    outbox_unapplied, outbox_unhandled_among, outbox_unordered, outbox_unskip, outbox_wake,
+    outbox_compat_verdict, outbox_complete_rename, outbox_delete_replaced, outbox_effects,
+    outbox_end_catch_up, outbox_enqueue_or_gate, outbox_erase, outbox_fall_behind,
+    outbox_forget_routes, outbox_forget_traits, outbox_guard_in_time, outbox_guard_insert,
+    outbox_is_behind_move, outbox_keep_identity, outbox_keep_schedule, outbox_leave_route,
+    outbox_list_debts, outbox_may_precede, outbox_move_refusal, outbox_new_message_insert,
+    outbox_other_server, outbox_owe, outbox_owed, outbox_parse, outbox_percent_decode,
+    outbox_percent_encode, outbox_purge_records, outbox_purge_resends, outbox_raise_horizon,
+    outbox_raise_ids, outbox_receive, outbox_receive_alias, outbox_receive_body,
+    outbox_receive_by_body, outbox_receive_by_id, outbox_receive_event,
+    outbox_receive_is_behind_move, outbox_receive_json, outbox_receive_kafka, outbox_receive_lock,
+    outbox_receive_may_precede, outbox_receive_parse, outbox_receive_replay, outbox_receive_sources,
+    outbox_receive_unhandled_event, outbox_receive_verdict, outbox_record_cause,
+    outbox_record_failure, outbox_record_purge, outbox_record_reconciliation, outbox_record_routes,
+    outbox_recover, outbox_refusal, outbox_refused_gates, outbox_remove_consumer,
+    outbox_rename_consumer, outbox_reopen, outbox_repair, outbox_repaired, outbox_require_apply,
+    outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle, outbox_route_reaches,
+    outbox_server_key, outbox_statement_sees_record, outbox_store, outbox_store_admit,
+    outbox_store_alias, outbox_store_discards, outbox_store_event, outbox_store_gate,
+    outbox_store_insert, outbox_store_lock, outbox_store_lock_ids, outbox_store_records,
+    outbox_store_repeat, outbox_test_request, outbox_truncate, outbox_unapplied,
+    outbox_unhandled_among, outbox_unordered, outbox_unskip, outbox_unskip_obstacle, outbox_wake,
     outbox_with_cause FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION outbox_enqueue, outbox_enqueue_or_gate TO outbox_producer;
-GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_compare, outbox_compare_done,
-    outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_raise_horizon,
+GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_compare, outbox_compare_done, outbox_effects,
+    outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_owed, outbox_raise_horizon,
     outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply, outbox_unapplied,
-    outbox_unhandled_among TO outbox_dispatcher;
+    outbox_unhandled_among, outbox_unskip_obstacle TO outbox_dispatcher;
 GRANT EXECUTE ON FUNCTION outbox_add_consumer, outbox_aggregate_is_owed, outbox_apply_again,
-    outbox_apply_lock, outbox_erase, outbox_list_debts, outbox_owe, outbox_raise_ids,
-    outbox_record_reconciliation, outbox_recover, outbox_refused_gates, outbox_remove_consumer,
-    outbox_rename_consumer, outbox_repair, outbox_requires_apply, outbox_resend_copy,
-    outbox_resend_obstacle, outbox_unapplied, outbox_unhandled_among, outbox_unskip,
-    outbox_with_cause TO outbox_operator;
-GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_record_reconciliation, outbox_refused_gates,
-    outbox_requires_apply, outbox_unapplied, outbox_unhandled_among TO outbox_reader;
-GRANT EXECUTE ON FUNCTION outbox_purge_records, outbox_purge_resends, outbox_unapplied,
+    outbox_apply_lock, outbox_effects, outbox_erase, outbox_list_debts, outbox_owe, outbox_owed,
+    outbox_raise_ids, outbox_record_reconciliation, outbox_recover, outbox_refused_gates,
+    outbox_remove_consumer, outbox_rename_consumer, outbox_repair, outbox_requires_apply,
+    outbox_resend_copy, outbox_resend_obstacle, outbox_unapplied, outbox_unhandled_among,
+    outbox_unskip, outbox_unskip_obstacle, outbox_with_cause TO outbox_operator;
+GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_effects, outbox_owed,
+    outbox_record_reconciliation, outbox_refused_gates, outbox_requires_apply, outbox_unapplied,
+    outbox_unhandled_among, outbox_unskip_obstacle TO outbox_reader;
+GRANT EXECUTE ON FUNCTION outbox_owed, outbox_purge_records, outbox_purge_resends, outbox_unapplied,
     outbox_unhandled_among TO outbox_housekeeper;

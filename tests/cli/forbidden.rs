@@ -197,7 +197,7 @@ async fn no_function_of_the_outbox_that_does_anything_by_itself_is_open_to_every
     let logins = Logins::on(Postgres::Latest).await;
     let open = "SELECT proname::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace AND has_function_privilege('public', oid, 'EXECUTE') ORDER BY 1";
     let open: Vec<String> = sqlx::query_scalar(open).fetch_all(logins.store("reader").await.pool()).await.unwrap();
-    // Each reads no table, runs with the privileges of its caller, or returns what every role may read.
+    // Each reads no table, uses or checks the privileges of its caller, or returns what every role may read.
     assert_eq!(
         open,
         [
@@ -212,6 +212,7 @@ async fn no_function_of_the_outbox_that_does_anything_by_itself_is_open_to_every
             "outbox_is_other_server",
             "outbox_location",
             "outbox_oldest_program",
+            "outbox_read_owed",
             "outbox_route_inboxes",
             "outbox_unpurgeable"
         ]
@@ -239,4 +240,11 @@ async fn a_reader_can_write_only_the_result_of_a_reconciliation() {
             "outbox_unskip_obstacle"
         ]
     );
+}
+
+#[tokio::test]
+async fn a_producer_cannot_see_what_is_owed() {
+    let logins = Logins::on(Postgres::Latest).await;
+    let owed = sqlx::query("SELECT outbox_read_owed('{1}')").execute(logins.store("producer").await.pool()).await;
+    assert!(owed.unwrap_err().to_string().contains("permission denied for table outbox"));
 }

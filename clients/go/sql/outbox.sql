@@ -153,7 +153,7 @@ BEGIN
         (41, 'store', '87265bc6849a1367b8c7f5088092201eeecd47caf686c58b8a5786445676eff6eb3e984c2b77ce94321bb9f8f02441f9'),
         (42, 'typed store', 'fe71b95a6a5d979c33d091a3f8cffc13b90388c81d925c043c604db645075765c89ee9f0f4e4ceed571ec702b5936faa'),
         (43, 'consumers', 'b333e7910f6f712a0f9c609f9eb32df2bc8ff1a55fba8b4d83cd8c695ad1e63dfb65145c1836640856d0701a0336967a'),
-        (44, 'purge bound', '6da1ae53d9dfaf2002f18a84f89fa718e8d8e9c5881cd447b373b57af6ea8b3182ec40e4c1586e0cbd2c62b0730b20fe')
+        (44, 'purge bound', '7a1ba5f0309581f4ef9a90a9d40026b50e4a5f484894153492947aa351499e043472308cb8ddb01fc6f78090045a0afb')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -10844,7 +10844,7 @@ END
 $$;
 $outbox_sql$),
 
-(44, 'purge bound', '6da1ae53d9dfaf2002f18a84f89fa718e8d8e9c5881cd447b373b57af6ea8b3182ec40e4c1586e0cbd2c62b0730b20fe',
+(44, 'purge bound', '7a1ba5f0309581f4ef9a90a9d40026b50e4a5f484894153492947aa351499e043472308cb8ddb01fc6f78090045a0afb',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 44;',
 $outbox_sql$-- Stores the bound of what was purged, and lets every login that can read the tables inspect a message. It
 -- neither scans nor rewrites a table.
@@ -10910,9 +10910,6 @@ SELECT coalesce((SELECT min(b.found) - 1 FROM bisect AS b),
        (SELECT done_before FROM bound)
 WHERE EXISTS (SELECT FROM outbox_sample AS s WHERE s.purged > 0);
 
--- These only read, and return states but no contents.
-GRANT EXECUTE ON FUNCTION outbox_effects, outbox_owed, outbox_unskip_obstacle TO PUBLIC;
-
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
 
 -- The lock keeps outbox_end_catch_up from clearing the mark before the caller's debts are visible. The
@@ -10949,6 +10946,25 @@ $$;
 
 COMMENT ON FUNCTION outbox_fall_behind IS
     'Internal: marks a consumer as behind, which must precede its debts, and returns its id';
+
+-- A login with pg_read_all_data, or with grants on the tables, has no privilege on any function. So this
+-- one checks for itself that its caller may read the status of messages.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_read_owed(ids bigint[]) RETURNS TABLE (message_id bigint, inbox text)
+LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
+DECLARE
+    -- Here, current_user is the function's owner.
+    caller CONSTANT name := coalesce(nullif(current_setting('role'), 'none'), session_user);
+BEGIN
+    IF NOT has_column_privilege(caller, 'outbox', 'status', 'SELECT') THEN
+        RAISE EXCEPTION 'permission denied for table outbox' USING ERRCODE = 'insufficient_privilege';
+    END IF;
+    RETURN QUERY SELECT * FROM outbox_owed(ids);
+END
+$$;
+
+COMMENT ON FUNCTION outbox_read_owed IS 'Internal: outbox_owed, for every role that may read the status of messages';
 
 -- This trigger function raises the bound of what was purged. It never waits for a concurrent purge:
 -- each adds a row, and merges those that are not locked.
@@ -10995,7 +11011,8 @@ DO $$
 DECLARE
     schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
-    created CONSTANT name[] := '{}';
+    created CONSTANT name[] := '{
+        outbox_read_owed}';
     replaced CONSTANT name[] := '{
         outbox_fall_behind, outbox_record_purge}';
     name text;
@@ -11012,6 +11029,8 @@ BEGIN
     END LOOP;
 END
 $$;
+
+GRANT EXECUTE ON FUNCTION outbox_read_owed TO PUBLIC;
 $outbox_sql$)
 
         ) AS known (version, description, checksum, stamp, body)

@@ -1,6 +1,6 @@
 -- This is the only function that decides whether a message was applied.
 --
--- Execute: public
+-- Execute: dispatcher, operator, reader
 CREATE OR REPLACE FUNCTION outbox_effects(ids bigint[])
 RETURNS TABLE (message_id bigint, effect text, applied_at timestamptz)
 LANGUAGE plpgsql STABLE SECURITY DEFINER

@@ -1,4 +1,4 @@
--- Execute: public
+-- Execute: dispatcher, operator, reader, housekeeper
 CREATE OR REPLACE FUNCTION outbox_owed(ids bigint[]) RETURNS TABLE (message_id bigint, inbox text)
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
 BEGIN

@@ -1,4 +1,4 @@
--- Execute: public
+-- Execute: dispatcher, operator, reader
 CREATE OR REPLACE FUNCTION outbox_unskip_obstacle(wanted bigint) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off AS $$
 DECLARE
