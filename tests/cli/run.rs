@@ -156,7 +156,7 @@ async fn exactly_one_way_of_routing_is_required() {
         exit 2
         stderr: outbox: invalid value 'order=orders.fifo' for '--route <AGGREGATE_TYPE=URL>': expected a queue URL (see `aws sqs get-queue-url`), a topic ARN (see `aws sns list-topics`), kafka:TOPIC or inbox:SCHEMA
         exit 2
-        stderr: outbox: aggregate type `order` has two routes, one to http://sqs/1/a.fifo: keep one of them
+        stderr: outbox: aggregate type `order` has two routes, one to http://sqs/1/a.fifo: keep one of them, or reach several consumers through an SNS or Kafka topic
         exit 2
         stderr: outbox: --queue-url and --route are both given (OUTBOX_QUEUE_URL and OUTBOX_ROUTES count too): keep one of them
         exit 2

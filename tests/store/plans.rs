@@ -427,7 +427,7 @@ const PEOPLES: &[Guard] = &[
         arguments: "'{Order-7,order-7}'",
         given: "",
         leads: "outbox_unfinished",
-        others: &["outbox_done_by_aggregate"],
+        others: &["outbox_received_pkey", "outbox_done_by_aggregate"],
         rows: 100,
         // As for the history: up to 2,100 for the dead entries of each index.
         buffers: 4_200,

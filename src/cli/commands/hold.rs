@@ -59,7 +59,7 @@ async fn hold(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow
         kind == HoldKind::Queue && !needs_no_check && registry::known(&store, kind, name).await?.is_empty();
     let inbox_effect = if is_inbox { Some(effect_on_inbox(&store, name, &recorded).await?) } else { None };
     let has_unordered = kind == HoldKind::Aggregate && unordered::warn_of_unsent(&store, &[name.to_owned()]).await?;
-    if needs_no_check {
+    if needs_no_check || has_unordered {
         target.hold_in_advance(&store, &by, &reason).await?;
     } else {
         target.hold(&store, &by, &reason).await.map_err(with_remedy)?;

@@ -202,10 +202,13 @@ pub(crate) async fn of_databases(system: &System) -> Vec<Check> {
 
 async fn stored_settings(inbox: &Part, store: &Store) -> anyhow::Result<Option<Check>> {
     let taken = subscription::read(store).await?;
+    let knows_requirement = inbox.setting("require-apply").is_ok();
     let wanted = Subscription::new(inbox.event_types());
     let difference = if !taken.covers(&wanted) || taken.takes_all() != wanted.takes_all() {
         "takes other event types"
-    } else if crate::inbox::requires_apply(store).await? != inbox.inbox.as_ref().is_some_and(|it| it.requires_apply) {
+    } else if knows_requirement
+        && crate::inbox::requires_apply(store).await? != inbox.inbox.as_ref().is_some_and(|it| it.requires_apply)
+    {
         "has another `require-apply`"
     } else {
         let finding = format!(

@@ -460,7 +460,8 @@ async fn a_purge_passes_over_rows_that_somebody_else_has_locked() {
         let mut other = connect(&database).await;
         let mut purging = other.begin().await.unwrap();
         assert_eq!(purged(&Statement::purge(2).run(&mut purging).await), [1, 2]);
-        assert_eq!(purge(&store, 2).await, 1);
+        // The limit counts the rows that are read, whether they are locked or not.
+        assert_eq!(purge(&store, 3).await, 1);
         purging.rollback().await.unwrap();
         assert_eq!(purge(&store, 9).await, 2);
     }

@@ -17,13 +17,11 @@ use crate::cli::resolve::confirm;
 use crate::cli::system::System;
 use crate::consumers::changes::{self, ALL_TYPES, History, Start};
 use crate::consumers::{self, Backlog, Consumer, ConsumerRoute};
-use crate::display::consumers::owed;
+use crate::display::consumers::{owed, removal};
 use crate::display::text::precise_time;
 use crate::input::time::moment;
 use crate::input::values::{bare, not_blank};
-use crate::model::locator::option;
 use crate::model::moment::Moment;
-use crate::model::shell::shell_word;
 use crate::model::target::HoldKind;
 use crate::registry;
 use crate::store::{Store, StoreError};
@@ -154,7 +152,7 @@ async fn unknown_types(store: &Store, wanted: &[String]) -> Result<Option<String
     Ok((!unknown.is_empty() && !known.is_empty()).then(|| {
         format!(
             "no route or recent message matches {}. The outbox has {}. Names are case-sensitive, and each needs an \
-             --aggregate-type of its own",
+             --aggregate-type of its own. `outbox consumer remove` takes back a mistyped one",
             listed_types(&unknown),
             listed_types(&known)
         )
@@ -168,19 +166,17 @@ async fn earlier_start(
     wanted: &[String],
     since: Option<DateTime<Utc>>,
 ) -> Result<Option<String>, StoreError> {
-    let mut routes = wanted.iter().flat_map(|name| routes_of(Some(consumer), name));
+    let routes = wanted.iter().flat_map(|name| routes_of(Some(consumer), name));
+    let earlier: Vec<_> = routes.filter(|route| route.is_declared && route.since < since).collect();
     let backlog = consumers::backlog(store, consumer).await?;
-    if backlog.messages == 0 || !routes.any(|route| route.is_declared && route.since < since) {
+    if backlog.messages == 0 || earlier.is_empty() {
         return Ok(None);
     }
-    let selection = |name: &String| option("aggregate-type", if name == ALL_TYPES { "*" } else { name });
     Ok(Some(format!(
         "its earlier start stays, so it will still be sent the {} that it is owed. To start over, make sure that \
-         neither a running dispatcher nor outbox.toml has it on a route, run `outbox consumer remove {} {} --reason \
-         TEXT`, and add it again",
+         neither a running dispatcher nor outbox.toml has it on a route, run {}, and add it again",
         owed(backlog),
-        shell_word(&consumer.inbox),
-        wanted.iter().map(selection).collect::<Vec<_>>().join(" ")
+        removal(consumer, &earlier)
     )))
 }
 
