@@ -44,6 +44,13 @@ const CASES = [
     goal: ['time for all', 's', 75, 'maximum'],
   },
   {
+    title: 'the same events in one backlog',
+    events: events(324, (n) => ({ at: 0, work: n < 24 ? 0.02 : 3 })),
+    seconds: 120,
+    figure: (waits) => Math.max(...waits),
+    goal: ['time for all', 's', 75, 'maximum'],
+  },
+  {
     title: 'at 4 events/s, the provider slows from 0.3 to 4 s',
     events: events(400, (n) => ({ at: n / 4, work: n < 80 ? 0.3 : 4 })),
     seconds: 140,
@@ -91,7 +98,7 @@ async function run(server, path, options, { events, seconds, refuses, figure }) 
   // The dispatchers of all cases have started by then.
   const start = performance.now() + 10_000
   const now = () => (performance.now() - start) / 1000
-  const until = (/** @type {number} */ time) => sleep((time - now()) * 1000, undefined, { signal: failure.signal })
+  const until = (/** @type {number} */ time) => sleep(Math.max(0, time - now()) * 1000, undefined, { signal: failure.signal })
   /** @type {Map<number, number>} */
   const appliedAt = new Map()
   let requests = 0
@@ -110,7 +117,7 @@ async function run(server, path, options, { events, seconds, refuses, figure }) 
   program.start('run', `--webhook=http://127.0.0.1:${port}/`, '--database-connections=3', ...options)
   try {
     for (const at of new Set(events.map((event) => event.at))) {
-      if (at > now()) await until(at)
+      await until(at)
       await client.query(ENQUEUE, [[...events.keys()].filter((n) => events[n].at === at)])
     }
     await until(seconds)

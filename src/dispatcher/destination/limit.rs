@@ -10,7 +10,7 @@
 //!   then, one round runs at a quarter of the limit. Only all dispatchers together can empty the queue,
 //!   so they do that at the same times of the system clock.
 //! * **A delay that outlasts several rounds at a lower limit is no queue.** The handler itself has
-//!   become slower, and the baseline rises.
+//!   become slower, and the baseline rises. It does so at once if no queue could be that long.
 //! * **Nor is a delay that begins below the limit.** When the limit comes into use, its first requests
 //!   have had no queue ahead of them. If they are much slower than the baseline, they are the new one.
 //! * **A timeout is overload unless a later request has overtaken it.** Then the message itself hangs,
@@ -44,6 +44,9 @@ const INCREASE: f64 = 0.125;
 
 /// Another dispatcher that fills the queue empties it within this many rounds.
 const RETREAT_ROUNDS: u32 = 4;
+
+/// A queue has no more requests per worker than the limit allows, or than this, with other dispatchers.
+const MAX_SHARED_QUEUE: usize = 16;
 
 /// After this many increases in a row, the capacity is unknown again, and the limit doubles.
 const SLOW_START_AFTER: u32 = 8;
@@ -377,13 +380,18 @@ impl Limit {
         let Some(onset) = self.onset.take_if(|onset| onset.successes == ONSET_SUCCESSES) else { return };
         let mean = onset.total / onset.successes;
         if self.baseline.is_some_and(|baseline| mean > baseline.mul_f64(ONSET_FACTOR) + ONSET_MARGIN) {
-            self.baseline = Some(mean);
-            self.retreat = None;
+            self.replace_baseline(mean);
             self.current = self.current.max(self.in_flight.len() + 1).min(self.highest(now));
-            self.increases = SLOW_START_AFTER;
             self.is_in_use = true;
             self.round = Round::new(now);
         }
+    }
+
+    /// The handler itself has become slower, so its capacity is unknown again.
+    const fn replace_baseline(&mut self, baseline: Duration) {
+        self.baseline = Some(baseline);
+        self.retreat = None;
+        self.increases = SLOW_START_AFTER;
     }
 
     /// How far the limit may rise now.
@@ -408,7 +416,9 @@ impl Limit {
         }
         self.is_in_use = round.has_reached_limit;
         let retreat = self.retreat.take().unwrap_or(Retreat { rounds: 0, best_mean: mean });
+        let longest_queue = OVERDUE_AFTER + baseline * self.current.max(MAX_SHARED_QUEUE) as u32;
         match (round.has_reached_limit, has_queue) {
+            (true, true) if round.fastest > longest_queue => self.replace_baseline(round.fastest),
             (true, true) => self.decrease(retreat, mean),
             (true, false) => self.increase(mean, baseline, now),
             (false, _) => {}

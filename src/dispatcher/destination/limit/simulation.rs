@@ -311,6 +311,28 @@ fn slow_events_after_light_traffic_are_not_taken_for_a_queue() {
 }
 
 #[test]
+fn much_slower_events_in_one_backlog_are_not_taken_for_a_queue() {
+    for quick in [16, 24, 100] {
+        let calls = std::cell::Cell::new(0);
+        let work = move |_: &mut StdRng| if calls.replace(calls.get() + 1) < quick { 25 * MS } else { 3 * SECOND };
+        let figures = System::new(1, MAX, Box::new(work)).run(70);
+        assert!(figures.rate * 70.0 >= f64::from(quick + 300), "{quick}: {figures:?}");
+    }
+}
+
+// P7
+#[test]
+fn much_slower_events_spend_no_attempt_in_a_small_pool() {
+    for dispatchers in [1, 3] {
+        let mut system = System::new(dispatchers, 4, about(20 * MS));
+        system.run(10);
+        system.work = about(2 * SECOND);
+        let figures = system.run(300);
+        assert!(figures.rate >= 1.8 && figures.blamed == 0, "{dispatchers}: {figures:?}");
+    }
+}
+
+#[test]
 fn neither_a_queue_nor_timeouts_lower_the_limit_below_its_minimum() {
     let mut system = System::new(1, 50, about(SECOND));
     system.limits = vec![Limit::new(MAX, TIMEOUT, system.now, Duration::ZERO).with_min(30)];
