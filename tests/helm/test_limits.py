@@ -39,7 +39,7 @@ class Limits(unittest.TestCase):
             ("run", "publish-timeout", ["at most half the lease", "[default: 10s]"]),
             ("run", "retention", ["at least 5m"]),
             ("receive", "visibility-timeout", ["1s to 12h"]),
-            ("reconcile", "older-than", ["[default: 300s]"]),
+            ("reconcile", "older-than", ["[default: 5m,"]),
         ]:
             [text] = (each for each in re.split(r"\n {6}--", help_of(command)) if each.startswith(f"{flag} "))
             for fact in facts:
