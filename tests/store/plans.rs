@@ -209,7 +209,7 @@ const GUARDS: &[Guard] = &[
             "outbox_hold_pkey",
         ],
         rows: 3_000,
-        buffers: 4_500 + LEFTOVERS,
+        buffers: 9_000,
     },
     Guard {
         name: "finalize",
