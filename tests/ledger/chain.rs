@@ -245,7 +245,7 @@ impl Chain {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes: `make chaos-chain`"]
 async fn the_chain_survives_lost_commits() {
-    let run = Run::of("chaos-chain");
+    let run = Run::of("chaos-chain", &["queue", "inbox", "kafka"]);
     let (mut chain, mut random) = (Box::pin(Chain::start(&run)).await, StdRng::seed_from_u64(run.seed));
     let (end, mut rounds, mut violations) = (Instant::now() + run.duration, 0, Vec::new());
     while rounds == 0 || Instant::now() < end {

@@ -42,6 +42,14 @@ impl Database {
         database
     }
 
+    /// The same outbox with a second ledger. Its sessions find both in the outbox's schema.
+    pub(crate) async fn with_second_ledger(&self) -> Self {
+        let url = format!("{}?options=-csearch_path%3D{}", self.url, self.schema);
+        let database = Self { server: Arc::clone(&self.server), schema: self.schema, pool: pool(&url), url };
+        sqlx::query(LEDGER).execute(&database.pool).await.unwrap();
+        database
+    }
+
     pub(crate) fn port(&self) -> u16 {
         self.server.port()
     }

@@ -14,6 +14,7 @@ use crate::direct::Direct;
 use crate::entries::Entry;
 use crate::kafka::Kafka;
 use crate::mistakes::Mistake;
+use crate::once::Dispatcher;
 use crate::system::System;
 use crate::tap::{Caught, Point, Tap};
 
@@ -35,11 +36,12 @@ pub(crate) enum Fault {
     HandlerKilledInRun,
     SenderKilled,
     OutboxDatabaseCrashed,
-    InboxDatabaseCrashed,
+    HandlerDatabaseCrashed,
     Careless(Mistake),
     Storing(Direct),
     Mirror(Mirror),
     Kafka(Kafka),
+    Dispatcher(Dispatcher),
 }
 
 /// Tracks run concurrently, each one fault at a time, with this maximum pause in milliseconds.
@@ -65,7 +67,7 @@ const TRACKS: [(u64, &[Fault]); 5] = [
             Fault::HandlerKilledInRun,
         ],
     ),
-    (8_000, &[Fault::SenderKilled, Fault::OutboxDatabaseCrashed, Fault::InboxDatabaseCrashed]),
+    (8_000, &[Fault::SenderKilled, Fault::OutboxDatabaseCrashed, Fault::HandlerDatabaseCrashed]),
     (
         1_000,
         &[
@@ -99,7 +101,7 @@ const DIRECT_TRACKS: [(u64, &[Fault]); 2] = [
             Fault::Storing(Direct::InboxesUnreachable),
         ],
     ),
-    (20_000, &[Fault::InboxDatabaseCrashed]),
+    (20_000, &[Fault::HandlerDatabaseCrashed]),
 ];
 
 /// Without a queue, this is a further track.
@@ -122,9 +124,22 @@ const KAFKA_TRACKS: [(u64, &[Fault]); 2] = [
             Fault::Kafka(Kafka::ReceiverKilled),
             Fault::Kafka(Kafka::ReceiverFrozen),
             Fault::Kafka(Kafka::SenderKilled),
-            Fault::InboxDatabaseCrashed,
+            Fault::HandlerDatabaseCrashed,
         ],
     ),
+];
+
+/// If messages are stored once, these replace the first and the third track.
+const ONCE_TRACKS: [(u64, &[Fault]); 2] = [
+    (
+        2_000,
+        &[
+            Fault::Dispatcher(Dispatcher::KilledBeforeCommit),
+            Fault::Dispatcher(Dispatcher::KilledAfterCommit),
+            Fault::Dispatcher(Dispatcher::Frozen),
+        ],
+    ),
+    (20_000, &[Fault::HandlerDatabaseCrashed]),
 ];
 
 pub(crate) struct Tally {
@@ -143,6 +158,8 @@ pub(crate) async fn inject(system: &System, seed: u64, duration: Duration) -> Ve
         tracks.push(MIRROR_TRACK);
     } else if system.cluster.is_some() {
         [tracks[0], tracks[2]] = KAFKA_TRACKS;
+    } else if system.stores_once {
+        [tracks[0], tracks[2]] = ONCE_TRACKS;
     }
     let tracks = tracks.into_iter().map(|(pause, faults)| {
         let mut random = StdRng::seed_from_u64(seeds.random());
@@ -180,12 +197,13 @@ impl Fault {
             Self::ReceiverKilledBeforeStore | Self::ReceiverFrozen => Point::Received,
             Self::ReceiverKilledBeforeDelete | Self::DeleteLost => Point::Deleting,
             Self::HandlerStalledBeforeApply | Self::HandlerRejects => Point::Requested,
-            Self::HandlerKilledBeforeCommit | Self::HandlerStalledAfterApply | Self::InboxDatabaseCrashed => {
+            Self::HandlerKilledBeforeCommit | Self::HandlerStalledAfterApply | Self::HandlerDatabaseCrashed => {
                 Point::Applying
             }
             Self::HandlerKilledAfterCommit => Point::Committed,
             Self::HandlerRejectsInRun | Self::HandlerKilledInRun => Point::Joined,
             Self::Careless(_) => Point::Mistaken,
+            Self::Dispatcher(fault) => fault.point(),
         }
     }
 
@@ -196,6 +214,7 @@ impl Fault {
             Self::Storing(fault) => return fault.inject(system, outage).await,
             Self::Mirror(fault) => return fault.inject(system, outage).await,
             Self::Kafka(fault) => return fault.inject(system, outage).await,
+            Self::Dispatcher(fault) => return fault.inject(system).await,
             _ => {}
         }
         let tap = &system.tap;
@@ -207,7 +226,7 @@ impl Fault {
                 | Self::HandlerKilledBeforeCommit
                 | Self::HandlerKilledAfterCommit
                 | Self::HandlerKilledInRun
-                | Self::InboxDatabaseCrashed
+                | Self::HandlerDatabaseCrashed
         );
         let disrupting = if takes_responses { Some(system.responses.read().await) } else { None };
         let caught = tap.catch(self.point()).await?;
@@ -270,7 +289,7 @@ impl Fault {
                 system.outbox.control(Server::start).await;
                 reaches(Point::Sent).await
             }
-            Self::InboxDatabaseCrashed => {
+            Self::HandlerDatabaseCrashed => {
                 system.inbox.control(Server::stop).await;
                 drop(caught);
                 sleep(outage).await;
@@ -279,7 +298,7 @@ impl Fault {
                 // The crash rolled back its mark, so `outbox_apply` returns true again.
                 reaches(Point::Applying).await
             }
-            Self::Careless(_) | Self::Storing(_) | Self::Mirror(_) | Self::Kafka(_) => {
+            Self::Careless(_) | Self::Storing(_) | Self::Mirror(_) | Self::Kafka(_) | Self::Dispatcher(_) => {
                 unreachable!("it catches no message")
             }
         }
@@ -316,7 +335,7 @@ async fn mislead(system: &System, mistake: Mistake) -> Option<()> {
 }
 
 /// Ends a stall, and waits for a request for the same entry to be fenced or to fail.
-async fn expect_fenced(tap: &Tap, caught: Caught) -> Option<()> {
+pub(crate) async fn expect_fenced(tap: &Tap, caught: Caught) -> Option<()> {
     let (entry, mark) = (caught.entry, tap.mark());
     drop(caught);
     let point = tap.find(mark, |point, other| other == entry && matches!(point, Point::Fenced | Point::Failed)).await?;

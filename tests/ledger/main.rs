@@ -5,6 +5,7 @@
 //! With `DESTINATION=inbox`, there is no queue: two `outbox run` store directly in that inbox and
 //! in two others, which fall behind and catch up (P12).
 //! With `DESTINATION=kafka`, two `outbox run` send to a topic on three brokers.
+//! With `DESTINATION=once`, there is no inbox: three `outbox run` call the handler, in the producers' database.
 
 mod chain;
 mod checks;
@@ -16,10 +17,12 @@ mod faults;
 mod handler;
 mod kafka;
 mod mistakes;
+mod once;
 mod operator;
 mod process;
 mod producer;
 mod proxy;
+mod restore;
 mod system;
 mod tap;
 
@@ -43,15 +46,12 @@ struct Run {
 }
 
 impl Run {
-    fn of(target: &str) -> Self {
+    fn of(target: &str, destinations: &[&str]) -> Self {
         let seconds = setting("CHAOS_SECONDS").unwrap_or(180);
         let seed = setting("CHAOS_SEED").unwrap_or_else(|| rand::random::<u32>().into());
         let destination = std::env::var("DESTINATION").ok().filter(|name| !name.is_empty());
         let destination = destination.unwrap_or("queue".to_owned());
-        assert!(
-            ["queue", "inbox", "kafka"].contains(&&*destination),
-            "DESTINATION is {destination:?}: use queue, inbox or kafka"
-        );
+        assert!(destinations.contains(&&*destination), "DESTINATION is {destination:?}: use one of {destinations:?}");
         let command = format!("make {target} SECONDS={seconds} SEED={seed} DESTINATION={destination}");
         println!("{command}");
         Self { duration: Duration::from_secs(seconds), seed, destination, command }
@@ -67,7 +67,7 @@ impl Run {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes minutes: `make chaos-inbox`"]
 async fn the_ledger_survives_chaos() {
-    let run = Run::of("chaos-inbox");
+    let run = Run::of("chaos-inbox", &["queue", "inbox", "kafka", "once"]);
     let system = Box::pin(System::start(run.seed, &run.destination)).await;
     let mut gates = operator::Gates::new();
     let faults = Box::pin(async {
@@ -90,7 +90,7 @@ async fn the_ledger_survives_chaos() {
     violations.extend(checks::false_gates(at_handler, |entry| system.tap.mistake_with(entry).is_some()));
     violations.extend((dead_letters > 0).then(|| format!("{dead_letters} messages in the dead-letter queue")));
     // P7: only outages happen to the senders.
-    violations.extend(gates.keys().filter(|id| id.starts_with(system.outbox.schema)).map(|id| format!("gate {id}")));
+    violations.extend(gates.keys().filter(|id| !id.starts_with(system.inbox.schema)).map(|id| format!("gate {id}")));
     if system.cluster.is_some() {
         let spent = "SELECT count(*) FROM outbox WHERE attempts > 1 AND lease_expired_at IS NULL";
         let spent: i64 = sqlx::query_scalar(spent).fetch_one(&system.outbox.pool).await.unwrap();
@@ -105,7 +105,7 @@ async fn the_ledger_survives_chaos() {
     }
     violations.extend(undrained);
     violations.extend(system.crashes());
-    for database in [&system.outbox, &system.inbox] {
+    for (database, _) in system.databases() {
         violations.extend(database.run(&["verify"]).await.err());
     }
 

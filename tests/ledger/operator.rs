@@ -12,7 +12,7 @@ pub(crate) type Gates = BTreeMap<String, Vec<(Entry, String)>>;
 
 pub(crate) async fn resolve_gates(system: &System, gates: &mut Gates) -> Infallible {
     loop {
-        for (database, prefix) in [(&system.outbox, ""), (&system.inbox, "row:")] {
+        for (database, prefix) in system.databases() {
             // What fails during a database outage is repeated in the next round.
             for (id, entry, cause) in database.gates().await.unwrap_or_default() {
                 let command: &[&str] = match (cause.starts_with("RefusedButRecorded"), database.has(entry).await) {

@@ -18,6 +18,7 @@ use crate::direct::{self, Links};
 use crate::entries::ACCOUNTS;
 use crate::kafka::{Cluster, TOPIC};
 use crate::mistakes::BALANCE;
+use crate::once;
 use crate::process::{self, Process, entry_point};
 use crate::proxy::Proxy;
 use crate::tap::Tap;
@@ -44,14 +45,16 @@ pub(crate) const SETTINGS: [&str; 8] = [
 /// Fields drop in order: the processes before their servers.
 pub(crate) struct System {
     producers: [Process; 2],
-    /// One behind a queue. Otherwise two; those that store directly have links of their own.
+    /// One behind a queue. Otherwise several; those that store directly have links of their own.
     pub(crate) senders: Vec<Process>,
     pub(crate) links: Vec<Links>,
     pub(crate) receivers: Vec<Process>,
     pub(crate) handler: Process,
     pub(crate) tap: Arc<Tap>,
     pub(crate) outbox: Database,
+    /// The handler's side. If messages are stored once, it is the outbox again, with the handler's ledger.
     pub(crate) inbox: Database,
+    pub(crate) stores_once: bool,
     /// The further inboxes of a direct route.
     pub(crate) annex: Option<Annex>,
     pub(crate) cluster: Option<Cluster>,
@@ -61,17 +64,29 @@ pub(crate) struct System {
     pub(crate) responses: RwLock<()>,
 }
 
+/// The producers' side and the handler's.
+async fn start_databases(stores_once: bool) -> (Database, Database) {
+    let (outbox, inbox) = if stores_once {
+        let shared = Database::start("billing", &["migrate", "--require-apply-for=account"]).await;
+        (shared.with_second_ledger().await, shared)
+    } else {
+        let outbox = Database::start("public", &["migrate"]).await;
+        (outbox, Database::start("billing", &["migrate", "--inbox", "--require-apply"]).await)
+    };
+    sqlx::query(ACCOUNTS).execute(&outbox.pool).await.unwrap();
+    for statement in [BALANCE, "ALTER DATABASE postgres SET synchronous_commit = off"] {
+        sqlx::query(statement).execute(&inbox.pool).await.unwrap();
+    }
+    (outbox, inbox)
+}
+
 impl System {
     pub(crate) async fn start(seed: u64, destination: &str) -> Self {
         let is_direct = destination == "inbox";
+        let stores_once = destination == "once";
         let cluster = if destination == "kafka" { Some(Cluster::start().await) } else { None };
         std::fs::create_dir_all(process::logs()).unwrap();
-        let outbox = Database::start("public", &["migrate"]).await;
-        sqlx::query(ACCOUNTS).execute(&outbox.pool).await.unwrap();
-        let inbox = Database::start("billing", &["migrate", "--inbox", "--require-apply"]).await;
-        for statement in [BALANCE, "ALTER DATABASE postgres SET synchronous_commit = off"] {
-            sqlx::query(statement).execute(&inbox.pool).await.unwrap();
-        }
+        let (outbox, inbox) = start_databases(stores_once).await;
         let annex = if is_direct { Some(Annex::start().await) } else { None };
 
         let sqs = Sqs::start();
@@ -88,7 +103,8 @@ impl System {
         let handler = Process::start("handler", command);
 
         let (mut receivers, webhook) = (Vec::new(), format!("--webhook=http://{address}/"));
-        for n in 0..RECEIVERS {
+        let receiver_count = if stores_once { 0 } else { RECEIVERS };
+        for n in 0..receiver_count {
             let receive = ["receive", "--queue-url", &queue, &webhook, "--visibility-timeout=3s"];
             let mut command = match &cluster {
                 Some(it) => {
@@ -118,6 +134,8 @@ impl System {
                 command.args(SETTINGS).arg(format!("--route=account=kafka:{TOPIC}"));
                 senders.push(Process::start(name, command));
             }
+        } else if stores_once {
+            senders = once::dispatchers(&inbox, &address);
         } else {
             let mut command = outbox.command(&["run", "--queue-url", &queue]);
             command.args(SETTINGS).env("AWS_ENDPOINT_URL", proxy.listen(None).await);
@@ -138,11 +156,17 @@ impl System {
             tap,
             outbox,
             inbox,
+            stores_once,
             annex,
             cluster,
             sqs,
             responses: RwLock::default(),
         }
+    }
+
+    /// Each outbox and inbox, with the prefix by which commands name its rows.
+    pub(crate) fn databases(&self) -> Vec<(&Database, &'static str)> {
+        if self.stores_once { vec![(&self.inbox, "")] } else { vec![(&self.outbox, ""), (&self.inbox, "row:")] }
     }
 
     /// Stops the producers and waits for delivery. Returns what is left after the timeout.
