@@ -23,6 +23,8 @@ outboxes: {}
 #    # typeHeader repeats the event type under another name.
 #    kafka: { debezium: [customer], typeHeader: eventType }
 #    webhook: { url: "https://billing.example/events" }
+#    # Your Rust application dispatches the types of migration.requireApplyFor. Others need `routes`.
+#    embeddedHandler: true
 #    source: shop # overrides the stored source; rarely needed
 #    image: { tag: 0.7.0 } # pins this outbox, or tries a version on it first
 #    serviceAccount: { annotations: {} } # its own account; keys as in `serviceAccounts`
@@ -36,6 +38,7 @@ inboxes: {}
 #    # Write `none` if only an outbox outside this release does.
 #    queueUrl: https://sqs.eu-west-1.amazonaws.com/123456789012/orders.fifo
 #    webhook: { url: "http://billing:8000/events" } # or routes to webhooks
+#    embeddedHandler: true # instead of those, if your Rust application dispatches this inbox
 #    migration: { requireApply: true }
 #    visibilityTimeout: 15s # SQS only
 #    kafka: # instead of queueUrl; also the keys of defaults.kafka
@@ -129,6 +132,8 @@ defaults:
     rolePrefix: "" # default: `outbox`; for an inbox, its name with _ for -
     another: false # set it for every outbox that shares its database with another
     orderGuard: false # outboxes only; false does not remove an installed guard
+    # Outboxes only: the service's own handler applies these aggregate types, without an inbox.
+    # requireApplyFor: [order] # removing a type does not undo it
     # Inboxes only: a message is done only once its handler has committed outbox_apply.
     # requireApply: true # false turns it off; unset or null keeps the inbox's setting
     # Inboxes only: discard all other types. ["*"] takes all again; unset keeps the inbox's list.

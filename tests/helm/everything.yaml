@@ -76,6 +76,8 @@ outboxes:
   shard-4:
     routes: { order: kafka:orders }
     kafka: { debezium: [customer] }
+    embeddedHandler: true
+    migration: { requireApplyFor: [receipt] }
     pod:
       sidecars:
         - name: proxy

@@ -90,7 +90,7 @@ class Program(unittest.TestCase):
                 "Job/outbox-migration-billing": ["migrate", "--inbox", "--require-apply", "--roles=billing"],
                 "Job/outbox-migration-shard-1": ["migrate", "--order-guard", "--another", "--roles=first"],
                 "Job/outbox-migration-shard-3": ["migrate", "--roles=outbox"],
-                "Job/outbox-migration-shard-4": ["migrate", "--roles=outbox"],
+                "Job/outbox-migration-shard-4": ["migrate", "--require-apply-for=receipt", "--roles=outbox"],
             },
         )
 

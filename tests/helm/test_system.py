@@ -208,6 +208,8 @@ class Services(unittest.TestCase):
             ('inbox.webhook = "http://a"\ninbox.ledger.webhook = "http://b"', ["inbox", "ledger"]),
             ('inbox.route.order = "webhook:http://a"', ["inbox"]),
             ('inbox.route.webhook = "http://a"', ["route"]),
+            ("inbox.embedded-handler = true", ["inbox"]),
+            ("inbox.route.embedded-handler = true", ["route"]),
         ]:
             with self.subTest(tables):
                 file = f"[service.orders.outbox]\n[service.billing]\n{tables}"
@@ -220,6 +222,13 @@ class Services(unittest.TestCase):
         self.assertTrue(selects(policy["podSelector"], pod_labels(objects[ORDERS])))
         self.assertIn(brokers, policy["egress"])
         self.assertIn({"ports": [{"port": 8000}]}, policy["egress"])
+
+    def test_embedded_handlers_need_no_egress_to_webhooks(self) -> None:
+        file = """
+            service.orders.outbox = { embedded-handler = true, require-apply-for = ["order"] }
+            service.billing.inbox.embedded-handler = true
+        """
+        self.assertIn("NetworkPolicy/outbox-dispatcher", system({"system.file": file, "networkPolicy.enabled": True}))
 
     def test_the_notes_name_a_deployment(self) -> None:
         self.assertIn("logs deploy/outbox-service-billing", notes(SYSTEM, {}))

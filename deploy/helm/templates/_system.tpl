@@ -50,7 +50,7 @@ inbox in the schema `inbox`, and each table in it describes another.
 {{- end -}}
 {{- /* `route` is a key too, unless it can only be an inbox in a schema of that name, with its handler. */ -}}
 {{- with $inboxes.route -}}
-  {{- if or $keys (not (pick . "webhook" "route")) -}}
+  {{- if or $keys (not (pick . "webhook" "route" "embedded-handler")) -}}
     {{- $_ := set $keys "route" . -}}
     {{- $_ := unset $inboxes "route" -}}
   {{- end -}}

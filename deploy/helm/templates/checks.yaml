@@ -7,9 +7,16 @@
 {{- range $name, $entry := $entries }}
   {{- $isInbox := eq .component "receiver" }}
   {{- $destinations := compact (list .webhook.url (or .routes (include "outbox.hasDebeziumRoutes" .)) (ternary "" .queueUrl $isInbox)) }}
-  {{- if ne (len $destinations) 1 }}
+  {{- if .embeddedHandler }}
+    {{- if and $isInbox $destinations }}
+      {{- fail (printf "%s.embeddedHandler gets all messages of the inbox: remove webhook.url and routes" .path) }}
+    {{- else if and (not $isInbox) (or .webhook.url .queueUrl) }}
+      {{- fail (printf "%s.embeddedHandler excludes queueUrl and webhook.url, which take all types: list the other types in routes" .path) }}
+    {{- end }}
+  {{- else if ne (len $destinations) 1 }}
     {{- $choices := ternary "webhook.url and routes" "queueUrl, webhook.url and routes" $isInbox }}
     {{- if include "outbox.hasDebeziumRoutes" . }}{{ $choices = print $choices "; kafka.debezium counts as routes" }}{{ end }}
+    {{- if not $destinations }}{{ $choices = print $choices ", or embeddedHandler for a handler in a Rust application" }}{{ end }}
     {{- fail (printf "%s has %d destinations: set exactly one of %s" .path (len $destinations) $choices) }}
   {{- end }}
   {{- if and $isInbox (not .database.schema) }}
@@ -34,10 +41,21 @@
   {{- end }}
   {{- if kindIs "bool" ($own.migration).requireApply }}
     {{- if not $isInbox }}
-      {{- fail (printf "%s.migration.requireApply has no effect: only an inbox records what was applied" .path) }}
+      {{- fail (printf "%s.migration.requireApply has no effect: it is for an inbox, so list an outbox's types in requireApplyFor" .path) }}
     {{- else if not .migration.enabled }}
       {{- fail (printf "%s.migration.requireApply has no effect: enable the migration, or set requireApply to null" .path) }}
     {{- end }}
+  {{- end }}
+  {{- if and (not $isInbox) .migration.enabled }}
+    {{- /* The pods would refuse to start, but only after the migration has stopped the old ones from finishing these messages. */}}
+    {{- range $type := .migration.requireApplyFor }}
+      {{- $destination := get ($entry.routes | default dict) $type | default $entry.queueUrl | default "" }}
+      {{- if or (and $destination (not (hasPrefix "webhook:" $destination))) (has $type ($entry.kafka.debezium | default list)) }}
+        {{- fail (printf "%s.migration.requireApplyFor has %s, which goes to a queue, topic or inbox: route it to its handler's webhook, or leave it to embeddedHandler" $entry.path $type) }}
+      {{- end }}
+    {{- end }}
+  {{- else if ($own.migration).requireApplyFor }}
+    {{- fail (printf "%s.migration.requireApplyFor has no effect: remove it, or set it on an outbox whose migration is enabled" .path) }}
   {{- end }}
 
   {{- if $isInbox }}

@@ -36,6 +36,7 @@
   (ternary "OUTBOX_RECEIVE_QUEUE_URL" "OUTBOX_QUEUE_URL" $isInbox) $queueUrl
   "OUTBOX_ROUTES" (join "," $routes)
   "OUTBOX_WEBHOOK" .webhook.url
+  "OUTBOX_EMBEDDED_HANDLER" (.embeddedHandler | default "")
   "OUTBOX_SOURCE" .source
   "OUTBOX_VISIBILITY_TIMEOUT" .visibilityTimeout
   "OUTBOX_LISTEN" "[::]:9464"

@@ -11,8 +11,9 @@
     {{- $args = append $args (ternary "--require-apply" "--require-apply=false" .migration.requireApply) }}
   {{- end }}
   {{- range .migration.eventTypes }}{{ $args = append $args (print "--event-type=" .) }}{{ end }}
-{{- else if .migration.orderGuard }}
-  {{- $args = append $args "--order-guard" }}
+{{- else }}
+  {{- if .migration.orderGuard }}{{ $args = append $args "--order-guard" }}{{ end }}
+  {{- range .migration.requireApplyFor }}{{ $args = append $args (print "--require-apply-for=" .) }}{{ end }}
 {{- end }}
 {{- if .migration.another }}
   {{- $args = append $args "--another" }}
