@@ -120,7 +120,7 @@ func inSavepoint(ctx context.Context, query driver.Query, keeps bool, work func(
 }
 
 // PostgreSQL prints both sides, so that equal JSON is equal text. Only the order within an
-// aggregate is defined.
+// aggregate is defined. A stored-once message that a test delivers has the source "test".
 const describeSQL = `
 SELECT m.side, concat_ws(' ', m.aggregate_type, m.aggregate_id, m.event_type, m.payload,
                          nullif(m.headers - 'traceparent' - 'tracestate' - 'outbox-cause', '{}'),
@@ -129,6 +129,7 @@ FROM (SELECT 'got', id, aggregate_type, regexp_replace(aggregate_id, '#' || id |
              payload, headers, aggregate_id !~ ('#' || id || '$')
       FROM %s.outbox
       WHERE CASE WHEN $1 THEN created_at = now() ELSE id = ANY ($2::text::bigint[]) END
+        AND headers ->> 'outbox:source' IS DISTINCT FROM 'test'
       UNION ALL
       SELECT 'want', place, w ->> 'aggregate_type', w ->> 'aggregate_id', w ->> 'event_type',
              (w ->> 'payload')::jsonb, (w ->> 'headers')::jsonb, (w ->> 'ordered')::boolean

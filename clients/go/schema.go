@@ -37,7 +37,10 @@ func versionFor(use int64, messages ...Message) int64 {
 
 // The version is a column's default, which every role can read, also after a schema-only dump.
 const versionSQL = `
-SELECT coalesce(pg_get_expr(d.adbin, d.adrelid), '0')::integer::text
+SELECT coalesce(pg_get_expr(d.adbin, d.adrelid), '0')::integer::text,
+       CASE WHEN EXISTS (SELECT FROM pg_trigger AS t JOIN pg_class AS o ON o.oid = t.tgrelid
+                         WHERE t.tgname = 'outbox_inbox' AND o.relname = 'outbox' AND o.relnamespace = n.oid)
+            THEN 'inbox' ELSE 'outbox' END
 FROM pg_class AS c
 JOIN pg_namespace AS n ON n.oid = c.relnamespace
 JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attname = 'version'
@@ -50,6 +53,8 @@ type schema struct {
 	isInbox bool
 	// version is the one that was last read.
 	version atomic.Int64
+	// hasOutbox is true once an outbox was found there. A handler of stored-once messages uses that schema.
+	hasOutbox atomic.Bool
 }
 
 // qualify replaces the %s of a statement with the quoted name.
@@ -67,8 +72,13 @@ func (s *schema) check(ctx context.Context, query driver.Query, needed int64) er
 		return fmt.Errorf("outbox: read the version of schema %q: %w", s.name, err)
 	}
 	if len(rows) == 0 {
-		return fmt.Errorf("%w: nothing is installed in schema %q: correct the name, %s", ErrOutdatedSchema, s.name, s.remedy())
+		remedy := s.remedy()
+		if s.isInbox && s.name != defaultInboxSchema {
+			remedy += "; if it is your outbox's schema, install only the outbox"
+		}
+		return fmt.Errorf("%w: nothing is installed in schema %q: correct the name, %s", ErrOutdatedSchema, s.name, remedy)
 	}
+	s.hasOutbox.Store(rows[0][1] == "outbox")
 	version, err := strconv.ParseInt(rows[0][0], 10, 64)
 	if err != nil || version < needed {
 		return fmt.Errorf("%w: schema %q has version %s, and this call needs %d: %s",
@@ -91,7 +101,7 @@ func (s *schema) checkAtStartup(ctx context.Context, query driver.Query, needed 
 
 func (s *schema) remedy() string {
 	flags := fmt.Sprintf("--schema %q", s.name)
-	if s.isInbox {
+	if s.isInbox && !s.hasOutbox.Load() {
 		flags = "--inbox " + flags
 	}
 	return fmt.Sprintf("add a migration from `go tool outbox-sql --version %d %s`, or run `outbox migrate %[2]s`", newestVersion, flags)

@@ -21,7 +21,10 @@ export function versionFor(
 }
 
 // The version is a column's default, so every role can read it, also after a schema-only dump.
-const VERSION = `SELECT coalesce(pg_get_expr(d.adbin, d.adrelid), '0') AS version
+const VERSION = `SELECT coalesce(pg_get_expr(d.adbin, d.adrelid), '0') AS version,
+       CASE WHEN EXISTS (SELECT FROM pg_trigger AS t JOIN pg_class AS o ON o.oid = t.tgrelid
+                         WHERE t.tgname = 'outbox_inbox' AND o.relname = 'outbox' AND o.relnamespace = n.oid)
+            THEN 'inbox' ELSE 'outbox' END AS kind
 FROM pg_class AS c
 JOIN pg_namespace AS n ON n.oid = c.relnamespace
 JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attname = 'version'
@@ -55,12 +58,16 @@ export class Schema {
     /** Throws unless the schema has this version or a later one. Remembers only a success. */
     async check<Tx>(session: Session<Tx>, needed: number): Promise<void> {
         if (this.isKnownToHave(needed)) return;
-        const [row] = await session.rows<[string]>(VERSION, this.name);
+        const [row] = await session.rows<[string, string]>(VERSION, this.name);
         const name = JSON.stringify(this.name);
-        const remedy = `add a migration that runs ${this.kind}Sql(${name}, { version: ${NEWEST_VERSION} }) from ordered-outbox/migrations`;
+        // A handler of stored-once messages uses the schema of an outbox.
+        const kind = row?.[1] === "outbox" ? "outbox" : this.kind;
+        const remedy = `add a migration that runs ${kind}Sql(${name}, { version: ${NEWEST_VERSION} }) from ordered-outbox/migrations`;
         if (!row) {
+            const mayBeOutbox = this.kind === "inbox" && this.name !== "inbox";
+            const alternative = mayBeOutbox ? "; if it is your outbox's schema, install only the outbox" : "";
             throw new OutdatedSchemaError(
-                `schema ${name} has no ${this.kind}: correct the option schema, or ${remedy}`,
+                `schema ${name} has no ${this.kind}: correct the option schema, or ${remedy}${alternative}`,
             );
         }
         if (!(Number(row[0]) >= needed)) {

@@ -23,7 +23,10 @@ _TITLE = re.compile(r"^-- ordered_outbox: (outbox|inbox) (\d+) in (.+)$", re.MUL
 
 # Unlike the rows of outbox_migrations, this default is readable by every role, and survives a schema-only dump.
 _VERSION = """
-SELECT coalesce(pg_get_expr(d.adbin, d.adrelid), '0')
+SELECT coalesce(pg_get_expr(d.adbin, d.adrelid), '0'),
+       CASE WHEN EXISTS (SELECT FROM pg_trigger AS t JOIN pg_class AS o ON o.oid = t.tgrelid
+                         WHERE t.tgname = 'outbox_inbox' AND o.relname = 'outbox' AND o.relnamespace = n.oid)
+            THEN 'inbox' ELSE 'outbox' END
 FROM pg_class AS c
 JOIN pg_namespace AS n ON n.oid = c.relnamespace
 JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attname = 'version'
@@ -81,6 +84,8 @@ class Schema:
             raise ValueError("a schema's name must have 1 to 63 bytes, and no NUL")
         self._name, self._kind = name, kind
         self._version = 0
+        # A handler of stored-once messages uses the schema of an outbox.
+        self._has_outbox = False
         self.identifier = 'U&"' + self._escaped("\\") + '"'
 
     def _escaped(self, prefix: str) -> str:
@@ -102,7 +107,11 @@ class Schema:
             return
         rows = await driver.fetch(_VERSION, self._name)
         if not rows:
-            raise OutdatedSchemaError(f"schema {self._name!r} has no {self._kind}: correct the name, {self._remedy()}")
+            remedy = self._remedy()
+            if self._kind == "inbox" and self._name != "inbox":
+                remedy += "; if it is your outbox's schema, install only the outbox"
+            raise OutdatedSchemaError(f"schema {self._name!r} has no {self._kind}: correct the name, {remedy}")
+        self._has_outbox = rows[0][1] == "outbox"
         if (version := int(rows[0][0])) < needed:
             found = f"version {version}" if version else "an old version"
             raise OutdatedSchemaError(
@@ -121,8 +130,9 @@ class Schema:
             )
 
     def _remedy(self) -> str:
+        kind = "outbox" if self._has_outbox else self._kind
         arguments = f"({self._name!r}, version={newest_version()})"
         return (
-            f"add a migration that runs {self._kind}_sql{arguments}, with Alembic migrate_{self._kind}{arguments}, "
+            f"add a migration that runs {kind}_sql{arguments}, with Alembic migrate_{kind}{arguments}, "
             "or run `outbox migrate`"
         )

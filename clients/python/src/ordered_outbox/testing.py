@@ -38,11 +38,13 @@ FROM {schema}.outbox_test_request($1, $2, $3, CAST(CAST($4 AS text) AS jsonb), C
 _LAST_ID = "SELECT CAST(coalesce(max(id), 0) AS text), now() FROM {schema}.outbox"
 
 # An unordered message has its own id appended to the aggregate id.
+# A stored-once message that a test delivers has the source `test`.
 _NEW_MESSAGES = """
 SELECT CASE WHEN ordered THEN aggregate_id ELSE regexp_replace(aggregate_id, '#[0-9]+$', '') END,
        aggregate_type, event_type, CAST(payload AS text), CAST(headers AS text), ordered,
        available_at - created_at, created_at, id
-FROM {schema}.outbox WHERE id > CAST(CAST($1 AS text) AS bigint)
+FROM {schema}.outbox
+WHERE id > CAST(CAST($1 AS text) AS bigint) AND headers ->> 'outbox:source' IS DISTINCT FROM 'test'
 ORDER BY id
 """
 

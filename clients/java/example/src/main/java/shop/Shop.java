@@ -15,12 +15,12 @@ class Shop {
 
     @Bean
     FlywayMigration outboxMigration() {
-        return FlywayMigration.outbox("2", "public", 44);
+        return FlywayMigration.outbox("2", "public", 45);
     }
 
     @Bean
     FlywayMigration inboxMigration() {
-        return FlywayMigration.inbox("3", "inbox", 44);
+        return FlywayMigration.inbox("3", "inbox", 45);
     }
 
     @Bean

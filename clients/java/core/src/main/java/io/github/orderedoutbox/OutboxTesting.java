@@ -23,11 +23,12 @@ public final class OutboxTesting {
             FROM %s ORDER BY aggregate_id COLLATE "C", place""";
 
     // An unordered message has its id appended to the aggregate's. A transaction is known by its now().
+    // A stored-once message that a test delivers has the source "test".
     private static final String WRITTEN = """
             (SELECT aggregate_type, event_type, payload, headers, ordered, id AS place,
                     CASE WHEN ordered THEN aggregate_id ELSE regexp_replace(aggregate_id, '#[0-9]+$', '') END
                         AS aggregate_id
-             FROM %s.outbox WHERE id > ? AND %s) AS m""";
+             FROM %s.outbox WHERE id > ? AND headers ->> 'outbox:source' IS DISTINCT FROM 'test' AND %s) AS m""";
 
     private static final String IN_TESTS_TRANSACTION = "created_at = CAST(? AS timestamptz)";
     private static final String COMMITTED = "created_at <> now()";

@@ -18,7 +18,11 @@ final class Schema {
 
     // The catalog works for every role, and after a schema-only dump.
     private static final String VERSION = """
-            SELECT coalesce(pg_get_expr(d.adbin, d.adrelid), '0')::integer
+            SELECT coalesce(pg_get_expr(d.adbin, d.adrelid), '0')::integer,
+                   CASE WHEN EXISTS (SELECT FROM pg_trigger AS t JOIN pg_class AS o ON o.oid = t.tgrelid
+                                     WHERE t.tgname = 'outbox_inbox' AND o.relname = 'outbox'
+                                       AND o.relnamespace = n.oid)
+                        THEN 'inbox' ELSE 'outbox' END
             FROM pg_class AS c
             JOIN pg_namespace AS n ON n.oid = c.relnamespace
             JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attname = 'version'
@@ -28,6 +32,9 @@ final class Schema {
     private final String kind;
     private final String name;
     private volatile int knownVersion;
+
+    /** A handler of stored-once messages uses the schema of an outbox. */
+    private volatile boolean hasOutbox;
 
     /** The kind is {@code outbox} or {@code inbox}. */
     Schema(String kind, String name) {
@@ -53,9 +60,14 @@ final class Schema {
         }
         var rows = Sql.rows(connection, VERSION, name);
         if (rows.isEmpty()) {
+            String remedy = remedy();
+            if (kind.equals("inbox") && !name.equals("inbox")) {
+                remedy += "; if it is your outbox's schema, install only the outbox";
+            }
             throw new OutdatedSchemaException(
-                    "nothing is installed in the schema " + identifier() + ": check the name, and " + remedy());
+                    "nothing is installed in the schema " + identifier() + ": check the name, and " + remedy);
         }
+        hasOutbox = rows.get(0)[1].equals("outbox");
         knownVersion = Integer.parseInt(rows.get(0)[0]);
         if (knownVersion < needed) {
             throw new OutdatedSchemaException("the schema " + identifier() + " is older than version " + needed
@@ -75,8 +87,9 @@ final class Schema {
     }
 
     private String remedy() {
+        String installed = hasOutbox ? "outbox" : kind;
         return ("add the migration FlywayMigration.%1$s(\"NEXT\", %2$s, %3$s) with your next Flyway version as NEXT,"
                         + " or run Migrations.%1$sSql(%2$s, %3$s) or `outbox migrate`")
-                .formatted(kind, JsonMapper.shared().writeValueAsString(name), Migrations.newestVersion());
+                .formatted(installed, JsonMapper.shared().writeValueAsString(name), Migrations.newestVersion());
     }
 }
