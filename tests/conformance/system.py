@@ -21,6 +21,12 @@ from standardwebhooks import Webhook
 ROOT = Path(__file__).resolve().parents[2]
 SECRETS = ["whsec_" + base64.b64encode(bytes([n] * 32)).decode() for n in (1, 2)]
 
+# The layouts, which README.md describes.
+INBOX = "inbox"
+STORED_ONCE = "stored-once"
+
+AGGREGATE_TYPES = ["order", "invoice"]
+
 # Longer than the handler's timeout of 1.5 s, so that the package must end a request by itself.
 SETTINGS = (
     "--listen=off --lease=10s --publish-timeout=5s --backoff-base=100ms --backoff-cap=300ms --breaker-base=100ms "
@@ -48,27 +54,28 @@ def new_trace():
 
 
 class System:
-    def __init__(self, adapter, cleanup):
-        self.language, self.adapter = adapter.split("/")
+    def __init__(self, name, layout, cleanup):
+        self.name = name
+        self.language, self.adapter = name.split("/")
+        self.layout = layout
+        self.handler_schema = "billing" if layout == INBOX else "messages"
         self.is_embedded = self.language == "rust"
         self.cleanup = cleanup
-        self.logs = ROOT / "target/conformance" / adapter
+        self.logs = ROOT / "target/conformance" / name / layout
         self.logs.mkdir(parents=True, exist_ok=True)
         self.role = f"conformance_{secrets.token_hex(4)}"
         admin = urlsplit(os.environ["DATABASE_URL"])
         self.url = admin._replace(path=self.role).geturl()
-        self.service_url = f"postgres://{self.role}:secret@{admin.hostname}:{admin.port}/{self.role}"
         with socket.socket() as probe:
             probe.bind(("127.0.0.1", 0))
             self.port = probe.getsockname()[1]
 
         self.install(cleanup.enter_context(psycopg.connect(admin.geturl(), autocommit=True)))
         self.start_service()
-        self.spawn("outbox", self.command("messages", "run", "--queue-url=inbox:billing", *SETTINGS))
+        if layout == INBOX:
+            self.spawn("outbox", self.command("messages", "run", "--queue-url=inbox:billing", *SETTINGS))
         if not self.is_embedded:
-            (secret_file := self.logs / "secret").write_text(SECRETS[0])
-            webhook = [f"--webhook=http://127.0.0.1:{self.port}/events", f"--webhook-secret-file={secret_file}"]
-            self.spawn("inbox", self.command("billing", "run", *webhook, *SETTINGS))
+            self.start_handler_dispatcher()
 
     def install(self, admin):
         def drop():
@@ -78,14 +85,37 @@ class System:
 
         admin.execute(f"CREATE DATABASE {self.role} ENCODING 'UTF8' TEMPLATE template0")
         self.cleanup.callback(drop)
-        self.run("messages", "migrate", f"--roles={self.role}_out")
-        self.run("billing", "migrate", "--inbox", "--require-apply", f"--roles={self.role}_in")
+        if self.layout == INBOX:
+            self.run("messages", "migrate", f"--roles={self.role}_messages")
+            self.run("billing", "migrate", "--inbox", "--require-apply", f"--roles={self.role}_billing")
+        else:
+            required = [f"--require-apply-for={name}" for name in AGGREGATE_TYPES]
+            self.run("messages", "migrate", *required, f"--roles={self.role}_messages")
         self.database = self.cleanup.enter_context(self.connect(autocommit=True))
         self.database.execute(Path(__file__).with_name("tables.sql").read_text())
-        roles = ["out_producer", "in_handler", *["in_dispatcher"] * self.is_embedded]
-        members = ", ".join(f"{self.role}_{role}" for role in roles)
-        self.database.execute(f"CREATE ROLE {self.role} LOGIN PASSWORD 'secret' IN ROLE {members}")
+        roles = ["messages_producer", f"{self.handler_schema}_handler"]
+        if self.is_embedded:
+            roles.append(f"{self.handler_schema}_dispatcher")
+        self.service_url = self.create_login(self.role, roles)
         self.database.execute(f"GRANT SELECT, INSERT ON orders, ledger TO {self.role}")
+
+    def create_login(self, name, roles):
+        """Returns its URL."""
+        members = ", ".join(f"{self.role}_{role}" for role in roles)
+        self.database.execute(f"CREATE ROLE {name} LOGIN PASSWORD 'secret' IN ROLE {members}")
+        url = urlsplit(self.url)
+        return f"postgres://{name}:secret@{url.hostname}:{url.port}{url.path}"
+
+    def start_handler_dispatcher(self):
+        webhook = f"http://127.0.0.1:{self.port}/events"
+        if self.layout == INBOX:
+            routes = [f"--webhook={webhook}"]
+        else:
+            routes = [f"--route={name}=webhook:{webhook}" for name in AGGREGATE_TYPES]
+        (secret_file := self.logs / "secret").write_text(SECRETS[0])
+        command = self.command(self.handler_schema, "run", *routes, f"--webhook-secret-file={secret_file}", *SETTINGS)
+        url = self.create_login(f"{self.role}_program", [f"{self.handler_schema}_dispatcher"])
+        self.spawn("dispatcher", command, DATABASE_URL=url)
 
     def connect(self, **options):
         return psycopg.connect(self.url, row_factory=namedtuple_row, **options)
@@ -118,7 +148,12 @@ class System:
         serve = ROOT / f"clients/{self.language}/conformance/serve"
         if self.is_embedded:
             serve = Path(os.environ["OUTBOX_PROGRAM"]).with_name("examples") / "conformance"
-        variables = {"DATABASE_URL": self.service_url, "PORT": str(self.port), "WEBHOOK_SECRETS": " ".join(SECRETS)}
+        variables = {
+            "DATABASE_URL": self.service_url,
+            "HANDLER_SCHEMA": self.handler_schema,
+            "PORT": str(self.port),
+            "WEBHOOK_SECRETS": " ".join(SECRETS),
+        }
         process, self.kill_service = self.spawn(name, [serve, self.adapter], **variables, **more)
         eventually("the service responds", is_up, seconds=180)
 
@@ -129,6 +164,11 @@ class System:
             connection.request(method, path, body and body.encode(), headers or {})
             response = connection.getresponse()
             return response.status, response.headers, response.read().decode()
+
+    def has_feature(self, name):
+        """Whether Rust's service was built with this cargo feature."""
+        _, _, text = self.request("GET", "/features")
+        return json.loads(text)[name]
 
     def produce(self, **production):
         status, _, text = self.request("POST", "/produce", json.dumps(production), {"content-type": "application/json"})
@@ -144,13 +184,14 @@ class Aggregate:
 
     def __init__(self, system):
         self.system, self.type, self.id = system, "order", f"a-{secrets.token_hex(4)}"
+        self.table = f"{system.handler_schema}.outbox"
 
     def arguments(self, event_type, payload, headers=None):
         headers = ({"outbox:body": "text"} if isinstance(payload, str) else {}) | (headers or {})
         return self.type, self.id, event_type, json.dumps(payload, ensure_ascii=False), json.dumps(headers)
 
     def send(self, event_type, payload, headers=None):
-        """Through both dispatchers. Returns the producer's id."""
+        """Through the dispatchers. Returns the producer's id."""
         query = "SELECT messages.outbox_enqueue(%s, %s, %s, %s::jsonb, %s::jsonb)::text"
         return self.system.rows(query, *self.arguments(event_type, payload, headers))[0][0]
 
@@ -163,17 +204,18 @@ class Aggregate:
         query = "SELECT * FROM billing.outbox_test_request(%s, %s, %s, %s::jsonb, %s::jsonb, %s, %s)"
         return self.system.rows(query, *self.arguments(event_type, payload, headers), secret, body_format)[0]
 
-    def inbox(self, condition="true"):
+    def messages(self, condition="true"):
+        """Its rows in the handler's schema."""
         query = f"""SELECT id, status, attempts, last_error, error_code, available_at - now() AS wait
-                    FROM billing.outbox WHERE aggregate_id = %s AND {condition} ORDER BY id"""
+                    FROM {self.table} WHERE aggregate_id = %s AND {condition} ORDER BY id"""
         return self.system.rows(query, self.id)
 
     def reaches(self, condition):
-        """Its first message in the inbox that meets the condition."""
-        return eventually(condition, lambda: self.inbox(condition))[0]
+        """Its first message that meets the condition."""
+        return eventually(condition, lambda: self.messages(condition))[0]
 
     def finishes(self, count=1):
-        eventually(f"{count} done", lambda: len(self.inbox("status = 'done'")) == count, seconds=60)
+        eventually(f"{count} done", lambda: len(self.messages("status = 'done'")) == count, seconds=60)
 
     def ledger(self, column="value"):
         query = f"SELECT {column} FROM ledger WHERE aggregate_id = %s ORDER BY position"
@@ -195,7 +237,7 @@ class Aggregate:
         query = f"""SELECT a.backend_xid::text FROM pg_stat_activity AS a JOIN pg_locks AS l USING (pid)
                     WHERE a.usename = %s AND l.locktype = 'advisory' AND l.granted AND {condition}
                       AND (l.classid::bigint << 32) | l.objid::bigint =
-                          hashtextextended(%s, 'billing.outbox'::regclass::oid::bigint)
+                          hashtextextended(%s, '{self.table}'::regclass::oid::bigint)
                       AND a.backend_xid IS NOT NULL"""
         return [row[0] for row in self.system.rows(query, self.system.role, self.id)]
 
@@ -204,7 +246,7 @@ class Aggregate:
 
     def forget(self):
         """Ends the retries of a message that can never succeed."""
-        skip = """UPDATE billing.outbox SET status = 'done', done_at = now(), died_at = NULL, skip_reason = 'test',
+        skip = f"""UPDATE {self.table} SET status = 'done', done_at = now(), died_at = NULL, skip_reason = 'test',
                          lease_owner = NULL, lease_until = NULL, lease_version = lease_version + 1
                   WHERE aggregate_id = %s AND status <> 'done'"""
         self.system.database.execute(skip, [self.id])

@@ -24,5 +24,6 @@ CREATE TRIGGER at_insert AFTER INSERT ON ledger FOR EACH ROW EXECUTE FUNCTION in
 CREATE CONSTRAINT TRIGGER at_commit AFTER INSERT ON ledger DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION inject_fault('commit');
 
--- Every id is beyond 2^53.
-SELECT setval('messages.outbox_id_seq', 9007199254740992), setval('billing.outbox_id_seq', 9107199254740992);
+-- Every id is beyond 2^53. Only one layout has the schema `billing`.
+SELECT setval('messages.outbox_id_seq', 9007199254740992),
+       setval(to_regclass('billing.outbox_id_seq'), 9107199254740992);

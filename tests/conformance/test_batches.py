@@ -55,14 +55,14 @@ def batch(post):
 
 
 @pytest.fixture
-def scenario(package):
+def scenario(system):
     """A decorator that calls a function with two new aggregates, and again if its batch was cut short."""
 
     def run(function):
         for _ in range(TRIES - 1):
             with contextlib.suppress(CutShort):
-                return function(Aggregate(package), Aggregate(package))
-        return function(Aggregate(package), Aggregate(package))
+                return function(Aggregate(system), Aggregate(system))
+        return function(Aggregate(system), Aggregate(system))
 
     return run
 
@@ -266,7 +266,7 @@ def test_each_message_has_its_own_cause_and_trace(system, scenario, batch):
 
 
 def send_backlog(system, backlog):
-    """The inbox has all of it before it sends any.
+    """The handler's dispatcher has all of it before it sends any.
 
     A number is `Booked`, and a word is `Scripted`.
     """
@@ -274,7 +274,7 @@ def send_backlog(system, backlog):
     greeting = Aggregate(system)
     greeting.send("Booked", {"cents": 0})
     greeting.finishes()
-    system.run("billing", "hold", "--aggregate-type=order", "--reason=backlog", "--by=test")
+    system.run(system.handler_schema, "hold", "--aggregate-type=order", "--reason=backlog", "--by=test")
     try:
         with system.database.transaction():
             for account, values in backlog.items():
@@ -283,22 +283,38 @@ def send_backlog(system, backlog):
                         account.send("Booked", {"cents": value})
                     else:
                         account.send("Scripted", {"action": value})
-        eventually("it has arrived", lambda: all(len(each.inbox()) == len(backlog[each]) for each in backlog))
+        eventually("it has arrived", lambda: all(len(each.messages()) == len(backlog[each]) for each in backlog))
     finally:
-        system.run("billing", "unhold", "--aggregate-type=order", "--by=test")
+        system.run(system.handler_schema, "unhold", "--aggregate-type=order", "--by=test")
 
 
-def test_a_backlog_ends_as_single_messages_do(package):
-    a, b = Aggregate(package), Aggregate(package)
-    send_backlog(package, {a: range(40), b: range(40)})
+@pytest.mark.both_layouts
+def test_a_backlog_ends_as_single_messages_do(system):
+    a, b = Aggregate(system), Aggregate(system)
+    send_backlog(system, {a: range(40), b: range(40)})
     for account in (a, b):
         account.finishes(40)
         assert account.ledger() == [str(cents) for cents in range(40)]
-        assert account.inbox("(attempts > 1 OR last_error IS NOT NULL)") == []
+        assert account.messages("(attempts > 1 OR last_error IS NOT NULL)") == []
         began = account.ledger("began")
         assert began == sorted(set(began))
 
 
+@pytest.mark.both_layouts
+@pytest.mark.parametrize("action", ["swallow", "rollback"])
+def test_a_lost_transaction_in_a_backlog_keeps_the_earlier_messages(system, account, action):
+    send_backlog(system, {account: [1, 2, action, 4]})
+    message = account.reaches("event_type = 'Scripted' AND (last_error IS NOT NULL OR status = 'done')")
+    if message.status == "done":
+        # A driver may prevent the loss, by a savepoint or by refusing the statement.
+        account.finishes(4)
+        assert account.ledger() == ["1", "2", action, "4"]
+    else:
+        account.finishes(2)
+        assert account.ledger() == ["1", "2"]
+
+
+@pytest.mark.both_layouts
 @pytest.mark.parametrize(
     ("action", "state", "reason"),
     [
@@ -317,14 +333,14 @@ def test_a_failure_in_a_backlog_ends_as_it_does_alone(system, scenario, request,
         failed = a.reaches(state)
         a.finishes(2)
         b.finishes(5)
-        eventually("the later ones wait", lambda: len(a.inbox(f"id > {failed.id} AND status = 'pending'")) == 2)
-        messages = a.inbox()
+        eventually("the later ones wait", lambda: len(a.messages(f"id > {failed.id} AND status = 'pending'")) == 2)
+        messages = a.messages()
         assert messages.pop(2).id == failed.id and reason in failed.last_error
         done, waiting = [(1, None)], [(0, None)]
-        assert [(each.attempts, each.last_error) for each in b.inbox() + messages] == done * 7 + waiting * 2
+        assert [(each.attempts, each.last_error) for each in b.messages() + messages] == done * 7 + waiting * 2
         assert (a.ledger(), b.ledger()) == (["1", "2"] + ["commit"] * (action == "commit"), list("01234"))
 
         # A later message gets a lease only if it shares a request with an earlier one.
-        if not a.inbox(f"id > {failed.id} AND lease_version > 0"):
+        if not a.messages(f"id > {failed.id} AND lease_version > 0"):
             a.forget()
             raise CutShort("no later message was in the failure's batch")

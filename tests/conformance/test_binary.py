@@ -33,25 +33,25 @@ def test_the_largest_bytes_arrive(account):
     assert account.ledger("value = repeat('fbff00', 262000)") == [True]
 
 
-def test_case_and_parameters_are_not_compared(package, account):
+def test_case_and_parameters_are_not_compared(typed, account):
     send_bytes(account, "Scanned", b"\1", "Application/X-Scan; version=2")
     account.finishes()
     assert account.ledger() == ["01"]
 
 
-def test_another_content_type_is_a_gate(package, account):
+def test_another_content_type_is_a_gate(typed, account):
     send_bytes(account, "Scanned", b"\1", "application/x-scan2")
     assert "application/x-scan" in gate_reason(account)
 
 
 @pytest.mark.parametrize("payload", ["AAAA", {"cents": 1}, None], ids=["text", "json", "null"])
-def test_a_function_for_bytes_gets_nothing_else(package, account, payload):
+def test_a_function_for_bytes_gets_nothing_else(typed, account, payload):
     account.send("Scanned", payload)
     assert "not binary" in gate_reason(account)
 
 
 @pytest.mark.parametrize("event_type", ["Booked", "Noted"])
-def test_no_other_function_gets_bytes(package, account, event_type):
+def test_no_other_function_gets_bytes(typed, account, event_type):
     send_bytes(account, event_type, b'{"cents": 1}', "application/json")
     assert "binary" in gate_reason(account)
 
@@ -61,19 +61,19 @@ def test_an_ignored_type_may_be_binary(account):
     assert account.reaches("status IN ('dead', 'done')").status == "done"
 
 
-def test_a_function_can_accept_a_tombstone(package, account):
+def test_a_function_can_accept_a_tombstone(typed, account):
     account.send("Scanned", None, TOMBSTONE)
     account.finishes()
     assert account.ledger() == ["tombstone"]
 
 
 @pytest.mark.parametrize("event_type", ["Booked", "Noted"])
-def test_an_unexpected_tombstone_is_a_gate(package, account, event_type):
+def test_an_unexpected_tombstone_is_a_gate(typed, account, event_type):
     account.send(event_type, None, TOMBSTONE)
     assert "tombstone" in gate_reason(account)
 
 
-def test_the_header_alone_makes_no_tombstone(package, account):
+def test_the_header_alone_makes_no_tombstone(typed, account):
     account.send("Booked", {"cents": 1}, TOMBSTONE)
     account.finishes()
     assert account.ledger() == ["1"]

@@ -3,6 +3,8 @@
 import pytest
 from system import Aggregate, new_trace
 
+pytestmark = pytest.mark.both_layouts
+
 FORWARD = "Scripted", {"action": "forward"}
 
 
@@ -56,7 +58,7 @@ def test_each_function_continues_its_own_trace(system):
         (6, {"outbox-cause"}),
     ],
 )
-def test_the_trace_leaves_a_header_for_the_cause(package, account, own, added):
+def test_the_trace_leaves_a_header_for_the_cause(typed, account, own, added):
     headers = {f"h{place}": "x" for place in range(own)}
     account.send(*FORWARD, headers | dict(list(new_trace().items())[: 7 - own]))
     assert effect_headers(account).keys() == headers.keys() | added

@@ -5,6 +5,8 @@ from datetime import timedelta
 import pytest
 from system import Aggregate, eventually
 
+pytestmark = pytest.mark.both_layouts
+
 FAILED = "last_error IS NOT NULL"
 
 
@@ -23,8 +25,8 @@ def test_a_duplicate_has_no_effect(system, account, place):
     for cents in (1, 2):
         account.send("Booked", {"cents": cents})
     account.finishes(2)
-    reopen = "UPDATE billing.outbox SET status = 'pending', done_at = NULL WHERE id = %s"
-    system.database.execute(reopen, [account.inbox()[place].id])
+    reopen = f"UPDATE {account.table} SET status = 'pending', done_at = NULL WHERE id = %s"
+    system.database.execute(reopen, [account.messages()[place].id])
     account.finishes(2)
     assert account.ledger() == ["1", "2"]
 
@@ -87,7 +89,7 @@ def test_a_type_without_a_function_is_retried(account):
     assert "Refunded" in account.reaches("lease_version > 1 AND status = 'pending'").last_error
 
 
-def test_a_function_gets_only_its_aggregate_type(package, account):
+def test_a_function_gets_only_its_aggregate_type(typed, account):
     account.type = "invoice"
     account.send("Noted", "ignored for every other aggregate type")
     account.send("Booked", {"cents": 1})
@@ -128,7 +130,7 @@ def test_a_function_enqueues_in_its_transaction(system, account):
     assert account.ledger() == ["enqueue", "1"]
 
 
-def test_an_ignored_enqueue_failure_is_no_success(package, account):
+def test_an_ignored_enqueue_failure_is_no_success(typed, account):
     account.send("Scripted", {"action": "lose"})
     message = account.reaches(f"({FAILED} OR status = 'done')")
     assert (message.status != "done", account.ledger()) == (True, [])

@@ -15,17 +15,17 @@ def payload(form):
     return "{}" if form == "absent" else f'{{"value": {form}}}'
 
 
-def test_each_vector_is_written_in_a_known_form(package, account):
+def test_each_vector_is_written_in_a_known_form(typed, account):
     events = [{"aggregate_id": account.id, "kind": vector["kind"], "meaning": vector["meaning"]} for vector in VALID]
-    ids = package.produce(order=account.id, mode="commit", events=events)["ids"]
+    ids = typed.produce(order=account.id, mode="commit", events=events)["ids"]
     query = "SELECT payload::text, payload = ANY (%s::jsonb[]) FROM messages.outbox WHERE id = %s::bigint"
-    written = [package.rows(query, [*map(payload, v["json"])], id_)[0] for v, id_ in zip(VALID, ids, strict=True)]
+    written = [typed.rows(query, [*map(payload, v["json"])], id_)[0] for v, id_ in zip(VALID, ids, strict=True)]
     assert [text for text, is_known in written if not is_known] == []
     account.finishes(len(VALID))
     assert account.ledger() == [vector["meaning"] for vector in VALID]
 
 
-def test_every_form_is_read_with_its_meaning(package, account):
+def test_every_form_is_read_with_its_meaning(typed, account):
     forms = [(vector, form) for vector in VALID for form in vector["json"]]
     for vector, form in forms:
         account.send_json(f"Vector.{vector['kind']}", payload(form))
@@ -41,20 +41,43 @@ def test_an_invalid_form_is_not_given_a_meaning(package, account, kind, form):
     assert "value" in text
 
 
-def test_a_value_that_would_be_lost_is_not_enqueued(package, account):
+@pytest.mark.parametrize(("kind", "form"), INVALID)
+def test_the_dispatcher_records_an_invalid_form_with_its_field(typed, account, kind, form):
+    account.send_json(f"Vector.{kind}", payload(form))
+    message = account.reaches("(last_error IS NOT NULL OR status = 'done')")
+    assert (message.error_code, account.ledger()) == ("handler_failed", [])
+    # serde's own messages have the word too.
+    field = "`value" if typed.is_embedded else "value"
+    assert "InvalidPayload" in message.last_error and field in message.last_error
+
+
+def test_a_value_that_would_be_lost_is_not_enqueued(typed, account):
     events = [{"aggregate_id": account.id, "kind": "lossy", "meaning": "1999"}]
-    result = package.produce(order=account.id, mode="commit", events=events)
+    result = typed.produce(order=account.id, mode="commit", events=events)
     assert result["error"] == "invalid_message"
     assert "value" in result["text"] and "1999" not in result["text"]
 
 
-def test_an_unordered_event_has_both_aggregate_ids(system, account):
+def send_unordered(system, account):
+    """Returns the aggregate under which the message was stored, once it is done."""
     query = "SELECT messages.outbox_enqueue(%s, %s, %s, %s::jsonb, %s::jsonb, ordered => false)::text"
     [(event_id,)] = system.rows(query, *account.arguments("Scripted", {"action": "key"}))
     stored = Aggregate(system)
     stored.id = f"{account.id}#{event_id}"
     stored.finishes()
-    assert stored.ledger() == ["key", account.id]
+    return stored
+
+
+@pytest.mark.both_layouts
+def test_an_unordered_event_has_the_aggregate_id_as_it_was_enqueued(system, account):
+    stored = send_unordered(system, account)
+    assert stored.ledger() + account.ledger() == ["key", account.id]
+
+
+def test_an_unordered_event_has_both_aggregate_ids(system, account):
+    if system.name == "rust/service":
+        pytest.skip("Rust's typed event has only the aggregate id as it was enqueued")
+    assert send_unordered(system, account).ledger() == ["key", account.id]
 
 
 def test_an_ordered_aggregate_id_keeps_its_suffix(account):

@@ -54,15 +54,15 @@ def test_many_keep_their_order(produce, written):
     assert int(ids[0]) < int(ids[2]) and int(ids[1]) < int(ids[3])
 
 
-def test_calls_that_are_not_awaited_in_turn_keep_their_order(package, produce, written):
+def test_calls_that_are_not_awaited_in_turn_keep_their_order(typed, produce, written):
     amounts = [2**53 + 1, *range(1, 9)]
     produce(*map(cents, amounts), mode="separately")
     assert [amount for (amount,) in written("payload -> 'cents'")] == amounts
 
 
-def test_an_ignored_failure_does_not_let_the_change_commit(package, account, produce, written):
+def test_an_ignored_failure_does_not_let_the_change_commit(typed, account, produce, written):
     result = produce(("", {"text": "a" * 2**20}), mode="ignoring")
-    orders = package.rows("SELECT FROM orders WHERE id = %s", account.id)
+    orders = typed.rows("SELECT FROM orders WHERE id = %s", account.id)
     assert (result, orders, written()) == ({"ids": []}, [], [])
 
 
@@ -123,10 +123,10 @@ def test_the_caller_can_do_without_a_transaction(package, produce, written):
     assert written("id::text") == [(message_id,)]
 
 
-def test_the_trace_context_is_passed_on(package, produce, written):
+def test_the_trace_context_is_passed_on(opentelemetry, produce, written):
     produce(cents(1), traceparent=TRACE)
     assert written("headers") == [({"traceparent": TRACE},)]
 
 
-def test_the_trace_context_makes_no_message_too_large(package, produce):
+def test_the_trace_context_makes_no_message_too_large(opentelemetry, produce):
     assert "ids" in produce(("", {"text": "x" * (2**20 - 100)}), mode="rollback", traceparent=TRACE)

@@ -24,7 +24,11 @@ from ordered_outbox import (
 
 URL = os.environ["DATABASE_URL"]
 PORT = int(os.environ["PORT"])
-INBOX = {"secrets": os.environ["WEBHOOK_SECRETS"], "schema": "billing", "timeout": timedelta(seconds=1.5)}
+INBOX = {
+    "secrets": os.environ["WEBHOOK_SECRETS"],
+    "schema": os.environ["HANDLER_SCHEMA"],
+    "timeout": timedelta(seconds=1.5),
+}
 ERRORS = {
     NoTransactionError: "no_transaction",
     InvalidMessageError: "invalid_message",

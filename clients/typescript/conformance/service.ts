@@ -61,7 +61,7 @@ function newInbox<Tx>(driver: Driver<Tx>, outbox: Outbox<Tx>): Inbox<Tx> {
         book(event, tx, `${amount} ${currency}`);
 
     const inbox = new Inbox(driver.adapter, {
-        schema: "billing",
+        schema: process.env.HANDLER_SCHEMA ?? "",
         secrets: process.env.WEBHOOK_SECRETS,
         timeoutMs: 1500,
     });

@@ -91,7 +91,9 @@ func serveSQL(driver, url string) error {
 func serve[Tx any](db outbox.Driver[Tx], s service[Tx]) error {
 	s.box = outbox.NewOutbox(db, outbox.OutboxConfig{Schema: "messages", Propagator: outboxotel.Propagator{}})
 	inbox, err := outbox.NewInbox(db, outbox.InboxConfig{
-		Schema: "billing", Secrets: strings.Fields(os.Getenv("WEBHOOK_SECRETS")), Timeout: 1500 * time.Millisecond,
+		Schema:  os.Getenv("HANDLER_SCHEMA"),
+		Secrets: strings.Fields(os.Getenv("WEBHOOK_SECRETS")),
+		Timeout: 1500 * time.Millisecond,
 	})
 	if err != nil {
 		return err

@@ -32,7 +32,7 @@ final class JdbcService extends Contract {
     private void serve() throws IOException, SQLException {
         pool.getConnection().close();
         var builder = Inbox.builder(pool)
-                .schema("billing")
+                .schema(System.getenv("HANDLER_SCHEMA"))
                 .secrets(System.getenv("WEBHOOK_SECRETS").split(" "))
                 .timeout(Duration.ofMillis(1500));
         handlers().forEach(builder::handler);
