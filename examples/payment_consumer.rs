@@ -1,20 +1,19 @@
 //! A consumer that keeps a ledger of payments: each message is applied once and in order, although it may arrive again.
 //!
-//! It understands only the messages of `order_service`, so start with empty servers. On AWS, it needs
+//! It has no inbox. For a consumer with one, which needs no receive loop, see `examples/checkout`.
+//!
+//! It understands only the messages of `producer.sql`, so start with empty servers. On AWS, it needs
 //! `sqs:ChangeMessageVisibility` besides a receiver's permissions.
 //!
 //! ```bash
 //! make down && make up && . localstack/env && cargo run -- migrate
 //! export QUEUE_URL="$AWS_ENDPOINT_URL/000000000000/orders.fifo"
-//! cargo build --examples
-//! cargo run --example order_service &                     # an order service on 127.0.0.1:8080
-//! cargo run --example payment_consumer &                  # keeps a ledger of payments
-//! cargo run -- --log warn run --queue-url "$QUEUE_URL" &  # the dispatcher between them
-//! curl --retry 9 --retry-delay 1 --retry-connrefused http://127.0.0.1:8080/orders --json '{"total_cents": 1999}'
-//! curl -X POST http://127.0.0.1:8080/orders/1/payment
+//! psql "$DATABASE_URL" --file examples/producer.sql    # places and pays an order
+//! cargo run -- run --drain --queue-url "$QUEUE_URL"    # sends both messages
+//! cargo run --example payment_consumer
 //! ```
 //!
-//! It prints `order-1: OrderPlaced 1999` and `order-1: PaymentCaptured 1999`. `kill %1 %2 %3` stops all three.
+//! It prints `psql-order-1: OrderPlaced 1999` and `psql-order-1: PaymentCaptured 1999`, and runs until Ctrl-C.
 //!
 //! What a FIFO queue needs, and how it is done here:
 //!

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use test_support::queue::{Queue, localstack};
-use test_support::running::ask;
 use test_support::{Database, execute, rows};
 
 /// Cargo puts examples beside the folder of this test.
@@ -50,27 +49,20 @@ fn outbox(database: &Database, args: &[&str]) {
     assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
 }
 
+fn produce_with_psql(database: &Database) {
+    let ran = Command::new("psql").args(["-X", "--file=examples/producer.sql", database.url()]).output().unwrap();
+    assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn an_order_goes_from_the_service_to_the_ledger_of_the_consumer_once_and_in_order() {
+async fn an_order_goes_from_the_producer_to_the_ledger_of_the_consumer_once_and_in_order() {
     let (database, queue) = (Database::new().await, Queue::fifo().await);
-    let mut service = Example::start("order_service", &database, &[("LISTEN", "127.0.0.1:0")]);
-    let said = service.next_line();
-    let address = said.strip_prefix("listening on http://").unwrap();
-    let post = async |path: &str, body: &str| {
-        let length = body.len();
-        let head = format!("POST {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: application/json");
-        ask(address, &format!("{head}\r\nContent-Length: {length}\r\n\r\n{body}")).await
-    };
-    let placed = post("/orders", r#"{"total_cents": 1999}"#).await;
-    assert_eq!((placed.status, placed.body.as_str()), (200, r#"{"id":1}"#));
-    assert_eq!(post("/orders", r#"{"total_cents": 0}"#).await.status, 500, "neither order nor message");
-    assert_eq!(post("/orders/1/payment", "").await.status, 204);
-    assert_eq!(post("/orders/1/payment", "").await.status, 409, "it is paid already");
+    produce_with_psql(&database);
 
     outbox(&database, &["run", "--drain", "--listen=off", "--queue-url", queue.url()]);
     let mut consumer = Example::start("payment_consumer", &database, &[("QUEUE_URL", queue.url())]);
-    assert_eq!(consumer.next_line(), "order-1: OrderPlaced 1999");
-    assert_eq!(consumer.next_line(), "order-1: PaymentCaptured 1999");
+    assert_eq!(consumer.next_line(), "psql-order-1: OrderPlaced 1999");
+    assert_eq!(consumer.next_line(), "psql-order-1: PaymentCaptured 1999");
 
     // a fresh queue does not know the copies, like the same one after five minutes
     execute(&database.store().await, "UPDATE outbox SET status = 'pending', done_at = NULL").await;
@@ -79,7 +71,7 @@ async fn an_order_goes_from_the_service_to_the_ledger_of_the_consumer_once_and_i
     let mut consumer = Example::start("payment_consumer", &database, &[("QUEUE_URL", queue.url())]);
     let copies = [consumer.next_line(), consumer.next_line()];
     assert!(
-        copies.iter().all(|line| line.starts_with("order-1: message ") && line.ends_with(": Duplicate")),
+        copies.iter().all(|line| line.starts_with("psql-order-1: message ") && line.ends_with(": Duplicate")),
         "{copies:?}"
     );
 }
@@ -87,8 +79,7 @@ async fn an_order_goes_from_the_service_to_the_ledger_of_the_consumer_once_and_i
 #[tokio::test]
 async fn the_producer_for_psql_writes_both_messages_of_its_order() {
     let database = Database::new().await;
-    let ran = Command::new("psql").args(["-X", "--file=examples/producer.sql", database.url()]).output().unwrap();
-    assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+    produce_with_psql(&database);
     assert_eq!(events(&database).await, ["psql-order-1 OrderPlaced", "psql-order-1 PaymentCaptured"]);
 }
 

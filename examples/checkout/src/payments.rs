@@ -1,0 +1,49 @@
+//! Charges and refunds orders at the provider.
+//!
+//! No rollback undoes a call to the provider, so each has an idempotency key. That is made from the
+//! order's id, because a message that is enqueued again after a restore has a new `event.id`.
+
+use ordered_outbox::service::{Event, HandlerError, Service, Tx};
+use sqlx::PgPool;
+
+use crate::events::{
+    Charge, Decline, ORDER_PLACED, Order, PAYMENT_CAPTURED, PAYMENT_DECLINED, PAYMENT_REFUNDED, REFUND_REQUESTED,
+};
+use crate::provider::{Decision, Provider};
+
+pub fn service(pool: PgPool, provider: Provider) -> Service {
+    let connections = pool.options().get_max_connections();
+    let for_refunds = provider.clone();
+    Service::new("payments", pool)
+        .on(ORDER_PLACED, async move |event: Event<Order>, tx: &mut Tx<'_>| charge(&provider, event, tx).await)
+        .on(REFUND_REQUESTED, async move |event: Event<Charge>, tx: &mut Tx<'_>| refund(&for_refunds, event, tx).await)
+        // Otherwise a slow provider looks like a full pool, and the dispatcher makes fewer calls at once.
+        .min_concurrency(connections)
+}
+
+async fn charge(provider: &Provider, event: Event<Order>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+    let order_id = &event.aggregate_id;
+    let outcome = match provider.post("charges", &format!("charge-{order_id}"), &event.payload).await? {
+        Decision::Approved { id } => {
+            let insert = "INSERT INTO payments (order_id, charge_id) VALUES ($1, $2)";
+            sqlx::query(insert).bind(order_id).bind(&id).execute(&mut **tx).await?;
+            PAYMENT_CAPTURED.message(order_id, &Charge { id })?
+        }
+        Decision::Declined { reason } => PAYMENT_DECLINED.message(order_id, &Decline { reason })?,
+    };
+    tx.enqueue(outcome).await?;
+    Ok(())
+}
+
+async fn refund(provider: &Provider, event: Event<Charge>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+    let order_id = &event.aggregate_id;
+    let id = match provider.post("refunds", &format!("refund-{order_id}"), &event.payload).await? {
+        Decision::Approved { id } => id,
+        // The customer is still owed this money, so an operator must decide.
+        Decision::Declined { reason } => return Err(HandlerError::permanent(reason)),
+    };
+    let update = "UPDATE payments SET refund_id = $2 WHERE order_id = $1 RETURNING order_id";
+    sqlx::query(update).bind(order_id).bind(id).fetch_one(&mut **tx).await?;
+    tx.enqueue(PAYMENT_REFUNDED.message(order_id, &event.payload)?).await?;
+    Ok(())
+}

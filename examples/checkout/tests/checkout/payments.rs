@@ -1,0 +1,49 @@
+//! The functions of payments, without a queue.
+
+use axum::Router;
+use checkout::events::{ORDER_PLACED, PAYMENT_CAPTURED};
+use checkout::fake_provider::FakeProvider;
+use checkout::payments;
+use checkout::provider::Provider;
+use ordered_outbox::service::{FailureKind, Test};
+use sqlx::PgPool;
+
+use crate::support::{Result, order, serve};
+
+async fn payments(pool: PgPool, provider: Router) -> Result<Test> {
+    Ok(payments::service(pool, Provider::new(serve(provider).await?)?).test().await?)
+}
+
+#[sqlx::test(migrations = "migrations/payments")]
+async fn a_retry_after_a_rollback_charges_once(pool: PgPool) -> Result {
+    let provider = FakeProvider::default();
+    let test = payments(pool, provider.api()).await?;
+
+    // This calls the function twice, and rolls the first call back.
+    test.deliver(ORDER_PLACED, "order-1", &order("visa")).await?;
+
+    assert_eq!(provider.books().requests, 2);
+    assert_eq!(provider.books().by_key.len(), 1);
+    assert_eq!(test.enqueued(PAYMENT_CAPTURED).await?.len(), 1);
+    Ok(())
+}
+
+#[sqlx::test(migrations = "migrations/payments")]
+async fn a_decline_is_an_event(pool: PgPool) -> Result {
+    let test = payments(pool, FakeProvider::default().api()).await?;
+
+    test.deliver(ORDER_PLACED, "order-1", &order("declined")).await?;
+
+    assert_eq!(test.enqueued_types().await?, ["PaymentDeclined"]);
+    Ok(())
+}
+
+#[sqlx::test(migrations = "migrations/payments")]
+async fn a_provider_that_hangs_defers_the_order(pool: PgPool) -> Result {
+    let test = payments(pool, Router::new().fallback(std::future::pending::<()>)).await?;
+
+    let error = test.deliver(ORDER_PLACED, "order-1", &order("visa")).await.unwrap_err();
+
+    assert_eq!(error.kind(), FailureKind::Deferred);
+    Ok(())
+}
