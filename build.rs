@@ -1,13 +1,14 @@
 //! Composes the dispatcher's statements, and compiles all queries against the committed `.sqlx/`.
 //!
 //! So a build needs no database, and never uses the one in an application's `DATABASE_URL`.
-//! `make prepare` sets `SQLX_OFFLINE=false` to regenerate the folder.
+//! An application's `cargo sqlx prepare` sets `SQLX_OFFLINE=false` for its dependencies too, so only
+//! `ORDERED_OUTBOX_PREPARE`, which `make prepare` sets, regenerates the folder.
 
 fn main() {
     // The compiler does not notice a new migration by itself.
     println!("cargo::rerun-if-changed=migrations");
-    println!("cargo::rerun-if-env-changed=SQLX_OFFLINE");
-    if std::env::var_os("SQLX_OFFLINE").is_none() {
+    println!("cargo::rerun-if-env-changed=ORDERED_OUTBOX_PREPARE");
+    if std::env::var_os("ORDERED_OUTBOX_PREPARE").is_none() {
         println!("cargo::rustc-env=SQLX_OFFLINE=true");
     }
     #[cfg(feature = "dispatcher")]
