@@ -28,6 +28,7 @@ use self::destination::policy::Expiry;
 use self::fan_out::FanOut;
 use self::finalizer::Finalizer;
 use self::finalizer::gathering::Gathering;
+use self::label::Label;
 use self::lag::Lag;
 use self::publish::{Observer, PublishStage};
 use self::tasks::catch_up::CatchingUp;
@@ -45,6 +46,7 @@ use crate::publisher::{Destination, Publisher};
 use crate::store::Store;
 use crate::telemetry::health::Health;
 use crate::telemetry::metrics;
+use crate::telemetry::scope::{self, Scope};
 use crate::transport::inbox::InboxPublisher;
 
 mod capacity;
@@ -52,6 +54,7 @@ pub(crate) mod claim;
 pub(crate) mod destination;
 mod fan_out;
 pub(crate) mod finalizer;
+mod label;
 mod lag;
 mod lane;
 mod publish;
@@ -74,6 +77,15 @@ pub struct Dispatcher<P> {
     source_queue: Option<Destination>,
     observer: Option<Observer>,
     inboxes: Option<InboxPublisher>,
+    left_types: Option<Vec<String>>,
+    name: Name,
+}
+
+/// The label `outbox` of a dispatcher's metrics.
+#[derive(Clone, Debug)]
+enum Name {
+    Given(Scope),
+    Derived(Arc<Label>),
 }
 
 /// Why a dispatcher stopped abnormally. Its messages are recovered when their leases expire.
@@ -121,6 +133,7 @@ impl<P: Publisher> Dispatcher<P> {
             return Err(ConfigError::Connections(connections));
         }
         Ok(Self {
+            name: Scope::active().map_or_else(|| Name::Derived(Label::of(&store)), Name::Given),
             store: store.with_query_timeout(),
             publisher,
             config,
@@ -129,7 +142,24 @@ impl<P: Publisher> Dispatcher<P> {
             source_queue: None,
             observer: None,
             inboxes: None,
+            left_types: None,
         })
+    }
+
+    /// Gives its metrics and log lines the label `outbox`, by which alerts tell outboxes and inboxes apart.
+    ///
+    /// Without a name, the first outbox of a process has no such label, and the metrics of any further one
+    /// have `DATABASE.SCHEMA`. That cannot tell two [custom pools](Store::new) apart if their connect
+    /// options are the same.
+    #[must_use]
+    pub fn name(self, name: &str) -> Self {
+        Self { name: Name::Given(Scope::of_part(name, None)), ..self }
+    }
+
+    /// With `Some`, an application and the program divide the outbox. This dispatcher then leaves these
+    /// aggregate types alone, and any for which only another running dispatcher has a route.
+    pub(crate) fn sharing_outbox(self, left_types: Option<Vec<String>>) -> Self {
+        Self { left_types, ..self }
     }
 
     /// States how many requests each handler can always take from this dispatcher. The adaptive limit
@@ -176,7 +206,7 @@ impl<P: Publisher> Dispatcher<P> {
     /// # Errors
     /// The grace period expired, or a stage panicked.
     pub async fn run(self, stop: CancellationToken) -> Result<Summary, DispatcherError> {
-        self.dispatch(stop, false).await
+        self.dispatch_by_name(stop, false).await
     }
 
     /// Like [`run`](Self::run), but also stops when no due messages remain.
@@ -187,11 +217,23 @@ impl<P: Publisher> Dispatcher<P> {
     /// # Errors
     /// See [`run`](Self::run).
     pub async fn drain(self, stop: CancellationToken) -> Result<Summary, DispatcherError> {
-        self.dispatch(stop, true).await
+        self.dispatch_by_name(stop, true).await
+    }
+
+    async fn dispatch_by_name(self, stop: CancellationToken, drain: bool) -> Result<Summary, DispatcherError> {
+        // A derived name stays reserved while this clone exists.
+        let name = self.name.clone();
+        let scope = match &name {
+            Name::Given(scope) => Some(scope.clone()),
+            Name::Derived(label) => label.scope(),
+        };
+        scope::under(scope, self.dispatch(stop, drain)).await
     }
 
     async fn dispatch(self, stop: CancellationToken, drain: bool) -> Result<Summary, DispatcherError> {
-        let Self { store, publisher, config, min_concurrency, health, source_queue, observer, inboxes } = self;
+        let Self {
+            store, publisher, config, min_concurrency, health, source_queue, observer, inboxes, left_types, ..
+        } = self;
         metrics::start(config.patience.max_attempts, config.sample_interval);
         let destinations = Arc::new(Destinations::new(&config, min_concurrency, &publisher));
         let wakeup = Arc::new(Wakeup::new(config.poll_interval));
@@ -204,7 +246,7 @@ impl<P: Publisher> Dispatcher<P> {
             .collect();
         let routes =
             RouteKeeper::new(store.clone(), &config, routes, source, source_queue.as_ref(), Arc::clone(&wakeup));
-        let routes = Arc::new(routes.knowing_debts(inboxes.is_some()));
+        let routes = Arc::new(routes.knowing_debts(inboxes.is_some()).leaving(left_types));
         let lag = Lag::default();
         let fan_out = inboxes.map(|it| Arc::new(FanOut::new(store.clone(), it, lag.clone(), config.publish_timeout)));
         let catching_up = || {
@@ -216,7 +258,6 @@ impl<P: Publisher> Dispatcher<P> {
         let (inversion_check, tried) = InversionCheck::new(store.clone());
         let (saw_waiting, stranded) = (Arc::new(Notify::new()), Arc::new(AtomicU64::new(0)));
         let refunded = destinations.types_where(|policy| policy.expiry == Expiry::Refunds);
-        let (sampler, gauges, source_info) = sampler::tasks(&store, source, config.sample_interval);
         let (records, reader) = records::open();
 
         // Dropping `tasks` or `stages` aborts them, so no return leaves a loop running.
@@ -228,14 +269,9 @@ impl<P: Publisher> Dispatcher<P> {
         tasks.repeat(Sweeper::new(store.clone(), Arc::clone(&wakeup), Arc::clone(&stranded)), &stop);
         tasks.repeat(inversion_check, &stop);
         tasks.repeat(reporter.clone(), &stop);
-        tasks.repeat(sampler, &stop);
-        tasks.repeat(gauges, &stop);
-        tasks.repeat(source_info, &stop);
+        sample_and_purge(&mut tasks, &store, source, &config, &stop);
         if config.wake_up && !store.is_pooled() {
             tasks.repeat(Notifications::new(store.clone(), Arc::clone(&wakeup)), &stop);
-        }
-        if let Some(retention) = config.retention {
-            tasks.repeat(Purger::new(store.clone(), retention), &stop);
         }
         catching_up().for_each(|task| tasks.repeat(task, &stop));
         // Requests in flight need these two during the shutdown as well.
@@ -250,7 +286,8 @@ impl<P: Publisher> Dispatcher<P> {
         let (shared, waking) = (Arc::clone(&destinations), Arc::clone(&wakeup));
         let publish =
             PublishStage::new(publisher, config.clone(), to_finalizer, shared, waking, records.clone(), observer)
-                .with_fan_out(fan_out.clone());
+                .with_fan_out(fan_out.clone())
+                .with_routes(Arc::clone(&routes));
         let (may_delay_results, gathering) = Gathering::new(&config);
         let claimer = |pulse| Claimer {
             session: store.session(),
@@ -295,6 +332,37 @@ impl<P: Publisher> Dispatcher<P> {
             tracing::info!(since_seconds, "stopping: all results written");
         }
         Ok(Summary { stranded: stranded.load(Ordering::Relaxed), ..summary })
+    }
+}
+
+/// Purges and exports the table's metrics until `stop`, but claims nothing. So the program can look after
+/// an inbox that an application dispatches, and its alerts work while that application is down.
+#[cfg(feature = "cli")]
+pub(crate) async fn maintain(store: Store, config: &DispatcherConfig, health: &Health, stop: &CancellationToken) {
+    metrics::start(config.patience.max_attempts, config.sample_interval);
+    let survey = bounds::survey(store.with_query_timeout(), false);
+    let mut tasks = Loops::new(health);
+    sample_and_purge(&mut tasks, &survey.store(), None, config, stop);
+    tasks.repeat(survey, stop);
+    health.begins();
+    stop.cancelled().await;
+    health.stops();
+    tasks.shutdown().await;
+}
+
+fn sample_and_purge(
+    tasks: &mut Loops<()>,
+    store: &Store,
+    source: Option<&str>,
+    config: &DispatcherConfig,
+    stop: &CancellationToken,
+) {
+    let (sampler, gauges, source_info) = sampler::tasks(store, source, config.sample_interval);
+    tasks.repeat(sampler, stop);
+    tasks.repeat(gauges, stop);
+    tasks.repeat(source_info, stop);
+    if let Some(retention) = config.retention {
+        tasks.repeat(Purger::new(store.clone(), retention), stop);
     }
 }
 

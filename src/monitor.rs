@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -16,11 +17,12 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::model::check::READ_ONLY;
 use crate::schema;
 use crate::store::Store;
-use crate::telemetry::exporter::Exporter;
+use crate::telemetry::exporter::{Exporter, ExporterError};
 use crate::telemetry::health::Health;
 
 /// The released log target.
@@ -74,14 +76,14 @@ impl Monitor {
         part
     }
 
-    /// Asks each part, or else this monitor itself.
+    /// Asks each part, and this monitor itself unless it has only parts.
     async fn probe<F: Future<Output = Result<(), String>>>(
         self: Arc<Self>,
         ask: fn(Arc<Self>) -> F,
     ) -> Result<(), String> {
         let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner).clone();
-        if parts.is_empty() {
-            return ask(self).await;
+        if parts.is_empty() || self.dispatcher.get().is_some() {
+            ask(self).await?;
         }
         let results = join_all(parts.values().cloned().map(ask)).await;
         let failures = parts.keys().zip(results).filter_map(|(name, it)| Some(format!("{name}: {}", it.err()?)));
@@ -89,9 +91,14 @@ impl Monitor {
         if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
     }
 
-    /// Sets the dispatcher to report on. Only the first call has an effect.
+    /// Adds a dispatcher to report on. A probe fails if it fails for any of them.
     pub fn watch(&self, health: Health, store: Store) {
-        let _first = self.dispatcher.set(Some((health, store)));
+        if let Err(further) = self.dispatcher.set(Some((health, store))) {
+            let part = Self { dispatcher: further.into(), ..Self::new(self.exporter.clone()) };
+            let mut parts = self.parts.write().unwrap_or_else(PoisonError::into_inner);
+            let name = format!("dispatcher {}", parts.len() + 2);
+            parts.insert(name, Arc::new(part));
+        }
     }
 
     /// Reports ready from now on, in a process that only exports metrics.
@@ -185,6 +192,33 @@ impl Monitor {
             let calls = if name == "receiver" { "requests" } else { "statements" };
             Err(format!("the {calls} of the {name} fail: see the log, or run `outbox check`"))
         })
+    }
+}
+
+/// A monitor with the process's exporter, which serves until it is dropped.
+pub(crate) struct Server {
+    pub(crate) monitor: Arc<Monitor>,
+    /// The system has chosen the port, if 0 was requested.
+    pub(crate) address: SocketAddr,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Server {
+    /// The first server installs the exporter, and later ones share it.
+    pub(crate) fn start(listener: TcpListener, address: SocketAddr) -> Result<Self, &'static ExporterError> {
+        static EXPORTER: OnceLock<Result<Exporter, ExporterError>> = OnceLock::new();
+
+        let exporter = EXPORTER.get_or_init(Exporter::install).as_ref()?.clone();
+        let monitor = Arc::new(Monitor::new(exporter.clone()));
+        let serve = Arc::clone(&monitor).serve(listener);
+        // One task, so that the probes fail if either ends.
+        let task = tokio::spawn(async {
+            tokio::select! {
+                () = exporter.upkeep() => {}
+                () = serve => {}
+            }
+        });
+        Ok(Self { monitor, address, _task: AbortOnDropHandle::new(task) })
     }
 }
 

@@ -215,6 +215,7 @@ impl Claimer {
             // The excluded rows are behind the cursor.
             state.cursor.rewind();
         }
+        admission.except.extend_from_slice(&permit.left_to_others);
         admission.except.extend_from_slice(budget.full.names());
         let may_extend = state.may_extend && !admission.probes;
         let plan = may_extend.then(|| state.extender.plan(self.load().per_message, room.rows())).flatten();

@@ -27,6 +27,7 @@ use super::finalizer::statements::Settlement;
 use super::lane::Lane;
 use super::records::Records;
 use super::wakeup::{Reason, Wakeup};
+use crate::dispatcher::tasks::route_lease::RouteKeeper;
 use crate::model::config::{DEDUPLICATION_WINDOW, DispatcherConfig};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::model::reply::Reply;
@@ -34,6 +35,7 @@ use crate::model::target::HoldKind;
 use crate::publisher::Publisher;
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::scope;
 use crate::telemetry::span::Span;
 
 mod linger;
@@ -49,6 +51,7 @@ pub(super) struct PublishStage<P> {
     publisher: Arc<P>,
     /// Sends in the publisher's place, where that has a direct route.
     fan_out: Option<Arc<FanOut>>,
+    routes: Option<Arc<RouteKeeper>>,
     config: DispatcherConfig,
     verdicts: Verdicts,
     ready: Ready,
@@ -75,6 +78,7 @@ impl<P: Publisher> PublishStage<P> {
         Self {
             publisher: Arc::new(publisher),
             fan_out: None,
+            routes: None,
             verdicts: Verdicts::new(config.patience, finalizer, observer),
             config,
             ready: Ready::default(),
@@ -90,6 +94,10 @@ impl<P: Publisher> PublishStage<P> {
 
     pub(super) fn with_fan_out(self, fan_out: Option<Arc<FanOut>>) -> Self {
         Self { fan_out, ..self }
+    }
+
+    pub(super) fn with_routes(self, routes: Arc<RouteKeeper>) -> Self {
+        Self { routes: Some(routes), ..self }
     }
 
     pub(super) fn load(&self) -> watch::Receiver<Load> {
@@ -147,7 +155,13 @@ impl<P: Publisher> PublishStage<P> {
             return self.verdicts.release_lanes([lane]).await;
         }
         let Some(head) = lane.head() else { return };
-        let Some(destination) = self.publisher.destination(head) else { return self.defer_unrouted(lane).await };
+        let Some(destination) = self.publisher.destination(head) else {
+            // A claim leaves out such a head, but not such a successor.
+            if self.routes.as_ref().is_some_and(|routes| routes.leaves_to_others(&head.aggregate_type)) {
+                return self.verdicts.release_lanes([lane]).await;
+            }
+            return self.defer_unrouted(lane).await;
+        };
         let target = self.destinations.target(&destination, self.publisher.as_ref());
         if !target.is_closed() {
             // A probe may hang. Only its candidates may occupy capacity meanwhile, not a whole batch.
@@ -231,7 +245,7 @@ impl<P: Publisher> PublishStage<P> {
         let publisher = Arc::clone(&self.publisher);
         let fan_out = self.fan_out.clone().filter(|fan_out| fan_out.has_route(&target.destination));
         let timeout = self.config.publish_timeout;
-        self.requests.spawn(async move {
+        self.requests.spawn(scope::inherited(async move {
             let publishing = async {
                 match fan_out {
                     Some(fan_out) => fan_out.publish(&target.destination, &sent, server).await,
@@ -251,7 +265,7 @@ impl<P: Publisher> PublishStage<P> {
                 outcomes,
                 replies,
             }
-        });
+        }));
     }
 
     /// Counts messages whose first try has left the deduplication window.
@@ -274,17 +288,18 @@ impl<P: Publisher> PublishStage<P> {
         self.ready.ended_request(&ended.target, ended.taken_at);
         ended.target.responded(&mut ended.start, &ended.outcomes, &ended.replies);
         let is_recorded = ended.target.policy.identity == Identity::Recorded;
-        let can_change = |(outcome, reply): (&Outcome, &Reply)| self.records.can_change(outcome, *reply);
+        let is_retry = ended.sent.iter().any(|message| message.first_tried.is_some());
+        let can_change = |(outcome, reply): (&Outcome, &Reply)| self.records.can_change(outcome, *reply, is_retry);
         if !(is_recorded && ended.outcomes.iter().zip(&ended.replies).any(can_change)) {
             return self.conclude(ended).await;
         }
         let records = self.records.clone();
-        self.comparisons.spawn(async move {
+        self.comparisons.spawn(scope::inherited(async move {
             let responses = ended.sent.iter().zip(std::mem::take(&mut ended.outcomes)).zip(&ended.replies);
             let settled = responses.map(|((message, outcome), reply)| records.settle(message, outcome, *reply));
             ended.outcomes = join_all(settled).await;
             ended
-        });
+        }));
     }
 
     /// Attributes the request's failures, settles its messages, and continues or ends their lanes.

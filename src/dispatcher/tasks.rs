@@ -11,6 +11,7 @@ use crate::model::backoff::Backoff;
 use crate::store::StoreError;
 use crate::telemetry::health::{Health, Obstacle, Pulse};
 use crate::telemetry::repeated::Repeated;
+use crate::telemetry::scope;
 
 pub(crate) mod bounds;
 pub(super) mod catch_up;
@@ -93,7 +94,7 @@ impl<T: Send + 'static> Loops<T> {
         F: Future<Output = T> + Send + 'static,
     {
         let pulse = self.health.enter(name);
-        let running = Box::pin(run(pulse.clone()));
+        let running = scope::inherited(run(pulse.clone()));
         self.tasks.spawn(async move {
             let _alive = pulse;
             running.await

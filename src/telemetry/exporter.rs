@@ -1,14 +1,11 @@
 //! Records this process's metrics and renders them for Prometheus.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
-use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SetRecorderError, SharedString, Unit};
-use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
+use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_process::Collector;
 
 use crate::telemetry::metrics::{CATALOG, Kind, render_guard_wait};
-use crate::telemetry::scope;
 
 /// How often samples of histograms are folded into their buckets: between two scrapes, or without any, they take no memory.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -39,8 +36,7 @@ impl Exporter {
         }
         let recorder = builder.build_recorder();
         let handle = recorder.handle();
-        metrics::set_global_recorder(Scoped(recorder))
-            .map_err(|SetRecorderError(Scoped(recorder))| BuildError::from(SetRecorderError(recorder)))?;
+        metrics::set_global_recorder(recorder).map_err(BuildError::from)?;
         for metric in CATALOG {
             match metric.kind {
                 Kind::Counter => metrics::describe_counter!(metric.name, metric.help),
@@ -73,39 +69,5 @@ impl Exporter {
 impl std::fmt::Debug for Exporter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Exporter").finish_non_exhaustive()
-    }
-}
-
-/// Adds the labels `outbox` and `consumer` in a process that has several.
-struct Scoped(PrometheusRecorder);
-
-fn scoped(key: &Key) -> Cow<'_, Key> {
-    let labels = scope::labels();
-    if labels.is_empty() { Cow::Borrowed(key) } else { Cow::Owned(key.with_extra_labels(labels)) }
-}
-
-impl Recorder for Scoped {
-    fn describe_counter(&self, key: KeyName, unit: Option<Unit>, description: SharedString) {
-        self.0.describe_counter(key, unit, description);
-    }
-
-    fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
-        self.0.register_counter(&scoped(key), metadata)
-    }
-
-    fn describe_gauge(&self, key: KeyName, unit: Option<Unit>, description: SharedString) {
-        self.0.describe_gauge(key, unit, description);
-    }
-
-    fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
-        self.0.register_gauge(&scoped(key), metadata)
-    }
-
-    fn describe_histogram(&self, key: KeyName, unit: Option<Unit>, description: SharedString) {
-        self.0.describe_histogram(key, unit, description);
-    }
-
-    fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
-        self.0.register_histogram(&scoped(key), metadata)
     }
 }

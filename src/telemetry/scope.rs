@@ -1,61 +1,103 @@
-//! Which outbox or inbox a thread works for, in a process that has several.
+//! Which outbox or inbox a task works for, in a process that has several.
 
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use tracing::Span;
 use tracing::span::EnteredSpan;
 
-struct Scope {
-    /// `SERVICE.SCHEMA`
+#[derive(Clone, Debug)]
+pub(crate) struct Scope {
     outbox: Arc<str>,
     /// The inbox that the outbox is reconciled with.
     consumer: Option<Arc<str>>,
-    _span: EnteredSpan,
+    /// `None` if the name is only a label for metrics, and not a `SERVICE.SCHEMA` that commands accept.
+    span: Option<Span>,
+}
+
+struct Entered {
+    scope: Scope,
+    _span: Option<EnteredSpan>,
 }
 
 thread_local! {
-    static SCOPE: RefCell<Option<Scope>> = const { RefCell::new(None) };
+    static ENTERED: RefCell<Option<Entered>> = const { RefCell::new(None) };
 }
 
-fn span(outbox: &str, consumer: Option<&str>) -> tracing::Span {
-    // At this level, every filter shows it.
-    tracing::error_span!("service", outbox, consumer)
+/// Returns the thread to its outer scope, also after a panic.
+struct Outer(Option<Entered>);
+
+impl Drop for Outer {
+    fn drop(&mut self) {
+        drop(ENTERED.replace(self.0.take()));
+    }
+}
+
+impl Scope {
+    /// Metrics and log lines belong to `SERVICE.SCHEMA`.
+    pub(crate) fn of_part(outbox: &str, consumer: Option<&str>) -> Self {
+        // At this level, every filter shows it.
+        let span = tracing::error_span!(parent: None, "service", outbox, consumer);
+        Self { outbox: outbox.into(), consumer: consumer.map(Arc::from), span: Some(span) }
+    }
+
+    pub(crate) fn of_label(outbox: &str) -> Self {
+        Self { outbox: outbox.into(), consumer: None, span: None }
+    }
+
+    pub(crate) fn active() -> Option<Self> {
+        ENTERED.with_borrow(|entered| entered.as_ref().map(|entered| entered.scope.clone()))
+    }
+
+    fn entered(&self) -> Entered {
+        Entered { scope: self.clone(), _span: self.span.clone().map(Span::entered) }
+    }
 }
 
 /// Until [`leave`], this thread's metrics and log lines belong to `SERVICE.SCHEMA`.
-pub(crate) fn enter(name: &Arc<str>) {
-    SCOPE.set(Some(Scope { outbox: Arc::clone(name), consumer: None, _span: span(name, None).entered() }));
+pub(crate) fn enter(name: &str) {
+    ENTERED.set(Some(Scope::of_part(name, None).entered()));
 }
 
 pub(crate) fn leave() {
-    drop(SCOPE.take());
+    drop(ENTERED.take());
 }
 
-/// Like [`enter`], but only while `work` itself runs. Tasks that it spawns have no scope.
+/// Like [`enter`], but only while `work` itself runs.
 pub(crate) async fn within<F: Future>(outbox: &str, consumer: Option<&str>, work: F) -> F::Output {
-    let span = span(outbox, consumer);
-    let outbox = Arc::<str>::from(outbox);
-    let consumer = consumer.map(Arc::<str>::from);
-    let mut work = std::pin::pin!(work);
-    let poll = std::future::poll_fn(|context| {
-        let scope = Scope { outbox: Arc::clone(&outbox), consumer: consumer.clone(), _span: span.clone().entered() };
-        let outer = SCOPE.replace(Some(scope));
-        let polled = work.as_mut().poll(context);
-        SCOPE.set(outer);
-        polled
-    });
-    poll.await
+    under(Some(Scope::of_part(outbox, consumer)), work).await
 }
 
-pub(crate) fn current() -> Option<Arc<str>> {
-    SCOPE.with_borrow(|scope| scope.as_ref().map(|scope| Arc::clone(&scope.outbox)))
+/// Gives the caller's scope to a task that it is about to spawn.
+pub(crate) fn inherited<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    under(Scope::active(), work)
 }
 
-/// The labels that this thread's metrics get.
-pub(crate) fn labels() -> Vec<metrics::Label> {
-    SCOPE.with_borrow(|scope| {
-        let Some(Scope { outbox, consumer, .. }) = scope else { return Vec::new() };
-        let names = [("outbox", Some(outbox)), ("consumer", consumer.as_ref())];
-        names.into_iter().filter_map(|(key, name)| Some(metrics::Label::new(key, Arc::clone(name?)))).collect()
+/// Without a scope, `work` has that of its thread.
+pub(crate) fn under<F: Future>(scope: Option<Scope>, work: F) -> impl Future<Output = F::Output> {
+    let mut work = Box::pin(work);
+    std::future::poll_fn(move |context| {
+        let _outer = scope.as_ref().map(|scope| Outer(ENTERED.replace(Some(scope.entered()))));
+        work.as_mut().poll(context)
     })
+}
+
+/// The `SERVICE.SCHEMA` of this task.
+pub(crate) fn current() -> Option<Arc<str>> {
+    Scope::active().filter(|scope| scope.span.is_some()).map(|scope| scope.outbox)
+}
+
+/// The value of this task's label `outbox`.
+pub(crate) fn label() -> Option<Arc<str>> {
+    Scope::active().map(|scope| scope.outbox)
+}
+
+/// Appends the labels that this task's metrics get.
+pub(crate) fn labelled(mut labels: Vec<metrics::Label>) -> Vec<metrics::Label> {
+    ENTERED.with_borrow(|entered| {
+        let Some(Entered { scope, .. }) = entered else { return };
+        labels.push(metrics::Label::new("outbox", Arc::clone(&scope.outbox)));
+        labels.extend(scope.consumer.clone().map(|name| metrics::Label::new("consumer", name)));
+    });
+    labels
 }

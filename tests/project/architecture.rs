@@ -83,7 +83,6 @@ fn every_background_task_is_watched() {
         // It only closes surplus connections.
         "src/store/growth",
         "src/cli/signals",
-        "src/cli/commands/run/listen",
         // A thread for each outbox and inbox, whose result is awaited.
         "src/cli/commands/service",
         "src/cli/commands/console",

@@ -20,7 +20,7 @@ use crate::cli::system::findings::{self, ensure_nothing_is_discarded};
 use crate::cli::system::{Part, System, conclude};
 use crate::model::check::{Check, State};
 use crate::monitor::Monitor;
-use crate::telemetry::scope;
+use crate::telemetry::{metrics, scope};
 
 const RESTART_DELAY: Duration = Duration::from_secs(5);
 
@@ -94,8 +94,7 @@ impl Supervisor<'_> {
             let inbox = part.is_inbox().then(|| part.clone());
             let output = self.output;
             let work = move || async move {
-                // So that a part which never starts has a series to alert on.
-                ::metrics::gauge!("outbox_sample_timestamp_seconds").set(0);
+                metrics::not_sampled();
                 if let Some(inbox) = inbox {
                     stop.run_until_cancelled(ensure_nothing_is_discarded(&inbox)).await.transpose()?;
                 }
@@ -125,7 +124,7 @@ where
     /// As for a main thread.
     const STACK_BYTES: usize = 8 << 20;
 
-    let name = Arc::from(name);
+    let name = Arc::<str>::from(name);
     let (done, code) = oneshot::channel();
     let started = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
         scope::enter(&name);

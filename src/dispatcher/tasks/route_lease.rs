@@ -21,7 +21,7 @@ use crate::model::config::DispatcherConfig;
 use crate::publisher::Destination;
 use crate::registry;
 use crate::registry::agreement::{self, Agreement};
-use crate::registry::lease::{RouteLease, RouteTable};
+use crate::registry::lease::{RouteLease, RouteTable, destination};
 use crate::registry::shared_inbox::{self, consumer};
 use crate::store::{Store, StoreError};
 use crate::telemetry::health::Obstacle;
@@ -46,6 +46,8 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Permit {
     /// The aggregate types that must not be claimed; `None`: nothing may be claimed.
     pub(crate) except: Option<Vec<String>>,
+    /// The aggregate types that are left to other dispatchers. Unlike a conflict, a drain does not wait for them.
+    pub(crate) left_to_others: Vec<String>,
     /// Counted from before the renewal was sent (P6).
     pub(crate) until: Instant,
 }
@@ -55,6 +57,7 @@ pub(crate) struct Permit {
 pub(crate) struct RouteKeeper {
     store: Store,
     configured: RouteTable,
+    left_types: Option<Vec<String>>,
     source: Option<String>,
     duration: Duration,
     wakeup: Arc<Wakeup>,
@@ -105,10 +108,11 @@ impl RouteKeeper {
         Self {
             store,
             configured: agreement::table(routes),
+            left_types: None,
             source: source.map(str::to_owned),
             duration: config.lease,
             wakeup,
-            permit: watch::Sender::new(Permit { except: None, until: Instant::now() }),
+            permit: watch::Sender::new(Permit { except: None, left_to_others: Vec::new(), until: Instant::now() }),
             renewal: Mutex::new(Renewal { own, ..Renewal::default() }),
         }
     }
@@ -117,6 +121,22 @@ impl RouteKeeper {
     pub(crate) fn knowing_debts(mut self, knows_debts: bool) -> Self {
         self.renewal.get_mut().own.knows_debts = knows_debts;
         self
+    }
+
+    /// See `Dispatcher::sharing_outbox`.
+    pub(crate) fn leaving(self, left_types: Option<Vec<String>>) -> Self {
+        Self { left_types, ..self }
+    }
+
+    pub(crate) fn leaves_to_others(&self, aggregate_type: &str) -> bool {
+        self.permit.borrow().left_to_others.iter().any(|name| name == aggregate_type)
+    }
+
+    fn left_to(&self, others: &[RouteLease]) -> Vec<String> {
+        let Some(left_types) = &self.left_types else { return Vec::new() };
+        let of_others = others.iter().flat_map(|other| other.routes.keys()).filter(|name| !name.is_empty());
+        let unrouted = left_types.iter().chain(of_others).filter(|name| destination(&self.configured, name).is_none());
+        unrouted.cloned().collect()
     }
 
     /// The current permit. Queries the database only if the lease has expired.
@@ -173,7 +193,8 @@ impl RouteKeeper {
         }
         renewal.log_shared_inbox();
         let except = agreement.except();
-        if self.permit.send_replace(Permit { except: except.clone(), until }).except != except && reported.is_some() {
+        let permit = Permit { except: except.clone(), left_to_others: self.left_to(&renewal.others), until };
+        if self.permit.send_replace(permit).except != except && reported.is_some() {
             self.wakeup.wake(Reason::Poll);
         }
         Ok(())

@@ -15,7 +15,7 @@ static LONGEST: Mutex<BTreeMap<Option<Arc<str>>, Wait>> = Mutex::new(BTreeMap::n
 
 /// Replaces the series with these values of `aggregate`, `waiters` and `holder`.
 pub(crate) fn name_guard_wait(labels: Wait) {
-    LONGEST.lock().unwrap_or_else(PoisonError::into_inner).insert(scope::current(), labels);
+    LONGEST.lock().unwrap_or_else(PoisonError::into_inner).insert(scope::label(), labels);
 }
 
 /// The series in the Prometheus text format.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
+use metrics::{Counter, Gauge, Histogram, Label};
 
 use super::{
     ATTEMPTS_SPENT_TOTAL, BOTTLENECK, BREAKER_OPENINGS, BREAKER_STATE, BUILD_INFO, CATALOG, CLAIM_DURATION, CLAIMED,
@@ -14,15 +14,28 @@ use super::{
 };
 use crate::model::bottleneck::{Bottleneck, HandlerLoad};
 use crate::model::outcome::Trouble;
+use crate::telemetry::scope::labelled;
+
+/// A counter, gauge or histogram that also has the labels of the task's outbox, whoever's recorder it is.
+macro_rules! series {
+    ($kind:ident, $name:expr $(, $key:expr => $value:expr)* $(,)?) => {
+        metrics::$kind!($name, labelled(vec![$(Label::new($key, $value)),*]))
+    };
+}
+
+/// Gives an outbox that never starts a series to alert on.
+pub(crate) fn not_sampled() {
+    series!(gauge, "outbox_sample_timestamp_seconds").set(0);
+}
 
 /// Every series that does not depend on the queues, at zero.
 pub(crate) fn start(max_attempts: u32, sample_interval: Duration) {
     for metric in CATALOG.iter().filter(|metric| !is_by_queue(metric)) {
         register(metric, "");
     }
-    gauge!(BUILD_INFO.name, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
-    gauge!(MAX_ATTEMPTS.name).set(f64::from(max_attempts));
-    gauge!(super::SAMPLE_INTERVAL.name).set(sample_interval);
+    series!(gauge, BUILD_INFO.name, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
+    series!(gauge, MAX_ATTEMPTS.name).set(f64::from(max_attempts));
+    series!(gauge, super::SAMPLE_INTERVAL.name).set(sample_interval);
     route_conflicts(0);
     // The only value of this label that is known in advance.
     discarded("*", 0);
@@ -30,17 +43,18 @@ pub(crate) fn start(max_attempts: u32, sample_interval: Duration) {
 
 /// The inbox's own count for one event type.
 pub(crate) fn discarded(event_type: &str, messages: u64) {
-    counter!(super::DISCARDED.name, "event_type" => event_type.to_owned()).absolute(messages);
+    series!(counter, super::DISCARDED.name, "event_type" => event_type.to_owned()).absolute(messages);
 }
 
 pub(crate) fn contradiction(kind: &'static str) {
-    counter!(super::CONTRADICTIONS.name, "kind" => kind).increment(1);
+    series!(counter, super::CONTRADICTIONS.name, "kind" => kind).increment(1);
 }
 
 /// Which outbox this process serves. Alerts compare it with the name that it is scraped under.
 pub(crate) fn identified(source: String, database: String, schema: String, is_inbox: bool) {
     let kind = if is_inbox { "inbox" } else { "outbox" };
-    gauge!(SOURCE_INFO.name, "source" => source, "database" => database, "schema" => schema, "kind" => kind).set(1.0);
+    series!(gauge, SOURCE_INFO.name, "source" => source, "database" => database, "schema" => schema, "kind" => kind)
+        .set(1.0);
 }
 
 /// Every series of this queue, at zero.
@@ -69,69 +83,70 @@ fn register(metric: &Metric, queue: &str) {
         series = series.iter().flat_map(with).collect();
     }
     for labels in series {
+        let labels = labelled(labels.iter().map(Label::from).collect());
         match metric.kind {
-            Kind::Counter => counter!(metric.name, &labels).increment(0),
-            Kind::Gauge => gauge!(metric.name, &labels).increment(0.0),
-            Kind::Histogram(_) => drop(histogram!(metric.name, &labels)),
+            Kind::Counter => metrics::counter!(metric.name, labels).increment(0),
+            Kind::Gauge => metrics::gauge!(metric.name, labels).increment(0.0),
+            Kind::Histogram(_) => drop(metrics::histogram!(metric.name, labels)),
         }
     }
 }
 
 /// The counts stay absent until there is a result: zeros would resolve an alert after a restart.
 pub(crate) fn reconcile_scheduled(interval: Duration) {
-    gauge!(RECONCILE_INTERVAL.name).set(interval);
+    series!(gauge, RECONCILE_INTERVAL.name).set(interval);
     register(&RECONCILED_AT, "");
 }
 
 pub(crate) fn reconciled(differences: &[(&'static str, u64)], compared: u64, not_compared: u64, unix_time: i64) {
     for &(kind, messages) in differences {
-        gauge!(RECONCILE_DIFFERENCES.name, "kind" => kind).set(messages as f64);
+        series!(gauge, RECONCILE_DIFFERENCES.name, "kind" => kind).set(messages as f64);
     }
     for (result, messages) in [("compared", compared), ("not_compared", not_compared)] {
-        gauge!(RECONCILE_MESSAGES.name, "result" => result).set(messages as f64);
+        series!(gauge, RECONCILE_MESSAGES.name, "result" => result).set(messages as f64);
     }
-    gauge!(RECONCILED_AT.name).set(unix_time as f64);
+    series!(gauge, RECONCILED_AT.name).set(unix_time as f64);
 }
 
 #[cfg(feature = "sqs")]
 pub(crate) fn received(stored: u64, duplicates: u64, gated: u64) {
     for (result, messages) in [("stored", stored), ("duplicate", duplicates), ("gated", gated)] {
-        counter!(super::RECEIVED.name, "result" => result).increment(messages);
+        series!(counter, super::RECEIVED.name, "result" => result).increment(messages);
     }
 }
 
 #[cfg(feature = "sqs")]
 pub(crate) fn receive_failed(step: &'static str) {
-    counter!(super::RECEIVE_FAILURES.name, "step" => step).increment(1);
+    series!(counter, super::RECEIVE_FAILURES.name, "step" => step).increment(1);
 }
 
 #[cfg(feature = "sqs")]
 pub(crate) fn receivers_paused() -> Gauge {
-    gauge!(super::RECEIVER_PAUSED.name)
+    series!(gauge, super::RECEIVER_PAUSED.name)
 }
 
 #[cfg(feature = "kafka")]
 pub(crate) fn receiver_lag(topic: &str, records: i64) {
-    gauge!(super::RECEIVER_LAG.name, "queue" => format!("kafka:{topic}")).set(records as f64);
+    series!(gauge, super::RECEIVER_LAG.name, "queue" => format!("kafka:{topic}")).set(records as f64);
 }
 
 #[cfg(feature = "kafka")]
 pub(crate) fn records_expired(topic: &str, offsets: u64) {
-    counter!(super::RECORDS_EXPIRED.name, "queue" => format!("kafka:{topic}")).increment(offsets);
+    series!(counter, super::RECORDS_EXPIRED.name, "queue" => format!("kafka:{topic}")).increment(offsets);
 }
 
 /// What a claim came to.
 pub(crate) fn claim(result: &'static str, took: Duration, messages: usize) {
-    counter!(CLAIMS.name, "result" => result).increment(1);
-    histogram!(CLAIM_DURATION.name).record(took);
-    counter!(CLAIMED.name).increment(messages as u64);
+    series!(counter, CLAIMS.name, "result" => result).increment(1);
+    series!(histogram, CLAIM_DURATION.name).record(took);
+    series!(counter, CLAIMED.name).increment(messages as u64);
 }
 
 // What is counted for each message has its series at hand: to find one costs more than to count.
 
 /// Messages that are held from now on; each is to be taken off the gauge again.
 pub(crate) fn held(messages: usize) -> Gauge {
-    let held = gauge!(HELD.name);
+    let held = series!(gauge, HELD.name);
     held.increment(messages as f64);
     held
 }
@@ -145,8 +160,8 @@ pub(crate) struct Accepted {
 impl Accepted {
     pub(crate) fn of(queue: &str) -> Self {
         Self {
-            end_to_end: histogram!(END_TO_END.name, "queue" => queue.to_owned()),
-            last_publish: gauge!(LAST_PUBLISH.name, "queue" => queue.to_owned()),
+            end_to_end: series!(histogram, END_TO_END.name, "queue" => queue.to_owned()),
+            last_publish: series!(gauge, LAST_PUBLISH.name, "queue" => queue.to_owned()),
         }
     }
 
@@ -179,7 +194,7 @@ struct Class {
 
 impl Outcomes {
     pub(crate) fn new() -> Self {
-        Self { by_class: Vec::new(), attempts: histogram!(MESSAGE_ATTEMPTS.name) }
+        Self { by_class: Vec::new(), attempts: series!(histogram, MESSAGE_ATTEMPTS.name) }
     }
 
     /// `spent`: its attempts, of which the last one stays spent.
@@ -187,8 +202,8 @@ impl Outcomes {
         let place = self.by_class.iter().position(|known| known.name == class).unwrap_or_else(|| {
             self.by_class.push(Class {
                 name: class,
-                outcomes: counter!(OUTCOMES.name, "class" => class),
-                attempts_spent: counter!(ATTEMPTS_SPENT_TOTAL.name, "class" => class),
+                outcomes: series!(counter, OUTCOMES.name, "class" => class),
+                attempts_spent: series!(counter, ATTEMPTS_SPENT_TOTAL.name, "class" => class),
             });
             self.by_class.len() - 1
         });
@@ -203,118 +218,118 @@ impl Outcomes {
 
 /// A request leaves.
 pub(crate) fn request_starts(queue: &str, entries: usize, bytes: usize) {
-    histogram!(REQUEST_ENTRIES.name, "queue" => queue.to_owned()).record(entries as f64);
-    histogram!(REQUEST_BYTES.name, "queue" => queue.to_owned()).record(bytes as f64);
-    gauge!(IN_FLIGHT.name, "queue" => queue.to_owned()).increment(1.0);
+    series!(histogram, REQUEST_ENTRIES.name, "queue" => queue.to_owned()).record(entries as f64);
+    series!(histogram, REQUEST_BYTES.name, "queue" => queue.to_owned()).record(bytes as f64);
+    series!(gauge, IN_FLIGHT.name, "queue" => queue.to_owned()).increment(1.0);
 }
 
 /// It came back.
 pub(crate) fn request_ends(queue: &str, result: &'static str, took: Duration) {
-    gauge!(IN_FLIGHT.name, "queue" => queue.to_owned()).decrement(1.0);
-    histogram!(PUBLISH_DURATION.name, "queue" => queue.to_owned(), "result" => result).record(took);
+    series!(gauge, IN_FLIGHT.name, "queue" => queue.to_owned()).decrement(1.0);
+    series!(histogram, PUBLISH_DURATION.name, "queue" => queue.to_owned(), "result" => result).record(took);
 }
 
 /// The database took a write of the finalizer's.
 pub(crate) fn wrote(statement: &'static str, rows: usize, took: Duration) {
-    histogram!(FINALIZE_DURATION.name, "statement" => statement).record(took);
-    histogram!(FINALIZE_ROWS.name, "statement" => statement).record(rows as f64);
+    series!(histogram, FINALIZE_DURATION.name, "statement" => statement).record(took);
+    series!(histogram, FINALIZE_ROWS.name, "statement" => statement).record(rows as f64);
 }
 
 pub(crate) fn lease_lost() {
-    counter!(LEASE_LOST.name).increment(1);
+    series!(counter, LEASE_LOST.name).increment(1);
 }
 
 pub(crate) fn released(rows: usize) {
-    counter!(RELEASED.name).increment(rows as u64);
+    series!(counter, RELEASED.name).increment(rows as u64);
 }
 
 pub(crate) fn reaped(rows: usize) {
-    counter!(REAPED.name).increment(rows as u64);
+    series!(counter, REAPED.name).increment(rows as u64);
 }
 
 pub(crate) fn parked(rows: u64) {
-    counter!(PARKED.name).increment(rows);
+    series!(counter, PARKED.name).increment(rows);
 }
 
 pub(crate) fn stranded(rows: usize) {
-    counter!(STRANDED_HEADS.name).increment(rows as u64);
+    series!(counter, STRANDED_HEADS.name).increment(rows as u64);
 }
 
 pub(crate) fn order_gap() {
-    counter!(ORDER_GAPS.name).increment(1);
+    series!(counter, ORDER_GAPS.name).increment(1);
 }
 
 /// A message was committed after a later one of its aggregate had been sent.
 pub(crate) fn order_inversion() {
-    counter!(ORDER_INVERSIONS.name).increment(1);
+    series!(counter, ORDER_INVERSIONS.name).increment(1);
 }
 
 pub(crate) fn breaker(queue: &str, state: f64, concurrency: usize) {
-    gauge!(BREAKER_STATE.name, "queue" => queue.to_owned()).set(state);
-    gauge!(CONCURRENCY.name, "queue" => queue.to_owned()).set(concurrency as f64);
+    series!(gauge, BREAKER_STATE.name, "queue" => queue.to_owned()).set(state);
+    series!(gauge, CONCURRENCY.name, "queue" => queue.to_owned()).set(concurrency as f64);
 }
 
 pub(crate) fn handler_load(HandlerLoad { handler, time_shares, .. }: &HandlerLoad) {
     let shares = [(Bottleneck::Handler, time_shares.handler), (Bottleneck::Database, time_shares.database)];
     for (bottleneck, share) in shares {
-        gauge!(BOTTLENECK.name, "queue" => handler.clone(), "bottleneck" => bottleneck.as_str()).set(share);
+        series!(gauge, BOTTLENECK.name, "queue" => handler.clone(), "bottleneck" => bottleneck.as_str()).set(share);
     }
 }
 
 pub(crate) fn breaker_opened(queue: &str, trouble: Trouble) {
-    counter!(BREAKER_OPENINGS.name, "queue" => queue.to_owned(), "trouble" => trouble.as_str()).increment(1);
+    series!(counter, BREAKER_OPENINGS.name, "queue" => queue.to_owned(), "trouble" => trouble.as_str()).increment(1);
 }
 
 pub(crate) fn destination_trouble(queue: &str, trouble: Trouble) {
-    counter!(DESTINATION_TROUBLE.name, "queue" => queue.to_owned(), "trouble" => trouble.as_str()).increment(1);
+    series!(counter, DESTINATION_TROUBLE.name, "queue" => queue.to_owned(), "trouble" => trouble.as_str()).increment(1);
 }
 
 pub(crate) fn dedup_window_exceeded(messages: usize) {
-    counter!(DEDUP_WINDOW_EXCEEDED.name).increment(messages as u64);
+    series!(counter, DEDUP_WINDOW_EXCEEDED.name).increment(messages as u64);
 }
 
 /// SNS accepted a message that a filter policy may drop.
 #[cfg(feature = "sns")]
 pub(crate) fn unsafe_attributes(topic: &str, filter: &'static str) {
-    counter!(super::UNSAFE_ATTRIBUTES.name, "queue" => topic.to_owned(), "filter" => filter).increment(1);
+    series!(counter, super::UNSAFE_ATTRIBUTES.name, "queue" => topic.to_owned(), "filter" => filter).increment(1);
 }
 
 /// Routes that this dispatcher does not use, because a running one disagrees with them.
 pub(crate) fn route_conflicts(routes: usize) {
-    gauge!(ROUTE_CONFLICTS.name).set(routes as f64);
+    series!(gauge, ROUTE_CONFLICTS.name).set(routes as f64);
 }
 
 /// Why a wait of the claimer's ended.
 pub(crate) fn woke_up(reason: &'static str) {
-    counter!(WAKEUPS.name, "reason" => reason).increment(1);
+    series!(counter, WAKEUPS.name, "reason" => reason).increment(1);
 }
 
 /// The connections of the pool.
 pub(crate) fn connections(open: usize, idle: usize, most: u32) {
-    gauge!(CONNECTIONS.name, "state" => "idle").set(idle as f64);
-    gauge!(CONNECTIONS.name, "state" => "used").set(open.saturating_sub(idle) as f64);
-    gauge!(CONNECTIONS_MAX.name).set(f64::from(most));
+    series!(gauge, CONNECTIONS.name, "state" => "idle").set(idle as f64);
+    series!(gauge, CONNECTIONS.name, "state" => "used").set(open.saturating_sub(idle) as f64);
+    series!(gauge, CONNECTIONS_MAX.name).set(f64::from(most));
 }
 
 /// A gauge of the table's.
 pub(crate) fn set(gauge: &Metric, value: f64) {
-    gauge!(gauge.name).set(value);
+    series!(gauge, gauge.name).set(value);
 }
 
 /// A gauge of the table's, of one label value.
 pub(crate) fn set_of(gauge: &Metric, value_of_label: &'static str, value: f64) {
     for label in gauge.labels {
-        gauge!(gauge.name, label.name => value_of_label).set(value);
+        series!(gauge, gauge.name, label.name => value_of_label).set(value);
     }
 }
 
 /// How far an inbox of a direct route is behind.
 pub(crate) fn owed(inbox: &str, messages: i64, age_seconds: f64) {
-    gauge!(super::OWED.name, "queue" => inbox.to_owned()).set(messages as f64);
-    gauge!(super::OLDEST_OWED.name, "queue" => inbox.to_owned()).set(age_seconds);
+    series!(gauge, super::OWED.name, "queue" => inbox.to_owned()).set(messages as f64);
+    series!(gauge, super::OLDEST_OWED.name, "queue" => inbox.to_owned()).set(age_seconds);
 }
 
 /// A counter that the table keeps.
 pub(crate) fn count_up_to(counter: &Metric, count: u64) {
-    counter!(counter.name).absolute(count);
+    series!(counter, counter.name).absolute(count);
 }

@@ -3,15 +3,12 @@
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::str::FromStr;
-use std::sync::Arc;
 
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::task::JoinSet;
 
 use crate::cli::failure::BadUsage;
 use crate::input::values::bare;
-use crate::monitor::Monitor;
-use crate::telemetry::exporter::Exporter;
+use crate::monitor::Server;
 
 /// An address, or none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,15 +40,6 @@ impl fmt::Display for Listen {
     }
 }
 
-/// Serves until dropped.
-pub(crate) struct Server {
-    /// Gets the dispatcher once there is one.
-    pub(crate) monitor: Arc<Monitor>,
-    /// Where; a port of 0 was chosen by the system.
-    pub(crate) address: SocketAddr,
-    _tasks: JoinSet<()>,
-}
-
 /// Starts the server, unless it is disabled.
 pub(crate) async fn listen(on: Listen) -> anyhow::Result<Option<Server>> {
     let Listen::On(address) = on else { return Ok(None) };
@@ -63,18 +51,7 @@ pub(crate) async fn listen(on: Listen) -> anyhow::Result<Option<Server>> {
         ))
     })?;
     let address = listener.local_addr()?;
-    let exporter = Exporter::install()?;
-    let monitor = Arc::new(Monitor::new(exporter.clone()));
-    let mut tasks = JoinSet::new();
-    let (upkeep, serve) = (exporter.upkeep(), Arc::clone(&monitor).serve(listener));
-    // One task, so that the probes fail if either ends.
-    tasks.spawn(async {
-        tokio::select! {
-            () = upkeep => {}
-            () = serve => {}
-        }
-    });
-    Ok(Some(Server { monitor, address, _tasks: tasks }))
+    Ok(Some(Server::start(listener, address)?))
 }
 
 /// `[::]` means every address, also where the kernel has no IPv6.
