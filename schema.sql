@@ -1180,6 +1180,7 @@ DECLARE
     applied record;
     is_earlier_statement boolean;
     callers text;
+    required_types text[];
 BEGIN
     IF (starts_with(key, own_source || '-') AND suffix ~ '^[0-9]{1,18}(?:-r[0-9]{1,9})?$') IS NOT TRUE
     THEN
@@ -1202,7 +1203,7 @@ BEGIN
     WHERE l.message_id < excluded.message_id;
     is_next := FOUND;
 
-    SELECT o.aggregate_id, o.skip_reason,
+    SELECT o.aggregate_id, o.aggregate_type, o.skip_reason, o.headers ->> 'outbox-cause' AS cause_header,
            o.headers ->> 'outbox:source' AS source, o.headers ->> 'outbox:id' AS producer_id,
            (SELECT jsonb_build_array(c.sender, c.key, c.place) FROM outbox_received_cause AS c
             WHERE c.message_id = wanted AND c.original_id IS NULL) AS first_identity,
@@ -1229,9 +1230,29 @@ BEGIN
             'stale: roll back');
     END IF;
 
+    -- Only a received message has a source. Any other is in an outbox.
+    IF message.source IS NULL THEN
+        required_types := outbox_required_types();
+        IF message.aggregate_type = ANY (required_types) THEN
+            message.source := own_source;
+            message.producer_id := wanted;
+            message.first_identity := outbox_own_identity(wanted, message.cause_header);
+            is_next := is_next OR outbox_apply_admits_late(wanted, key_revision);
+        END IF;
+    END IF;
+
     -- In the usual case, the message is later than all that its aggregate has applied.
     IF is_next THEN
-        IF message.predecessor IS NOT NULL THEN
+        IF message.predecessor IS NOT NULL AND required_types <> '{}' THEN
+            -- A predecessor that goes elsewhere has no record.
+            PERFORM outbox_apply_check_predecessor(wanted, nearest.id)
+            FROM (SELECT p.id FROM outbox AS p
+                  WHERE (p.aggregate_id, p.id) > (message.aggregate_id, coalesce(last_applied, 0))
+                    AND (p.aggregate_id, p.id) < (message.aggregate_id, wanted)
+                    AND p.status IN ('pending', 'processing', 'dead')
+                    AND p.aggregate_type = ANY (required_types)
+                  ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) AS nearest;
+        ELSIF message.predecessor IS NOT NULL THEN
             IF outbox_requires_apply() THEN
                 PERFORM outbox_apply_check_predecessor(wanted, message.predecessor);
             END IF;
@@ -1272,6 +1293,24 @@ BEGIN
         RETURN NOT is_earlier_statement;
     END IF;
     RETURN outbox_apply_duplicate(wanted, applied.revision, revisions);
+END
+$function$;
+
+--- function outbox_apply_admits_late(bigint, integer)
+CREATE OR REPLACE FUNCTION outbox_apply_admits_late(wanted bigint, revision integer)
+ RETURNS boolean
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    IF EXISTS (SELECT FROM outbox_applied AS a WHERE a.message_id = wanted)
+        OR (SELECT o.status FROM outbox AS o WHERE o.id = wanted) = 'done'
+    THEN
+        RETURN false;
+    ELSIF revision = 0 THEN
+        PERFORM outbox_apply_reject(wanted, 'was committed after a later message of its aggregate was '
+            'applied: retry it to apply it out of order, or skip it, and install the order guard');
+    END IF;
+    RETURN true;
 END
 $function$;
 
@@ -1371,7 +1410,9 @@ BEGIN
     ELSIF 'replace' = ANY (revisions[applied_revision + 1:]) THEN
         PERFORM outbox_apply_reject(wanted, 'was applied before an operator replaced it, so the new '
             'contents cannot be applied: roll back, and skip it');
-    ELSIF cardinality(revisions) > applied_revision OR outbox_requires_apply() THEN
+    ELSIF cardinality(revisions) > applied_revision OR outbox_requires_apply()
+        OR outbox_required_types() <> '{}'
+    THEN
         PERFORM FROM outbox_effects(ARRAY[wanted]) AS e WHERE e.effect = 'refused';
         IF FOUND THEN
             PERFORM outbox_apply_reject(wanted, 'was recorded by a request that then failed, so its '
@@ -1565,6 +1606,19 @@ BEGIN
     RAISE EXCEPTION 'new row for relation "outbox" violates check constraint "%"', violated
         USING ERRCODE = 'check_violation', TABLE = 'outbox', CONSTRAINT = violated,
               DETAIL = format('The failing row has id %s.', id);
+END
+$function$;
+
+--- function outbox_check_transaction(xid8)
+CREATE OR REPLACE FUNCTION outbox_check_transaction(expected xid8)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    IF pg_current_xact_id_if_assigned() IS DISTINCT FROM expected THEN
+        RAISE EXCEPTION 'a handler must not end its transaction: remove its COMMIT or ROLLBACK'
+            USING ERRCODE = 'invalid_transaction_termination';
+    END IF;
 END
 $function$;
 
@@ -1995,9 +2049,18 @@ DECLARE
     m record;
     recorded_under bigint;
     undecided bigint[];
+    required_types text[];
+    trusted bigint[] := '{}';
 BEGIN
+    -- In an outbox, the response stands for every aggregate type that requires no record.
+    IF NOT EXISTS (SELECT FROM pg_trigger AS t
+                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox') THEN
+        required_types := outbox_required_types();
+        trusted := ARRAY(SELECT o.id FROM outbox AS o
+                         WHERE o.id = ANY (ids) AND o.aggregate_type <> ALL (required_types));
+    END IF;
     FOR i IN 1 .. cardinality(ids) LOOP
-        CONTINUE WHEN responses[i] = 'success';
+        CONTINUE WHEN responses[i] = 'success' OR ids[i] = ANY (trusted);
         IF responses[i] IN ('unrecorded', 'timeout') THEN
             INSERT INTO outbox_response (message_id, kind)
             VALUES (ids[i], replace(responses[i], 'unrecorded', 'success')) ON CONFLICT DO NOTHING;
@@ -2022,7 +2085,8 @@ BEGIN
         END IF;
     END LOOP;
     RETURN ARRAY(
-        SELECT CASE WHEN e.message_id = ANY (undecided) AND e.applied_at IS NULL THEN NULL
+        SELECT CASE WHEN e.message_id = ANY (trusted) THEN 'applied'
+                    WHEN e.message_id = ANY (undecided) AND e.applied_at IS NULL THEN NULL
                     ELSE e.effect END
         FROM outbox_effects(ids) AS e);
 END
@@ -2251,6 +2315,9 @@ BEGIN
                 WHEN EXISTS (SELECT FROM outbox_response AS s
                              WHERE (s.message_id, s.kind) = (outbox_effects.message_id, 'success'))
                 THEN 'unapplied' ELSE 'waiting' END;
+        ELSIF outbox_required_types() <> '{}' THEN
+            -- In an outbox, a trigger has ensured that it needed no record when it became done.
+            effect := 'resolved';
         ELSE
             -- Handlers that never call outbox_apply contradict nothing.
             effect := CASE WHEN (SELECT max(a.message_id) FROM outbox_applied AS a) IS NULL
@@ -2990,6 +3057,16 @@ BEGIN
           WHERE r.consumer_id = c.id AND r.aggregate_type IN ('', m.aggregate_type)
             AND (m.done_at, m.id) > (r.unlisted_since, r.unlisted_after));
 END
+$function$;
+
+--- function outbox_own_identity(bigint, text)
+CREATE OR REPLACE FUNCTION outbox_own_identity(id bigint, cause_header text)
+ RETURNS jsonb
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT CASE WHEN split_part(cause_header, ';', 5) = id::text
+                THEN jsonb_build_array(split_part(cause_header, ';', 2), split_part(cause_header, ';', 3)) END
 $function$;
 
 --- function outbox_parse(text, text, text, text, text, text[], boolean, boolean)
@@ -4222,6 +4299,85 @@ BEGIN
 END
 $function$;
 
+--- function outbox_require_apply_for(text, boolean)
+CREATE OR REPLACE FUNCTION outbox_require_apply_for(aggregate_type text, is_required boolean DEFAULT true)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    name CONSTANT text := aggregate_type;
+    types text[];
+    sender text;
+    unfinished bigint;
+BEGIN
+    IF (name <> '' AND name !~ '[,*]' AND is_required IS NOT NULL) IS NOT TRUE THEN
+        RAISE EXCEPTION 'expected one whole aggregate type, not a list or a pattern: name each separately'
+            USING ERRCODE = 'invalid_parameter_value';
+    ELSIF EXISTS (SELECT FROM pg_trigger AS t
+                  WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox') THEN
+        RAISE EXCEPTION 'schema % is an inbox: use --require-apply, which covers all of its types',
+            current_schema() USING ERRCODE = 'object_not_in_prerequisite_state';
+    ELSIF (name = ANY (outbox_required_types())) = is_required THEN
+        RETURN;
+    END IF;
+
+    -- This mode also waits for the open transactions of handlers.
+    LOCK outbox IN ACCESS EXCLUSIVE MODE;
+    types := array_remove(outbox_required_types(), name);
+    IF is_required THEN
+        -- P10: what it sends could not become done, so the handler would apply it as well.
+        SELECT min(d.reported_by) INTO sender FROM outbox_destination AS d
+        WHERE d.kind = 'dispatcher' AND d.routes_until > now()
+          AND coalesce(d.routes -> name, d.routes -> '') #>> '{}' NOT IN ('a webhook', 'handler');
+        IF sender IS NOT NULL THEN
+            RAISE EXCEPTION 'dispatcher % sends aggregate type % elsewhere than to a handler: stop it '
+                'first; for `outbox dev`, add the type to `require-apply-for` in outbox.toml', sender, name
+                USING ERRCODE = 'object_not_in_prerequisite_state';
+        END IF;
+        types := types || name;
+    ELSE
+        -- P10: an inbox does not know this record, and would apply the message again.
+        SELECT min(o.id) INTO unfinished FROM outbox AS o
+        WHERE o.status IN ('pending', 'processing', 'dead') AND o.aggregate_type = name
+          AND (o.status = 'processing' OR o.lease_expired_at IS NOT NULL
+               OR EXISTS (SELECT FROM outbox_response AS s WHERE (s.message_id, s.kind) = (o.id, 'timeout'))
+               OR EXISTS (SELECT FROM outbox_applied AS a WHERE a.message_id = o.id));
+        IF unfinished IS NOT NULL THEN
+            RAISE EXCEPTION 'message % may be applied but is not done, so another destination could '
+                'apply it again: let its handler finish it or resolve it, and hold the type',
+                unfinished USING ERRCODE = 'object_not_in_prerequisite_state';
+        END IF;
+    END IF;
+
+    IF types = '{}' THEN
+        DROP TRIGGER IF EXISTS outbox_require_apply_for ON outbox;
+    ELSE
+        EXECUTE format('CREATE OR REPLACE TRIGGER outbox_require_apply_for '
+            'BEFORE UPDATE OF status ON outbox FOR EACH ROW '
+            'WHEN (NEW.status = ''done'' AND OLD.status <> ''done'' AND NEW.skip_reason IS NULL '
+            'AND NEW.aggregate_type = ANY (%1$L::text[])) '
+            'EXECUTE FUNCTION outbox_require_apply(%1$L)', types);
+    END IF;
+END
+$function$;
+
+--- function outbox_required_types()
+CREATE OR REPLACE FUNCTION outbox_required_types()
+ RETURNS text[]
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO :"schema", 'pg_temp'
+AS $function$
+DECLARE
+    argument bytea;
+BEGIN
+    SELECT t.tgargs INTO argument FROM pg_trigger AS t
+    WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_require_apply_for';
+    RETURN coalesce(convert_from(rtrim(argument, decode('00', 'hex')), getdatabaseencoding()), '{}');
+END
+$function$;
+
 --- function outbox_requires_apply()
 CREATE OR REPLACE FUNCTION outbox_requires_apply()
  RETURNS boolean
@@ -4814,8 +4970,11 @@ DECLARE
     outer_key bytea;
 BEGIN
     IF NOT EXISTS (SELECT FROM pg_trigger AS t
-                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox') THEN
-        RAISE EXCEPTION 'schema % is an outbox: call outbox_test_request in the schema of the inbox',
+                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox')
+        AND aggregate_type <> ALL (outbox_required_types())
+    THEN
+        RAISE EXCEPTION 'schema % is an outbox: call outbox_test_request in the schema of the inbox, or '
+            'outbox_require_apply_for with this aggregate type',
             current_schema() USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     message_headers := coalesce(message_headers, '{}');
@@ -4954,6 +5113,9 @@ AS $function$
 BEGIN
     IF (SELECT max(a.message_id) FROM outbox_applied AS a) IS NULL THEN
         RETURN NULL;
+    ELSIF outbox_required_types() <> '{}' THEN
+        -- See outbox_effects. This spares it every message that went to another destination.
+        RETURN '{}';
     END IF;
     RETURN ARRAY(
         SELECT e.message_id
@@ -5307,6 +5469,9 @@ REVOKE EXECUTE ON FUNCTION outbox_append_copy(outbox, bigint) FROM PUBLIC;
 --- revoke EXECUTE on outbox_apply(text)
 REVOKE EXECUTE ON FUNCTION outbox_apply(text) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_apply_admits_late(bigint, integer)
+REVOKE EXECUTE ON FUNCTION outbox_apply_admits_late(bigint, integer) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_apply_again(bigint[], bigint[], text, text)
 REVOKE EXECUTE ON FUNCTION outbox_apply_again(bigint[], bigint[], text, text) FROM PUBLIC;
 
@@ -5342,6 +5507,9 @@ GRANT EXECUTE ON FUNCTION outbox_audited_source() TO PUBLIC;
 
 --- grant EXECUTE on outbox_check_row(bigint, text, text, text, jsonb, integer, text, integer, text, text, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone)
 GRANT EXECUTE ON FUNCTION outbox_check_row(bigint, text, text, text, jsonb, integer, text, integer, text, text, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone, timestamp with time zone) TO PUBLIC;
+
+--- grant EXECUTE on outbox_check_transaction(xid8)
+GRANT EXECUTE ON FUNCTION outbox_check_transaction(xid8) TO PUBLIC;
 
 --- revoke EXECUTE on outbox_classify(outbox_incoming)
 REVOKE EXECUTE ON FUNCTION outbox_classify(outbox_incoming) FROM PUBLIC;
@@ -5469,6 +5637,9 @@ REVOKE EXECUTE ON FUNCTION outbox_owe(text[], text[], text[], bigint[], text) FR
 --- revoke EXECUTE on outbox_owed(bigint[])
 REVOKE EXECUTE ON FUNCTION outbox_owed(bigint[]) FROM PUBLIC;
 
+--- revoke EXECUTE on outbox_own_identity(bigint, text)
+REVOKE EXECUTE ON FUNCTION outbox_own_identity(bigint, text) FROM PUBLIC;
+
 --- revoke EXECUTE on outbox_parse(text, text, text, text, text, text[], boolean, boolean)
 REVOKE EXECUTE ON FUNCTION outbox_parse(text, text, text, text, text, text[], boolean, boolean) FROM PUBLIC;
 
@@ -5582,6 +5753,12 @@ REVOKE EXECUTE ON FUNCTION outbox_repaired(anyelement, jsonb) FROM PUBLIC;
 
 --- revoke EXECUTE on outbox_require_apply()
 REVOKE EXECUTE ON FUNCTION outbox_require_apply() FROM PUBLIC;
+
+--- revoke EXECUTE on outbox_require_apply_for(text, boolean)
+REVOKE EXECUTE ON FUNCTION outbox_require_apply_for(text, boolean) FROM PUBLIC;
+
+--- grant EXECUTE on outbox_required_types()
+GRANT EXECUTE ON FUNCTION outbox_required_types() TO PUBLIC;
 
 --- revoke EXECUTE on outbox_requires_apply()
 REVOKE EXECUTE ON FUNCTION outbox_requires_apply() FROM PUBLIC;

@@ -19,7 +19,6 @@ pub(crate) mod gaps;
 pub mod handler;
 #[cfg(feature = "sqs")]
 pub(crate) mod receiving;
-#[cfg(feature = "console")]
 pub(crate) mod rollback;
 pub(crate) mod subscription;
 
@@ -50,6 +49,16 @@ pub struct Receipt {
 /// Whether this installation is an inbox.
 pub(crate) async fn is_inbox(store: &Store) -> Result<bool, StoreError> {
     schema::inbox::is_marked(store.executor()).await.map_err(failed("search for the inbox"))
+}
+
+/// The aggregate types of an outbox whose messages are done only with their record.
+pub(crate) async fn required_types(store: &Store) -> Result<Vec<String>, StoreError> {
+    schema::inbox::required_types(store.executor()).await.map_err(failed("read whether outbox_apply is required"))
+}
+
+/// Whether handlers' responses are compared with records here (P10).
+pub(crate) async fn expects_records(store: &Store) -> Result<bool, StoreError> {
+    Ok(is_inbox(store).await? || !required_types(store).await?.is_empty())
 }
 
 /// Whether any dispatcher has a route lease.
@@ -107,7 +116,7 @@ pub(crate) async fn purge_records(store: &Store, limit: u32, retention: Duration
 }
 
 /// Spares the roles of a plain outbox the privileges on the records.
-async fn has_records(store: &Store) -> Result<bool, StoreError> {
+pub(crate) async fn has_records(store: &Store) -> Result<bool, StoreError> {
     let query = sqlx::query_file_scalar!("src/inbox/sql/has_records.sql");
     query.fetch_one(store.executor()).await.map_err(failed("search for received messages"))
 }

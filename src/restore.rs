@@ -58,7 +58,9 @@ impl Restore {
         for link in peers::consumers(&request, &locals).await? {
             let parties = link.start().await?.parties().clone();
             doubts.extend(decisions::of_consumer_selection(&link, &link.compare(parties.started_at, stop).await?));
-            notes.extend((!parties.inbox && locals.iter().any(Local::is_inbox)).then(|| decisions::unprotected(&link)));
+            notes.extend(
+                (!parties.inbox && locals.iter().any(|local| local.has_handler)).then(|| decisions::unprotected(&link)),
+            );
             consumers.push((link, parties.started_at));
         }
         let mut backfills = Vec::new();
@@ -185,7 +187,7 @@ impl Restore {
             }
         }
         // Only a handler replays.
-        is_catching_up &= self.locals.iter().any(Local::is_inbox);
+        is_catching_up &= self.locals.iter().any(|local| local.has_handler);
         let mut compared = Vec::new();
         for (link, began_at) in &self.consumers {
             let comparison = link.compare(*began_at, stop).await?;

@@ -30,7 +30,9 @@ pub(crate) use drift::repair::repair;
 pub(crate) use install::installation;
 pub(crate) use install::{
     check_schema, install_guard, install_roles, migrate, migrate_consumer, migrate_inbox, require_apply,
+    require_apply_for,
 };
+pub(crate) use roles::RoleSet;
 #[cfg(feature = "cli")]
 pub(crate) use roles::responder_statement;
 #[cfg(feature = "cli")]
@@ -198,8 +200,13 @@ pub(crate) async fn limited(pool: &PgPool) -> Result<PgPool, sqlx::Error> {
 
 /// Creates a schema for the outbox, unless there is one.
 pub(crate) async fn create_schema(pool: &PgPool, schema: &str) -> Result<(), sqlx::Error> {
-    if !sqlx::query_file_scalar!("src/schema/sql/schema_exists.sql", schema).fetch_one(pool).await? {
-        pool.execute(AssertSqlSafe(format!("CREATE SCHEMA IF NOT EXISTS {}", quoted(schema)))).await?;
+    let exists = || sqlx::query_file_scalar!("src/schema/sql/schema_exists.sql", schema).fetch_one(pool);
+    if !exists().await?
+        && let Err(error) = pool.execute(AssertSqlSafe(format!("CREATE SCHEMA IF NOT EXISTS {}", quoted(schema)))).await
+        // Of two replicas that create it at once, one gets a unique violation.
+        && !exists().await?
+    {
+        return Err(error);
     }
     Ok(())
 }

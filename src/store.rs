@@ -171,3 +171,12 @@ impl Store {
 pub(crate) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
+
+/// A string constant. It escapes all punctuation, which could end a dollar quote or start a tool's placeholder.
+pub(crate) fn literal(text: &str) -> String {
+    let escape = |c: char| {
+        if c.is_ascii_alphanumeric() || c == '_' { c.to_string() } else { format!("\\U{:08X}", u32::from(c)) }
+    };
+    let escaped: String = text.chars().map(escape).collect();
+    if escaped == text { format!("'{text}'") } else { format!("E'{escaped}'") }
+}

@@ -1,4 +1,5 @@
-//! In an inbox, compares each response of a handler with the record of `outbox_apply` (P10).
+//! Compares each response of a handler with the record of `outbox_apply` (P10): in an inbox, and for
+//! the aggregate types for which an outbox requires that record.
 //!
 //! This happens before the lane continues, so the rest of the dispatcher sees one outcome and treats
 //! a missing record like any other failure. One task reads the records of all waiting requests in
@@ -47,8 +48,13 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 enum Mode {
     Unknown,
-    Outbox,
-    Optional { read_at: Instant },
+    /// An outbox that requires no record.
+    Outbox {
+        read_at: Instant,
+    },
+    Optional {
+        read_at: Instant,
+    },
     Required,
 }
 
@@ -80,9 +86,12 @@ pub(super) fn open() -> (Records, Reader) {
 
 impl Records {
     /// Whether this outcome has to go through [`settle`](Self::settle).
-    pub(super) fn can_change(&self, outcome: &Outcome, reply: Reply) -> bool {
+    pub(super) fn can_change(&self, outcome: &Outcome, reply: Reply, is_retry: bool) -> bool {
         classify(outcome, reply).is_some_and(|response| match *self.mode.borrow() {
-            Mode::Outbox => false,
+            // If a type has become required since, the database turns a success without a record into a retry.
+            Mode::Outbox { read_at } => {
+                (is_retry || response != Response::Success) && read_at.elapsed() >= MODE_MAX_AGE
+            }
             Mode::Optional { read_at } => response != Response::Success || read_at.elapsed() >= MODE_MAX_AGE,
             Mode::Unknown | Mode::Required => true,
         })
@@ -179,9 +188,9 @@ impl Reader {
         responses: &[(MessageId, i64, Response)],
     ) -> Result<Vec<Option<Effect>>, StoreError> {
         let mode = *self.mode.borrow();
-        if matches!(mode, Mode::Outbox) || matches!(mode, Mode::Unknown) && !inbox::is_inbox(store).await? {
-            // An outbox has no records, so every response stands.
-            self.mode.send_replace(Mode::Outbox);
+        if matches!(mode, Mode::Unknown | Mode::Outbox { .. }) && !inbox::expects_records(store).await? {
+            // There are no records, so every response stands.
+            self.mode.send_replace(Mode::Outbox { read_at: Instant::now() });
             return Ok(vec![Some(Effect::Applied); responses.len()]);
         }
         if matches!(mode, Mode::Required) && responses.iter().all(|(.., response)| *response == Response::Success) {
@@ -196,12 +205,13 @@ impl Reader {
     }
 }
 
-/// `None` if the handler's response may have been lost, so that a record would contradict nothing.
+/// `None` if the record is known, or if the response may have been lost, so that a record would
+/// contradict nothing.
 const fn classify(outcome: &Outcome, reply: Reply) -> Option<Response> {
     match (outcome, reply) {
+        (Outcome::Unclassified { .. } | Outcome::Untried, _) | (_, Reply::Recorded) => None,
         (Outcome::Published { .. }, _) => Some(Response::Success),
         (Outcome::TimedOut { .. }, _) | (_, Reply::GatewayTimeout) => Some(Response::Timeout),
-        (Outcome::Unclassified { .. } | Outcome::Untried, _) => None,
         (_, Reply::Deferral | Reply::InvalidPayload) => Some(Response::Refusal),
         (Outcome::Defer { .. } | Outcome::Unavailable { trouble: Trouble::Throttled, .. }, _) => {
             Some(Response::Conflict)

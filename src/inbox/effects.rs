@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::is_inbox;
+use super::expects_records;
 use crate::message::{MessageId, Status};
 use crate::store::{Session, Store, StoreError, failed};
 
@@ -190,7 +190,7 @@ pub(crate) async fn compare(
 /// table. It leaves out successes of the last second, unless it `may_wait` for their records.
 pub(crate) async fn contradictions(store: &Store, listed: usize, may_wait: bool) -> Result<Contradictions, StoreError> {
     let mut all = Contradictions::default();
-    if is_inbox(store).await? {
+    if expects_records(store).await? {
         let ids;
         (ids, all.unverified) = suspects(store).await?;
         all.add(after_grace(store, &ids, may_wait).await?, listed);
@@ -201,7 +201,7 @@ pub(crate) async fn contradictions(store: &Store, listed: usize, may_wait: bool)
 /// Like `contradictions`, but reads every message.
 pub(crate) async fn all_contradictions(store: &Store, listed: usize) -> Result<Contradictions, StoreError> {
     let mut all = Contradictions::default();
-    if !is_inbox(store).await? {
+    if !expects_records(store).await? {
         return Ok(all);
     }
     let (suspects, unverified) = suspects(store).await?;
@@ -221,7 +221,7 @@ pub(crate) async fn all_contradictions(store: &Store, listed: usize) -> Result<C
 
 /// Up to ten transactions of handlers that make retries fail. May read every undelivered row.
 pub(crate) async fn blockers(store: &Store) -> Result<Vec<Blocker>, StoreError> {
-    if !is_inbox(store).await? {
+    if !expects_records(store).await? {
         return Ok(Vec::new());
     }
     let query = sqlx::query_file_as!(Blocker, "src/inbox/sql/blockers.sql");
@@ -237,7 +237,7 @@ pub(crate) async fn requires_apply(store: &Store) -> Result<bool, StoreError> {
 
 /// Those of these messages whose response and record disagree right now.
 async fn contradicted(store: &Store, ids: &[MessageId]) -> Result<Vec<Contradiction>, StoreError> {
-    if ids.is_empty() || !is_inbox(store).await? {
+    if ids.is_empty() || !expects_records(store).await? {
         return Ok(Vec::new());
     }
     sqlx::query_file!("src/inbox/sql/contradicted.sql", ids, COMMIT_GRACE.as_secs_f64())

@@ -76,15 +76,17 @@ pub(crate) async fn checks(store: &Store) -> Vec<Check> {
     checks
 }
 
-/// Only for an inbox. A failed query is left to the other checks.
+/// Only where records are expected. A failed query is left to the other checks.
 async fn check_applying(store: &Store, deadline: Instant) -> Option<Check> {
     let read = async {
-        inbox::is_inbox(store).await.ok().filter(|is_inbox| *is_inbox)?;
+        inbox::expects_records(store).await.ok().filter(|are_expected| *are_expected)?;
+        let types = inbox::required_types(store).await.ok()?.join(", ");
         let (is_required, found) =
             (inbox::requires_apply(store).await.ok()?, inbox::contradictions(store, 0, false).await.ok()?);
         let warning = |finding: &str| Check::new(APPLYING, State::Warning, finding);
         Some(match found.total() {
             0 if found.unverified => warning(Contradictions::UNVERIFIED),
+            0 if !types.is_empty() => Check::ok(APPLYING, format!("required for the aggregate types {types}")),
             0 if is_required => Check::ok(APPLYING, "required: a message is done only with its record"),
             0 => Check::ok(APPLYING, "optional: a handler's mistake is only reported; see `migrate --require-apply`"),
             total => warning(&format!("response and record disagree for {total} of the messages: see `outbox status`")),

@@ -191,11 +191,10 @@ async fn stuck(store: &Store) -> Result<Vec<Stuck>, StoreError> {
     Ok(found)
 }
 
-/// `all_contradictions` as findings. `None` unless this is an inbox
-/// whose handlers commit records.
+/// `all_contradictions` as findings. `None` unless handlers commit records here.
 pub(crate) async fn unapplied(store: &Store, listed: usize) -> Result<Option<FoundOfAKind>, StoreError> {
     let all = inbox::all_contradictions(store, listed).await?;
-    Ok((inbox::is_inbox(store).await? && !all.unverified).then(|| findings_of(&all)))
+    Ok((inbox::expects_records(store).await? && !all.unverified).then(|| findings_of(&all)))
 }
 
 pub(crate) fn findings_of(contradictions: &Contradictions) -> FoundOfAKind {

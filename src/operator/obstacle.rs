@@ -104,9 +104,12 @@ pub(crate) async fn may_have_arrived(store: &Store, ids: &[MessageId]) -> Result
     if inbox::is_inbox(store).await? {
         return Ok(Vec::new());
     }
+    let required_types = inbox::required_types(store).await?;
     let mut found = BTreeSet::new();
+    let mut recorded = BTreeSet::new();
     for ids in ids.chunks(PAGE) {
         for row in inspect::rows(store, ids).await? {
+            recorded.extend(required_types.contains(&row.aggregate_type).then_some(row.id));
             let failure = Failure::of(row.status == Status::Pending, row.attempts > 0, row.last_error.as_deref());
             found.extend((failure == Some(Failure::Unconfirmed)).then_some(row.id));
         }
@@ -114,7 +117,7 @@ pub(crate) async fn may_have_arrived(store: &Store, ids: &[MessageId]) -> Result
         let unconfirmed = entries.iter().filter(|entry| Failure::before(entry) == Some(Failure::Unconfirmed));
         found.extend(unconfirmed.filter_map(|entry| entry.name.parse::<MessageId>().ok()));
     }
-    Ok(found.into_iter().collect())
+    Ok(found.difference(&recorded).copied().collect())
 }
 
 /// How an attempt to send a message ended.

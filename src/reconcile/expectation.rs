@@ -126,6 +126,10 @@ impl Expectation {
         if is_named {
             return Intent::Meant;
         }
+        // It was stored once. If its type has moved to an inbox since, a resend would apply it again (P10).
+        if message.is_applied {
+            return Intent::OtherType;
+        }
         // The record knows only direct routes.
         let is_described = self.file.is_some() || is_direct && self.record.is_some();
         if is_described {

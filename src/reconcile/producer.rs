@@ -4,6 +4,7 @@ use chrono::{DateTime, Utc};
 
 use super::server;
 use super::server::PAGE;
+use crate::inbox;
 use crate::message::MessageId;
 use crate::store::{Store, StoreError, failed};
 
@@ -18,6 +19,8 @@ pub(crate) struct Written {
     pub(crate) done_at: Option<DateTime<Utc>>,
     pub(crate) is_skipped: bool,
     pub(crate) is_processing: bool,
+    /// The outbox's own handler has applied it.
+    pub(crate) is_applied: bool,
     pub(crate) first_tried_at: Option<DateTime<Utc>>,
     /// The label of the destination that accepted it. Older versions recorded none.
     pub(crate) queue: Option<String>,
@@ -43,7 +46,17 @@ pub(super) async fn written_after(
     id: MessageId,
 ) -> Result<Vec<Written>, StoreError> {
     let query = sqlx::query_file_as!(Written, "src/reconcile/sql/written.sql", aggregate_id, id, PAGE as i64);
-    query.fetch_all(server::read_only(store)).await.map_err(failed("read messages"))
+    let mut page = query.fetch_all(server::read_only(store)).await.map_err(failed("read messages"))?;
+    // A separate statement, so that only an outbox with records needs the privilege to read them.
+    if inbox::has_records(store).await? {
+        let ids: Vec<_> = page.iter().map(|message| message.id).collect();
+        let query = sqlx::query_file_scalar!("src/reconcile/sql/applied_here.sql", &ids);
+        let applied = query.fetch_all(server::read_only(store)).await.map_err(failed("read records"))?;
+        for message in &mut page {
+            message.is_applied = applied.binary_search(&message.id).is_ok();
+        }
+    }
+    Ok(page)
 }
 
 /// One result per id, in order.

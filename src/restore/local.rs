@@ -28,6 +28,8 @@ pub(super) struct Local {
     pub(super) list: RestoredList,
     /// The source was set in another database, and only the owner may confirm it.
     lacks_owner: bool,
+    /// Whether a handler applies its messages, and so can enqueue replays.
+    pub(super) has_handler: bool,
 }
 
 /// A source from which an inbox has received.
@@ -137,6 +139,7 @@ impl Local {
         };
         let senders = if is_inbox { senders(&store).await.map_err(at(&subject))? } else { Vec::new() };
         Ok(Self {
+            has_handler: crate::inbox::expects_records(&store).await.map_err(at(&subject))?,
             subject,
             login,
             locator,

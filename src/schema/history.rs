@@ -51,7 +51,11 @@ pub(super) fn migrator(is_new: bool) -> Migrator {
 }
 
 /// Whether exactly these files are applied, so that the migrator would neither change nor reject anything.
+/// A login that may not read the checksums could not migrate either, so for it the version decides.
 pub(super) async fn is_complete(pool: &PgPool) -> Result<bool, MigrateError> {
+    if !sqlx::query_file_scalar!("src/schema/sql/may_read_history.sql").fetch_one(pool).await? {
+        return Ok(true);
+    }
     let mut connection = pool.acquire().await?;
     let applied = connection.list_applied_migrations(defaults::OUTBOX).await?;
     let applied = applied.iter().map(|migration| (migration.version, &migration.checksum));

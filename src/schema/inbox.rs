@@ -4,6 +4,7 @@ use sqlx::migrate::MigrateError as SqlxMigrateError;
 use sqlx::{AssertSqlSafe, Executor as _, PgExecutor, PgPool};
 
 use super::{LET_PASS, LOCKED_OUT, MigrateError, Migrated, is_locked_out, limited, run};
+use crate::store::literal;
 use crate::telemetry::repeated::repeated;
 
 /// The released log target.
@@ -26,10 +27,16 @@ pub(super) const fn requirement(is_required: bool) -> &'static str {
     if is_required { include_str!("inbox/require.sql") } else { include_str!("inbox/waive.sql") }
 }
 
+/// PL/pgSQL that does the same for some aggregate types of an outbox.
+pub(super) fn requirement_for(aggregate_types: &[String], is_required: bool) -> String {
+    let step = |name: &String| format!("PERFORM outbox_require_apply_for({}, {is_required});\n", literal(name));
+    aggregate_types.iter().map(step).collect::<Vec<_>>().concat()
+}
+
 /// Waits for long transactions as [`run`] does.
-pub(crate) async fn require_apply(pool: &PgPool, is_required: bool) -> Result<(), MigrateError> {
+pub(super) async fn change_requirement(pool: &PgPool, steps: &str) -> Result<(), MigrateError> {
     loop {
-        match execute(pool, requirement(is_required)).await {
+        match execute(pool, steps).await {
             Err(error) if is_locked_out(&error) => {
                 repeated!(
                     target: LOG, LOCKED_OUT, warn, %error,
@@ -52,4 +59,9 @@ async fn execute(pool: &PgPool, steps: &str) -> Result<(), SqlxMigrateError> {
 
 pub(crate) async fn is_marked(database: impl PgExecutor<'_>) -> Result<bool, sqlx::Error> {
     sqlx::query_file_scalar!("src/schema/sql/is_inbox.sql").fetch_one(database).await
+}
+
+/// The aggregate types of an outbox that a handler applies in its own database.
+pub(crate) async fn required_types(database: impl PgExecutor<'_>) -> Result<Vec<String>, sqlx::Error> {
+    sqlx::query_file_scalar!("src/schema/sql/required_types.sql").fetch_all(database).await
 }

@@ -155,10 +155,32 @@ pub(crate) async fn migrate_inbox(store: &Store) -> Result<Migrated, MigrateErro
 /// # Errors
 /// This is not a migrated inbox, the role does not own it, or the database failed.
 pub(crate) async fn require_apply(store: &Store, is_required: bool) -> Result<(), MigrateError> {
+    if sqlx::query_file_scalar!("src/schema/sql/has_requirement.sql").fetch_optional(store.executor()).await?
+        == Some(is_required)
+    {
+        return Ok(());
+    }
+    change_requirement(store, schema::inbox::requirement(is_required)).await
+}
+
+/// The same for some aggregate types of an outbox. Its other types keep their setting.
+pub(crate) async fn require_apply_for(
+    store: &Store,
+    aggregate_types: &[String],
+    is_required: bool,
+) -> Result<(), MigrateError> {
+    let required = schema::inbox::required_types(store.executor()).await?;
+    if aggregate_types.iter().all(|name| required.contains(name) == is_required) {
+        return Ok(());
+    }
+    change_requirement(store, &schema::inbox::requirement_for(aggregate_types, is_required)).await
+}
+
+async fn change_requirement(store: &Store, steps: &str) -> Result<(), MigrateError> {
     if store.shares_backends().await? {
         return Err(MigrateError::Failed(needs_session().into()));
     }
-    schema::inbox::require_apply(&store.pool, is_required).await
+    schema::inbox::change_requirement(&store.pool, steps).await
 }
 
 impl Store {

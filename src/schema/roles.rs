@@ -26,6 +26,40 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 /// SQLSTATEs of a role that somebody made a moment earlier: found before its creation, or at its end.
 const EXISTS: [&str; 2] = ["42710", "23505"];
 
+/// Which roles an installation has.
+#[derive(Clone, Copy)]
+pub(crate) enum RoleSet {
+    Outbox,
+    OutboxWithHandler,
+    Inbox,
+}
+
+impl RoleSet {
+    pub(crate) const fn of(is_inbox: bool, required_types: &[String]) -> Self {
+        match (is_inbox, required_types) {
+            (true, _) => Self::Inbox,
+            (false, []) => Self::Outbox,
+            (false, _) => Self::OutboxWithHandler,
+        }
+    }
+
+    const fn further_roles(self) -> &'static [&'static str] {
+        match self {
+            Self::Outbox => &[],
+            Self::OutboxWithHandler => &["handler"],
+            Self::Inbox => &INBOX_ROLES,
+        }
+    }
+
+    const fn further_grants(self) -> &'static str {
+        match self {
+            Self::Outbox => "",
+            Self::OutboxWithHandler => include_str!("handler_role.sql"),
+            Self::Inbox => INBOX_GRANTS,
+        }
+    }
+}
+
 /// The prefix of role names. Roles are cluster-wide, so two outboxes may need different prefixes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RolePrefix(String);
@@ -103,7 +137,9 @@ fn failed(step: &'static str) -> impl Fn(sqlx::Error) -> RolesError {
 /// Privileges change atomically.
 pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<String>, RolesError> {
     let is_inbox = inbox::is_marked(pool).await.map_err(failed("search for the roles"))?;
-    let mut names = names(prefix, is_inbox);
+    let required_types = inbox::required_types(pool).await.map_err(failed("search for the roles"))?;
+    let set = RoleSet::of(is_inbox, &required_types);
+    let mut names = names(prefix, set);
     let found = sqlx::query_file!("src/schema/sql/roles.sql", &names)
         .fetch_one(pool)
         .await
@@ -123,13 +159,13 @@ pub async fn grant_roles(pool: &PgPool, prefix: &RolePrefix) -> Result<Vec<Strin
             _ => return Err(failed("create a role")(error)),
         }
     }
-    names.extend(grant(pool, prefix, is_inbox).await.map_err(failed("grant privileges to the roles"))?);
+    names.extend(grant(pool, prefix, set).await.map_err(failed("grant privileges to the roles"))?);
     Ok(names)
 }
 
 /// Returns the name of the responder, if that is set up.
-async fn grant(pool: &PgPool, prefix: &RolePrefix, is_inbox: bool) -> Result<Option<String>, sqlx::Error> {
-    let script = with_prefix(prefix, is_inbox);
+async fn grant(pool: &PgPool, prefix: &RolePrefix, set: RoleSet) -> Result<Option<String>, sqlx::Error> {
+    let script = with_prefix(prefix, set);
     // An administrator can set up the responder without a trace in the schema.
     let sealed = |responder: Option<&str>| script.clone() + responder.unwrap_or_default();
     let before = responder(pool, prefix).await?;
@@ -162,13 +198,13 @@ pub(crate) async fn responder_statement(pool: &PgPool, prefix: &RolePrefix) -> R
     })
 }
 
-pub(super) fn names(prefix: &RolePrefix, is_inbox: bool) -> Vec<String> {
-    let roles = ROLES.iter().chain(INBOX_ROLES.iter().filter(|_| is_inbox));
+pub(super) fn names(prefix: &RolePrefix, set: RoleSet) -> Vec<String> {
+    let roles = ROLES.iter().chain(set.further_roles());
     roles.map(|role| prefix.of(role)).collect()
 }
 
-pub(super) fn with_prefix(prefix: &RolePrefix, is_inbox: bool) -> String {
-    let grants = [GRANTS, if is_inbox { INBOX_GRANTS } else { "" }].concat();
+pub(super) fn with_prefix(prefix: &RolePrefix, set: RoleSet) -> String {
+    let grants = [GRANTS, set.further_grants()].concat();
     let roles = ROLES.iter().chain(&INBOX_ROLES).chain(&[RESPONDER]);
     roles.fold(grants, |sql, role| sql.replace(&RolePrefix::default().of(role), &prefix.of(role)))
 }
@@ -195,7 +231,7 @@ mod tests {
 
     #[test]
     fn only_the_names_of_roles_get_the_prefix() {
-        let sql = with_prefix(&RolePrefix("orders".to_owned()), true);
+        let sql = with_prefix(&RolePrefix("orders".to_owned()), RoleSet::Inbox);
         assert!(sql.contains("ON outbox_sample TO orders_dispatcher;"), "{sql}");
         assert!(ROLES.iter().all(|role| !sql.contains(&format!("outbox_{role}"))), "{sql}");
     }

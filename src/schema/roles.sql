@@ -11,7 +11,7 @@ LOCK TABLE outbox_migrations IN SHARE UPDATE EXCLUSIVE MODE;
 -- On a newer schema this only grants: a rollback must not revoke what newer programs need.
 DO $$
 BEGIN
-    IF (SELECT max(version) FROM outbox_migrations) <= 44 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 45 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_destination, outbox_guard, outbox_hold,
                       outbox_identity, outbox_new_message, outbox_migrations, outbox_reopened, outbox_replaced,
                       outbox_sample, outbox_applied, outbox_applied_last, outbox_received,
@@ -162,7 +162,7 @@ BEGIN
                 'to create it as a member of outbox_reader, and run this again';
             RETURN;
     END;
-    IF (SELECT max(version) FROM outbox_migrations) <= 44 THEN
+    IF (SELECT max(version) FROM outbox_migrations) <= 45 THEN
         REVOKE ALL ON outbox, outbox_audit, outbox_hold, outbox_replaced FROM outbox_responder;
     END IF;
     GRANT UPDATE (status, available_at, attempts, parked, died_at) ON outbox TO outbox_responder;
@@ -187,11 +187,11 @@ $$;
 
 -- `make migration` generates the rest from migrations/functions. Do not edit it here.
 REVOKE ALL ON FUNCTION outbox_add_consumer, outbox_advance_ids, outbox_advance_positions,
-    outbox_aggregate_is_owed, outbox_append_copy, outbox_apply, outbox_apply_again,
-    outbox_apply_check_predecessor, outbox_apply_check_wrapper, outbox_apply_duplicate,
-    outbox_apply_lock, outbox_apply_lost_source, outbox_apply_reject, outbox_apply_reject_key,
-    outbox_apply_wait, outbox_audit_advance_ids, outbox_audit_is_kept, outbox_classify,
-    outbox_classify_by_age, outbox_classify_by_body, outbox_classify_by_id,
+    outbox_aggregate_is_owed, outbox_append_copy, outbox_apply, outbox_apply_admits_late,
+    outbox_apply_again, outbox_apply_check_predecessor, outbox_apply_check_wrapper,
+    outbox_apply_duplicate, outbox_apply_lock, outbox_apply_lost_source, outbox_apply_reject,
+    outbox_apply_reject_key, outbox_apply_wait, outbox_audit_advance_ids, outbox_audit_is_kept,
+    outbox_classify, outbox_classify_by_age, outbox_classify_by_body, outbox_classify_by_id,
     outbox_classify_by_order, outbox_classify_kafka, outbox_classify_ordinary,
     outbox_classify_replay, outbox_compare, outbox_compare_done, outbox_compat_incoming,
     outbox_compat_verdict, outbox_complete_rename, outbox_delete_replaced, outbox_effects,
@@ -199,23 +199,23 @@ REVOKE ALL ON FUNCTION outbox_add_consumer, outbox_advance_ids, outbox_advance_p
     outbox_forget_routes, outbox_forget_traits, outbox_guard_in_time, outbox_guard_insert,
     outbox_is_behind_move, outbox_keep_identity, outbox_keep_schedule, outbox_leave_route,
     outbox_list_debts, outbox_may_precede, outbox_move_refusal, outbox_new_message_insert,
-    outbox_other_server, outbox_owe, outbox_owed, outbox_parse, outbox_percent_decode,
-    outbox_percent_encode, outbox_purge_records, outbox_purge_resends, outbox_raise_horizon,
-    outbox_raise_ids, outbox_receive, outbox_receive_alias, outbox_receive_body,
-    outbox_receive_by_body, outbox_receive_by_id, outbox_receive_event,
+    outbox_other_server, outbox_owe, outbox_owed, outbox_own_identity, outbox_parse,
+    outbox_percent_decode, outbox_percent_encode, outbox_purge_records, outbox_purge_resends,
+    outbox_raise_horizon, outbox_raise_ids, outbox_receive, outbox_receive_alias,
+    outbox_receive_body, outbox_receive_by_body, outbox_receive_by_id, outbox_receive_event,
     outbox_receive_is_behind_move, outbox_receive_json, outbox_receive_kafka, outbox_receive_lock,
     outbox_receive_may_precede, outbox_receive_parse, outbox_receive_replay, outbox_receive_sources,
     outbox_receive_unhandled_event, outbox_receive_verdict, outbox_record_cause,
     outbox_record_failure, outbox_record_purge, outbox_record_reconciliation, outbox_record_routes,
     outbox_recover, outbox_refusal, outbox_refused_gates, outbox_remove_consumer,
     outbox_rename_consumer, outbox_reopen, outbox_repair, outbox_repaired, outbox_require_apply,
-    outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle, outbox_route_reaches,
-    outbox_server_key, outbox_statement_sees_record, outbox_store, outbox_store_admit,
-    outbox_store_alias, outbox_store_discards, outbox_store_event, outbox_store_gate,
-    outbox_store_insert, outbox_store_lock, outbox_store_lock_ids, outbox_store_records,
-    outbox_store_repeat, outbox_test_request, outbox_truncate, outbox_unapplied,
-    outbox_unhandled_among, outbox_unordered, outbox_unskip, outbox_unskip_obstacle, outbox_wake,
-    outbox_with_cause FROM PUBLIC;
+    outbox_require_apply_for, outbox_requires_apply, outbox_resend_copy, outbox_resend_obstacle,
+    outbox_route_reaches, outbox_server_key, outbox_statement_sees_record, outbox_store,
+    outbox_store_admit, outbox_store_alias, outbox_store_discards, outbox_store_event,
+    outbox_store_gate, outbox_store_insert, outbox_store_lock, outbox_store_lock_ids,
+    outbox_store_records, outbox_store_repeat, outbox_test_request, outbox_truncate,
+    outbox_unapplied, outbox_unhandled_among, outbox_unordered, outbox_unskip,
+    outbox_unskip_obstacle, outbox_wake, outbox_with_cause FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION outbox_enqueue, outbox_enqueue_or_gate TO outbox_producer;
 GRANT EXECUTE ON FUNCTION outbox_apply_lock, outbox_compare, outbox_compare_done, outbox_effects,
     outbox_end_catch_up, outbox_list_debts, outbox_owe, outbox_owed, outbox_raise_horizon,

@@ -5,8 +5,9 @@
 
 use sqlx::migrate::Migration;
 
-use super::roles::{self, RolePrefix};
+use super::roles::{self, RolePrefix, RoleSet};
 use super::{POSTGRES_VERSIONS, defaults, history, inbox, install};
+use crate::store::literal;
 
 /// A script that installs into one schema.
 #[derive(Clone, Copy, Debug)]
@@ -15,6 +16,8 @@ pub struct Script<'a> {
     allows_another: bool,
     requires_apply: Option<bool>,
     event_types: Option<&'a [String]>,
+    required_types: &'a [String],
+    waived_types: &'a [String],
     memberships: &'a [Membership],
 }
 
@@ -47,7 +50,15 @@ impl<'a> Script<'a> {
     /// Without a schema, the `search_path` of the session that runs the script decides.
     #[must_use]
     pub const fn new(schema: Option<&'a str>, allows_another: bool) -> Self {
-        Self { schema, allows_another, requires_apply: None, event_types: None, memberships: &[] }
+        Self {
+            schema,
+            allows_another,
+            requires_apply: None,
+            event_types: None,
+            required_types: &[],
+            waived_types: &[],
+            memberships: &[],
+        }
     }
 
     /// Makes [`inbox`](Self::inbox) set whether `outbox_apply` is required. `None` keeps the setting.
@@ -60,6 +71,12 @@ impl<'a> Script<'a> {
     #[cfg(feature = "cli")]
     pub(crate) const fn event_types(self, names: Option<&'a [String]>) -> Self {
         Self { event_types: names, ..self }
+    }
+
+    /// Makes [`outbox`](Self::outbox) require `outbox_apply` for some aggregate types, and waive it for others.
+    #[cfg(feature = "cli")]
+    pub(crate) const fn apply_for(self, required_types: &'a [String], waived_types: &'a [String]) -> Self {
+        Self { required_types, waived_types, ..self }
     }
 
     /// Also grants roles to logins.
@@ -103,13 +120,17 @@ impl<'a> Script<'a> {
             steps.extend(self.requires_apply.map(|is_required| inbox::requirement(is_required).to_owned()));
             steps.extend(self.event_types.map(subscribe));
         }
+        let changes =
+            [inbox::requirement_for(self.required_types, true), inbox::requirement_for(self.waived_types, false)];
+        steps.extend(changes.into_iter().filter(|change| !change.is_empty()));
         if order_guard {
             steps.push(execute(install::TRIGGER));
         }
         if let Some(prefix) = roles {
-            let names: Vec<_> = roles::names(prefix, is_inbox).iter().map(|name| literal(name)).collect();
+            let set = RoleSet::of(is_inbox, self.required_types);
+            let names: Vec<_> = roles::names(prefix, set).iter().map(|name| literal(name)).collect();
             steps.push(format!(include_str!("script/create_roles.sql"), roles = names.join(", ")));
-            steps.push(execute(&roles::with_prefix(prefix, is_inbox)));
+            steps.push(execute(&roles::with_prefix(prefix, set)));
         }
         if !self.memberships.is_empty() {
             steps.push(grant(self.memberships));
@@ -156,15 +177,6 @@ fn subscribe(event_types: &[String]) -> String {
 /// Only for this crate's own SQL.
 fn verbatim(sql: &str) -> String {
     format!("$outbox_sql${sql}$outbox_sql$")
-}
-
-/// Escapes all punctuation, which could end a dollar quote or start a tool's placeholder.
-fn literal(text: &str) -> String {
-    let escape = |c: char| {
-        if c.is_ascii_alphanumeric() || c == '_' { c.to_string() } else { format!("\\U{:08X}", u32::from(c)) }
-    };
-    let escaped: String = text.chars().map(escape).collect();
-    if escaped == text { format!("'{text}'") } else { format!("E'{escaped}'") }
 }
 
 #[cfg(test)]

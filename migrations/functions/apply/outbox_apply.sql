@@ -13,14 +13,20 @@ DECLARE
     suffix CONSTANT text COLLATE "C" := substr(key, length(own_source) + 2);
     wanted bigint;
     key_revision integer;
+    aggregate text COLLATE "C";
     lock_key bigint;
     last_applied bigint;
     is_next boolean;
     message record;
+    actions text[] := '{}';
     revisions text[];
+    first_identity jsonb;
     applied record;
     is_earlier_statement boolean;
     callers text;
+    -- An assignment costs less than PERFORM.
+    setting text;
+    required_types text[];
 BEGIN
     IF (starts_with(key, own_source || '-') AND suffix ~ '^[0-9]{1,18}(?:-r[0-9]{1,9})?$') IS NOT TRUE
     THEN
@@ -29,50 +35,76 @@ BEGIN
     wanted := split_part(suffix, '-r', 1);
     key_revision := '0' || split_part(suffix, '-r', 2);
 
-    SELECT outbox_apply_lock(o.aggregate_id),
+    SELECT o.aggregate_id,
            (SELECT l.message_id FROM outbox_applied_last AS l WHERE l.aggregate_id = o.aggregate_id)
-    INTO lock_key, last_applied FROM outbox AS o WHERE o.id = wanted;
+    INTO aggregate, last_applied FROM outbox AS o WHERE o.id = wanted;
+    lock_key := outbox_apply_lock(aggregate);
     IF NOT pg_try_advisory_xact_lock(lock_key) THEN
         PERFORM outbox_apply_wait(wanted, lock_key);
     END IF;
     -- If another handler has committed since a REPEATABLE READ snapshot, this is a serialization
     -- failure.
     INSERT INTO outbox_applied_last AS l (aggregate_id, message_id)
-    SELECT o.aggregate_id, o.id FROM outbox AS o WHERE o.id = wanted
+    SELECT aggregate, wanted WHERE aggregate IS NOT NULL
     ON CONFLICT (aggregate_id) DO UPDATE SET message_id = excluded.message_id
     WHERE l.message_id < excluded.message_id;
     is_next := FOUND;
 
-    SELECT o.aggregate_id, o.skip_reason,
+    SELECT o.aggregate_id, o.aggregate_type, o.skip_reason, o.headers ->> 'outbox-cause' AS cause_header,
            o.headers ->> 'outbox:source' AS source, o.headers ->> 'outbox:id' AS producer_id,
-           (SELECT jsonb_build_array(c.sender, c.key, c.place) FROM outbox_received_cause AS c
-            WHERE c.message_id = wanted AND c.original_id IS NULL) AS first_identity,
            CASE o.status WHEN 'processing' THEN o.lease_version ELSE 0 END AS lease_version,
-           ARRAY(SELECT a.action FROM outbox_audit AS a
-                 WHERE a.kind = 'message' AND a.name = wanted::text
-                   AND a.action IN ('retry', 'replace', 'reapply')
-                 -- Plain `a.id` could select a scan of the primary key.
-                 ORDER BY a.id + 0) AS actions,
+           EXISTS (SELECT FROM outbox_audit AS a
+                   WHERE a.kind = 'message' AND a.name = wanted::text) AS is_audited,
            (SELECT p.id FROM outbox AS p
             WHERE (p.aggregate_id, p.id) > (o.aggregate_id, coalesce(last_applied, 0))
               AND (p.aggregate_id, p.id) < (o.aggregate_id, o.id)
               AND p.status IN ('pending', 'processing', 'dead')
             ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) AS predecessor
     INTO message FROM outbox AS o WHERE o.id = wanted;
-    revisions := array_remove(message.actions, 'reapply');
     IF NOT FOUND THEN
         PERFORM outbox_apply_reject(wanted, 'is unknown or was purged: roll back, and check that the '
             'handler uses the database of the inbox');
-    ELSIF message.skip_reason IS NOT NULL THEN
+    ELSIF message.is_audited THEN
+        actions := ARRAY(SELECT a.action FROM outbox_audit AS a
+                         WHERE a.kind = 'message' AND a.name = wanted::text
+                           AND a.action IN ('retry', 'replace', 'reapply')
+                         -- Plain `a.id` could select a scan of the primary key.
+                         ORDER BY a.id + 0);
+    END IF;
+    revisions := array_remove(actions, 'reapply');
+    IF message.skip_reason IS NOT NULL THEN
         PERFORM outbox_apply_reject(wanted, 'was skipped by an operator: roll back');
     ELSIF cardinality(revisions) <> key_revision THEN
         PERFORM outbox_apply_reject(wanted, 'was retried or replaced by an operator, so this request is '
             'stale: roll back');
     END IF;
 
+    -- Only a received message has a source. Any other is in an outbox.
+    IF message.source IS NULL THEN
+        required_types := outbox_required_types();
+        IF message.aggregate_type = ANY (required_types) THEN
+            message.source := own_source;
+            message.producer_id := wanted;
+            first_identity := outbox_own_identity(wanted, message.cause_header);
+            is_next := is_next OR outbox_apply_admits_late(wanted, key_revision);
+        END IF;
+    ELSE
+        SELECT jsonb_build_array(c.sender, c.key, c.place) INTO first_identity
+        FROM outbox_received_cause AS c WHERE c.message_id = wanted AND c.original_id IS NULL;
+    END IF;
+
     -- In the usual case, the message is later than all that its aggregate has applied.
     IF is_next THEN
-        IF message.predecessor IS NOT NULL THEN
+        IF message.predecessor IS NOT NULL AND required_types <> '{}' THEN
+            -- A predecessor that goes elsewhere has no record.
+            PERFORM outbox_apply_check_predecessor(wanted, nearest.id)
+            FROM (SELECT p.id FROM outbox AS p
+                  WHERE (p.aggregate_id, p.id) > (message.aggregate_id, coalesce(last_applied, 0))
+                    AND (p.aggregate_id, p.id) < (message.aggregate_id, wanted)
+                    AND p.status IN ('pending', 'processing', 'dead')
+                    AND p.aggregate_type = ANY (required_types)
+                  ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) AS nearest;
+        ELSIF message.predecessor IS NOT NULL THEN
             IF outbox_requires_apply() THEN
                 PERFORM outbox_apply_check_predecessor(wanted, message.predecessor);
             END IF;
@@ -87,13 +119,13 @@ BEGIN
         -- P11. `identity` is what a restore does not change. A message that has a cause may be
         -- a replay with a new id, so it is known by that cause. Two inboxes are two consumers,
         -- and `--apply-again` is a deliberate repeat.
-        PERFORM set_config('outbox.cause', jsonb_build_object(
+        setting := set_config('outbox.cause', jsonb_build_object(
             'source', message.source, 'id', message.producer_id,
             'identity', jsonb_build_array(
                 current_schema(),
-                coalesce(message.first_identity,
+                coalesce(first_identity,
                          jsonb_build_array(message.source, message.producer_id)),
-                cardinality(message.actions) - key_revision),
+                cardinality(actions) - key_revision),
             'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text, true);
         RETURN true;
     END IF;

@@ -11,7 +11,9 @@ BEGIN
     ELSIF 'replace' = ANY (revisions[applied_revision + 1:]) THEN
         PERFORM outbox_apply_reject(wanted, 'was applied before an operator replaced it, so the new '
             'contents cannot be applied: roll back, and skip it');
-    ELSIF cardinality(revisions) > applied_revision OR outbox_requires_apply() THEN
+    ELSIF cardinality(revisions) > applied_revision OR outbox_requires_apply()
+        OR outbox_required_types() <> '{}'
+    THEN
         PERFORM FROM outbox_effects(ARRAY[wanted]) AS e WHERE e.effect = 'refused';
         IF FOUND THEN
             PERFORM outbox_apply_reject(wanted, 'was recorded by a request that then failed, so its '

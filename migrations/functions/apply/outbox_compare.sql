@@ -6,9 +6,18 @@ DECLARE
     m record;
     recorded_under bigint;
     undecided bigint[];
+    required_types text[];
+    trusted bigint[] := '{}';
 BEGIN
+    -- In an outbox, the response stands for every aggregate type that requires no record.
+    IF NOT EXISTS (SELECT FROM pg_trigger AS t
+                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox') THEN
+        required_types := outbox_required_types();
+        trusted := ARRAY(SELECT o.id FROM outbox AS o
+                         WHERE o.id = ANY (ids) AND o.aggregate_type <> ALL (required_types));
+    END IF;
     FOR i IN 1 .. cardinality(ids) LOOP
-        CONTINUE WHEN responses[i] = 'success';
+        CONTINUE WHEN responses[i] = 'success' OR ids[i] = ANY (trusted);
         IF responses[i] IN ('unrecorded', 'timeout') THEN
             INSERT INTO outbox_response (message_id, kind)
             VALUES (ids[i], replace(responses[i], 'unrecorded', 'success')) ON CONFLICT DO NOTHING;
@@ -33,7 +42,8 @@ BEGIN
         END IF;
     END LOOP;
     RETURN ARRAY(
-        SELECT CASE WHEN e.message_id = ANY (undecided) AND e.applied_at IS NULL THEN NULL
+        SELECT CASE WHEN e.message_id = ANY (trusted) THEN 'applied'
+                    WHEN e.message_id = ANY (undecided) AND e.applied_at IS NULL THEN NULL
                     ELSE e.effect END
         FROM outbox_effects(ids) AS e);
 END

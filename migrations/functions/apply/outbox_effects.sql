@@ -34,6 +34,9 @@ BEGIN
                 WHEN EXISTS (SELECT FROM outbox_response AS s
                              WHERE (s.message_id, s.kind) = (outbox_effects.message_id, 'success'))
                 THEN 'unapplied' ELSE 'waiting' END;
+        ELSIF outbox_required_types() <> '{}' THEN
+            -- In an outbox, a trigger has ensured that it needed no record when it became done.
+            effect := 'resolved';
         ELSE
             -- Handlers that never call outbox_apply contradict nothing.
             effect := CASE WHEN (SELECT max(a.message_id) FROM outbox_applied AS a) IS NULL

@@ -27,8 +27,11 @@ DECLARE
     outer_key bytea;
 BEGIN
     IF NOT EXISTS (SELECT FROM pg_trigger AS t
-                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox') THEN
-        RAISE EXCEPTION 'schema % is an outbox: call outbox_test_request in the schema of the inbox',
+                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox')
+        AND aggregate_type <> ALL (outbox_required_types())
+    THEN
+        RAISE EXCEPTION 'schema % is an outbox: call outbox_test_request in the schema of the inbox, or '
+            'outbox_require_apply_for with this aggregate type',
             current_schema() USING ERRCODE = 'object_not_in_prerequisite_state';
     END IF;
     message_headers := coalesce(message_headers, '{}');

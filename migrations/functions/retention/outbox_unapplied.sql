@@ -4,6 +4,9 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER SET enable_seqscan = off SET jit = off 
 BEGIN
     IF (SELECT max(a.message_id) FROM outbox_applied AS a) IS NULL THEN
         RETURN NULL;
+    ELSIF outbox_required_types() <> '{}' THEN
+        -- See outbox_effects. This spares it every message that went to another destination.
+        RETURN '{}';
     END IF;
     RETURN ARRAY(
         SELECT e.message_id

@@ -14,7 +14,7 @@ use crate::display::sentence::safe;
 use crate::inbox::subscription::{self, Subscription};
 use crate::input::values::{boolean, name};
 use crate::inspect::surroundings::Surroundings;
-use crate::schema::{RolesError, Script};
+use crate::schema::{RoleSet, RolesError, Script};
 use crate::store::Store;
 use crate::telemetry::scope;
 use crate::{inbox, inspect, schema, without_inbox};
@@ -44,6 +44,13 @@ pub(crate) struct MigrateArgs {
     #[arg(long, requires = "inbox", value_name = "BOOL", value_parser = boolean)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     require_apply: Option<bool>,
+    /// In an outbox: the service's own handler applies this aggregate type, once and in order, without a copy
+    /// in an inbox; repeatable. With --roles, this adds `PREFIX_handler`
+    #[arg(long, conflicts_with_all = ["inbox", "consumer"], value_name = "AGGREGATE_TYPE", value_parser = name)]
+    require_apply_for: Vec<String>,
+    /// Undo --require-apply-for, before this aggregate type gets another destination; repeatable
+    #[arg(long, conflicts_with_all = ["inbox", "consumer"], value_name = "AGGREGATE_TYPE", value_parser = name)]
+    waive_apply_for: Vec<String>,
     /// With --inbox: take only these event types and their versions (`NAME.v2`), and discard all others;
     /// repeatable. The inbox keeps the list until you pass another, or `*` for all types
     #[arg(long, requires = "inbox", value_name = "NAME", value_parser = event_type)]
@@ -66,6 +73,8 @@ struct Installation {
     allows_another: bool,
     /// `None` keeps the inbox's setting.
     requires_apply: Option<bool>,
+    required_types: Vec<String>,
+    waived_types: Vec<String>,
     /// `None` keeps the inbox's list.
     event_types: Option<Subscription>,
     /// Set for a list from `outbox.toml`, whose older copy must not make an inbox discard a newer type.
@@ -120,6 +129,9 @@ pub(crate) async fn execute(typed: MigrateArgs, system: &System, output: Output)
         if args.order_guard && part.is_inbox() {
             return Err(BadUsage::new("--order-guard is for an outbox: remove it, or select one").into());
         }
+        if args.waive_apply_for.iter().any(|name| args.require_apply_for.contains(name)) {
+            return Err(BadUsage::new("a type is both required and waived: remove it from `require-apply-for`").into());
+        }
         let is_inbox = args.inbox || part.is_inbox();
         let takes_all = args.event_type.iter().any(|name| name == ALL_EVENT_TYPES);
         // An inbox of the file that lists no types takes all.
@@ -132,7 +144,9 @@ pub(crate) async fn execute(typed: MigrateArgs, system: &System, output: Output)
             requires_apply: args.require_apply.or(part.is_inbox().then_some(true)),
             event_types: sets_event_types.then(|| Subscription::new(if takes_all { &[] } else { &args.event_type })),
             keeps_event_types,
-            grants: args.roles.grants(system, part, is_inbox, wants_roles)?,
+            grants: args.roles.grants(system, part, RoleSet::of(is_inbox, &args.require_apply_for), wants_roles)?,
+            required_types: args.require_apply_for,
+            waived_types: args.waive_apply_for,
         };
         if prints {
             return print(&installation, &part.database, output);
@@ -152,7 +166,7 @@ fn print(wanted: &Installation, database: &DatabaseArgs, output: Output) -> anyh
     } else if wanted.is_inbox {
         script.require_apply(wanted.requires_apply).event_types(event_types.as_deref()).inbox(prefix)
     } else {
-        script.outbox(wanted.has_order_guard, prefix)
+        script.apply_for(&wanted.required_types, &wanted.waived_types).outbox(wanted.has_order_guard, prefix)
     };
     output.write_verbatim(&json!({ "sql": sql }), || sql.trim_end().to_owned())
 }
@@ -194,6 +208,13 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
         schema::require_apply(&store, is_required).await?;
         text += requirement(&store, is_required).await?;
         document["require_apply"] = json!(is_required);
+    }
+    schema::require_apply_for(&store, &wanted.required_types, true).await?;
+    schema::require_apply_for(&store, &wanted.waived_types, false).await?;
+    let required_types = inbox::required_types(&store).await?;
+    if !required_types.is_empty() {
+        text = format!("{text}\noutbox_apply is required for {}", safe(&required_types.join(", ")));
+        document["require_apply_for"] = json!(required_types);
     }
     if let Some(event_types) = wanted.event_types {
         text += &subscribe(&store, event_types, wanted.keeps_event_types).await?;

@@ -6,6 +6,7 @@ use serde::Serialize;
 use super::blocked::{self, Cause};
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::output::Output;
+use crate::display::sentence::safe;
 use crate::display::text::{self, age, exact_name, one_line};
 use crate::inbox::discards::Discard;
 use crate::inbox::effects::{Blocker, Contradictions};
@@ -51,6 +52,9 @@ struct Document {
     /// Only for an inbox.
     #[serde(skip_serializing_if = "Option::is_none")]
     require_apply: Option<bool>,
+    /// The aggregate types of an outbox that are stored once.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    require_apply_for: Vec<String>,
     /// Of an inbox that discards all others.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     event_types: Vec<String>,
@@ -153,6 +157,7 @@ pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::
         blocking_sessions: inbox::blockers(&store).await?,
         guard_waits: inspect::guard_waits(&store).await?,
         require_apply: if inbox::is_inbox(&store).await? { Some(inbox::requires_apply(&store).await?) } else { None },
+        require_apply_for: inbox::required_types(&store).await?,
         contradictions: inbox::contradictions(&store, 10, true).await?,
         gaps: inbox::gaps::gaps(&store).await?,
         waiting_for_route,
@@ -188,6 +193,7 @@ fn text(
         blocking_sessions,
         guard_waits,
         require_apply,
+        require_apply_for,
         event_types,
         discards,
         unhandled_events,
@@ -217,6 +223,8 @@ fn text(
         ("expired leases", stats.expired_leases.to_string()),
     ];
     let mode = require_apply.map(|is_on| ("outbox_apply", if is_on { "required" } else { "optional" }.to_owned()));
+    let for_types = format!("required for {}", safe(&require_apply_for.join(", ")));
+    let mode = mode.or((!require_apply_for.is_empty()).then_some(("outbox_apply", for_types)));
     let mut parts = vec![text::table(["status", "messages"], depth), text::fields(waiting.into_iter().chain(mode))];
     parts.extend(inboxes_behind.iter().filter_map(InboxReport::text));
     if *lacks_dispatcher {

@@ -50,7 +50,8 @@ pub(crate) async fn execute(args: VerifyArgs, database: &DatabaseArgs, output: O
     let contradictions = inbox::all_contradictions(&store, args.limit as usize).await?;
     bar.finish_and_clear();
     let violations = report.verified.violations() + contradictions.total();
-    let is_compared = inbox::is_inbox(&store).await? && (!contradictions.unverified || contradictions.total() > 0);
+    let is_compared =
+        inbox::expects_records(&store).await? && (!contradictions.unverified || contradictions.total() > 0);
     let not_applied = is_compared.then(|| inspect::verify::findings_of(&contradictions));
     let dead = inspect::left(&store).await?.dead;
     let document = Document { ok: violations == 0, dead, report: &report, not_applied, contradictions };

@@ -155,11 +155,14 @@ async fn sample(
         metrics::set_of(&metrics::BLOCKED, state.as_str(), aggregates as f64);
         metrics::set_of(&metrics::BEHIND_BLOCKED, state.as_str(), waiting as f64);
     }
-    if inbox::is_inbox(store).await? {
+    let is_inbox = inbox::is_inbox(store).await?;
+    if is_inbox {
         let gaps = inbox::gaps::gaps(store).await?;
         metrics::set(&metrics::GAPS, gaps.iter().map(|gap| gap.partitions.len()).sum::<usize>() as f64);
         count_discards(store, logged_discards).await?;
         count_external_events(store).await?;
+    }
+    if is_inbox || !inbox::required_types(store).await?.is_empty() {
         count_contradictions(store, interval).await?;
     }
     Ok(sample)

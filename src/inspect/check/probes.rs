@@ -8,6 +8,7 @@ use sqlx::{Execute, Postgres, query_file};
 
 use crate::inbox::effects::Effect;
 use crate::model::server::ServerStart;
+use crate::schema::RoleSet;
 use crate::store::statement;
 
 const NO_IDS: &[i64] = &[];
@@ -52,11 +53,12 @@ fn explain<'q>(name: &'static str, query: impl Execute<'q, Postgres>) -> Probe {
 }
 
 /// The statements of a kind of work in `check_work.sql`, by the name of the task that runs them.
-pub(super) fn of(work: &str, is_inbox: bool) -> Vec<(&'static str, Vec<Probe>)> {
+pub(super) fn of(work: &str, roles: RoleSet) -> Vec<(&'static str, Vec<Probe>)> {
+    let has_handler = !matches!(roles, RoleSet::Outbox);
     match work {
         "dispatcher" => {
             let tasks = [("dispatch", dispatcher()), ("delivery to handlers", handlers()), ("catch-up", catch_up())];
-            tasks.into_iter().chain(is_inbox.then(|| ("comparison with records", comparison()))).collect()
+            tasks.into_iter().chain(has_handler.then(|| ("comparison with records", comparison()))).collect()
         }
         "operator" => {
             let gates = responder().into_iter().chain(operator()).collect();
@@ -71,12 +73,12 @@ pub(super) fn of(work: &str, is_inbox: bool) -> Vec<(&'static str, Vec<Probe>)> 
         "responder" => vec![("retry and hold", responder())],
         "housekeeper" => vec![("purge", purge())],
         "producer" => vec![("enqueue", enqueue())],
-        "receiver" if is_inbox => {
+        "receiver" if matches!(roles, RoleSet::Inbox) => {
             let receive = run("receive", query_file!("src/inbox/sql/receive.sql", "[]"));
             let store = run("store positions", query_file!("src/transport/kafka/sql/store.sql", "[]", json!([])));
             vec![("outbox_receive", vec![receive, store])]
         }
-        "handler" if is_inbox => vec![("outbox_apply", vec![run("apply", sqlx::query(APPLY))])],
+        "handler" if has_handler => vec![("outbox_apply", vec![run("apply", sqlx::query(APPLY))])],
         _ => Vec::new(),
     }
 }

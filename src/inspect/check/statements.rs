@@ -5,7 +5,7 @@ use tokio::time::Instant;
 
 use super::probes::{self, Probe};
 use crate::model::check::{Check, STATEMENTS, State};
-use crate::schema::inbox;
+use crate::schema::{RoleSet, inbox};
 use crate::store::error::query_by;
 use crate::store::{Store, failed};
 
@@ -24,15 +24,16 @@ pub(crate) async fn check_statements(store: &Store, deadline: Instant, may_dispa
 
 async fn run_probes(store: &Store, may_dispatch: bool) -> Result<Vec<Check>, sqlx::Error> {
     let is_inbox = inbox::is_marked(store.executor()).await?;
+    let roles = RoleSet::of(is_inbox, &inbox::required_types(store.executor()).await?);
     // Selected by privileges, so that a start leaves no "permission denied" in the server's log.
-    let mut tasks = if may_dispatch { probes::of("dispatcher", is_inbox) } else { Vec::new() };
+    let mut tasks = if may_dispatch { probes::of("dispatcher", roles) } else { Vec::new() };
     let works = match sqlx::query_file!("src/inspect/sql/check_work.sql").fetch_all(store.executor()).await {
         // It names an object that is missing, which is reported as drift.
         Err(sqlx::Error::Database(error)) if error.code().is_some_and(|code| code.starts_with("42")) => Vec::new(),
         works => works?,
     };
     let others = works.iter().filter(|work| work.name != "dispatcher" && work.is_meant && work.has_all);
-    tasks.extend(others.flat_map(|work| probes::of(&work.name, is_inbox)));
+    tasks.extend(others.flat_map(|work| probes::of(&work.name, roles)));
     let mut passed: Vec<_> = tasks.iter().map(|(task, _)| *task).collect();
     let probes: Vec<_> =
         tasks.into_iter().flat_map(|(task, probes)| probes.into_iter().map(move |probe| (task, probe))).collect();

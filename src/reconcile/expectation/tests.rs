@@ -35,6 +35,7 @@ fn sent(aggregate_type: &str, queue: &str, second: i64) -> Written {
         created_at: at(second),
         done_at: Some(at(second)),
         is_skipped: false,
+        is_applied: false,
         is_processing: false,
         first_tried_at: Some(at(second)),
         queue: Some(queue.to_owned()),

@@ -3,7 +3,7 @@
 -- Zero rows: all were read.
 SELECT m.aggregate_id AS "aggregate_id!", m.id AS "id!", m.aggregate_type AS "aggregate_type!",
        m.event_type AS "event_type!", m.created_at AS "created_at!", m.done_at AS "done_at?",
-       m.is_skipped AS "is_skipped!", m.is_processing AS "is_processing!",
+       m.is_skipped AS "is_skipped!", m.is_processing AS "is_processing!", false AS "is_applied!",
        m.first_tried_at AS "first_tried_at?", m.queue AS "queue?"
 FROM ((SELECT o.aggregate_id, o.id, o.aggregate_type, o.event_type, o.created_at, o.done_at,
               o.skip_reason IS NOT NULL AS is_skipped, false AS is_processing, o.first_tried_at, o.queue

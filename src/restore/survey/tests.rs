@@ -28,6 +28,7 @@ fn survey_from(first: i64, filter: &Filter, messages: &[(&str, &str, Standing<'_
             first_tried_at: Some(at(id)),
             done_at: is_sent.then(|| at(id)),
             is_skipped: false,
+            is_applied: false,
             is_processing: false,
             queue: is_sent.then(|| (*queue).to_owned()),
         };

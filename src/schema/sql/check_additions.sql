@@ -19,6 +19,8 @@ WITH relation AS MATERIALIZED (
            'can discard or change rows', format('DROP TRIGGER %I ON %s', t.tgname, r.name)
     FROM relation AS r
     JOIN pg_trigger AS t ON t.tgrelid = r.oid AND NOT t.tgisinternal AND t.tgenabled IN ('O', 'A')
+    -- This one is ours, but its definition depends on the chosen aggregate types.
+    WHERE (t.tgname, t.tgfoid) IS DISTINCT FROM ('outbox_require_apply_for', to_regproc('outbox_require_apply')::oid)
     UNION ALL
     SELECT 'rule', format('%I on %s', w.rulename, r.name), obj_description(w.oid, 'pg_rewrite'),
            'broken', 'rewrites statements', format('DROP RULE %I ON %s', w.rulename, r.name)

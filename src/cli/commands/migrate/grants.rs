@@ -7,7 +7,7 @@ use clap::Args;
 use crate::cli::failure::BadUsage;
 use crate::cli::system::{Part, System};
 use crate::input::values::name;
-use crate::schema::{self, Membership, RolePrefix, RolesError};
+use crate::schema::{self, Membership, RolePrefix, RoleSet, RolesError};
 use crate::store::Store;
 
 /// What the application and `outbox run` need between them.
@@ -71,14 +71,18 @@ impl RoleArgs {
         self,
         system: &System,
         part: &Part,
-        is_inbox: bool,
+        set: RoleSet,
         wants_roles: bool,
     ) -> Result<Option<Grants>, BadUsage> {
         let mut wanted = of_producers(system, part)?;
         let mut add = |logins: &[String], roles: &[&'static str]| {
             wanted.extend(logins.iter().flat_map(|login| roles.iter().map(move |role| (login.clone(), *role))));
         };
+        let is_inbox = matches!(set, RoleSet::Inbox);
         add(self.login.as_slice(), if is_inbox { INBOX_SERVICE } else { OUTBOX_SERVICE });
+        if matches!(set, RoleSet::OutboxWithHandler) {
+            add(self.login.as_slice(), &["handler"]);
+        }
         // A restore and a resend store messages in an inbox.
         add(&self.operator_login, if is_inbox { &["operator", "receiver"] } else { &["operator"] });
         add(&self.responder_login, &["responder"]);
