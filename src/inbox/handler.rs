@@ -1,7 +1,8 @@
 //! Applies an inbox's messages with an async function, in the application's database.
 //!
 //! The function's changes and the record that the message was applied commit together, so a
-//! repeated delivery has no effect.
+//! repeated delivery has no effect. [`Service`](crate::service::Service) builds on this module, and adds
+//! typed events and a transaction that can enqueue.
 //!
 //! ```no_run
 //! use ordered_outbox::handler::{Event, Handler, HandlerError};
@@ -24,14 +25,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use sqlx::pool::PoolConnection;
-use sqlx::{AssertSqlSafe, Connection as _, PgConnection, PgPool, Postgres};
+use sqlx::{Connection as _, PgConnection, PgPool, Postgres};
+use tokio::time::Instant;
 
+use self::transaction::Applier;
 use crate::binary::{self, BINARY_HEADER};
 use crate::database_error::describe;
 use crate::message::Message;
@@ -43,9 +44,17 @@ use crate::schema;
 use crate::store::{Store, StoreError};
 
 mod error;
+pub(crate) mod transaction;
 
 pub use crate::model::cause::Cause;
-pub use error::HandlerError;
+pub use error::{FailureKind, HandlerError};
+
+pub(crate) const DESTINATION: &str = "handler";
+
+/// A request starts no further message after this, so that each has nearly the whole timeout.
+const MAX_BATCH_TIME: Duration = Duration::from_millis(250);
+
+const MAX_BATCH_MESSAGES: usize = 100;
 
 /// An `async fn(Event, &mut PgConnection) -> Result<(), HandlerError>`, or such an async closure.
 /// A closure is cloned for each message.
@@ -68,9 +77,12 @@ pub struct Handler<F> {
     pool: PgPool,
     function: F,
     source: String,
-    /// Calls `outbox_apply` by its qualified name, so that `search_path` stays the application's.
-    apply: Arc<str>,
+    applier: Applier,
     acquire_timeout: Duration,
+    batch_time: Duration,
+    is_batching: bool,
+    /// `None`: all types.
+    aggregate_types: Option<Vec<String>>,
     destination: Destination,
     /// Each call that has a connection holds a clone.
     calls: Arc<()>,
@@ -113,14 +125,32 @@ impl<F: for<'t> HandlerFn<'t>> Handler<F> {
             pool,
             function,
             source: schema::source(inbox).await?,
-            apply: include_str!("handler/sql/apply.sql").replace("{schema}", &schema).into(),
+            applier: Applier::new(&schema),
             acquire_timeout: publish_timeout / 4,
-            destination: Destination::new("handler"),
+            batch_time: MAX_BATCH_TIME.min(publish_timeout / 2),
+            is_batching: true,
+            aggregate_types: None,
+            destination: Destination::new(DESTINATION),
             calls: Arc::default(),
         })
     }
 
-    async fn handle(&self, message: &Message) -> (Outcome, Reply) {
+    /// Sets whether quick calls may follow each other on one connection, which is the default. Each has a
+    /// transaction of its own in either case. Turn it off if the pool's hooks must run between two calls.
+    #[must_use]
+    pub fn batching(self, is_batching: bool) -> Self {
+        Self { is_batching, ..self }
+    }
+
+    /// Takes only these aggregate types.
+    pub(crate) fn for_types(self, aggregate_types: Option<Vec<String>>) -> Self {
+        Self { aggregate_types, ..self }
+    }
+
+    /// Returns a result for each message that it has started, and so at least one. Only the last can be
+    /// a failure: if a later call hung, the dispatcher would never learn of it.
+    async fn handle(&self, messages: &[Message]) -> Vec<(Outcome, Reply)> {
+        let start_by = Instant::now() + self.batch_time;
         let connection = tokio::time::timeout(self.acquire_timeout, self.pool.acquire()).await;
         let mut checkout = match connection.unwrap_or(Err(sqlx::Error::PoolTimedOut)) {
             Ok(connection) => Checkout { connection, is_reusable: false },
@@ -129,44 +159,53 @@ impl<F: for<'t> HandlerFn<'t>> Handler<F> {
                 let is_busy = matches!(error, sqlx::Error::PoolTimedOut) && Arc::strong_count(&self.calls) > 1;
                 let trouble = if is_busy { Trouble::Throttled } else { Trouble::Network };
                 let error = format!("no connection: {}; check the database and the pool size", describe(&error));
-                return (Outcome::Unavailable { trouble, error }, Reply::NoConnection);
+                return vec![(Outcome::Unavailable { trouble, error }, Reply::NoConnection)];
             }
         };
         let _call = Arc::clone(&self.calls);
-        let result = self.transact(message, &mut checkout.connection).await;
+        let mut results = Vec::with_capacity(messages.len());
+        let ended = self.apply_each(messages, start_by, &mut checkout.connection, &mut results).await;
         // the ping also sends the rollback
-        checkout.is_reusable = result.is_ok() || checkout.connection.ping().await.is_ok();
-        result.map_or_else(|error| error.into_outcome(!checkout.is_reusable), |()| (Outcome::published(), Reply::None))
+        checkout.is_reusable = ended.is_ok() || checkout.connection.ping().await.is_ok();
+        results.extend(ended.err().map(|error| error.into_outcome(!checkout.is_reusable)));
+        results
     }
 
-    async fn transact(&self, message: &Message, connection: &mut PgConnection) -> Result<(), HandlerError> {
-        let event = Event::new(message, &self.source)?;
+    async fn apply_each(
+        &self,
+        messages: &[Message],
+        start_by: Instant,
+        connection: &mut PgConnection,
+        applied: &mut Vec<(Outcome, Reply)>,
+    ) -> Result<(), HandlerError> {
         let mut tx = connection.begin().await.map_err(HandlerError::of("BEGIN failed"))?;
-        let (is_new, began): (bool, String) = sqlx::query_as(AssertSqlSafe(Arc::clone(&self.apply)))
-            .bind(message.idempotency_key(&self.source))
-            .fetch_one(&mut *tx)
-            .await
-            .map_err(HandlerError::of("outbox_apply failed"))?;
-        if is_new {
-            let call = AssertUnwindSafe(async { self.function.clone()(event, &mut tx).await });
-            call.catch_unwind().await.map_err(|panic| HandlerError::panicked(&*panic))??;
-            // COMMIT reports success for an aborted transaction, and outside of one.
-            let current =
-                sqlx::query_file_scalar!("src/inbox/handler/sql/transaction.sql")
-                    .fetch_one(&mut *tx)
-                    .await
-                    .map_err(HandlerError::of("the function ignored an SQL error: return it, or use a savepoint"))?;
-            if current != began {
-                return Err(HandlerError::of("the function ended the transaction")("remove its COMMIT or ROLLBACK"));
+        for message in messages {
+            let key = message.idempotency_key(&self.source);
+            let event = Event::new(message, &self.source)?;
+            let reply = self.applier.apply(&mut tx, &key, event, self.function.clone()).await?;
+            applied.push((Outcome::published(), reply));
+            if Instant::now() >= start_by {
+                break;
             }
         }
-        tx.commit().await.map_err(HandlerError::of("COMMIT failed"))
+        // This transaction is empty, so a failure concerns only the connection, which the pool tests.
+        let _empty = tx.commit().await;
+        Ok(())
     }
 }
 
 impl<F: for<'t> HandlerFn<'t>> Publisher for Handler<F> {
-    fn destination(&self, _message: &Message) -> Option<Destination> {
-        Some(self.destination.clone())
+    fn destination(&self, message: &Message) -> Option<Destination> {
+        let is_own = self.aggregate_types.as_ref().is_none_or(|types| types.contains(&message.aggregate_type));
+        is_own.then(|| self.destination.clone())
+    }
+
+    fn aggregate_types(&self, _destination: &Destination) -> Option<Vec<String>> {
+        self.aggregate_types.clone()
+    }
+
+    fn accepts_runs(&self, _destination: &Destination) -> bool {
+        self.is_batching
     }
 
     fn destinations(&self) -> Vec<Destination> {
@@ -174,7 +213,7 @@ impl<F: for<'t> HandlerFn<'t>> Publisher for Handler<F> {
     }
 
     fn limits(&self, _destination: &Destination) -> Limits {
-        Limits { entries: 1, bytes: usize::MAX }
+        Limits { entries: if self.is_batching { MAX_BATCH_MESSAGES } else { 1 }, bytes: usize::MAX }
     }
 
     fn size(&self, message: &Message) -> usize {
@@ -185,18 +224,22 @@ impl<F: for<'t> HandlerFn<'t>> Publisher for Handler<F> {
         true
     }
 
-    async fn publish(&self, destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
-        self.publish_with_replies(destination, messages).await.into_iter().map(|(outcome, _)| outcome).collect()
+    /// Tries every aggregate, since a publisher that wraps this one need not accept runs.
+    async fn publish(&self, _destination: &Destination, messages: &[Message]) -> Vec<Outcome> {
+        let mut outcomes: Vec<Outcome> = Vec::with_capacity(messages.len());
+        for message in messages {
+            let is_blocked = std::iter::zip(messages, &outcomes)
+                .any(|(earlier, outcome)| earlier.aggregate_id == message.aggregate_id && !outcome.is_published());
+            let result = if is_blocked { None } else { self.handle(std::slice::from_ref(message)).await.pop() };
+            outcomes.push(result.map_or(Outcome::Untried, |(outcome, _)| outcome));
+        }
+        outcomes
     }
 
     async fn publish_with_replies(&self, _destination: &Destination, messages: &[Message]) -> Vec<(Outcome, Reply)> {
-        let mut outcomes: Vec<(Outcome, Reply)> = Vec::with_capacity(messages.len());
-        for message in messages {
-            let is_blocked = std::iter::zip(messages, &outcomes)
-                .any(|(earlier, (outcome, _))| earlier.aggregate_id == message.aggregate_id && !outcome.is_published());
-            outcomes.push(if is_blocked { (Outcome::Untried, Reply::None) } else { self.handle(message).await });
-        }
-        outcomes
+        let mut results = self.handle(messages).await;
+        results.resize(messages.len(), (Outcome::Untried, Reply::None));
+        results
     }
 }
 
@@ -240,7 +283,7 @@ impl Event {
     }
 
     /// A message that was not received from a queue has the identity of its own row.
-    pub(super) fn new(message: &Message, own_source: &str) -> Result<Self, HandlerError> {
+    pub(crate) fn new(message: &Message, own_source: &str) -> Result<Self, HandlerError> {
         let headers = message.headers().map_err(HandlerError::of("the headers are invalid"))?;
         let mut headers = BTreeMap::from_iter(headers);
         let bytes = headers.contains_key(BINARY_HEADER).then(|| binary::decode_unless_json(&message.payload));

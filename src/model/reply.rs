@@ -19,6 +19,8 @@ pub(crate) const NO_CONNECTION: &str = " for lack of a database connection";
 pub enum Reply {
     /// No failure was reported: there is none, or no response arrived.
     None,
+    /// A success whose record this process has committed itself, so that it need not be read.
+    Recorded,
     /// The handler reported a failure that is none of the following.
     FromHandler,
     /// A gateway got no response, so the handler may have committed anything.

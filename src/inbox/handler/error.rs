@@ -32,7 +32,41 @@ enum Retry {
     Never,
 }
 
+/// What becomes of a message after a [`HandlerError`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FailureKind {
+    /// It is retried with backoff, and becomes a gate after its last attempt.
+    Retryable,
+    /// It is [retried after a delay](HandlerError::deferred), and spends no attempt.
+    Deferred,
+    /// It [waits for a release](HandlerError::invalid_payload) that can read it.
+    InvalidPayload,
+    /// It [becomes a gate](HandlerError::permanent).
+    Permanent,
+    /// The database is unavailable, so it is retried and spends no attempt.
+    Outage,
+}
+
 impl HandlerError {
+    /// What becomes of the message.
+    #[must_use]
+    pub fn kind(&self) -> FailureKind {
+        match self.retry {
+            _ if self.chain().filter_map(|error| error.downcast_ref()).any(is_outage) => FailureKind::Outage,
+            Retry::WithBackoff => FailureKind::Retryable,
+            Retry::After(_) => FailureKind::Deferred,
+            Retry::WithNextRelease => FailureKind::InvalidPayload,
+            Retry::Never => FailureKind::Permanent,
+        }
+    }
+
+    /// The function's own error or one of its sources, if that has the type `E`.
+    #[must_use]
+    pub fn downcast_ref<E: Error + 'static>(&self) -> Option<&E> {
+        self.chain().find_map(|error| error.downcast_ref())
+    }
+
     /// An error that no retry can fix. The message becomes a gate immediately.
     pub fn permanent(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self { summary: "the function rejected the message", cause: error.into(), retry: Retry::Never }
@@ -45,13 +79,13 @@ impl HandlerError {
         Self { summary: INVALID_PAYLOAD, cause: error.into(), retry: Retry::WithNextRelease }
     }
 
-    /// The message must wait, for example for an event of another aggregate. It is retried after
+    /// The message must wait, for example for a provider or for another aggregate. It is retried after
     /// `delay` without spending an attempt, until [`max_defer_age`](crate::config::Patience::max_defer_age).
     pub fn deferred(reason: impl Into<Box<dyn Error + Send + Sync>>, delay: Duration) -> Self {
         Self { summary: NOT_READY, cause: reason.into(), retry: Retry::After(delay.max(MIN_DEFER)) }
     }
 
-    pub(super) fn of<E: Into<Cause>>(summary: &'static str) -> impl Fn(E) -> Self {
+    pub(crate) fn of<E: Into<Cause>>(summary: &'static str) -> impl Fn(E) -> Self {
         move |error| Self { summary, cause: error.into(), retry: Retry::WithBackoff }
     }
 
@@ -62,7 +96,7 @@ impl HandlerError {
 
     /// An outage takes precedence over the permanent marker (P7).
     pub(super) fn into_outcome(self, is_disconnected: bool) -> (Outcome, Reply) {
-        if is_disconnected || self.chain().filter_map(|error| error.downcast_ref()).any(is_outage) {
+        if is_disconnected || self.kind() == FailureKind::Outage {
             let error = format!("the database is unavailable{RESPONSE}{self}");
             return (Outcome::Unavailable { trouble: Trouble::Internal, error }, Reply::None);
         }
