@@ -19,6 +19,15 @@ pub(crate) use lease::other_sessions;
 pub(crate) use lease::{release_route_lease, renew_route_lease, route_conflicts, route_leases, running_dispatchers};
 pub(crate) use shared_inbox::shared_inbox;
 
+/// Identifies the host and process that own a lease.
+pub(crate) fn default_owner() -> String {
+    // shells know HOSTNAME but seldom export it
+    let host = std::env::var("HOSTNAME").or_else(|_| std::fs::read_to_string("/proc/sys/kernel/hostname"));
+    let host = host.unwrap_or_default();
+    let host = host.trim();
+    format!("{}-{}", if host.is_empty() { "outbox" } else { host }, std::process::id())
+}
+
 /// A destination outage, or an aggregate type without a route.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct InTrouble {

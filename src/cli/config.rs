@@ -202,8 +202,8 @@ fn overlay(parts: &mut [&mut Declaration], command: &Command, typed: &Settings) 
             }
         }
         // These are alternatives, so one replaces them all.
-        let is_outbox = !part.is_inbox;
-        let is_destination = |key: &String| HANDLER_KEYS.contains(&key.as_str()) || is_outbox && key == "queue-url";
+        let further = if part.is_inbox { "embedded-handler" } else { "queue-url" };
+        let is_destination = |key: &String| HANDLER_KEYS.contains(&key.as_str()) || key == further;
         if given.keys().any(is_destination) {
             part.settings.retain(|key, _| !is_destination(key));
         }

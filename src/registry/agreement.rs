@@ -7,7 +7,7 @@ use super::lease;
 use super::lease::{RouteLease, RouteTable, destination};
 use crate::model::check::{Check, State};
 use crate::publisher::Destination;
-use crate::store::Store;
+use crate::store::{Store, StoreError};
 
 /// The key of the route for every aggregate type that has none of its own.
 const DEFAULT: &str = "";
@@ -54,6 +54,18 @@ impl Agreement {
         let unused = self.routes.iter().filter(|(_, to)| to.is_none());
         unused.map(|(name, _)| (name != DEFAULT).then(|| name.clone())).collect()
     }
+}
+
+/// Looks for the dispatcher of an application. Its absence is only a warning, since it may start later.
+#[cfg(feature = "cli")]
+pub(crate) async fn check_embedded_handler(store: &Store, name: &'static str) -> Result<Check, StoreError> {
+    const MISSING: &str = "no application dispatches to the embedded handler, so its messages wait: start it, and \
+                           check that it calls `Service::run` on this database and schema";
+    let leases = lease::route_leases(store).await?;
+    Ok(match leases.iter().find(|lease| lease.has_embedded_handler()) {
+        Some(lease) => Check::ok(name, format!("the application {} dispatches to it", lease.dispatcher)),
+        None => Check::new(name, State::Warning, MISSING),
+    })
 }
 
 /// Warns if a running dispatcher sends one of these aggregate types to another destination.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use sqlx::types::Json;
 
+use crate::inbox::handler;
 use crate::model::bottleneck::HandlerLoad;
 use crate::store::{Store, StoreError, failed};
 
@@ -33,6 +34,12 @@ pub(crate) struct RouteLease {
     pub(crate) handlers: Vec<HandlerLoad>,
     /// It sends an inbox nothing ahead of what that is owed. Dispatchers before 0.6.0 would.
     pub(crate) knows_debts: bool,
+}
+
+impl RouteLease {
+    pub(crate) fn has_embedded_handler(&self) -> bool {
+        self.routes.values().flatten().any(|destination| destination == handler::DESTINATION)
+    }
 }
 
 /// Where a process takes an inbox's messages from, and where it sends them.

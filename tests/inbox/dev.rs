@@ -6,6 +6,8 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use ordered_outbox::Store;
+use ordered_outbox::service::{Event, EventType, HandlerError, Service, Tx};
+use serde_json::Value;
 use sqlx::{Connection as _, Executor as _, PgConnection, PgPool};
 use tempfile::TempDir;
 use test_support::handler::{Handler, Reply};
@@ -405,4 +407,46 @@ async fn a_repeated_failure_is_reported_once() {
     for status in ["HTTP 500", "HTTP 418"] {
         assert_has(&dev.next().await.unwrap(), status);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_application_handles_its_messages_without_its_queue() {
+    const QUEUE: &str = "http://127.0.0.1:1/000000000000/orders.fifo";
+    const PAID: EventType<Value> = EventType::new("order", "Paid");
+    const BILLED: EventType<Value> = EventType::new("invoice", "Billed");
+
+    async fn bill(event: Event<Value>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+        tx.enqueue(BILLED.message(event.aggregate_id, &event.payload)?).await?;
+        Ok(())
+    }
+
+    async fn reject(_: Event<Value>, _: &mut Tx<'_>) -> Result<(), HandlerError> {
+        Err(HandlerError::permanent("closed account"))
+    }
+
+    let folder = project();
+    let file = format!(
+        "[service.shop]
+         outbox = {{ route.invoice = '{QUEUE}', require-apply-for = 'order', embedded-handler = true }}
+         inbox = {{ queue-url = '{QUEUE}', embedded-handler = true }}"
+    );
+    std::fs::write(folder.path().join("outbox.toml"), file).unwrap();
+    let mut dev = Dev::alone(folder.path(), None).await;
+    let url = dev.said("database");
+    let service = Service::new("shop", PgPool::connect(&url).await.unwrap()).on(PAID, bill).on(BILLED, reject);
+    enqueue(&url, "Paid").await;
+    let service = service.handle_own("order").route("invoice", QUEUE).receive_from(QUEUE);
+    service.run(dev.prints("Billed")).await.unwrap();
+    assert_eq!(dev.interrupt().await.0, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outbox_calls_its_own_handler_and_requires_the_record() {
+    let (folder, handler) = (project(), Handler::start());
+    let file = format!("[service.shop.outbox]\nrequire-apply-for = 'order'\nroute.order = 'webhook:{}'", handler.url());
+    std::fs::write(folder.path().join("outbox.toml"), file).unwrap();
+    let mut dev = Dev::alone(folder.path(), None).await;
+    enqueue(&dev.said("database"), "Paid").await;
+    assert_has(&dev.prints("Paid").await, "NotApplied");
+    assert_eq!(dev.interrupt().await.0, Some(0));
 }

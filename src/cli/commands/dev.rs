@@ -106,7 +106,7 @@ pub(crate) async fn execute(args: DevArgs, system: &System, output: Output) -> a
         plan.warnings
             .push("outbox.toml is not used, since a database is given: unset DATABASE_URL to run it".to_owned());
     }
-    if args.chaos && plan.inboxes.iter().all(|inbox| inbox.webhook.is_none()) {
+    if args.chaos && plan.webhooks().next().is_none() {
         return Err(BadUsage::new("--chaos tests a handler: add --webhook <URL>").into());
     }
     let (stop, listener) = (signals::patient_stop_token()?, listen(args.listen).await?);
@@ -142,8 +142,8 @@ pub(crate) async fn execute(args: DevArgs, system: &System, output: Output) -> a
         }
         None => database.login()?,
     };
-    for inbox in &mut plan.inboxes {
-        inbox.webhook = inbox.webhook.take().map(|it| it.with_secret_file(folder.secret_file())).transpose()?;
+    for webhook in plan.webhooks() {
+        *webhook = webhook.clone().with_secret_file(folder.secret_file())?;
     }
     let running = Box::pin(run(&args, system, login, plan, listener, welcome, Report::new(output), stop));
     match server {

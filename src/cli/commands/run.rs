@@ -13,13 +13,14 @@ use tracing::{info, warn};
 use self::listen::Listen;
 use self::receiving::Source;
 use self::start::{Started, Waiting};
+use self::work::Work;
 use super::check::consumers::consumer_checks;
 use crate::cli::options::database::DatabaseArgs;
 use crate::cli::options::dispatch::{DispatchArgs, Setup};
 use crate::cli::options::routing::{Target, To};
 use crate::cli::output::Output;
 use crate::cli::signals;
-use crate::dispatcher::{Dispatcher, Summary};
+use crate::dispatcher::Summary;
 use crate::display::consumers::lag;
 use crate::inbox::Received;
 use crate::inspect::behind::Behind;
@@ -37,6 +38,7 @@ use crate::{inspect, registry};
 pub(crate) mod listen;
 mod receiving;
 mod start;
+mod work;
 
 pub(crate) use receiving::QueueSettings;
 
@@ -124,26 +126,19 @@ pub(crate) async fn dispatch(
         warn_of_queues(&store, &publisher).await;
     }
     let lease = config.lease;
-    let dispatcher = Dispatcher::new(store.clone(), publisher.clone(), config)?
-        .min_concurrency(setup.min_concurrency)
-        .with_inboxes(publisher.find());
-    let (dispatcher, receiver) = match queue.zip(setup.source_queue.as_deref()) {
-        Some((queue, name)) => {
-            let receiver = match &setup.subscription {
-                #[cfg(feature = "kafka")]
-                Some((cluster, topics)) => Source::topics(cluster.clone(), topics.clone(), &store, &source),
-                _ => Source::queue(name, queue, &store, job.fail_if_left).await?,
-            };
-            (dispatcher.source_queue(name), Some(receiver))
-        }
-        None => (dispatcher, None),
+    let work = Work::new(&setup, &store, &publisher, config).await?;
+    let receiver = match (queue.zip(setup.source_queue.as_deref()), &setup.subscription) {
+        (None, _) => None,
+        #[cfg(feature = "kafka")]
+        (Some(_), Some((cluster, topics))) => Some(Source::topics(cluster.clone(), topics.clone(), &store, &source)),
+        (Some((queue, name)), _) => Some(Source::queue(name, queue, &store, job.fail_if_left).await?),
     };
-    let health = dispatcher.health();
+    let health = work.health();
     if let Some(monitor) = monitor {
         monitor.watch(health.clone(), store.clone());
     }
     let ending = stop.child_token();
-    let dispatching = Box::pin(receiving::beside(receiver, dispatcher, drain, ending.clone()));
+    let dispatching = Box::pin(receiving::beside(receiver, work, drain, ending.clone()));
     let mut obstacle = None;
     let giving_up = async {
         tokio::select! {

@@ -11,7 +11,7 @@ use crate::cli::args::Cli;
 use crate::cli::system::Schedule;
 
 /// Options that describe one invocation, not the system.
-pub(super) const NOT_KEYS: [&str; 12] = [
+pub(super) const NOT_KEYS: [&str; 13] = [
     "config",
     "consumer",
     "counter-lag",
@@ -24,6 +24,7 @@ pub(super) const NOT_KEYS: [&str; 12] = [
     "print",
     "service",
     "to",
+    "waive-apply-for",
 ];
 
 /// A kind of table.
@@ -53,10 +54,11 @@ pub(super) fn levels(key: &str) -> &'static [Level] {
         "database-url-env" | "database-url-file" | "login" => &[Service],
         "listen" | "database-auth" => &[Top, Service],
         "reconcile-every" | "reconcile-since" | "reconcile-older-than" => &[Top, Service, Outbox],
-        "schema" | "source" | "kafka-debezium" | "order-guard" | "another" => &[Outbox],
+        "schema" | "source" | "kafka-debezium" | "order-guard" | "another" | "require-apply-for"
+        | "waive-apply-for" => &[Outbox],
         "event-type" | "kafka-topic" | "kafka-group" | "kafka-start-at" | "kafka-id-header" | "kafka-content-type"
         | "require-apply" | "subscribed-to" => &[Inbox],
-        "queue-url" | "route" | "webhook" | "roles" | "to" => &[Outbox, Inbox],
+        "queue-url" | "route" | "webhook" | "embedded-handler" | "roles" | "to" => &[Outbox, Inbox],
         _ => &[Top, Service, Outbox, Inbox],
     }
 }

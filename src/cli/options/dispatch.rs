@@ -18,7 +18,7 @@ use crate::input::values::{boolean, name, number};
 use crate::inspect::check::budget::{PlannedPool, PoolUser};
 use crate::model::check::{Check, State};
 use crate::model::config::DispatcherConfig;
-use crate::registry::agreement::check_route_conflicts;
+use crate::registry::agreement::{check_embedded_handler, check_route_conflicts};
 use crate::registry::shared_inbox::check_shared_inbox;
 use crate::schema::SchemaError;
 use crate::store::{Login, Store, StoreError};
@@ -86,7 +86,8 @@ pub(crate) struct Setup {
     pub(crate) min_concurrency: u32,
     /// `None` if the routes are invalid.
     pub(crate) target: Option<Target>,
-    /// Also `None` with `--to`, and if the options of a destination are invalid.
+    has_embedded_handler: bool,
+    /// Also `None` without routes, and if the options of a destination are invalid.
     pub(crate) transports: Option<Transports>,
     /// The name of the queue or topics to receive from.
     pub(crate) source_queue: Option<String>,
@@ -134,6 +135,7 @@ impl DispatchArgs {
     /// Checks the command line and the environment alone.
     pub(crate) fn read(mut self, database: &DatabaseArgs) -> Setup {
         let min_concurrency = self.settings.min_concurrency;
+        let has_embedded_handler = self.routing.embedded_handler;
         let mut config = self.settings.config();
         let routed =
             self.routing.add_debezium_routes(self.transports.kafka.debezium()).and_then(|()| self.routing.target());
@@ -188,6 +190,7 @@ impl DispatchArgs {
             config,
             min_concurrency,
             target,
+            has_embedded_handler,
             transports,
             source_queue,
             subscription,
@@ -253,6 +256,42 @@ impl Setup {
         checks
     }
 
+    /// With an embedded handler, the aggregate types of an outbox that its application dispatches.
+    pub(crate) async fn left_types(&self, store: &Store) -> Result<Option<Vec<String>>, StoreError> {
+        if self.has_embedded_handler { inbox::required_types(store).await.map(Some) } else { Ok(None) }
+    }
+
+    /// Checks that the messages which need a record can reach a handler.
+    async fn check_handler(&self, store: &Store) -> Result<Option<Check>, StoreError> {
+        let problem = |finding: &str| Ok(Some(Check::problem(HANDLER, &finding)));
+        let routing = self.target.as_ref().and_then(Target::routing);
+        let required = inbox::required_types(store).await?;
+        if !required.is_empty() {
+            if let Some(check) = routing.and_then(|routing| routing.check_required(&required)) {
+                return Ok(Some(check));
+            }
+            if matches!(self.target, Some(Target::Lines(_))) {
+                return problem(
+                    "some aggregate types require outbox_apply, so --to could not finish them: use --route",
+                );
+            }
+            if self.source.is_some() && self.source != Some(schema::source(store).await?) {
+                return problem("outbox_apply accepts only the stored source: remove --source and OUTBOX_SOURCE");
+            }
+        }
+        if !self.has_embedded_handler {
+            return Ok(None);
+        }
+        let is_inbox = inbox::is_inbox(store).await?;
+        if is_inbox && routing.is_some() {
+            return problem("an embedded handler gets all messages of its inbox: remove the routes");
+        }
+        if !is_inbox && required.is_empty() {
+            return problem("this outbox has no type for an embedded handler: migrate it with --require-apply-for");
+        }
+        check_embedded_handler(store, HANDLER).await.map(Some)
+    }
+
     /// Opens the database and checks it.
     pub(crate) async fn check_outbox(&self) -> Outbox {
         let Some(login) = self.login.clone() else { return Outbox::default() };
@@ -288,7 +327,11 @@ impl Setup {
             checks.push(inspect::check_retention(&store).await);
         }
         let routes = routing.map_or(&[][..], Routing::routes);
-        let aggregate_types: Vec<_> = routes.iter().filter_map(|route| route.aggregate_type.clone()).collect();
+        let mut aggregate_types: Vec<_> = routes.iter().filter_map(|route| route.aggregate_type.clone()).collect();
+        if has_no_problem(&checks) {
+            checks.extend(self.check_handler(&store).await.unwrap_or_else(|error| Some(problem(HANDLER, error))));
+            aggregate_types.extend(self.left_types(&store).await.ok().flatten().unwrap_or_default());
+        }
         if !aggregate_types.is_empty() && has_no_problem(&checks) {
             checks.push(inspect::check_routes(&store, &aggregate_types).await);
             checks.extend(check_route_names(&store, &aggregate_types).await);
@@ -343,6 +386,8 @@ pub(crate) struct Outbox {
 fn problem(name: &'static str, error: impl Into<anyhow::Error>) -> Check {
     Check::problem(name, &sentence(&error.into()))
 }
+
+const HANDLER: &str = "handler";
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

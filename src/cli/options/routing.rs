@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::mistakes::reject_destination_as_file;
 use crate::cli::failure::BadUsage;
-use crate::input::values::{bare, entries, unquoted, words};
+use crate::input::values::{bare, boolean, entries, unquoted, words};
 use crate::publisher::routes::Routes;
 use crate::transport::kafka::settings::DEBEZIUM_TOPIC;
 use crate::transport::lines::LinePublisher;
@@ -42,6 +42,11 @@ pub(crate) struct RoutingArgs {
     /// sent, and reach no queue or topic
     #[arg(long, value_name = "stdout|FILE", value_parser = to)]
     to: Option<To>,
+    /// The handler is embedded in a Rust application, which dispatches to it. This process only receives,
+    /// purges, exports metrics, and serves the other routes of an outbox
+    #[arg(long, env = "OUTBOX_EMBEDDED_HANDLER", hide_env_values = true)]
+    #[arg(action = clap::ArgAction::SetTrue, value_parser = boolean)]
+    pub(super) embedded_handler: bool,
     /// Whether `--queue-url` was taken as the queue to receive from.
     #[arg(skip)]
     is_receiving: bool,
@@ -59,14 +64,15 @@ pub(crate) enum To {
 pub(crate) enum Target {
     Routes(Routing),
     Lines(To),
+    /// An application dispatches all of them.
+    Embedded,
 }
 
 impl Target {
-    /// `None` with `--to`.
     pub(crate) const fn routing(&self) -> Option<&Routing> {
         match self {
             Self::Routes(routing) => Some(routing),
-            Self::Lines(_) => None,
+            Self::Lines(_) | Self::Embedded => None,
         }
     }
 }
@@ -75,6 +81,7 @@ impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Routes(routing) => routing.fmt(f),
+            Self::Embedded => f.write_str("the application"),
             Self::Lines(To::Stdout) => f.write_str("stdout"),
             Self::Lines(To::File(path)) => path.display().fmt(f),
         }
@@ -122,6 +129,7 @@ pub(crate) fn declared(
         webhook: webhook.map(|url| format!("{WEBHOOK_PREFIX}{}", bare(url))),
         route: lists.iter().filter_map(list).collect(),
         to: None,
+        embedded_handler: false,
         is_receiving: false,
     };
     let _contradiction = args.add_debezium_routes(debezium.iter().flat_map(|list| entries(list)));
@@ -133,7 +141,8 @@ pub(crate) fn declared(
 
 impl RoutingArgs {
     pub(crate) const fn has_queue_and_handler(&self) -> bool {
-        self.queue_url.is_some() && (self.webhook.is_some() || self.to.is_some() || !self.route.is_empty())
+        self.queue_url.is_some()
+            && (self.webhook.is_some() || self.to.is_some() || self.embedded_handler || !self.route.is_empty())
     }
 
     pub(crate) fn take_queue_url(&mut self) -> Option<String> {
@@ -176,7 +185,13 @@ impl RoutingArgs {
         if let Some(To::File(path)) = &self.to {
             reject_destination_as_file(path)?;
         }
+        if self.embedded_handler && (self.to.is_some() || self.webhook.is_some()) {
+            return Err(BadUsage::new("--embedded-handler replaces --webhook and --to: keep one of them"));
+        }
+        let has_routes =
+            self.queue_url.is_some() || !self.route.iter().all(|list| list.0.as_ref().is_ok_and(Vec::is_empty));
         match self.to {
+            None if self.embedded_handler && !has_routes => Ok((Target::Embedded, None)),
             Some(_) if self.queue_url.is_some() || !self.route.is_empty() => {
                 Err(BadUsage::new("--to replaces queues and topics: remove either --to, or --queue-url and --route"))
             }
@@ -216,7 +231,8 @@ impl RoutingArgs {
             && (webhook.is_none() && routes.is_empty() || !routes.values().all(|to| Kind::Webhook.matches(to)))
         {
             return Err(BadUsage::new(
-                "received messages need a handler: use --webhook URL, or --route AGGREGATE_TYPE=webhook:URL",
+                "received messages need a handler: use --webhook URL, or --route AGGREGATE_TYPE=webhook:URL; for one \
+                 in a Rust application, use --embedded-handler",
             ));
         }
         if webhook.is_some() && (queue_url.is_some() || !routes.is_empty()) {

@@ -6,6 +6,7 @@ use crate::input::values::{Span, boolean, name, number};
 use crate::model::backoff::Backoff;
 use crate::model::config::DispatcherConfig;
 use crate::model::outcome::Patience;
+use crate::registry::default_owner;
 
 /// The library's default of one setting.
 fn default<T>(setting: impl FnOnce(DispatcherConfig) -> T) -> T {
@@ -127,13 +128,4 @@ impl SettingsArgs {
             shutdown_grace: self.shutdown_grace.0,
         }
     }
-}
-
-/// Identifies the host and process that own a lease.
-fn default_owner() -> String {
-    // shells know HOSTNAME but seldom export it
-    let host = std::env::var("HOSTNAME").or_else(|_| std::fs::read_to_string("/proc/sys/kernel/hostname"));
-    let host = host.unwrap_or_default();
-    let host = host.trim();
-    format!("{}-{}", if host.is_empty() { "outbox" } else { host }, std::process::id())
 }

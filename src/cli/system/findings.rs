@@ -224,6 +224,13 @@ async fn stored_settings(inbox: &Part, store: &Store) -> anyhow::Result<Option<C
 }
 
 async fn sent_types(system: &System, outbox: &Part, store: &Store) -> anyhow::Result<Vec<Check>> {
+    let required = crate::inbox::required_types(store).await?;
+    if outbox.setting("require-apply-for").is_ok()
+        && let Some(name) = outbox.required_types().iter().find(|name| !required.contains(name))
+    {
+        let finding = format!("{} does not yet require outbox_apply for `{name}`: run `outbox migrate`", outbox.name());
+        return Ok(vec![Check::new("outbox settings", State::Problem, finding)]);
+    }
     let types = inspect::lookup::recent_types(store).await?;
     let sent: BTreeSet<_> = types.iter().map(|(_, event_type)| unversioned(event_type)).collect();
     let mut findings = BTreeSet::new();

@@ -147,6 +147,15 @@ impl Part {
         self.inbox.as_ref().is_some_and(Inbox::has_receiver)
     }
 
+    pub(crate) fn has_embedded_handler(&self) -> bool {
+        written(&self.settings, "embedded-handler").iter().any(|text| boolean(text) == Ok(true))
+    }
+
+    /// The aggregate types of an outbox that its own service handles.
+    pub(crate) fn required_types(&self) -> &[String] {
+        written(&self.settings, "require-apply-for")
+    }
+
     /// Empty for an outbox, and for an inbox that takes all.
     pub(crate) fn event_types(&self) -> &[String] {
         self.inbox.as_ref().map_or(&[], |inbox| &inbox.event_types)

@@ -25,11 +25,12 @@ use crate::model::config::{DispatcherConfig, MIN_LEASE};
 use crate::model::outcome::Patience;
 use crate::model::target::HoldKind;
 use crate::publisher::{Destination, Publisher, Routes};
+use crate::registry::lease::RouteLease;
 use crate::store::{Login, Store, StoreError};
 use crate::transport::Transports;
 use crate::transport::inbox::{Logins, members};
 use crate::transport::routing::Routing;
-use crate::transport::webhook::WebhookPublisher;
+use crate::transport::webhook::{WebhookConfig, WebhookPublisher};
 use crate::{inbox, inspect, registry, schema};
 
 /// The name of all dispatchers.
@@ -59,6 +60,7 @@ pub(super) struct Part {
     login: Login,
     pub(super) database: String,
     pub(super) schema: String,
+    has_embedded_handler: bool,
     report: Report,
 }
 
@@ -70,7 +72,23 @@ impl Part {
         let schema = place.schema.or_else(|| store.schema.as_deref().map(str::to_owned)).unwrap_or_default();
         let kind = if inbox.is_some() { "inbox" } else { "outbox" };
         let name = service.map_or_else(|| kind.to_owned(), |service| format!("{service}.{schema}"));
-        Ok(Self { report: report.of(service, &schema), name, store, login, database: place.database, schema })
+        Ok(Self {
+            report: report.of(service, &schema),
+            name,
+            store,
+            login,
+            database: place.database,
+            schema,
+            has_embedded_handler: false,
+        })
+    }
+
+    /// The leases of the dispatchers that do not belong here.
+    async fn foreign_leases(&self) -> Result<Vec<RouteLease>, StoreError> {
+        let mut leases = registry::route_leases(&self.store).await?;
+        leases
+            .retain(|lease| lease.dispatcher != OWNER && !(self.has_embedded_handler && lease.has_embedded_handler()));
+        Ok(leases)
     }
 }
 
@@ -97,11 +115,13 @@ impl Pipeline {
         for plan in plan.outboxes {
             let service = plan.service.as_deref();
             let login = plan.schema.as_deref().into_iter().fold(login(service), Login::in_schema);
-            outboxes.push((Part::open(service, None, login, &report).await?, plan));
+            let part = Part::open(service, None, login, &report).await?;
+            outboxes.push((Part { has_embedded_handler: plan.has_embedded_handler, ..part }, plan));
         }
         for plan in plan.inboxes {
             let (service, schema) = (plan.service.as_deref(), plan.schema.as_str());
-            inboxes.push((Part::open(service, Some(schema), login(service).in_schema(schema), &report).await?, plan));
+            let part = Part::open(service, Some(schema), login(service).in_schema(schema), &report).await?;
+            inboxes.push((Part { has_embedded_handler: plan.has_embedded_handler, ..part }, plan));
         }
         let mut pipeline = Self { outboxes, inboxes, publish_timeout, has_chaos, installed: Vec::new(), report };
         pipeline.ensure_unused(began).await?;
@@ -123,7 +143,9 @@ impl Pipeline {
 
     async fn ensure_unused(&self, began: Instant) -> anyhow::Result<()> {
         for (Part { store, database, schema, .. }, _) in &self.outboxes {
-            while registry::other_sessions(store, began).await? > 0 {
+            // An application reconnects as soon as the server is up.
+            let has_application = self.parts().any(|part| part.has_embedded_handler && part.database == *database);
+            while !has_application && registry::other_sessions(store, began).await? > 0 {
                 ensure!(
                     began.elapsed() < SESSIONS_END,
                     "other `outbox` processes are connected to database {database}, and {REFUSAL}"
@@ -139,9 +161,9 @@ impl Pipeline {
                 inspect::surroundings(store).await?.place()
             );
         }
-        for Part { store, .. } in self.parts() {
-            if schema::check_schema(store).await.is_ok() {
-                ensure_alone(&registry::route_leases(store).await?)?;
+        for part in self.parts() {
+            if schema::check_schema(&part.store).await.is_ok() {
+                ensure_alone(&part.foreign_leases().await?)?;
             }
         }
         Ok(())
@@ -162,6 +184,12 @@ impl Pipeline {
             for lease in registry::route_leases(store).await?.iter().filter(|lease| lease.dispatcher == OWNER) {
                 registry::release_route_lease(store, &lease.key).await?;
             }
+        }
+        for (Part { store, .. }, plan) in self.outboxes.iter().filter(|(_, plan)| plan.service.is_some()) {
+            let mut others = inbox::required_types(store).await?;
+            others.retain(|name| !plan.required_types.contains(name));
+            schema::require_apply_for(store, &others, false).await?;
+            schema::require_apply_for(store, &plan.required_types, true).await?;
         }
         for (Part { store, .. }, plan) in &self.inboxes {
             schema::require_apply(store, plan.requires_apply).await?;
@@ -200,7 +228,9 @@ impl Pipeline {
 
     /// Without a handler, printing would use up what a handler has failed to apply.
     pub(super) async fn ensure_nothing_waits(&self) -> anyhow::Result<()> {
-        for (inbox, plan) in self.inboxes.iter().filter(|(_, plan)| plan.webhook.is_none()) {
+        for (inbox, plan) in
+            self.inboxes.iter().filter(|(_, plan)| plan.webhook.is_none() && !plan.has_embedded_handler)
+        {
             let Left { dead, tried } = inspect::left(&inbox.store).await?;
             ensure!(
                 dead + tried == 0,
@@ -239,34 +269,44 @@ impl Pipeline {
         let mut tasks = vec![watching.boxed_local()];
         for (outbox, plan) in &self.outboxes {
             tasks.extend(plan.routes.as_ref().map(|routes| self.send(outbox, routes, ending).boxed_local()));
+            tasks.extend(plan.webhook.clone().map(|config| self.post(outbox, config, ending).boxed_local()));
         }
-        tasks.extend(self.inboxes.iter().map(|(inbox, plan)| self.deliver(inbox, plan, ending).boxed_local()));
+        let dispatched = self.inboxes.iter().filter(|(inbox, _)| !inbox.has_embedded_handler);
+        tasks.extend(dispatched.map(|(inbox, plan)| self.deliver(inbox, plan, ending).boxed_local()));
         join_all(tasks.into_iter().map(|task| task.inspect(|_| ending.cancel()))).await.into_iter().collect()
     }
 
     async fn send(&self, outbox: &Part, routes: &Routes, stop: &CancellationToken) -> anyhow::Result<()> {
         let source = schema::source(&outbox.store).await?;
+        let required_types = inbox::required_types(&outbox.store).await?;
+        if let Some(check) = Routing::parse(routes).map_err(anyhow::Error::msg)?.check_required(&required_types) {
+            bail!("{}; `outbox dev` takes such routes from outbox.toml", check.finding);
+        }
         let publisher = async { self.transports(routes)?.open(&source, &outbox.store).await };
         let publisher = publisher.await.map_err(anyhow::Error::msg)?;
         let dispatcher = Dispatcher::new(outbox.store.clone(), publisher.clone(), self.config(STORE_TIMEOUT))?;
-        let result = run(dispatcher.with_inboxes(publisher.find()), outbox, Success::Silent, stop).await;
+        let dispatcher = dispatcher.with_inboxes(publisher.find()).sharing_outbox(Some(required_types));
+        let result = run(dispatcher, outbox, Success::Silent, stop).await;
         publisher.disconnect().await;
         result
     }
 
     async fn deliver(&self, inbox: &Part, plan: &InboxPlan, stop: &CancellationToken) -> anyhow::Result<()> {
-        let (store, timeout) = (&inbox.store, self.publish_timeout);
-        let Some(config) = plan.webhook.clone() else {
-            let handler = Handler::new(store.pool().clone(), store, timeout, ignore).await?;
-            return self.dispatch(inbox, handler, Success::Printed, stop).await;
-        };
-        let publisher = WebhookPublisher::new(config, &schema::source(store).await?, timeout)?;
-        if !self.has_chaos {
-            return self.dispatch(inbox, publisher, Success::Applied, stop).await;
+        if let Some(config) = plan.webhook.clone() {
+            return self.post(inbox, config, stop).await;
         }
-        let (chaos, late_copies) = Chaos::new(publisher, store.clone(), inbox.report.clone());
+        let handler = Handler::new(inbox.store.pool().clone(), &inbox.store, self.publish_timeout, ignore).await?;
+        self.dispatch(inbox, handler, Success::Printed, stop).await
+    }
+
+    async fn post(&self, part: &Part, config: WebhookConfig, stop: &CancellationToken) -> anyhow::Result<()> {
+        let publisher = WebhookPublisher::new(config, &schema::source(&part.store).await?, self.publish_timeout)?;
+        if !self.has_chaos {
+            return self.dispatch(part, publisher, Success::Applied, stop).await;
+        }
+        let (chaos, late_copies) = Chaos::new(publisher, part.store.clone(), part.report.clone());
         tokio::select! {
-            result = self.dispatch(inbox, chaos, Success::Applied, stop) => result,
+            result = self.dispatch(part, chaos, Success::Applied, stop) => result,
             () = late_copies => Ok(()),
         }
     }
@@ -278,8 +318,16 @@ impl Pipeline {
         success: Success,
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
+        // In an outbox, `send` has the types that go to inboxes.
+        let routes = self
+            .outboxes
+            .iter()
+            .find(|(outbox, _)| outbox.name == part.name)
+            .and_then(|(_, plan)| plan.routes.as_ref());
+        let sent_types =
+            routes.map(|it| it.pairs().into_iter().filter_map(|(name, _)| name.map(str::to_owned)).collect());
         let dispatcher = Dispatcher::new(part.store.clone(), publisher, self.config(self.publish_timeout))?;
-        run(dispatcher, part, success, stop).await
+        run(dispatcher.sharing_outbox(sent_types), part, success, stop).await
     }
 
     async fn discarded(&self) -> Result<Discarded, StoreError> {
@@ -320,8 +368,8 @@ impl Pipeline {
             let read = async {
                 self.report_discards(&mut discarded).await?;
                 let (mut leases, mut gates) = (Vec::new(), BTreeMap::new());
-                for Part { name, store, report, .. } in self.parts() {
-                    leases.extend(registry::route_leases(store).await?);
+                for part @ Part { name, store, report, .. } in self.parts() {
+                    leases.extend(part.foreign_leases().await?);
                     for gate in
                         inspect::gates::gates(store, &GateFilter::default(), GateOrder::NEWEST, MAX_GATES).await?
                     {
@@ -363,8 +411,13 @@ impl Pipeline {
     }
 }
 
-fn ensure_alone(leases: &[registry::lease::RouteLease]) -> anyhow::Result<()> {
-    match leases.iter().find(|lease| lease.dispatcher != OWNER) {
+fn ensure_alone(foreign_leases: &[RouteLease]) -> anyhow::Result<()> {
+    match foreign_leases.first() {
+        Some(other) if other.has_embedded_handler() => bail!(
+            "the application {} dispatches to its own handler: give that inbox or outbox `embedded-handler = true` \
+             in outbox.toml",
+            other.dispatcher
+        ),
         Some(other) => bail!("other dispatchers run on this database, such as {}, and {REFUSAL}", other.dispatcher),
         None => Ok(()),
     }

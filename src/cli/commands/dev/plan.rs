@@ -24,19 +24,25 @@ pub(super) struct Plan {
     pub(super) warnings: Vec<String>,
 }
 
+#[derive(Default)]
 pub(super) struct OutboxPlan {
     pub(super) service: Option<String>,
     /// `None`: that of the login.
     pub(super) schema: Option<String>,
     /// To inboxes of this plan. `None` if nothing here reads this outbox.
     pub(super) routes: Option<Routes>,
+    /// The aggregate types that its own service handles, by a webhook or in the application.
+    pub(super) required_types: Vec<String>,
+    pub(super) webhook: Option<WebhookConfig>,
+    pub(super) has_embedded_handler: bool,
 }
 
 pub(super) struct InboxPlan {
     pub(super) service: Option<String>,
     pub(super) schema: String,
-    /// `None`: its messages are printed.
+    /// Without either kind of handler, its messages are printed.
     pub(super) webhook: Option<WebhookConfig>,
+    pub(super) has_embedded_handler: bool,
     /// `None` keeps those that it has.
     pub(super) event_types: Option<Vec<String>>,
     pub(super) requires_apply: bool,
@@ -44,10 +50,21 @@ pub(super) struct InboxPlan {
 
 impl Plan {
     pub(super) fn single(schema: &str, webhook: Option<WebhookConfig>) -> Self {
-        let inbox =
-            InboxPlan { service: None, schema: schema.to_owned(), webhook, event_types: None, requires_apply: true };
-        let outbox = OutboxPlan { service: None, schema: None, routes: Some(Routes::All(inbox.address())) };
+        let inbox = InboxPlan {
+            service: None,
+            schema: schema.to_owned(),
+            webhook,
+            has_embedded_handler: false,
+            event_types: None,
+            requires_apply: true,
+        };
+        let outbox = OutboxPlan { routes: Some(Routes::All(inbox.address())), ..OutboxPlan::default() };
         Self { outboxes: vec![outbox], inboxes: vec![inbox], ..Self::default() }
+    }
+
+    pub(super) fn webhooks(&mut self) -> impl Iterator<Item = &mut WebhookConfig> {
+        let of_outboxes = self.outboxes.iter_mut().flat_map(|outbox| &mut outbox.webhook);
+        of_outboxes.chain(self.inboxes.iter_mut().flat_map(|inbox| &mut inbox.webhook))
     }
 
     pub(super) fn of_system(system: &System) -> anyhow::Result<Self> {
@@ -74,6 +91,9 @@ impl Plan {
                 service: Some(outbox.service.clone()),
                 schema: Some(outbox.schema.clone()),
                 routes: collect(outbox.routes.iter().filter_map(direct)),
+                required_types: outbox.required_types().to_vec(),
+                webhook: webhook(outbox, &own_routes(outbox)).map_err(invalid(outbox))?,
+                has_embedded_handler: outbox.has_embedded_handler(),
             });
         }
         for part in system.parts() {
@@ -81,7 +101,8 @@ impl Plan {
             plan.inboxes.push(InboxPlan {
                 service: Some(part.service.clone()),
                 schema: part.schema.clone(),
-                webhook: webhook(part).map_err(|error| BadUsage::new(format!("{}: {error}", part.name())))?,
+                webhook: webhook(part, &part.routes).map_err(invalid(part))?,
+                has_embedded_handler: part.has_embedded_handler(),
                 event_types: Some(inbox.event_types.clone()),
                 requires_apply: inbox.requires_apply,
             });
@@ -107,12 +128,26 @@ fn collect(routes: impl Iterator<Item = DeclaredRoute>) -> Option<Routes> {
     (!by_type.is_empty()).then_some(Routes::ByAggregateType(by_type))
 }
 
-fn webhook(inbox: &Part) -> anyhow::Result<Option<WebhookConfig>> {
-    let urls = inbox.routes.iter().map(|route| {
+fn invalid(part: &Part) -> impl Fn(anyhow::Error) -> BadUsage {
+    |error| BadUsage::new(format!("{}: {error}", part.name()))
+}
+
+/// The routes of the aggregate types that an outbox's own service handles. Its other webhooks are not called.
+fn own_routes(outbox: &Part) -> Vec<DeclaredRoute> {
+    let route = |name: &String| {
+        let route = outbox.routes.iter().find(|route| route.aggregate_type.as_ref().is_none_or(|own| own == name))?;
+        Some(DeclaredRoute { aggregate_type: Some(name.clone()), ..route.clone() })
+    };
+    outbox.required_types().iter().filter_map(route).collect()
+}
+
+fn webhook(part: &Part, routes: &[DeclaredRoute]) -> anyhow::Result<Option<WebhookConfig>> {
+    let urls = routes.iter().map(|route| {
         let destination = route.destination.trim_start_matches(WEBHOOK_PREFIX).to_owned();
         DeclaredRoute { destination, ..route.clone() }
     });
     let Some(routes) = collect(urls) else { return Ok(None) };
+    anyhow::ensure!(!part.has_embedded_handler(), "it has both a route and `embedded-handler`: keep one of them");
     anyhow::ensure!(
         routes.places().into_iter().all(is_local),
         "its handler is not on this machine: write a default, as in webhook = \"${{WEBHOOK:-http://127.0.0.1:8000/events}}\""
@@ -121,7 +156,7 @@ fn webhook(inbox: &Part) -> anyhow::Result<Option<WebhookConfig>> {
         Routes::All(url) => WebhookConfig::new(url)?,
         Routes::ByAggregateType(urls) => WebhookConfig::by_aggregate_type(urls.iter().map(|(a, b)| (&**a, &**b)))?,
     };
-    let chosen = inbox.setting("webhook-format").ok().flatten().and_then(|name| format(name).ok());
+    let chosen = part.setting("webhook-format").ok().flatten().and_then(|name| format(name).ok());
     Ok(Some(config.with_format(chosen.unwrap_or_default())))
 }
 

@@ -89,10 +89,15 @@ impl Server {
     pub(super) async fn database(&self, name: &str) -> anyhow::Result<String> {
         const DUPLICATE_DATABASE: &str = "42P04";
         let create = sqlx::AssertSqlSafe(format!("CREATE DATABASE {}", crate::store::quoted(name)));
-        match sqlx::raw_sql(create).execute(&mut PgConnection::connect(&self.url).await?).await {
+        let mut connection = PgConnection::connect(&self.url).await?;
+        match sqlx::raw_sql(create).execute(&mut connection).await {
             Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(DUPLICATE_DATABASE) => {}
             created => created.map(drop).with_context(|| format!("create the database {name}"))?,
         }
+        // A Rust service reads this, and leaves its queues and routes to us. Unlike a variable, it cannot
+        // reach production by mistake.
+        let mark = sqlx::AssertSqlSafe(format!("ALTER DATABASE {} SET outbox.dev = on", crate::store::quoted(name)));
+        sqlx::raw_sql(mark).execute(&mut connection).await?;
         Ok(Url::parse(&self.url)?.join(name)?.into())
     }
 

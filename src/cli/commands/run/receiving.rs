@@ -7,12 +7,12 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use super::LOG;
+use super::work::Work;
 use crate::cli::failure::BadUsage;
-use crate::dispatcher::{Dispatcher, Summary};
+use crate::dispatcher::Summary;
 use crate::display::text::messages;
 use crate::inbox::Received;
 use crate::inbox::receiving::ReceiverError;
-use crate::publisher::Publisher;
 use crate::store::Store;
 use crate::telemetry::health::Health;
 #[cfg(feature = "kafka")]
@@ -82,20 +82,20 @@ pub(super) fn left(received: Received, is_stopped: bool) -> Option<String> {
 /// Runs both until `stop`, or until one fails. A drain runs one after the other.
 pub(super) async fn beside(
     receiver: Option<Source>,
-    dispatcher: Dispatcher<impl Publisher>,
+    work: Work,
     is_drain: bool,
     stop: CancellationToken,
 ) -> anyhow::Result<(Option<Received>, Summary)> {
     match receiver {
-        None if is_drain => Ok((None, dispatcher.drain(stop).await?)),
-        None => Ok((None, dispatcher.run(stop).await?)),
+        None if is_drain => Ok((None, work.drain(stop).await?)),
+        None => Ok((None, work.run(stop).await?)),
         Some(receiver) if is_drain => {
-            Ok((Some(receiver.receive(Health::default(), stop.clone(), true).await?), dispatcher.drain(stop).await?))
+            Ok((Some(receiver.receive(Health::default(), stop.clone(), true).await?), work.drain(stop).await?))
         }
         Some(receiver) => {
-            let receiving = receiver.receive(dispatcher.health(), stop.clone(), false);
+            let receiving = receiver.receive(work.health(), stop.clone(), false);
             let (counts, summary) = tokio::join!(async { receiving.await.inspect_err(|_| stop.cancel()) }, async {
-                dispatcher.run(stop.clone()).await.inspect_err(|_| stop.cancel())
+                work.run(stop.clone()).await.inspect_err(|_| stop.cancel())
             });
             Ok((Some(counts?), summary?))
         }

@@ -43,6 +43,7 @@ impl Started {
         let publisher = match (&lines, &setup.transports) {
             (Some(lines), _) => Clients::only(lines.clone()),
             (_, Some(transports)) => transports.open(&source, &store).await.map_err(anyhow::Error::msg)?,
+            _ if setup.target == Some(Target::Embedded) => Clients::new(Vec::new()),
             _ => bail!("no destination is set"),
         };
         Ok(Self { store, source, publisher, lines, config })
