@@ -30,7 +30,7 @@ pub enum EnqueueError {
 }
 
 /// Cause and remedy, where the server's message has neither.
-fn explain(error: &sqlx::Error) -> &'static str {
+pub(crate) fn explain(error: &sqlx::Error) -> &'static str {
     match error.as_database_error().and_then(sqlx::error::DatabaseError::code).as_deref() {
         Some("55P03") => {
             "; another open transaction has enqueued for the same aggregate, or has locked the table: \
@@ -121,7 +121,7 @@ pub async fn enqueue(tx: &mut Transaction<'_, Postgres>, message: &NewMessage) -
     .map_err(EnqueueError::Insert)
 }
 
-fn headers(message: &NewMessage) -> String {
+pub(crate) fn headers(message: &NewMessage) -> String {
     if message.headers.is_empty() { "{}".to_owned() } else { serde_json::json!(message.headers).to_string() }
 }
 

@@ -4,81 +4,66 @@
 //! A service writes a business change and a message about it in one transaction. Dispatchers
 //! deliver committed messages at least once, in order for each aggregate (an order, a payment).
 //!
-//! # Producing
+//! # A service
 //!
-//! [`enqueue`](fn@enqueue) writes a [`NewMessage`] in your transaction.
-//!
-//! ```no_run
-//! # async fn produce(pool: sqlx::PgPool) -> Result<(), Box<dyn std::error::Error>> {
-//! use ordered_outbox::{NewMessage, enqueue};
-//!
-//! let mut tx = pool.begin().await?;
-//! // Make the business change in `tx`, then enqueue last.
-//! let message = NewMessage::from_json("order", "order-42", "OrderPlaced", r#"{"total": 1999}"#);
-//! enqueue(&mut tx, &message).await?;
-//! tx.commit().await?;
-//! # Ok(())
-//! # }
-//! ```
-//!
-//! # Handling
-//!
-//! A consumer stores what it receives in an *inbox*, a schema in its own database. A dispatcher passes
-//! each message to your function, whose changes commit together with the record that it was applied.
+//! The module [`service`] has all that most services need. Define an event once, and enqueue it in the
+//! transaction of your change. Write a function for each event that you handle, and start the pipeline:
 //!
 //! ```no_run
-//! # #[cfg(feature = "dispatcher")]
-//! # async fn consume(pool: sqlx::PgPool) -> Result<(), Box<dyn std::error::Error>> {
-//! use ordered_outbox::handler::{Event, Handler, HandlerError};
-//! use ordered_outbox::{Dispatcher, DispatcherConfig, Store};
+//! # #[cfg(all(feature = "sqs", feature = "monitoring"))]
+//! # mod example {
+//! use std::{env, time::Duration};
 //!
-//! async fn book(event: Event, tx: &mut sqlx::PgConnection) -> Result<(), HandlerError> {
-//!     sqlx::query("INSERT INTO ledger (account) VALUES ($1)").bind(&event.aggregate_id).execute(tx).await?;
+//! use ordered_outbox::service::{Event, EventType, HandlerError, Outbox, Service, Tx};
+//!
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct Amount {
+//!     cents: i64,
+//! }
+//!
+//! const PLACED: EventType<Amount> = EventType::new("order", "OrderPlaced");
+//! const CAPTURED: EventType<Amount> = EventType::new("payment", "PaymentCaptured");
+//! const CONFIRMED: EventType<Amount> = EventType::new("order", "OrderConfirmed");
+//!
+//! async fn place(pool: &sqlx::PgPool, order: &str, amount: Amount) -> anyhow::Result<()> {
+//!     let mut tx = pool.begin().await?;
+//!     sqlx::query("INSERT INTO orders (id) VALUES ($1)").bind(order).execute(&mut *tx).await?;
+//!     Outbox::new().enqueue(&mut tx, PLACED.message(order, &amount)?).await?;
+//!     Ok(tx.commit().await?)
+//! }
+//!
+//! /// This takes effect once, and after every earlier event of the same order.
+//! async fn confirm(event: Event<Amount>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+//!     let order = event.aggregate_id;
+//!     sqlx::query("UPDATE orders SET paid = true WHERE id = $1").bind(&order).execute(&mut **tx).await?;
+//!     tx.enqueue(CONFIRMED.message(order, &event.payload)?).await?;
 //!     Ok(())
 //! }
 //!
-//! let inbox = Store::connect("postgres://localhost/ledger?schema=billing", 4).await?;
-//! inbox.migrate_inbox().await?;
-//! inbox.require_apply(true).await?;
-//!
-//! let config = DispatcherConfig { concurrency: 8, ..DispatcherConfig::default() };
-//! let handler = Handler::new(pool, &inbox, config.publish_timeout, book).await?;
-//! # let stop = tokio_util::sync::CancellationToken::new();
-//! Dispatcher::new(inbox, handler, config)?.run(stop).await?;
-//! # Ok(())
+//! async fn run(pool: sqlx::PgPool, shutdown: impl Future) -> anyhow::Result<()> {
+//!     let service = Service::new("orders", pool)
+//!         .send_to(env::var("ORDERS_QUEUE_URL")?)
+//!         .receive_from(env::var("PAYMENTS_QUEUE_URL")?)
+//!         .on(CAPTURED, confirm)
+//!         .retention(Duration::from_hours(7 * 24))
+//!         .listen("0.0.0.0:9464");
+//!     service.migrate().await?;
+//!     Ok(service.run(shutdown).await?)
+//! }
 //! # }
 //! ```
 //!
-//! A [`Receiver`] fills the inbox from a queue. Without a broker, the producer routes to `inbox:billing`.
+//! That needs the features `sqs` and `monitoring`. [`Service::test`](service::Service::test) tests it
+//! without a queue.
 //!
-//! # Embedding a dispatcher
+//! # The engine
 //!
-//! Run `outbox run`, or embed a [`Dispatcher`] in your own program:
-//!
-//! ```no_run
-//! # #[cfg(feature = "sqs")]
-//! # async fn dispatch() -> Result<(), Box<dyn std::error::Error>> {
-//! use ordered_outbox::publisher::{Routes, SqsPublisher};
-//! use ordered_outbox::{Dispatcher, DispatcherConfig, Store};
-//! use tokio_util::sync::CancellationToken;
-//!
-//! let store = Store::connect("postgres://user:password@localhost:5432/shop", 4).await?;
-//! store.migrate().await?;
-//!
-//! let config = DispatcherConfig::default();
-//! let queue = "https://sqs.eu-west-1.amazonaws.com/123456789012/orders.fifo";
-//! let routes = Routes::All(queue.to_owned());
-//! let publisher = SqsPublisher::connect(routes, &store.source().await?, config.publish_timeout).await?;
-//!
-//! let stop = CancellationToken::new(); // cancel it to shut down gracefully
-//! let summary = Dispatcher::new(store, publisher, config)?.run(stop).await?;
-//! println!("{} messages were published", summary.published);
-//! # Ok(())
-//! # }
-//! ```
+//! The rest of the crate is what a service is built from.
 //!
 //! | For | Use |
 //! |---|---|
+//! | Untyped messages | [`enqueue`](fn@enqueue), [`NewMessage`], [`handler`] |
+//! | A pipeline of your own | [`Store`], [`Dispatcher`], [`SqsPublisher`](publisher::SqsPublisher), [`Receiver`] |
 //! | Settings | [`DispatcherConfig`] |
 //! | SNS topics | [`SnsPublisher`](publisher::SnsPublisher) |
 //! | Queues and topics together | [`RoutedPublisher`](publisher::RoutedPublisher) |
@@ -120,7 +105,8 @@
 //! * **P10 Applied once and in order.** Behind an inbox, a committed message takes effect once and
 //!   in order, or waits where an operator can see it. The handler must call `outbox_apply` in the
 //!   transaction of its change, and roll back when it fails. With [`Store::require_apply`], a message
-//!   is done only once that transaction has committed.
+//!   is done only once that transaction has committed. The same holds for the aggregate types that a
+//!   service [handles in its own outbox](service::Service::handle_own).
 //! * **P11 Once along a chain.** If a service loses commits and handles a message again, an inbox
 //!   downstream drops the messages that it already has from the first time. One whose contents differ
 //!   is a gate. Each needs room for the header `outbox-cause`, which takes one of its seven.
@@ -144,7 +130,7 @@
 //! requires a `tls-` feature on your own `sqlx`. Without one, connections are unencrypted, or fail
 //! if the URL requires TLS.
 //!
-//! * `dispatcher`: `Dispatcher`, `Store`, migrations, the `Publisher` trait and the `operator` module
+//! * `dispatcher`: `Service`, `Dispatcher`, `Store`, migrations, the `Publisher` trait and the `operator` module
 //! * `sqs`: `SqsPublisher` and `Receiver`
 //! * `sns`: `SnsPublisher` and `RoutedPublisher`
 //! * `webhook`: `WebhookPublisher`, without the AWS SDK
@@ -156,11 +142,13 @@
 
 // Without the commands, some internals have no caller. The full build finds dead code.
 #![cfg_attr(not(feature = "console"), allow(dead_code, unused_imports))]
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod binary;
 mod database_error;
 pub mod enqueue;
 pub mod message;
+pub mod service;
 mod validation;
 pub mod without_inbox;
 
@@ -272,5 +260,5 @@ pub use {
 
 // The Rust in this page is compiled with the other documentation tests.
 #[cfg(all(doctest, feature = "kafka"))]
-#[doc = include_str!("../docs/guides/rust.md")]
+#[doc = include_str!("../docs/reference/rust-engine.md")]
 struct Embedding;

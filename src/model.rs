@@ -16,4 +16,5 @@ pub(crate) mod reply;
 pub(crate) mod server;
 pub(crate) mod shell;
 pub(crate) mod target;
+pub(crate) mod trace;
 pub(crate) mod unordered;

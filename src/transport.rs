@@ -23,7 +23,6 @@ pub(crate) mod kafka;
 pub mod lines;
 #[cfg(feature = "sns")]
 pub mod routed;
-#[cfg(feature = "cli")]
 pub(crate) mod routing;
 #[cfg(feature = "sns")]
 pub mod sns;

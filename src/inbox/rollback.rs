@@ -1,4 +1,4 @@
-//! Finds what a handler writes outside its transaction, for `outbox dev --chaos`.
+//! Finds what a handler writes outside its transaction, for `outbox dev --chaos` and for tests.
 //!
 //! The handler runs to its end, and its commit fails. A table that has changed nevertheless was
 //! written through another connection. This needs no knowledge of the handler's libraries.
@@ -44,14 +44,14 @@ pub(crate) async fn changing(inbox: &Store, within: Duration) -> Result<BTreeSet
     run.await.map_err(failed(STEP))
 }
 
-async fn changed_since(before: &States, connection: &mut PgConnection) -> sqlx::Result<BTreeSet<String>> {
+pub(crate) async fn changed_since(before: &States, connection: &mut PgConnection) -> sqlx::Result<BTreeSet<String>> {
     let after = states(connection).await?;
     Ok(after.into_iter().filter(|(name, state)| before.get(name) != Some(state)).map(|(name, _)| name).collect())
 }
 
 type States = BTreeMap<String, String>;
 
-async fn states(connection: &mut PgConnection) -> sqlx::Result<States> {
+pub(crate) async fn states(connection: &mut PgConnection) -> sqlx::Result<States> {
     let query = sqlx::query_file_scalar!("src/inbox/sql/table_states.sql").fetch_one(&mut *connection).await?;
     // PostgreSQL has quoted the names in it.
     let query = sqlx::query_as(AssertSqlSafe(query.unwrap_or_default())).persistent(false);

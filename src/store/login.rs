@@ -46,10 +46,17 @@ pub(crate) struct Address([u8; 32]);
 type Url = dyn Fn() -> Said<String> + Send + Sync;
 type Password = dyn Fn(Account) -> BoxFuture<'static, Said<String>> + Send + Sync;
 
+#[derive(Clone)]
+enum Origin {
+    Url(Arc<Url>),
+    /// The connect options of the application's pool, which the application may replace.
+    Pool(PgPool),
+}
+
 /// A database's address and credentials, for [`Store::log_in_by`](crate::Store::log_in_by).
 #[derive(Clone)]
 pub struct Login {
-    url: Arc<Url>,
+    origin: Origin,
     password: Option<Arc<Password>>,
     pub(crate) is_pooled: bool,
     pub(super) schema: SchemaChoice,
@@ -74,7 +81,24 @@ impl Login {
 
     /// Calls `url` on connect, and again whenever the server rejects the credentials.
     pub fn new(url: impl Fn() -> Said<String> + Send + Sync + 'static) -> Self {
-        Self { url: Arc::new(url), password: None, is_pooled: false, schema: SchemaChoice::default() }
+        Self::of(Origin::Url(Arc::new(url)))
+    }
+
+    /// Connects as this pool does.
+    pub(crate) fn of_pool(pool: PgPool) -> Self {
+        Self::of(Origin::Pool(pool))
+    }
+
+    fn of(origin: Origin) -> Self {
+        Self { origin, password: None, is_pooled: false, schema: SchemaChoice::default() }
+    }
+
+    /// `None` if it has no URL, or that cannot be read now.
+    fn url(&self) -> Option<String> {
+        match &self.origin {
+            Origin::Url(url) => url().ok(),
+            Origin::Pool(_) => None,
+        }
     }
 
     /// Uses a short-lived password, such as an RDS IAM token. It is refreshed after 10 minutes and
@@ -118,7 +142,7 @@ impl Login {
 
     /// `None` if the URL cannot be read now.
     pub(crate) fn address(&self) -> Option<Address> {
-        let url = (self.url)().ok()?;
+        let url = self.url()?;
         // Warnings are logged once, when the URL is used.
         let url = tracing::subscriber::with_default(NoSubscriber::default(), || url::filter(&url)).ok()?.for_driver;
         Some(Address(Sha256::digest(url).into()))
@@ -126,17 +150,13 @@ impl Login {
 
     /// `None` if the URL cannot be read now.
     fn wishes(&self) -> Option<Wishes> {
-        let url = (self.url)().ok()?;
+        let url = self.url()?;
         Some(tracing::subscriber::with_default(NoSubscriber::default(), || url::filter(&url)).ok()?.wishes)
     }
 
     /// Reads the URL, and the password if that is separate.
     pub(super) async fn resolve(&self) -> Result<Resolved, StoreError> {
-        let unknown = |source| StoreError::Connect { target: "?".into(), source: sqlx::Error::Configuration(source) };
-        let url = (self.url)().map_err(unknown)?;
-        let (options, schema) = url::read(&url)?;
-        let wishes = tracing::subscriber::with_default(NoSubscriber::default(), || url::filter(&url))?.wishes;
-        let certificates = CertificateFiles::new(wishes.files);
+        let Resolved { options, schema, certificates } = self.origin.read()?;
         // Poolers reject extra_float_digits as a startup parameter, and no query needs it.
         let options = options.application_name("outbox").extra_float_digits(None);
         let Some(password) = &self.password else { return Ok(Resolved { options, schema, certificates }) };
@@ -149,6 +169,25 @@ impl Login {
         let is_weak = matches!(options.get_ssl_mode(), PgSslMode::Disable | PgSslMode::Allow | PgSslMode::Prefer);
         let options = if is_weak { options.ssl_mode(PgSslMode::Require) } else { options };
         Ok(Resolved { options: options.password(&password), schema, certificates })
+    }
+}
+
+impl Origin {
+    fn read(&self) -> Result<Resolved, StoreError> {
+        let unknown = |source| StoreError::Connect { target: "?".into(), source: sqlx::Error::Configuration(source) };
+        match self {
+            Self::Url(url) => {
+                let url = url().map_err(unknown)?;
+                let (options, schema) = url::read(&url)?;
+                let wishes = tracing::subscriber::with_default(NoSubscriber::default(), || url::filter(&url))?.wishes;
+                Ok(Resolved { options, schema, certificates: CertificateFiles::new(wishes.files) })
+            }
+            Self::Pool(pool) => Ok(Resolved {
+                options: Arc::unwrap_or_clone(pool.connect_options()),
+                schema: None,
+                certificates: CertificateFiles::new(Vec::new()),
+            }),
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
+use crate::inbox::handler::{Handler, HandlerFn};
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::model::reply::Reply;
@@ -24,8 +25,10 @@ pub(crate) trait Client: Publisher {
     }
 }
 
+impl<F: for<'t> HandlerFn<'t>> Client for Handler<F> {}
+
 /// [`Client`] as a trait object, which its own futures rule out.
-pub(super) trait AnyClient: Any + Send + Sync {
+pub(crate) trait AnyClient: Any + Send + Sync {
     fn destination(&self, message: &Message) -> Option<Destination>;
     fn destinations(&self) -> Vec<Destination>;
     fn aggregate_types(&self, destination: &Destination) -> Option<Vec<String>>;
@@ -97,7 +100,7 @@ impl<C: Client> AnyClient for C {
     }
 }
 
-/// The clients that some routes need, each with its destinations. Never empty. Clones share them.
+/// The clients that some routes need, each with its destinations. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Clients(Arc<[Opened]>);
 
@@ -108,7 +111,7 @@ impl Clients {
         Self::new(vec![Box::new(client)])
     }
 
-    pub(super) fn new(clients: Vec<Box<dyn AnyClient>>) -> Self {
+    pub(crate) fn new(clients: Vec<Box<dyn AnyClient>>) -> Self {
         Self(clients.into_iter().map(|client| (client.destinations(), client)).map(|(to, it)| (it, to)).collect())
     }
 

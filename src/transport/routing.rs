@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+#[cfg(feature = "cli")]
+use super::Transports;
 use super::client::Clients;
-use super::{Batch, Kind, Transports, inbox};
+use super::{Batch, Kind, inbox};
 use crate::model::check::{Check, State};
 use crate::publisher::{Destination, Routes};
 use crate::store::Store;
@@ -69,6 +71,24 @@ impl Routing {
         (!by_type.is_empty()).then_some(Routes::ByAggregateType(by_type))
     }
 
+    pub(crate) fn by_kind(&self) -> Vec<(Kind, Routes)> {
+        Kind::ALL.iter().filter_map(|kind| Some((*kind, self.to(*kind)?))).collect()
+    }
+
+    /// A message that needs a record but goes to no handler would be sent again and again.
+    pub(crate) fn check_required(&self, required_types: &[String]) -> Option<Check> {
+        let mut elsewhere = self.0.iter().filter(|route| route.kind != Kind::Webhook);
+        elsewhere.find_map(|Route { aggregate_type, destination, .. }| {
+            let name = required_types.iter().find(|name| aggregate_type.as_ref().is_none_or(|own| own == *name))?;
+            let finding = format!(
+                "aggregate type `{name}` requires outbox_apply, so it cannot go to {}: route it to its handler, or \
+                 first migrate with --waive-apply-for",
+                destination.label()
+            );
+            Some(Check::problem("routes", &finding))
+        })
+    }
+
     /// Says where a request with several messages of one aggregate can reorder them.
     pub(crate) fn check_group_batching(&self) -> Check {
         const NAME: &str = "group batching";
@@ -94,6 +114,7 @@ impl fmt::Display for Routing {
     }
 }
 
+#[cfg(feature = "cli")]
 impl Transports {
     /// Shorter than the lease of a resend.
     pub(crate) const RESEND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -101,7 +122,7 @@ impl Transports {
     /// Contacts no destination. `store` is the outbox.
     pub(crate) async fn open(&self, source: &str, store: &Store) -> Result<Clients, String> {
         let mut clients = Vec::new();
-        for (kind, routes) in self.kinds() {
+        for (kind, routes) in self.routing.by_kind() {
             let opened = Box::pin(self.open_kind(kind, routes, source, Some(store))).await;
             clients.extend(opened.map_err(|error| error.to_string())?);
         }
@@ -116,7 +137,7 @@ impl Transports {
 
     /// Rejects what can never work, without contacting a destination or the database.
     pub(crate) async fn validate(&self, source: &str) -> Result<(), String> {
-        for (kind, routes) in self.kinds() {
+        for (kind, routes) in self.routing.by_kind() {
             Box::pin(self.open_kind(kind, routes, source, None)).await.map_err(|error| error.to_string())?;
         }
         Ok(())
@@ -125,15 +146,11 @@ impl Transports {
     /// Checks every destination. A finding that two kinds share, such as AWS's credentials, appears once.
     pub(crate) async fn checks(&self, store: Option<&Store>) -> Vec<Check> {
         let mut checks = Vec::new();
-        for (kind, routes) in self.kinds() {
+        for (kind, routes) in self.routing.by_kind() {
             let mut found = Box::pin(self.check_kind(kind, &routes, store)).await.unwrap_or_default();
             found.retain(|check| !checks.contains(check));
             checks.extend(found);
         }
         checks
-    }
-
-    fn kinds(&self) -> Vec<(Kind, Routes)> {
-        Kind::ALL.iter().filter_map(|kind| Some((*kind, self.routing.to(*kind)?))).collect()
     }
 }

@@ -11,6 +11,7 @@ use serde::{Serialize, Serializer};
 use crate::binary::{self, BINARY_HEADER};
 use crate::message::{BODY_HEADER, Message};
 use crate::model::cause::Cause;
+use crate::model::trace::TraceHeaders;
 
 /// Nothing in it depends on the attempt: servers reject a known idempotency key with a new body.
 #[derive(Serialize)]
@@ -68,10 +69,9 @@ impl<'m> Event<'m> {
         if let Some(Cause { source, id }) = Cause::take(&mut headers, &attributes["id"]) {
             attributes.extend([("causationsource", source), ("causationid", id)]);
         }
-        if let Some(parent) = take(&mut headers, "traceparent", is_traceparent) {
-            attributes.insert("traceparent", parent);
-            attributes.extend(take(&mut headers, "tracestate", is_tracestate).map(|state| ("tracestate", state)));
-        }
+        let TraceHeaders { traceparent, tracestate } = TraceHeaders::take(&mut headers);
+        attributes.extend(traceparent.map(|parent| ("traceparent", parent)));
+        attributes.extend(tracestate.map(|state| ("tracestate", state)));
         let bytes = headers.contains_key(BINARY_HEADER).then(|| binary::decode_unless_json(&message.payload));
         let bytes = bytes.transpose().map_err(|error| error.to_string())?.flatten();
         let binary = bytes.and_then(|bytes| Some((headers.remove(BINARY_HEADER)?, bytes)));
@@ -95,23 +95,6 @@ impl<'m> Event<'m> {
         }
         Ok(())
     }
-}
-
-/// Removes a header if its value is valid. Its name is case-insensitive.
-fn take(headers: &mut BTreeMap<String, String>, wanted: &str, is_valid: fn(&str) -> bool) -> Option<String> {
-    let mut found = headers.extract_if(.., |name, value| name.eq_ignore_ascii_case(wanted) && is_valid(value));
-    found.next().map(|(_, value)| value)
-}
-
-fn is_traceparent(value: &str) -> bool {
-    let is_hex = |part: &str, len| part.len() == len && part.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
-    let is_id = |part: &str, len| is_hex(part, len) && part.bytes().any(|b| b != b'0');
-    let [version, trace, parent, flags] = value.splitn(4, '-').collect::<Vec<_>>()[..] else { return false };
-    is_hex(version, 2) && version != "ff" && is_id(trace, 32) && is_id(parent, 16) && is_hex(flags, 2)
-}
-
-fn is_tracestate(value: &str) -> bool {
-    (1..=512).contains(&value.len()) && value.bytes().all(|b| matches!(b, b' '..=b'~'))
 }
 
 /// What to tell the user of this source, if a strict handler may reject its events. Such names stay

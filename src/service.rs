@@ -1,0 +1,48 @@
+//! The API for a service: typed events, a function for each, and the whole pipeline in one call.
+//!
+//! The [front page](crate) has an example.
+//!
+//! | To | Use |
+//! |---|---|
+//! | define an event | [`EventType`] |
+//! | enqueue with sqlx 0.9 | [`Outbox::enqueue`] |
+//! | enqueue with any other driver | [`Outbox::statement`] |
+//! | handle events | [`Service::on`], [`Event`], [`Tx`], [`HandlerError`] |
+//! | install the tables | [`Service::migrate`] |
+//! | send, receive, purge and export metrics | [`Service::run`] |
+//! | store a provider's webhook | [`Service::receive`] |
+//! | test | [`Service::test`] |
+//! | tell errors apart | [`Error::kind`], [`HandlerError::kind`] |
+
+#[cfg(feature = "dispatcher")]
+mod builder;
+mod error;
+mod event_type;
+#[cfg(feature = "dispatcher")]
+mod external;
+#[cfg(feature = "dispatcher")]
+mod functions;
+mod outbox;
+mod payload;
+#[cfg(feature = "dispatcher")]
+mod pipeline;
+#[cfg(feature = "dispatcher")]
+mod routes;
+#[cfg(feature = "dispatcher")]
+mod testing;
+mod trace;
+
+#[doc(no_inline)]
+pub use crate::message::NewMessage;
+pub use error::{Error, ErrorKind};
+pub use event_type::EventType;
+pub use outbox::{Outbox, Statement};
+#[cfg(feature = "dispatcher")]
+#[doc(inline)]
+pub use {
+    crate::inbox::handler::{FailureKind, HandlerError},
+    builder::Service,
+    external::ExternalEvent,
+    functions::{Event, EventFn, Tx},
+    testing::Test,
+};

@@ -1,0 +1,251 @@
+//! The description of a service, and the installation of its tables.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use sqlx::PgPool;
+
+use super::error::{Error, ErrorKind};
+use super::event_type::EventType;
+use super::functions::{Content, Event, EventFn, Functions, Key};
+use super::outbox::Outbox;
+use crate::model::config::DispatcherConfig;
+use crate::schema;
+use crate::store::{Login, Store};
+
+/// A service's functions and routes. [`run`](Self::run) starts its whole pipeline in this process.
+///
+/// Clones are cheap, so one can be the state of a web framework. The [front page](crate) has an example.
+#[derive(Clone, Debug)]
+#[must_use = "nothing happens until you call `run`"]
+pub struct Service {
+    pub(super) name: String,
+    pub(super) pool: PgPool,
+    pub(super) functions: Arc<Functions>,
+    outbox: Option<Outbox>,
+    inbox_schema: Option<String>,
+    /// Each aggregate type with its destination. `None` stands for all types.
+    pub(super) routes: Vec<(Option<String>, String)>,
+    pub(super) own_types: BTreeSet<String>,
+    pub(super) databases: BTreeMap<String, Login>,
+    pub(super) queues: Vec<String>,
+    pub(super) listen: Option<String>,
+    pub(super) config: DispatcherConfig,
+    pub(super) min_concurrency: u32,
+    pub(super) is_batching: bool,
+}
+
+impl Service {
+    /// `name` is the service's name in `outbox.toml`. Metrics and logs get the label
+    /// `outbox="NAME.SCHEMA"`.
+    ///
+    /// Your functions run on `pool`. The dispatchers open connections of their own with its connect
+    /// options, so that busy functions cannot starve them. The pool's hooks do not apply to those.
+    pub fn new(name: impl Into<String>, pool: PgPool) -> Self {
+        Self {
+            name: name.into(),
+            pool,
+            functions: Arc::default(),
+            outbox: None,
+            inbox_schema: None,
+            routes: Vec::new(),
+            own_types: BTreeSet::new(),
+            databases: BTreeMap::new(),
+            queues: Vec::new(),
+            listen: None,
+            config: DispatcherConfig::default(),
+            min_concurrency: 1,
+            is_batching: true,
+        }
+    }
+
+    /// Calls `function` for each event of this type, in a transaction that also records the event as
+    /// applied. An event without a function fails and is retried. One whose payload cannot be read waits
+    /// for a release that can read it.
+    ///
+    /// To pass state, use a closure, which is cloned for each event:
+    ///
+    /// ```
+    /// # use ordered_outbox::service::{Event, EventType, HandlerError, Service, Tx};
+    /// # #[derive(Clone)] struct Provider;
+    /// # type Placed = i64;
+    /// # const PLACED: EventType<Placed> = EventType::new("order", "OrderPlaced");
+    /// # async fn charge(_: &Provider, _: Event<Placed>, _: &mut Tx<'_>) -> Result<(), HandlerError> { Ok(()) }
+    /// # fn build(service: Service, provider: Provider) -> Service {
+    /// service.on(PLACED, async move |event: Event<Placed>, tx: &mut Tx<'_>| {
+    ///     charge(&provider, event, tx).await
+    /// })
+    /// # }
+    /// ```
+    ///
+    /// # Panics
+    /// The event type has a function already.
+    #[track_caller]
+    pub fn on<T: Send + 'static>(mut self, event_type: EventType<T>, function: impl for<'t> EventFn<'t, T>) -> Self {
+        let read = move |raw| Event::read(event_type, raw);
+        Arc::make_mut(&mut self.functions).add(key(event_type, Content::Payload), read, function);
+        self
+    }
+
+    /// Calls `function` for each Kafka tombstone of this type. Otherwise one counts as an unreadable payload.
+    ///
+    /// # Panics
+    /// Its tombstones have a function already.
+    #[track_caller]
+    pub fn on_tombstone<T>(mut self, event_type: EventType<T>, function: impl for<'t> EventFn<'t, ()>) -> Self {
+        let read = |raw| Ok(Event::new((), raw));
+        Arc::make_mut(&mut self.functions).add(key(event_type, Content::Tombstone), read, function);
+        self
+    }
+
+    /// Counts events of this name as applied, unless their aggregate type has a function for them.
+    pub fn ignore(mut self, event_type: impl Into<String>) -> Self {
+        Arc::make_mut(&mut self.functions).ignored.insert(event_type.into());
+        self
+    }
+
+    /// Sends all messages of the outbox to one destination. See [`route`](Self::route).
+    pub fn send_to(mut self, destination: impl Into<String>) -> Self {
+        self.routes.push((None, destination.into()));
+        self
+    }
+
+    /// Sends the messages of one aggregate type to a destination.
+    ///
+    /// | Destination | Needs |
+    /// |---|---|
+    /// | the URL of an SQS FIFO queue | the feature `sqs` |
+    /// | the ARN of an SNS FIFO topic | the feature `sns` |
+    /// | `inbox:SCHEMA`, an inbox in this database | |
+    /// | `inbox:SCHEMA@NAME`, an inbox of another service | [`database`](Self::database) |
+    /// | several inboxes, joined with `+` | |
+    ///
+    /// AWS's region and credentials come from its default chain.
+    pub fn route(mut self, aggregate_type: impl Into<String>, destination: impl Into<String>) -> Self {
+        self.routes.push((Some(aggregate_type.into()), destination.into()));
+        self
+    }
+
+    /// Passes the outbox's messages of this aggregate type to the service's own functions, without a
+    /// copy in an inbox. They take effect once and in order, and reach no other consumer.
+    pub fn handle_own(mut self, aggregate_type: impl Into<String>) -> Self {
+        self.own_types.insert(aggregate_type.into());
+        self
+    }
+
+    /// Sets the URL of the database that routes call `@NAME`.
+    pub fn database(mut self, name: impl Into<String>, url: impl Into<String>) -> Self {
+        let url = url.into();
+        self.databases.insert(name.into(), Login::new(move || Ok(url.clone())));
+        self
+    }
+
+    /// Fills the inbox from this SQS queue, which no other service may read. Repeat it for more queues.
+    #[cfg(feature = "sqs")]
+    pub fn receive_from(mut self, queue_url: impl Into<String>) -> Self {
+        self.queues.push(queue_url.into());
+        self
+    }
+
+    /// Serves `/metrics`, `/healthz` and `/readyz` on an address such as `0.0.0.0:9464`.
+    ///
+    /// This installs the global recorder of the crate `metrics`, so your own metrics appear there too.
+    /// If you install a recorder yourself, omit this call, and the service records into yours.
+    #[cfg(feature = "monitoring")]
+    pub fn listen(self, address: impl Into<String>) -> Self {
+        Self { listen: Some(address.into()), ..self }
+    }
+
+    /// Deletes messages that have been done for this long. By default, they are kept.
+    pub const fn retention(mut self, retention: Duration) -> Self {
+        self.config.retention = Some(retention);
+        self
+    }
+
+    /// States how many functions can always run at once. Set it if they call a provider, whose slowness
+    /// would look like a full pool. See [`Dispatcher::min_concurrency`](crate::Dispatcher::min_concurrency).
+    pub fn min_concurrency(self, calls: u32) -> Self {
+        Self { min_concurrency: calls, ..self }
+    }
+
+    /// See [`Handler::batching`](crate::handler::Handler::batching).
+    pub fn batching(self, is_batching: bool) -> Self {
+        Self { is_batching, ..self }
+    }
+
+    /// Changes the settings of both dispatchers. `publish_timeout` is also the timeout of a function.
+    pub fn configure(mut self, change: impl FnOnce(&mut DispatcherConfig)) -> Self {
+        change(&mut self.config);
+        self
+    }
+
+    /// Gives the service this outbox. A service with a route has [`Outbox::new`] by default.
+    pub fn outbox(self, outbox: Outbox) -> Self {
+        Self { outbox: Some(outbox), ..self }
+    }
+
+    /// Gives the service an inbox in this schema. By default it has one in `inbox`, if it has a queue, or
+    /// a function for an aggregate type that is not [its own](Self::handle_own).
+    pub fn inbox_schema(self, schema: impl Into<String>) -> Self {
+        Self { inbox_schema: Some(schema.into()), ..self }
+    }
+
+    /// Installs or upgrades the outbox and the inbox, as far as the service has them.
+    ///
+    /// Call it beside your own `sqlx::migrate!()`: it keeps a history of its own. Replicas can call it
+    /// at the same time. If nothing is pending, it only reads, so it also works for a login that owns
+    /// nothing, and through a pooler.
+    ///
+    /// # Errors
+    /// The database is unavailable, or a migration is pending that this login cannot apply.
+    pub async fn migrate(&self) -> Result<(), Error> {
+        let failed = |name: &str, error| ErrorKind::Database.because(format!("schema {name}: {error}"));
+        if self.outbox.is_some() || self.has_routes() {
+            let name = self.own_outbox().schema;
+            let store = self.open(&name, 2).await?;
+            let migrated = Box::pin(async {
+                schema::migrate(&store).await?;
+                schema::require_apply_for(&store, &Vec::from_iter(self.own_types.clone()), true).await
+            })
+            .await;
+            store.close().await;
+            migrated.map_err(|error| failed(&name, error))?;
+        }
+        if let Some(name) = self.inbox() {
+            let store = self.open(name, 2).await?;
+            let migrated = Box::pin(async {
+                schema::migrate_inbox(&store).await?;
+                schema::require_apply(&store, true).await
+            })
+            .await;
+            store.close().await;
+            migrated.map_err(|error| failed(name, error))?;
+        }
+        Ok(())
+    }
+
+    /// Where its functions enqueue.
+    pub(super) fn own_outbox(&self) -> Outbox {
+        self.outbox.clone().unwrap_or_default()
+    }
+
+    pub(super) fn has_routes(&self) -> bool {
+        !self.routes.is_empty() || !self.own_types.is_empty()
+    }
+
+    /// The schema of its inbox, if it has one.
+    pub(super) fn inbox(&self) -> Option<&str> {
+        let handles_others = self.functions.aggregate_types().any(|name| !self.own_types.contains(name));
+        self.inbox_schema.as_deref().or((handles_others || !self.queues.is_empty()).then_some("inbox"))
+    }
+
+    pub(super) async fn open(&self, schema: &str, connections: u32) -> Result<Store, Error> {
+        let login = Login::of_pool(self.pool.clone()).in_schema(schema);
+        Store::log_in_by(login, connections).await.map_err(|error| ErrorKind::Database.because(error))
+    }
+}
+
+const fn key<T>(of: EventType<T>, content: Content) -> Key<'static> {
+    Key { aggregate_type: of.aggregate_type(), event_type: of.name(), content }
+}

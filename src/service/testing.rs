@@ -1,0 +1,201 @@
+//! Helpers for an application's tests.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chrono::DateTime;
+use sqlx::postgres::PgRow;
+use sqlx::{AssertSqlSafe, Row as _};
+
+use super::builder::Service;
+use super::error::Error;
+use super::event_type::EventType;
+use super::functions::Event;
+use super::outbox::in_schema;
+use crate::enqueue::headers;
+use crate::inbox::handler::transaction::Applier;
+use crate::inbox::handler::{self, HandlerError, HandlerFn};
+use crate::inbox::rollback::{changed_since, states};
+use crate::message::{Message, MessageId, NewMessage};
+use crate::store::quoted;
+
+/// The source of every event in a test.
+const SOURCE: &str = "test";
+
+/// Delivers events to a service's functions, and lists what was enqueued. It contacts no broker.
+///
+/// Deliveries commit, so each test needs a database of its own, which `#[sqlx::test]` provides.
+///
+/// ```no_run
+/// # use ordered_outbox::service::{EventType, FailureKind, HandlerError, Service};
+/// # const PAID: EventType<i64> = EventType::new("order", "OrderPaid");
+/// # const BOOKED: EventType<i64> = EventType::new("entry", "Booked");
+/// # async fn test(service: Service) -> Result<(), HandlerError> {
+/// let test = service.test().await?;
+///
+/// test.deliver(PAID, "order-42", &1999).await?;
+/// assert_eq!(test.enqueued(BOOKED).await?[0].payload, 1999);
+///
+/// let error = test.deliver(PAID, "order-43", &-1).await.unwrap_err();
+/// assert_eq!(error.kind(), FailureKind::Permanent);
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct Test {
+    service: Service,
+    checks_rollback: bool,
+}
+
+impl Service {
+    /// Installs the outbox and the inbox in a test's database, and returns the helper for that test.
+    ///
+    /// # Errors
+    /// As [`migrate`](Self::migrate).
+    pub async fn test(&self) -> Result<Test, Error> {
+        let service = self.clone().outbox(self.own_outbox());
+        service.migrate().await?;
+        Ok(Test { service, checks_rollback: true })
+    }
+}
+
+impl Test {
+    /// Calls each function only once. Use it if one writes outside its transaction on purpose, or if a mock
+    /// expects one call.
+    #[must_use]
+    pub fn without_rollback_check(self) -> Self {
+        Self { checks_rollback: false, ..self }
+    }
+
+    /// Delivers an event as production would, and commits.
+    ///
+    /// The function runs twice. The first call is the *rollback check*: it is rolled back, and must leave
+    /// every table unchanged.
+    ///
+    /// # Errors
+    /// The function's own error, or what else would have failed the event.
+    ///
+    /// # Panics
+    /// The function writes outside its transaction, or the payload would arrive changed.
+    pub async fn deliver<T: PartialEq + Debug + Sync>(
+        &self,
+        event_type: EventType<T>,
+        aggregate_id: &str,
+        payload: &T,
+    ) -> Result<(), HandlerError> {
+        let message = event_type.message(aggregate_id, payload)?;
+        assert_eq!(
+            &Event::read(event_type, arriving(0, &message, headers(&message))?)?.payload,
+            payload,
+            "the payload of {} would arrive changed: if that is deliberate, use `deliver_message`",
+            event_type.name()
+        );
+        self.deliver_message(message).await
+    }
+
+    /// Like [`deliver`](Self::deliver), for any message, and without the comparison of its payload.
+    ///
+    /// # Errors
+    /// As [`deliver`](Self::deliver).
+    ///
+    /// # Panics
+    /// The function writes outside its transaction.
+    pub async fn deliver_message(&self, message: NewMessage) -> Result<(), HandlerError> {
+        message.validate()?;
+        let Service { pool, own_types, functions, .. } = &self.service;
+        let outbox = self.service.own_outbox();
+        let inbox = self.service.inbox().filter(|_| !own_types.contains(&message.aggregate_type));
+        let schema = inbox.unwrap_or(&outbox.schema);
+        let headers = headers(&message);
+        let (key, id, payload): (String, MessageId, String) =
+            sqlx::query_as(AssertSqlSafe(in_schema(include_str!("sql/test_request.sql"), schema)))
+                .bind(&message.aggregate_type)
+                .bind(&message.aggregate_id)
+                .bind(&message.event_type)
+                .bind(&message.payload)
+                .bind(&headers)
+                .fetch_one(pool)
+                .await?;
+        let event = arriving(id, &NewMessage { payload, ..message }, headers)?;
+        let function = Arc::clone(functions).combined(outbox.clone());
+        if self.checks_rollback {
+            self.check_rollback(function.clone(), event.clone()).await?;
+        }
+        let mut tx = pool.begin().await?;
+        Applier::new(&quoted(schema)).apply(&mut tx, &key, event, function).await?;
+        Ok(tx.commit().await?)
+    }
+
+    async fn check_rollback(
+        &self,
+        function: impl for<'t> HandlerFn<'t>,
+        event: handler::Event,
+    ) -> Result<(), HandlerError> {
+        let pool = &self.service.pool;
+        let name = event.event_type.clone();
+        let before = states(&mut *pool.acquire().await?).await?;
+        let mut tx = pool.begin().await?;
+        let result = function(event, &mut tx).await;
+        tx.rollback().await?;
+        let changed = Vec::from_iter(changed_since(&before, &mut *pool.acquire().await?).await?).join(", ");
+        assert!(
+            changed.is_empty(),
+            "the function for {name} was rolled back, but {changed} kept a write, which every retry would repeat: \
+             write only through `tx`, and give each test a database of its own"
+        );
+        result
+    }
+
+    /// The committed messages of this type in the outbox, oldest first.
+    ///
+    /// # Errors
+    /// A payload cannot be read, or the query failed.
+    pub async fn enqueued<T>(&self, event_type: EventType<T>) -> Result<Vec<Event<T>>, HandlerError> {
+        let mut events = self.all_enqueued().await?;
+        events.retain(|it| it.aggregate_type == event_type.aggregate_type() && it.event_type == event_type.name());
+        events.into_iter().map(|event| Event::read(event_type, event)).collect()
+    }
+
+    /// The event type of every committed message in the outbox, oldest first.
+    ///
+    /// # Errors
+    /// The query failed.
+    pub async fn enqueued_types(&self) -> Result<Vec<String>, HandlerError> {
+        Ok(self.all_enqueued().await?.into_iter().map(|event| event.event_type).collect())
+    }
+
+    async fn all_enqueued(&self) -> Result<Vec<handler::Event>, HandlerError> {
+        let sql = in_schema(include_str!("sql/test_enqueued.sql"), &self.service.own_outbox().schema);
+        let rows = sqlx::query(AssertSqlSafe(sql)).fetch_all(&self.service.pool).await?;
+        let read = |row: &PgRow| {
+            let text = |column: &str| row.try_get::<String, _>(column);
+            let message = NewMessage::from_json(
+                text("aggregate_type")?,
+                text("aggregate_id")?,
+                text("event_type")?,
+                text("payload")?,
+            );
+            arriving(row.try_get("id")?, &message, text("headers")?)
+        };
+        rows.iter().map(read).collect()
+    }
+}
+
+/// What a handler would get for a stored message with these headers.
+fn arriving(id: MessageId, message: &NewMessage, headers_json: String) -> Result<handler::Event, HandlerError> {
+    let claimed = Message {
+        id,
+        aggregate_type: message.aggregate_type.clone(),
+        aggregate_id: message.aggregate_id.clone(),
+        event_type: message.event_type.clone(),
+        payload: message.payload.clone(),
+        headers_json,
+        lease_version: 1,
+        attempts: 1,
+        first_tried: None,
+        created_at: DateTime::UNIX_EPOCH,
+        age: Duration::ZERO,
+    };
+    handler::Event::new(&claimed.decoded(), SOURCE)
+}

@@ -1,0 +1,84 @@
+//! Passes the W3C trace context on, by the rules of the conformance suite.
+
+#[cfg(feature = "opentelemetry")]
+use {
+    opentelemetry::Context, opentelemetry::propagation::TextMapPropagator as _,
+    opentelemetry_sdk::propagation::TraceContextPropagator, std::collections::HashMap,
+};
+
+use crate::message::{BODY_HEADER, NewMessage};
+use crate::validation::MAX_BYTES;
+
+const PARENT: &str = "traceparent";
+const STATE: &str = "tracestate";
+const MAX_HEADERS: usize = 7;
+
+/// Leaves 4 KiB for the trace context, and for what the outbox adds.
+const MAX_TRACED_BYTES: usize = MAX_BYTES - 4096;
+
+#[derive(Clone, Debug)]
+pub(super) struct Trace {
+    pub(super) parent: String,
+    pub(super) state: Option<String>,
+}
+
+/// Who enqueues a message.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Origin<'a> {
+    Producer,
+    /// With the trace of the event that it handles.
+    Handler(Option<&'a Trace>),
+}
+
+impl Trace {
+    fn id(&self) -> Option<&str> {
+        self.parent.split('-').nth(1)
+    }
+
+    #[cfg(feature = "opentelemetry")]
+    fn of_active_span() -> Option<Self> {
+        let mut headers = HashMap::new();
+        TraceContextPropagator::new().inject_context(&Context::current(), &mut headers);
+        Some(Self { parent: headers.remove(PARENT)?, state: headers.remove(STATE).filter(|state| !state.is_empty()) })
+    }
+
+    #[cfg(not(feature = "opentelemetry"))]
+    const fn of_active_span() -> Option<Self> {
+        None
+    }
+
+    /// The context in which the event's function runs, so that its spans join the trace.
+    #[cfg(feature = "opentelemetry")]
+    pub(super) fn context(&self) -> Context {
+        let mut headers = HashMap::from([(PARENT.to_owned(), self.parent.clone())]);
+        headers.extend(self.state.clone().map(|state| (STATE.to_owned(), state)));
+        TraceContextPropagator::new().extract_with_context(&Context::new(), &headers)
+    }
+}
+
+/// Adds the trace's headers, unless the message has its own, or they could make it invalid.
+pub(super) fn pass_on(message: &mut NewMessage, origin: Origin<'_>) {
+    let trace = match (origin, Trace::of_active_span()) {
+        (Origin::Handler(Some(event)), Some(span)) if span.id() == event.id() => span,
+        (Origin::Handler(Some(event)), _) => event.clone(),
+        (_, Some(span)) => span,
+        (_, None) => return,
+    };
+    let has_own = message.headers.keys().any(|name| [PARENT, STATE].iter().any(|it| name.eq_ignore_ascii_case(it)));
+    if has_own || may_be_near_limit(message) {
+        return;
+    }
+    // In a handler, the database adds the header `outbox-cause` (P11).
+    let reserved = usize::from(matches!(origin, Origin::Handler(_)));
+    let used = message.headers.keys().filter(|name| *name != BODY_HEADER).count();
+    let headers = [(PARENT, Some(trace.parent)), (STATE, trace.state)];
+    let fitting = headers.into_iter().take(MAX_HEADERS.saturating_sub(used + reserved));
+    message.headers.extend(fitting.filter_map(|(name, value)| Some((name.to_owned(), value?))));
+}
+
+fn may_be_near_limit(message: &NewMessage) -> bool {
+    // PostgreSQL prints a space after each comma and colon.
+    let payload = message.payload.len() + message.payload.matches([',', ':']).count();
+    let headers: usize = message.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    payload + headers + message.aggregate_type.len() + message.event_type.len() > MAX_TRACED_BYTES
+}

@@ -1,0 +1,115 @@
+//! An application with a ledger, an outbox in `public`, and an inbox in `ledger`.
+
+use ordered_outbox::NewMessage;
+use ordered_outbox::service::{Error, Event, EventType, HandlerError, Outbox, Service, Tx};
+use sqlx::{AssertSqlSafe, Executor as _, PgPool};
+use test_support::{Database, Postgres, eventually};
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+
+use crate::outbox::{self, Ran};
+
+pub(crate) const STEP: EventType<String> = EventType::new("order", "Step");
+pub(crate) const BILLED: EventType<String> = EventType::new("invoice", "Billed");
+
+/// Books the payload, and then does what it says.
+pub(crate) async fn book(event: Event<String>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+    sqlx::query("INSERT INTO entries (value) VALUES ($1)").bind(&event.payload).execute(&mut **tx).await?;
+    match event.payload.as_str() {
+        "reject" => return Err(HandlerError::permanent("closed account")),
+        "commit" => _ = tx.execute("COMMIT").await?,
+        "continue" => _ = tx.enqueue(STEP.message(event.aggregate_id, &"next".to_owned())?).await?,
+        _ => {}
+    }
+    Ok(())
+}
+
+pub(crate) fn message(event_type: EventType<String>, value: &str) -> NewMessage {
+    event_type.message("a", &value.to_owned()).unwrap()
+}
+
+pub(crate) struct App {
+    pub(crate) pool: PgPool,
+    pub(crate) database: Database,
+}
+
+impl App {
+    pub(crate) async fn new() -> Self {
+        Self::of(Database::with_inbox(Postgres::Latest).await).await
+    }
+
+    pub(crate) async fn of(database: Database) -> Self {
+        let app = Self { pool: PgPool::connect(database.url()).await.unwrap(), database };
+        app.sql("CREATE TABLE entries (position int GENERATED ALWAYS AS IDENTITY, value text)").await;
+        app.sql("GRANT INSERT ON entries TO PUBLIC").await;
+        app
+    }
+
+    pub(crate) fn service(&self) -> Service {
+        Service::new("shop", self.pool.clone()).on(STEP, book)
+    }
+
+    pub(crate) fn consumer(&self) -> Service {
+        self.service().inbox_schema("ledger")
+    }
+
+    pub(crate) async fn enqueue(&self, messages: impl IntoIterator<Item = NewMessage>) -> Vec<i64> {
+        let mut tx = self.pool.begin().await.unwrap();
+        let ids = Outbox::new().enqueue_many(&mut tx, messages).await.unwrap();
+        tx.commit().await.unwrap();
+        ids
+    }
+
+    pub(crate) async fn steps(&self, values: &[&str]) -> Vec<i64> {
+        self.enqueue(values.iter().map(|value| message(STEP, value))).await
+    }
+
+    pub(crate) async fn sql(&self, sql: &str) {
+        self.pool.execute(AssertSqlSafe(sql)).await.unwrap();
+    }
+
+    pub(crate) async fn texts(&self, sql: &str) -> Vec<String> {
+        sqlx::query_scalar(AssertSqlSafe(sql)).fetch_all(&self.pool).await.unwrap()
+    }
+
+    pub(crate) async fn entries(&self) -> Vec<String> {
+        self.texts("SELECT value FROM entries ORDER BY position").await
+    }
+
+    /// Waits until the messages of this schema have these statuses.
+    pub(crate) async fn reaches(&self, schema: &str, statuses: &[&str]) {
+        let query = format!("SELECT status FROM {schema}.outbox ORDER BY id");
+        eventually(&format!("{schema} has {statuses:?}"), || async { self.texts(&query).await == statuses }).await;
+    }
+
+    /// Runs a command of the program, given as words.
+    pub(crate) fn run(&self, command: &str) -> Ran {
+        outbox::Outbox::on(&self.database).with_aws().run(&command.split(' ').collect::<Vec<_>>())
+    }
+}
+
+pub(crate) struct Started {
+    stop: CancellationToken,
+    task: JoinHandle<Result<(), Error>>,
+}
+
+impl Started {
+    pub(crate) async fn stop(self) {
+        self.stop.cancel();
+        self.task.await.unwrap().unwrap();
+    }
+}
+
+/// Migrates and runs it.
+pub(crate) async fn start(service: Service) -> Started {
+    service.migrate().await.unwrap();
+    let stop = CancellationToken::new();
+    let running = service.run(stop.clone().cancelled_owned());
+    Started { task: tokio::spawn(async { running.await.inspect_err(|error| eprintln!("{error}")) }), stop }
+}
+
+#[track_caller]
+pub(crate) fn assert_has(text: &impl ToString, part: &str) {
+    let text = text.to_string();
+    assert!(text.contains(part), "{part:?} is not in: {text}");
+}

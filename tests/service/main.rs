@@ -1,0 +1,12 @@
+//! The API for Rust services, and a handler in the outbox's own database.
+
+mod batches;
+mod embedded;
+mod fixture;
+mod helpers;
+mod monitoring;
+#[path = "../cli/outbox.rs"]
+#[expect(dead_code, reason = "shared with the tests of the command line")]
+mod outbox;
+mod pipeline;
+mod stored_once;

@@ -1,0 +1,80 @@
+//! Several dispatchers in one process.
+
+use std::sync::Arc;
+
+use metrics_exporter_prometheus::PrometheusBuilder;
+use ordered_outbox::publisher::RecordingPublisher;
+use ordered_outbox::{Dispatcher, DispatcherConfig, Exporter, Health, Monitor, Store};
+use test_support::running::ask;
+use test_support::{eventually, kill};
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use crate::fixture::{App, start};
+
+fn spawn(store: Store) -> Health {
+    let dispatcher = Dispatcher::new(store, RecordingPublisher::new(), DispatcherConfig::default()).unwrap();
+    let health = dispatcher.health();
+    tokio::spawn(dispatcher.run(CancellationToken::new()));
+    health
+}
+
+#[tokio::test]
+async fn only_a_second_outbox_gets_a_label() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _local = metrics::set_default_local_recorder(&recorder);
+    let (healthy, blocked) = tokio::join!(App::new(), App::new());
+    blocked.steps(&["1"]).await;
+    kill(&blocked.database.store().await, |_| "broken".to_owned()).await;
+    for app in [&healthy, &healthy, &blocked] {
+        spawn(app.database.store().await);
+    }
+    let expected = [
+        format!(r#"outbox_blocked_aggregates{{state="dead",outbox="{}.public"}} 1"#, blocked.database.name()),
+        r#"outbox_blocked_aggregates{state="dead"} 0"#.to_owned(),
+    ];
+    eventually("each outbox has its own gauge", || async {
+        let text = recorder.handle().render();
+        let mut found: Vec<_> =
+            text.lines().filter(|it| it.starts_with("outbox_blocked_aggregates{state=\"dead")).collect();
+        found.sort_unstable();
+        found == expected
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn every_series_of_a_service_names_its_part() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _local = metrics::set_default_local_recorder(&recorder);
+    let app = App::new().await;
+    app.steps(&["1", "commit"]).await;
+    let running = start(app.consumer().send_to("inbox:ledger")).await;
+    app.reaches("ledger", &["done", "dead"]).await;
+    running.stop().await;
+    let text = recorder.handle().render();
+    for line in [
+        r#"outbox_outcomes_total{class="published",outbox="shop.public"} 2"#,
+        r#"outbox_outcomes_total{class="published",outbox="shop.ledger"} 1"#,
+    ] {
+        assert!(text.lines().any(|found| found == line), "{line}");
+    }
+    let unnamed = text.lines().filter(|line| line.starts_with("outbox_") && !line.contains("outbox=\"shop."));
+    assert_eq!(unnamed.collect::<Vec<_>>(), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_monitor_reports_its_second_dispatcher() {
+    let app = App::new().await;
+    let store = app.database.store().await;
+    let monitor = Arc::new(Monitor::new(Exporter::install().unwrap()));
+    monitor.watch(spawn(store.clone()), store.clone());
+    monitor.watch(Health::default(), store);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(monitor.serve(listener));
+    eventually("the probe names it", || async {
+        ask(&address, "GET /readyz HTTP/1.0\r\n\r\n").await.body == "dispatcher 2: stopping\n"
+    })
+    .await;
+}
