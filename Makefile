@@ -173,7 +173,7 @@ chaos: ## Inject random faults, then verify [SECONDS=180 SEED=7 DESTINATION=topi
 		cargo test $(TEST_FEATURES) --test chaos -- --ignored --nocapture
 
 .PHONY: chaos-inbox
-chaos-inbox: up ## Inject faults from the producers to a consumer's ledger [SECONDS=180 SEED=7 DESTINATION=inbox|kafka PROGRAM=]
+chaos-inbox: up ## Inject faults from the producers to a consumer's ledger [SECONDS=180 SEED=7 DESTINATION=inbox|kafka|once PROGRAM=]
 	@$(WITH_SERVICES) CHAOS_SECONDS=$(SECONDS) CHAOS_SEED=$(SEED) \
 		cargo test --all-features --test ledger -- --ignored --nocapture the_ledger_survives_chaos
 
@@ -197,6 +197,7 @@ lint-clients: ## Lint the client packages, without their tests [CLIENTS="python 
 .PHONY: format
 format: ## Run rustfmt --check, shellcheck, tsc, gofmt, go vet, ruff and mypy, and check the manual's links and quoted code
 	@cargo fmt --all --check
+	@git ls-files 'benches/peers/*.rs' 'examples/drivers/*.rs' | xargs rustfmt --edition 2024 --check
 	@if command -v lychee >/dev/null; then git ls-files --cached --others --exclude-standard '*.md' | $(LYCHEE); else $(call missing,lychee); fi
 	@if command -v shellcheck >/dev/null; then \
 		git grep --untracked -lE '^#(!.*[/ ](ba)?sh$$| shellcheck shell=)' -- ':!*.md' ':!*.rs' | xargs shellcheck -x; \
@@ -282,7 +283,7 @@ bench-live: up ## Measure the database's cost per event in live traffic [QUICK=1
 		node benches/peers/live.mjs "$(or $(PROGRAM),target/release/outbox)" $(RATES)
 
 .PHONY: bench-handler
-bench-handler: up ## Compare the way to a handler with pg-boss and River [QUICK=1 PARTS=hot LANGUAGES=go ROUNDS= PROGRAM=]
+bench-handler: up ## Compare the way to a handler with job queues [QUICK=1 PARTS=hot LANGUAGES=go CONTENDERS= RATE= ROUNDS= PROGRAM=]
 	@$(if $(PROGRAM),,cargo build --release --bin outbox)
 	@$(WITH_SERVICES) exec benches/peers/handler/run "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
 
@@ -335,7 +336,7 @@ bench-console: up ## Measure the console on 10,000,000 messages and 50,000 block
 	@$(WITH_SERVICES) MESSAGES=$(MESSAGES) node benches/peers/console.mjs "$(or $(PROGRAM),target/release/outbox)"
 
 .PHONY: bench-sizing
-bench-sizing: up ## Measure the cost per message, and calculate shards [QUICK=1 PROGRAM=]
+bench-sizing: up ## Measure the cost per message, and calculate shards [QUICK=1 PARTS=wal PROGRAM=]
 	@benches/peers/install
 	@$(if $(PROGRAM),,cargo build --release --bin outbox)
 	@$(WITH_SERVICES) QUICK=$(QUICK) node benches/peers/sizing.mjs "$(or $(PROGRAM),target/release/outbox)"
@@ -368,7 +369,7 @@ release-check: export CI := true
 release-check: ## Run all recipes and the targets below (as root on Debian 12)
 release-check: release-tools lint features clients chaos chaos-inbox
 release-check: check-workflows check-manual check-semver check-upgrade check-resend check-postgres19
-release-check: check-package check-registries check-install check-clients check-shop check-independence recipes providers
+release-check: check-package check-registries check-install check-clients check-drivers check-shop check-independence recipes providers
 release-check: check-direct check-kafka check-debezium check-chain check-containers check-image check-chart check-shards check-terraform check-emulators fuzz
 
 .PHONY: release-tools
@@ -406,8 +407,9 @@ check-resend: up ## Check that a resend waits out SQS's five-minute deduplicatio
 	@$(WITH_SERVICES) cargo test --all-features --test incidents -- --ignored
 
 .PHONY: check-direct
-check-direct: ## Inject faults between an outbox and three inboxes without a queue
+check-direct: ## Inject faults between an outbox and three inboxes without a queue, and before its own handler
 	@$(MAKE) --no-print-directory chaos-inbox DESTINATION=inbox SECONDS=120
+	@$(MAKE) --no-print-directory chaos-inbox DESTINATION=once SECONDS=120
 
 .PHONY: check-kafka
 check-kafka: ## Inject faults from the producers to a ledger through three Kafka brokers
@@ -436,7 +438,12 @@ check-clients: up ## Install each client package into a service, and test every 
 	@$(WITH_SERVICES) for client in $(CLIENTS); do \
 		$(MAKE) --no-print-directory -C clients/$$client docs release-check PROGRAM="$(abspath $(DEBUG_PROGRAM))" || exit; \
 	done
-	@$(MAKE) --no-print-directory conformance ADAPTERS=all
+	@$(MAKE) --no-print-directory conformance ADAPTERS=all TEST_FEATURES=--all-features
+
+.PHONY: check-drivers
+check-drivers: up ## Test the recipes for other Rust drivers, and an application's `cargo sqlx prepare` [PROGRAM=]
+	@$(BUILD_PROGRAM)
+	@$(WITH_SERVICES) examples/drivers/run "$(DEBUG_PROGRAM)"
 
 .PHONY: check-shop
 check-shop: ## Kill the processes of examples/shop, with and without Kafka, and run the tutorial [TEST=pattern PROGRAM=]
