@@ -11,13 +11,18 @@ import { Server, postgresBin } from './sizing/server.mjs'
 
 /** A quick run only shows that the benchmark works. */
 const SCALE = process.env.QUICK === '1' ? 0.1 : 1
+const IS_WAL_ONLY = process.env.PARTS === 'wal'
 const RATE = 500
 /** With a checkpoint every five minutes, a day's messages are those of 288 checkpoints. */
 const DAY = { count: 3000 * SCALE, history: 864_000 * SCALE, rate: RATE }
+const WAL_SCENARIOS = {
+  'random ids': DAY,
+  'random ids, five messages each': { ...DAY, perAggregate: 5 },
+}
 const SCENARIOS = {
   steady: { count: 10_000 * SCALE, rate: RATE },
   backlog: { count: 30_000 * SCALE },
-  'random ids': DAY,
+  ...WAL_SCENARIOS,
   'random ids, compressed WAL': { ...DAY, isCompressed: true },
   'ordered ids': { ...DAY, isOrdered: true },
 }
@@ -44,8 +49,8 @@ function summarize(title, rounds) {
 }
 
 const [program = ''] = process.argv.slice(2)
-if (!existsSync(program) || process.platform !== 'linux') {
-  console.error('Usage, on Linux: DATABASE_URL=URL [QUICK=1] node sizing.mjs PATH/TO/outbox')
+if (!existsSync(program) || process.platform !== 'linux' || (process.env.PARTS && !IS_WAL_ONLY)) {
+  console.error('Usage, on Linux: DATABASE_URL=URL [QUICK=1] [PARTS=wal] node sizing.mjs PATH/TO/outbox')
   process.exit(2)
 }
 
@@ -58,17 +63,24 @@ try {
   /** @type {import('./sizing/plan.mjs').Costs} */
   const costs = { outbox: {}, inbox: {} }
   for (const side of /** @type {const} */ (['outbox', 'inbox'])) {
-    for (const [name, scenario] of Object.entries(SCENARIOS)) {
+    for (const [name, scenario] of Object.entries(IS_WAL_ONLY ? WAL_SCENARIOS : SCENARIOS)) {
       const rounds = await life(server, resolve(program), side, scenario)
       costs[side][name] = summarize(`Measured per message: ${side}, ${name}`, rounds)
     }
   }
-  const tenants = 50 * SCALE
-  const rounds = await idle(server, resolve(program), tenants, 10 * SCALE)
-  summarize(`Measured per idle outbox, of ${tenants} in one database`, rounds)
-  for (const table of plan(costs)) {
-    console.log('\nCalculated, not run; pairs are outbox / inbox')
-    for (const row of table) console.log(`| ${row.join(' | ')} |`)
+  console.log('\nMeasured WAL per message, kB; pairs are outbox / inbox')
+  for (const name of Object.keys(WAL_SCENARIOS)) {
+    const pair = [costs.outbox, costs.inbox].map((side) => format(side[name]['WAL B'] / 1000))
+    console.log(`| ${name} | ${pair.join(' / ')} |`)
+  }
+  if (!IS_WAL_ONLY) {
+    const tenants = 50 * SCALE
+    const rounds = await idle(server, resolve(program), tenants, 10 * SCALE)
+    summarize(`Measured per idle outbox, of ${tenants} in one database`, rounds)
+    for (const table of plan(costs)) {
+      console.log('\nCalculated, not run; pairs are outbox / inbox')
+      for (const row of table) console.log(`| ${row.join(' | ')} |`)
+    }
   }
 } finally {
   await server.stop()

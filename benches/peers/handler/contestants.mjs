@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import { PgBoss } from 'pg-boss'
 import { md5 } from '../inbox/queue.mjs'
@@ -27,8 +27,21 @@ import { cpuTime } from '../sizing/server.mjs'
  * @property {Program[]} [dispatchers]
  * @property {string} [unfinished] Selects the messages whose results are not written yet.
  * @property {boolean} [mayReorder]
+ * @property {() => unknown} [beforeRound]
+ * @property {(admin: Client) => Promise<unknown>} [afterRound]
  */
 /** @typedef {(rig: Rig) => Promise<Running>} Contestant */
+/** @typedef {keyof typeof SCHEMAS} Way */
+
+/** The command that starts each language's worker. */
+export const WORKERS = {
+  rust: [resolve(import.meta.dirname, '../../../target/peers/release/rust-worker')],
+  typescript: [process.execPath, resolve(import.meta.dirname, 'worker.mjs')],
+  go: [resolve(import.meta.dirname, '../../../target/peers/go-worker')],
+}
+
+/** The schemas that store a message on each of our ways. */
+const SCHEMAS = { inbox: ['public', 'inbox'], 'stored-once': ['public'] }
 
 const aggregateId = (/** @type {Event} */ event) => md5(String(event.aggregate))
 
@@ -41,12 +54,17 @@ async function startWorker({ url, command: [path, ...args], defer }, name, varia
   const env = { DATABASE_URL: url, ...variables }
   const child = spawn(path, [...args, name], { env, stdio: ['pipe', 'pipe', 'inherit'] })
   for (const source of [child, child.stdin]) source.on('error', (error) => failure.abort(error))
+  let isEnding = false
   child.on('close', (code, signal) => {
-    if (!child.killed) failure.abort(new Error(`the worker of ${name} exited: ${code ?? signal}`))
+    if (!isEnding) failure.abort(new Error(`the worker of ${name} exited: ${code ?? signal}`))
   })
-  defer(() => child.kill() && once(child, 'close'))
+  defer(() => {
+    isEnding = true
+    // A suspended worker would not act on SIGTERM.
+    return child.kill('SIGKILL') && once(child, 'close')
+  })
   const [address] = await once(createInterface(child.stdout), 'line', { signal: failure.signal })
-  return { address, input: child.stdin, cpu: () => cpuTime(Number(child.pid)).own }
+  return { address, child, cpu: () => cpuTime(Number(child.pid)).own }
 }
 
 /**
@@ -66,36 +84,53 @@ export async function floor(rig) {
     worker,
     async write(_client, events) {
       const lines = events.map((event) => `${JSON.stringify(event)}\n`).join('')
-      return async () => worker.input.write(lines)
+      return async () => worker.child.stdin.write(lines)
     },
   }
 }
 
+/** @param {Way} way */
+function ourProducer(way) {
+  const enqueue = `SELECT outbox_enqueue('order', id, 'OrderChanged', payload)
+    FROM unnest($1::text[], $2::jsonb[]) AS event (id, payload)`
+  return {
+    write: inTransaction((client, events) => client.query(enqueue, [events.map(aggregateId), events])),
+    unfinished: SCHEMAS[way].map((schema) => `SELECT FROM ${schema}.outbox WHERE status <> 'done'`).join(' UNION ALL '),
+  }
+}
+
 /**
+ * The Rust worker migrates, dispatches and handles.
+ * @param {Way} way
+ * @returns {Contestant}
+ */
+export const ourService = (way) => async (rig) => ({ worker: await startWorker(rig, way), ...ourProducer(way) })
+
+/**
+ * The program dispatches, and calls a worker with one of the packages.
+ * @param {Way} way
  * @param {string} path
  * @returns {Contestant}
  */
-export const ours = (path) => async (rig) => {
+export const ourPackage = (way, path) => async (rig) => {
   const folder = mkdtempSync(join(tmpdir(), 'outbox-handler-'))
   rig.defer(() => rmSync(folder, { recursive: true }))
   const secret = `whsec_${randomBytes(32).toString('base64')}`
   writeFileSync(join(folder, 'secret'), secret, { mode: 0o600 })
-  const [outbox, inbox] = ['public', 'inbox'].map((schema) => new Program(path, rig.url, schema))
-  await outbox.run('migrate')
-  await inbox.run('migrate', '--inbox', '--require-apply')
-  const worker = await startWorker(rig, 'ours', { WEBHOOK_SECRET: secret })
-  outbox.start('run', '--queue-url=inbox:inbox')
-  inbox.start('run', `--webhook=${worker.address}`, `--webhook-secret-file=${join(folder, 'secret')}`)
-  rig.defer(() => Promise.all([outbox.stop(), inbox.stop()]))
-  const enqueue = `SELECT outbox_enqueue('order', id, 'OrderChanged', payload)
-    FROM unnest($1::text[], $2::jsonb[]) AS event (id, payload)`
-  return {
-    worker,
-    dispatchers: [outbox, inbox],
-    write: inTransaction((client, events) => client.query(enqueue, [events.map(aggregateId), events])),
-    unfinished: `SELECT FROM public.outbox WHERE status <> 'done'
-      UNION ALL SELECT FROM inbox.outbox WHERE status <> 'done'`,
+  const dispatchers = SCHEMAS[way].map((schema) => new Program(path, rig.url, schema))
+  rig.defer(() => Promise.all(dispatchers.map((program) => program.stop())))
+  const [outbox, inbox] = dispatchers
+  if (inbox) {
+    await outbox.run('migrate')
+    await inbox.run('migrate', '--inbox', '--require-apply')
+    outbox.start('run', '--queue-url=inbox:inbox')
+  } else {
+    await outbox.run('migrate', '--require-apply-for=order')
   }
+  const worker = await startWorker(rig, 'ours', { WEBHOOK_SECRET: secret, SCHEMA: inbox ? 'inbox' : 'public' })
+  const caller = inbox ?? outbox
+  caller.start('run', `--webhook=${worker.address}`, `--webhook-secret-file=${join(folder, 'secret')}`)
+  return { worker, dispatchers, ...ourProducer(way) }
 }
 
 /**
@@ -103,7 +138,7 @@ export const ours = (path) => async (rig) => {
  * @returns {Contestant}
  */
 export const pgBoss = (setting) => async (rig) => {
-  const worker = await startWorker(rig, 'pg-boss', { SETTING: setting })
+  const worker = await startWorker({ ...rig, command: WORKERS.typescript }, 'pg-boss', { SETTING: setting })
   const boss = await new PgBoss({ connectionString: rig.url, supervise: false, schedule: false }).start()
   rig.defer(() => boss.stop())
   const job = (/** @type {Event} */ event) => ({
@@ -134,5 +169,33 @@ export const river = (setting) => async (rig) => {
     write: inTransaction((client, events) => client.query(insert, [events])),
     unfinished: `SELECT FROM river_job WHERE state <> 'completed'`,
     mayReorder: new URLSearchParams(setting).get('workers') !== '1',
+  }
+}
+
+/**
+ * graphile_worker_rs runs the jobs of a named queue one at a time.
+ * @param {string} setting
+ * @returns {Contestant}
+ */
+export const graphile = (setting) => async (rig) => {
+  const worker = await startWorker(rig, 'graphile', { SETTING: setting })
+  const queues = Number(new URLSearchParams(setting).get('queues') ?? Infinity)
+  const queueName = (/** @type {Event} */ event) => md5(String(event.aggregate % queues))
+  // Jobs are ordered by `run_at`, which by default is the same for a whole transaction.
+  const insert = `SELECT FROM graphile_worker.add_jobs(ARRAY(
+    SELECT ('OrderChanged', payload, queue, now() + n * interval '1 microsecond', NULL, NULL, NULL, NULL)
+      ::graphile_worker.job_spec
+    FROM unnest($1::text[], $2::json[]) WITH ORDINALITY AS event (queue, payload, n)))`
+  return {
+    worker,
+    write: inTransaction((client, events) => client.query(insert, [events.map(queueName), events])),
+    unfinished: 'SELECT FROM graphile_worker._private_jobs',
+    beforeRound: () => worker.child.kill('SIGCONT'),
+    async afterRound(admin) {
+      // As its cleanup task would: a fetch also locks the queues that are empty.
+      if (queues === Infinity) await admin.query('DELETE FROM graphile_worker._private_job_queues')
+      // Its fastest settings keep polling, which would take CPU time from the others' rounds.
+      worker.child.kill('SIGSTOP')
+    },
   }
 }

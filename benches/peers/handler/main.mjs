@@ -4,10 +4,10 @@ import { resolve } from 'node:path'
 import { finish, knownMiss, percentile, record } from '../inbox/report.mjs'
 import { failure } from '../sizing/program.mjs'
 import { Server, postgresBin } from '../sizing/server.mjs'
-import { floor, ours, pgBoss, river } from './contestants.mjs'
+import { WORKERS, floor, graphile, ourPackage, ourService, pgBoss, river } from './contestants.mjs'
 import { enter } from './round.mjs'
 
-/** @import { Contestant } from './contestants.mjs' */
+/** @import { Contestant, Way } from './contestants.mjs' */
 /** @import { Entry, Figures } from './round.mjs' */
 /** @typedef {Record<string, Figures>} Round By contestant. */
 /** @typedef {keyof typeof METRICS} Metric */
@@ -16,6 +16,8 @@ const words = (text = '') => text.match(/[^\s,]+/g)
 
 const QUICK = !['', '0'].includes(process.env.QUICK ?? '')
 const ROUNDS = Number(process.env.ROUNDS || (QUICK ? 1 : 3))
+/** Messages per second in live traffic. */
+const RATE = Number(process.env.RATE || 200)
 /** An older `outbox` to compare with. */
 const BASELINE = process.env.BASELINE_PROGRAM
 
@@ -24,16 +26,22 @@ const BASELINE = process.env.BASELINE_PROGRAM
  * @type {Record<string, { target?: number, recorded?: number }>}
  */
 const LIMITS = {
-  'backlog, typescript, ours: rate / pg-boss': { target: 0.7, recorded: 0.59 },
-  'hot, typescript, ours: rate / pg-boss': { target: 3.5, recorded: 3.2 },
-  'live, typescript, ours: CPU in all / pg-boss': { target: 0.8, recorded: 1.1 },
-  'live, typescript, ours: median latency / pg-boss': { target: 1.5, recorded: 3.7 },
-  'live, typescript, ours: p99 latency / pg-boss': { target: 2, recorded: 2.2 },
-  'backlog, go, ours: rate / River': { recorded: 1.08 },
-  'hot, go, ours: rate / River': { recorded: 1.8 },
-  'live, go, ours: CPU in all / River': { recorded: 1.16 },
-  'live, go, ours: median latency / River': { recorded: 4.6 },
-  'live, go, ours: p99 latency / River': { recorded: 3.6 },
+  'backlog, rust, stored-once: rate / pg-boss': { target: 1 },
+  'hot, rust, stored-once: rate / pg-boss': { target: 4 },
+  'live, rust, stored-once: CPU in all / pg-boss': { target: 0.65 },
+  'live, rust, stored-once: median latency / pg-boss': { target: 1.5 },
+  'backlog, rust, inbox: rate / pg-boss': { target: 0.75 },
+  'hot, rust, inbox: rate / pg-boss': { target: 3.3 },
+  'backlog, typescript, inbox: rate / pg-boss': { target: 0.7, recorded: 0.59 },
+  'hot, typescript, inbox: rate / pg-boss': { target: 3.5, recorded: 3.2 },
+  'live, typescript, inbox: CPU in all / pg-boss': { target: 0.8, recorded: 1.1 },
+  'live, typescript, inbox: median latency / pg-boss': { target: 1.5, recorded: 3.7 },
+  'live, typescript, inbox: p99 latency / pg-boss': { target: 2, recorded: 2.2 },
+  'backlog, go, inbox: rate / River': { recorded: 1.08 },
+  'hot, go, inbox: rate / River': { recorded: 1.8 },
+  'live, go, inbox: CPU in all / River': { recorded: 1.16 },
+  'live, go, inbox: median latency / River': { recorded: 4.6 },
+  'live, go, inbox: p99 latency / River': { recorded: 3.6 },
 }
 
 const METRICS = {
@@ -65,34 +73,77 @@ const PARTS = {
     compared: ['rate', 'cpu'],
   },
   live: {
-    warmUp: (entry) => entry.backlog(1000, 2).then(() => entry.live(200, 1)),
-    round: (entry) => entry.live(200, QUICK ? 3 : 5),
+    warmUp: (entry) => entry.backlog(1000, 2).then(() => entry.live(RATE, 1)),
+    round: (entry) => entry.live(RATE, QUICK ? 3 : 5),
     compared: ['cpu', 'median', 'p99'],
   },
 }
 
 /**
- * @typedef {object} Language
- * @property {string[]} command
- * @property {string} peerName
- * @property {(setting: string) => Contestant} peer
- * @property {Record<string, string>} settings The peer's setting for each part.
+ * @typedef {object} Peer
+ * @property {(setting: string) => Contestant} contestant
+ * @property {Record<string, string>} settings For each part.
  */
-/** @type {Record<string, Language>} */
-const LANGUAGES = {
-  typescript: {
-    command: [process.execPath, resolve(import.meta.dirname, 'worker.mjs')],
-    peerName: 'pg-boss',
-    peer: pgBoss,
+/** @type {Record<string, Peer>} */
+const PEERS = {
+  'pg-boss': {
+    contestant: pgBoss,
     settings: { backlog: 'workers=4&batch=200', hot: 'workers=2&batch=50', live: 'workers=1&batch=200' },
   },
-  go: {
-    command: [resolve(import.meta.dirname, '../../../target/peers/go-worker')],
-    peerName: 'River',
-    peer: river,
+  graphile: {
+    contestant: graphile,
+    settings: {
+      backlog: 'workers=20&batch=500&complete=20&refetch=20',
+      // Without `batch`, a worker takes only one job for each poll or notification.
+      hot: 'workers=1&poll=1',
+      live: 'workers=10&batch=100&complete=20&refetch=5&queues=64',
+    },
+  },
+  River: {
+    contestant: river,
     // River has no order per key. One worker keeps the order of the hot aggregate.
     settings: { backlog: 'workers=200&cooldown=20', hot: 'workers=1&cooldown=1', live: 'workers=200&cooldown=1' },
   },
+}
+
+/** @type {Way[]} */
+const WAYS = ['inbox', 'stored-once']
+const CONTENDERS = [...WAYS, ...Object.keys(PEERS), 'floor']
+
+/**
+ * @typedef {object} Language
+ * @property {string[]} command
+ * @property {(way: Way, program: string) => Contestant} ours
+ * @property {Way[]} ways
+ * @property {string[]} peers
+ */
+/** @type {Record<string, Language>} */
+const LANGUAGES = {
+  rust: { command: WORKERS.rust, ours: ourService, ways: WAYS, peers: ['pg-boss', 'graphile'] },
+  typescript: { command: WORKERS.typescript, ours: ourPackage, ways: WAYS, peers: ['pg-boss'] },
+  go: { command: WORKERS.go, ours: ourPackage, ways: ['inbox'], peers: ['River'] },
+}
+
+/**
+ * The selected contestants of one part in one language, by name.
+ * @param {string} part
+ * @param {Language} language
+ * @param {string[]} contenders
+ * @param {string} program
+ */
+function select(part, { ours, ways, peers }, contenders, program) {
+  const isSelected = (/** @type {string} */ name) => contenders.includes(name)
+  /** @type {Record<string, Contestant>} */
+  const selected = isSelected('floor') ? { floor } : {}
+  for (const peer of peers.filter(isSelected)) {
+    const { contestant, settings } = PEERS[peer]
+    for (const setting of words(process.env.PEER_SETTINGS) ?? [settings[part]]) {
+      selected[`${peer} ${setting}`] = contestant(setting)
+    }
+  }
+  for (const way of ways.filter(isSelected)) selected[way] = ours(way, resolve(program))
+  if (BASELINE && ours === ourPackage) selected.baseline = ours('inbox', resolve(BASELINE))
+  return selected
 }
 
 /**
@@ -136,9 +187,8 @@ async function interleave(part, command, contestants) {
  * @param {string} title
  * @param {Round[]} rounds
  * @param {Metric[]} compared
- * @param {string} peerName
  */
-function report(title, rounds, compared, peerName) {
+function report(title, rounds, compared) {
   const median = (/** @type {(round: Round) => number} */ measure) => percentile(rounds.map(measure), 50)
   const names = Object.keys(rounds[0])
   for (const name of names) {
@@ -152,42 +202,59 @@ function report(title, rounds, compared, peerName) {
   }
   const [decisive] = compared
   const cost = (/** @type {string} */ name) => median((round) => round[name][decisive]) * (decisive === 'rate' ? -1 : 1)
-  const [best] = names.filter((name) => name.startsWith(peerName)).sort((a, b) => cost(a) - cost(b))
-  for (const [label, other] of Object.entries({ [peerName]: best, ...(BASELINE && { baseline: 'baseline' }) })) {
-    for (const key of compared) {
-      const metric = `${METRICS[key][0]} / ${label}`
-      const ratio = median((round) => round.ours[key] / round[other][key])
-      const { target, recorded } = LIMITS[`${title}, ours: ${metric}`] ?? {}
-      const row = record(`${title}, ours`, metric, ratio, 'x', target ?? recorded, key === 'rate' ? 'minimum' : 'maximum')
-      if (recorded) knownMiss(row, recorded)
+  for (const way of WAYS.filter((way) => names.includes(way))) {
+    for (const other of [...Object.keys(PEERS), 'baseline']) {
+      const [best] = names.filter((name) => name.startsWith(other)).sort((a, b) => cost(a) - cost(b))
+      if (!best) continue
+      for (const key of compared) {
+        const metric = `${METRICS[key][0]} / ${other}`
+        const ratio = median((round) => round[way][key] / round[best][key])
+        const { target, recorded } = LIMITS[`${title}, ${way}: ${metric}`] ?? {}
+        const bound = key === 'rate' ? 'minimum' : 'maximum'
+        const row = record(`${title}, ${way}`, metric, ratio, 'x', target ?? recorded, bound)
+        if (recorded) knownMiss(row, recorded)
+      }
     }
   }
 }
 
-const [program = '', ...chosen] = process.argv.slice(2)
-const parts = words(chosen.join()) ?? Object.keys(PARTS)
-const languages = words(process.env.LANGUAGES) ?? Object.keys(LANGUAGES)
-const areKnown = parts.every((part) => part in PARTS) && languages.every((language) => language in LANGUAGES)
-if (!existsSync(program) || process.platform !== 'linux' || !areKnown || !(ROUNDS >= 1)) {
-  console.error(
-    'Usage, on Linux: DATABASE_URL=URL [LANGUAGES=typescript,go] [ROUNDS=3] run PATH/TO/outbox [backlog|hot|live]...',
-  )
+/** @param {string} problem */
+function refuse(problem) {
+  console.error(`${problem}
+Usage, on Linux: DATABASE_URL=URL [LANGUAGES=...] [CONTENDERS=...] [ROUNDS=3] run PATH/TO/outbox [PART]...`)
   process.exit(2)
 }
+
+/**
+ * @param {string | undefined} text
+ * @param {string[]} known
+ */
+function choose(text, known, defaults = known) {
+  const names = words(text) ?? defaults
+  for (const name of names) if (!known.includes(name)) refuse(`${name} is unknown; choose from ${known.join(', ')}.`)
+  return names
+}
+
+const [program = '', ...chosen] = process.argv.slice(2)
+const parts = choose(chosen.join(), Object.keys(PARTS))
+const languages = choose(process.env.LANGUAGES, Object.keys(LANGUAGES))
+const usual = CONTENDERS.filter((name) => !QUICK || name !== 'floor')
+const contenders = choose(process.env.CONTENDERS, CONTENDERS, usual)
+const peers = contenders.filter((name) => languages.some((language) => LANGUAGES[language].peers.includes(name)))
+const runs = parts
+  .flatMap((part) => languages.map((language) => ({ part, language })))
+  .map((run) => ({ ...run, contestants: select(run.part, LANGUAGES[run.language], contenders, program) }))
+  .filter(({ contestants }) => Object.keys(contestants).length)
+if (process.platform !== 'linux') refuse('This benchmark needs Linux.')
+if (![ROUNDS, RATE].every((n) => Number.isInteger(n) && n >= 1)) refuse('ROUNDS and RATE must be positive integers.')
+if (!runs.length) refuse('None of these CONTENDERS runs in these LANGUAGES.')
+if (runs.some(({ language }) => language !== 'rust') && !existsSync(program)) refuse(`There is no program "${program}".`)
+if (process.env.PEER_SETTINGS && peers.length !== 1) refuse('PEER_SETTINGS is for one peer; select it with CONTENDERS.')
 for (const signal of ['SIGINT', 'SIGTERM']) {
   process.once(signal, () => failure.abort(new Error('interrupted')))
 }
-for (const part of parts) {
-  for (const language of languages) {
-    const { command, peerName, peer, settings } = LANGUAGES[language]
-    const tried = words(process.env.PEER_SETTINGS) ?? [settings[part]]
-    const rounds = await interleave(PARTS[part], command, {
-      ...(!QUICK && { floor }),
-      ...Object.fromEntries(tried.map((setting) => [`${peerName} ${setting}`, peer(setting)])),
-      ours: ours(resolve(program)),
-      ...(BASELINE && { baseline: ours(resolve(BASELINE)) }),
-    })
-    report(`${part}, ${language}`, rounds, PARTS[part].compared, peerName)
-  }
+for (const { part, language, contestants } of runs) {
+  const rounds = await interleave(PARTS[part], LANGUAGES[language].command, contestants)
+  report(`${part}, ${language}`, rounds, PARTS[part].compared)
 }
 process.exitCode = finish('handler') ? 0 : 1

@@ -44,7 +44,8 @@ export async function enter(server, contestant, rig) {
   const admin = await server.connect(url)
   await admin.query(LEDGER)
   const producers = await Promise.all(Array.from({ length: PRODUCERS }, () => server.connect(url)))
-  const { write, worker, dispatchers = [], unfinished, mayReorder } = await contestant({ url, ...rig })
+  const running = await contestant({ url, ...rig })
+  const { write, worker, dispatchers = [], unfinished, mayReorder } = running
   const rows = async (/** @type {string} */ sql) => (await admin.query(sql)).rows
   const count = async (/** @type {string} */ sql) => Number((await rows(`SELECT count(*) FROM (${sql}) t`))[0].count)
   const [{ tables }] = await rows(`SELECT string_agg(relid::regclass::text, ', ') AS tables FROM pg_stat_user_tables`)
@@ -74,6 +75,7 @@ export async function enter(server, contestant, rig) {
   async function measure(produce) {
     /** @type {Map<number, number>} When the commit of each event began. */
     const sent = new Map()
+    running.beforeRound?.()
     const meter = await startMeter()
     await produce((events) => {
       const now = wallClock()
@@ -82,6 +84,7 @@ export async function enter(server, contestant, rig) {
     await settle('events not handled', async () => sent.size - (await count('TABLE ledger')))
     if (unfinished) await settle('results not written', () => count(unfinished))
     const cpu = meter(sent.size)
+    await running.afterRound?.(admin)
     const ledger = await rows(HANDLED)
     await admin.query('TRUNCATE ledger')
     const overtaken = audit(sent.keys(), ledger)

@@ -50,7 +50,7 @@ const WORKERS = {
       aggregateType: 'order',
       payload: { '~standard': { version: 1, vendor: 'bench', validate } },
     })
-    const inbox = new Inbox(pgAdapter(pool), { secrets: process.env.WEBHOOK_SECRET })
+    const inbox = new Inbox(pgAdapter(pool), { secrets: process.env.WEBHOOK_SECRET, schema: process.env.SCHEMA })
     inbox.on(changed, (event, tx) => book(event.payload, tx))
     const server = createServer({ keepAliveTimeout: 0 }, expressHandler(inbox))
     await once(server.listen(0, '127.0.0.1'), 'listening')

@@ -14,6 +14,7 @@ import { SCHEMA, inbox, messages, outbox } from './workload.mjs'
  * @property {number} count Messages per round.
  * @property {number} [rate] Messages per second. Without it, they are a backlog.
  * @property {number} [history] Done messages that the tables start with.
+ * @property {number} [perAggregate] Messages of each aggregate, also in the history. By default one.
  * @property {boolean} [isOrdered] Whether aggregate ids ascend.
  * @property {boolean} [isCompressed] Whether `wal_compression` has the server's best method.
  */
@@ -63,10 +64,13 @@ async function compress(client, isOn = false) {
  * @param {'outbox' | 'inbox'} side
  * @param {Scenario} scenario
  */
-function history(side, { history = 0, isOrdered }) {
-  const aggregate = isOrdered ? `lpad(to_hex(n), 32, '0')` : `md5(n::text)`
+function history(side, { history = 0, isOrdered, perAggregate = 1 }) {
+  const key = `(n / ${perAggregate})`
+  const aggregate = isOrdered ? `lpad(to_hex(${key}), 32, '0')` : `md5(${key}::text)`
+  // Sorted by id, because an index that is filled in key order would be denser than a real one.
+  const eachAggregate = 'FROM outbox GROUP BY aggregate_id ORDER BY max(id)'
   const records = {
-    outbox: `INSERT INTO outbox_guard (aggregate_id) SELECT aggregate_id FROM outbox`,
+    outbox: `INSERT INTO outbox_guard (aggregate_id) SELECT aggregate_id ${eachAggregate}`,
     inbox: `
       INSERT INTO outbox_received (message_id, outbox_id, source, producer_id, aggregate_id)
       SELECT id, id, 'bench', id, aggregate_id FROM outbox;
@@ -74,7 +78,7 @@ function history(side, { history = 0, isOrdered }) {
       SELECT id, hashtextextended(aggregate_id, 0), false FROM outbox;
       INSERT INTO outbox_applied (message_id, revision, aggregate_id)
       SELECT id, 0, aggregate_id FROM outbox;
-      INSERT INTO outbox_applied_last SELECT aggregate_id, id FROM outbox`,
+      INSERT INTO outbox_applied_last SELECT aggregate_id, max(id) ${eachAggregate}`,
   }
   return `
     SET LOCAL session_replication_role = replica;
@@ -139,7 +143,7 @@ function meter(server, admin, program, backends) {
  * @returns {Promise<Figures[]>}
  */
 export async function life(server, path, side, scenario) {
-  const { count, rate, isOrdered = false } = scenario
+  const { count, rate, isOrdered = false, perAggregate = 1 } = scenario
   const url = await server.createDatabase()
   const program = new Program(path, url, SCHEMA)
   try {
@@ -155,7 +159,7 @@ export async function life(server, path, side, scenario) {
     const measure = meter(server, admin, program, pids)
     const send = await { outbox, inbox }[side](program, clients)
     const deliver = async (/** @type {number} */ count) => {
-      await send(messages(count, isOrdered), rate)
+      await send(messages(count, isOrdered, perAggregate), rate)
       const unfinished = `SELECT count(*) FROM outbox WHERE status IN ('pending', 'processing')`
       await settle('unfinished messages', () => number(admin, unfinished))
     }

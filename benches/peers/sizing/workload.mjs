@@ -20,18 +20,22 @@ const PAYLOAD_BYTES = 1000
 let last = 0
 
 /**
- * Messages of one new aggregate each.
+ * Messages of new aggregates, which take turns.
  * @param {number} count
  * @param {boolean} isOrdered Whether the aggregates' UUIDs ascend.
+ * @param {number} perAggregate
  * @returns {Message[]}
  */
-export function messages(count, isOrdered) {
-  return Array.from({ length: count }, () => {
+export function messages(count, isOrdered, perAggregate) {
+  const aggregates = Array.from({ length: Math.ceil(count / perAggregate) }, (_, index) => {
+    const prefix = isOrdered ? (0xf000_0000 + last + index).toString(16) : ''
+    return prefix + randomUUID().slice(prefix.length)
+  })
+  return Array.from({ length: count }, (_, index) => {
     const n = ++last
-    const prefix = isOrdered ? (0xf000_0000 + n).toString(16) : ''
     const size = PAYLOAD_BYTES - JSON.stringify({ n, text: '' }).length
     const body = JSON.stringify({ n, text: randomBytes(size).toString('hex').slice(size) })
-    return { n, aggregate: prefix + randomUUID().slice(prefix.length), body }
+    return { n, aggregate: aggregates[index % aggregates.length], body }
   })
 }
 

@@ -1,0 +1,61 @@
+//! The handler's process in Rust: `rust-worker floor|inbox|stored-once|graphile`. It prints a line when it is
+//! ready, and exits when its input ends.
+
+mod floor;
+mod graphile;
+mod ours;
+
+use std::{env, io, process, thread};
+
+use anyhow::{Context, Result, bail};
+use serde::{Deserialize, Serialize};
+use sqlx::postgres::PgPoolOptions;
+use sqlx::{PgConnection, PgPool};
+
+const CONNECTIONS: u32 = 10;
+
+#[derive(Deserialize, Serialize)]
+struct Change {
+    n: i32,
+    aggregate: i32,
+    text: String,
+}
+
+async fn book(change: &Change, tx: &mut PgConnection) -> sqlx::Result<()> {
+    let insert = sqlx::query("INSERT INTO ledger (n, aggregate) VALUES ($1, $2)");
+    insert.bind(change.n).bind(change.aggregate).execute(tx).await?;
+    Ok(())
+}
+
+async fn connect(options: PgPoolOptions) -> Result<PgPool> {
+    let url = env::var("DATABASE_URL").context("set DATABASE_URL")?;
+    Ok(options.max_connections(CONNECTIONS).connect(&url).await?)
+}
+
+/// Saves a round trip for each use of a connection. Our own contenders keep the default.
+async fn connect_without_ping() -> Result<PgPool> {
+    connect(PgPoolOptions::new().test_before_acquire(false)).await
+}
+
+/// Reports that the worker is ready, and passes on each line of its input.
+fn ready(on_line: impl Fn(&str) -> Result<()> + Send + 'static) {
+    println!();
+    thread::spawn(move || {
+        if let Err(error) = io::stdin().lines().try_for_each(|line| on_line(&line?)) {
+            eprintln!("{error:#}");
+            process::exit(1);
+        }
+        process::exit(0);
+    });
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    match env::args().nth(1).as_deref() {
+        Some("floor") => floor::run().await,
+        Some("inbox") => ours::run(|service| service.route("order", "inbox:inbox")).await,
+        Some("stored-once") => ours::run(|service| service.handle_own("order")).await,
+        Some("graphile") => graphile::run().await,
+        _ => bail!("usage: rust-worker floor|inbox|stored-once|graphile"),
+    }
+}

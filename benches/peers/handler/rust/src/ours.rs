@@ -1,0 +1,23 @@
+//! A service with its defaults. Its dispatchers run in this process.
+
+use std::future;
+
+use ordered_outbox::service::{Event, EventType, HandlerError, Service, Tx};
+use sqlx::postgres::PgPoolOptions;
+
+use crate::{Change, book, connect, ready};
+
+const CHANGED: EventType<Change> = EventType::new("order", "OrderChanged");
+
+async fn handle(event: Event<Change>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+    Ok(book(&event.payload, tx).await?)
+}
+
+pub async fn run(route: impl FnOnce(Service) -> Service) -> anyhow::Result<()> {
+    let pool = connect(PgPoolOptions::new()).await?;
+    let service = route(Service::new("shop", pool).on(CHANGED, handle));
+    service.migrate().await?;
+    ready(|_| Ok(()));
+    service.run(future::pending::<()>()).await?;
+    Ok(())
+}
