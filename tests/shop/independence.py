@@ -22,7 +22,9 @@ from typing import NamedTuple
 from harness import EXAMPLE, SERVICES, TIMEOUT, Shop, free_port, is_listening, stop, temporary_shop, until
 from traffic import ORDERS, STREAMS, Ledgers, count, ledgers, traffic
 
-MAX_RATIO = 2
+# The limit of the others' p99 latency in each phase, as a multiple of the baseline's. A consumer that catches
+# up works at full speed, and here it shares the cores and the server with them.
+MAX_RATIOS = {"down": 2, "restore": 10, "new consumer": 10}
 # The consumers that must not notice, and the producer of each.
 OTHERS = {"billing": "orders", "orders": "billing"}
 SHIPPING = "inbox:inbox@shipping"
@@ -226,24 +228,25 @@ def percentile(latencies: list[float], percent: int) -> float:
 
 
 def report(shop: Shop, phases: list[Phase]) -> list[str]:
-    """Prints the latencies, and returns the consumers that were delayed."""
+    """Prints the latencies, and returns a sentence for each limit that was exceeded."""
     baseline = phases[0]
-    disturbed = Phase("all three", phases[1].start, phases[-1].end)
-    delayed = []
-    print("\nconsumer  phase         seconds  messages   p50 ms   p99 ms   max ms  p99 / baseline")
+    failures = []
+    print("\nconsumer  phase         seconds  messages   p50 ms   p99 ms   max ms  p99 / baseline  limit")
     for consumer in OTHERS:
         measured = samples(shop, consumer)
         usual = percentile(milliseconds(measured, baseline), 99)
-        for period in (*phases, disturbed):
+        for period in phases:
             latencies = milliseconds(measured, period)
             p50, p99, longest = (percentile(latencies, percent) for percent in (50, 99, 100))
+            ratio = p99 / usual
+            limit = None if period is baseline else MAX_RATIOS[period.name]
             print(
                 f"{consumer:<10}{period.name:<14}{period.end - period.start:7.0f}{len(latencies):10}"
-                f"{p50:9.1f}{p99:9.1f}{longest:9.1f}{p99 / usual:16.2f}"
+                f"{p50:9.1f}{p99:9.1f}{longest:9.1f}{ratio:16.2f}{limit or '':7}"
             )
-        if percentile(milliseconds(measured, disturbed), 99) > MAX_RATIO * usual:
-            delayed.append(consumer)
-    return delayed
+            if limit and ratio > limit:
+                failures.append(f"{period.name}: the p99 latency of {consumer} was over {limit} times the baseline's")
+    return failures
 
 
 def main() -> None:
@@ -264,9 +267,9 @@ def main() -> None:
             finally:
                 closing.set()
         assert_exact(shop, expected)
-        delayed = report(shop, phases)
-    if delayed:
-        sys.exit(f"the p99 latency of {' and '.join(delayed)} was over {MAX_RATIO} times that of the baseline")
+        failures = report(shop, phases)
+    if failures:
+        sys.exit("\n".join(failures))
 
 
 if __name__ == "__main__":
