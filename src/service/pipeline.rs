@@ -96,7 +96,7 @@ impl Service {
         let is_dev = sqlx::query_file_scalar!("src/service/sql/is_dev.sql").fetch_one(outbox.executor());
         let is_dev = is_dev.await.map_err(unavailable)?;
         if is_dev {
-            info!("`outbox dev` moves this database's messages, so the service uses no queue or route");
+            info!("the service uses no queue or route, since `outbox dev` moves this database's messages");
         }
         let routing = routing.filter(|_| !is_dev);
         let mut parts = Vec::new();

@@ -86,7 +86,7 @@ BEGIN
             message.source := own_source;
             message.producer_id := wanted;
             first_identity := outbox_own_identity(wanted, message.cause_header);
-            is_next := is_next OR outbox_apply_admits_late(wanted, key_revision);
+            is_next := is_next OR outbox_apply_admits_late(wanted);
         END IF;
     ELSE
         SELECT jsonb_build_array(c.sender, c.key, c.place) INTO first_identity
