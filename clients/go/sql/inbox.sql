@@ -154,7 +154,7 @@ BEGIN
         (42, 'typed store', 'fe71b95a6a5d979c33d091a3f8cffc13b90388c81d925c043c604db645075765c89ee9f0f4e4ceed571ec702b5936faa'),
         (43, 'consumers', 'b333e7910f6f712a0f9c609f9eb32df2bc8ff1a55fba8b4d83cd8c695ad1e63dfb65145c1836640856d0701a0336967a'),
         (44, 'purge bound', '7a1ba5f0309581f4ef9a90a9d40026b50e4a5f484894153492947aa351499e043472308cb8ddb01fc6f78090045a0afb'),
-        (45, 'own handler', '93b54d2c161b25711d003ea952ac3b0a3827d2be739e92c1ca9f78d11d2fe7c05c9b843dfc991b5d4ac8f8cda8925cd0')
+        (45, 'own handler', '1ddf61357e25b9530778b7680ed126e70c8079285d0da8323a491e7b1f3c86b8b2ee4e751b47f012dd1e9614f83b62d2')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -11067,7 +11067,7 @@ $$;
 GRANT EXECUTE ON FUNCTION outbox_read_owed TO PUBLIC;
 $outbox_sql$),
 
-(45, 'own handler', '93b54d2c161b25711d003ea952ac3b0a3827d2be739e92c1ca9f78d11d2fe7c05c9b843dfc991b5d4ac8f8cda8925cd0',
+(45, 'own handler', '1ddf61357e25b9530778b7680ed126e70c8079285d0da8323a491e7b1f3c86b8b2ee4e751b47f012dd1e9614f83b62d2',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 45;',
 $outbox_sql$-- Lets an outbox require outbox_apply for the aggregate types that its own service handles. It changes
 -- only functions.
@@ -11089,14 +11089,19 @@ DECLARE
     suffix CONSTANT text COLLATE "C" := substr(key, length(own_source) + 2);
     wanted bigint;
     key_revision integer;
+    aggregate text COLLATE "C";
     lock_key bigint;
     last_applied bigint;
     is_next boolean;
     message record;
+    actions text[] := '{}';
     revisions text[];
+    first_identity jsonb;
     applied record;
     is_earlier_statement boolean;
     callers text;
+    -- An assignment costs less than PERFORM.
+    setting text;
     required_types text[];
 BEGIN
     IF (starts_with(key, own_source || '-') AND suffix ~ '^[0-9]{1,18}(?:-r[0-9]{1,9})?$') IS NOT TRUE
@@ -11106,41 +11111,44 @@ BEGIN
     wanted := split_part(suffix, '-r', 1);
     key_revision := '0' || split_part(suffix, '-r', 2);
 
-    SELECT outbox_apply_lock(o.aggregate_id),
+    SELECT o.aggregate_id,
            (SELECT l.message_id FROM outbox_applied_last AS l WHERE l.aggregate_id = o.aggregate_id)
-    INTO lock_key, last_applied FROM outbox AS o WHERE o.id = wanted;
+    INTO aggregate, last_applied FROM outbox AS o WHERE o.id = wanted;
+    lock_key := outbox_apply_lock(aggregate);
     IF NOT pg_try_advisory_xact_lock(lock_key) THEN
         PERFORM outbox_apply_wait(wanted, lock_key);
     END IF;
     -- If another handler has committed since a REPEATABLE READ snapshot, this is a serialization
     -- failure.
     INSERT INTO outbox_applied_last AS l (aggregate_id, message_id)
-    SELECT o.aggregate_id, o.id FROM outbox AS o WHERE o.id = wanted
+    SELECT aggregate, wanted WHERE aggregate IS NOT NULL
     ON CONFLICT (aggregate_id) DO UPDATE SET message_id = excluded.message_id
     WHERE l.message_id < excluded.message_id;
     is_next := FOUND;
 
     SELECT o.aggregate_id, o.aggregate_type, o.skip_reason, o.headers ->> 'outbox-cause' AS cause_header,
            o.headers ->> 'outbox:source' AS source, o.headers ->> 'outbox:id' AS producer_id,
-           (SELECT jsonb_build_array(c.sender, c.key, c.place) FROM outbox_received_cause AS c
-            WHERE c.message_id = wanted AND c.original_id IS NULL) AS first_identity,
            CASE o.status WHEN 'processing' THEN o.lease_version ELSE 0 END AS lease_version,
-           ARRAY(SELECT a.action FROM outbox_audit AS a
-                 WHERE a.kind = 'message' AND a.name = wanted::text
-                   AND a.action IN ('retry', 'replace', 'reapply')
-                 -- Plain `a.id` could select a scan of the primary key.
-                 ORDER BY a.id + 0) AS actions,
+           EXISTS (SELECT FROM outbox_audit AS a
+                   WHERE a.kind = 'message' AND a.name = wanted::text) AS is_audited,
            (SELECT p.id FROM outbox AS p
             WHERE (p.aggregate_id, p.id) > (o.aggregate_id, coalesce(last_applied, 0))
               AND (p.aggregate_id, p.id) < (o.aggregate_id, o.id)
               AND p.status IN ('pending', 'processing', 'dead')
             ORDER BY p.aggregate_id DESC, p.id DESC LIMIT 1) AS predecessor
     INTO message FROM outbox AS o WHERE o.id = wanted;
-    revisions := array_remove(message.actions, 'reapply');
     IF NOT FOUND THEN
         PERFORM outbox_apply_reject(wanted, 'is unknown or was purged: roll back, and check that the '
             'handler uses the database of the inbox');
-    ELSIF message.skip_reason IS NOT NULL THEN
+    ELSIF message.is_audited THEN
+        actions := ARRAY(SELECT a.action FROM outbox_audit AS a
+                         WHERE a.kind = 'message' AND a.name = wanted::text
+                           AND a.action IN ('retry', 'replace', 'reapply')
+                         -- Plain `a.id` could select a scan of the primary key.
+                         ORDER BY a.id + 0);
+    END IF;
+    revisions := array_remove(actions, 'reapply');
+    IF message.skip_reason IS NOT NULL THEN
         PERFORM outbox_apply_reject(wanted, 'was skipped by an operator: roll back');
     ELSIF cardinality(revisions) <> key_revision THEN
         PERFORM outbox_apply_reject(wanted, 'was retried or replaced by an operator, so this request is '
@@ -11153,9 +11161,12 @@ BEGIN
         IF message.aggregate_type = ANY (required_types) THEN
             message.source := own_source;
             message.producer_id := wanted;
-            message.first_identity := outbox_own_identity(wanted, message.cause_header);
-            is_next := is_next OR outbox_apply_admits_late(wanted, key_revision);
+            first_identity := outbox_own_identity(wanted, message.cause_header);
+            is_next := is_next OR outbox_apply_admits_late(wanted);
         END IF;
+    ELSE
+        SELECT jsonb_build_array(c.sender, c.key, c.place) INTO first_identity
+        FROM outbox_received_cause AS c WHERE c.message_id = wanted AND c.original_id IS NULL;
     END IF;
 
     -- In the usual case, the message is later than all that its aggregate has applied.
@@ -11184,13 +11195,13 @@ BEGIN
         -- P11. `identity` is what a restore does not change. A message that has a cause may be
         -- a replay with a new id, so it is known by that cause. Two inboxes are two consumers,
         -- and `--apply-again` is a deliberate repeat.
-        PERFORM set_config('outbox.cause', jsonb_build_object(
+        setting := set_config('outbox.cause', jsonb_build_object(
             'source', message.source, 'id', message.producer_id,
             'identity', jsonb_build_array(
                 current_schema(),
-                coalesce(message.first_identity,
+                coalesce(first_identity,
                          jsonb_build_array(message.source, message.producer_id)),
-                cardinality(message.actions) - key_revision),
+                cardinality(actions) - key_revision),
             'handling', (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)::text, true);
         RETURN true;
     END IF;
@@ -11220,14 +11231,16 @@ COMMENT ON FUNCTION outbox_apply IS
 -- applied. As with a late arrival in an inbox, only an operator can admit it (P10).
 --
 -- Execute: owner
-CREATE OR REPLACE FUNCTION outbox_apply_admits_late(wanted bigint, revision integer) RETURNS boolean
+CREATE OR REPLACE FUNCTION outbox_apply_admits_late(wanted bigint) RETURNS boolean
 LANGUAGE plpgsql AS $$
 BEGIN
     IF EXISTS (SELECT FROM outbox_applied AS a WHERE a.message_id = wanted)
         OR (SELECT o.status FROM outbox AS o WHERE o.id = wanted) = 'done'
     THEN
         RETURN false;
-    ELSIF revision = 0 THEN
+    ELSIF NOT EXISTS (SELECT FROM outbox_audit AS a
+                      WHERE a.kind = 'message' AND a.name = wanted::text
+                        AND a.action IN ('retry', 'reschedule')) THEN
         PERFORM outbox_apply_reject(wanted, 'was committed after a later message of its aggregate was '
             'applied: retry it to apply it out of order, or skip it, and install the order guard');
     END IF;
@@ -11404,40 +11417,40 @@ CREATE OR REPLACE FUNCTION outbox_require_apply_for(aggregate_type text, is_requ
 RETURNS void LANGUAGE plpgsql
 SET search_path FROM CURRENT AS $$
 DECLARE
-    name CONSTANT text := aggregate_type;
+    wanted CONSTANT text := aggregate_type;
     types text[];
     sender text;
     unfinished bigint;
 BEGIN
-    IF (name <> '' AND name !~ '[,*]' AND is_required IS NOT NULL) IS NOT TRUE THEN
+    IF (wanted <> '' AND wanted !~ '[,*]' AND is_required IS NOT NULL) IS NOT TRUE THEN
         RAISE EXCEPTION 'expected one whole aggregate type, not a list or a pattern: name each separately'
             USING ERRCODE = 'invalid_parameter_value';
     ELSIF EXISTS (SELECT FROM pg_trigger AS t
                   WHERE t.tgrelid = 'outbox'::regclass AND t.tgname = 'outbox_inbox') THEN
         RAISE EXCEPTION 'schema % is an inbox: use --require-apply, which covers all of its types',
             current_schema() USING ERRCODE = 'object_not_in_prerequisite_state';
-    ELSIF (name = ANY (outbox_required_types())) = is_required THEN
+    ELSIF (wanted = ANY (outbox_required_types())) = is_required THEN
         RETURN;
     END IF;
 
     -- This mode also waits for the open transactions of handlers.
     LOCK outbox IN ACCESS EXCLUSIVE MODE;
-    types := array_remove(outbox_required_types(), name);
+    types := array_remove(outbox_required_types(), wanted);
     IF is_required THEN
         -- P10: what it sends could not become done, so the handler would apply it as well.
         SELECT min(d.reported_by) INTO sender FROM outbox_destination AS d
         WHERE d.kind = 'dispatcher' AND d.routes_until > now()
-          AND coalesce(d.routes -> name, d.routes -> '') #>> '{}' NOT IN ('a webhook', 'handler');
+          AND coalesce(d.routes -> wanted, d.routes -> '') #>> '{}' NOT IN ('a webhook', 'handler');
         IF sender IS NOT NULL THEN
             RAISE EXCEPTION 'dispatcher % sends aggregate type % elsewhere than to a handler: stop it '
-                'first; for `outbox dev`, add the type to `require-apply-for` in outbox.toml', sender, name
+                'first; for `outbox dev`, add the type to `require-apply-for` in outbox.toml', sender, wanted
                 USING ERRCODE = 'object_not_in_prerequisite_state';
         END IF;
-        types := types || name;
+        types := types || wanted;
     ELSE
         -- P10: an inbox does not know this record, and would apply the message again.
         SELECT min(o.id) INTO unfinished FROM outbox AS o
-        WHERE o.status IN ('pending', 'processing', 'dead') AND o.aggregate_type = name
+        WHERE o.status IN ('pending', 'processing', 'dead') AND o.aggregate_type = wanted
           AND (o.status = 'processing' OR o.lease_expired_at IS NOT NULL
                OR EXISTS (SELECT FROM outbox_response AS s WHERE (s.message_id, s.kind) = (o.id, 'timeout'))
                OR EXISTS (SELECT FROM outbox_applied AS a WHERE a.message_id = o.id));
@@ -11467,8 +11480,7 @@ COMMENT ON FUNCTION outbox_require_apply_for IS
 -- cleaner, and it also binds older dispatchers.
 --
 -- Execute: public
-CREATE OR REPLACE FUNCTION outbox_required_types() RETURNS text[] LANGUAGE plpgsql STABLE
-SET search_path FROM CURRENT AS $$
+CREATE OR REPLACE FUNCTION outbox_required_types() RETURNS text[] LANGUAGE plpgsql STABLE AS $$
 DECLARE
     argument bytea;
 BEGIN
@@ -11479,7 +11491,7 @@ END
 $$;
 
 COMMENT ON FUNCTION outbox_required_types IS
-    'The aggregate types of an outbox whose messages are done only with their record';
+    'Internal: the aggregate types of an outbox whose messages are done only with their record';
 
 -- Execute: owner
 CREATE OR REPLACE FUNCTION outbox_test_request(
