@@ -28,6 +28,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use humantime::format_duration;
 use sqlx::pool::PoolConnection;
 use sqlx::{Connection as _, PgConnection, PgPool, Postgres};
 use tokio::time::Instant;
@@ -56,6 +57,9 @@ const MAX_BATCH_TIME: Duration = Duration::from_millis(250);
 
 const MAX_BATCH_MESSAGES: usize = 100;
 
+/// The part of the publish timeout after which a batch gives up on a call.
+const BATCH_TIMEOUT_SHARE: f64 = 0.98;
+
 /// An `async fn(Event, &mut PgConnection) -> Result<(), HandlerError>`, or such an async closure.
 /// A closure is cloned for each message.
 pub trait HandlerFn<'t>: FnOnce(Event, &'t mut PgConnection) -> Self::Future + Clone + Send + Sync + 'static {
@@ -78,8 +82,7 @@ pub struct Handler<F> {
     function: F,
     source: String,
     applier: Applier,
-    acquire_timeout: Duration,
-    batch_time: Duration,
+    publish_timeout: Duration,
     is_batching: bool,
     /// `None`: all types.
     aggregate_types: Option<Vec<String>>,
@@ -126,8 +129,7 @@ impl<F: for<'t> HandlerFn<'t>> Handler<F> {
             function,
             source: schema::source(inbox).await?,
             applier: Applier::new(&schema),
-            acquire_timeout: publish_timeout / 4,
-            batch_time: MAX_BATCH_TIME.min(publish_timeout / 2),
+            publish_timeout,
             is_batching: true,
             aggregate_types: None,
             destination: Destination::new(DESTINATION),
@@ -150,8 +152,9 @@ impl<F: for<'t> HandlerFn<'t>> Handler<F> {
     /// Returns a result for each message that it has started, and so at least one. Only the last can be
     /// a failure: if a later call hung, the dispatcher would never learn of it.
     async fn handle(&self, messages: &[Message]) -> Vec<(Outcome, Reply)> {
-        let start_by = Instant::now() + self.batch_time;
-        let connection = tokio::time::timeout(self.acquire_timeout, self.pool.acquire()).await;
+        let started = Instant::now();
+        let start_by = started + MAX_BATCH_TIME.min(self.publish_timeout / 2);
+        let connection = tokio::time::timeout(self.publish_timeout / 4, self.pool.acquire()).await;
         let mut checkout = match connection.unwrap_or(Err(sqlx::Error::PoolTimedOut)) {
             Ok(connection) => Checkout { connection, is_reusable: false },
             Err(error) => {
@@ -164,7 +167,15 @@ impl<F: for<'t> HandlerFn<'t>> Handler<F> {
         };
         let _call = Arc::clone(&self.calls);
         let mut results = Vec::with_capacity(messages.len());
-        let ended = self.apply_each(messages, start_by, &mut checkout.connection, &mut results).await;
+        let applying = self.apply_each(messages, start_by, &mut checkout.connection, &mut results);
+        // The dispatcher's timeout would fail every message of a batch, so a batch ends shortly before it.
+        let timeout =
+            if messages.len() > 1 { self.publish_timeout.mul_f64(BATCH_TIMEOUT_SHARE) } else { Duration::MAX };
+        let Ok(ended) = tokio::time::timeout(timeout.saturating_sub(started.elapsed()), applying).await else {
+            let error = format!("no response within the publish timeout of {}", format_duration(self.publish_timeout));
+            results.push((Outcome::TimedOut { error }, Reply::None));
+            return results;
+        };
         // the ping also sends the rollback
         checkout.is_reusable = ended.is_ok() || checkout.connection.ping().await.is_ok();
         results.extend(ended.err().map(|error| error.into_outcome(!checkout.is_reusable)));

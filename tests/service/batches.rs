@@ -18,6 +18,7 @@ async fn act(event: Event, tx: &mut PgConnection) -> Result<(), HandlerError> {
         "savepoint" => tx.begin().await?.rollback().await?,
         "swallow" => drop(tx.execute("SELECT 1 / 0").await),
         "restart" => _ = tx.execute("ROLLBACK; BEGIN; INSERT INTO entries (value) VALUES ('unrecorded')").await?,
+        "hang" => std::future::pending().await,
         "slow" => tokio::time::sleep(Duration::from_millis(300)).await,
         _ => {}
     }
@@ -30,7 +31,7 @@ async fn requests(app: &App, event_types: &[&str]) -> Vec<Vec<&'static str>> {
     seed(&store, &["a", "b", "c"].into_iter().zip(event_types.iter().copied()).collect::<Vec<_>>()).await;
     let mut messages = internals::claim(&store, &request("test", 3)).await.unwrap().messages;
     messages.sort_by_key(|message| message.id);
-    let handler = Handler::new(app.pool.clone(), &store, Duration::from_mins(1), act).await.unwrap();
+    let handler = Handler::new(app.pool.clone(), &store, Duration::from_secs(10), act).await.unwrap();
     let mut requests: Vec<Vec<_>> = Vec::new();
     while !messages.is_empty() && requests.concat().iter().all(|class| *class == "published") {
         let results = handler.publish_with_replies(&Destination::new("handler"), &messages).await;
@@ -62,4 +63,11 @@ async fn a_lost_transaction_commits_nothing_and_ends_the_request() {
 async fn a_slow_call_ends_the_request() {
     let app = App::new().await;
     assert_eq!(requests(&app, &["slow", "next"]).await, [["published"], ["published"]]);
+}
+
+#[tokio::test]
+async fn a_hanging_call_fails_only_its_own_message() {
+    let app = App::new().await;
+    assert_eq!(requests(&app, &["first", "hang", "last"]).await.concat(), ["published", "timed out"]);
+    assert_eq!(app.entries().await, ["first"]);
 }

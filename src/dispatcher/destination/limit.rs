@@ -95,6 +95,9 @@ pub(super) enum Ending {
 impl Ending {
     pub(super) fn of(outcomes: &[Outcome], replies: &[Reply]) -> Self {
         let mut tried = outcomes.iter().filter(|outcome| **outcome != Outcome::Untried);
+        if outcomes.iter().any(|outcome| matches!(outcome, Outcome::TimedOut { .. })) {
+            return Self::TimedOut;
+        }
         // If a few messages in a hundred fail, most batches end with one.
         if outcomes.iter().any(Outcome::is_published) {
             return Self::Applied(tried.count() as u32);
@@ -102,7 +105,6 @@ impl Ending {
         match tried.next() {
             _ if replies.first() == Some(&Reply::ServiceUnavailable) => Self::Refused,
             _ if replies.first() == Some(&Reply::NoConnection) => Self::NoConnection,
-            Some(Outcome::TimedOut { .. }) => Self::TimedOut,
             Some(Outcome::Unavailable { trouble: Trouble::Throttled, .. }) => Self::Other,
             Some(Outcome::Backoff { .. } | Outcome::Unavailable { .. }) => Self::Failed,
             _ => Self::Other,
