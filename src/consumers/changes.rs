@@ -3,6 +3,7 @@
 use chrono::{DateTime, Utc};
 
 use super::MAX_COUNT;
+use crate::inbox;
 use crate::model::moment::Moment;
 use crate::store::{Store, StoreError, failed};
 
@@ -40,6 +41,16 @@ pub(crate) struct History {
     /// When the first message of that period was sent, whatever its type.
     pub(crate) first_sent_at: Option<DateTime<Utc>>,
     pub(crate) now: DateTime<Utc>,
+}
+
+/// Whether a history would include messages that the outbox's own handler has applied.
+pub(crate) async fn has_stored_once(
+    store: &Store,
+    aggregate_types: &[String],
+    since: Option<DateTime<Utc>>,
+) -> Result<bool, StoreError> {
+    let query = sqlx::query_file_scalar!("src/consumers/sql/stored_once.sql", aggregate_types, since);
+    Ok(inbox::has_records(store).await? && query.fetch_one(store.executor()).await.map_err(failed("read records"))?)
 }
 
 pub(crate) async fn history(store: &Store, aggregate_types: &[String], start: Start) -> Result<History, StoreError> {

@@ -108,12 +108,19 @@ async fn add((args, routed): (&AddArgs, Routed), database: &DatabaseArgs, output
         }
     }
     let past = owed(Backlog { messages: history.messages, is_capped: history.is_capped, age_seconds: 0.0 });
-    let warning = is_overtaken.then(|| {
+    let late = is_overtaken.then(|| {
         format!(
             "{inbox} gets new messages already, so a past message that it lacks becomes a LateArrival gate there if \
              a later one of its aggregate has arrived"
         )
     });
+    let repeated = (history.messages > 0 && changes::has_stored_once(&store, &added, since).await?).then(|| {
+        format!(
+            "the outbox's own handler has applied some of the past messages, and if {inbox} leads to that handler, \
+             it applies them again"
+        )
+    });
+    let warning = repeated.into_iter().chain(late).reduce(|first, second| format!("{first}; {second}"));
     if let Some(reason) = args.reason.as_ref().filter(|_| !args.dry_run && !added.is_empty()) {
         if let Some(warning) = warning.as_ref().filter(|_| !args.yes) {
             confirm(&format!("{warning}. This sends it {past}"), history.messages as usize, "added")?;
