@@ -88,6 +88,24 @@ const LEFTOVERS: u64 = 6_000;
 /// The rows that `claim_untried.sql` scans and sorts.
 const UNTRIED_WINDOW: u64 = 10_000;
 
+/// This runs first. It probes the predecessors of the very rows that the other guards change and roll back.
+const TAKEOVER: &[Guard] = &[Guard {
+    name: "take_over",
+    sql: sql::TAKE_OVER,
+    arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', 13, 100, 16777216, '0001-01-01'",
+    given: LEASED,
+    leads: "outbox_leased",
+    others: &[
+        "outbox_done_by_aggregate",
+        "outbox_reopened_pkey",
+        "outbox_unfinished",
+        "outbox_pkey",
+        "outbox_hold_pkey",
+    ],
+    rows: 3_000,
+    buffers: 9_000,
+}];
+
 const GUARDS: &[Guard] = &[
     Guard {
         name: "claim",
@@ -194,22 +212,6 @@ const GUARDS: &[Guard] = &[
         others: &["outbox_pkey", "outbox_leased"],
         rows: 1_100,
         buffers: 4_000,
-    },
-    Guard {
-        name: "take_over",
-        sql: sql::TAKE_OVER,
-        arguments: "'w', 60, '{\"order\": \"orders.fifo\"}', 13, 100, 16777216, '0001-01-01'",
-        given: LEASED,
-        leads: "outbox_leased",
-        others: &[
-            "outbox_done_by_aggregate",
-            "outbox_reopened_pkey",
-            "outbox_unfinished",
-            "outbox_pkey",
-            "outbox_hold_pkey",
-        ],
-        rows: 3_000,
-        buffers: 9_000,
     },
     Guard {
         name: "finalize",
@@ -655,11 +657,13 @@ async fn hold_shape(shape: &Shape) {
         let (database, mut connection) = empty(postgres).await;
         connection.execute("ANALYZE outbox").await.unwrap();
         let mut early = ours(&database).await;
-        for guard in GUARDS.iter().chain(PEOPLES).chain(RECOVERIES) {
+        for guard in TAKEOVER.iter().chain(GUARDS).chain(PEOPLES).chain(RECOVERIES) {
             guard.prepare(&mut early).await;
         }
         for _ in 0..20 {
-            for guard in GUARDS.iter().chain(PEOPLES).chain(RECOVERIES).filter(|guard| !guard.is_of_some_rows()) {
+            for guard in
+                TAKEOVER.iter().chain(GUARDS).chain(PEOPLES).chain(RECOVERIES).filter(|guard| !guard.is_of_some_rows())
+            {
                 let settings = if guard.given.starts_with("SET LOCAL") { guard.given } else { "" };
                 let execute = format!("BEGIN; {settings}; EXECUTE {}; COMMIT", guard.call(guard.arguments));
                 early.execute(sqlx::raw_sql(AssertSqlSafe(execute))).await.unwrap();
@@ -667,7 +671,7 @@ async fn hold_shape(shape: &Shape) {
         }
         load(&mut connection, shape).await;
         let case = |statistics: &str| format!("{} on {version}, {statistics}", shape.name);
-        for guards in [GUARDS, PEOPLES, RECOVERIES] {
+        for guards in [TAKEOVER, GUARDS, PEOPLES, RECOVERIES] {
             for guard in guards {
                 guard.hold(&mut early, &case("planned while it was empty"), 0).await;
             }
@@ -675,7 +679,7 @@ async fn hold_shape(shape: &Shape) {
         }
         // or claims would step over what people's statements have left
         connection.execute("VACUUM (ANALYZE) outbox").await.unwrap();
-        for guards in [GUARDS, PEOPLES, RECOVERIES] {
+        for guards in [TAKEOVER, GUARDS, PEOPLES, RECOVERIES] {
             hold(&database, guards, &case("fresh statistics"), true).await;
         }
     }
@@ -684,7 +688,7 @@ async fn hold_shape(shape: &Shape) {
 #[test]
 fn every_transition_has_a_guard() {
     transitions::assert_all(|transition| {
-        GUARDS.iter().chain(PEOPLES).chain(RECOVERIES).any(|guard| transition.is(guard.sql))
+        TAKEOVER.iter().chain(GUARDS).chain(PEOPLES).chain(RECOVERIES).any(|guard| transition.is(guard.sql))
     });
 }
 
@@ -713,7 +717,9 @@ async fn what_is_read_is_bounded_where_statistics_were_never_taken() {
     for (postgres, version) in Postgres::all() {
         let (database, mut connection) = empty(postgres).await;
         load(&mut connection, &HOT).await;
-        hold(&database, GUARDS, &format!("{} on {version}, no statistics", HOT.name), false).await;
+        for guards in [TAKEOVER, GUARDS] {
+            hold(&database, guards, &format!("{} on {version}, no statistics", HOT.name), false).await;
+        }
     }
 }
 
