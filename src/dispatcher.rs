@@ -337,13 +337,12 @@ impl<P: Publisher> Dispatcher<P> {
 
 /// Purges and exports the table's metrics until `stop`, but claims nothing. So the program can look after
 /// an inbox that an application dispatches, and its alerts work while that application is down.
-#[cfg(feature = "cli")]
-pub(crate) async fn maintain(store: Store, config: &DispatcherConfig, health: &Health, stop: &CancellationToken) {
+pub(crate) async fn maintain(store: Store, config: DispatcherConfig, health: Health, stop: CancellationToken) {
     metrics::start(config.patience.max_attempts, config.sample_interval);
     let survey = bounds::survey(store.with_query_timeout(), false);
-    let mut tasks = Loops::new(health);
-    sample_and_purge(&mut tasks, &survey.store(), None, config, stop);
-    tasks.repeat(survey, stop);
+    let mut tasks = Loops::new(&health);
+    sample_and_purge(&mut tasks, &survey.store(), None, &config, &stop);
+    tasks.repeat(survey, &stop);
     health.begins();
     stop.cancelled().await;
     health.stops();

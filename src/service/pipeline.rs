@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use super::builder::Service;
 use super::error::{Error, ErrorKind};
 use super::routes::CONNECTIONS;
-use crate::dispatcher::Dispatcher;
+use crate::dispatcher::{Dispatcher, maintain};
 use crate::inbox::handler::Handler;
 use crate::model::check::{Check, State};
 use crate::model::config::DispatcherConfig;
@@ -102,10 +102,11 @@ impl Service {
         let mut parts = Vec::new();
         if routing.is_some() || !self.own_types.is_empty() {
             parts.push(self.outbox_part(outbox, routing, stop).await?);
+        } else if !is_dev && matches!(inbox::has_dispatcher(&outbox).await, Ok(false)) {
+            warn!("nothing dispatches the service's outbox: give the service a route, or start the program");
+            // A login that only enqueues cannot report on it.
+            parts.extend(self.check(&outbox).await.ok().map(|name| self.reporting_part(name, outbox, stop)));
         } else {
-            if !is_dev && matches!(inbox::has_dispatcher(&outbox).await, Ok(false)) {
-                warn!("nothing dispatches the service's outbox: give the service a route, or start the program");
-            }
             outbox.close().await;
         }
         if let Some(schema) = self.inbox() {
@@ -143,6 +144,15 @@ impl Service {
         self.part(name, store, Clients::new(clients), None, stop)
     }
 
+    /// Exports the metrics of an outbox that nothing dispatches, so that its messages raise an alert.
+    fn reporting_part(&self, name: String, store: Store, stop: &CancellationToken) -> Part {
+        store.spare_connections();
+        let health = Health::default();
+        let config = DispatcherConfig { retention: None, ..self.config.clone() };
+        let task = maintain(store.clone(), config, health.clone(), stop.clone()).map(Ok).boxed();
+        Part { name, store, clients: Clients::new(Vec::new()), health, tasks: vec![task] }
+    }
+
     async fn inbox_part(&self, schema: &str, queues: &[String], stop: &CancellationToken) -> Result<Part, Error> {
         let store = self.open(schema, CONNECTIONS + queues.len() as u32).await?;
         let name = self.check(&store).await?;
@@ -166,9 +176,18 @@ impl Service {
         schema::check_schema(store).await.map_err(|error| match error {
             SchemaError::Query(_) => unavailable(format!("{name}: {error}")),
             SchemaError::Newer { .. } => misconfigured(format!("{name}: {error}")),
-            _ => ErrorKind::OutdatedSchema.because(format!("{name}: {error}, or call `Service::migrate`")),
+            SchemaError::Unmigrated => ErrorKind::OutdatedSchema
+                .because(format!("{name} is not installed: run `outbox migrate`, or call `Service::migrate`")),
+            SchemaError::Older { .. } => {
+                ErrorKind::OutdatedSchema.because(format!("{name}: {error}, or call `Service::migrate`"))
+            }
         })?;
         let mut checks = Box::pin(inspect::checks(store)).await;
+        if store.is_pooled() {
+            let finding = "a pooler in transaction mode forwards no notifications, so messages are found only by \
+                           polling; your pool also needs PgBouncer 1.21 or later, with max_prepared_statements";
+            checks.push(Check::new("pooler", State::Warning, finding));
+        }
         if self.config.retention.is_some() {
             checks.push(inspect::check_retention(store).await);
         }
@@ -201,7 +220,8 @@ impl Service {
             .name(&name)
             .min_concurrency(self.min_concurrency)
             .with_inboxes(clients.find())
-            .sharing_outbox(Some(Vec::new()));
+            // Under `outbox dev`, it has no client for these.
+            .sharing_outbox(Some(self.routes.iter().filter_map(|(name, _)| name.clone()).collect()));
         if let Some(url) = source_queue {
             dispatcher = dispatcher.source_queue(url);
         }

@@ -30,10 +30,11 @@ impl Service {
                 Routes::ByAggregateType(by_type)
             }
         };
-        if routes.pairs().iter().any(|(name, to)| *name == Some("") || Kind::of(to).is_none()) {
-            return Err(
-                "a route is invalid: name an aggregate type, and a queue URL, a topic ARN or inbox:SCHEMA".into()
-            );
+        if let Some((name, _)) = routes.pairs().iter().find(|(name, to)| *name == Some("") || Kind::of(to).is_none()) {
+            return Err(format!(
+                "the route of `{}` is invalid: name an aggregate type, and a queue URL, a topic ARN or inbox:SCHEMA@NAME",
+                name.unwrap_or("send_to")
+            ));
         }
         Routing::parse(&routes).map(Some)
     }

@@ -28,6 +28,10 @@ impl Route {
         Self::of_kind(aggregate_type, Kind::of(name), name)
     }
 
+    pub(crate) fn takes(&self, aggregate_type: &str) -> bool {
+        self.aggregate_type.as_ref().is_none_or(|own| own == aggregate_type)
+    }
+
     /// A name of no kind is taken for a queue's URL, whose validation then says what is wrong with it.
     fn of_kind(aggregate_type: Option<&str>, kind: Option<Kind>, name: &str) -> Result<Self, String> {
         let kind = kind.unwrap_or(Kind::Sqs);
@@ -78,12 +82,12 @@ impl Routing {
     /// A message that needs a record but goes to no handler would be sent again and again.
     pub(crate) fn check_required(&self, required_types: &[String]) -> Option<Check> {
         let mut elsewhere = self.0.iter().filter(|route| route.kind != Kind::Webhook);
-        elsewhere.find_map(|Route { aggregate_type, destination, .. }| {
-            let name = required_types.iter().find(|name| aggregate_type.as_ref().is_none_or(|own| own == *name))?;
+        elsewhere.find_map(|route| {
+            let name = required_types.iter().find(|name| route.takes(name))?;
             let finding = format!(
-                "aggregate type `{name}` requires outbox_apply, so it cannot go to {}: route it to its handler, or \
-                 first migrate with --waive-apply-for",
-                destination.label()
+                "aggregate type `{name}` requires outbox_apply, so it cannot go to {}: route it to its handler \
+                 (webhook:URL), or first migrate with --waive-apply-for",
+                route.destination.label()
             );
             Some(Check::problem("routes", &finding))
         })

@@ -203,6 +203,7 @@ async fn no_function_of_the_outbox_that_does_anything_by_itself_is_open_to_every
         [
             "outbox_audited_source",
             "outbox_check_row",
+            "outbox_check_transaction",
             "outbox_dispatcher_without_debts",
             "outbox_due_at",
             "outbox_enqueue_bytes",
@@ -213,6 +214,7 @@ async fn no_function_of_the_outbox_that_does_anything_by_itself_is_open_to_every
             "outbox_location",
             "outbox_oldest_program",
             "outbox_read_owed",
+            "outbox_required_types",
             "outbox_route_inboxes",
             "outbox_unpurgeable"
         ]

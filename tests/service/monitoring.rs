@@ -78,3 +78,16 @@ async fn a_monitor_reports_its_second_dispatcher() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn an_outbox_without_a_dispatcher_has_its_metrics() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _local = metrics::set_default_local_recorder(&recorder);
+    let app = App::new().await;
+    app.steps(&["1"]).await;
+    let running = start(app.consumer()).await;
+    let age =
+        |line: &str| line.strip_prefix("outbox_oldest_pending_age_seconds{outbox=\"shop.public\"} ")?.parse().ok();
+    eventually("its message ages", || async { recorder.handle().render().lines().find_map(age) > Some(0.0_f64) }).await;
+    running.stop().await;
+}

@@ -210,6 +210,11 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
         document["require_apply"] = json!(is_required);
     }
     schema::require_apply_for(&store, &wanted.required_types, true).await?;
+    let required_before = inbox::required_types(&store).await?;
+    for name in &wanted.waived_types {
+        let result = if required_before.contains(name) { "is no longer required" } else { "was not required" };
+        text = format!("{text}\noutbox_apply {result} for {}", safe(name));
+    }
     schema::require_apply_for(&store, &wanted.waived_types, false).await?;
     let required_types = inbox::required_types(&store).await?;
     if !required_types.is_empty() {

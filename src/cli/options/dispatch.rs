@@ -280,14 +280,23 @@ impl Setup {
             }
         }
         if !self.has_embedded_handler {
-            return Ok(None);
+            let routes = routing.map_or(&[][..], Routing::routes);
+            let unrouted = required.iter().find(|name| !routes.iter().any(|route| route.takes(name)));
+            let finding = unrouted.map(|name| {
+                format!(
+                    "aggregate type `{name}` has no handler here: route it to webhook:URL, or use --embedded-handler"
+                )
+            });
+            return Ok(finding.map(|finding| Check::new(HANDLER, State::Warning, finding)));
         }
         let is_inbox = inbox::is_inbox(store).await?;
         if is_inbox && routing.is_some() {
             return problem("an embedded handler gets all messages of its inbox: remove the routes");
         }
         if !is_inbox && required.is_empty() {
-            return problem("this outbox has no type for an embedded handler: migrate it with --require-apply-for");
+            return problem(
+                "this outbox has no type for --embedded-handler: remove that, or migrate with --require-apply-for",
+            );
         }
         check_embedded_handler(store, HANDLER).await.map(Some)
     }

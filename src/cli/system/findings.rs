@@ -228,7 +228,11 @@ async fn sent_types(system: &System, outbox: &Part, store: &Store) -> anyhow::Re
     if outbox.setting("require-apply-for").is_ok()
         && let Some(name) = outbox.required_types().iter().find(|name| !required.contains(name))
     {
-        let finding = format!("{} does not yet require outbox_apply for `{name}`: run `outbox migrate`", outbox.name());
+        let finding = format!(
+            "{} does not yet require outbox_apply for `{name}`: run {}",
+            outbox.name(),
+            outbox.database.locator().command("migrate")
+        );
         return Ok(vec![Check::new("outbox settings", State::Problem, finding)]);
     }
     let types = inspect::lookup::recent_types(store).await?;

@@ -51,7 +51,7 @@ impl Work {
         match self {
             Self::Dispatch(dispatcher) => dispatcher.run(stop).await,
             Self::Maintain { store, config, health } => {
-                maintain(store, &config, &health, &stop).await;
+                maintain(store, *config, health, stop).await;
                 Ok(Summary::default())
             }
         }
