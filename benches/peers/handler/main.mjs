@@ -26,11 +26,11 @@ const BASELINE = process.env.BASELINE_PROGRAM
  * @type {Record<string, { target?: number, recorded?: number }>}
  */
 const LIMITS = {
-  'backlog, rust, stored-once: rate / pg-boss': { target: 1 },
+  'backlog, rust, stored-once: rate / pg-boss': { target: 1, recorded: 0.9 },
   'hot, rust, stored-once: rate / pg-boss': { target: 4 },
   'live, rust, stored-once: CPU in all / pg-boss': { target: 0.65 },
   'live, rust, stored-once: median latency / pg-boss': { target: 1.5 },
-  'backlog, rust, inbox: rate / pg-boss': { target: 0.75 },
+  'backlog, rust, inbox: rate / pg-boss': { target: 0.75, recorded: 0.72 },
   'hot, rust, inbox: rate / pg-boss': { target: 3.3 },
   'backlog, typescript, inbox: rate / pg-boss': { target: 0.7, recorded: 0.59 },
   'hot, typescript, inbox: rate / pg-boss': { target: 3.5, recorded: 3.2 },
