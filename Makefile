@@ -190,6 +190,11 @@ fuzz: up ## Feed the readers of input random and damaged samples (Linux) [SECOND
 lint: code ## Run the linters of `make code`, then clippy on the default features
 	@cargo clippy --package ordered-outbox --package macro-features -- -D warnings
 
+.PHONY: lint-workspaces
+lint-workspaces: ## Run clippy on the driver recipes and the benchmark's worker, which have their own dependencies
+	@SQLX_OFFLINE=true cargo clippy --manifest-path examples/drivers/Cargo.toml --target-dir target/drivers --workspace --all-targets -- -D warnings
+	@SQLX_OFFLINE=true cargo clippy --manifest-path benches/peers/handler/rust/Cargo.toml --target-dir target/peers -- -D warnings
+
 .PHONY: lint-clients
 lint-clients: ## Lint the client packages, without their tests [CLIENTS="python go"]
 	@for client in $(CLIENTS); do $(MAKE) --no-print-directory -C clients/$$client lint || exit; done
@@ -367,7 +372,7 @@ endif
 .PHONY: release-check
 release-check: export CI := true
 release-check: ## Run all recipes and the targets below (as root on Debian 12)
-release-check: release-tools lint features clients chaos chaos-inbox
+release-check: release-tools lint lint-workspaces features clients chaos chaos-inbox
 release-check: check-workflows check-manual check-semver check-upgrade check-resend check-postgres19
 release-check: check-package check-registries check-install check-clients check-drivers check-shop check-independence recipes providers
 release-check: check-direct check-kafka check-debezium check-chain check-containers check-image check-chart check-shards check-terraform check-emulators fuzz
