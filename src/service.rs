@@ -1,6 +1,7 @@
 //! The API for a service: typed events, a function for each, and the whole pipeline in one call.
 //!
-//! The [front page](crate) has an example.
+//! The [front page](crate) has an example. Defining and enqueueing events needs no cargo feature.
+//! [`Service`] and the types of its methods need `dispatcher`, which `sqs` and `monitoring` include.
 //!
 //! | To | Use |
 //! |---|---|

@@ -142,13 +142,15 @@ impl Service {
     }
 
     /// Fills the inbox from this SQS queue, which no other service may read. Repeat it for more queues.
+    /// It needs the feature `sqs`.
     #[cfg(feature = "sqs")]
     pub fn receive_from(mut self, queue_url: impl Into<String>) -> Self {
         self.queues.push(queue_url.into());
         self
     }
 
-    /// Serves `/metrics`, `/healthz` and `/readyz` on an address such as `0.0.0.0:9464`.
+    /// Serves `/metrics`, `/healthz` and `/readyz` on an address such as `0.0.0.0:9464`. It needs the
+    /// feature `monitoring`.
     ///
     /// This installs the global recorder of the crate `metrics`, so your own metrics appear there too.
     /// If you install a recorder yourself, omit this call, and the service records into yours.

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use serde_json::{Value, json};
-use sqlx::{AssertSqlSafe, Executor as _, PgConnection, Postgres, Transaction};
+use sqlx::{AssertSqlSafe, PgConnection, Postgres, Transaction};
 
 use super::error::{Error, ErrorKind};
 use super::trace::{self, Origin};
@@ -161,7 +161,7 @@ fn prepared(mut message: NewMessage, origin: Origin<'_>) -> Result<NewMessage, E
 /// A caller that ignores the error must not be able to commit (P1).
 async fn abort_on_error<T>(tx: &mut PgConnection, result: Result<T, Error>) -> Result<T, Error> {
     if result.is_err() {
-        let _always_fails = tx.execute(include_str!("sql/abort.sql")).await;
+        let _always_fails = sqlx::query_file!("src/service/sql/abort.sql").execute(tx).await;
     }
     result
 }

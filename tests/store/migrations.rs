@@ -236,7 +236,13 @@ async fn the_committed_query_data_matches_the_migrated_schema() {
         // `build.rs` keeps the header of a statement that it composes.
         let is_composed = |query: &String| text.contains("-- Parameters:") && query.starts_with(head[0]);
         let is_checked = checked.contains(&text) || checked.iter().any(is_composed);
-        assert!(is_checked, "{} is not in .sqlx: run `make prepare`", path.display());
+        if text.contains("{schema}") {
+            // It names its schema at run time, so the compiler cannot check it.
+            let statement = sqlx::AssertSqlSafe(text.replace("{schema}", "public")).into_sql_str();
+            store.pool().describe(statement).await.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        } else {
+            assert!(is_checked, "{} is not in .sqlx: run `make prepare`", path.display());
+        }
         assert!(head[0].starts_with("-- Called by "), "{}: who calls it", path.display());
         assert!(head[1].starts_with("-- Locks "), "{}: what it locks", path.display());
         assert!(head[2].starts_with("-- "), "{}: what zero rows mean", path.display());

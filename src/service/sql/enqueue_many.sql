@@ -1,4 +1,4 @@
--- Run by Outbox::write_many or by the caller's own driver, inside the caller's transaction.
+-- Called by Outbox::write_many or by the caller's own driver, inside the caller's transaction.
 -- Locks the guard rows in sorted order, since a volatile function is evaluated after the sort.
 -- Never fewer rows than messages: it writes all of them or fails.
 WITH written AS MATERIALIZED (
