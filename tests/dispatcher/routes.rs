@@ -52,13 +52,17 @@ struct Member {
 
 impl Member {
     fn spawn(store: &Store, owner: &str, routes: Routes) -> Self {
-        let (sent, stop) = (RecordingPublisher::new(), CancellationToken::new());
         let config = DispatcherConfig {
             owner: owner.into(),
             lease: test_support::LEASE,
             poll_interval: Duration::from_millis(20),
             ..DispatcherConfig::default()
         };
+        Self::spawn_with(store, routes, config)
+    }
+
+    fn spawn_with(store: &Store, routes: Routes, config: DispatcherConfig) -> Self {
+        let (sent, stop) = (RecordingPublisher::new(), CancellationToken::new());
         let running = Dispatcher::new(store.clone(), Routed(routes, sent.clone()), config).unwrap().run(stop.clone());
         let task = tokio::spawn(async move {
             running.await.unwrap();
@@ -127,6 +131,46 @@ async fn of_dispatchers_that_start_together_one_route_wins() {
     let fleet = routes.map(|routes| Member::spawn(&store, "same-name", routes));
     send_twenty(&store).await;
     assert!(fleet.iter().any(|member| member.sent.accepted().len() == 20));
+}
+
+/// The lease of a dispatcher that has not seen the holder's yet. It sends every type to `b`.
+async fn contend_for(store: &Store, duration: Duration) {
+    let lease = r#"INSERT INTO outbox_destination (kind, name, reported_by, routes, routes_until)
+                   VALUES ('dispatcher', 'contender', 'contender', '{"": "b"}', now() + $1)"#;
+    sqlx::query(lease).bind(duration).execute(store.pool()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_keeps_its_route_while_a_contender_backs_off() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    let holder = Member::start(&store, "holder", &[("*", "a")]).await;
+    send_twenty(&store).await;
+    let _waiting = Member::start(&store, "waiting", &[("*", "b")]).await;
+    // The holder renews its lease every ten seconds, so it sees this one.
+    contend_for(&store, Duration::from_secs(12)).await;
+    let contender = "SELECT FROM outbox_destination WHERE name = 'contender' AND routes_until > now()";
+    eventually("the contender is gone", || async { execute(&store, contender).await == 0 }).await;
+    send_twenty(&store).await;
+    assert_eq!(holder.sent.accepted_ids(), (1..=40).collect::<Vec<_>>());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_gives_way_to_a_contender_that_outlasts_its_lease() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    let config = DispatcherConfig {
+        owner: "holder".into(),
+        lease: Duration::from_secs(4),
+        publish_timeout: Duration::from_secs(1),
+        ..DispatcherConfig::default()
+    };
+    write(&store, "order").await;
+    let holder = Member::spawn_with(&store, &[("*", "a")], config);
+    eventually("it uses its route", || async { !holder.sent.accepted().is_empty() }).await;
+    contend_for(&store, Duration::from_hours(1)).await;
+    eventually("there is a conflict", || async { !store.route_conflicts().await.unwrap().is_empty() }).await;
+    assert_eq!(store.route_conflicts().await.unwrap()[0].dispatcher, "holder");
 }
 
 #[tokio::test(flavor = "multi_thread")]

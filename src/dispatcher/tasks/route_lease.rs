@@ -7,6 +7,9 @@
 //! together, at least one sees the other in its second read, and backs off. No lock is held, so a
 //! frozen process blocks only conflicting routes, and only until its lease expires.
 //!
+//! The winner may be sending before the loser has withdrawn its lease. So a holder that sees a
+//! conflicting lease waits for it to go, and gives up its route only when its permit has expired.
+//!
 //! After a database outage, the previous holders get a grace period, so that the first dispatcher to
 //! reconnect cannot take their routes.
 
@@ -72,6 +75,8 @@ pub(crate) struct RouteKeeper {
 #[derive(Debug, Default)]
 struct Renewal {
     own: RouteLease,
+    /// The routes of the current permit. During a renewal, `own` may ask for more.
+    held: RouteTable,
     others: Vec<RouteLease>,
     /// A database outage lets every lease expire. Until this time the earlier holders keep their
     /// routes, so that the first dispatcher to reconnect does not take them over.
@@ -82,6 +87,13 @@ struct Renewal {
 }
 
 impl Renewal {
+    /// Whether another lease conflicts with a held route. If the database has lost our lease, as
+    /// in a failover, the other one is a rightful holder's and does not count.
+    fn is_contested(&self, leases: &[RouteLease]) -> bool {
+        let is_recorded = leases.iter().any(|lease| lease.key == self.own.key && lease.routes == self.own.routes);
+        is_recorded && !Agreement::new(&self.held, leases).conflicts.is_empty()
+    }
+
     fn log_shared_inbox(&mut self) {
         let warnings: Vec<_> = shared_inbox::warnings(slice::from_ref(&self.own), &self.others).into_values().collect();
         for error in warnings.iter().filter(|warning| !self.shared_inbox.contains(warning)) {
@@ -190,6 +202,7 @@ impl RouteKeeper {
             collisions += 1;
             sleep(DATABASE_BACKOFF.full_jitter(collisions)).await;
         };
+        renewal.held.clone_from(&agreement.routes);
         metrics::route_conflicts(agreement.conflicts.len());
         if reported != renewal.own.conflict {
             log(&agreement.conflicts);
@@ -205,6 +218,10 @@ impl RouteKeeper {
 
     async fn agree(&self, renewal: &mut Renewal) -> Result<Agreement, StoreError> {
         let mut leases = registry::route_leases(&self.store).await?;
+        while !self.has_expired() && renewal.is_contested(&leases) {
+            sleep(RETRY_INTERVAL).await;
+            leases = registry::route_leases(&self.store).await?;
+        }
         let has_lapsed = leases.iter().all(|lease| lease.key != renewal.own.key);
         if has_lapsed && renewal.own.conflict.is_some() {
             renewal.grace_until = Some(Instant::now() + self.duration);
