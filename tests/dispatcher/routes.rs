@@ -202,10 +202,69 @@ async fn an_outage_that_expires_every_lease_does_not_switch_the_route() {
     let store = database.store().await;
     Member::start(&store, "old", &[("*", "a")]).await.kill().await;
     let _new = Member::start(&store, "new", &[("*", "b")]).await;
-    execute(&store, "UPDATE outbox_destination SET routes_until = now()").await;
+    // No lease expires while renewals succeed, so they fail until the new one has noticed the outage.
+    let outage = "UPDATE outbox_destination SET routes_until = now();
+                  CREATE SEQUENCE failed_renewals;
+                  ALTER TABLE outbox_destination ADD CONSTRAINT outage
+                      CHECK (routes_until IS NULL OR nextval('failed_renewals') < 0) NOT VALID";
+    let mut tx = store.pool().begin().await.unwrap();
+    sqlx::query("LOCK TABLE outbox_destination").execute(&mut *tx).await.unwrap();
+    sqlx::raw_sql(outage).execute(&mut *tx).await.unwrap();
+    tx.commit().await.unwrap();
+    let failed = "SELECT FROM failed_renewals WHERE is_called";
+    eventually("a renewal fails", || async { execute(&store, failed).await == 1 }).await;
+    execute(&store, "ALTER TABLE outbox_destination DROP CONSTRAINT outage").await;
     let renewed = "SELECT FROM outbox_destination WHERE routes_until > now()";
     eventually("the new one is back first", || async { execute(&store, renewed).await == 1 }).await;
     assert_eq!(store.route_conflicts().await.unwrap().len(), 1);
+}
+
+/// Waits for two more writes of the lease of `new`, since a renewal reads before and after its write.
+async fn wait_for_a_whole_renewal(store: &Store) {
+    let query =
+        "SELECT max(reported_at)::text FROM outbox_destination WHERE kind = 'dispatcher' AND reported_by = 'new'";
+    let written_at = || async { sqlx::query_scalar::<_, Option<String>>(query).fetch_one(store.pool()).await.unwrap() };
+    for _ in 0..2 {
+        let before = written_at().await;
+        eventually("the new one writes its lease", || async { written_at().await != before }).await;
+    }
+}
+
+/// Takes `lock` for half of the waiting dispatcher's lease, during which only the holder's lease expires.
+async fn assert_that_the_route_survives(lock: &'static str) {
+    let database = Database::new().await;
+    let store = database.store().await;
+    Member::start(&store, "old", &[("*", "a")]).await.kill().await;
+    let config = DispatcherConfig {
+        owner: "new".into(),
+        lease: Duration::from_secs(18),
+        publish_timeout: Duration::from_secs(5),
+        ..DispatcherConfig::default()
+    };
+    let _new = Member::spawn_with(&store, &[("*", "b")], config);
+    wait_for_a_whole_renewal(&store).await;
+
+    let mut tx = store.pool().begin().await.unwrap();
+    let outage = "SELECT pg_sleep(9);
+                  UPDATE outbox_destination SET routes_until = now() - interval '1 minute'
+                  WHERE kind = 'dispatcher' AND reported_by = 'old'";
+    sqlx::query(lock).execute(&mut *tx).await.unwrap();
+    sqlx::raw_sql(outage).execute(&mut *tx).await.unwrap();
+    tx.commit().await.unwrap();
+
+    wait_for_a_whole_renewal(&store).await;
+    assert_eq!(store.route_conflicts().await.unwrap().len(), 1);
+}
+
+/// The holder renews less often than a waiting dispatcher, so its lease expires first.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_that_expires_only_the_holders_lease_does_not_switch_the_route() {
+    assert_that_the_route_survives("LOCK TABLE outbox_destination").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_between_the_read_and_the_write_of_a_renewal_does_not_switch_the_route() {
+    assert_that_the_route_survives("LOCK TABLE outbox_destination IN EXCLUSIVE MODE").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,7 +11,9 @@
 //! conflicting lease waits for it to go, and gives up its route only when its permit has expired.
 //!
 //! After a database outage, the previous holders get a grace period, so that the first dispatcher to
-//! reconnect cannot take their routes.
+//! reconnect cannot take their routes. A waiting dispatcher recognizes an outage by the gap between its
+//! renewals. Its own lease does not always show one: it is renewed more often than a holder's, so it
+//! expires later.
 
 use std::slice;
 use std::sync::Arc;
@@ -81,6 +83,8 @@ struct Renewal {
     /// A database outage lets every lease expire. Until this time the earlier holders keep their
     /// routes, so that the first dispatcher to reconnect does not take them over.
     grace_until: Option<Instant>,
+    /// When the last renewal was sent, if it found a conflict.
+    renewed_in_conflict: Option<Instant>,
     is_released: bool,
     /// The warnings that were last logged.
     shared_inbox: Vec<String>,
@@ -190,25 +194,27 @@ impl RouteKeeper {
         let reported = renewal.own.conflict.clone();
         let mut agreement = self.agree(renewal).await?;
         let mut collisions = 0;
-        let until = loop {
+        let sent = loop {
             renewal.own.routes.clone_from(&agreement.routes);
             renewal.own.conflict = agreement.conflicts.first().cloned();
             let sent = Instant::now();
             registry::renew_route_lease(&self.store, &renewal.own, self.source.as_deref(), self.duration).await?;
             agreement = self.agree(renewal).await?;
             if agreement.routes == renewal.own.routes {
-                break sent + self.duration;
+                break sent;
             }
             collisions += 1;
             sleep(DATABASE_BACKOFF.full_jitter(collisions)).await;
         };
         renewal.held.clone_from(&agreement.routes);
+        renewal.renewed_in_conflict = renewal.own.conflict.is_some().then_some(sent);
         metrics::route_conflicts(agreement.conflicts.len());
         if reported != renewal.own.conflict {
             log(&agreement.conflicts);
         }
         renewal.log_shared_inbox();
         let except = agreement.except();
+        let until = sent + self.duration;
         let permit = Permit { except: except.clone(), left_to_others: self.left_to(&renewal.others), until };
         if self.permit.send_replace(permit).except != except && reported.is_some() {
             self.wakeup.wake(Reason::Poll);
@@ -223,7 +229,10 @@ impl RouteKeeper {
             leases = registry::route_leases(&self.store).await?;
         }
         let has_lapsed = leases.iter().all(|lease| lease.key != renewal.own.key);
-        if has_lapsed && renewal.own.conflict.is_some() {
+        // A holder renews at least three times per lease, so it survives a shorter outage.
+        let longest_gap = self.duration / 3 + RETRY_INTERVAL;
+        let was_interrupted = renewal.renewed_in_conflict.is_some_and(|sent| sent.elapsed() > longest_gap);
+        if was_interrupted || has_lapsed && renewal.own.conflict.is_some() {
             renewal.grace_until = Some(Instant::now() + self.duration);
         }
         leases.retain(|lease| lease.key != renewal.own.key);
