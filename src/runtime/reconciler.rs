@@ -186,6 +186,13 @@ struct Retry {
     at: Instant,
 }
 
+/// What is recorded of a comparison that has ended.
+struct EndedComparison {
+    consumer: String,
+    compared: u64,
+    is_full: bool,
+}
+
 /// What one process knows of a schedule.
 struct Replica<'r> {
     reconciler: &'r Reconciler,
@@ -246,13 +253,12 @@ impl<'r> Replica<'r> {
 
     /// Does what is due, unless another replica has the lease. Returns when more will be due.
     async fn work(&mut self, stores: &Stores) -> Result<Option<Instant>, ReconcileError> {
-        let Reconciler { pair, short_every, .. } = self.reconciler;
         let timing = self.reconciler.timing();
         let producer = &stores.producer.clone().with_query_timeout();
 
         let Sighting { now, servers, inbox_source } = stores.look().await?;
         let looked_at = Instant::now();
-        self.key = inbox_source.map(|source| ScheduleKey::new(pair, timing, source));
+        self.key = inbox_source.map(|source| ScheduleKey::new(&self.reconciler.pair, timing, source));
         if !self.take_lease(producer).await? {
             return Ok(None);
         }
@@ -263,36 +269,58 @@ impl<'r> Replica<'r> {
             info!(target: WATCH_LOG, %within, "a database has a new server; reconciling again");
             self.full_retry = None;
         }
-        let full = self.finished_full.take().map(|(verdict, findings)| {
-            progress.add_full(full_comparison(&verdict, findings, now), timing);
-            (verdict.parties.name(), verdict.totals.compared)
-        });
 
-        let mut short = Ok(None);
-        if short_every.is_some() && progress.short_due_at <= now {
-            let deadline = looked_at + self.reconciler.turn_interval();
-            short = pair.compare_recent(stores, &progress, deadline).await.map(|comparison| {
-                let result = (comparison.consumer.clone(), comparison.compared);
-                progress.add_short(comparison, timing);
-                Some(result)
-            });
-        }
+        let full = self.add_finished_full(&mut progress, now);
+        let is_short_due = timing.short_every.is_some() && progress.short_due_at <= now;
+        let short = if is_short_due { Some(self.compare_recent(stores, &mut progress, looked_at).await) } else { None };
 
         // A new server and a full result are saved even if the short comparison has failed.
         if !self.save(producer, &progress).await? {
             return Ok(None);
         }
         self.is_full_due = progress.full_due_at <= now;
-        let next_due =
-            [short_every.map(|_| progress.short_due_at), (!self.is_full_due).then_some(progress.full_due_at)];
-        let wait = next_due.into_iter().flatten().min().map(|due| (due - now).to_std().unwrap_or_default());
+        let wait = self.wait_until_due(&progress, now);
 
-        let is_full = full.is_some();
-        if let Some((consumer, compared)) = full.or(short.as_mut().ok().and_then(Option::take)) {
-            self.announce(producer, &progress, (&consumer, compared), is_full).await;
+        match (&full, &short) {
+            (Some(comparison), _) | (None, Some(Ok(comparison))) => {
+                self.announce(producer, &progress, comparison).await;
+            }
+            (None, Some(Err(_)) | None) => {}
         }
         self.progress = Some(progress);
-        short.map(|_| wait.and_then(|wait| looked_at.checked_add(wait)))
+
+        short.transpose()?;
+        Ok(wait.and_then(|wait| looked_at.checked_add(wait)))
+    }
+
+    /// Adds the full comparison that has ended since the last turn, if one has.
+    fn add_finished_full(&mut self, progress: &mut Progress, now: DateTime<Utc>) -> Option<EndedComparison> {
+        let (verdict, findings) = self.finished_full.take()?;
+        progress.add_full(full_comparison(&verdict, findings, now), self.reconciler.timing());
+        Some(EndedComparison { consumer: verdict.parties.name(), compared: verdict.totals.compared, is_full: true })
+    }
+
+    /// Runs a short comparison within the turn that began at `started_at`, and adds it.
+    async fn compare_recent(
+        &self,
+        stores: &Stores,
+        progress: &mut Progress,
+        started_at: Instant,
+    ) -> Result<EndedComparison, ReconcileError> {
+        let deadline = started_at + self.reconciler.turn_interval();
+        let short = self.reconciler.pair.compare_recent(stores, progress, deadline).await?;
+
+        let ended = EndedComparison { consumer: short.consumer.clone(), compared: short.compared, is_full: false };
+        progress.add_short(short, self.reconciler.timing());
+        Ok(ended)
+    }
+
+    /// The time until the next comparison. A full one that is due already does not count, since it runs.
+    fn wait_until_due(&self, progress: &Progress, now: DateTime<Utc>) -> Option<Duration> {
+        let short_due_at = self.reconciler.short_every.map(|_| progress.short_due_at);
+        let full_due_at = (!self.is_full_due).then_some(progress.full_due_at);
+        let due_at = short_due_at.into_iter().chain(full_due_at).min()?;
+        Some((due_at - now).to_std().unwrap_or_default())
     }
 
     /// Also reads the shared progress. Returns false if another replica has the lease.
@@ -345,7 +373,7 @@ impl<'r> Replica<'r> {
     }
 
     /// Logs when differences appear or vanish, and stores the result for the console.
-    async fn announce(&self, producer: &Store, progress: &Progress, (consumer, compared): (&str, u64), is_full: bool) {
+    async fn announce(&self, producer: &Store, progress: &Progress, ended: &EndedComparison) {
         let differences = progress.findings.total();
         let had_differences = self.progress.as_ref().is_some_and(|before| before.findings.total() > 0);
         match (had_differences, differences > 0) {
@@ -362,9 +390,9 @@ impl<'r> Replica<'r> {
         }
         let Reconciler { full_every, short_every, .. } = *self.reconciler;
         let every = short_every.map_or(full_every, |short_every| short_every.min(full_every));
-        let recorded = schedule::record(producer, consumer, compared, differences, every).await;
+        let recorded = schedule::record(producer, &ended.consumer, ended.compared, differences, every).await;
         // On a standby, each short comparison would repeat this line.
-        if let (Err(error), true) = (recorded, is_full) {
+        if let (Err(error), true) = (recorded, ended.is_full) {
             warn!(target: JOB_LOG, %error, "the result could not be stored; the console does not show it");
         }
     }
