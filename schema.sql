@@ -4921,6 +4921,14 @@ BEGIN
 END
 $function$;
 
+--- function outbox_set_local(text, text)
+CREATE OR REPLACE FUNCTION outbox_set_local(setting text, value text)
+ RETURNS text
+ LANGUAGE sql
+AS $function$
+    SELECT pg_catalog.set_config(setting, value, true)
+$function$;
+
 --- function outbox_statement_sees_record(bigint)
 CREATE OR REPLACE FUNCTION outbox_statement_sees_record(wanted bigint)
  RETURNS boolean
@@ -6328,6 +6336,9 @@ GRANT SELECT ON outbox_server TO PUBLIC;
 
 --- revoke EXECUTE on outbox_server_key()
 REVOKE EXECUTE ON FUNCTION outbox_server_key() FROM PUBLIC;
+
+--- grant EXECUTE on outbox_set_local(text, text)
+GRANT EXECUTE ON FUNCTION outbox_set_local(text, text) TO PUBLIC;
 
 --- grant SELECT on outbox_sleep
 GRANT SELECT ON outbox_sleep TO PUBLIC;

@@ -3,7 +3,8 @@
 # Test with: promtool test rules dashboards/*_test.yaml
 #
 # * The scrape job is named `outbox`. Scrape every 15 to 30 s, so that a 2-minute window has several
-#   samples.
+#   samples. An application with a job of its own relabels only the series `outbox_*`, so no rule
+#   selects the metrics of a process by job. See docs/guides/existing-application.md.
 # * The target labels `namespace` and `outbox` identify an outbox, so every aggregation and match
 #   keeps both. A single outbox needs neither. See "Several outboxes" in docs/operations/monitoring.md.
 # * `outbox run --service NAME` labels its own metrics with outbox="SERVICE.SCHEMA". Its target must have no
@@ -239,7 +240,7 @@ groups:
               unless last_over_time(outbox_lease_lost_total{job="outbox"}[1d] offset 5m) > 0
             ) or (
               outbox_lease_lost_total{job="outbox"} > 0
-              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 300
+              and on (namespace, instance) time() - process_start_time_seconds < 300
             ) or increase(outbox_lease_lost_total{job="outbox"}[5m])
           ) > 0
         for: 10m
@@ -544,7 +545,7 @@ groups:
               unless last_over_time(outbox_receive_expired_total{job="outbox"}[1d] offset 1h) > 0
             ) or (
               outbox_receive_expired_total{job="outbox"} > 0
-              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+              and on (namespace, instance) time() - process_start_time_seconds < 3600
             ) or increase(outbox_receive_expired_total{job="outbox"}[1h])
           ) > 0
           unless on (namespace, outbox) last_over_time(outbox_receive_gaps{job="outbox"}[1h])
@@ -660,7 +661,7 @@ groups:
               unless last_over_time(outbox_stranded_heads_total{job="outbox"}[1d] offset 1h) > 0
             ) or (
               outbox_stranded_heads_total{job="outbox"} > 0
-              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+              and on (namespace, instance) time() - process_start_time_seconds < 3600
             ) or increase(outbox_stranded_heads_total{job="outbox"}[1h])
           ) > 0
         labels:
@@ -836,6 +837,29 @@ groups:
           runbook_url: docs/operations/runbook.md#outboxdispatcherabsent
           console_url: *overview
 
+      # Only this rule looks at other jobs, and only at a service's parts, whose names have a dot. A
+      # recorder without our buckets exports each histogram as a summary, which has no `_bucket`.
+      - alert: OutboxMetricsIncomplete
+        expr: |
+          group by (namespace, outbox) (
+            outbox_sample_timestamp_seconds{outbox=~".+[.].+"} > 0
+            unless on (namespace, outbox) outbox_sample_timestamp_seconds{job="outbox"}
+          )
+          or group by (namespace, outbox) (
+            outbox_claim_duration_seconds_count{job="outbox"}
+            unless on (namespace, outbox, instance) outbox_claim_duration_seconds_bucket{job="outbox"}
+          )
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: >-
+            {{ with $labels.outbox }}{{ . }}: {{ end }}Some or all alerts cannot see this service.
+          description: >-
+            Its metrics are not in the job `outbox`, or its application's recorder lacks our buckets.
+          runbook_url: docs/operations/runbook.md#outboxmetricsincomplete
+          console_url: *overview
+
       # The rules see one table per name, so the other outbox's gates and stalls are hidden. `for`
       # lets a rollout to another source or database finish. The 1-minute window bridges restarts.
       - alert: OutboxNameShared
@@ -957,7 +981,7 @@ groups:
               unless last_over_time(outbox_dedup_window_exceeded_total{job="outbox"}[1d] offset 1h) > 0
             ) or (
               outbox_dedup_window_exceeded_total{job="outbox"} > 0
-              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+              and on (namespace, instance) time() - process_start_time_seconds < 3600
             ) or increase(outbox_dedup_window_exceeded_total{job="outbox"}[1h])
           ) > 0
         labels:
@@ -979,7 +1003,7 @@ groups:
               unless last_over_time(outbox_outcomes_total{job="outbox", class="unclassified"}[1d] offset 1h) > 0
             ) or (
               outbox_outcomes_total{job="outbox", class="unclassified"} > 0
-              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+              and on (namespace, instance) time() - process_start_time_seconds < 3600
             ) or increase(outbox_outcomes_total{job="outbox", class="unclassified"}[1h])
           ) > 0
         labels:
@@ -1004,7 +1028,7 @@ groups:
               unless last_over_time(outbox_order_gaps_total{job="outbox"}[1d] offset 1h) > 0
             ) or (
               outbox_order_gaps_total{job="outbox"} > 0
-              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+              and on (namespace, instance) time() - process_start_time_seconds < 3600
             ) or increase(outbox_order_gaps_total{job="outbox"}[1h])
           ) > 0
         labels:
@@ -1028,7 +1052,7 @@ groups:
               unless last_over_time(outbox_order_inversions_total{job="outbox"}[1d] offset 1h) > 0
             ) or (
               outbox_order_inversions_total{job="outbox"} > 0
-              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+              and on (namespace, instance) time() - process_start_time_seconds < 3600
             ) or increase(outbox_order_inversions_total{job="outbox"}[1h])
           ) > 0
         labels:
@@ -1052,7 +1076,7 @@ groups:
               unless last_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}[1d] offset 1h) > 0
             ) or (
               outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"} > 0
-              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+              and on (namespace, instance) time() - process_start_time_seconds < 3600
             ) or increase(outbox_unsafe_attribute_messages_total{job="outbox", filter="attributes"}[1h])
           ) > 0
         labels:
@@ -1074,7 +1098,7 @@ groups:
               unless last_over_time(outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}[1d] offset 1h) > 0
             ) or (
               outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"} > 0
-              and on (namespace, instance) time() - process_start_time_seconds{job="outbox"} < 3600
+              and on (namespace, instance) time() - process_start_time_seconds < 3600
             ) or increase(outbox_unsafe_attribute_messages_total{job="outbox", filter=~"unknown|body"}[1h])
           ) > 0
         labels:

@@ -282,6 +282,24 @@ tests:
           - {labels: '{alertname="OutboxInboxShared", severity="page", namespace="prod", outbox="billing.inbox"}', value: 1}
           - {labels: '{alertname="OutboxEventsDiscarded", severity="page", namespace="prod", outbox="billing.inbox"}', value: 1}
 
+  - name: a monitored service hides no neighbour under another job, or without buckets
+    interval: 30s
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", namespace="prod", outbox="orders.inbox", instance="a"}', values: '1+30x14'}
+      - {series: 'outbox_claim_duration_seconds_count{job="outbox", namespace="prod", outbox="orders.inbox", instance="a"}', values: '1x14'}
+      - {series: 'outbox_claim_duration_seconds_bucket{job="outbox", namespace="prod", outbox="orders.inbox", instance="a", le="+Inf"}', values: '1x14'}
+      # Scraped twice, which is harmless.
+      - {series: 'outbox_sample_timestamp_seconds{job="orders", namespace="prod", outbox="orders.inbox", instance="a"}', values: '1+30x14'}
+      - {series: 'outbox_sample_timestamp_seconds{job="billing", namespace="prod", outbox="billing.inbox", instance="b"}', values: '1+30x14'}
+      - {series: 'outbox_claim_duration_seconds_count{job="outbox", namespace="prod", outbox="mail.inbox", instance="c"}', values: '1x14'}
+    promql_expr_test:
+      - {eval_time: 4m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
+      - expr: count without (alertstate) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="OutboxMetricsIncomplete", severity="ticket", namespace="prod", outbox="billing.inbox"}', value: 1}
+          - {labels: '{alertname="OutboxMetricsIncomplete", severity="ticket", namespace="prod", outbox="mail.inbox"}', value: 1}
+
   - name: other inboxes on the same topic hide no lag and no loss
     interval: 1m
     input_series:

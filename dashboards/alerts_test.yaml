@@ -1240,6 +1240,25 @@ tests:
               console_url: http://127.0.0.1:9470/
       - {eval_time: 13m, alertname: OutboxRouteConflict}
 
+  - name: a service under another job raises a ticket until it is relabelled
+    interval: 1m
+    input_series:
+      - {series: 'outbox_sample_timestamp_seconds{job="billing", outbox="billing.inbox", instance="a"}', values: '1+60x6 stale'}
+      - {series: 'outbox_sample_timestamp_seconds{job="outbox", outbox="billing.inbox", instance="a"}', values: '_x7 421+60x3'}
+      - {series: 'outbox_sample_timestamp_seconds{job="other", instance="b"}', values: '1+60x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: OutboxMetricsIncomplete}
+      - eval_time: 6m
+        alertname: OutboxMetricsIncomplete
+        exp_alerts:
+          - exp_labels: {severity: ticket, outbox: billing.inbox}
+            exp_annotations:
+              summary: "billing.inbox: Some or all alerts cannot see this service."
+              description: Its metrics are not in the job `outbox`, or its application's recorder lacks our buckets.
+              runbook_url: docs/operations/runbook.md#outboxmetricsincomplete
+              console_url: http://127.0.0.1:9470/
+      - {eval_time: 8m, alertname: OutboxMetricsIncomplete}
+
   - name: a shared inbox pages after 15 minutes, although its only pod is replaced
     interval: 15s
     input_series:

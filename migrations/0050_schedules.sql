@@ -1,4 +1,5 @@
--- Lets the replicas of a service share a scheduled reconciliation. It rewrites no table.
+-- Lets the replicas of a service share a scheduled reconciliation, and adds outbox_set_local. It
+-- rewrites no table.
 
 CREATE TABLE outbox_schedule (
     key text COLLATE "C" PRIMARY KEY,
@@ -84,6 +85,17 @@ $$;
 
 COMMENT ON FUNCTION outbox_save_schedule IS 'Internal: stores the progress of a scheduled reconciliation';
 
+-- RDS Proxy pins a connection that sends SET or set_config, but not one that calls a function.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_set_local(setting text, value text) RETURNS text
+LANGUAGE sql AS $$
+    SELECT pg_catalog.set_config(setting, value, true)
+$$;
+
+COMMENT ON FUNCTION outbox_set_local IS
+    'Changes a setting until the transaction ends, with the privileges of its caller';
+
 -- A login that only reads can run a schedule too. Its rows are separate from those of dispatchers, so it can
 -- neither take their lease nor change what they report.
 --
@@ -104,7 +116,7 @@ DECLARE
     schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
     created CONSTANT name[] := '{
-        outbox_lease_schedule, outbox_save_schedule, outbox_schedule_key}';
+        outbox_lease_schedule, outbox_save_schedule, outbox_schedule_key, outbox_set_local}';
     replaced CONSTANT name[] := '{}';
     name text;
 BEGIN
@@ -122,6 +134,8 @@ END
 $$;
 
 REVOKE ALL ON FUNCTION outbox_lease_schedule, outbox_save_schedule, outbox_schedule_key FROM PUBLIC;
+
+GRANT EXECUTE ON FUNCTION outbox_set_local TO PUBLIC;
 
 -- The role dispatcher can have any prefix, so its privilege on outbox_raise_horizon identifies it.
 DO $$

@@ -27,7 +27,8 @@
 //! ```no_run
 //! # #[cfg(all(feature = "config-file", feature = "sqs", feature = "monitoring"))]
 //! # mod example {
-//! use ordered_outbox::service::{Event, EventType, HandlerError, Outbox, Service, Tx};
+//! use ordered_outbox::service::{Event, EventType, Functions, Outbox, Service};
+//! use sqlx::{PgPool, PgTransaction};
 //!
 //! #[derive(serde::Serialize, serde::Deserialize)]
 //! struct Amount {
@@ -38,23 +39,33 @@
 //! const CAPTURED: EventType<Amount> = EventType::new("payment", "PaymentCaptured");
 //! const CONFIRMED: EventType<Amount> = EventType::new("order", "OrderConfirmed");
 //!
-//! async fn place(pool: &sqlx::PgPool, order: &str, amount: Amount) -> anyhow::Result<()> {
-//!     let mut tx = pool.begin().await?;
-//!     sqlx::query("INSERT INTO orders (id) VALUES ($1)").bind(order).execute(&mut *tx).await?;
-//!     Outbox::new().enqueue(&mut tx, PLACED.message(order, &amount)?).await?;
-//!     Ok(tx.commit().await?)
+//! /// The application's own state.
+//! struct Orders {
+//!     pool: PgPool,
+//!     outbox: Outbox,
 //! }
 //!
-//! /// This takes effect once, and after every earlier event of the same order.
-//! async fn confirm(event: Event<Amount>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
-//!     let order = event.aggregate_id;
-//!     sqlx::query("UPDATE orders SET paid = true WHERE id = $1").bind(&order).execute(&mut **tx).await?;
-//!     tx.enqueue(CONFIRMED.message(order, &event.payload)?).await?;
-//!     Ok(())
+//! impl Orders {
+//!     async fn place(&self, order: &str, amount: Amount) -> anyhow::Result<()> {
+//!         let mut tx = self.pool.begin().await?;
+//!         sqlx::query("INSERT INTO orders (id) VALUES ($1)").bind(order).execute(&mut *tx).await?;
+//!         self.outbox.enqueue(&mut tx, PLACED.message(order, &amount)?).await?;
+//!         Ok(tx.commit().await?)
+//!     }
+//!
+//!     /// This takes effect once, and after every earlier event of the same order.
+//!     async fn confirm(&self, event: Event<Amount>, tx: &mut PgTransaction<'_>) -> anyhow::Result<()> {
+//!         let order = event.aggregate_id;
+//!         sqlx::query("UPDATE orders SET paid = true WHERE id = $1").bind(&order).execute(&mut **tx).await?;
+//!         self.outbox.enqueue(tx, CONFIRMED.message(order, &event.payload)?).await?;
+//!         Ok(())
+//!     }
 //! }
 //!
-//! async fn run(pool: sqlx::PgPool, shutdown: impl Future) -> anyhow::Result<()> {
-//!     let service = Service::new("orders", pool).on(CAPTURED, confirm).config_file("outbox.toml")?;
+//! async fn run(pool: PgPool, shutdown: impl Future) -> anyhow::Result<()> {
+//!     let orders = Orders { pool: pool.clone(), outbox: Outbox::new() };
+//!     let functions = Functions::new(orders).on(CAPTURED, Orders::confirm);
+//!     let service = Service::new("orders", pool).functions(functions).config_file("outbox.toml")?;
 //!     service.migrate().await?;
 //!     Ok(service.run(shutdown).await?)
 //! }

@@ -47,7 +47,8 @@ const TEXT: &str = "text/plain; charset=utf-8";
 /// An HTTP server for `/metrics`, `/healthz` and `/readyz`.
 #[derive(Debug)]
 pub struct Monitor {
-    exporter: Exporter,
+    /// `None` if the application exports the metrics.
+    exporter: Option<Exporter>,
     /// Set to `None` in a process that does not dispatch.
     dispatcher: OnceLock<Option<(Health, Store)>>,
     obstacle: RwLock<Option<String>>,
@@ -61,6 +62,11 @@ impl Monitor {
     /// Creates a monitor that reports live but not ready until it watches a dispatcher.
     #[must_use]
     pub fn new(exporter: Exporter) -> Self {
+        Self::exporting(Some(exporter))
+    }
+
+    /// Without an exporter, it responds only to probes.
+    pub(crate) fn exporting(exporter: Option<Exporter>) -> Self {
         Self {
             exporter,
             dispatcher: OnceLock::new(),
@@ -73,9 +79,19 @@ impl Monitor {
     /// A monitor for one of several dispatchers, which this one's probes include. It replaces an earlier
     /// one of that name.
     pub(crate) fn part(&self, name: &str) -> Arc<Self> {
-        let part = Arc::new(Self::new(self.exporter.clone()));
+        let part = Arc::new(Self::exporting(None));
         self.parts.write().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), Arc::clone(&part));
         part
+    }
+
+    /// What `/healthz` responds.
+    pub(crate) async fn probe_health(self: Arc<Self>) -> Result<(), String> {
+        self.probe(|it| async move { it.health() }).await
+    }
+
+    /// What `/readyz` responds.
+    pub(crate) async fn probe_readiness(self: Arc<Self>) -> Result<(), String> {
+        self.probe(|it| async move { it.readiness().await }).await
     }
 
     /// Asks each part, and this monitor itself unless it has only parts.
@@ -96,7 +112,7 @@ impl Monitor {
     /// Adds a dispatcher to report on. A probe fails if it fails for any of them.
     pub fn watch(&self, health: Health, store: Store) {
         if let Err(further) = self.dispatcher.set(Some((health, store))) {
-            let part = Self { dispatcher: further.into(), ..Self::new(self.exporter.clone()) };
+            let part = Self { dispatcher: further.into(), ..Self::exporting(None) };
             let mut parts = self.parts.write().unwrap_or_else(PoisonError::into_inner);
             let name = format!("dispatcher {}", parts.len() + 2);
             parts.insert(name, Arc::new(part));
@@ -156,9 +172,12 @@ impl Monitor {
             return refusal;
         }
         match request.uri().path() {
-            "/metrics" => response(StatusCode::OK, PROMETHEUS, self.exporter.render()),
-            "/healthz" => verdict(self.probe(|it| async move { it.health() }).await),
-            "/readyz" => verdict(self.probe(|it| async move { it.readiness().await }).await),
+            "/metrics" => match &self.exporter {
+                Some(exporter) => response(StatusCode::OK, PROMETHEUS, exporter.render()),
+                None => response(StatusCode::NOT_FOUND, TEXT, "the application has the metrics: scrape its endpoint\n"),
+            },
+            "/healthz" => verdict(self.probe_health().await),
+            "/readyz" => verdict(self.probe_readiness().await),
             _ => response(StatusCode::NOT_FOUND, TEXT, "not found: use /metrics, /healthz or /readyz\n"),
         }
     }
@@ -197,7 +216,13 @@ impl Monitor {
     }
 }
 
-/// A monitor with the process's exporter, which serves until it is dropped.
+/// The exporter of this process. The first call installs it, and later ones share it.
+pub(crate) fn shared_exporter() -> Result<Exporter, &'static ExporterError> {
+    static EXPORTER: OnceLock<Result<Exporter, ExporterError>> = OnceLock::new();
+    EXPORTER.get_or_init(Exporter::install).as_ref().cloned()
+}
+
+/// A monitor that serves until it is dropped.
 pub(crate) struct Server {
     pub(crate) monitor: Arc<Monitor>,
     /// The system has chosen the port, if 0 was requested.
@@ -206,21 +231,24 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// The first server installs the exporter, and later ones share it.
+    /// Serves a new monitor with the exporter of this process.
     pub(crate) fn start(listener: TcpListener, address: SocketAddr) -> Result<Self, &'static ExporterError> {
-        static EXPORTER: OnceLock<Result<Exporter, ExporterError>> = OnceLock::new();
+        Ok(Self::serving(Arc::new(Monitor::new(shared_exporter()?)), listener, address))
+    }
 
-        let exporter = EXPORTER.get_or_init(Exporter::install).as_ref()?.clone();
-        let monitor = Arc::new(Monitor::new(exporter.clone()));
+    pub(crate) fn serving(monitor: Arc<Monitor>, listener: TcpListener, address: SocketAddr) -> Self {
+        let exporter = monitor.exporter.clone();
         let serve = Arc::clone(&monitor).serve(listener);
+
         // One task, so that the probes fail if either ends.
         let task = tokio::spawn(async {
+            let Some(exporter) = exporter else { return serve.await };
             tokio::select! {
                 () = exporter.upkeep() => {}
                 () = serve => {}
             }
         });
-        Ok(Self { monitor, address, _task: AbortOnDropHandle::new(task) })
+        Self { monitor, address, _task: AbortOnDropHandle::new(task) }
     }
 }
 

@@ -8,10 +8,12 @@
 //! | define an event | [`EventType`] |
 //! | enqueue with sqlx 0.9 | [`Outbox::enqueue`] |
 //! | enqueue with any other driver | [`Outbox::statement`] |
-//! | handle events | [`Service::on`], [`Event`], [`Tx`], [`HandlerError`] |
+//! | handle events | [`Functions`], [`Event`], [`HandlerError`] |
+//! | log or report their errors | [`Service::on_error`] |
 //! | take routes, queues and settings from `outbox.toml` | `Service::config_file`, with the feature `config-file` |
 //! | install the tables | [`Service::migrate`] |
 //! | send, receive, purge and export metrics | [`Service::run`] |
+//! | use the application's own probes and recorder | `Service::health`, `Service::readiness` and `configure_recorder`, with the feature `monitoring` |
 //! | notice a message that a queue has lost | `reconcile-every` in the file, or [`Service::reconcile`] |
 //! | store a provider's webhook | [`Service::receive`] |
 //! | test | [`Service::test`] |
@@ -22,17 +24,25 @@
 #[cfg(feature = "dispatcher")]
 mod builder;
 mod error;
+#[cfg(feature = "dispatcher")]
+mod event;
 mod event_type;
 #[cfg(feature = "dispatcher")]
 mod external;
 #[cfg(feature = "dispatcher")]
+mod function_table;
+#[cfg(feature = "dispatcher")]
 mod functions;
 #[cfg(feature = "dispatcher")]
 mod migration;
+#[cfg(feature = "monitoring")]
+mod monitoring;
 mod outbox;
 mod payload;
 #[cfg(feature = "dispatcher")]
 mod pipeline;
+#[cfg(feature = "monitoring")]
+mod probes;
 #[cfg(feature = "dispatcher")]
 mod routes;
 #[cfg(feature = "dispatcher")]
@@ -42,11 +52,15 @@ mod section;
 #[cfg(feature = "dispatcher")]
 mod testing;
 mod trace;
+#[cfg(feature = "dispatcher")]
+mod tx;
 
 #[doc(no_inline)]
 pub use crate::message::NewMessage;
 pub use error::{Error, ErrorKind};
 pub use event_type::EventType;
+#[cfg(feature = "monitoring")]
+pub use monitoring::configure_recorder;
 pub use outbox::{Outbox, Statement};
 #[cfg(feature = "dispatcher")]
 #[doc(inline)]
@@ -54,8 +68,10 @@ pub use {
     crate::inbox::handler::{FailureKind, HandlerError},
     crate::model::warning::Warning,
     builder::Service,
+    event::Event,
     external::ExternalEvent,
-    functions::{Event, EventFn, Tx},
+    functions::{Functions, StateFn},
     schedule::ReconcileSchedule,
     testing::Test,
+    tx::{EventFn, Tx},
 };

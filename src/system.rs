@@ -13,7 +13,7 @@ use crate::options::database::DatabaseArgs;
 use crate::options::usage::BadUsage;
 use crate::publisher::Destination;
 use crate::reconcile::FileLink;
-use crate::store::{Store, StoreError};
+use crate::store::{Login, Store, StoreError};
 use crate::transport::Kind;
 use crate::transport::inbox::members;
 
@@ -78,6 +78,16 @@ impl System {
 
     pub(crate) const fn of_file(parts: Vec<Part>, database: DatabaseArgs) -> Self {
         Self { parts, database, has_file: true }
+    }
+
+    /// The same system, in which a Rust service reaches the database of `service` by this login.
+    pub(crate) fn with_login(&self, service: &str, login: &Login) -> Self {
+        let mut system = Self { parts: self.parts.clone(), database: self.database.clone(), has_file: self.has_file };
+        system.database.set_login(service, login);
+        for part in &mut system.parts {
+            part.database.set_login(service, login);
+        }
+        system
     }
 
     pub(crate) fn parts(&self) -> &[Part] {

@@ -141,6 +141,8 @@ pub(crate) struct Transports {
     /// Messages per second to the busiest destination, to compare with its quota.
     pub(crate) expected_rate: Option<u32>,
     pub(crate) sns_safe_attributes: bool,
+    #[cfg(feature = "sqs")]
+    pub(crate) aws: aws::AwsConfig,
     /// This and the following are `None` if no route needs them, or if their options are invalid.
     pub(crate) inboxes: Option<inbox::Logins>,
     #[cfg(feature = "webhook")]
@@ -156,6 +158,8 @@ impl Transports {
             publish_timeout,
             expected_rate: None,
             sns_safe_attributes: false,
+            #[cfg(feature = "sqs")]
+            aws: aws::AwsConfig::DefaultChain,
             inboxes: None,
             #[cfg(feature = "webhook")]
             webhooks: None,
@@ -177,10 +181,10 @@ impl Transports {
         let timeout = self.publish_timeout;
         Ok(Some(match kind {
             #[cfg(feature = "sqs")]
-            Kind::Sqs => Box::new(sqs::SqsPublisher::connect_lazy(routes, source, timeout).await?),
+            Kind::Sqs => Box::new(sqs::connect::connect_lazy(&self.aws, &routes, source, timeout).await?),
             #[cfg(feature = "sns")]
             Kind::Sns => {
-                let topics = sns::SnsPublisher::connect_lazy(routes, source, timeout).await?;
+                let topics = sns::connect::connect_lazy(&self.aws, &routes, source, timeout).await?;
                 Box::new(if self.sns_safe_attributes { topics.with_safe_attributes() } else { topics })
             }
             Kind::Inbox => Box::new(inbox::InboxPublisher::new(&routes, self.inboxes.clone().ok_or(UNSET)?, source)),
@@ -208,10 +212,10 @@ impl Transports {
         let (timeout, rate) = (self.publish_timeout, self.expected_rate);
         Some(match kind {
             #[cfg(feature = "sqs")]
-            Kind::Sqs => sqs::SqsPublisher::checks(routes, timeout, rate).await,
+            Kind::Sqs => sqs::check::checks(&self.aws, routes, timeout, rate).await,
             #[cfg(feature = "sns")]
             Kind::Sns => {
-                let checks = sns::SnsPublisher::checks(routes, timeout, rate).await;
+                let checks = sns::check::checks(&self.aws, routes, timeout, rate).await;
                 if self.sns_safe_attributes { sns::with_safe_attributes(checks) } else { checks }
             }
             Kind::Inbox => inbox::checks(routes, self.inboxes.clone()?).await,

@@ -2,7 +2,7 @@
 //!
 //! The function's changes and the record that the message was applied commit together, so a
 //! repeated delivery has no effect. [`Service`](crate::service::Service) builds on this module, and adds
-//! typed events and a transaction that can enqueue.
+//! typed events, and functions with the application's state and errors.
 //!
 //! ```no_run
 //! use ordered_outbox::handler::{Event, Handler, HandlerError};
@@ -25,14 +25,19 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use chrono::{DateTime, Utc};
+use futures::future::BoxFuture;
 use humantime::format_duration;
 use sqlx::pool::PoolConnection;
-use sqlx::{Connection as _, PgConnection, PgPool, Postgres};
+use sqlx::{Connection as _, PgConnection, PgPool, PgTransaction, Postgres};
 use tokio::time::Instant;
+use tracing::Instrument as _;
 
+use self::report::ErrorHook;
 use self::transaction::{APPLY_FAILED, Applier};
 use crate::binary::{self, BINARY_HEADER};
 use crate::database_error::describe;
@@ -45,6 +50,7 @@ use crate::schema;
 use crate::store::{Store, StoreError};
 
 mod error;
+pub(crate) mod report;
 pub(crate) mod transaction;
 
 pub use crate::model::cause::Cause;
@@ -79,6 +85,10 @@ where
     type Future = R;
 }
 
+/// The form in which every function is called: with the whole transaction of its message.
+pub(crate) type TransactionFn =
+    Arc<dyn for<'a, 'c> Fn(Event, &'a mut PgTransaction<'c>) -> BoxFuture<'a, Result<(), HandlerError>> + Send + Sync>;
+
 /// What consecutive calls share. Each has a transaction of its own in any case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sharing {
@@ -99,7 +109,10 @@ impl Sharing {
 /// named `handler`.
 pub struct Handler<F> {
     pool: PgPool,
-    function: F,
+    function: TransactionFn,
+    /// The public type names the function that `new` was given.
+    function_type: PhantomData<fn() -> F>,
+    error_hook: Option<ErrorHook>,
     source: String,
     applier: Applier,
     publish_timeout: Duration,
@@ -139,15 +152,34 @@ impl<F: for<'t> HandlerFn<'t>> Handler<F> {
     /// # Errors
     /// The database is unavailable, or the inbox is not migrated.
     pub async fn new(pool: PgPool, inbox: &Store, publish_timeout: Duration, function: F) -> Result<Self, StoreError> {
+        let function: TransactionFn = Arc::new(move |event, tx| {
+            let function = function.clone();
+            Box::pin(async move { function(event, tx).await })
+        });
+        Self::of_transactions(pool, inbox, publish_timeout, function).await
+    }
+}
+
+impl<F> Handler<F> {
+    /// Like [`new`](Self::new), for a function that takes the transaction itself.
+    pub(crate) async fn of_transactions(
+        pool: PgPool,
+        inbox: &Store,
+        publish_timeout: Duration,
+        function: TransactionFn,
+    ) -> Result<Self, StoreError> {
         let failed = |source| StoreError::Query { step: "find the inbox (see `outbox migrate --inbox`)", source };
         let mut tx = inbox.transaction().await.map_err(failed)?;
         // unnamed, because the store may connect through a pooler
         let schema = sqlx::query_file_scalar!("src/inbox/handler/sql/schema.sql").persistent(false);
         let schema = schema.fetch_one(&mut *tx).await.map_err(failed)?;
         tx.commit().await.map_err(failed)?;
+
         Ok(Self {
             pool,
             function,
+            function_type: PhantomData,
+            error_hook: None,
             source: schema::source(inbox).await?,
             applier: Applier::new(&schema),
             publish_timeout,
@@ -170,6 +202,10 @@ impl<F: for<'t> HandlerFn<'t>> Handler<F> {
 
     pub(crate) fn sharing(self, sharing: Sharing) -> Self {
         Self { sharing, ..self }
+    }
+
+    pub(crate) fn reporting_to(self, error_hook: Option<ErrorHook>) -> Self {
+        Self { error_hook, ..self }
     }
 
     /// Takes only these aggregate types.
@@ -262,7 +298,12 @@ impl<F: for<'t> HandlerFn<'t>> Handler<F> {
         for message in messages {
             let key = message.idempotency_key(&self.source);
             let event = Event::new(message, &self.source)?;
-            let reply = self.applier.apply(&mut tx, &key, event, self.function.clone()).await?;
+            let span = report::span(message, &event);
+
+            let call = self.applier.apply(&mut tx, &key, event, &self.function);
+            let call = report::errors(call, self.error_hook.as_ref(), message, &self.source);
+            let reply = call.instrument(span).await?;
+
             applied.push((Outcome::published(), reply));
             if Instant::now() >= start_by {
                 break;
@@ -274,7 +315,7 @@ impl<F: for<'t> HandlerFn<'t>> Handler<F> {
     }
 }
 
-impl<F: for<'t> HandlerFn<'t>> Publisher for Handler<F> {
+impl<F: 'static> Publisher for Handler<F> {
     fn destination(&self, message: &Message) -> Option<Destination> {
         let is_own = self.aggregate_types.as_ref().is_none_or(|types| types.contains(&message.aggregate_type));
         is_own.then(|| self.destination.clone())
@@ -348,6 +389,21 @@ pub struct Event {
     /// The producer's headers.
     pub headers: BTreeMap<String, String>,
     cause: Option<Cause>,
+    pub(crate) times: EventTimes,
+}
+
+/// When an event was enqueued and first tried.
+#[derive(Clone, Copy, Debug, Default, Eq)]
+pub(crate) struct EventTimes {
+    pub(crate) enqueued_at: DateTime<Utc>,
+    pub(crate) since_first_try: Duration,
+}
+
+/// Two deliveries of an event are equal, whenever they take place.
+impl PartialEq for EventTimes {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 impl Event {
@@ -371,9 +427,12 @@ impl Event {
         let headers = message.headers().map_err(HandlerError::of("the headers are invalid"))?;
         let mut headers = BTreeMap::from_iter(headers);
         let bytes = headers.contains_key(BINARY_HEADER).then(|| binary::decode_unless_json(&message.payload));
+
         let received = headers.remove("outbox:source").zip(headers.remove("outbox:id"));
         let (source, id) = received.unwrap_or_else(|| (own_source.to_owned(), message.id.to_string()));
+        let written_at = headers.remove("outbox:time").and_then(|time| time.parse().ok());
         headers.retain(|name, _| !name.starts_with("outbox:"));
+
         Ok(Self {
             cause: Cause::take(&mut headers, &id),
             source,
@@ -384,6 +443,10 @@ impl Event {
             body: message.payload.clone(),
             bytes: bytes.transpose().map_err(HandlerError::permanent)?.flatten(),
             headers,
+            times: EventTimes {
+                enqueued_at: written_at.unwrap_or(message.created_at),
+                since_first_try: message.first_tried.unwrap_or_default(),
+            },
         })
     }
 }

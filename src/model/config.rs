@@ -17,7 +17,7 @@ pub const DEDUPLICATION_WINDOW: Duration = Duration::from_mins(5);
 pub const MAX_LEASE: Duration = Duration::from_secs(150);
 
 /// Maximum lease if no destination has a deduplication window.
-const MAX_LONG_LEASE: Duration = Duration::from_hours(1);
+pub(crate) const MAX_LONG_LEASE: Duration = Duration::from_hours(1);
 
 /// Minimum lease. Even with the maximum publish timeout, claimed rows can queue for 500 ms.
 pub const MIN_LEASE: Duration = Duration::from_secs(2);
@@ -178,6 +178,14 @@ impl DispatcherConfig {
     /// How long after a claim was sent a publish may start at the latest: it must not outlive the lease (P6).
     pub(crate) const fn start_within(&self) -> Duration {
         self.lease.saturating_sub(self.publish_timeout).saturating_sub(FINALIZE_MARGIN)
+    }
+
+    /// Lengthens the lease, and the default grace period, as far as the publish timeout needs.
+    pub(crate) fn fit_to_timeout(&mut self) {
+        self.lease = self.lease.max(self.publish_timeout.saturating_mul(2));
+        if self.shutdown_grace == Self::default().shutdown_grace {
+            self.shutdown_grace = self.shutdown_grace.max(self.publish_timeout);
+        }
     }
 
     /// Validates the settings.

@@ -54,9 +54,10 @@ pub(crate) struct DatabaseArgs {
     /// The databases that `outbox.toml` names.
     #[arg(skip)]
     services: Arc<BTreeMap<String, Location>>,
-    /// The name of the Rust service that reads the file. Its own database is that of its pool.
+    /// Set if a Rust service reads the file. It has the logins of the application's pools, by the
+    /// name of their service.
     #[arg(skip)]
-    application: Option<(String, Login)>,
+    application: Option<BTreeMap<String, Login>>,
 }
 
 /// Where a service's database URL is.
@@ -110,12 +111,17 @@ impl DatabaseArgs {
             origin: None,
             service: None,
             services: Arc::default(),
-            application: Some((service.to_owned(), login)),
+            application: Some(BTreeMap::from([(service.to_owned(), login)])),
         }
     }
 
+    /// Lets a Rust service reach the database of `service` by this login, and not by its URL.
+    pub(crate) fn set_login(&mut self, service: &str, login: &Login) {
+        self.application.get_or_insert_default().insert(service.to_owned(), login.clone());
+    }
+
     fn login_of_application(&self) -> Option<Login> {
-        let (_, login) = self.application.clone().filter(|(name, _)| self.service.as_ref() == Some(name))?;
+        let login = self.application.as_ref()?.get(self.service.as_ref()?)?.clone();
         Some(self.schema().into_iter().fold(login, Login::in_schema))
     }
 
@@ -169,6 +175,7 @@ impl DatabaseArgs {
         self.url()?;
         let args = self.clone();
         let login = Login::new(move || args.url().map_err(|error| sentence(&error).into()));
+        let login = if self.is_in_application() { login.without_statement_logs() } else { login };
         let login = match self.schema.as_deref().filter(|schema| !bare(schema).is_empty()) {
             Some(schema) if schema == bare(schema) => login.in_schema(schema),
             // Version 0.2.0 kept whitespace and quotes in the name of the schema that it created.

@@ -88,10 +88,10 @@ impl ReceiveArgs {
     /// Fills an inbox and dispatches it.
     pub(crate) fn job(mut self, database: &DatabaseArgs) -> Result<Job, BadUsage> {
         let queues = Queues {
-            urls: Vec::new(),
             visibility_timeout: self.visibility_timeout.0,
             confirms_empty: self.run.fail_if_left,
             counter_lag: self.counter_lag.map(|lag| lag.0),
+            ..Queues::new(Vec::new())
         };
         self.run.dispatch.receive(queues, self.topics.subscription())?;
         Ok(self.run.job(database))

@@ -34,7 +34,7 @@ pub(super) async fn open(inflow: &Inflow, opened: &Opened) -> Result<Vec<Receive
 async fn of_queues(queues: &Queues, store: &Store) -> Result<Vec<Receiver>, String> {
     let mut receivers: Vec<Receiver> = Vec::new();
     for url in &queues.urls {
-        let receiver = crate::transport::sqs::receiver::Receiver::connect(store.clone(), url).await;
+        let receiver = crate::transport::sqs::receiver::Receiver::connect_by(&queues.aws, store.clone(), url).await;
         let receiver = receiver.map_err(|error| error.to_string())?;
         let receiver = receiver.visibility_timeout(queues.visibility_timeout).map_err(|error| error.to_string())?;
         let receiver = if queues.confirms_empty { receiver.confirm_empty(queues.counter_lag) } else { receiver };

@@ -14,6 +14,8 @@ use crate::model::warning::Warning;
 use crate::publisher::Destination;
 use crate::store::Login;
 use crate::transport::Transports;
+#[cfg(feature = "sqs")]
+use crate::transport::aws::AwsConfig;
 use crate::transport::kafka::settings::{Cluster, Subscription};
 use crate::transport::lines::LinePublisher;
 use crate::transport::routing::Routing;
@@ -77,11 +79,20 @@ pub(crate) struct Queues {
     pub(crate) confirms_empty: bool,
     /// `None`: the lag that is usual at the endpoint.
     pub(crate) counter_lag: Option<Duration>,
+    #[cfg(feature = "sqs")]
+    pub(crate) aws: AwsConfig,
 }
 
 impl Queues {
     pub(crate) const fn new(urls: Vec<String>) -> Self {
-        Self { urls, visibility_timeout: VISIBILITY_TIMEOUT, confirms_empty: false, counter_lag: None }
+        Self {
+            urls,
+            visibility_timeout: VISIBILITY_TIMEOUT,
+            confirms_empty: false,
+            counter_lag: None,
+            #[cfg(feature = "sqs")]
+            aws: AwsConfig::DefaultChain,
+        }
     }
 }
 
@@ -108,6 +119,18 @@ impl Setup {
     /// Gives it the routes of these transports.
     pub(crate) fn sending_by(self, transports: Transports) -> Self {
         Self { target: Some(Target::Routes(transports.routing.clone())), transports: Some(transports), ..self }
+    }
+
+    /// Sends and receives with this configuration.
+    #[cfg(feature = "sqs")]
+    pub(crate) fn with_aws(mut self, aws: &AwsConfig) -> Self {
+        if let Some(transports) = &mut self.transports {
+            transports.aws = aws.clone();
+        }
+        if let Some(Inflow::Queues(queues)) = &mut self.inflow {
+            queues.aws = aws.clone();
+        }
+        self
     }
 
     pub(crate) fn routing(&self) -> Option<&Routing> {

@@ -7,16 +7,22 @@ use std::time::Duration;
 use sqlx::PgPool;
 
 use super::error::{Error, ErrorKind};
+use super::event::Event;
 use super::event_type::EventType;
-use super::functions::{Content, Event, EventFn, Functions, Key};
+use super::function_table::FunctionTable;
+use super::functions::Functions;
 use super::outbox::Outbox;
 use super::schedule::ReconcileSchedule;
+use super::tx::{self, EventFn};
 use crate::consumers::healing;
-use crate::inbox::handler::Sharing;
+use crate::inbox::handler::report::ErrorHook;
+use crate::inbox::handler::{HandlerError, Sharing};
 use crate::model::config::DispatcherConfig;
 use crate::model::setting::database_url;
 use crate::model::warning::Warning;
 use crate::store::{Login, Store};
+#[cfg(feature = "sqs")]
+use crate::transport::aws::{AwsConfig, SdkConfig};
 
 /// A service's functions and routes. [`run`](Self::run) starts its whole pipeline in this process.
 ///
@@ -26,16 +32,22 @@ use crate::store::{Login, Store};
 pub struct Service {
     pub(super) name: String,
     pub(super) pool: PgPool,
-    pub(super) functions: Arc<Functions>,
+    pub(super) functions: Arc<FunctionTable>,
+    pub(super) error_hook: Option<ErrorHook>,
     pub(super) outbox: Option<Outbox>,
     pub(super) inbox_schema: Option<String>,
+    pub(super) inbox_timeout: Option<Duration>,
     pub(super) may_share_inbox: bool,
     /// Each aggregate type with its destination. `None` stands for all types.
     pub(super) routes: Vec<(Option<String>, String)>,
     pub(super) own_types: BTreeSet<String>,
     pub(super) databases: BTreeMap<String, Database>,
     pub(super) queues: Vec<String>,
+    #[cfg(feature = "sqs")]
+    pub(super) aws: AwsConfig,
     pub(super) listen: Option<String>,
+    #[cfg(feature = "monitoring")]
+    pub(super) probes: super::probes::Probes,
     pub(super) config: DispatcherConfig,
     pub(super) min_concurrency: u32,
     pub(super) heal_limit: Option<Duration>,
@@ -53,6 +65,8 @@ pub(super) struct Database {
     pub(super) login: Login,
     /// Why its URL is invalid.
     pub(super) problem: Option<String>,
+    /// Whether it follows one of the application's pools.
+    pub(super) has_pool: bool,
 }
 
 impl Service {
@@ -68,14 +82,20 @@ impl Service {
             name: name.into(),
             pool,
             functions: Arc::default(),
+            error_hook: None,
             outbox: None,
             inbox_schema: None,
+            inbox_timeout: None,
             may_share_inbox: false,
             routes: Vec::new(),
             own_types: BTreeSet::new(),
             databases: BTreeMap::new(),
             queues: Vec::new(),
+            #[cfg(feature = "sqs")]
+            aws: AwsConfig::DefaultChain,
             listen: None,
+            #[cfg(feature = "monitoring")]
+            probes: super::probes::Probes::default(),
             config: DispatcherConfig::default(),
             min_concurrency: 1,
             heal_limit: Some(healing::DEFAULT_LIMIT),
@@ -87,43 +107,55 @@ impl Service {
         }
     }
 
-    /// Calls `function` for each event of this type, in a transaction that also records the event as
-    /// applied. An event without a function fails and is retried. One whose payload cannot be read waits
-    /// for a release that can read it.
+    /// Adds functions for events. Repeat it for functions with another state or error type.
     ///
-    /// To pass state, use a closure, which is cloned for each event:
-    ///
-    /// ```
-    /// # use ordered_outbox::service::{Event, EventType, HandlerError, Service, Tx};
-    /// # #[derive(Clone)] struct Provider;
-    /// # type Placed = i64;
-    /// # const PLACED: EventType<Placed> = EventType::new("order", "OrderPlaced");
-    /// # async fn charge(_: &Provider, _: Event<Placed>, _: &mut Tx<'_>) -> Result<(), HandlerError> { Ok(()) }
-    /// # fn build(service: Service, provider: Provider) -> Service {
-    /// service.on(PLACED, async move |event: Event<Placed>, tx: &mut Tx<'_>| {
-    ///     charge(&provider, event, tx).await
-    /// })
-    /// # }
-    /// ```
+    /// # Panics
+    /// One of their event types has a function already.
+    #[track_caller]
+    pub fn functions<S, E>(mut self, functions: Functions<S, E>) -> Self {
+        Arc::make_mut(&mut self.functions).merge(functions.table);
+        self
+    }
+
+    /// Like [`Functions::on`], for a function that has no state, takes a [`Tx`](super::Tx), and fails
+    /// with a [`HandlerError`]. It can be a closure, which is cloned for each event.
     ///
     /// # Panics
     /// The event type has a function already.
     #[track_caller]
     pub fn on<T: Send + 'static>(mut self, event_type: EventType<T>, function: impl for<'t> EventFn<'t, T>) -> Self {
-        let read = move |raw| Event::read(event_type, raw);
-        Arc::make_mut(&mut self.functions).add(key(event_type, Content::Payload), read, function);
+        Arc::make_mut(&mut self.functions)
+            .add(event_type, move |event, tx, outbox| tx::call(function.clone(), event, tx, outbox));
         self
     }
 
-    /// Calls `function` for each Kafka tombstone of this type. Otherwise one counts as an unreadable payload.
+    /// Like [`Functions::on_tombstone`], for the kind of function that [`on`](Self::on) takes.
     ///
     /// # Panics
     /// Its tombstones have a function already.
     #[track_caller]
     pub fn on_tombstone<T>(mut self, event_type: EventType<T>, function: impl for<'t> EventFn<'t, ()>) -> Self {
-        let read = |raw| Ok(Event::new((), raw));
-        Arc::make_mut(&mut self.functions).add(key(event_type, Content::Tombstone), read, function);
+        Arc::make_mut(&mut self.functions)
+            .add_for_tombstones(event_type, move |event, tx, outbox| tx::call(function.clone(), event, tx, outbox));
         self
+    }
+
+    /// Calls `hook` whenever an event fails, so that the application can log or report the error.
+    /// The service itself logs no error's text, since that can hold personal data.
+    ///
+    /// ```
+    /// # use ordered_outbox::service::Service;
+    /// # fn build(service: Service) -> Service {
+    /// service.on_error(|event, error| tracing::warn!(%error, kind = ?error.kind(), "{} has failed", event.name))
+    /// # }
+    /// ```
+    ///
+    /// That includes a deferral, a panic, a timeout, a failed commit, an unreadable payload and a
+    /// missing function. The hook runs in the call's span, must not block, and cannot change what
+    /// becomes of the event. A second call replaces the first hook.
+    pub fn on_error(self, hook: impl Fn(&Event<()>, &HandlerError) + Send + Sync + 'static) -> Self {
+        let hook = ErrorHook(Arc::new(move |event, error| hook(&Event::new((), event), error)));
+        Self { error_hook: Some(hook), ..self }
     }
 
     /// Counts events of this name as applied, unless their aggregate type has a function for them.
@@ -150,7 +182,7 @@ impl Service {
     /// | several inboxes, joined with `+` | |
     ///
     /// As in the program, quotes and whitespace around a destination are ignored. AWS's region and
-    /// credentials come from its default chain.
+    /// credentials come from its default chain, unless you call `aws_config`.
     pub fn route(mut self, aggregate_type: impl Into<String>, destination: impl Into<String>) -> Self {
         self.routes.push((Some(aggregate_type.into()), destination.into()));
         self
@@ -172,8 +204,30 @@ impl Service {
         let name = name.into();
         let url = database_url(&url.into()).to_owned();
         let problem = Login::check_setting(&format!("the URL in `database(\"{name}\", url)`"), &url).err();
-        self.databases.insert(name, Database { login: Login::new(move || Ok(url.clone())), problem });
+        let login = Login::new(move || Ok(url.clone())).without_statement_logs();
+        self.databases.insert(name, Database { login, problem, has_pool: false });
         self
+    }
+
+    /// Like [`database`](Self::database), but connects with the options of `pool`, and follows its
+    /// `set_connect_options`. So the application can rotate the credentials. The service takes no
+    /// connection from that pool, which can therefore be lazy.
+    ///
+    /// With `outbox.toml`, `name` is another service of the file. The pool then replaces its
+    /// `NAME_DATABASE_URL`, for direct routes and for the reconciliation.
+    pub fn database_pool(mut self, name: impl Into<String>, pool: PgPool) -> Self {
+        self.databases.insert(name.into(), Database { login: Login::of_pool(pool), problem: None, has_pool: true });
+        #[cfg(feature = "config-file")]
+        self.pass_pools_to_file();
+        self
+    }
+
+    /// Takes the credentials, the region, the endpoint and the HTTP client for SQS and SNS from the
+    /// application's configuration, in place of the AWS default chain. The service keeps its own
+    /// timeouts and retry policy. It needs the feature `sqs`.
+    #[cfg(feature = "sqs")]
+    pub fn aws_config(self, config: &SdkConfig) -> Self {
+        Self { aws: AwsConfig::of_application(config), ..self }
     }
 
     /// Fills the inbox from this SQS queue, which no other service may read. Repeat it for more queues.
@@ -188,7 +242,8 @@ impl Service {
     /// `off`. It needs the feature `monitoring`.
     ///
     /// This installs the global recorder of the crate `metrics`, so your own metrics appear there too.
-    /// If you install a recorder yourself, omit this call, and the service records into yours.
+    /// If the application has [a recorder of its own](super::configure_recorder), the service records
+    /// into that one, and this address serves only the two probes.
     #[cfg(feature = "monitoring")]
     pub fn listen(self, address: impl Into<String>) -> Self {
         Self { listen: Some(address.into()), ..self }
@@ -244,7 +299,20 @@ impl Service {
         Self { sharing: Sharing::of_batching(is_batching), ..self }
     }
 
-    /// Changes the settings of both dispatchers. `publish_timeout` is also the timeout of a function.
+    /// Sets the timeout of a function whose event comes through the inbox, up to 30 minutes. The
+    /// default is 10 s.
+    ///
+    /// The inbox's lease grows to twice that time if it is shorter, so after a crash, the events in
+    /// flight wait that long. The default grace period of a shutdown grows to the timeout.
+    ///
+    /// The functions of [`handle_own`](Self::handle_own) keep the outbox's `publish_timeout`, which
+    /// is at most 75 s beside a route to SQS or SNS (P9).
+    pub fn inbox_timeout(self, timeout: Duration) -> Self {
+        Self { inbox_timeout: Some(timeout), ..self }
+    }
+
+    /// Changes the settings of both dispatchers. `publish_timeout` is also the timeout of a function,
+    /// unless [`inbox_timeout`](Self::inbox_timeout) sets that.
     pub fn configure(mut self, change: impl FnOnce(&mut DispatcherConfig)) -> Self {
         change(&mut self.config);
         self
@@ -295,8 +363,4 @@ impl Service {
 /// Whether this is a database of `outbox dev`.
 pub(super) async fn is_dev(store: &Store) -> Result<bool, sqlx::Error> {
     sqlx::query_file_scalar!("src/service/sql/is_dev.sql").fetch_one(store.executor()).await
-}
-
-const fn key<T>(of: EventType<T>, content: Content) -> Key<'static> {
-    Key { aggregate_type: of.aggregate_type(), event_type: of.name(), content }
 }

@@ -51,11 +51,11 @@ impl Service {
     async fn store_external(&self, event: ExternalEvent<'_>, is_skipped: bool) -> Result<bool, Error> {
         let missing = || ErrorKind::Configuration.because("a provider's events need an inbox: call `inbox_schema`");
         let schema = self.inbox().ok_or_else(missing)?;
-        let timeout = self.config.publish_timeout.as_millis();
-        let begin = format!(
-            "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = {timeout}; \
-             SET LOCAL idle_in_transaction_session_timeout = {timeout}"
-        );
+
+        let milliseconds = self.config.publish_timeout.as_millis().to_string();
+        let timeouts = include_str!("sql/begin_receive.sql").replace("{timeout}", &milliseconds);
+        let begin = format!("BEGIN ISOLATION LEVEL READ COMMITTED; {}", in_schema(&timeouts, schema));
+
         let storing = async {
             let mut connection = self.pool.acquire().await?;
             let mut tx = connection.begin_with(AssertSqlSafe(begin)).await?;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, PgConnection, Postgres, Transaction};
 
 use super::error::{Error, ErrorKind};
-use super::trace::{self, Origin};
+use super::trace;
 use crate::enqueue::headers;
 use crate::message::{MessageId, NewMessage};
 
@@ -41,10 +41,12 @@ impl Outbox {
     /// This locks the aggregate until `tx` ends, so enqueue after all other changes, and commit
     /// promptly. With the feature `opentelemetry`, the message continues the active span's trace.
     ///
+    /// In a service's function, the message has the event as its cause, and continues its trace.
+    ///
     /// # Errors
     /// See [`ErrorKind`]. Every error aborts `tx`, so the change cannot commit without its message.
     pub async fn enqueue(&self, tx: &mut Transaction<'_, Postgres>, message: NewMessage) -> Result<MessageId, Error> {
-        self.write_one(tx, message, Origin::Producer).await
+        self.write_one(tx, message).await
     }
 
     /// Writes several messages with one statement, and returns their ids in the order given. It locks
@@ -57,7 +59,7 @@ impl Outbox {
         tx: &mut Transaction<'_, Postgres>,
         messages: impl IntoIterator<Item = NewMessage>,
     ) -> Result<Vec<MessageId>, Error> {
-        self.write_many(tx, messages.into_iter().collect(), Origin::Producer).await
+        self.write_many(tx, messages.into_iter().collect()).await
     }
 
     /// What [`enqueue_many`](Self::enqueue_many) would run, for Diesel, `SeaORM`, tokio-postgres or
@@ -66,16 +68,8 @@ impl Outbox {
     /// # Errors
     /// [`ErrorKind::InvalidMessage`]. Roll your transaction back.
     pub fn statement(&self, messages: impl IntoIterator<Item = NewMessage>) -> Result<Statement, Error> {
-        self.statement_of(messages, Origin::Producer)
-    }
-
-    fn statement_of(
-        &self,
-        messages: impl IntoIterator<Item = NewMessage>,
-        origin: Origin<'_>,
-    ) -> Result<Statement, Error> {
         let records = messages.into_iter().map(|message| {
-            let message = prepared(message, origin)?;
+            let message = prepared(message)?;
             Ok(json!({
                 "aggregate_type": message.aggregate_type,
                 "aggregate_id": message.aggregate_id,
@@ -90,13 +84,8 @@ impl Outbox {
         Ok(Statement { sql: in_schema(include_str!("sql/enqueue_many.sql"), &self.schema), parameter })
     }
 
-    pub(super) async fn write_one(
-        &self,
-        tx: &mut PgConnection,
-        message: NewMessage,
-        origin: Origin<'_>,
-    ) -> Result<MessageId, Error> {
-        let message = abort_on_error(tx, prepared(message, origin)).await?;
+    pub(super) async fn write_one(&self, tx: &mut PgConnection, message: NewMessage) -> Result<MessageId, Error> {
+        let message = abort_on_error(tx, prepared(message)).await?;
         sqlx::query_scalar(AssertSqlSafe(in_schema(include_str!("sql/enqueue_one.sql"), &self.schema)))
             .bind(&message.aggregate_type)
             .bind(&message.aggregate_id)
@@ -114,9 +103,8 @@ impl Outbox {
         &self,
         tx: &mut PgConnection,
         messages: Vec<NewMessage>,
-        origin: Origin<'_>,
     ) -> Result<Vec<MessageId>, Error> {
-        let Statement { sql, parameter } = abort_on_error(tx, self.statement_of(messages, origin)).await?;
+        let Statement { sql, parameter } = abort_on_error(tx, self.statement(messages)).await?;
         let query = sqlx::query_scalar(AssertSqlSafe(sql)).bind(parameter);
         query.fetch_all(tx).await.map_err(|error| Error::of_statement(&self.schema, error))
     }
@@ -152,8 +140,8 @@ impl fmt::Debug for Statement {
     }
 }
 
-fn prepared(mut message: NewMessage, origin: Origin<'_>) -> Result<NewMessage, Error> {
-    trace::pass_on(&mut message, origin);
+fn prepared(mut message: NewMessage) -> Result<NewMessage, Error> {
+    trace::pass_on(&mut message);
     message.validate().map_err(|error| ErrorKind::InvalidMessage.because(error))?;
     Ok(message)
 }

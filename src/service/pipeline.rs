@@ -14,11 +14,7 @@ use super::error::{Error, ErrorKind};
 use crate::display::sentence::safe;
 use crate::inbox;
 use crate::inbox::handler::Handler;
-use crate::model::config::DispatcherConfig;
-#[cfg(feature = "monitoring")]
-use crate::model::listen::Listen;
-#[cfg(feature = "monitoring")]
-use crate::monitor::{Server, listen::bind};
+use crate::model::config::{DispatcherConfig, MAX_LONG_LEASE};
 use crate::publisher::Publisher as _;
 use crate::reconcile::pair::Verdict;
 use crate::runtime::checks::Cause;
@@ -60,30 +56,33 @@ impl Service {
                 running.await
             }
         };
-        result.inspect_err(|error| tracing::error!(%error, "the service's pipeline has ended"))
+
+        if let Err(error) = &result {
+            tracing::error!(%error, "the service's pipeline has ended");
+            #[cfg(feature = "monitoring")]
+            self.probes.fail();
+        }
+        result
     }
 
     async fn run_until(&self, stop: &CancellationToken) -> Result<(), Error> {
         self.check_description().map_err(misconfigured)?;
 
         #[cfg(feature = "monitoring")]
-        let server = match self.listen_address().map_err(misconfigured)? {
-            Some(address) => listen(address).await?,
-            None => None,
-        };
+        let monitoring = self.start_monitoring().await.map_err(misconfigured)?;
 
         let Some(prepared) = stop.run_until_cancelled(Box::pin(self.prepare())).await else { return Ok(()) };
         let Prepared { parts, reconcilers } = prepared?;
         #[cfg(feature = "monitoring")]
-        if let Some(server) = &server {
-            for (name, Part { health, connections, .. }) in &parts {
-                server.monitor.part(name).watch(health.clone(), connections.store.clone());
-            }
-        }
+        monitoring.watch(&parts);
 
         let dispatching: Vec<_> = parts.into_iter().map(|(name, part)| run_part(name, part, stop)).collect();
         let reconciling: Vec<_> = reconcilers.iter().map(|reconciler| reconciler.run(stop, &warn_of_doubts)).collect();
-        let (results, _) = tokio::join!(join_all(dispatching), join_all(reconciling));
+        let recording = async {
+            #[cfg(feature = "monitoring")]
+            stop.run_until_cancelled(super::monitoring::supply_own_recorder()).await;
+        };
+        let (results, _, ()) = tokio::join!(join_all(dispatching), join_all(reconciling), recording);
 
         // Under `outbox dev`, a service without functions has no part.
         stop.cancelled().await;
@@ -92,6 +91,8 @@ impl Service {
 
     /// Finds the mistakes that need no database.
     fn check_description(&self) -> Result<(), String> {
+        self.check_inbox_timeout()?;
+
         #[cfg(feature = "config-file")]
         if let Some(section) = self.section() {
             return section.check(self);
@@ -104,14 +105,17 @@ impl Service {
         Ok(())
     }
 
-    #[cfg(feature = "monitoring")]
-    #[cfg_attr(not(feature = "config-file"), expect(clippy::unnecessary_wraps, reason = "the file's can be invalid"))]
-    fn listen_address(&self) -> Result<Option<&str>, String> {
-        #[cfg(feature = "config-file")]
-        if let (None, Some(section)) = (&self.listen, self.section()) {
-            return section.listen_address();
+    fn check_inbox_timeout(&self) -> Result<(), String> {
+        let Some(timeout) = self.inbox_timeout else { return Ok(()) };
+        if self.inbox().is_none() {
+            return Err("`inbox_timeout` has no effect, since the service has no inbox: for the functions of \
+                        `handle_own`, set the outbox's `publish_timeout` and `lease`"
+                .to_owned());
         }
-        Ok(self.listen.as_deref())
+        if timeout.is_zero() || timeout > MAX_LONG_LEASE / 2 {
+            return Err("`inbox_timeout` is out of range: choose more than zero, and at most 30 minutes".to_owned());
+        }
+        Ok(())
     }
 
     async fn prepare(&self) -> Result<Prepared, Error> {
@@ -137,7 +141,12 @@ impl Service {
         }
 
         if let Some(schema) = self.inbox() {
-            parts.push(self.part(self.inbox_setup(schema, is_dev).map_err(misconfigured)?).await?);
+            let mut inbox = self.inbox_setup(schema, is_dev).map_err(misconfigured)?;
+            if let Some(timeout) = self.inbox_timeout {
+                inbox.config.publish_timeout = timeout;
+                inbox.config.fit_to_timeout();
+            }
+            parts.push(self.part(inbox).await?);
         }
         #[cfg(feature = "config-file")]
         if let Some(section) = self.section().filter(|_| !is_dev) {
@@ -147,15 +156,22 @@ impl Service {
     }
 
     async fn part(&self, setup: Setup) -> Result<(String, Part), Error> {
+        #[cfg(feature = "sqs")]
+        let setup = setup.with_aws(&self.aws);
         let opened = Box::pin(start::once(&setup)).await.map_err(not_started)?;
         let Some(own) = setup.host.service() else { unreachable!("a service describes only its own parts") };
 
         let mut handler = None;
         if own.is_inbox || !own.own_types.is_empty() {
             let function = Arc::clone(&self.functions).combined(self.own_outbox());
-            let all = Handler::new(self.pool.clone(), &opened.store, setup.config.publish_timeout, function).await;
+            let timeout = setup.config.publish_timeout;
+            let all = Handler::<()>::of_transactions(self.pool.clone(), &opened.store, timeout, function).await;
             let aggregate_types = (!own.is_inbox).then(|| own.own_types.clone());
-            let client = all.map_err(unavailable)?.sharing(self.sharing).for_types(aggregate_types);
+            let client = all
+                .map_err(unavailable)?
+                .sharing(self.sharing)
+                .reporting_to(self.error_hook.clone())
+                .for_types(aggregate_types);
             handler = Some(Box::new(client) as Box<dyn AnyClient>);
         }
 
@@ -182,26 +198,6 @@ fn warn_of_doubts(verdict: &Verdict) {
     for warning in &verdict.totals.warnings {
         warn!(warning = safe(warning), "the reconciliation may be misleading");
     }
-}
-
-#[cfg(feature = "monitoring")]
-async fn listen(text: &str) -> Result<Option<Server>, Error> {
-    let text = crate::model::setting::bare(text);
-    let bound = match text.parse() {
-        Ok(Listen::Off) => return Ok(None),
-        Ok(Listen::On(address)) => bind(address).await,
-        // Unlike the program, a service can also name a host.
-        Err(remedy) => match tokio::net::lookup_host(text).await.map(Vec::from_iter) {
-            Ok(addresses) => tokio::net::TcpListener::bind(&addresses[..]).await,
-            Err(_) => return Err(misconfigured(format!("`listen` is invalid: {remedy}"))),
-        },
-    };
-
-    let in_use = |error| misconfigured(format!("cannot listen on {text} ({error}): choose another address"));
-    let listener = bound.map_err(in_use)?;
-    let address = listener.local_addr().map_err(in_use)?;
-    info!(%address, "serving metrics and health");
-    Server::start(listener, address).map(Some).map_err(|error| misconfigured(format!("{error}, and remove `listen`")))
 }
 
 fn not_started(failure: StartupFailed) -> Error {

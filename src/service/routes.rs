@@ -150,7 +150,7 @@ impl Service {
                 None => Login::of_pool(self.pool.clone()),
                 Some(name) => {
                     let missing = || format!("{inbox} has no database: call `database(\"{name}\", url)`");
-                    let Database { login, problem } = self.databases.get(name).ok_or_else(missing)?;
+                    let Database { login, problem, .. } = self.databases.get(name).ok_or_else(missing)?;
                     if let Some(error) = problem {
                         warn!(queue = inbox, error, "a route's database URL is invalid; its messages wait");
                     }

@@ -33,7 +33,7 @@ impl ReconcileSchedule {
         let url = setting::database_url(&database_url.into()).to_owned();
         Self {
             consumer: consumer.into(),
-            login: Login::new(move || Ok(url.clone())),
+            login: Login::new(move || Ok(url.clone())).without_statement_logs(),
             inbox_schema: "inbox".to_owned(),
             scope: Scope::default(),
             full_every: Duration::from_hours(24),

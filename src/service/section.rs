@@ -54,7 +54,7 @@ impl Service {
     /// database is that of its pool, and a `${VARIABLE}` must be set only once it is used. The service leaves
     /// Kafka and webhooks to the program, and logs a warning if it has such a part.
     ///
-    /// [`run`](Self::run) refuses a route, a queue, a database, a schedule or a retention that the builder states as well.
+    /// [`run`](Self::run) refuses a route, a queue, a database URL, a schedule or a retention that the builder states as well.
     /// Any other setting that the builder changes from its default replaces the file's. If the file gives the
     /// service several inboxes with an embedded handler, choose one with [`inbox_schema`](Self::inbox_schema).
     ///
@@ -87,7 +87,20 @@ impl Service {
         if let [only] = section.own_inboxes()[..] {
             self.inbox_schema.get_or_insert_with(|| only.schema.clone());
         }
-        Ok(Self { file: Some(Arc::new(system)), ..self })
+
+        self.file = Some(Arc::new(system));
+        self.pass_pools_to_file();
+        Ok(self)
+    }
+
+    /// Lets the file's other services be reached through the pools of `database_pool`.
+    pub(super) fn pass_pools_to_file(&mut self) {
+        let Some(system) = &mut self.file else { return };
+        for (name, database) in &self.databases {
+            if database.has_pool && *name != self.name {
+                *system = Arc::new(system.with_login(name, &database.login));
+            }
+        }
     }
 
     pub(super) fn section(&self) -> Option<Section<'_>> {
@@ -166,7 +179,7 @@ impl<'s> Section<'s> {
         let repeated = [
             (!service.routes.is_empty(), "`route` or `send_to`", "route"),
             (!service.queues.is_empty(), "`receive_from`", "queue-url"),
-            (!service.databases.is_empty(), "`database`", "database-url-env"),
+            (service.databases.values().any(|database| !database.has_pool), "`database`", "database-url-env"),
             (!service.schedules.is_empty(), "`reconcile`", "reconcile-every"),
             (service.config.retention.is_some(), "`retention`", "retention"),
             (!service.own_types.iter().all(is_in_file), "`handle_own`", "require-apply-for"),
@@ -177,6 +190,11 @@ impl<'s> Section<'s> {
                 "the service reads outbox.toml, and the operators' commands would not know of its {method}: remove \
                  that call, and set `{key}` in the file"
             ));
+        }
+
+        let is_service = |name: &String| self.system.parts().iter().any(|part| part.service == *name);
+        if let Some(name) = service.databases.keys().find(|name| !is_service(name)) {
+            return Err(format!("outbox.toml has no service `{name}`: correct that name in `database_pool`"));
         }
 
         let schemas: Vec<_> = self.own_inboxes().iter().map(|part| part.schema.as_str()).collect();

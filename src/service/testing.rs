@@ -4,18 +4,18 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chrono::DateTime;
+use chrono::{DateTime, TimeDelta, Utc};
 use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, Row as _};
 
 use super::builder::Service;
 use super::error::Error;
+use super::event::Event;
 use super::event_type::EventType;
-use super::functions::Event;
 use super::outbox::in_schema;
 use crate::enqueue::headers;
 use crate::inbox::handler::transaction::Applier;
-use crate::inbox::handler::{self, HandlerError, HandlerFn};
+use crate::inbox::handler::{self, EventTimes, HandlerError, TransactionFn};
 use crate::inbox::rollback::{changed_since, states};
 use crate::message::{Message, MessageId, NewMessage};
 use crate::store::quoted;
@@ -46,6 +46,7 @@ const SOURCE: &str = "test";
 pub struct Test {
     service: Service,
     checks_rollback: bool,
+    since_first_try: Duration,
 }
 
 impl Service {
@@ -56,7 +57,7 @@ impl Service {
     pub async fn test(&self) -> Result<Test, Error> {
         let service = self.clone().outbox(self.own_outbox());
         service.install_tables().await?;
-        Ok(Test { service, checks_rollback: true })
+        Ok(Test { service, checks_rollback: true, since_first_try: Duration::ZERO })
     }
 }
 
@@ -66,6 +67,12 @@ impl Test {
     #[must_use]
     pub fn without_rollback_check(self) -> Self {
         Self { checks_rollback: false, ..self }
+    }
+
+    /// Delivers each event as a retry, whose [first try](Event::since_first_try) was this long ago.
+    #[must_use]
+    pub fn since_first_try(self, duration: Duration) -> Self {
+        Self { since_first_try: duration, ..self }
     }
 
     /// Delivers an event as production would, and commits.
@@ -107,8 +114,9 @@ impl Test {
         let outbox = self.service.own_outbox();
         let inbox = self.service.inbox().filter(|_| !own_types.contains(&message.aggregate_type));
         let schema = inbox.unwrap_or(&outbox.schema);
+
         let headers = headers(&message);
-        let (key, id, payload): (String, MessageId, String) =
+        let (key, id, payload, now): (String, MessageId, String, DateTime<Utc>) =
             sqlx::query_as(AssertSqlSafe(in_schema(include_str!("sql/test_request.sql"), schema)))
                 .bind(&message.aggregate_type)
                 .bind(&message.aggregate_id)
@@ -117,21 +125,22 @@ impl Test {
                 .bind(&headers)
                 .fetch_one(pool)
                 .await?;
-        let event = arriving(id, &NewMessage { payload, ..message }, headers)?;
+        let mut event = arriving(id, &NewMessage { payload, ..message }, headers)?;
+        let enqueued_at = TimeDelta::from_std(self.since_first_try).ok().and_then(|age| now.checked_sub_signed(age));
+        event.times =
+            EventTimes { enqueued_at: enqueued_at.unwrap_or_default(), since_first_try: self.since_first_try };
+
         let function = Arc::clone(functions).combined(outbox.clone());
         if self.checks_rollback {
-            self.check_rollback(function.clone(), event.clone()).await?;
+            self.check_rollback(&function, event.clone()).await?;
         }
+
         let mut tx = pool.begin().await?;
-        Applier::new(&quoted(schema)).apply(&mut tx, &key, event, function).await?;
+        Applier::new(&quoted(schema)).apply(&mut tx, &key, event, &function).await?;
         Ok(tx.commit().await?)
     }
 
-    async fn check_rollback(
-        &self,
-        function: impl for<'t> HandlerFn<'t>,
-        event: handler::Event,
-    ) -> Result<(), HandlerError> {
+    async fn check_rollback(&self, function: &TransactionFn, event: handler::Event) -> Result<(), HandlerError> {
         let pool = &self.service.pool;
         let name = event.event_type.clone();
         let before = states(&mut *pool.acquire().await?).await?;
@@ -176,7 +185,9 @@ impl Test {
                 text("event_type")?,
                 text("payload")?,
             );
-            arriving(row.try_get("id")?, &message, text("headers")?)
+            let mut event = arriving(row.try_get("id")?, &message, text("headers")?)?;
+            event.times.enqueued_at = row.try_get("created_at")?;
+            Ok(event)
         };
         rows.iter().map(read).collect()
     }

@@ -22,12 +22,39 @@ pub(super) struct Trace {
     pub(super) state: Option<String>,
 }
 
+#[cfg(feature = "dispatcher")]
+tokio::task_local! {
+    /// Set while a service's function runs, to the trace of its event.
+    static HANDLED: Option<Trace>;
+}
+
 /// Who enqueues a message.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Origin<'a> {
+#[derive(Debug)]
+enum Origin {
     Producer,
     /// With the trace of the event that it handles.
-    Handler(Option<&'a Trace>),
+    Handler(Option<Trace>),
+}
+
+impl Origin {
+    #[cfg(feature = "dispatcher")]
+    fn of_this_task() -> Self {
+        HANDLED.try_with(Clone::clone).map_or(Self::Producer, Self::Handler)
+    }
+
+    #[cfg(not(feature = "dispatcher"))]
+    const fn of_this_task() -> Self {
+        Self::Producer
+    }
+}
+
+/// Runs the call of a function, so that its spans and what it enqueues join the event's trace.
+#[cfg(feature = "dispatcher")]
+pub(super) fn handling<F: Future>(trace: Option<Trace>, call: F) -> impl Future<Output = F::Output> {
+    #[cfg(feature = "opentelemetry")]
+    let call =
+        opentelemetry::context::FutureExt::with_context(call, trace.as_ref().map(Trace::context).unwrap_or_default());
+    HANDLED.scope(trace, call)
 }
 
 impl Trace {
@@ -47,9 +74,8 @@ impl Trace {
         None
     }
 
-    /// The context in which the event's function runs, so that its spans join the trace.
     #[cfg(feature = "opentelemetry")]
-    pub(super) fn context(&self) -> Context {
+    fn context(&self) -> Context {
         let mut headers = HashMap::from([(PARENT.to_owned(), self.parent.clone())]);
         headers.extend(self.state.clone().map(|state| (STATE.to_owned(), state)));
         TraceContextPropagator::new().extract_with_context(&Context::new(), &headers)
@@ -57,17 +83,20 @@ impl Trace {
 }
 
 /// Adds the trace's headers, unless the message has its own, or they could make it invalid.
-pub(super) fn pass_on(message: &mut NewMessage, origin: Origin<'_>) {
-    let trace = match (origin, Trace::of_active_span()) {
+pub(super) fn pass_on(message: &mut NewMessage) {
+    let origin = Origin::of_this_task();
+    let trace = match (&origin, Trace::of_active_span()) {
         (Origin::Handler(Some(event)), Some(span)) if span.id() == event.id() => span,
         (Origin::Handler(Some(event)), _) => event.clone(),
         (_, Some(span)) => span,
         (_, None) => return,
     };
+
     let has_own = message.headers.keys().any(|name| [PARENT, STATE].iter().any(|it| name.eq_ignore_ascii_case(it)));
     if has_own || may_be_near_limit(message) {
         return;
     }
+
     // In a handler, the database adds the header `outbox-cause` (P11).
     let reserved = usize::from(matches!(origin, Origin::Handler(_)));
     let used = message.headers.keys().filter(|name| *name != BODY_HEADER).count();

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use sha2::{Digest as _, Sha256};
-use sqlx::PgPool;
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
+use sqlx::{ConnectOptions as _, PgPool};
 use tokio::time::Instant;
 use tracing::subscriber::NoSubscriber;
 
@@ -58,6 +58,7 @@ enum Origin {
 pub struct Login {
     origin: Origin,
     password: Option<Arc<Password>>,
+    logs_statements: bool,
     pub(crate) is_pooled: bool,
     pub(super) schema: SchemaChoice,
 }
@@ -93,13 +94,19 @@ impl Login {
         Self::of(Origin::Url(Arc::new(url)))
     }
 
-    /// Connects as this pool does.
+    /// Connects as this pool does, but logs no statements.
     pub(crate) fn of_pool(pool: PgPool) -> Self {
-        Self::of(Origin::Pool(pool))
+        Self::of(Origin::Pool(pool)).without_statement_logs()
+    }
+
+    /// Keeps our SQL out of an application's log, where sqlx would quote each slow statement. The
+    /// program's own log filter does that.
+    pub(crate) fn without_statement_logs(self) -> Self {
+        Self { logs_statements: false, ..self }
     }
 
     fn of(origin: Origin) -> Self {
-        Self { origin, password: None, is_pooled: false, schema: SchemaChoice::default() }
+        Self { origin, password: None, logs_statements: true, is_pooled: false, schema: SchemaChoice::default() }
     }
 
     /// `None` if it has no URL, or that cannot be read now.
@@ -168,6 +175,8 @@ impl Login {
         let Resolved { options, schema, version } = self.origin.read()?;
         // Poolers reject extra_float_digits as a startup parameter, and no query needs it.
         let options = options.application_name("outbox").extra_float_digits(None);
+        let options = if self.logs_statements { options } else { options.disable_statement_logging() };
+
         let Some(password) = &self.password else { return Ok(Resolved { options, schema, version }) };
         let (host, port, user) = (options.get_host(), options.get_port(), options.get_username());
         let account = Account { host: host.to_owned(), port, user: user.to_owned() };

@@ -151,11 +151,16 @@ impl Part {
 
     /// What `run` or `receive` does with it.
     pub(crate) fn job(&self) -> Result<Job, BadUsage> {
-        if self.has_receiver() {
-            self.options::<ReceiveArgs>()?.job(&self.database)
+        let mut job = if self.has_receiver() {
+            self.options::<ReceiveArgs>()?.job(&self.database)?
         } else {
-            Ok(self.options::<RunArgs>()?.job(&self.database))
+            self.options::<RunArgs>()?.job(&self.database)
+        };
+
+        if self.is_inbox() && !self.has_setting("lease") {
+            job.setup.config.fit_to_timeout();
         }
+        Ok(job)
     }
 
     /// The same part with other settings.

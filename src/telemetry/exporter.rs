@@ -28,24 +28,12 @@ impl Exporter {
     /// # Errors
     /// A recorder is already installed.
     pub fn install() -> Result<Self, ExporterError> {
-        let mut builder = PrometheusBuilder::new();
-        for metric in CATALOG {
-            if let Kind::Histogram(buckets) = metric.kind {
-                builder = builder.set_buckets_for_metric(Matcher::Full(metric.name.to_owned()), buckets)?;
-            }
-        }
-        let recorder = builder.build_recorder();
+        let recorder = with_buckets(PrometheusBuilder::new()).build_recorder();
         let handle = recorder.handle();
         metrics::set_global_recorder(recorder).map_err(BuildError::from)?;
-        for metric in CATALOG {
-            match metric.kind {
-                Kind::Counter => metrics::describe_counter!(metric.name, metric.help),
-                Kind::Gauge => metrics::describe_gauge!(metric.name, metric.help),
-                Kind::Histogram(_) => metrics::describe_histogram!(metric.name, metric.help),
-            }
-        }
+
         let process = Collector::default();
-        process.describe();
+        describe(&process);
         Ok(Self { handle, process })
     }
 
@@ -70,4 +58,38 @@ impl std::fmt::Debug for Exporter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Exporter").finish_non_exhaustive()
     }
+}
+
+/// Sets the buckets of our histograms. Without them, each would be a summary, which no rule reads.
+pub(crate) fn with_buckets(mut builder: PrometheusBuilder) -> PrometheusBuilder {
+    for metric in CATALOG {
+        if let Kind::Histogram(buckets) = metric.kind {
+            let name = Matcher::Full(metric.name.to_owned());
+            builder = builder.set_buckets_for_metric(name, buckets).expect("every histogram has a bucket");
+        }
+    }
+    builder
+}
+
+/// Keeps the `process_*` metrics current in a recorder that is not ours, and never returns.
+pub(crate) async fn record_process() {
+    let process = Collector::default();
+    describe(&process);
+
+    loop {
+        process.collect();
+        tokio::time::sleep(UPKEEP_INTERVAL).await;
+    }
+}
+
+/// Gives the current recorder the help text of every metric.
+fn describe(process: &Collector) {
+    for metric in CATALOG {
+        match metric.kind {
+            Kind::Counter => metrics::describe_counter!(metric.name, metric.help),
+            Kind::Gauge => metrics::describe_gauge!(metric.name, metric.help),
+            Kind::Histogram(_) => metrics::describe_histogram!(metric.name, metric.help),
+        }
+    }
+    process.describe();
 }

@@ -5,8 +5,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use aws_config::stalled_stream_protection::StalledStreamProtectionConfig;
-use aws_config::{BehaviorVersion, Region, SdkConfig};
+pub(crate) use aws_config::SdkConfig;
 use aws_sdk_sqs::config::retry::{ClassifyRetry, RetryAction, RetryConfig};
 use aws_sdk_sqs::config::timeout::TimeoutConfig;
 use aws_sdk_sqs::config::{Credentials, ProvideCredentials as _};
@@ -21,6 +20,7 @@ use aws_smithy_runtime_api::client::retries::classifiers::RetryClassifierPriorit
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 
 use self::classify::{Failure, Fault, request_fault};
+pub(crate) use self::config::AwsConfig;
 use self::failure::untrusted;
 use super::Kind;
 use crate::model::check::CHECK_TIMEOUT;
@@ -30,6 +30,7 @@ use crate::validation::MAX_BYTES;
 pub(super) mod batches;
 pub(super) mod check;
 pub(crate) mod classify;
+mod config;
 pub(crate) mod failure;
 #[cfg(feature = "config-file")]
 pub(crate) mod presign;
@@ -51,31 +52,6 @@ const RETRY_WAIT: Duration = Duration::from_millis(100);
 /// A check may take this long, however short the publish timeout is: nothing is claimed yet.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Region, credentials and endpoint by the AWS default chain. If it finds no region, `region`, where messages go: credentials can depend
-/// on it, too.
-pub(crate) async fn load(endpoint: Option<&str>, region: Option<&str>) -> SdkConfig {
-    let config = load_in(None, endpoint).await;
-    match region {
-        Some(region) if config.region().is_none() => load_in(Some(Region::new(region.to_owned())), endpoint).await,
-        _ => config,
-    }
-}
-
-/// As [`load`], in this region if there is one.
-pub(super) async fn load_in(region: Option<Region>, endpoint: Option<&str>) -> SdkConfig {
-    // Each request has a short overall timeout instead.
-    let watched = StalledStreamProtectionConfig::disabled();
-    let loader = aws_config::defaults(BehaviorVersion::latest()).http_client(https());
-    let mut loader = loader.stalled_stream_protection(watched);
-    if let Some(region) = region {
-        loader = loader.region(region);
-    }
-    if let Some(endpoint) = endpoint {
-        loader = loader.endpoint_url(endpoint);
-    }
-    loader.load().await
-}
-
 /// As the SDK's own, proxies of the environment included, but with the cryptography that connections to PostgreSQL use: a second
 /// library of it would take longer to build than everything here.
 fn https() -> SharedHttpClient {
@@ -93,7 +69,7 @@ pub(crate) fn has_authorities() -> bool {
     !rustls_native_certs::load_native_certs().certs.is_empty()
 }
 
-/// What the AWS default chain finds. The SDK's own limit is far beyond anybody's patience; the cause of a failure is not passed on: it can
+/// What the provider of this configuration finds. The SDK's own limit is far beyond anybody's patience; the cause of a failure is not passed on: it can
 /// quote what a credential process printed. The exception is a rejected certificate.
 pub(crate) async fn credentials(config: &SdkConfig) -> Result<Credentials, Option<String>> {
     let provider = config.credentials_provider().ok_or(None)?;

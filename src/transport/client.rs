@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use crate::inbox::handler::{Handler, HandlerFn};
+use crate::inbox::handler::Handler;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::model::reply::Reply;
@@ -25,7 +25,7 @@ pub(crate) trait Client: Publisher {
     }
 }
 
-impl<F: for<'t> HandlerFn<'t>> Client for Handler<F> {}
+impl<F: 'static> Client for Handler<F> {}
 
 /// [`Client`] as a trait object, which its own futures rule out.
 pub(crate) trait AnyClient: Any + Send + Sync {

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use self::exposure::Exposure;
 use self::topic::{DEFAULT_BYTES, Topics};
-use super::aws::MAX_ENTRIES;
 use super::aws::batches::Batches;
+use super::aws::{AwsConfig, MAX_ENTRIES};
 use super::client::Client;
 use crate::message::Message;
 use crate::model::check::{Check, State};
@@ -17,9 +17,9 @@ use crate::publisher::routes::Targets;
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::validation::preflight;
 
-mod check;
+pub(super) mod check;
 mod client;
-mod connect;
+pub(super) mod connect;
 mod error;
 mod exposure;
 mod filter;
@@ -66,7 +66,7 @@ impl SnsPublisher {
     /// The region or credentials are missing, an ARN does not name a FIFO topic in the region, or a
     /// topic is missing or inaccessible. Errors include a remedy and never contain credentials.
     pub async fn connect(routes: Routes, source: &str, publish_timeout: Duration) -> Result<Self, SnsError> {
-        connect::connect(None, &routes, source, publish_timeout).await
+        connect::connect(&AwsConfig::DefaultChain, &routes, source, publish_timeout).await
     }
 
     /// Like [`connect`](Self::connect), with an explicit endpoint such as a VPC endpoint or an
@@ -80,7 +80,7 @@ impl SnsPublisher {
         source: &str,
         publish_timeout: Duration,
     ) -> Result<Self, SnsError> {
-        connect::connect(Some(endpoint), &routes, source, publish_timeout).await
+        connect::connect(&AwsConfig::at(endpoint), &routes, source, publish_timeout).await
     }
 
     /// Like [`connect`](Self::connect), but does not load credentials or contact SNS.
@@ -93,7 +93,7 @@ impl SnsPublisher {
     /// The region or CA certificates are missing, or an ARN does not name a FIFO topic in the
     /// region.
     pub async fn connect_lazy(routes: Routes, source: &str, publish_timeout: Duration) -> Result<Self, SnsError> {
-        connect::connect_lazy(None, &routes, source, publish_timeout).await
+        connect::connect_lazy(&AwsConfig::DefaultChain, &routes, source, publish_timeout).await
     }
 
     /// Like [`connect_lazy`](Self::connect_lazy), with an explicit endpoint.
@@ -106,7 +106,7 @@ impl SnsPublisher {
         source: &str,
         publish_timeout: Duration,
     ) -> Result<Self, SnsError> {
-        connect::connect_lazy(Some(endpoint), &routes, source, publish_timeout).await
+        connect::connect_lazy(&AwsConfig::at(endpoint), &routes, source, publish_timeout).await
     }
 
     /// Sends attributes in a form that subscriptions with a filter policy do not drop.
@@ -133,7 +133,7 @@ impl SnsPublisher {
     /// Send permission is tested with a message that has no group id, which SNS rejects after
     /// authorization. `expected_rate` is in messages per second for the busiest topic.
     pub async fn checks(routes: &Routes, publish_timeout: Duration, expected_rate: Option<u32>) -> Vec<Check> {
-        check::checks(None, routes, publish_timeout, expected_rate).await
+        check::checks(&AwsConfig::DefaultChain, routes, publish_timeout, expected_rate).await
     }
 
     /// Like [`checks`](Self::checks), with an explicit endpoint.
@@ -143,7 +143,7 @@ impl SnsPublisher {
         publish_timeout: Duration,
         expected_rate: Option<u32>,
     ) -> Vec<Check> {
-        check::checks(Some(endpoint), routes, publish_timeout, expected_rate).await
+        check::checks(&AwsConfig::at(endpoint), routes, publish_timeout, expected_rate).await
     }
 }
 

@@ -14,11 +14,11 @@ use crate::model::outcome::Outcome;
 use crate::publisher::rejection::Rejection;
 use crate::publisher::routes::Targets;
 use crate::publisher::{Destination, Limits, Publisher};
-use crate::transport::aws::{credentials, load};
+use crate::transport::aws::{AwsConfig, credentials};
 use crate::validation::preflight;
 
 pub(crate) mod attributes;
-mod check;
+pub(super) mod check;
 pub(crate) mod client;
 pub(crate) mod connect;
 pub(crate) mod durability;
@@ -42,7 +42,7 @@ pub use error::SqsError;
 #[doc(hidden)]
 pub async fn identity() -> Result<(aws_sdk_sqs::config::Credentials, Option<String>), SqsError> {
     connect::check_authorities()?;
-    let config = load(None, None).await;
+    let config = AwsConfig::DefaultChain.load(None).await;
     Ok((credentials(&config).await.or(Err(SqsError::NoCredentials))?, config.region().map(ToString::to_string)))
 }
 
@@ -94,7 +94,7 @@ impl SqsPublisher {
     /// The region or credentials are missing, a URL is invalid or in another region, or a queue is
     /// missing, inaccessible or not FIFO. Errors include a remedy and never contain credentials.
     pub async fn connect(routes: Routes, source: &str, publish_timeout: Duration) -> Result<Self, SqsError> {
-        connect::connect(None, &routes, source, publish_timeout).await
+        connect::connect(&AwsConfig::DefaultChain, &routes, source, publish_timeout).await
     }
 
     /// Like [`connect`](Self::connect), with an explicit endpoint such as a VPC endpoint or an
@@ -108,7 +108,7 @@ impl SqsPublisher {
         source: &str,
         publish_timeout: Duration,
     ) -> Result<Self, SqsError> {
-        connect::connect(Some(endpoint), &routes, source, publish_timeout).await
+        connect::connect(&AwsConfig::at(endpoint), &routes, source, publish_timeout).await
     }
 
     /// Like [`connect`](Self::connect), but validates only the routes, source and region. It does
@@ -121,7 +121,7 @@ impl SqsPublisher {
     /// # Errors
     /// The region or CA certificates are missing, or a URL does not name a FIFO queue in the region.
     pub async fn connect_lazy(routes: Routes, source: &str, publish_timeout: Duration) -> Result<Self, SqsError> {
-        connect::connect_lazy(None, &routes, source, publish_timeout).await
+        connect::connect_lazy(&AwsConfig::DefaultChain, &routes, source, publish_timeout).await
     }
 
     /// Like [`connect_lazy`](Self::connect_lazy), with an explicit endpoint.
@@ -134,7 +134,7 @@ impl SqsPublisher {
         source: &str,
         publish_timeout: Duration,
     ) -> Result<Self, SqsError> {
-        connect::connect_lazy(Some(endpoint), &routes, source, publish_timeout).await
+        connect::connect_lazy(&AwsConfig::at(endpoint), &routes, source, publish_timeout).await
     }
 
     /// Concurrently contacts every destination that has not been reached yet, and returns the
@@ -149,7 +149,7 @@ impl SqsPublisher {
     /// Send permission is tested with a message that has no group id, which SQS rejects after
     /// authorization. `expected_rate` is in messages per second for the busiest queue.
     pub async fn checks(routes: &Routes, publish_timeout: Duration, expected_rate: Option<u32>) -> Vec<Check> {
-        check::checks(None, routes, publish_timeout, expected_rate).await
+        check::checks(&AwsConfig::DefaultChain, routes, publish_timeout, expected_rate).await
     }
 
     /// Like [`checks`](Self::checks), with an explicit endpoint.
@@ -159,7 +159,7 @@ impl SqsPublisher {
         publish_timeout: Duration,
         expected_rate: Option<u32>,
     ) -> Vec<Check> {
-        check::checks(Some(endpoint), routes, publish_timeout, expected_rate).await
+        check::checks(&AwsConfig::at(endpoint), routes, publish_timeout, expected_rate).await
     }
 
     /// The approximate number of visible, in-flight and delayed messages in a FIFO or standard

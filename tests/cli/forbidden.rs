@@ -226,6 +226,7 @@ async fn no_function_of_the_outbox_that_does_anything_by_itself_is_open_to_every
             "outbox_read_unskip_obstacle",
             "outbox_required_types",
             "outbox_route_inboxes",
+            "outbox_set_local",
             "outbox_unpurgeable"
         ]
     );

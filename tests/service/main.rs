@@ -5,6 +5,8 @@ mod crashes;
 mod embedded;
 mod file;
 mod fixture;
+mod functions;
+mod guest;
 mod helpers;
 #[path = "../dispatcher/outage/log.rs"]
 mod log;

@@ -1,6 +1,6 @@
 //! Several dispatchers in one process.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use metrics_exporter_prometheus::PrometheusBuilder;
 use ordered_outbox::publisher::RecordingPublisher;
@@ -10,7 +10,11 @@ use test_support::{eventually, kill};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::fixture::{App, start};
+use crate::fixture::{App, assert_has, start};
+use crate::log::Log;
+
+/// The recorder of this process, which no service has installed.
+static INSTALLED: LazyLock<Exporter> = LazyLock::new(|| Exporter::install().unwrap());
 
 fn spawn(store: Store) -> Health {
     let dispatcher = Dispatcher::new(store, RecordingPublisher::new(), DispatcherConfig::default()).unwrap();
@@ -67,7 +71,7 @@ async fn every_series_of_a_service_names_its_part() {
 async fn a_monitor_reports_its_second_dispatcher() {
     let app = App::new().await;
     let store = app.database.store().await;
-    let monitor = Arc::new(Monitor::new(Exporter::install().unwrap()));
+    let monitor = Arc::new(Monitor::new(INSTALLED.clone()));
     monitor.watch(spawn(store.clone()), store.clone());
     monitor.watch(Health::default(), store);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -106,4 +110,22 @@ async fn a_late_retry_on_a_direct_route_is_no_possible_duplicate() {
     let text = recorder.handle().render();
     let series = r#"outbox_dedup_window_exceeded_total{outbox="shop.public"} "#;
     assert_eq!(text.lines().find_map(|line| line.strip_prefix(series)), Some("0"));
+}
+
+#[tokio::test]
+async fn beside_another_recorder_listen_serves_the_probes_and_warns() {
+    LazyLock::force(&INSTALLED);
+    let app = App::new().await;
+    let (log, _logging) = Log::start();
+    let running = start(app.consumer().listen("127.0.0.1:0")).await;
+    eventually("it has started", || async { log.text().contains("the service is dispatching") }).await;
+
+    let text = log.text();
+    let address = text.split_once("address=").unwrap().1.split_whitespace().next().unwrap();
+    eventually("it is ready", || async { ask(address, "GET /readyz HTTP/1.0\r\n\r\n").await.status == 200 }).await;
+    let metrics = ask(address, "GET /metrics HTTP/1.0\r\n\r\n").await;
+    running.stop().await;
+
+    assert_eq!(metrics.status, 404, "an empty page would let a scrape succeed");
+    assert_has(&text, "pass its builder to `configure_recorder`");
 }

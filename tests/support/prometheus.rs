@@ -97,12 +97,21 @@ impl Prometheus {
         Self::with_targets(targets.iter().map(named).collect()).await
     }
 
+    /// Like [`start`](Self::start), under another job, which has this further line of configuration.
+    pub async fn of_application(job: &str, target: &str, setting: &str) -> Self {
+        Self::with_job(&format!("job_name: {job}, static_configs: [{{targets: ['{target}']}}], {setting}")).await
+    }
+
     async fn with_targets(targets: Value) -> Self {
+        Self::with_job(&format!("job_name: outbox, static_configs: {targets}")).await
+    }
+
+    async fn with_job(job: &str) -> Self {
         let folder = Folder::new();
         let alerts = std::env::current_dir().unwrap().join("dashboards/alerts.yaml");
         let config = format!(
             "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: ['{}']\n\
-             scrape_configs: [{{job_name: outbox, static_configs: {targets}}}]\n",
+             scrape_configs: [{{{job}}}]\n",
             alerts.display()
         );
         std::fs::write(folder.0.join("prometheus.yaml"), config).unwrap();

@@ -159,7 +159,7 @@ BEGIN
         (47, 'leases and losses', '8a6d24c085062ff12bb40c276e2ce5cdbf3960501ed4fce0c50749e25881085cccfd33067912c8fd9d736ba6ea839288'),
         (48, 'readers', 'd9d9fe06b7b0fa589b2f502d370703c65626fc9b3230bf743befa080fd558890bf75470049f442be7bd0fd625de8b24d'),
         (49, 'named leases', '3e5b1aa39cc31ecd29c7641f24203afeca1b8918ad74b1d7a4b841ae58dcb212a58cb4b6511ffe0865547604f5e0877a'),
-        (50, 'schedules', 'd5bc903fe596e3485ccb4e7a57f2b620353bfddb66e6c8769e97cd80b6cb78c83fd9d442ca2d00913c3ab589090dd1f0')
+        (50, 'schedules', '03bf5900308bc58413bc43ae83581a262ab976413426b0998bd53823f128408e0b879b7c9aae5db627ac4a37025390e5')
     ) AS known (version, description, checksum)
     WHERE version <= installed;
     INSERT INTO outbox_sample DEFAULT VALUES ON CONFLICT DO NOTHING;
@@ -12529,9 +12529,10 @@ COMMENT ON COLUMN outbox_destination.source_queues IS
     'All queues that the dispatcher''s process reads. source_queue has the first, for older programs';
 $outbox_sql$),
 
-(50, 'schedules', 'd5bc903fe596e3485ccb4e7a57f2b620353bfddb66e6c8769e97cd80b6cb78c83fd9d442ca2d00913c3ab589090dd1f0',
+(50, 'schedules', '03bf5900308bc58413bc43ae83581a262ab976413426b0998bd53823f128408e0b879b7c9aae5db627ac4a37025390e5',
 'ALTER TABLE outbox_migrations ALTER version SET DEFAULT 50;',
-$outbox_sql$-- Lets the replicas of a service share a scheduled reconciliation. It rewrites no table.
+$outbox_sql$-- Lets the replicas of a service share a scheduled reconciliation, and adds outbox_set_local. It
+-- rewrites no table.
 
 CREATE TABLE outbox_schedule (
     key text COLLATE "C" PRIMARY KEY,
@@ -12617,6 +12618,17 @@ $$;
 
 COMMENT ON FUNCTION outbox_save_schedule IS 'Internal: stores the progress of a scheduled reconciliation';
 
+-- RDS Proxy pins a connection that sends SET or set_config, but not one that calls a function.
+--
+-- Execute: public
+CREATE OR REPLACE FUNCTION outbox_set_local(setting text, value text) RETURNS text
+LANGUAGE sql AS $$
+    SELECT pg_catalog.set_config(setting, value, true)
+$$;
+
+COMMENT ON FUNCTION outbox_set_local IS
+    'Changes a setting until the transaction ends, with the privileges of its caller';
+
 -- A login that only reads can run a schedule too. Its rows are separate from those of dispatchers, so it can
 -- neither take their lease nor change what they report.
 --
@@ -12637,7 +12649,7 @@ DECLARE
     schema CONSTANT regnamespace := (SELECT relnamespace FROM pg_class WHERE oid = 'outbox'::regclass);
     owner CONSTANT regrole := (SELECT relowner FROM pg_class WHERE oid = 'outbox'::regclass);
     created CONSTANT name[] := '{
-        outbox_lease_schedule, outbox_save_schedule, outbox_schedule_key}';
+        outbox_lease_schedule, outbox_save_schedule, outbox_schedule_key, outbox_set_local}';
     replaced CONSTANT name[] := '{}';
     name text;
 BEGIN
@@ -12655,6 +12667,8 @@ END
 $$;
 
 REVOKE ALL ON FUNCTION outbox_lease_schedule, outbox_save_schedule, outbox_schedule_key FROM PUBLIC;
+
+GRANT EXECUTE ON FUNCTION outbox_set_local TO PUBLIC;
 
 -- The role dispatcher can have any prefix, so its privilege on outbox_raise_horizon identifies it.
 DO $$

@@ -3,25 +3,35 @@
 //! No rollback undoes a call to the provider, so each has an idempotency key. That is made from the
 //! order's id, because a message that is enqueued again after a restore has a new `event.id`.
 
-use ordered_outbox::service::{Event, HandlerError, Service, Tx};
-use sqlx::PgPool;
+use ordered_outbox::service::{Event, Functions, HandlerError, Outbox, Service};
+use sqlx::{PgPool, PgTransaction};
 
 use crate::events::{
     Charge, Decline, ORDER_PLACED, Order, PAYMENT_CAPTURED, PAYMENT_DECLINED, PAYMENT_REFUNDED, REFUND_REQUESTED,
 };
-use crate::provider::{Decision, Provider};
+use crate::provider::{Decision, Provider, ProviderError};
+
+const OUTBOX: Outbox = Outbox::new();
 
 pub fn service(pool: PgPool, provider: Provider) -> Service {
+    let functions =
+        Functions::with_classifier(provider, classify).on(ORDER_PLACED, charge).on(REFUND_REQUESTED, refund);
+
+    // Otherwise a slow provider looks like a full pool, and the dispatcher makes fewer calls at once.
     let connections = pool.options().get_max_connections();
-    let for_refunds = provider.clone();
-    Service::new("payments", pool)
-        .on(ORDER_PLACED, async move |event: Event<Order>, tx: &mut Tx<'_>| charge(&provider, event, tx).await)
-        .on(REFUND_REQUESTED, async move |event: Event<Charge>, tx: &mut Tx<'_>| refund(&for_refunds, event, tx).await)
-        // Otherwise a slow provider looks like a full pool, and the dispatcher makes fewer calls at once.
-        .min_concurrency(connections)
+    Service::new("payments", pool).functions(functions).min_concurrency(connections)
 }
 
-async fn charge(provider: &Provider, event: Event<Order>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+/// Says what each error means for its event. Any other error is retried with backoff.
+fn classify(error: anyhow::Error) -> HandlerError {
+    match error.downcast_ref() {
+        Some(&ProviderError::Unavailable { retry_after, .. }) => HandlerError::deferred(error, retry_after),
+        Some(ProviderError::Rejected(_)) => HandlerError::permanent(error),
+        None => error.into(),
+    }
+}
+
+async fn charge(provider: &Provider, event: Event<Order>, tx: &mut PgTransaction<'_>) -> anyhow::Result<()> {
     let order_id = &event.aggregate_id;
     let outcome = match provider.post("charges", &format!("charge-{order_id}"), &event.payload).await? {
         Decision::Approved { id } => {
@@ -31,19 +41,19 @@ async fn charge(provider: &Provider, event: Event<Order>, tx: &mut Tx<'_>) -> Re
         }
         Decision::Declined { reason } => PAYMENT_DECLINED.message(order_id, &Decline { reason })?,
     };
-    tx.enqueue(outcome).await?;
+    OUTBOX.enqueue(tx, outcome).await?;
     Ok(())
 }
 
-async fn refund(provider: &Provider, event: Event<Charge>, tx: &mut Tx<'_>) -> Result<(), HandlerError> {
+async fn refund(provider: &Provider, event: Event<Charge>, tx: &mut PgTransaction<'_>) -> anyhow::Result<()> {
     let order_id = &event.aggregate_id;
     let id = match provider.post("refunds", &format!("refund-{order_id}"), &event.payload).await? {
         Decision::Approved { id } => id,
         // The customer is still owed this money, so an operator must decide.
-        Decision::Declined { reason } => return Err(HandlerError::permanent(reason)),
+        Decision::Declined { reason } => return Err(ProviderError::Rejected(reason).into()),
     };
     let update = "UPDATE payments SET refund_id = $2 WHERE order_id = $1 RETURNING order_id";
     sqlx::query(update).bind(order_id).bind(id).fetch_one(&mut **tx).await?;
-    tx.enqueue(PAYMENT_REFUNDED.message(order_id, &event.payload)?).await?;
+    OUTBOX.enqueue(tx, PAYMENT_REFUNDED.message(order_id, &event.payload)?).await?;
     Ok(())
 }

@@ -1,8 +1,8 @@
-//! The payment provider's client, which decides what each failure means for the message.
+//! The payment provider's client.
 
 use std::time::Duration;
 
-use ordered_outbox::service::HandlerError;
+use anyhow::bail;
 use reqwest::{Client, Response, StatusCode};
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,15 @@ const RETRY_DELAY: Duration = Duration::from_secs(15);
 pub enum Decision {
     Approved { id: String },
     Declined { reason: String },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ProviderError {
+    #[error("{cause}")]
+    Unavailable { cause: String, retry_after: Duration },
+    /// No retry can help.
+    #[error("{0}")]
+    Rejected(String),
 }
 
 #[derive(Clone)]
@@ -31,7 +40,7 @@ impl Provider {
     }
 
     /// A request that timed out may have been carried out. Its retry with the same key gets that decision.
-    pub async fn post(&self, path: &str, key: &str, body: &impl Serialize) -> Result<Decision, HandlerError> {
+    pub async fn post(&self, path: &str, key: &str, body: &impl Serialize) -> anyhow::Result<Decision> {
         let request = self
             .http
             .post(format!("{}/{path}", self.url))
@@ -39,12 +48,18 @@ impl Provider {
             .header("content-type", "application/json")
             .body(serde_json::to_vec(body)?);
 
-        let outage = |error| HandlerError::deferred(error, RETRY_DELAY);
+        let outage = |error: reqwest::Error| ProviderError::Unavailable {
+            cause: format!("{:#}", anyhow::Error::new(error)),
+            retry_after: RETRY_DELAY,
+        };
         let response = request.send().await.map_err(outage)?;
         match response.status() {
             StatusCode::OK => Ok(serde_json::from_slice(&response.bytes().await.map_err(outage)?)?),
-            StatusCode::BAD_REQUEST => Err(HandlerError::permanent("the provider rejects this request")),
-            status => Err(HandlerError::deferred(format!("the provider says {status}"), retry_after(&response))),
+            StatusCode::BAD_REQUEST => bail!(ProviderError::Rejected("the provider rejects this request".to_owned())),
+            status => {
+                let cause = format!("the provider says {status}");
+                bail!(ProviderError::Unavailable { cause, retry_after: retry_after(&response) })
+            }
         }
     }
 }

@@ -224,7 +224,7 @@ struct Log {
 
 impl Log {
     fn verdict(&self, message: &Message, outcome: &'static str, verdict: &Verdict, code: Option<ErrorCode>) {
-        let Message { id, lease_version, attempts, aggregate_id, .. } = message;
+        let Message { id, lease_version, attempts, aggregate_id, event_type, .. } = message;
         match verdict {
             Verdict::Done { broker_message_id, broker_sequence } => tracing::debug!(
                 target: LOG,
@@ -245,6 +245,7 @@ impl Log {
                 attempts,
                 delay_seconds = delay.as_secs_f64(),
                 error = without_response(error),
+                event.type = event_type,
                 "attempt failed; the message is retried after a backoff"
             ),
             Verdict::Defer { delay, error } if code == Some(ErrorCode::HandlerFailed) => repeated!(
@@ -254,6 +255,7 @@ impl Log {
                 aggregate.id = aggregate_id,
                 delay_seconds = delay.as_secs_f64(),
                 error = without_response(error),
+                event.type = event_type,
                 "the handler failed; the message is retried without spending an attempt"
             ),
             // The breaker logs an outage once for all messages.
@@ -273,7 +275,8 @@ impl Log {
                   aggregate.id = aggregate_id,
                   lease.version = lease_version,
                   attempts,
-                  error = without_response(error) },
+                  error = without_response(error),
+                  event.type = event_type },
                 "message is dead; its aggregate is gated until an operator resolves it"
             ),
         }

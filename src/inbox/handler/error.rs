@@ -2,8 +2,10 @@
 
 use std::any::Any;
 use std::error::Error;
-use std::fmt;
 use std::time::Duration;
+use std::{fmt, io};
+
+use sqlx::error::DatabaseError;
 
 use crate::database_error::describe;
 use crate::model::outcome::{MIN_DEFER, Outcome, RESPONSE, Trouble};
@@ -18,7 +20,8 @@ const OUTAGES: [&str; 4] = ["08", READ_ONLY, "53", "57P"];
 
 /// Why a message was not applied. `?` converts any error into one that is retried.
 ///
-/// Its text is stored in `last_error`, and is not logged.
+/// Its text is stored in `last_error`, and is not logged. A service's application can log it with
+/// [`on_error`](crate::service::Service::on_error).
 #[derive(Debug)]
 pub struct HandlerError {
     summary: &'static str,
@@ -55,7 +58,7 @@ impl HandlerError {
     #[must_use]
     pub fn kind(&self) -> FailureKind {
         match self.retry {
-            _ if self.chain().filter_map(|error| error.downcast_ref()).any(is_outage) => FailureKind::Outage,
+            _ if self.chain().any(is_outage) => FailureKind::Outage,
             Retry::WithBackoff => FailureKind::Retryable,
             Retry::After(_) => FailureKind::Deferred,
             Retry::WithNextRelease => FailureKind::InvalidPayload,
@@ -135,6 +138,9 @@ impl fmt::Display for HandlerError {
             if let Some(error) = error.downcast_ref() {
                 return write!(f, "{separator}{}", describe(error));
             }
+            if let Some(error) = wrapped_server_error(error) {
+                return write!(f, "{separator}{}", error.message());
+            }
             write!(f, "{separator}{error}")?;
             separator = ": ";
         }
@@ -142,10 +148,24 @@ impl fmt::Display for HandlerError {
     }
 }
 
-fn is_outage(error: &sqlx::Error) -> bool {
-    match error {
-        sqlx::Error::Io(_) | sqlx::Error::PoolTimedOut | sqlx::Error::PoolClosed => true,
-        sqlx::Error::Database(error) => error.code().is_some_and(|code| OUTAGES.iter().any(|of| code.starts_with(of))),
-        _ => false,
+/// Whether this link of a chain is an error of sqlx that says the database is unavailable.
+///
+/// `anyhow::Error` and `#[error(transparent)]` take the place of the error that they wrap. They show
+/// its text and its source, but not its type. So it is recognized by those two.
+fn is_outage(error: &(dyn Error + 'static)) -> bool {
+    if let Some(cause) = error.downcast_ref::<Box<dyn DatabaseError>>() {
+        return cause.code().is_some_and(|code| OUTAGES.iter().any(|class| code.starts_with(class)));
     }
+
+    let text = error.to_string();
+    match error.source().and_then(|source| source.downcast_ref::<io::Error>()) {
+        Some(cause) => text == sqlx::Error::Io(io::Error::other(cause.to_string())).to_string(),
+        None => [sqlx::Error::PoolTimedOut, sqlx::Error::PoolClosed].iter().any(|outage| text == outage.to_string()),
+    }
+}
+
+/// The server's error, if this link only repeats it, as a wrapped error of sqlx does.
+fn wrapped_server_error<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e dyn DatabaseError> {
+    let cause = error.source()?.downcast_ref::<Box<dyn DatabaseError>>()?;
+    error.to_string().ends_with(&cause.to_string()).then_some(&**cause)
 }

@@ -6,10 +6,10 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use sqlx::{AssertSqlSafe, Executor as _, Postgres, Transaction};
+use sqlx::{AssertSqlSafe, Executor as _, PgTransaction};
 
 use super::error::HandlerError;
-use super::{Event, HandlerFn};
+use super::{Event, TransactionFn};
 use crate::model::reply::Reply;
 
 const IN_FAILED_TRANSACTION: &str = "25P02";
@@ -23,21 +23,25 @@ pub(super) const APPLY_FAILED: &str = "outbox_apply failed";
 /// Calls functions by their qualified names, so that `search_path` stays the application's.
 pub(crate) struct Applier {
     apply: Arc<str>,
+    check: String,
 }
 
 impl Applier {
     pub(crate) fn new(quoted_schema: &str) -> Self {
-        Self { apply: include_str!("sql/apply.sql").replace("{schema}", quoted_schema).into() }
+        Self {
+            apply: without_header(include_str!("sql/apply.sql")).replace("{schema}", quoted_schema).into(),
+            check: without_header(include_str!("sql/check.sql")).replace("{ended}", ENDED),
+        }
     }
 
     /// Records the message, calls the function unless it is a duplicate, and commits (P10). After a success,
     /// `tx` stands for a new and empty transaction. After a failure, drop it.
     pub(crate) async fn apply(
         &self,
-        tx: &mut Transaction<'_, Postgres>,
+        tx: &mut PgTransaction<'_>,
         idempotency_key: &str,
         event: Event,
-        function: impl for<'t> HandlerFn<'t>,
+        function: &TransactionFn,
     ) -> Result<Reply, HandlerError> {
         let (transaction_id, is_new): (i64, bool) = sqlx::query_as(AssertSqlSafe(Arc::clone(&self.apply)))
             .bind(idempotency_key)
@@ -52,14 +56,17 @@ impl Applier {
 
         // COMMIT reports success for an aborted transaction, and outside of one. An error of the check
         // makes the server skip the rest of the string.
-        let check = include_str!("sql/check.sql")
-            .replace("{transaction_id}", &transaction_id.to_string())
-            .replace("{ended}", ENDED);
+        let check = self.check.replace("{transaction_id}", &transaction_id.to_string());
         tx.execute(AssertSqlSafe(format!("{check}; COMMIT; BEGIN"))).await.map_err(not_committed)?;
 
         // The record of a duplicate may be that of a request which then failed.
         Ok(if is_new { Reply::Recorded } else { Reply::None })
     }
+}
+
+/// The statement of a file. It runs on the application's connection, whose log would quote the header.
+fn without_header(file: &str) -> String {
+    file.lines().skip_while(|line| line.starts_with("--")).collect::<Vec<_>>().join("\n")
 }
 
 fn not_committed(error: sqlx::Error) -> HandlerError {

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use aws_config::SdkConfig;
 use tokio::sync::Mutex;
 
+use super::AwsConfig;
 use super::classify::{Fault, request_fault};
 use super::failure::Failed;
-use super::load_in;
 use crate::model::check::CHECK_TIMEOUT;
 use crate::model::outcome::Trouble;
 
@@ -17,6 +17,7 @@ use crate::model::outcome::Trouble;
 /// The SDK renews what expires. It reads a credentials file once and keeps what it found, and whatever else does not expire
 /// for 15 minutes: keys that were replaced, or revoked before their time, would be used until a restart.
 pub(crate) struct Renewing<C> {
+    origin: AwsConfig,
     config: SdkConfig,
     make: Box<dyn Fn(&SdkConfig) -> C + Send + Sync>,
     client: RwLock<C>,
@@ -26,9 +27,21 @@ pub(crate) struct Renewing<C> {
 }
 
 impl<C: Clone> Renewing<C> {
-    pub(crate) fn new(config: SdkConfig, make: impl Fn(&SdkConfig) -> C + Send + Sync + 'static) -> Self {
+    /// `config` was loaded from `origin`.
+    pub(crate) fn new(
+        origin: &AwsConfig,
+        config: SdkConfig,
+        make: impl Fn(&SdkConfig) -> C + Send + Sync + 'static,
+    ) -> Self {
         let client = RwLock::new(make(&config));
-        Self { config, make: Box::new(make), client, is_refused: AtomicBool::new(false), reading: Mutex::new(()) }
+        Self {
+            origin: origin.clone(),
+            config,
+            make: Box::new(make),
+            client,
+            is_refused: AtomicBool::new(false),
+            reading: Mutex::new(()),
+        }
     }
 
     #[cfg(feature = "sns")]
@@ -42,10 +55,7 @@ impl<C: Clone> Renewing<C> {
             let _reading = self.reading.lock().await;
             // Another request may have reloaded them while this one waited for the lock.
             if self.is_refused.load(Ordering::Acquire) {
-                let fresh = load_in(self.config.region().cloned(), None).await;
-                let mut config = self.config.to_builder();
-                config.set_credentials_provider(fresh.credentials_provider());
-                let renewed = (self.make)(&config.build());
+                let renewed = (self.make)(&self.origin.renew(&self.config).await);
                 *self.client.write().unwrap_or_else(std::sync::PoisonError::into_inner) = renewed;
                 self.is_refused.store(false, Ordering::Release);
             }

@@ -8,14 +8,14 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rdkafka::client::OAuthToken;
 
 use crate::transport::aws::presign::{VALID, presign};
-use crate::transport::aws::{credentials, load, session};
+use crate::transport::aws::{AwsConfig, credentials, session};
 use crate::transport::sqs::SqsError;
 use crate::transport::sqs::connect::check_authorities;
 
 /// Signs with the credentials of the AWS default chain.
 pub(super) async fn token(brokers: &str) -> Result<OAuthToken, Box<dyn Error + Send + Sync>> {
     check_authorities()?;
-    let config = session::with_fixed_name(load(None, region(brokers)).await);
+    let config = session::with_fixed_name(AwsConfig::DefaultChain.load(region(brokers)).await);
     let credentials = credentials(&config).await.or(Err(SqsError::NoCredentials))?;
     let region =
         region(brokers).or(config.region().map(AsRef::as_ref)).ok_or("no AWS region is set: set AWS_REGION")?;

@@ -18,7 +18,7 @@ use crate::publisher::Destination;
 use crate::publisher::routes::{Routes, Targets};
 use crate::transport::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
 use crate::transport::aws::failure::Failed;
-use crate::transport::aws::{has_authorities, load};
+use crate::transport::aws::{AwsConfig, has_authorities};
 use crate::transport::sqs::SqsError;
 
 /// Messages a second that a topic takes, unless each group is deduplicated by itself. Source: the SNS developer guide, "High throughput
@@ -28,8 +28,8 @@ const MESSAGES_PER_SECOND: u32 = 3_000;
 const TOPIC: &str = "topic";
 const ARCHIVE: &str = "archive";
 
-pub(super) async fn checks(
-    endpoint: Option<&str>,
+pub(crate) async fn checks(
+    aws: &AwsConfig,
     routes: &Routes,
     publish_timeout: Duration,
     expected_rate: Option<u32>,
@@ -42,7 +42,7 @@ pub(super) async fn checks(
         return vec![Check::problem(AUTHORITIES, &SqsError::NoAuthorities)];
     }
     let region = arns.iter().find_map(|arn| TopicArn::parse(arn).ok()).map(|topic| topic.region);
-    let config = load(endpoint, region).await;
+    let config = aws.load(region).await;
     let checker = check_client(&config);
     let credentials = check::credentials(&config, SqsError::NoCredentials).await;
     let has_credentials = credentials.state == State::Ok;

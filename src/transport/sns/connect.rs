@@ -12,12 +12,12 @@ use crate::publisher::Destination;
 use crate::publisher::routes::{Routes, Targets};
 use crate::transport::aws::batches::Batches;
 use crate::transport::aws::renewing::Renewing;
-use crate::transport::aws::{has_authorities, load};
+use crate::transport::aws::{AwsConfig, has_authorities};
 use crate::transport::sqs::{SqsError, check_source};
 
 /// Validates the configuration without contacting any destination.
-pub(super) async fn connect_lazy(
-    endpoint: Option<&str>,
+pub(crate) async fn connect_lazy(
+    aws: &AwsConfig,
     routes: &Routes,
     source: &str,
     publish_timeout: Duration,
@@ -29,11 +29,11 @@ pub(super) async fn connect_lazy(
     if !has_authorities() {
         return Err(SqsError::NoAuthorities.into());
     }
-    let config = load(endpoint, Some(first.region)).await;
+    let config = aws.load(Some(first.region)).await;
     for (arn, topic) in arns.iter().zip(&topics) {
         check_region(config.region().map(AsRef::as_ref), arn, *topic)?;
     }
-    let client = Renewing::new(config, move |config| client(config, publish_timeout));
+    let client = Renewing::new(aws, config, move |config| client(config, publish_timeout));
     let batches = Batches::new(Topics::new(client, &arns), source);
     let destinations = arns.iter().copied().map(Destination::new);
     let exposures = destinations.map(|topic| (topic.clone(), Exposure::new(topic, publish_timeout))).collect();
@@ -45,12 +45,12 @@ pub(super) async fn connect_lazy(
 
 /// Also requires every destination to be reachable.
 pub(super) async fn connect(
-    endpoint: Option<&str>,
+    aws: &AwsConfig,
     routes: &Routes,
     source: &str,
     publish_timeout: Duration,
 ) -> Result<SnsPublisher, SnsError> {
-    let publisher = connect_lazy(endpoint, routes, source, publish_timeout).await?;
+    let publisher = connect_lazy(aws, routes, source, publish_timeout).await?;
     publisher.batches.require_reachable().await?;
     Ok(publisher)
 }

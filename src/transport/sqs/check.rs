@@ -20,7 +20,7 @@ use crate::proxy::Proxy;
 use crate::publisher::routes::Routes;
 use crate::transport::aws::check::{self, AUTHORITIES, FIFO, REGION, THROUGHPUT};
 use crate::transport::aws::failure::Failed;
-use crate::transport::aws::{MAX_ENTRIES, load};
+use crate::transport::aws::{AwsConfig, MAX_ENTRIES};
 
 /// Requests a second that a FIFO queue takes for each kind of them, high throughput mode aside. Source: the SQS developer
 /// guide, "Amazon SQS message quotas".
@@ -29,8 +29,8 @@ const REQUESTS_PER_SECOND: u32 = 300;
 const QUEUE: &str = "queue";
 const DEDUPLICATION: &str = "deduplication scope";
 
-pub(super) async fn checks(
-    endpoint: Option<&str>,
+pub(crate) async fn checks(
+    aws: &AwsConfig,
     routes: &Routes,
     publish_timeout: Duration,
     expected_rate: Option<u32>,
@@ -43,7 +43,7 @@ pub(super) async fn checks(
         return vec![Check::problem(AUTHORITIES, &error)];
     }
     let parsed: Vec<_> = urls.iter().filter_map(|url| QueueUrl::parse(url).ok()).collect();
-    let config = load(endpoint, region_of(&parsed)).await;
+    let config = aws.load(region_of(&parsed)).await;
     let endpoints = Endpoints::of(&config).await;
     let client = client(&config, publish_timeout);
     let credentials = check::credentials(&config, SqsError::NoCredentials).await;
@@ -63,7 +63,7 @@ pub(super) async fn checks(
 pub(super) async fn waiting(url: &str) -> Result<u64, SqsError> {
     let parsed = QueueUrl::parse(url).map_err(|problem| SqsError::MalformedUrl { url: shown(url), problem })?;
     check_authorities()?;
-    let config = load(None, parsed.region()).await;
+    let config = AwsConfig::DefaultChain.load(parsed.region()).await;
     let endpoints = Endpoints::of(&config).await;
     check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, &parsed)?;
     let (client, endpoint) = (client(&config, CHECK_TIMEOUT), endpoints.of_queue(&parsed));

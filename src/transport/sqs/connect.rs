@@ -13,12 +13,12 @@ use crate::publisher::Destination;
 use crate::publisher::routes::{Routes, Targets};
 use crate::transport::aws::batches::Batches;
 use crate::transport::aws::renewing::Renewing;
-use crate::transport::aws::{has_authorities, load};
+use crate::transport::aws::{AwsConfig, has_authorities};
 use crate::validation::preflight::is_source;
 
 /// Validates the configuration without contacting any destination.
-pub(super) async fn connect_lazy(
-    endpoint: Option<&str>,
+pub(crate) async fn connect_lazy(
+    aws: &AwsConfig,
     routes: &Routes,
     source: &str,
     publish_timeout: Duration,
@@ -30,13 +30,13 @@ pub(super) async fn connect_lazy(
     }
     let queues = urls.iter().map(|url| parse_url(url)).collect::<Result<Vec<_>, _>>()?;
     check_authorities()?;
-    let config = load(endpoint, region_of(&queues)).await;
+    let config = aws.load(region_of(&queues)).await;
     let endpoints = Endpoints::of(&config).await;
     for (url, queue) in urls.iter().zip(&queues) {
         check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, queue)?;
     }
 
-    let client = Arc::new(Renewing::new(config, move |config| client(config, publish_timeout)));
+    let client = Arc::new(Renewing::new(aws, config, move |config| client(config, publish_timeout)));
     let queues = urls
         .iter()
         .zip(&queues)
@@ -48,12 +48,12 @@ pub(super) async fn connect_lazy(
 
 /// Also requires every destination to be reachable.
 pub(super) async fn connect(
-    endpoint: Option<&str>,
+    aws: &AwsConfig,
     routes: &Routes,
     source: &str,
     publish_timeout: Duration,
 ) -> Result<SqsPublisher, SqsError> {
-    let publisher = connect_lazy(endpoint, routes, source, publish_timeout).await?;
+    let publisher = connect_lazy(aws, routes, source, publish_timeout).await?;
     publisher.shared.batches.require_reachable().await?;
     Ok(publisher)
 }

@@ -14,6 +14,7 @@ use crate::inbox::receiving::{Pause, ReceiverError, VISIBILITY_TIMEOUT, check_st
 use crate::model::check::Check;
 use crate::store::Store;
 use crate::telemetry::health::Health;
+use crate::transport::aws::AwsConfig;
 use crate::transport::sqs::SqsError;
 
 mod budget;
@@ -53,7 +54,7 @@ impl Receiver {
     /// # Errors
     /// The URL is malformed or in another region, or the region is missing.
     pub async fn connect(store: Store, queue_url: &str) -> Result<Self, SqsError> {
-        Ok(Self::new(store, Box::pin(Inbound::open(None, queue_url)).await?))
+        Self::connect_by(&AwsConfig::DefaultChain, store, queue_url).await
     }
 
     /// Like [`connect`](Self::connect), with an explicit endpoint.
@@ -61,7 +62,11 @@ impl Receiver {
     /// # Errors
     /// See [`connect`](Self::connect).
     pub async fn connect_at(endpoint: &str, store: Store, queue_url: &str) -> Result<Self, SqsError> {
-        Ok(Self::new(store, Box::pin(Inbound::open(Some(endpoint), queue_url)).await?))
+        Self::connect_by(&AwsConfig::at(endpoint), store, queue_url).await
+    }
+
+    pub(crate) async fn connect_by(aws: &AwsConfig, store: Store, queue_url: &str) -> Result<Self, SqsError> {
+        Ok(Self::new(store, Box::pin(Inbound::open(aws, queue_url)).await?))
     }
 
     fn new(store: Store, queue: Inbound) -> Self {
@@ -105,7 +110,7 @@ impl Receiver {
     /// Checks the inbox, the privilege to store, and the queue. Consumes no message.
     pub async fn checks(store: &Store, queue_url: &str) -> Vec<Check> {
         let mut checks = vec![check_storing(store).await];
-        match Box::pin(Inbound::open(None, queue_url)).await {
+        match Box::pin(Inbound::open(&AwsConfig::DefaultChain, queue_url)).await {
             Ok(queue) => checks.extend(Box::pin(queue.checks()).await),
             Err(error) => checks.push(Check::problem(SOURCE_QUEUE, &error)),
         }

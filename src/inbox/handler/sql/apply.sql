@@ -10,4 +10,4 @@
 SELECT pg_current_xact_id()::text::bigint,
        {schema}.outbox_apply($1::text),
        CASE WHEN version() COLLATE "C" NOT ILIKE ALL ('{%windows%,%mingw%,%visual c%}')
-            THEN set_config('client_connection_check_interval', '200ms', true) END
+            THEN {schema}.outbox_set_local('client_connection_check_interval', '200ms') END

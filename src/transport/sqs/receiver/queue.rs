@@ -19,7 +19,7 @@ use crate::proxy::Proxy;
 use crate::transport::aws::classify::{Failure, Fault, entry_fault};
 use crate::transport::aws::failure::Failed;
 use crate::transport::aws::renewing::Renewing;
-use crate::transport::aws::{MAX_ENTRIES, load, timeouts};
+use crate::transport::aws::{AwsConfig, MAX_ENTRIES, timeouts};
 use crate::transport::sqs::SqsError;
 use crate::transport::sqs::attributes::Attributes;
 use crate::transport::sqs::client::{check_config, client};
@@ -77,13 +77,13 @@ pub(crate) struct Counts {
 
 impl Inbound {
     /// Validates the URL and the region without contacting SQS.
-    pub(crate) async fn open(endpoint: Option<&str>, url: &str) -> Result<Self, SqsError> {
+    pub(crate) async fn open(aws: &AwsConfig, url: &str) -> Result<Self, SqsError> {
         let parsed = QueueUrl::parse(url).map_err(|problem| SqsError::MalformedUrl { url: shown(url), problem })?;
         check_authorities()?;
-        let config = load(endpoint, parsed.region()).await;
+        let config = aws.load(parsed.region()).await;
         let endpoints = Endpoints::of(&config).await;
         check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, &parsed)?;
-        let client = Renewing::new(config, |config| client(config, CHECK_TIMEOUT));
+        let client = Renewing::new(aws, config, |config| client(config, CHECK_TIMEOUT));
         let counter_lag = if endpoints.is_aws(&parsed) { AWS_COUNTER_LAG } else { Duration::ZERO };
         Ok(Self {
             client,

@@ -1,0 +1,94 @@
+//! An event, as a service's function gets it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chrono::{DateTime, Utc};
+
+use super::event_type::EventType;
+use crate::binary::BINARY_HEADER;
+use crate::inbox::handler::{self, Cause, EventTimes, HandlerError};
+use crate::model::trace::TraceHeaders;
+
+/// An event, as its function gets it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Event<T> {
+    /// The decoded body.
+    pub payload: T,
+    /// The aggregate id as its producer enqueued it, also for an [unordered](crate::NewMessage::unordered)
+    /// message.
+    pub aggregate_id: String,
+    /// The event's name, for a function that handles several.
+    pub name: String,
+    /// The producer's source.
+    pub source: String,
+    /// The id that the producer knows. If the producer is restored and enqueues the message again, it
+    /// gets a new one. So derive a provider's idempotency key from a business id instead.
+    pub id: String,
+    /// The producer's own headers.
+    pub headers: BTreeMap<String, String>,
+    /// The message whose handler enqueued this one, if a handler did.
+    pub cause: Option<Cause>,
+    /// The W3C trace context, which is passed on to what its function enqueues.
+    pub traceparent: Option<String>,
+    /// The vendors' part of that context.
+    pub tracestate: Option<String>,
+    times: EventTimes,
+}
+
+impl<T> Event<T> {
+    /// When the producer's transaction began, by the clock of its database. If the message did not
+    /// carry that time, this is when it reached the queue or the inbox.
+    pub const fn enqueued_at(&self) -> DateTime<Utc> {
+        self.times.enqueued_at
+    }
+
+    /// How long ago this service first tried the event, by the clock of its database. It is zero in
+    /// the first call, and an operator's retry does not reset it.
+    ///
+    /// Use it to give up on a provider, since it leaves out the time in a queue or a backlog.
+    pub const fn since_first_try(&self) -> Duration {
+        self.times.since_first_try
+    }
+
+    /// Converts the payload, so that the function of an old version can call that of the new one.
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Event<U> {
+        Event {
+            payload: convert(self.payload),
+            aggregate_id: self.aggregate_id,
+            name: self.name,
+            source: self.source,
+            id: self.id,
+            headers: self.headers,
+            cause: self.cause,
+            traceparent: self.traceparent,
+            tracestate: self.tracestate,
+            times: self.times,
+        }
+    }
+
+    pub(super) fn read(event_type: EventType<T>, mut raw: handler::Event) -> Result<Self, HandlerError> {
+        let content_type = raw.bytes.as_ref().and_then(|_| raw.headers.remove(BINARY_HEADER));
+        let body = raw.bytes.take().unwrap_or_else(|| std::mem::take(&mut raw.body).into_bytes());
+        let payload = event_type.read(body, content_type.as_deref());
+        let invalid = |problem| HandlerError::invalid_payload(format!("{}: {problem}", event_type.name()));
+        Ok(Self::new(payload.map_err(invalid)?, raw))
+    }
+
+    pub(super) fn new(payload: T, mut raw: handler::Event) -> Self {
+        let TraceHeaders { traceparent, tracestate } = TraceHeaders::take(&mut raw.headers);
+        Self {
+            payload,
+            aggregate_id: raw.enqueued_aggregate_id().to_owned(),
+            cause: raw.cause().cloned(),
+            name: raw.event_type,
+            source: raw.source,
+            id: raw.id,
+            headers: raw.headers,
+            traceparent,
+            tracestate,
+            times: raw.times,
+        }
+    }
+}

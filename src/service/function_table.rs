@@ -1,0 +1,170 @@
+//! All functions of a service, and which one handles a message.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::future::ready;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use sqlx::PgTransaction;
+
+use super::event::Event;
+use super::event_type::EventType;
+use super::outbox::Outbox;
+use super::trace::{self, Trace};
+use crate::inbox::handler::{self, HandlerError, TransactionFn};
+use crate::model::event_type::unversioned;
+
+/// A running call of a function.
+pub(super) type Call<'a> = BoxFuture<'a, Result<(), HandlerError>>;
+
+/// A function together with the decoding of its payload.
+type Function =
+    Arc<dyn for<'a, 'c> Fn(handler::Event, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync>;
+
+/// What a message carries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Content {
+    Payload,
+    Tombstone,
+}
+
+impl Content {
+    fn of(event: &handler::Event) -> Self {
+        if event.body == "null" && event.headers.contains_key("kafka-tombstone") {
+            Self::Tombstone
+        } else {
+            Self::Payload
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key<'a> {
+    aggregate_type: &'a str,
+    event_type: &'a str,
+    content: Content,
+}
+
+impl Key<'static> {
+    const fn of<T>(event_type: EventType<T>, content: Content) -> Self {
+        Self { aggregate_type: event_type.aggregate_type(), event_type: event_type.name(), content }
+    }
+}
+
+#[derive(Clone, Default)]
+pub(super) struct FunctionTable {
+    by_key: BTreeMap<Key<'static>, Function>,
+    /// Event types that are dropped for every aggregate type that has no function for them.
+    pub(super) ignored: BTreeSet<String>,
+}
+
+impl fmt::Debug for FunctionTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.by_key.keys()).finish()
+    }
+}
+
+impl FunctionTable {
+    /// Adds the function for the events of this type.
+    #[track_caller]
+    pub(super) fn add<T: 'static, F>(&mut self, event_type: EventType<T>, function: F)
+    where
+        F: for<'a, 'c> Fn(Event<T>, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync + 'static,
+    {
+        let read = move |raw| Event::read(event_type, raw);
+        self.insert(Key::of(event_type, Content::Payload), decoding(read, function));
+    }
+
+    /// Adds the function for the tombstones of this type.
+    #[track_caller]
+    pub(super) fn add_for_tombstones<T, F>(&mut self, event_type: EventType<T>, function: F)
+    where
+        F: for<'a, 'c> Fn(Event<()>, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync + 'static,
+    {
+        let read = |raw| Ok(Event::new((), raw));
+        self.insert(Key::of(event_type, Content::Tombstone), decoding(read, function));
+    }
+
+    /// Adds all functions of another table.
+    #[track_caller]
+    pub(super) fn merge(&mut self, other: Self) {
+        for (key, function) in other.by_key {
+            self.insert(key, function);
+        }
+    }
+
+    #[track_caller]
+    fn insert(&mut self, key: Key<'static>, function: Function) {
+        let is_first = self.by_key.insert(key, function).is_none();
+        assert!(is_first, "{} has a function already: do all of its work in one", key.event_type);
+    }
+
+    pub(super) fn aggregate_types(&self) -> impl Iterator<Item = &str> {
+        self.by_key.keys().map(|key| key.aggregate_type)
+    }
+
+    /// The event types that have a function, without their versions, apart from those of these aggregate types.
+    pub(super) fn event_types(&self, except: &BTreeSet<String>) -> BTreeSet<String> {
+        let keys = self.by_key.keys().filter(|key| !except.contains(key.aggregate_type));
+        keys.map(|key| unversioned(key.event_type).to_owned()).collect()
+    }
+
+    /// Whether such an event has a function, or is ignored.
+    pub(super) fn expect(&self, aggregate_type: &str, event_type: &str) -> bool {
+        self.find(Key { aggregate_type, event_type, content: Content::Payload }).is_some()
+            || self.ignored.contains(event_type)
+    }
+
+    fn find(&self, key: Key<'_>) -> Option<Function> {
+        self.by_key.get(&key).cloned()
+    }
+
+    /// `None` if the event is ignored. The errors quote nothing, since `outbox blocked` masks quoted text.
+    fn choose(&self, event: &handler::Event) -> Result<Option<Function>, HandlerError> {
+        let handler::Event { aggregate_type, event_type, .. } = event;
+        let key = Key { aggregate_type, event_type, content: Content::of(event) };
+        match self.find(key) {
+            Some(function) => Ok(Some(function)),
+            None if self.find(Key { content: Content::Payload, ..key }).is_some() => {
+                Err(HandlerError::invalid_payload(format!(
+                    "{event_type} is a tombstone: handle it with Service::on_tombstone"
+                )))
+            }
+            None if self.ignored.contains(event_type) => Ok(None),
+            None => Err(HandlerError::of("the event has no function")(format!(
+                "add {event_type} of the aggregate type {aggregate_type} with Service::on or Functions::on, or call \
+                 Service::ignore"
+            ))),
+        }
+    }
+
+    /// All of them as the one function of a [`Handler`](handler::Handler).
+    pub(super) fn combined(self: Arc<Self>, outbox: Outbox) -> TransactionFn {
+        Arc::new(move |event, tx| {
+            let chosen = self.choose(&event);
+            let outbox = outbox.clone();
+            Box::pin(async move {
+                let Some(function) = chosen? else { return Ok(()) };
+                function(event, tx, &outbox).await
+            })
+        })
+    }
+}
+
+/// Decodes each event with `read`, and then calls `function` in the event's trace.
+fn decoding<T, R, F>(read: R, function: F) -> Function
+where
+    R: Fn(handler::Event) -> Result<Event<T>, HandlerError> + Send + Sync + 'static,
+    F: for<'a, 'c> Fn(Event<T>, &'a mut PgTransaction<'c>, &'a Outbox) -> Call<'a> + Send + Sync + 'static,
+{
+    Arc::new(move |raw, tx, outbox| {
+        let event = match read(raw) {
+            Ok(event) => event,
+            Err(error) => return Box::pin(ready(Err(error))),
+        };
+
+        let trace = event.traceparent.clone().map(|parent| Trace { parent, state: event.tracestate.clone() });
+        Box::pin(trace::handling(trace, function(event, tx, outbox)))
+    })
+}
