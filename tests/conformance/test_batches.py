@@ -350,8 +350,13 @@ def test_a_failure_in_a_backlog_ends_as_it_does_alone(system, scenario, request,
         failed = a.reaches(state)
         a.finishes(2)
         b.finishes(5)
-        eventually("the later ones wait", lambda: len(a.messages(f"id > {failed.id} AND status = 'pending'")) == 2)
-        messages = a.messages()
+
+        # Each retry claims the later ones again, which counts an attempt until they are released.
+        def while_later_ones_wait():
+            messages = a.messages()
+            return [each.status for each in messages[3:]] == ["pending"] * 2 and messages
+
+        messages = eventually("the later ones wait", while_later_ones_wait)
         assert messages.pop(2).id == failed.id and reason in failed.last_error
         done, waiting = [(1, None)], [(0, None)]
         assert [(each.attempts, each.last_error) for each in b.messages() + messages] == done * 7 + waiting * 2
