@@ -318,7 +318,10 @@ impl Setup {
         (!unlisted.is_empty()).then(|| Check::new(NAME, State::Warning, finding))
     }
 
-    #[cfg_attr(not(feature = "webhook"), allow(unused, clippy::unused_self, reason = "only some transports limit it"))]
+    #[cfg_attr(
+        not(feature = "webhook"),
+        allow(unused, clippy::unused_self, clippy::vec_init_then_push, reason = "only some transports limit it")
+    )]
     fn check_source(&self, source: &str) -> Vec<Check> {
         let mut checks = Vec::new();
         #[cfg(feature = "sqs")]
