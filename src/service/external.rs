@@ -1,10 +1,12 @@
 //! Stores a provider's webhooks in the service's inbox.
 
-use sqlx::{AssertSqlSafe, Connection as _};
+use sqlx::{AssertSqlSafe, PgTransaction};
 
 use super::builder::Service;
 use super::error::{Error, ErrorKind};
 use super::outbox::in_schema;
+
+const UNDEFINED_FUNCTION: &str = "42883";
 
 /// An event of a provider, for [`Service::receive`].
 #[derive(Clone, Copy, Debug)]
@@ -52,13 +54,8 @@ impl Service {
         let missing = || ErrorKind::Configuration.because("a provider's events need an inbox: call `inbox_schema`");
         let schema = self.inbox().ok_or_else(missing)?;
 
-        let milliseconds = self.config.publish_timeout.as_millis().to_string();
-        let timeouts = include_str!("sql/begin_receive.sql").replace("{timeout}", &milliseconds);
-        let begin = format!("BEGIN ISOLATION LEVEL READ COMMITTED; {}", in_schema(&timeouts, schema));
-
         let storing = async {
-            let mut connection = self.pool.acquire().await?;
-            let mut tx = connection.begin_with(AssertSqlSafe(begin)).await?;
+            let mut tx = self.begin_with_timeouts(schema).await?;
             let is_new = sqlx::query_scalar(AssertSqlSafe(in_schema(include_str!("sql/receive.sql"), schema)))
                 .bind(event.source)
                 .bind(event.id)
@@ -72,5 +69,23 @@ impl Service {
             tx.commit().await.map(|()| is_new)
         };
         storing.await.map_err(|error| Error::of_statement(schema, error))
+    }
+
+    /// The timeouts keep a request that hangs from holding its aggregate's lock.
+    #[expect(clippy::disallowed_methods, reason = "the timeouts must be set before the statement starts")]
+    async fn begin_with_timeouts(&self, schema: &str) -> Result<PgTransaction<'static>, sqlx::Error> {
+        let milliseconds = self.config.publish_timeout.as_millis().to_string();
+        let begin = |file: &str| {
+            let timeouts = in_schema(&file.replace("{timeout}", &milliseconds), schema);
+            self.pool.begin_with(AssertSqlSafe(format!("BEGIN ISOLATION LEVEL READ COMMITTED; {timeouts}")))
+        };
+
+        match begin(include_str!("sql/begin_receive.sql")).await {
+            // A process that only receives may be deployed before its inbox is migrated.
+            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(UNDEFINED_FUNCTION) => {
+                begin(include_str!("sql/begin_receive_before_50.sql")).await
+            }
+            result => result,
+        }
     }
 }

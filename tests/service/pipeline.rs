@@ -128,6 +128,16 @@ async fn a_repeated_webhook_is_handled_once() {
 }
 
 #[tokio::test]
+async fn a_webhook_is_received_before_the_migration_to_schema_50() {
+    let app = App::new().await;
+    app.sql("DROP FUNCTION ledger.outbox_set_local").await;
+
+    assert!(app.consumer().receive(WEBHOOK).await.unwrap());
+
+    assert_eq!(app.texts("SELECT status FROM ledger.outbox").await, ["pending"]);
+}
+
+#[tokio::test]
 async fn only_a_webhook_of_an_unknown_type_is_skipped() {
     let app = App::new().await;
     let service = app.consumer().ignore("Viewed");

@@ -236,8 +236,8 @@ async fn the_committed_query_data_matches_the_migrated_schema() {
         // `build.rs` keeps the header of a statement that it composes.
         let is_composed = |query: &String| text.contains("-- Parameters:") && query.starts_with(head[0]);
         let is_checked = checked.contains(&text) || checked.iter().any(is_composed);
-        if text.contains("{schema}") {
-            // It names its schema at run time, so the compiler cannot check it.
+        if text.contains("{schema}") || text.contains("{timeout}") {
+            // It is completed at run time, so the compiler cannot check it.
             let statement = sqlx::AssertSqlSafe(text.replace("{schema}", "public")).into_sql_str();
             store.pool().describe(statement).await.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         } else {
