@@ -194,7 +194,7 @@ class Traffic {
   #accepted = new Map()
   #written = 0
 
-  /** @param {import('./inbox/sqs.mjs').Entry} entry */
+  /** @param {import('./inbox/queue.mjs').Entry} entry */
   accept({ MessageBody }) {
     const { n } = JSON.parse(MessageBody)
     if (!this.#accepted.has(n)) this.#accepted.set(n, performance.now())

@@ -30,7 +30,7 @@ class Arrivals {
   /** @type {number[]} In order of arrival. */
   resent = []
 
-  /** @param {import('./inbox/sqs.mjs').Entry} entry */
+  /** @param {import('./inbox/queue.mjs').Entry} entry */
   add({ MessageBody, MessageAttributes }) {
     const { n } = JSON.parse(MessageBody)
     if (MessageAttributes['event-type'].StringValue === 'Old') this.resent.push(n)

@@ -8,7 +8,8 @@ import { join, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
 import { PgBoss } from 'pg-boss'
 import { md5 } from '../inbox/queue.mjs'
-import { Program, failure } from '../sizing/program.mjs'
+import { createQueue } from '../inbox/sqs.mjs'
+import { Program, environment, failure } from '../sizing/program.mjs'
 import { cpuTime } from '../sizing/server.mjs'
 
 /** @import { Client } from 'pg' */
@@ -24,7 +25,7 @@ import { cpuTime } from '../sizing/server.mjs'
  * @property {(client: Client, events: Event[]) => Promise<() => Promise<unknown>>} write
  *   Writes the events, and returns the function that commits them.
  * @property {{ cpu(): number }} worker
- * @property {Program[]} [dispatchers]
+ * @property {{ cpu(): number }[]} [dispatchers]
  * @property {string} [unfinished] Selects the messages whose results are not written yet.
  * @property {boolean} [mayReorder]
  * @property {() => unknown} [beforeRound]
@@ -41,7 +42,7 @@ export const WORKERS = {
 }
 
 /** The schemas that store a message on each of our ways. */
-const SCHEMAS = { inbox: ['public', 'inbox'], 'stored-once': ['public'] }
+const SCHEMAS = { inbox: ['public', 'inbox'], 'stored-once': ['public'], sqs: ['orders', 'inbox'] }
 
 const aggregateId = (/** @type {Event} */ event) => md5(String(event.aggregate))
 
@@ -91,7 +92,7 @@ export async function floor(rig) {
 
 /** @param {Way} way */
 function ourProducer(way) {
-  const enqueue = `SELECT outbox_enqueue('order', id, 'OrderChanged', payload)
+  const enqueue = `SELECT ${SCHEMAS[way][0]}.outbox_enqueue('order', id, 'OrderChanged', payload)
     FROM unnest($1::text[], $2::jsonb[]) AS event (id, payload)`
   return {
     write: inTransaction((client, events) => client.query(enqueue, [events.map(aggregateId), events])),
@@ -100,11 +101,46 @@ function ourProducer(way) {
 }
 
 /**
- * The Rust worker migrates, dispatches and handles.
+ * Starts one process on each side of a new queue.
+ * @param {Rig} rig
+ * @param {string} name
+ * @param {Record<string, string>} [variables]
+ */
+async function startAroundQueue(rig, name, variables) {
+  const withQueue = { ...environment(rig.url), QUEUE_URL: createQueue().url, ...variables }
+  const sender = await startWorker(rig, `${name}-sender`, withQueue)
+  return { worker: await startWorker(rig, `${name}-consumer`, withQueue), dispatchers: [sender] }
+}
+
+/**
+ * The Rust worker migrates, dispatches and handles. Through SQS, a second one sends.
  * @param {Way} way
  * @returns {Contestant}
  */
-export const ourService = (way) => async (rig) => ({ worker: await startWorker(rig, way), ...ourProducer(way) })
+export const ourService = (way) => async (rig) => ({
+  ...(way === 'sqs' ? await startAroundQueue(rig, way) : { worker: await startWorker(rig, way) }),
+  ...ourProducer(way),
+})
+
+/**
+ * Plain claim loops, SQS, and receive loops with a table of seen ids.
+ * @param {string} setting
+ * @returns {Contestant}
+ */
+export const byHand = (setting) => async (rig) => {
+  const { worker, dispatchers } = await startAroundQueue(rig, 'by-hand', { SETTING: setting })
+  const insert = `INSERT INTO outbox (aggregate_id, event_type, payload)
+    SELECT id, 'OrderChanged', payload FROM unnest($1::text[], $2::jsonb[]) AS event (id, payload)`
+  return {
+    worker,
+    dispatchers,
+    write: inTransaction((client, events) => client.query(insert, [events.map(aggregateId), events])),
+    unfinished: `SELECT FROM outbox WHERE status IN ('pending', 'processing')`,
+    beforeRound: () => dispatchers[0].child.kill('SIGCONT'),
+    // Its claim loops keep polling, which would take CPU time from the others' rounds.
+    afterRound: async () => dispatchers[0].child.kill('SIGSTOP'),
+  }
+}
 
 /**
  * The same with `batching(true)`, so that its calls share a connection.

@@ -1,10 +1,21 @@
-// `make bench-handler`: the whole way from the producer's commit to the handler's, beside job queues.
+// `make bench-handler`: the whole way from the producer's commit to the handler's, beside job
+// queues, and beside an outbox and an SQS consumer that are written by hand.
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { finish, knownMiss, percentile, record } from '../inbox/report.mjs'
 import { failure } from '../sizing/program.mjs'
 import { Server, postgresBin } from '../sizing/server.mjs'
-import { WORKERS, floor, graphile, ourBatchingService, ourPackage, ourService, pgBoss, river } from './contestants.mjs'
+import {
+  WORKERS,
+  byHand,
+  floor,
+  graphile,
+  ourBatchingService,
+  ourPackage,
+  ourService,
+  pgBoss,
+  river,
+} from './contestants.mjs'
 import { enter } from './round.mjs'
 
 /** @import { Contestant, Way } from './contestants.mjs' */
@@ -20,12 +31,21 @@ const ROUNDS = Number(process.env.ROUNDS || (QUICK ? 1 : 3))
 const RATE = Number(process.env.RATE || 200)
 /** An older `outbox` to compare with. */
 const BASELINE = process.env.BASELINE_PROGRAM
+/** An older build of the Rust worker to compare with. */
+const BASELINE_WORKER = process.env.BASELINE_WORKER
+const BODY_BYTES = 400
+/** The sizes of the bodies on the way through SQS. */
+const SQS_BODY_BYTES = words(process.env.BODIES)?.map(Number) ?? (QUICK ? [BODY_BYTES] : [BODY_BYTES, 10_000])
 
 /**
  * A ratio fails only when it is worse than both its target and its recorded result with the margin.
  * @type {Record<string, { target?: number, recorded?: number }>}
  */
 const LIMITS = {
+  'sqs-hot, 400 bytes, sqs: rate / by-hand': { target: 1.3 },
+  'sqs-backlog, 400 bytes, sqs: rate / by-hand': { target: 0.55 },
+  'sqs-live, 400 bytes, sqs: median latency / by-hand': { target: 1.2 },
+  'sqs-live, 400 bytes, sqs: CPU of PostgreSQL / by-hand': { target: 2.9 },
   'backlog, rust, stored-once: rate / pg-boss': { target: 1, recorded: 0.9 },
   'hot, rust, stored-once: rate / pg-boss': { target: 4 },
   'live, rust, stored-once: CPU in all / pg-boss': { target: 0.65 },
@@ -59,9 +79,35 @@ const METRICS = {
  * @property {(entry: Entry) => Promise<unknown>} warmUp
  * @property {(entry: Entry) => Promise<Figures>} round
  * @property {Metric[]} compared The first one decides which setting of a peer is its best.
+ * @property {boolean} [isThroughSqs]
  */
 /** @type {Record<string, Part>} */
 const PARTS = {
+  'sqs-hot': {
+    warmUp: (entry) => entry.backlog(20, 50),
+    round: (entry) => entry.backlog(20, 100),
+    compared: ['rate', 'cpu'],
+    isThroughSqs: true,
+  },
+  'sqs-backlog': {
+    warmUp: (entry) => entry.backlog(1000, 2),
+    round: (entry) => entry.backlog(3000, 2),
+    compared: ['rate', 'cpu'],
+    isThroughSqs: true,
+  },
+  'sqs-deep': {
+    warmUp: (entry) => entry.backlog(1000, 2),
+    round: (entry) => entry.backlog(600, 10),
+    compared: ['rate', 'cpu'],
+    isThroughSqs: true,
+  },
+  'sqs-live': {
+    // The p99 latency needs about ten seconds to settle after a start.
+    warmUp: (entry) => entry.backlog(500, 2).then(() => entry.live(100, QUICK ? 1 : 10)),
+    round: (entry) => entry.live(100, QUICK ? 3 : 10),
+    compared: ['median', 'p99', 'postgres'],
+    isThroughSqs: true,
+  },
   backlog: {
     warmUp: (entry) => entry.backlog(1000, 2),
     round: (entry) => entry.backlog(2000, 2),
@@ -86,6 +132,15 @@ const PARTS = {
  */
 /** @type {Record<string, Peer>} */
 const PEERS = {
+  'by-hand': {
+    contestant: byHand,
+    settings: {
+      'sqs-hot': 'claimers=2&poll=10&receivers=20',
+      'sqs-backlog': 'claimers=2&poll=10&receivers=20',
+      'sqs-deep': 'claimers=2&poll=10&receivers=20',
+      'sqs-live': 'claimers=2&poll=10&receivers=20',
+    },
+  },
   'pg-boss': {
     contestant: pgBoss,
     settings: { backlog: 'workers=4&batch=200', hot: 'workers=2&batch=50', live: 'workers=1&batch=200' },
@@ -107,7 +162,9 @@ const PEERS = {
 }
 
 /** @type {Way[]} */
-const WAYS = ['inbox', 'stored-once']
+const WAYS_WITHOUT_QUEUE = ['inbox', 'stored-once']
+/** @type {Way[]} */
+const WAYS = ['sqs', ...WAYS_WITHOUT_QUEUE]
 const CONTENDERS = [...WAYS, ...Object.keys(PEERS), 'batching', 'floor']
 
 /**
@@ -119,10 +176,12 @@ const CONTENDERS = [...WAYS, ...Object.keys(PEERS), 'batching', 'floor']
  */
 /** @type {Record<string, Language>} */
 const LANGUAGES = {
-  rust: { command: WORKERS.rust, ours: ourService, ways: WAYS, peers: ['pg-boss', 'graphile'] },
-  typescript: { command: WORKERS.typescript, ours: ourPackage, ways: WAYS, peers: ['pg-boss'] },
+  rust: { command: WORKERS.rust, ours: ourService, ways: WAYS_WITHOUT_QUEUE, peers: ['pg-boss', 'graphile'] },
+  typescript: { command: WORKERS.typescript, ours: ourPackage, ways: WAYS_WITHOUT_QUEUE, peers: ['pg-boss'] },
   go: { command: WORKERS.go, ours: ourPackage, ways: ['inbox'], peers: ['River'] },
 }
+/** @type {Language} Only Rust runs the parts through SQS. */
+const RUST_THROUGH_SQS = { command: WORKERS.rust, ours: ourService, ways: ['sqs'], peers: ['by-hand'] }
 
 /**
  * The selected contestants of one part in one language, by name.
@@ -134,7 +193,7 @@ const LANGUAGES = {
 function select(part, { ours, ways, peers }, contenders, program) {
   const isSelected = (/** @type {string} */ name) => contenders.includes(name)
   /** @type {Record<string, Contestant>} */
-  const selected = isSelected('floor') ? { floor } : {}
+  const selected = isSelected('floor') && !PARTS[part].isThroughSqs ? { floor } : {}
   for (const peer of peers.filter(isSelected)) {
     const { contestant, settings } = PEERS[peer]
     for (const setting of words(process.env.PEER_SETTINGS) ?? [settings[part]]) {
@@ -142,11 +201,28 @@ function select(part, { ours, ways, peers }, contenders, program) {
     }
   }
   for (const way of ways.filter(isSelected)) selected[way] = ours(way, resolve(program))
-  if (isSelected('batching') && ours === ourService) {
+  if (isSelected('batching') && ours === ourService && !PARTS[part].isThroughSqs) {
     for (const way of ways.filter(isSelected)) selected[`${way} with batching`] = ourBatchingService(way)
   }
   if (BASELINE && ours === ourPackage) selected.baseline = ours('inbox', resolve(BASELINE))
+  if (BASELINE_WORKER && ours === ourService) {
+    const command = [resolve(BASELINE_WORKER)]
+    for (const way of ways.filter(isSelected)) selected[`older ${way}`] = (rig) => ourService(way)({ ...rig, command })
+  }
   return selected
+}
+
+/**
+ * The runs of one part: one for each language or, through SQS, for each size of the bodies.
+ * @param {string} part
+ * @param {string[]} languages
+ */
+function runsOf(part, languages) {
+  if (!PARTS[part].isThroughSqs) {
+    return languages.map((name) => ({ part, title: `${part}, ${name}`, language: LANGUAGES[name], bytes: BODY_BYTES }))
+  }
+  const sizes = languages.includes('rust') ? SQS_BODY_BYTES : []
+  return sizes.map((bytes) => ({ part, title: `${part}, ${bytes} bytes`, language: RUST_THROUGH_SQS, bytes }))
 }
 
 /**
@@ -154,8 +230,9 @@ function select(part, { ours, ways, peers }, contenders, program) {
  * @param {Part} part
  * @param {string[]} command
  * @param {Record<string, Contestant>} contestants
+ * @param {number} bodyBytes
  */
-async function interleave(part, command, contestants) {
+async function interleave(part, command, contestants, bodyBytes) {
   const server = new Server(await postgresBin())
   /** @type {(() => unknown)[]} */
   const cleanups = [() => server.stop()]
@@ -165,7 +242,8 @@ async function interleave(part, command, contestants) {
     const entered = []
     for (const [name, contestant] of Object.entries(contestants)) {
       current = name
-      const entry = await enter(server, contestant, { command, defer: (cleanup) => cleanups.unshift(cleanup) })
+      const defer = (/** @type {() => unknown} */ cleanup) => cleanups.unshift(cleanup)
+      const entry = await enter(server, contestant, { command, defer }, bodyBytes)
       await part.warmUp(entry)
       entered.push({ name, entry })
     }
@@ -195,7 +273,7 @@ function report(title, rounds, compared) {
   const median = (/** @type {(round: Round) => number} */ measure) => percentile(rounds.map(measure), 50)
   const names = Object.keys(rounds[0])
   for (const name of names) {
-    for (const key of /** @type {const} */ ([...compared, 'postgres', 'handler', 'dispatchers'])) {
+    for (const key of new Set(/** @type {const} */ ([...compared, 'postgres', 'handler', 'dispatchers']))) {
       const [metric, unit] = METRICS[key]
       const value = median((round) => round[name][key])
       if (value !== 0) record(`${title}, ${name}`, metric, value, unit)
@@ -206,7 +284,7 @@ function report(title, rounds, compared) {
   const [decisive] = compared
   const cost = (/** @type {string} */ name) => median((round) => round[name][decisive]) * (decisive === 'rate' ? -1 : 1)
   for (const way of WAYS.filter((way) => names.includes(way))) {
-    for (const other of [...Object.keys(PEERS), 'baseline', `${way} with batching`]) {
+    for (const other of [...Object.keys(PEERS), 'baseline', `older ${way}`, `${way} with batching`]) {
       const [best] = names.filter((name) => name.startsWith(other)).sort((a, b) => cost(a) - cost(b))
       if (!best) continue
       for (const key of compared) {
@@ -243,21 +321,24 @@ const parts = choose(chosen.join(), Object.keys(PARTS))
 const languages = choose(process.env.LANGUAGES, Object.keys(LANGUAGES))
 const usual = CONTENDERS.filter((name) => !QUICK || name !== 'floor')
 const contenders = choose(process.env.CONTENDERS, CONTENDERS, usual)
-const peers = contenders.filter((name) => languages.some((language) => LANGUAGES[language].peers.includes(name)))
 const runs = parts
-  .flatMap((part) => languages.map((language) => ({ part, language })))
-  .map((run) => ({ ...run, contestants: select(run.part, LANGUAGES[run.language], contenders, program) }))
+  .flatMap((part) => runsOf(part, languages))
+  .map((run) => ({ ...run, contestants: select(run.part, run.language, contenders, program) }))
   .filter(({ contestants }) => Object.keys(contestants).length)
+const peers = contenders.filter((name) => runs.some(({ language }) => language.peers.includes(name)))
+const needsProgram = runs.some(({ language }) => language.ours === ourPackage)
+const isBodySize = (/** @type {number} */ bytes) => bytes >= 100 && bytes <= 20_000 && bytes % 2 === 0
 if (process.platform !== 'linux') refuse('This benchmark needs Linux.')
 if (![ROUNDS, RATE].every((n) => Number.isInteger(n) && n >= 1)) refuse('ROUNDS and RATE must be positive integers.')
 if (!runs.length) refuse('None of these CONTENDERS runs in these LANGUAGES.')
-if (runs.some(({ language }) => language !== 'rust') && !existsSync(program)) refuse(`There is no program "${program}".`)
+if (!SQS_BODY_BYTES.every(isBodySize)) refuse('BODIES must be even numbers of bytes, from 100 to 20000.')
+if (needsProgram && !existsSync(program)) refuse(`There is no program "${program}".`)
 if (process.env.PEER_SETTINGS && peers.length !== 1) refuse('PEER_SETTINGS is for one peer; select it with CONTENDERS.')
 for (const signal of ['SIGINT', 'SIGTERM']) {
   process.once(signal, () => failure.abort(new Error('interrupted')))
 }
-for (const { part, language, contestants } of runs) {
-  const rounds = await interleave(PARTS[part], LANGUAGES[language].command, contestants)
-  report(`${part}, ${language}`, rounds, PARTS[part].compared)
+for (const { part, title, language, contestants, bytes } of runs) {
+  const rounds = await interleave(PARTS[part], language.command, contestants, bytes)
+  report(title, rounds, PARTS[part].compared)
 }
 process.exitCode = finish('handler') ? 0 : 1

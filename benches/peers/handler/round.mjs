@@ -23,6 +23,8 @@ import { audit, lanes } from './events.mjs'
 
 const PRODUCERS = 8
 const LIVE_EVENTS_PER_AGGREGATE = 4
+/** What a body has beside its text. */
+const OTHER_BYTES = 40
 const LEDGER = 'CREATE TABLE ledger (position bigserial PRIMARY KEY, n integer, aggregate integer)'
 const HANDLED = `SELECT n, aggregate, date_part('epoch', pg_xact_commit_timestamp(xmin)) * 1000 AS at
   FROM ledger ORDER BY at, position`
@@ -38,8 +40,9 @@ const sum = (/** @type {number[]} */ values) => values.reduce((a, b) => a + b, 0
  * @param {Server} server
  * @param {Contestant} contestant
  * @param {Omit<Rig, 'url'>} rig
+ * @param {number} bodyBytes
  */
-export async function enter(server, contestant, rig) {
+export async function enter(server, contestant, rig, bodyBytes) {
   const url = await server.createDatabase()
   const admin = await server.connect(url)
   await admin.query(LEDGER)
@@ -51,7 +54,7 @@ export async function enter(server, contestant, rig) {
   const [{ tables }] = await rows(`SELECT string_agg(relid::regclass::text, ', ') AS tables FROM pg_stat_user_tables`)
   let next = 0
   /** @type {(aggregate: number) => Event} */
-  const event = (aggregate) => ({ n: next++, aggregate, text: randomBytes(180).toString('hex') })
+  const event = (aggregate) => ({ n: next++, aggregate, text: randomBytes((bodyBytes - OTHER_BYTES) / 2).toString('hex') })
 
   /** Returns a function that returns the CPU time since now, in milliseconds per message. */
   async function startMeter() {

@@ -1,7 +1,15 @@
 // The receiving side of an SQS FIFO queue, in memory.
 import { createHash, randomUUID } from 'node:crypto'
 
-/** @typedef {ReturnType<typeof message>} Message */
+/**
+ * @typedef {object} Entry A message of a SendMessageBatch request.
+ * @property {string} Id
+ * @property {string} MessageBody
+ * @property {string} MessageGroupId
+ * @property {string} MessageDeduplicationId
+ * @property {Record<string, { DataType: string, StringValue: string }>} MessageAttributes
+ */
+/** @typedef {ReturnType<typeof stored>} Message */
 /** @typedef {Message & { ReceiptHandle: string }} Delivery */
 /** @typedef {{ waiting: Message[], inFlight: Set<Delivery> }} Group */
 
@@ -21,14 +29,25 @@ function withLength(text) {
  * @param {string} body
  */
 export function message(id, group, body) {
-  // Sorted by name, as the checksum requires.
-  const attributes = {
+  const MessageAttributes = {
     'aggregate-type': { DataType: 'String', StringValue: 'account' },
     'created-at': { DataType: 'String', StringValue: new Date().toISOString().replace('Z', '000Z') },
     'event-type': { DataType: 'String', StringValue: 'Booked' },
     'outbox-id': { DataType: 'Number', StringValue: String(id) },
   }
-  const encoded = Object.entries(attributes).flatMap(([name, value]) => [
+  const entry = { MessageBody: body, MessageGroupId: group, MessageDeduplicationId: `bench-${id}`, MessageAttributes }
+  return stored(entry, id)
+}
+
+/**
+ * What a receiver gets of a message that was sent.
+ * @param {Omit<Entry, 'Id'>} entry
+ * @param {number} sequence
+ */
+export function stored({ MessageBody, MessageGroupId, MessageDeduplicationId, MessageAttributes = {} }, sequence) {
+  // The checksum covers the attributes in the order of their names.
+  const attributes = Object.entries(MessageAttributes).toSorted(([one], [other]) => (one < other ? -1 : 1))
+  const encoded = attributes.flatMap(([name, value]) => [
     withLength(name),
     withLength(value.DataType),
     Buffer.of(1),
@@ -36,14 +55,14 @@ export function message(id, group, body) {
   ])
   return {
     MessageId: randomUUID(),
-    Body: body,
-    MD5OfBody: md5(body),
-    MessageAttributes: attributes,
+    Body: MessageBody,
+    MD5OfBody: md5(MessageBody),
+    MessageAttributes,
     MD5OfMessageAttributes: md5(Buffer.concat(encoded)),
     Attributes: {
-      MessageGroupId: group,
-      MessageDeduplicationId: `bench-${id}`,
-      SequenceNumber: String(10n ** 19n + BigInt(id)),
+      MessageGroupId,
+      MessageDeduplicationId,
+      SequenceNumber: String(10n ** 19n + BigInt(sequence)),
       SentTimestamp: String(Date.now()),
     },
   }

@@ -4,14 +4,9 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Queue, md5 } from './queue.mjs'
+import { Queue, md5, stored } from './queue.mjs'
 
-/**
- * @typedef {object} Entry A message of a SendMessageBatch request.
- * @property {string} Id
- * @property {string} MessageBody
- * @property {Record<string, { StringValue: string }>} MessageAttributes
- */
+/** @import { Entry } from './queue.mjs' */
 
 const ONE_WAY_MS = 10
 
@@ -50,10 +45,12 @@ function serve(actions) {
   return url
 }
 
-/** A queue to receive from. */
+/** A queue to receive from. Its messages come from `queue.send`, or from requests to its URL. */
 export function createQueue() {
   const queue = new Queue()
+  let sent = 0
   const url = serve({
+    ...sending((entries) => queue.send(entries.map((entry) => stored(entry, ++sent)))),
     'AmazonSQS.ReceiveMessage': async (input) => ({ Messages: await queue.receive(input) }),
     'AmazonSQS.DeleteMessageBatch': async (input) => queue.delete(input.Entries),
   })
@@ -64,23 +61,29 @@ export function createQueue() {
  * Returns the URL of a queue to send to. It stores nothing.
  * @param {(entry: Entry) => void} onAccepted
  */
-export function createSink(onAccepted) {
+export const createSink = (onAccepted) => serve(sending((entries) => entries.forEach((entry) => onAccepted(entry))))
+
+/**
+ * @param {(entries: Entry[]) => void} onAccepted
+ * @returns {Actions}
+ */
+function sending(onAccepted) {
   let sequence = 10n ** 19n
-  const accept = (/** @type {Entry} */ entry) => {
-    onAccepted(entry)
-    return {
-      Id: entry.Id,
-      MessageId: randomUUID(),
-      MD5OfMessageBody: md5(entry.MessageBody),
-      SequenceNumber: String(++sequence),
-    }
-  }
-  return serve({
-    'AmazonSQS.SendMessageBatch': async ({ Entries }) => {
-      if (Entries[0].MessageGroupId) return { Successful: Entries.map(accept), Failed: [] }
-      // The permission check at startup.
-      const failure = { Id: Entries[0].Id, Code: 'MissingParameter', SenderFault: true }
-      return { Successful: [], Failed: [failure] }
-    },
+  const confirm = (/** @type {Entry} */ entry) => ({
+    Id: entry.Id,
+    MessageId: randomUUID(),
+    MD5OfMessageBody: md5(entry.MessageBody),
+    SequenceNumber: String(++sequence),
   })
+  return {
+    'AmazonSQS.SendMessageBatch': async ({ Entries }) => {
+      if (!Entries[0].MessageGroupId) {
+        // The permission check at startup.
+        const failure = { Id: Entries[0].Id, Code: 'MissingParameter', SenderFault: true }
+        return { Successful: [], Failed: [failure] }
+      }
+      onAccepted(Entries)
+      return { Successful: Entries.map(confirm), Failed: [] }
+    },
+  }
 }

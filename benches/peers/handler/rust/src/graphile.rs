@@ -1,6 +1,5 @@
 //! The peer `graphile_worker`. benches/README.md explains the values in `SETTING`.
 
-use std::env;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -9,7 +8,7 @@ use graphile_worker::{
 };
 use sqlx::PgPool;
 
-use crate::{Change, book, connect_without_ping, ready};
+use crate::{Change, book, connect_without_ping, ready, setting};
 
 impl TaskHandler for Change {
     const IDENTIFIER: &'static str = "OrderChanged";
@@ -30,14 +29,10 @@ async fn handle(change: &Change, context: &WorkerContext) -> Result<()> {
     Ok(tx.commit().await?)
 }
 
-fn configure(mut options: WorkerOptions, setting: &str) -> Result<WorkerOptions> {
-    let number = |name: &str| {
-        let value = setting.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
-        value.map(str::parse::<u16>).transpose().with_context(|| format!("set `{name}` to a number up to 65535"))
-    };
-    let milliseconds = |name| anyhow::Ok(number(name)?.map(|value| Duration::from_millis(value.into())));
+fn configure(mut options: WorkerOptions) -> Result<WorkerOptions> {
+    let milliseconds = |name| anyhow::Ok(setting(name)?.map(|value| Duration::from_millis(value.into())));
 
-    if let Some(workers) = number("workers")? {
+    if let Some(workers) = setting("workers")? {
         options = options.concurrency(workers.into());
     }
     if let Some(interval) = milliseconds("poll")? {
@@ -46,7 +41,7 @@ fn configure(mut options: WorkerOptions, setting: &str) -> Result<WorkerOptions>
     if let Some(delay) = milliseconds("complete")? {
         options = options.complete_job_batch_delay(delay);
     }
-    if let Some(size) = number("batch")? {
+    if let Some(size) = setting("batch")? {
         let mut queue = LocalQueueConfig::default().with_size(size.into());
         if let Some(delay) = milliseconds("refetch")? {
             queue = queue.with_refetch_delay(RefetchDelayConfig::default().with_duration(delay));
@@ -65,7 +60,7 @@ pub async fn run() -> Result<()> {
         .add_extension(handlers)
         .listen_os_shutdown_signals(false)
         .define_job::<Change>();
-    let worker = configure(options, &env::var("SETTING").unwrap_or_default())?.init().await?;
+    let worker = configure(options)?.init().await?;
     ready(|_| Ok(()));
     Ok(worker.run().await?)
 }

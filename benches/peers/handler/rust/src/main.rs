@@ -1,6 +1,7 @@
-//! The handler's process in Rust: `rust-worker floor|inbox|stored-once|graphile`. It prints a line when it is
-//! ready, and exits when its input ends.
+//! The handler's process in Rust: `rust-worker CONTENDER`. It prints a line when it is ready, and
+//! exits when its input ends.
 
+mod by_hand;
 mod floor;
 mod graphile;
 mod ours;
@@ -37,6 +38,13 @@ async fn connect_without_ping() -> Result<PgPool> {
     connect(PgPoolOptions::new().test_before_acquire(false)).await
 }
 
+/// A value of the variable `SETTING`, which has the form `NAME=NUMBER&NAME=NUMBER`.
+fn setting(name: &str) -> Result<Option<u16>> {
+    let all = env::var("SETTING").unwrap_or_default();
+    let value = all.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
+    value.map(str::parse).transpose().with_context(|| format!("set `{name}` to a number up to 65535"))
+}
+
 /// Reports that the worker is ready, and passes on each line of its input.
 fn ready(on_line: impl Fn(&str) -> Result<()> + Send + 'static) {
     println!();
@@ -56,6 +64,13 @@ async fn main() -> Result<()> {
         Some("inbox") => ours::run(|service| service.route("order", "inbox:inbox")).await,
         Some("stored-once") => ours::run(|service| service.handle_own("order")).await,
         Some("graphile") => graphile::run().await,
-        _ => bail!("usage: rust-worker floor|inbox|stored-once|graphile"),
+        Some("sqs-sender") => ours::run_sender(&env::var("QUEUE_URL")?).await,
+        Some("sqs-consumer") => {
+            let queue_url = env::var("QUEUE_URL")?;
+            ours::run(|service| service.receive_from(queue_url)).await
+        }
+        Some("by-hand-sender") => by_hand::run_sender().await,
+        Some("by-hand-consumer") => by_hand::run_consumer().await,
+        _ => bail!("unknown contender: `make bench-handler` starts this program"),
     }
 }

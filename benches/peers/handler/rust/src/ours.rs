@@ -2,7 +2,7 @@
 
 use std::{env, future};
 
-use ordered_outbox::service::{Event, EventType, HandlerError, Service, Tx};
+use ordered_outbox::service::{Event, EventType, HandlerError, Outbox, Service, Tx};
 use sqlx::postgres::PgPoolOptions;
 
 use crate::{Change, book, connect, ready};
@@ -19,6 +19,16 @@ pub async fn run(route: impl FnOnce(Service) -> Service) -> anyhow::Result<()> {
     if env::var_os("BATCHING").is_some() {
         service = service.batching(true);
     }
+    serve(service).await
+}
+
+/// The service before the queue. Its outbox has a schema of its own, as if it were in another database.
+pub async fn run_sender(queue_url: &str) -> anyhow::Result<()> {
+    let pool = connect(PgPoolOptions::new()).await?;
+    serve(Service::new("orders", pool).outbox(Outbox::in_schema("orders")).route("order", queue_url)).await
+}
+
+async fn serve(service: Service) -> anyhow::Result<()> {
     service.migrate().await?;
     ready(|_| Ok(()));
     service.run(future::pending::<()>()).await?;
