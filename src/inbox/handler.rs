@@ -38,7 +38,7 @@ use tokio::time::Instant;
 use tracing::Instrument as _;
 
 use self::report::ErrorHook;
-use self::transaction::{APPLY_FAILED, Applier};
+use self::transaction::{APPLY_FAILED, Applier, ensure_ended};
 use crate::binary::{self, BINARY_HEADER};
 use crate::database_error::describe;
 use crate::message::Message;
@@ -265,8 +265,9 @@ impl<F> Handler<F> {
 
             if !error.is_read_only_in(APPLY_FAILED) {
                 // The ping also sends the rollback.
-                checkout.is_reusable = checkout.connection.ping().await.is_ok();
-                return Err(error.into_outcome(!checkout.is_reusable));
+                let is_connected = checkout.connection.ping().await.is_ok();
+                checkout.is_reusable = is_connected && !checkout.connection.is_in_transaction();
+                return Err(error.into_outcome(!is_connected));
             }
             if untested_connections == 0 || applied.len() > applied_before {
                 return Err(error.into_outcome(true));
@@ -287,6 +288,7 @@ impl<F> Handler<F> {
         Ok(Checkout { connection, is_reusable: false, _call: Arc::clone(&self.calls) })
     }
 
+    /// Applies these messages, each in its own transaction, until one fails or ends after `start_by`.
     async fn apply_each(
         &self,
         messages: &[Message],
@@ -295,22 +297,34 @@ impl<F> Handler<F> {
         applied: &mut Vec<(Outcome, Reply)>,
     ) -> Result<(), HandlerError> {
         let mut tx = connection.begin().await.map_err(HandlerError::of("BEGIN failed"))?;
-        for message in messages {
+        let mut rest = messages;
+
+        let last_reply = loop {
+            let [message, later @ ..] = rest else { return Ok(()) };
+            rest = later;
+
             let key = message.idempotency_key(&self.source);
             let event = Event::new(message, &self.source)?;
             let span = report::span(message, &event);
 
-            let call = self.applier.apply(&mut tx, &key, event, &self.function);
+            // Returns the transaction for the next message, if one follows.
+            let call = async {
+                let uncommitted = self.applier.apply(&mut tx, &key, event, &self.function).await?;
+                if later.is_empty() || Instant::now() >= start_by {
+                    return Ok((self.applier.commit(tx, uncommitted).await?, None));
+                }
+                Ok((self.applier.commit_and_begin(&mut tx, uncommitted).await?, Some(tx)))
+            };
             let call = report::errors(call, self.error_hook.as_ref(), message, &self.source);
-            let reply = call.instrument(span).await?;
 
+            let (reply, next_tx) = call.instrument(span).await?;
+            let Some(next_tx) = next_tx else { break reply };
             applied.push((Outcome::published(), reply));
-            if Instant::now() >= start_by {
-                break;
-            }
-        }
-        // This transaction is empty, so a failure concerns only the connection, which the pool tests.
-        let _empty = tx.commit().await;
+            tx = next_tx;
+        };
+
+        ensure_ended(connection)?;
+        applied.push((Outcome::published(), last_reply));
         Ok(())
     }
 }

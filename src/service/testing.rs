@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, TimeDelta, Utc};
 use sqlx::postgres::PgRow;
-use sqlx::{AssertSqlSafe, Row as _};
+use sqlx::{AssertSqlSafe, Connection as _, Row as _};
 
 use super::builder::Service;
 use super::error::Error;
@@ -14,7 +14,7 @@ use super::event::Event;
 use super::event_type::EventType;
 use super::outbox::in_schema;
 use crate::enqueue::headers;
-use crate::inbox::handler::transaction::Applier;
+use crate::inbox::handler::transaction::{Applier, ensure_ended};
 use crate::inbox::handler::{self, EventTimes, HandlerError, TransactionFn};
 use crate::inbox::rollback::{changed_since, states};
 use crate::message::{Message, MessageId, NewMessage};
@@ -135,9 +135,12 @@ impl Test {
             self.check_rollback(&function, event.clone()).await?;
         }
 
-        let mut tx = pool.begin().await?;
-        Applier::new(&quoted(schema)).apply(&mut tx, &key, event, &function).await?;
-        Ok(tx.commit().await?)
+        let applier = Applier::new(&quoted(schema));
+        let mut connection = pool.acquire().await?;
+        let mut tx = connection.begin().await?;
+        let uncommitted = applier.apply(&mut tx, &key, event, &function).await?;
+        applier.commit(tx, uncommitted).await?;
+        ensure_ended(&connection).inspect_err(|_| connection.close_on_drop())
     }
 
     async fn check_rollback(&self, function: &TransactionFn, event: handler::Event) -> Result<(), HandlerError> {

@@ -281,6 +281,26 @@ async fn the_services_own_connections_log_no_statement() {
 }
 
 #[tokio::test]
+async fn a_call_begins_only_one_transaction() {
+    let app = App::new().await;
+    let service = app.service().handle_own("order");
+    service.migrate().await.unwrap();
+    app.steps(&["1", "2", "3"]).await;
+
+    let (log, _logging) = Log::start();
+    let running = start(service).await;
+    app.reaches("public", &["done"; 3]).await;
+    running.stop().await;
+
+    // sqlx does not log the BEGIN of its own transactions.
+    let text = log.text();
+    let of_calls: Vec<_> =
+        text.lines().filter(|line| line.contains("sqlx::query") && line.contains("event{")).collect();
+    assert_eq!(of_calls.iter().filter(|line| line.contains(r#"summary="COMMIT""#)).count(), 3, "{text}");
+    assert!(of_calls.iter().all(|line| !line.contains("; BEGIN")), "{text}");
+}
+
+#[tokio::test]
 async fn no_statement_on_the_applications_connections_pins_them_in_rds_proxy() {
     let app = App::new().await;
     let service = app.consumer().route("order", "inbox:ledger");

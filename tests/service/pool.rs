@@ -61,6 +61,27 @@ async fn a_handler_shares_nothing_between_calls_by_default() {
 }
 
 #[tokio::test]
+async fn a_leaked_savepoint_is_a_failure_and_closes_its_connection() {
+    let app = App::new().await;
+    let store = app.database.store().await;
+    seed(&store, &[("a", "e")]).await;
+    let messages = internals::claim(&store, &request("test", 1)).await.unwrap().messages;
+    let function = async |_: handler::Event, tx: &mut PgConnection| {
+        leave_a_tenant(tx).await?;
+        std::mem::forget(sqlx::Connection::begin(tx).await?);
+        Ok(())
+    };
+    let pool = PgPoolOptions::new().max_connections(1).connect(app.database.url()).await.unwrap();
+    let handler = Handler::new(pool.clone(), &store, Duration::from_secs(10), function).await.unwrap();
+
+    let outcomes = handler.publish(&Destination::new("handler"), &messages).await;
+
+    assert!(format!("{outcomes:?}").contains("left a savepoint open"), "{outcomes:?}");
+    let entries: i64 = sqlx::query_scalar("SELECT count(*) FROM entries").fetch_one(&pool).await.unwrap();
+    assert_eq!(entries, 0);
+}
+
+#[tokio::test]
 async fn a_function_can_switch_to_a_role_without_access_to_the_inbox() {
     let app = App::new().await;
     app.sql("REVOKE ALL ON SCHEMA ledger FROM PUBLIC").await;

@@ -1,4 +1,4 @@
-//! The transaction of one message. It adds two round trips to those of the function.
+//! The transaction of one message: its record, the function, a check, and the commit.
 //!
 //! The dispatcher does not read the record of a transaction that this module has committed.
 
@@ -6,7 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use sqlx::{AssertSqlSafe, Executor as _, PgTransaction};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, PgConnection, PgTransaction};
 
 use super::error::HandlerError;
 use super::{Event, TransactionFn};
@@ -23,26 +23,32 @@ pub(super) const APPLY_FAILED: &str = "outbox_apply failed";
 /// Calls functions by their qualified names, so that `search_path` stays the application's.
 pub(crate) struct Applier {
     apply: Arc<str>,
-    check: String,
+    check: Arc<str>,
+}
+
+/// A message whose function has returned, and whose transaction is still open.
+#[must_use = "commit it"]
+pub(crate) struct Uncommitted {
+    transaction_id: i64,
+    reply: Reply,
 }
 
 impl Applier {
     pub(crate) fn new(quoted_schema: &str) -> Self {
         Self {
             apply: without_header(include_str!("sql/apply.sql")).replace("{schema}", quoted_schema).into(),
-            check: without_header(include_str!("sql/check.sql")).replace("{ended}", ENDED),
+            check: without_header(include_str!("sql/check.sql")).replace("{ended}", ENDED).into(),
         }
     }
 
-    /// Records the message, calls the function unless it is a duplicate, and commits (P10). After a success,
-    /// `tx` stands for a new and empty transaction. After a failure, drop it.
+    /// Records the message, and calls the function unless it is a duplicate (P10). After a failure, drop `tx`.
     pub(crate) async fn apply(
         &self,
         tx: &mut PgTransaction<'_>,
         idempotency_key: &str,
         event: Event,
         function: &TransactionFn,
-    ) -> Result<Reply, HandlerError> {
+    ) -> Result<Uncommitted, HandlerError> {
         let (transaction_id, is_new): (i64, bool) = sqlx::query_as(AssertSqlSafe(Arc::clone(&self.apply)))
             .bind(idempotency_key)
             .fetch_one(&mut **tx)
@@ -54,14 +60,39 @@ impl Applier {
             call.catch_unwind().await.map_err(|panic| HandlerError::panicked(&*panic))??;
         }
 
-        // COMMIT reports success for an aborted transaction, and outside of one. An error of the check
-        // makes the server skip the rest of the string.
-        let check = self.check.replace("{transaction_id}", &transaction_id.to_string());
-        tx.execute(AssertSqlSafe(format!("{check}; COMMIT; BEGIN"))).await.map_err(not_committed)?;
-
         // The record of a duplicate may be that of a request which then failed.
-        Ok(if is_new { Reply::Recorded } else { Reply::None })
+        Ok(Uncommitted { transaction_id, reply: if is_new { Reply::Recorded } else { Reply::None } })
     }
+
+    /// Checks and commits. A COMMIT alone reports success for an aborted transaction, and outside of one.
+    pub(crate) async fn commit(&self, mut tx: PgTransaction<'_>, message: Uncommitted) -> Result<Reply, HandlerError> {
+        let check = sqlx::query(AssertSqlSafe(Arc::clone(&self.check))).bind(message.transaction_id);
+        check.execute(&mut *tx).await.map_err(not_committed)?;
+
+        tx.commit().await.map_err(not_committed)?;
+        Ok(message.reply)
+    }
+
+    /// Like [`commit`](Self::commit), but in one round trip, after which `tx` stands for a new transaction.
+    pub(super) async fn commit_and_begin(
+        &self,
+        tx: &mut PgTransaction<'_>,
+        message: Uncommitted,
+    ) -> Result<Reply, HandlerError> {
+        // An error of the check makes the server skip the rest of the string.
+        let check = self.check.replace("$1", &message.transaction_id.to_string());
+        tx.execute(AssertSqlSafe(format!("{check}; COMMIT; BEGIN"))).await.map_err(not_committed)?;
+        Ok(message.reply)
+    }
+}
+
+/// Fails after a [commit](Applier::commit) if the function has leaked a savepoint, as with `mem::forget`.
+/// sqlx has then only released that savepoint, and the connection must be closed.
+pub(crate) fn ensure_ended(connection: &PgConnection) -> Result<(), HandlerError> {
+    if connection.is_in_transaction() {
+        return Err(HandlerError::of("the function left a savepoint open")("commit it, or drop it"));
+    }
+    Ok(())
 }
 
 /// The statement of a file. It runs on the application's connection, whose log would quote the header.
