@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::dispatcher::claim::request::{Claim, ClaimRequest, Extension};
+use crate::dispatcher::claim::runs::RunShare;
 use crate::dispatcher::claim::statements::{self, ClaimOptions};
 use crate::dispatcher::destination::policy::TypeSet;
 pub use crate::dispatcher::finalizer::statements::Settlement;
@@ -67,6 +68,27 @@ pub async fn claim(store: &Store, request: &ClaimRequest) -> Result<Claim, Store
 /// Like [`claim`], on the session's connection.
 pub async fn claim_in(session: &mut Session, request: &ClaimRequest) -> Result<Claim, StoreError> {
     Ok(statements::claim(session, request, &ClaimOptions::default()).await?.0)
+}
+
+/// Consecutive claims for a broker, which leave room for runs as a dispatcher's do.
+#[derive(Debug)]
+pub struct BrokerClaims(RunShare);
+
+impl Default for BrokerClaims {
+    fn default() -> Self {
+        Self(RunShare::new(TypeSet::default(), TypeSet::new(None)))
+    }
+}
+
+impl BrokerClaims {
+    /// Also returns whether the claim was filled.
+    pub async fn next(&mut self, session: &mut Session, request: &ClaimRequest) -> Result<(Claim, bool), StoreError> {
+        let options =
+            ClaimOptions { successors_per_head: self.0.successors_per_head(request), ..ClaimOptions::default() };
+        let (claim, findings) = statements::claim(session, request, &options).await?;
+        let is_filled = self.0.learn(request, &claim.messages, &findings.continued);
+        Ok((claim, is_filled))
+    }
 }
 
 /// Claims the next messages of these lanes.

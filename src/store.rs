@@ -80,6 +80,8 @@ pub struct Store {
     pub(crate) schema: Option<Arc<str>>,
     /// `None` without a [`Survey`].
     pub(crate) bounds: Option<watch::Receiver<Bounds>>,
+    /// Lets a receiver wake the dispatchers that use clones of its store. `None` if the caller owns the pool.
+    pub(crate) arrivals: Option<watch::Sender<()>>,
 }
 
 impl Store {
@@ -108,6 +110,7 @@ impl Store {
             begin: Begin::plain(),
             schema: None,
             bounds: None,
+            arrivals: None,
         }
     }
 
@@ -125,6 +128,18 @@ impl Store {
 
     pub(crate) fn bounds(&self) -> Bounds {
         self.bounds.as_ref().map(|bounds| *bounds.borrow()).unwrap_or_default()
+    }
+
+    /// Tells [`watch_arrivals`](Self::watch_arrivals) that received messages have been committed.
+    pub(crate) fn announce_arrival(&self) {
+        if let Some(arrivals) = &self.arrivals {
+            arrivals.send_replace(());
+        }
+    }
+
+    /// Changes whenever a receiver has stored messages through this store or a clone of it.
+    pub(crate) fn watch_arrivals(&self) -> watch::Receiver<()> {
+        self.arrivals.clone().unwrap_or_default().subscribe()
     }
 
     /// An executor that uses any connection of the pool.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use ordered_outbox::dispatcher::Cursor;
+use ordered_outbox::internals::BrokerClaims;
 use ordered_outbox::store::{Claim, ClaimRequest, Look, Position, Session, Survey};
 use ordered_outbox::{MessageId, internals};
 use sqlx::PgPool;
@@ -74,6 +75,7 @@ impl Worker {
 pub(crate) struct Ours {
     session: Session,
     cursor: Cursor,
+    claims: BrokerClaims,
     request: ClaimRequest,
     survey: Survey,
     survey_at: Instant,
@@ -93,6 +95,7 @@ impl Ours {
         Self {
             session,
             cursor: Cursor::new(BATCH, now),
+            claims: BrokerClaims::default(),
             request,
             survey,
             survey_at: now,
@@ -104,8 +107,8 @@ impl Ours {
     async fn round(&mut self) -> Round {
         let sent = Instant::now();
         self.request.look = self.cursor.next(sent);
-        let Claim { messages, window } = internals::claim_in(&mut self.session, &self.request).await.unwrap();
-        let at_end = self.cursor.saw(&window, messages.len() == BATCH as usize, sent.elapsed(), Instant::now());
+        let (Claim { messages, window }, is_filled) = self.claims.next(&mut self.session, &self.request).await.unwrap();
+        let at_end = self.cursor.saw(&window, is_filled, sent.elapsed(), Instant::now());
         if at_end && messages.is_empty() {
             self.cursor.rewind();
         }

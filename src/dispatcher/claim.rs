@@ -4,9 +4,8 @@
 //! the destinations keep up. Claims pause while a batch of lanes, or at least 300, waits for a request.
 //! So the work in flight follows the round trip.
 //!
-//! Heads fill a claim before successors do. For a destination that accepts runs, up to half of the
-//! claim is kept for successors, if the last claim's heads had some. Each set of full destinations and
-//! excluded retries has its own cursor, so that a busy handler's backlog is not scanned again.
+//! Each set of full destinations and excluded retries has its own cursor, so that a busy handler's
+//! backlog is not scanned again.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -21,9 +20,10 @@ use self::extender::{Extender, Plan};
 use self::polling::{Next, Observed, Polling};
 use self::prefetch::{Budget, Exclusion, Limiter};
 use self::request::{Claim, ClaimRequest, Look};
+use self::runs::RunShare;
 use self::statements::{ClaimOptions, Findings};
 use super::capacity::{Capacity, Load, Room, Urgency};
-use super::destination::policy::{Expiry, Identity, TypeSet};
+use super::destination::policy::{Expiry, Identity, Packing};
 use super::destination::{Admission, PROBE_ROWS};
 use super::lane::Lane;
 use super::shared::{Mode, Shared};
@@ -44,6 +44,7 @@ mod extender;
 mod polling;
 mod prefetch;
 pub(crate) mod request;
+pub(crate) mod runs;
 pub(crate) mod statements;
 
 /// The maximum pause after a claim that saw only blocked rows. The pause is as long as that claim took.
@@ -85,7 +86,9 @@ struct ClaimerState {
     server: ServerStart,
     limiter: Limiter,
     options: ClaimOptions,
-    sent_in_runs: TypeSet,
+    run_share: RunShare,
+    /// Changes when a receiver in this process has stored messages since the last claim.
+    arrivals: watch::Receiver<()>,
     /// Extensions and claims of new heads take turns.
     may_extend: bool,
     claimed: u64,
@@ -128,7 +131,11 @@ impl Claimer {
                 lag: self.shared.lag.clone(),
                 ..ClaimOptions::default()
             },
-            sent_in_runs: self.shared.destinations.types_where(|policy| policy.packing.has_runs()),
+            run_share: RunShare::new(
+                self.shared.destinations.types_where(|policy| policy.packing.has_runs()),
+                self.shared.destinations.types_where(|policy| policy.packing == Packing::Heads),
+            ),
+            arrivals: self.shared.store.watch_arrivals(),
             may_extend: false,
             claimed: 0,
             failures: 0,
@@ -157,7 +164,8 @@ impl Claimer {
                     if frees_connection {
                         self.session.rest();
                     }
-                    if self.wait(&stop, self.shared.wakeup.wait(idle)).await == Reason::Enqueued {
+                    let woken = self.shared.wakeup.wait_or_arrival(idle, &mut state.arrivals);
+                    if self.wait(&stop, woken).await == Reason::Enqueued {
                         state.polling.notified();
                     }
                 }
@@ -242,6 +250,8 @@ impl Claimer {
         let sent = Instant::now();
         state.options.untried_first.clone_from(&budget.untried_first);
         state.options.excluded_retries.clone_from(&budget.excluded.retries);
+        state.options.successors_per_head = state.run_share.successors_per_head(&request);
+        state.arrivals.mark_unchanged();
         let claim = statements::claim(&mut self.session, &request, &state.options);
         let claim = self.pulse.during(claim).await;
         let (Claim { messages, window }, Findings { mut continued, all_lone, server }) =
@@ -253,11 +263,7 @@ impl Claimer {
         state.claimed += messages.len() as u64;
         record_metrics(&messages, if window.ended { "empty" } else { "window_exhausted" }, sent);
         let heads = messages.chunk_by(|one, next| one.aggregate_id == next.aggregate_id).count();
-        let is_filled = messages.len() == request.batch_size as usize
-            || heads as f64 * (1.0 + state.options.successors_per_head) >= f64::from(request.batch_size);
-        // In a wide backlog, heads alone would fill every claim, and no request would ever have a run.
-        let wanted = messages.iter().filter(|it| continued.contains(&it.id) && state.sent_in_runs.contains(it));
-        state.options.successors_per_head = wanted.count() as f64 / heads.max(1) as f64;
+        let is_filled = state.run_share.learn(&request, &messages, &continued);
         self.capacity.adapt(is_filled && request.batch_size < budget.rows, self.load());
         let at_end = state.cursor.saw(&window, is_filled, sent.elapsed(), Instant::now());
         let found = !messages.is_empty();

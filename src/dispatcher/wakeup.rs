@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
 use rand::RngExt as _;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 /// The poll delay right after a claim that found messages.
@@ -28,10 +28,12 @@ pub(super) enum Reason {
     Enqueued,
     /// An operator has resolved a gate, or released a hold.
     Resolved,
+    /// A receiver in this process has stored messages.
+    Received,
 }
 
 impl Reason {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Poll,
         Self::LaneEnded,
         Self::BreakerClosed,
@@ -39,6 +41,7 @@ impl Reason {
         Self::Unparked,
         Self::Enqueued,
         Self::Resolved,
+        Self::Received,
     ];
 
     /// The metric label.
@@ -51,6 +54,7 @@ impl Reason {
             Self::Unparked => "unparked",
             Self::Enqueued => "enqueued",
             Self::Resolved => "answered",
+            Self::Received => "received",
         }
     }
 }
@@ -97,6 +101,15 @@ impl Wakeup {
         self.wait_until(Instant::now() + wait).await
     }
 
+    /// Like [`wait`](Self::wait), but also ends when a receiver has stored messages. Only this wait
+    /// does, so that steady traffic still [gathers](Self::gather).
+    pub(super) async fn wait_or_arrival(&self, idle_scans: u32, arrivals: &mut watch::Receiver<()>) -> Reason {
+        tokio::select! {
+            Ok(()) = arrivals.changed() => Reason::Received,
+            reason = self.wait(idle_scans) => reason,
+        }
+    }
+
     /// Lets new messages gather for this long, or for the poll interval if that is shorter.
     pub(super) async fn gather(&self, delay: Duration) -> Reason {
         let wait = delay.min(self.poll_interval).mul_f64(rand::rng().random_range(0.9..=1.0));
@@ -128,6 +141,19 @@ mod tests {
         let wakeup = Wakeup::new(Duration::from_millis(100));
         assert_eq!([0, 1, 2, 3, 4, u32::MAX].map(|scans| wakeup.delay(scans).as_millis()), [10, 20, 40, 80, 100, 100]);
         assert_eq!(Wakeup::new(Duration::from_millis(5)).delay(0), Duration::from_millis(5));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_arrival_ends_one_wait() {
+        let wakeup = Wakeup::new(Duration::from_secs(1));
+        let (receiver, mut arrivals) = watch::channel(());
+
+        receiver.send_replace(());
+        assert_eq!(wakeup.wait_or_arrival(0, &mut arrivals).await, Reason::Received);
+        assert_eq!(wakeup.wait_or_arrival(0, &mut arrivals).await, Reason::Poll);
+
+        drop(receiver);
+        assert_eq!(wakeup.wait_or_arrival(0, &mut arrivals).await, Reason::Poll);
     }
 
     #[tokio::test]

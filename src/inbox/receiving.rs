@@ -94,9 +94,14 @@ impl Drop for Pause {
     }
 }
 
-/// Adds what one statement has stored to the total and the metrics.
-pub(crate) fn count(total: &mut Received, Received { stored, duplicates, gated, .. }: Received) {
+/// Reports what one statement has committed: to this process's claimer, the total and the metrics.
+pub(crate) fn committed(store: &Store, total: &mut Received, Received { stored, duplicates, gated, .. }: Received) {
     static GATED: Repeated = Repeated::new();
+
+    if stored > 0 {
+        store.announce_arrival();
+    }
+
     total.stored += stored;
     total.duplicates += duplicates;
     total.gated += gated;

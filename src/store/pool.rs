@@ -122,6 +122,7 @@ impl Store {
             growth: Some(Arc::new(Growth::new(pool.clone(), observed))),
             begin,
             schema: schema.map(Arc::from),
+            arrivals: Some(tokio::sync::watch::Sender::default()),
             ..Self::new(pool)
         };
         if is_pooled {

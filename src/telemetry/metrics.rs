@@ -294,6 +294,7 @@ pub(crate) const WAKEUPS: Metric = own(
             "unparked",
             "enqueued",
             "answered",
+            "received",
         ]),
     }],
     "Wakeups of the claimer, by cause",

@@ -1,4 +1,4 @@
-//! How a receiver adapts to large responses and to a proxy.
+//! How a receiver adapts to large responses, to a slow store and to a proxy.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -56,4 +56,36 @@ async fn large_responses_are_stored_in_order() {
     assert_eq!(running.await.unwrap().unwrap().stored, 40);
     let is_in_place = "left(payload #>> '{}', 1)::int + 1 = row_number() OVER (PARTITION BY aggregate_id ORDER BY id)";
     assert_eq!(inbox.each(is_in_place).await, ["t"; 40]);
+}
+
+#[tokio::test]
+async fn a_poll_is_open_while_a_message_is_stored() {
+    let (inbox, sqs, stop) = (Inbox::new().await, Sqs::start(), CancellationToken::new());
+    let polls = Arc::new(AtomicU64::new(0));
+    let counter = Arc::clone(&polls);
+    sqs.script(move |request| {
+        if request.operation != "ReceiveMessage" {
+            return Some(Fault::says(&json!({"Successful": []})));
+        }
+        let message =
+            json!({"MessageId": "1", "ReceiptHandle": "1", "Body": "{}", "Attributes": {"MessageGroupId": "a"}});
+        let is_first = counter.fetch_add(1, Ordering::Relaxed) == 0;
+        Some(if is_first { Fault::says(&json!({"Messages": [message]})) } else { Fault::Hang })
+    });
+
+    // The trigger makes the message's INSERT wait for this transaction.
+    let trigger = "CREATE FUNCTION wait() RETURNS trigger LANGUAGE plpgsql
+                   AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NEW; END';
+                   CREATE TRIGGER wait BEFORE INSERT ON outbox FOR EACH ROW EXECUTE FUNCTION wait()";
+    sqlx::raw_sql(trigger).execute(inbox.store.pool()).await.unwrap();
+    let mut lock = inbox.store.pool().begin().await.unwrap();
+    sqlx::query("SELECT pg_advisory_xact_lock(1)").execute(&mut *lock).await.unwrap();
+
+    let receiver = Receiver::connect_at(&sqs.endpoint(), inbox.store.clone(), &sqs.url("q.fifo")).await.unwrap();
+    let running = tokio::spawn(receiver.run(stop.clone()));
+    eventually("it polls again", || async { polls.load(Ordering::Relaxed) > 1 }).await;
+
+    lock.rollback().await.unwrap();
+    stop.cancel();
+    assert_eq!(running.await.unwrap().unwrap().stored, 1);
 }

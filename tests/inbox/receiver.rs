@@ -115,16 +115,17 @@ async fn a_paused_receiver_is_not_ready() {
     eventually("ready", || async { running.get("/readyz").await.status == 200 }).await;
 }
 
-/// Runs a receiver until `until` ends. The queue delivers one message, then its polls hang.
-/// Deletes get these responses, then succeed. `until` sees the operations so far.
+/// Runs a receiver until `until` ends. The queue delivers one message, then two polls are empty, and
+/// the others hang. Deletes get these responses, then succeed. `until` sees the operations so far.
 async fn scripted(inbox: &Inbox, deletes: Vec<Fault>, until: impl AsyncFnOnce(&Health, &dyn Fn(&str) -> usize)) {
     let (sqs, operations) = (Sqs::start(), Arc::new(Mutex::new(Vec::new())));
-    let mut message = Some(Fault::says(&json!({"Messages": [{"MessageId": "m", "Body": "x", "ReceiptHandle": "h"}]})));
+    let message = Fault::says(&json!({"Messages": [{"MessageId": "m", "Body": "x", "ReceiptHandle": "h"}]}));
+    let mut polls = [message, Fault::says(&json!({})), Fault::says(&json!({}))].into_iter();
     let (log, mut deletes) = (Arc::clone(&operations), deletes.into_iter());
     sqs.script(move |request| {
         log.lock().unwrap().push(request.operation.clone());
         Some(match request.operation.as_str() {
-            "ReceiveMessage" => message.take().unwrap_or(Fault::Hang),
+            "ReceiveMessage" => polls.next().unwrap_or(Fault::Hang),
             _ => deletes.next().unwrap_or_else(|| Fault::says(&json!({"Successful": [{"Id": "0"}]}))),
         })
     });
@@ -143,7 +144,8 @@ async fn a_failed_store_keeps_its_batch_and_pauses() {
     inbox.sql("ALTER TABLE outbox ADD CONSTRAINT broken CHECK (false)").await;
     scripted(&inbox, Vec::new(), async |health, count| {
         eventually("it retries", || async { health.blocked(Duration::from_millis(500)).is_some() }).await;
-        assert_eq!([count("Receive"), count("Delete")], [1, 0]);
+        // Two polls were opened before the store failed. They have ended, and none has followed.
+        assert_eq!([count("Receive"), count("Delete")], [3, 0]);
         inbox.sql("ALTER TABLE outbox DROP CONSTRAINT broken").await;
         eventually("it is deleted", || async { count("Delete") == 1 }).await;
     })

@@ -4,8 +4,8 @@
 //! that they share a claim. The minimum is 1 ms for a broker, 5 ms for a handler, and 15 ms for an
 //! inbox.
 //!
-//! An idle claimer waits for a finished lane, a notification or the poll interval. After two empty
-//! scans it registers as sleeping, so that the next INSERT notifies it.
+//! An idle claimer waits for a finished lane, a receiver in its process, a notification or the poll
+//! interval. After two empty scans it registers as sleeping, so that the next INSERT notifies it.
 
 use std::time::Duration;
 

@@ -20,7 +20,7 @@ use super::fault::Fault;
 use super::secrets::Secrets;
 use super::settings::{Cluster, Subscription};
 use crate::inbox::Received;
-use crate::inbox::receiving::{InboundError, Pause, ReceiverError, count};
+use crate::inbox::receiving::{InboundError, Pause, ReceiverError, committed};
 use crate::store::{Store, StoreError};
 use crate::telemetry::health::Health;
 use crate::telemetry::metrics;
@@ -228,7 +228,7 @@ impl Receiving {
         let Some(received) = self.retry(&async |receiver| positions::store(&receiver.store, batch).await)? else {
             return Ok(false);
         };
-        count(&mut self.total, received);
+        committed(&self.receiver.store, &mut self.total, received);
         batch.changes.iter().for_each(report);
         Ok(true)
     }

@@ -18,7 +18,7 @@ use super::budget::MAX_BYTES;
 use super::drain::Drain;
 use super::queue::{Batch, Inbound};
 use super::wait::{self, Wait};
-use crate::inbox::receiving::{InboundError, Pause, ReceiverError, count};
+use crate::inbox::receiving::{InboundError, Pause, ReceiverError, committed};
 use crate::inbox::{Received, is_inbox, receive};
 use crate::store::Store;
 use crate::telemetry::metrics;
@@ -133,8 +133,8 @@ impl Pipeline {
             next = self.polls.try_join_next().transpose()?;
         }
         let is_idle = self.unstored.is_empty() && self.polls.is_empty();
-        if failure.is_none() && self.unstored.iter().any(Batch::is_full) {
-            // During a backlog, the next responses arrive while these are stored.
+        if failure.is_none() && !self.unstored.is_empty() {
+            // The next messages arrive while these are stored.
             self.start_polls();
         }
         self.store_all().await?;
@@ -264,7 +264,7 @@ async fn commit(store: &Store, records: &str, pause: &mut Pause, total: &mut Rec
         }
     };
     pause.succeeded("store");
-    count(total, received);
+    committed(store, total, received);
     Ok(true)
 }
 
