@@ -60,9 +60,9 @@ prerequisites:
 	@localstack/prerequisites $(if $(WITH_METRICS),--with-prometheus)
 
 .PHONY: demo
-demo: prerequisites up ## Deliver 12,000 messages in order despite a crash and a gate [METRICS=1]
+demo: prerequisites up ## Deliver 1,200 messages in order despite two crashes and two gates [METRICS=1 FLOOD=1]
 	@$(BUILD_DEMO) --bin demo
-	@$(WITH_SERVICES) target/debug/demo $(if $(WITH_METRICS),--metrics)
+	@$(WITH_SERVICES) target/debug/demo $(if $(WITH_METRICS),--metrics) $(if $(filter-out 0,$(FLOOD)),--flood)
 
 .PHONY: topic
 topic: up ## Deliver through an SNS topic to two consumers, one with a filter
@@ -298,7 +298,7 @@ bench-live: up ## Measure the database's cost per event in live traffic [QUICK=1
 		node benches/peers/live.mjs "$(or $(PROGRAM),target/release/outbox)" $(RATES)
 
 .PHONY: bench-handler
-bench-handler: up ## Compare the way to a handler with job queues [QUICK=1 PARTS=hot LANGUAGES=go CONTENDERS= RATE= ROUNDS= PROGRAM=]
+bench-handler: up ## Measure the way to a handler, through SQS and beside job queues [QUICK=1 PARTS=sqs-hot LANGUAGES=go CONTENDERS= RATE= ROUNDS= PROGRAM=]
 	@$(if $(PROGRAM),,cargo build --release --bin outbox)
 	@$(WITH_SERVICES) exec benches/peers/handler/run "$(or $(PROGRAM),target/release/outbox)" $(PARTS)
 

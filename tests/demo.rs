@@ -29,13 +29,16 @@ fn a_small_demo_loses_and_reorders_nothing_and_says_so_in_its_last_line() {
     let claimed = stdout.lines().find_map(|line| line.strip_prefix("  outbox_claimed_total "));
     assert!(claimed.is_some_and(|claimed| claimed.parse::<u64>().unwrap() > 0), "{stdout}");
     assert!(stdout.contains("`make demo METRICS=1`"), "{stdout}");
+
+    let booked = stdout.lines().filter_map(|line| line.split_once("enqueued at"));
+    let booked: Vec<_> = booked.map(|(event_type, _)| event_type.trim()).collect();
+    assert_eq!(booked, ["OrderPlaced", "PaymentAuthorized", "PaymentCaptured", "OrderShipped", "OrderClosed"]);
+    assert_eq!(stderr.matches("SIGKILL to ").count(), 2, "{stderr}");
+
     let last = stdout.lines().last().unwrap();
-    let rest = last
-        .strip_prefix("demo: 300 committed, 299 delivered, 1 skipped, 0 lost, 0 out of order, ")
+    let seconds = last
+        .strip_prefix("demo: 300 committed, 299 delivered, 1 skipped, 0 lost, 0 out of order, 0 duplicates, ")
         .unwrap_or_else(|| panic!("{last}"));
-    let (duplicates, seconds) = rest.split_once(" duplicates, ").unwrap_or_else(|| panic!("{last}"));
-    // The killed receiver never got the response to one request.
-    assert!(duplicates.parse::<u64>().is_ok_and(|duplicates| duplicates > 0), "{last}");
     assert!(seconds.strip_suffix(" s").is_some_and(|seconds| seconds.parse::<f64>().is_ok()), "{last}");
 }
 
@@ -151,9 +154,11 @@ async fn a_demo_with_metrics_leaves_a_prometheus_in_which_every_panel_has_data_o
     if !has("prometheus") {
         return;
     }
-    let ran = demo().args(["--metrics", "--json", "--orders", "300"]).output().unwrap();
+    let ran = demo().args(["--metrics", "--json", "--flood", "--orders", "300"]).output().unwrap();
     assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
     let report: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let messages_of = |group: &str| report[group]["messages"].as_u64().unwrap();
+    assert_eq!(messages_of("undisturbed") + messages_of("disturbed"), 1_799);
     let address = report["prometheus"].as_str().unwrap().strip_prefix("http://").unwrap();
     // the dispatchers have ended
     let prometheus = Prometheus::at_the_end(address).await;
@@ -163,7 +168,7 @@ async fn a_demo_with_metrics_leaves_a_prometheus_in_which_every_panel_has_data_o
     let published: f64 = published[0]["value"][1].as_str().unwrap().parse().unwrap();
     // 1,800 of this demo less the skipped one, some of which the one that was killed may have sent unseen
     assert!(published > 900.0, "{published}");
-    assert!(!prometheus.query("outbox_received_total{outbox=\"billing\"} > 0").await.is_empty());
+    assert!(!prometheus.query("outbox_received_total{outbox=\"billing.inbox\"} > 0").await.is_empty());
     let rules = prometheus.get("/api/v1/rules").await;
     for rule in rules["data"]["groups"][0]["rules"].as_array().unwrap() {
         assert_eq!(rule["health"], "ok", "{rule}");

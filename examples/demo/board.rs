@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tokio::sync::{SetOnce, watch};
+use tokio::sync::watch;
 
+use crate::journal::Entry;
 use crate::lifecycle::LIFECYCLE;
 use crate::progress::{Screen, Standing};
 use crate::tracker::{Arrival, Delivery, Tracker};
@@ -28,15 +29,15 @@ pub(crate) struct Board {
     pub(crate) orders: u64,
     /// The order that carries the event SQS refuses.
     pub(crate) poison: u64,
-    /// The order that carries the event the handler rejects.
+    /// The order that carries the event the consumer rejects.
     pub(crate) rejected: u64,
+    /// The order that carries the event during which a consumer is killed.
+    pub(crate) stalled: u64,
     pub(crate) committed: AtomicU64,
     pub(crate) rolled_back: AtomicU64,
-    /// The aggregate whose request gets no response.
-    stalled: SetOnce<String>,
     start: Instant,
     tracker: Mutex<Tracker>,
-    latencies: Mutex<Vec<Duration>>,
+    entries: Mutex<Vec<Entry>>,
     delivered: watch::Sender<Delivered>,
     states: Mutex<BTreeMap<String, String>>,
     screen: Screen,
@@ -46,14 +47,14 @@ impl Board {
     pub(crate) fn new(orders: u64) -> Self {
         Self {
             orders,
-            poison: orders / 4,
-            rejected: orders / 3,
+            poison: orders / 10,
+            rejected: orders / 5,
+            stalled: orders * 2 / 5,
             committed: AtomicU64::new(0),
             rolled_back: AtomicU64::new(0),
-            stalled: SetOnce::new(),
             start: Instant::now(),
             tracker: Mutex::default(),
-            latencies: Mutex::default(),
+            entries: Mutex::default(),
             delivered: watch::Sender::default(),
             states: Mutex::default(),
             screen: Screen::new(orders),
@@ -73,14 +74,14 @@ impl Board {
         self.tracker.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Enters one received message. `sent` is when its producer wrote it, by this board's clock.
-    pub(crate) fn record(&self, delivery: &Delivery, sent: Duration) {
-        let arrival = self.tracker().record(delivery);
-        if arrival == Arrival::Duplicate {
+    /// Notes an entry that has just been committed.
+    pub(crate) fn record(&self, entry: Entry) {
+        let delivery = Delivery { id: entry.message_id, aggregate: entry.aggregate_id.clone(), seq: entry.seq };
+        if self.tracker().record(&delivery) == Arrival::Duplicate {
             return;
         }
-        let latency = self.elapsed().saturating_sub(sent);
-        self.latencies.lock().unwrap_or_else(PoisonError::into_inner).push(latency);
+
+        self.entries().push(Entry { booked_us: self.elapsed().as_micros() as u64, ..entry });
         self.delivered.send_modify(|delivered| {
             let order = delivery.aggregate.starts_with("order-");
             let count = if order { &mut delivered.orders } else { &mut delivered.credits };
@@ -88,16 +89,9 @@ impl Board {
         });
     }
 
-    /// Halfway through, one call never returns. Its receiver is then killed at the worst moment:
-    /// between the handler's commit and its response.
-    pub(crate) async fn stall_once(&self, delivery: &Delivery) {
-        if self.delivered().total() >= self.expected() / 2 && self.stalled.set(delivery.aggregate.clone()).is_ok() {
-            std::future::pending::<()>().await;
-        }
-    }
-
-    pub(crate) async fn until_stalled(&self) -> String {
-        self.stalled.wait().await.clone()
+    /// The first entry of each message, in the order of their commits.
+    pub(crate) fn entries(&self) -> MutexGuard<'_, Vec<Entry>> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn delivered(&self) -> Delivered {
@@ -108,14 +102,6 @@ impl Board {
     pub(crate) async fn until(&self, reached: impl Fn(&Self, Delivered) -> bool) {
         // The sender lives as long as this board, so the wait cannot fail.
         let _ = self.delivered.subscribe().wait_for(|delivered| reached(self, *delivered)).await;
-    }
-
-    /// That share of all end-to-end latencies, 0.5 or 0.99 for example.
-    pub(crate) fn latency(&self, share: f64) -> Duration {
-        let mut sorted = self.latencies.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        sorted.sort_unstable();
-        let at = (sorted.len().saturating_sub(1) as f64 * share).round() as usize;
-        sorted.get(at).copied().unwrap_or_default()
     }
 
     /// Says what somebody is doing, until the next word of the same one.
@@ -147,7 +133,7 @@ impl Board {
 
     /// Shows the progress for as long as it is polled.
     pub(crate) async fn show(&self) {
-        self.screen.follow(|| self.standing(), || self.say(&self.line())).await;
+        self.screen.follow(|| self.standing()).await;
     }
 
     fn standing(&self) -> Standing {

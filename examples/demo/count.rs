@@ -61,7 +61,7 @@ impl Count {
         }
     }
 
-    /// What breaks a promise, one sentence each. Duplicates do not: delivery is at least once.
+    /// What breaks a promise, one sentence each. The ledger's check finds duplicates.
     pub(crate) fn problems(&self) -> Vec<String> {
         [
             (self.lost, "committed messages were lost"),

@@ -1,20 +1,22 @@
 //! From orders to a ledger, with everything that goes wrong on a bad day: `make demo`.
 //!
-//! Eight producers write 2,000 orders of five events, and 2,000 credits to ten merchants, each in the
-//! transaction of its business change. `outbox run` processes send them to a FIFO queue.
-//! `outbox receive` processes store them in an inbox and call an HTTP handler, which writes a ledger.
+//! Eight producers write 200 orders of five events, and a credit to a merchant for each, in the
+//! transactions of their business changes. Two `outbox run` processes send them to a FIFO queue.
+//! Two replicas of a `Service` receive them, and book them in a ledger.
 //!
-//! Halfway through, a dispatcher and a receiver are killed with SIGKILL. One event is invalid for
-//! SQS, and an operator skips it. The handler rejects another, and an operator retries it. At the
-//! end, the ledger is compared with the shop's books. Any difference gives exit status 1.
+//! One event is invalid for SQS, and an operator skips it. The consumer rejects another, and an
+//! operator retries it. Then a dispatcher and a consumer are killed with SIGKILL. At the end, the
+//! ledger is compared with the shop's books. Any difference gives exit status 1.
 //!
-//! Read `producers.rs` for a producer, `handler.rs` for a consumer, and `scenario.rs` for the rest.
+//! Read `producers.rs` for a producer, `consumer.rs` for a consumer, and `scenario.rs` for the rest.
 
 mod board;
+mod consumer;
 mod count;
+mod crashes;
 mod fleet;
 mod gate;
-mod handler;
+mod journal;
 mod ledger;
 mod lifecycle;
 mod outbox;
@@ -40,17 +42,21 @@ use tokio::task::JoinSet;
 
 use board::Board;
 use outbox::Outbox;
+use producers::Pace;
 use prometheus::Prometheus;
 use queue::Queue;
 use report::Report;
 use scratch::Scratch;
 
-/// 12,000 messages through outbox, queue and inbox to a ledger, despite two crashes and two gates.
+/// Messages through outbox, queue and inbox to a ledger, despite two crashes and two gates.
 #[derive(Debug, Parser)]
 struct Args {
-    /// Orders of five events each; a merchant gets one credit per order
-    #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(20..=100_000))]
-    orders: u64,
+    /// Orders of five events each; a merchant gets one credit per order [default: 200, or 2000 with --flood]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(20..=100_000))]
+    orders: Option<u64>,
+    /// Write as fast as the database allows, so that a backlog builds up in the queue
+    #[arg(long)]
+    flood: bool,
     /// Start a Prometheus that scrapes all processes and keeps running; adds 10 s
     #[arg(long)]
     metrics: bool,
@@ -60,18 +66,22 @@ struct Args {
     /// Give up after this time
     #[arg(long, default_value = "5m", value_parser = humantime::parse_duration)]
     timeout: Duration,
+    /// Run as the consumer of this name, as the demo does
+    #[arg(long, hide = true)]
+    consumer: Option<String>,
 }
 
 #[tokio::main]
 async fn main() -> ExitCode {
     let args = Args::parse();
-    match demo(&args).await {
-        Ok(report) => report.publish(args.json),
-        Err(error) => {
-            eprintln!("demo: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    let ended = match &args.consumer {
+        Some(name) => consumer::run(name).await.map(|()| ExitCode::SUCCESS),
+        None => demo(&args).await.map(|report| report.publish(args.json)),
+    };
+    ended.unwrap_or_else(|error| {
+        eprintln!("demo: {error:#}");
+        ExitCode::FAILURE
+    })
 }
 
 async fn demo(args: &Args) -> Result<Report> {
@@ -87,7 +97,8 @@ async fn demo(args: &Args) -> Result<Report> {
         Err(error) => return scratch.drop().await.and(Err(error)),
     };
 
-    let board = Arc::new(Board::new(args.orders));
+    let (pace, default_orders) = if args.flood { (Pace::Flood, 2_000) } else { (Pace::Steady, 200) };
+    let board = Arc::new(Board::new(args.orders.unwrap_or(default_orders)));
     let mut run = JoinSet::new();
     run.spawn(scenario::run(
         scratch.name().to_owned(),
@@ -95,6 +106,7 @@ async fn demo(args: &Args) -> Result<Report> {
         Outbox::new(program, scratch.url()),
         queue.clone(),
         Arc::clone(&board),
+        pace,
         prometheus,
     ));
     let result = tokio::select! {

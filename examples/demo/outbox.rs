@@ -1,6 +1,6 @@
 //! The `outbox` command line, used as an operator would.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use tokio::process::Command;
@@ -27,7 +27,7 @@ impl Outbox {
     }
 
     pub(crate) fn inbox(&self) -> Self {
-        Self { program: self.program.clone(), database_url: self.database_url.clone(), inbox: Some("billing") }
+        Self { program: self.program.clone(), database_url: self.database_url.clone(), inbox: Some("inbox") }
     }
 
     /// The table's name in SQL.
@@ -41,21 +41,23 @@ impl Outbox {
         format!("`outbox {arguments}{schema}`")
     }
 
-    /// The command, not started. It dies with the demo, whichever way the demo ends.
+    /// The command, not started.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(&self.program);
+        let mut command = self.process(&self.program);
+        command.args(arguments).args(self.inbox.map(|schema| format!("--schema={schema}")));
+        command
+    }
+
+    /// Any program on the demo's database, not started. It dies with the demo, whichever way the demo ends.
+    pub(crate) fn process(&self, program: &Path) -> Command {
+        let mut command = Command::new(program);
         // The settings are the demo's own, whatever the shell has for another outbox.
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("OUTBOX_") {
                 command.env_remove(name);
             }
         }
-        command
-            .args(arguments)
-            .args(self.inbox.map(|schema| format!("--schema={schema}")))
-            .env("DATABASE_URL", &self.database_url)
-            .stdin(std::process::Stdio::null())
-            .kill_on_drop(true);
+        command.env("DATABASE_URL", &self.database_url).stdin(std::process::Stdio::null()).kill_on_drop(true);
         command
     }
 

@@ -2,21 +2,29 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use ordered_outbox::{NewMessage, enqueue};
-use serde_json::{Value, json};
+use ordered_outbox::service::Outbox;
 use sqlx::{PgPool, Postgres, Transaction};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::board::Board;
-use crate::lifecycle::{LIFECYCLE, NEW_ACCOUNT, POISON_SEQ, REJECTED_SEQ};
+use crate::lifecycle::{
+    Booking, LIFECYCLE, LOCKED_ACCOUNT, MERCHANT_CREDITED, NEW_ACCOUNT, POISON_SEQ, REJECTED_SEQ, STALLED_SEQ,
+};
 
+const OUTBOX: Outbox = Outbox::new();
 const PRODUCERS: usize = 8;
+/// A debug build and LocalStack keep up with this on two slow cores.
+const TURNS_PER_SECOND: f64 = 35.0;
+/// With more orders than the default, the pace rises so that they take no longer than this.
+const MAX_SECONDS: f64 = 30.0;
 /// So few orders are open at a time that producers meet at the same row: the lock has something to do.
 const OPEN_ORDERS: u64 = 24;
 /// A merchant is a busy aggregate: it gets a credit for each of its orders.
-const ORDERS_PER_MERCHANT: u64 = 200;
+const ORDERS_PER_MERCHANT: u64 = 50;
 /// One transaction in so many is rolled back after its enqueue, and then repeated.
 const ROLL_BACK_EVERY: u64 = 50;
 /// U+FFFE is fine in JSON and in PostgreSQL, and SQS refuses a message that holds it.
@@ -28,8 +36,16 @@ pub(crate) struct Shop {
     pub(crate) board: Arc<Board>,
 }
 
+/// How fast the producers write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pace {
+    Steady,
+    /// As fast as the database allows.
+    Flood,
+}
+
 /// Runs every order through its lifecycle.
-pub(crate) async fn run(shop: Shop) -> Result<()> {
+pub(crate) async fn run(shop: Shop, pace: Pace) -> Result<()> {
     sqlx::query(
         "INSERT INTO orders (id, amount_cents) SELECT n, 500 + n * 7919 % 20000 FROM generate_series(1, $1) AS n",
     )
@@ -37,6 +53,14 @@ pub(crate) async fn run(shop: Shop) -> Result<()> {
     .execute(&shop.pool)
     .await
     .context("cannot fill the carts")?;
+
+    let turns = shop.board.orders * LIFECYCLE.len() as u64;
+    let seconds_per_turn = match pace {
+        Pace::Steady => TURNS_PER_SECOND.recip().min(MAX_SECONDS / turns as f64),
+        Pace::Flood => 0.0,
+    };
+    let start = Instant::now();
+
     let shop = Arc::new(shop);
     let next = Arc::new(AtomicU64::new(0));
     let mut producers: JoinSet<Result<()>> = JoinSet::new();
@@ -46,13 +70,16 @@ pub(crate) async fn run(shop: Shop) -> Result<()> {
             loop {
                 let turn = next.fetch_add(1, Ordering::Relaxed);
                 let Some(order) = shop.order_of(turn) else { return Ok(()) };
+                tokio::time::sleep_until(start + Duration::from_secs_f64(turn as f64 * seconds_per_turn)).await;
                 shop.take_turn(turn, order).await.with_context(|| format!("cannot advance order {order}"))?;
             }
         });
     }
+
     while let Some(ended) = producers.join_next().await {
         ended.context("a producer failed")??;
     }
+    shop.board.say(&format!("the producers have committed all {} messages", shop.board.expected()));
     Ok(())
 }
 
@@ -98,13 +125,18 @@ impl Shop {
         let event = *LIFECYCLE.get(usize::try_from(step)?).context("the order is closed already")?;
         sqlx::query("UPDATE orders SET step = step + 1, state = $2 WHERE id = $1")
             .bind(order.cast_signed())
-            .bind(event)
+            .bind(event.name())
             .execute(&mut **tx)
             .await?;
-        let account = if order == self.board.rejected && seq == REJECTED_SEQ { NEW_ACCOUNT } else { "card" };
-        let payload = self.payload(order, seq, account, amount);
-        let message = NewMessage::new("order", format!("order-{order}"), event, &payload)?;
-        let id = enqueue(tx, &message).await?;
+
+        let account = match (order, seq) {
+            (order, REJECTED_SEQ) if order == self.board.rejected => NEW_ACCOUNT,
+            (order, STALLED_SEQ) if order == self.board.stalled => LOCKED_ACCOUNT,
+            _ => "card",
+        };
+        let message = event.message(format!("order-{order}"), &self.booking(seq, account, amount))?;
+        let id = OUTBOX.enqueue(tx, message).await?;
+
         if order == self.board.poison && seq == POISON_SEQ {
             // as a service does that writes its rows by hand: the library would have refused it
             sqlx::query(
@@ -115,9 +147,10 @@ impl Shop {
             .execute(&mut **tx)
             .await?;
         }
-        if event != "PaymentCaptured" {
+        if event.name() != "PaymentCaptured" {
             return Ok(1);
         }
+
         // Always the order's row first and the merchant's second, or two producers could wait for each other.
         // The upsert takes the lock that the merchant's next id needs.
         let merchant = format!("merchant-{}", order % self.board.orders.div_ceil(ORDERS_PER_MERCHANT) + 1);
@@ -129,14 +162,11 @@ impl Shop {
         .bind(amount)
         .fetch_one(&mut **tx)
         .await?;
-        let payload = self.payload(order, entry, "merchant", amount);
-        let message = NewMessage::new("payment", merchant, "MerchantCredited", &payload)?;
-        enqueue(tx, &message).await?;
+        OUTBOX.enqueue(tx, MERCHANT_CREDITED.message(merchant, &self.booking(entry, "merchant", amount))?).await?;
         Ok(2)
     }
 
-    fn payload(&self, order: u64, seq: i64, account: &str, cents: i64) -> Value {
-        let sent = self.board.elapsed().as_micros() as u64;
-        json!({ "order": order, "seq": seq, "account": account, "amount_cents": cents, "sent_us": sent })
+    fn booking(&self, seq: i64, account: &str, cents: i64) -> Booking {
+        Booking { seq, account: account.to_owned(), cents, written_us: self.board.elapsed().as_micros() as i64 }
     }
 }

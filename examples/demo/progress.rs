@@ -1,4 +1,4 @@
-//! Progress bars on a terminal, plain lines elsewhere. Both on stderr: stdout has the result and nothing else.
+//! A line for each incident, above progress bars on a terminal. Both go to stderr: stdout has only the result.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
@@ -8,7 +8,6 @@ use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use crate::lifecycle::LIFECYCLE;
 
 const REDRAW: Duration = Duration::from_millis(100);
-const NEXT_LINE: Duration = Duration::from_secs(3);
 
 pub(crate) struct Screen(Option<Bars>);
 
@@ -41,17 +40,14 @@ impl Screen {
         }
     }
 
-    /// Draws how things stand, or prints them as a line, for as long as it is polled.
-    pub(crate) async fn follow(&self, standing: impl Fn() -> Standing, tell: impl Fn()) {
-        let mut tick = tokio::time::interval(if self.0.is_some() { REDRAW } else { NEXT_LINE });
-        // The first tick is immediate, and there is nothing to report yet.
-        tick.tick().await;
+    /// Draws how things stand, for as long as it is polled.
+    pub(crate) async fn follow(&self, standing: impl Fn() -> Standing) {
+        let Some(bars) = &self.0 else { return std::future::pending().await };
+
+        let mut tick = tokio::time::interval(REDRAW);
         loop {
             tick.tick().await;
-            match &self.0 {
-                Some(bars) => bars.draw(standing()),
-                None => tell(),
-            }
+            bars.draw(standing());
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use tokio::process::Command;
 
-use crate::fleet::{DISPATCHERS, RECEIVERS};
+use crate::fleet::{CONSUMERS, DISPATCHERS};
 
 /// `scrape_interval` of `dashboards/prometheus.yaml`, and as long again for the scrape.
 const UNTIL_SCRAPED: Duration = Duration::from_secs(10);
@@ -43,7 +43,7 @@ impl Prometheus {
     /// Chooses free ports, and has Prometheus scrape them.
     pub(crate) fn scrape(&self) -> Result<Targets> {
         // all of them at once, so that none is given twice; each is free again when its dispatcher starts
-        let listeners = (0..DISPATCHERS + RECEIVERS).map(|_| TcpListener::bind("127.0.0.1:0"));
+        let listeners = (0..DISPATCHERS + CONSUMERS).map(|_| TcpListener::bind("127.0.0.1:0"));
         let listeners = listeners.collect::<Result<Vec<_>, _>>().context("no port is free")?;
         let addresses = listeners.iter().map(|listener| Ok(listener.local_addr()?.to_string()));
         let mut outbox: Vec<_> = addresses.collect::<Result<_>>()?;
@@ -52,7 +52,8 @@ impl Prometheus {
         let new = self.targets.with_extension("new");
         let groups = serde_json::json!([
             { "targets": outbox, "labels": { "outbox": "shop" } },
-            { "targets": inbox, "labels": { "outbox": "billing" } },
+            // A service labels its metrics itself.
+            { "targets": inbox },
         ]);
         std::fs::write(&new, groups.to_string()).with_context(|| format!("cannot write {}", new.display()))?;
         std::fs::rename(&new, &self.targets).with_context(|| format!("cannot write {}", self.targets.display()))?;

@@ -1,15 +1,17 @@
-//! The result: a scrape, a short table and one last line, or one JSON object.
+//! The result: a scrape, one order, a short table and one last line, or one JSON object.
 
 use std::process::ExitCode;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use comfy_table::{Table, presets};
 use serde::Serialize;
 
 use crate::board::Board;
 use crate::count::Count;
-use crate::fleet::{End, Kill};
+use crate::fleet::{End, Kill, RECOVERY};
 use crate::gate::Story;
+use crate::journal::{Entry, Latency};
 use crate::ledger::Ledger;
 use crate::lifecycle::{LIFECYCLE, POISON_SEQ, REJECTED_SEQ};
 use crate::scrape::Scrape;
@@ -25,6 +27,14 @@ pub(crate) struct Side {
     pub(crate) dispatchers: Vec<End>,
 }
 
+impl Side {
+    /// Whether this side's gate or crash may have delayed the entry. Its own latency is no criterion.
+    fn disturbs(&self, entry: &Entry) -> bool {
+        let killed = Duration::from_secs_f64(self.kill.seconds);
+        entry.aggregate_id == self.gate.aggregate_id || entry.booked() >= killed && entry.written() <= killed + RECOVERY
+    }
+}
+
 #[derive(Serialize)]
 pub(crate) struct Report {
     orders: u64,
@@ -33,9 +43,14 @@ pub(crate) struct Report {
     rolled_back: u64,
     ledger: Ledger,
     seconds: f64,
-    /// From a producer's enqueue to the handler's commit, whatever waited in between.
+    /// From a producer's enqueue to the consumer's commit, whatever waited in between.
     latency_p50_ms: u128,
     latency_p99_ms: u128,
+    undisturbed: Latency,
+    /// Of the messages that belong to a gated order, or were on their way during the recovery from a crash.
+    disturbed: Latency,
+    /// The entries of the order that was gated in the inbox.
+    one_order: Vec<Entry>,
     #[serde(flatten)]
     outbox: Side,
     inbox: Side,
@@ -56,14 +71,23 @@ impl Report {
         scrape: Scrape,
         prometheus: Option<String>,
     ) -> Self {
+        let entries = board.entries().clone();
+        let all = Latency::of(&entries);
+        let (disturbed, undisturbed): (Vec<_>, Vec<_>) =
+            entries.iter().partition(|entry| outbox.disturbs(entry) || inbox.disturbs(entry));
+        let one_order = entries.iter().filter(|entry| entry.aggregate_id == inbox.gate.aggregate_id).cloned().collect();
+
         let mut report = Self {
             orders: board.orders,
             count,
             rolled_back: board.rolled_back.load(Ordering::Relaxed),
             ledger,
             seconds: board.elapsed().as_secs_f64(),
-            latency_p50_ms: board.latency(0.5).as_millis(),
-            latency_p99_ms: board.latency(0.99).as_millis(),
+            latency_p50_ms: all.p50_ms,
+            latency_p99_ms: all.p99_ms,
+            undisturbed: Latency::of(undisturbed),
+            disturbed: Latency::of(disturbed),
+            one_order,
             outbox,
             inbox,
             scrape,
@@ -125,7 +149,7 @@ impl Report {
     /// Prints the result. Success only if there is no problem.
     pub(crate) fn publish(&self, json: bool) -> ExitCode {
         if !json {
-            println!("{}\n{}\n{}", self.scrape, self.how_to_watch(), self.table());
+            println!("\n{}\n{}\n\n{}\n{}", self.scrape, self.how_to_watch(), self.one_order(), self.table());
         }
         for problem in &self.problems {
             eprintln!("demo: {problem}");
@@ -143,6 +167,16 @@ impl Report {
             Some(url) => format!("Prometheus runs at {url} until `make down`; {url}/alerts shows the alerts."),
             None => "To watch all metrics and the alerts in Prometheus, run `make demo METRICS=1`.".to_owned(),
         }
+    }
+
+    fn one_order(&self) -> String {
+        let line = |entry: &Entry| {
+            let (written, booked) = (entry.written().as_secs_f64(), entry.booked().as_secs_f64());
+            let remark = if entry.seq == REJECTED_SEQ { ", after the operator's retry" } else { "" };
+            format!("  {:<17}  enqueued at {written:5.2} s, booked at {booked:5.2} s{remark}", entry.event_type)
+        };
+        let lines: Vec<_> = self.one_order.iter().map(line).collect();
+        format!("The ledger's entries of {}, in their order:\n{}", self.inbox.gate.aggregate_id, lines.join("\n"))
     }
 
     fn line(&self) -> String {
@@ -166,14 +200,20 @@ impl Report {
         row("skipped", count.skipped.to_string());
         row("lost", count.lost.to_string());
         row("out of order", count.out_of_order.to_string());
-        row(
-            "duplicates",
-            format!("{} reached the handler, {} were applied", count.duplicates, ledger.entries - ledger.messages),
-        );
+        row("booked twice", (ledger.entries - ledger.messages).to_string());
         let Ledger { ordered_cents, captured_cents, credited_cents, .. } = ledger;
         row("ledger", format!("{ordered_cents} cents ordered, {captured_cents} captured, {credited_cents} credited"));
-        let (p50, p99) = (self.latency_p50_ms, self.latency_p99_ms);
-        row("latency", format!("p50 {p50} ms, p99 {p99} ms from enqueue to ledger, including the backlog"));
+
+        for (name, latency, which) in [
+            ("latency", self.undisturbed, "undisturbed messages, from enqueue to ledger"),
+            ("disturbed", self.disturbed, "messages of a gated order or within 10 s of a crash"),
+        ] {
+            let Latency { messages, p50_ms, p99_ms } = latency;
+            if messages > 0 {
+                row(name, format!("p50 {p50_ms} ms, p99 {p99_ms} ms for {messages} {which}"));
+            }
+        }
+
         for (name, Side { kill, gate, .. }, resolved) in [("outbox", outbox, "skipped"), ("inbox", inbox, "retried")] {
             row(
                 &format!("{name} crash"),

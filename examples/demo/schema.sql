@@ -13,7 +13,7 @@ CREATE TABLE merchants (
 
 -- The consumer's side, which usually has a database of its own.
 CREATE TABLE accounts (name text PRIMARY KEY);
-INSERT INTO accounts VALUES ('card'), ('merchant');
+INSERT INTO accounts VALUES ('card'), ('gift card'), ('merchant');
 -- message_id is not unique: a message that is applied twice must show.
 CREATE TABLE ledger (
     entry        bigint GENERATED ALWAYS AS IDENTITY,
@@ -22,5 +22,15 @@ CREATE TABLE ledger (
     seq          bigint NOT NULL,
     event_type   text   NOT NULL,
     account      text   NOT NULL REFERENCES accounts,
-    cents        bigint NOT NULL
+    cents        bigint NOT NULL,
+    written_us   bigint NOT NULL
 );
+
+-- The demo watches the ledger. A notification arrives only after its commit, and in the order of commits.
+CREATE FUNCTION announce_entry() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM pg_notify('ledger', to_json(NEW)::text);
+    RETURN NULL;
+END
+$$;
+CREATE TRIGGER announce_entry AFTER INSERT ON ledger FOR EACH ROW EXECUTE FUNCTION announce_entry();
