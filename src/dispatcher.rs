@@ -36,7 +36,7 @@ use self::finalizer::gathering::Gathering;
 use self::label::Label;
 use self::lag::Lag;
 use self::publish::{Observer, PublishStage};
-use self::shared::{Mode, Shared};
+use self::shared::{RunMode, SharedState};
 use self::tasks::inversions::InversionCheck;
 use self::tasks::recovery::LostClaims;
 use self::tasks::route_lease::RouteKeeper;
@@ -86,12 +86,12 @@ pub struct Dispatcher<P> {
     inboxes: Option<InboxPublisher>,
     heal_limit: Option<Duration>,
     left_types: Option<Vec<String>>,
-    name: Name,
+    name: MetricsName,
 }
 
 /// The label `outbox` of a dispatcher's metrics.
 #[derive(Clone, Debug)]
-enum Name {
+enum MetricsName {
     Given(Scope),
     Derived(Arc<Label>),
 }
@@ -117,7 +117,7 @@ pub enum DispatcherError {
 }
 
 /// What a stage reports when it ends.
-enum Ended {
+enum StageResult {
     Claimer { claimed: u64 },
     Publish(Summary),
     Finalizer { lease_lost: u64 },
@@ -125,12 +125,12 @@ enum Ended {
 
 impl<P: Publisher> Dispatcher<P> {
     /// Runs the three stages until they end, with the background tasks beside them.
-    async fn dispatch(self, stop: CancellationToken, mode: Mode) -> Result<Summary, DispatcherError> {
+    async fn dispatch(self, stop: CancellationToken, mode: RunMode) -> Result<Summary, DispatcherError> {
         let (shared, background) = self.prepare(mode);
-        let Shared { config, health, .. } = &shared;
+        let SharedState { config, health, .. } = &shared;
 
         let capacity = Capacity::new(config.batch_size, config.batch_bytes);
-        let held = capacity.held();
+        let claimed_count = capacity.claimed_count();
         let (to_publish, lanes) = mpsc::channel(capacity.channel_size());
         let (to_finalizer, settlements) = mpsc::channel(capacity.channel_size());
         let (may_delay_results, gathering) = Gathering::new(config);
@@ -150,17 +150,18 @@ impl<P: Publisher> Dispatcher<P> {
         // Dropping `stages` or `background` aborts them, so no return leaves a loop running.
         health.begins();
         let mut stages = Loops::new(health);
-        stages.start("claimer", |pulse| claimer(pulse).run(stop.clone()).map(|claimed| Ended::Claimer { claimed }));
-        stages.start("publish stage", |_| publish.run(lanes, stop.clone()).map(Ended::Publish));
+        stages
+            .start("claimer", |pulse| claimer(pulse).run(stop.clone()).map(|claimed| StageResult::Claimer { claimed }));
+        stages.start("publish stage", |_| publish.run(lanes, stop.clone()).map(StageResult::Publish));
         stages.start("finalizer", |pulse| {
-            finalizer(pulse).run(settlements).map(|lease_lost| Ended::Finalizer { lease_lost })
+            finalizer(pulse).run(settlements).map(|lease_lost| StageResult::Finalizer { lease_lost })
         });
         let background = background.start(&shared, &stop);
 
         let summary = tokio::select! {
             summary = join(&mut stages) => summary?,
             () = grace(&stop, health, config.shutdown_grace) => {
-                return Err(DispatcherError::GraceExceeded { grace: config.shutdown_grace, held: held.count() });
+                return Err(DispatcherError::GraceExceeded { grace: config.shutdown_grace, held: claimed_count.count() });
             }
         };
         let stranded = background.finish(&stop).await;
@@ -188,7 +189,7 @@ impl<P: Publisher> Dispatcher<P> {
             return Err(ConfigError::Connections(connections));
         }
         Ok(Self {
-            name: Scope::active().map_or_else(|| Name::Derived(Label::of(&store)), Name::Given),
+            name: Scope::active().map_or_else(|| MetricsName::Derived(Label::of(&store)), MetricsName::Given),
             store: store.with_query_timeout(),
             publisher,
             config,
@@ -210,7 +211,7 @@ impl<P: Publisher> Dispatcher<P> {
     /// options are the same.
     #[must_use]
     pub fn name(self, name: &str) -> Self {
-        Self { name: Name::Given(Scope::of_part(name, None)), ..self }
+        Self { name: MetricsName::Given(Scope::of_part(name, None)), ..self }
     }
 
     /// With `Some`, an application and the program divide the outbox. This dispatcher then leaves these
@@ -278,7 +279,7 @@ impl<P: Publisher> Dispatcher<P> {
     /// # Errors
     /// The grace period expired, or a stage panicked.
     pub async fn run(self, stop: CancellationToken) -> Result<Summary, DispatcherError> {
-        self.dispatch_by_name(stop, Mode::Continuous).await
+        self.dispatch_by_name(stop, RunMode::Continuous).await
     }
 
     /// Like [`run`](Self::run), but also stops when no due messages remain.
@@ -289,26 +290,26 @@ impl<P: Publisher> Dispatcher<P> {
     /// # Errors
     /// See [`run`](Self::run).
     pub async fn drain(self, stop: CancellationToken) -> Result<Summary, DispatcherError> {
-        self.dispatch_by_name(stop, Mode::Drain).await
+        self.dispatch_by_name(stop, RunMode::Drain).await
     }
 
-    async fn dispatch_by_name(self, stop: CancellationToken, mode: Mode) -> Result<Summary, DispatcherError> {
+    async fn dispatch_by_name(self, stop: CancellationToken, mode: RunMode) -> Result<Summary, DispatcherError> {
         // A derived name stays reserved while this clone exists.
         let name = self.name.clone();
         let scope = match &name {
-            Name::Given(scope) => Some(scope.clone()),
-            Name::Derived(label) => label.scope(),
+            MetricsName::Given(scope) => Some(scope.clone()),
+            MetricsName::Derived(label) => label.scope(),
         };
         scope::under(scope, self.dispatch(stop, mode)).await
     }
 
     /// Creates the state that the stages and the background tasks share. It starts nothing.
-    fn prepare(&self, mode: Mode) -> (Shared, Background) {
+    fn prepare(&self, mode: RunMode) -> (SharedState, Background) {
         let config = &self.config;
         metrics::start(config.patience.max_attempts, config.sample_interval);
         let survey = match mode {
-            Mode::Continuous => bounds::survey(self.store.clone()),
-            Mode::Drain => bounds::survey_for_drain(self.store.clone()),
+            RunMode::Continuous => bounds::survey(self.store.clone()),
+            RunMode::Drain => bounds::survey_for_drain(self.store.clone()),
         };
         let store = survey.store();
         let wakeup = Arc::new(Wakeup::new(config.poll_interval));
@@ -326,7 +327,7 @@ impl<P: Publisher> Dispatcher<P> {
         let fan_out = |inboxes| Arc::new(FanOut::new(store.clone(), inboxes, lag.clone(), config.publish_timeout));
         let (inversion_check, tried) = InversionCheck::new(store.clone());
         let (records, record_reader) = records::open();
-        let shared = Shared {
+        let shared = SharedState {
             mode,
             config: config.clone(),
             health: self.health.clone(),
@@ -349,13 +350,15 @@ impl<P: Publisher> Dispatcher<P> {
 }
 
 /// Waits for every stage; the first panic ends the wait.
-async fn join(stages: &mut Loops<Ended>) -> Result<Summary, DispatcherError> {
+async fn join(stages: &mut Loops<StageResult>) -> Result<Summary, DispatcherError> {
     let mut summary = Summary::default();
     while let Some(ended) = stages.join_next().await {
         summary = match ended? {
-            Ended::Claimer { claimed } => Summary { claimed, ..summary },
-            Ended::Publish(totals) => Summary { claimed: summary.claimed, lease_lost: summary.lease_lost, ..totals },
-            Ended::Finalizer { lease_lost } => Summary { lease_lost, ..summary },
+            StageResult::Claimer { claimed } => Summary { claimed, ..summary },
+            StageResult::Publish(totals) => {
+                Summary { claimed: summary.claimed, lease_lost: summary.lease_lost, ..totals }
+            }
+            StageResult::Finalizer { lease_lost } => Summary { lease_lost, ..summary },
         };
     }
     Ok(summary)

@@ -28,7 +28,7 @@ use sqlx::{AssertSqlSafe, Executor as _, PgExecutor, PgPool};
 
 use crate::database_error::{describe, describe_migration, describe_with_remedy};
 use crate::store::quoted;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 pub(crate) mod defaults;
 pub(crate) mod drift;
@@ -88,7 +88,7 @@ pub(crate) const LET_PASS: Duration = Duration::from_secs(5);
 const HIDDEN: &str = "row level security hides the outbox from this role: run `outbox migrate` as the owner of the \
                       tables, which prints the statements that disable it";
 
-pub(crate) static LOCKED_OUT: Repeated = Repeated::new();
+pub(crate) static LOCKED_OUT: LogRateLimiter = LogRateLimiter::new();
 
 /// A migration failed or was rejected. Earlier migrations stay applied.
 #[derive(Debug, thiserror::Error)]

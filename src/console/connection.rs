@@ -60,7 +60,7 @@ pub(super) const MAX_BLOCKED: u32 = 200_000;
 pub(super) const MAX_WAITING: i64 = 1_000;
 
 /// One `--connect`.
-pub(crate) struct Target {
+pub(crate) struct ConnectionSpec {
     pub(crate) name: String,
     pub(crate) login: Login,
     /// How missing messages reach it, if it is an inbox.
@@ -98,7 +98,7 @@ pub(super) struct Live {
 }
 
 impl Connection {
-    pub(crate) fn open(Target { name, login, feed, declared }: Target) -> Arc<Self> {
+    pub(crate) fn open(ConnectionSpec { name, login, feed, declared }: ConnectionSpec) -> Arc<Self> {
         let connection = Arc::new(Self { name, feed, declared, state: watch::Sender::new(None) });
         tokio::spawn(Arc::clone(&connection).watch(login));
         connection

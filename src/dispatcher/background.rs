@@ -8,8 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::application::Application;
 use super::destination::policy::Expiry;
-use super::records::Reader;
-use super::shared::{Mode, Shared};
+use super::records::RecordReader;
+use super::shared::{RunMode, SharedState};
 use super::tasks::bounds::{self, Survey};
 use super::tasks::inboxes::InboxTasks;
 use super::tasks::inversions::InversionCheck;
@@ -25,19 +25,19 @@ use crate::store::Store;
 use crate::telemetry::health::Health;
 use crate::telemetry::metrics;
 
-/// The tasks that were made together with their handles in [`Shared`], and the settings of the others.
+/// The tasks that were made together with their handles in [`SharedState`], and the settings of the others.
 pub(super) struct Background {
     pub(super) survey: Survey,
     pub(super) inversion_check: InversionCheck,
-    pub(super) record_reader: Reader,
+    pub(super) record_reader: RecordReader,
     /// The publisher's source, if it has one.
     pub(super) source: Option<String>,
     pub(super) heal_limit: Option<Duration>,
 }
 
 /// The started tasks. Dropping this aborts them.
-pub(super) struct Running<'d> {
-    shared: &'d Shared,
+pub(super) struct RunningTasks<'d> {
+    shared: &'d SharedState,
     tasks: Loops<()>,
     inboxes: InboxTasks<'d>,
     reporter: Reporter,
@@ -45,8 +45,8 @@ pub(super) struct Running<'d> {
 }
 
 impl Background {
-    pub(super) fn start<'d>(self, shared: &'d Shared, stop: &CancellationToken) -> Running<'d> {
-        let Shared { store, config, destinations, wakeup, .. } = shared;
+    pub(super) fn start<'d>(self, shared: &'d SharedState, stop: &CancellationToken) -> RunningTasks<'d> {
+        let SharedState { store, config, destinations, wakeup, .. } = shared;
         let mut tasks = Loops::new(&shared.health);
 
         // These recover messages after a crash, and deliver what inboxes have missed.
@@ -75,14 +75,14 @@ impl Background {
         tasks.repeat(Renewer::new(Arc::clone(&shared.routes), Arc::clone(destinations)), &CancellationToken::new());
         tasks.start("record reader", |pulse| self.record_reader.run(store.clone(), pulse));
 
-        Running { shared, tasks, inboxes, reporter, stranded }
+        RunningTasks { shared, tasks, inboxes, reporter, stranded }
     }
 }
 
-impl Running<'_> {
+impl RunningTasks<'_> {
     /// Call it after the stages have ended. Returns how many stranded heads were unparked.
     pub(super) async fn finish(mut self, stop: &CancellationToken) -> u64 {
-        if self.shared.mode == Mode::Drain {
+        if self.shared.mode == RunMode::Drain {
             stop.run_until_cancelled(self.inboxes.finish()).await;
         }
         tokio::join!(self.reporter.flush(), self.shared.routes.release());

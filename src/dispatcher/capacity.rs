@@ -31,7 +31,7 @@ const SMALL_CLAIM: u32 = 100;
 
 /// What the publish stage reports to the claimer.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Load {
+pub(super) struct PublishLoad {
     /// Lanes that wait for a request.
     pub(super) waiting: usize,
     /// How long a lane of the fastest destination needs for a message; `None` before the first response.
@@ -50,14 +50,14 @@ pub(super) struct Capacity {
     /// The current size of a claim, at most a batch.
     claim_rows: u32,
     batch_units: u32,
-    held: HeldRows,
+    claimed: ClaimedCount,
 }
 
 /// How many rows are held. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct HeldRows(Arc<AtomicUsize>);
+pub(super) struct ClaimedCount(Arc<AtomicUsize>);
 
-impl HeldRows {
+impl ClaimedCount {
     pub(super) fn count(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
@@ -65,31 +65,31 @@ impl HeldRows {
 
 /// Room for one claim.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct ReservedCapacity {
     rows: OwnedSemaphorePermit,
     units: OwnedSemaphorePermit,
     batch_units: u32,
     fill_up_to: u32,
-    held: HeldRows,
+    claimed: ClaimedCount,
 }
 
 /// One row's capacity, which is freed on drop.
 #[derive(Debug)]
-pub(super) struct Permit {
+pub(super) struct CapacityPermit {
     #[expect(dead_code, reason = "given back when this is dropped")]
     row: Option<OwnedSemaphorePermit>,
     #[expect(dead_code, reason = "given back when this is dropped")]
     units: Option<OwnedSemaphorePermit>,
-    held: HeldRows,
+    claimed: ClaimedCount,
     gauge: Gauge,
-    pub(super) urgency: Urgency,
+    pub(super) urgency: WriteUrgency,
     /// The server on which its lane was claimed.
     pub(super) server: ServerStart,
 }
 
 /// What waits for a message's success to be written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Urgency {
+pub(super) enum WriteUrgency {
     /// The message may have a successor that could be sent at once.
     Successor,
     /// Its successor would have to queue behind other lanes.
@@ -100,10 +100,10 @@ pub(super) enum Urgency {
 
 /// A claimed message and its share of what this dispatcher may hold.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct ClaimedMessage {
     pub(super) message: Message,
     /// Freed when the row has left `processing`, or was given up.
-    pub(super) permit: Permit,
+    pub(super) permit: CapacityPermit,
 }
 
 impl Capacity {
@@ -115,7 +115,7 @@ impl Capacity {
             batch_rows,
             claim_rows: batch_rows.min(SMALL_CLAIM),
             batch_units,
-            held: HeldRows::default(),
+            claimed: ClaimedCount::default(),
         }
     }
 
@@ -124,8 +124,8 @@ impl Capacity {
         ((BATCHES + 1) * self.batch_rows) as usize
     }
 
-    pub(super) fn held(&self) -> HeldRows {
-        self.held.clone()
+    pub(super) fn claimed_count(&self) -> ClaimedCount {
+        self.claimed.clone()
     }
 
     pub(super) const fn claim_rows(&self) -> u32 {
@@ -133,19 +133,19 @@ impl Capacity {
     }
 
     /// Claims grow while there is a backlog and the destinations keep up, and shrink otherwise.
-    pub(super) fn adapt(&mut self, was_filled: bool, load: Load) {
+    pub(super) fn adapt(&mut self, was_filled: bool, load: PublishLoad) {
         let grows = was_filled && load.waiting < self.claim_rows as usize;
         let rows = if grows { self.claim_rows * 2 } else { self.claim_rows * 3 / 4 };
         self.claim_rows = rows.max(SMALL_CLAIM).min(self.batch_rows);
     }
 
     /// Whether further rows would only wait, while their lease runs and other dispatchers cannot take them.
-    pub(super) fn is_saturated(&self, load: Load) -> bool {
+    pub(super) fn is_saturated(&self, load: PublishLoad) -> bool {
         load.waiting >= self.batch_rows.max(BATCHES * SMALL_CLAIM) as usize
     }
 
     /// Room for at least one row, however large, and at most a batch.
-    pub(super) async fn room(&self) -> Room {
+    pub(super) async fn reserve(&self) -> ReservedCapacity {
         let mut rows = acquire(&self.rows, 1).await;
         let gathered = tokio::time::timeout(ROOM_WAIT, acquire(&self.rows, (self.claim_rows / 2).saturating_sub(1)));
         if let Ok(more) = gathered.await {
@@ -154,18 +154,18 @@ impl Capacity {
         extend(&mut rows, &self.rows, self.claim_rows);
         let mut units = acquire(&self.units, LARGEST_ROW / UNIT).await;
         extend(&mut units, &self.units, self.batch_units);
-        let held = (BATCHES * self.batch_rows) as usize - self.rows.available_permits() - rows.num_permits();
-        let fill_up_to = ((BATCHES - 1) * self.batch_rows).saturating_sub(held as u32);
-        Room { rows, units, batch_units: self.batch_units, fill_up_to, held: self.held() }
+        let claimed = (BATCHES * self.batch_rows) as usize - self.rows.available_permits() - rows.num_permits();
+        let fill_up_to = ((BATCHES - 1) * self.batch_rows).saturating_sub(claimed as u32);
+        ReservedCapacity { rows, units, batch_units: self.batch_units, fill_up_to, claimed: self.claimed_count() }
     }
 
     /// Whether nothing is held outside of this room.
-    pub(super) fn is_all_in(&self, room: &Room) -> bool {
+    pub(super) fn is_all_in(&self, room: &ReservedCapacity) -> bool {
         self.rows.available_permits() + room.rows.num_permits() == (BATCHES * self.batch_rows) as usize
     }
 }
 
-impl Room {
+impl ReservedCapacity {
     pub(super) fn rows(&self) -> u32 {
         self.rows.num_permits() as u32
     }
@@ -182,40 +182,43 @@ impl Room {
     }
 
     /// Gives each message its permit, and frees the rest.
-    pub(super) fn hold(mut self, messages: Vec<Message>, server: ServerStart) -> Vec<Held> {
+    pub(super) fn assign_to(mut self, messages: Vec<Message>, server: ServerStart) -> Vec<ClaimedMessage> {
         let gauge = metrics::held(messages.len());
-        self.held.0.fetch_add(messages.len(), Ordering::Relaxed);
+        self.claimed.0.fetch_add(messages.len(), Ordering::Relaxed);
         messages
             .into_iter()
             .map(|message| {
                 // Sizes are rounded up, so the last rows of a full claim may get a unit too few.
                 let units = message.size_bytes().div_ceil(UNIT as usize).min(self.units.num_permits());
-                let held = self.held.clone();
+                let claimed = self.claimed.clone();
                 let gauge = gauge.clone();
                 let row = self.rows.split(1);
                 let units = self.units.split(units);
-                Held { message, permit: Permit { row, units, held, gauge, urgency: Urgency::Successor, server } }
+                ClaimedMessage {
+                    message,
+                    permit: CapacityPermit { row, units, claimed, gauge, urgency: WriteUrgency::Successor, server },
+                }
             })
             .collect()
     }
 }
 
-impl Drop for Permit {
+impl Drop for CapacityPermit {
     fn drop(&mut self) {
-        self.held.0.fetch_sub(1, Ordering::Relaxed);
+        self.claimed.0.fetch_sub(1, Ordering::Relaxed);
         self.gauge.decrement(1.0);
     }
 }
 
 #[cfg(test)]
-impl Permit {
+impl CapacityPermit {
     pub(super) fn none() -> Self {
         Self {
             row: None,
             units: None,
-            held: HeldRows(Arc::new(AtomicUsize::new(1))),
+            claimed: ClaimedCount(Arc::new(AtomicUsize::new(1))),
             gauge: Gauge::noop(),
-            urgency: Urgency::Successor,
+            urgency: WriteUrgency::Successor,
             server: ServerStart::UNIX_EPOCH,
         }
     }
@@ -241,8 +244,8 @@ pub(super) mod tests {
     use super::*;
     use crate::message::MessageId;
 
-    pub(in crate::dispatcher) fn held(aggregate_id: &str, id: MessageId) -> Held {
-        Held {
+    pub(in crate::dispatcher) fn claimed_message(aggregate_id: &str, id: MessageId) -> ClaimedMessage {
+        ClaimedMessage {
             message: Message {
                 id,
                 lease_version: 1,
@@ -256,47 +259,47 @@ pub(super) mod tests {
                 created_at: chrono::DateTime::UNIX_EPOCH,
                 age: Duration::ZERO,
             },
-            permit: Permit::none(),
+            permit: CapacityPermit::none(),
         }
     }
 
     fn message(bytes: usize) -> Message {
-        Message { payload: "x".repeat(bytes - 2), ..held("a", 1).message }
+        Message { payload: "x".repeat(bytes - 2), ..claimed_message("a", 1).message }
     }
 
     #[tokio::test]
     async fn a_fourth_batch_waits_for_capacity() {
         let capacity = Capacity::new(4, 1 << 20);
         let messages = |count| (0..count).map(|_| message(10)).collect::<Vec<_>>();
-        let first = capacity.room().await;
+        let first = capacity.reserve().await;
         assert_eq!((first.rows(), capacity.is_all_in(&first)), (4, true));
         assert_eq!(first.fill_up_to(), 8);
-        let held = first.hold(messages(3), ServerStart::UNIX_EPOCH);
-        let second = capacity.room().await;
+        let claimed = first.assign_to(messages(3), ServerStart::UNIX_EPOCH);
+        let second = capacity.reserve().await;
         assert_eq!(second.fill_up_to(), 5);
         assert_eq!(
             (second.rows(), capacity.is_all_in(&second)),
             (4, false),
             "the row that was not found is free again"
         );
-        let second = second.hold(messages(4), ServerStart::UNIX_EPOCH);
-        let third = capacity.room().await;
+        let second = second.assign_to(messages(4), ServerStart::UNIX_EPOCH);
+        let third = capacity.reserve().await;
         assert_eq!((third.rows(), third.fill_up_to()), (4, 1), "the last batch is for heads");
-        let mut third = third.hold(messages(4), ServerStart::UNIX_EPOCH);
-        let fourth = capacity.room().await;
+        let mut third = third.assign_to(messages(4), ServerStart::UNIX_EPOCH);
+        let fourth = capacity.reserve().await;
         assert_eq!((fourth.rows(), fourth.fill_up_to()), (1, 0));
-        let fourth = fourth.hold(messages(1), ServerStart::UNIX_EPOCH);
+        let fourth = fourth.assign_to(messages(1), ServerStart::UNIX_EPOCH);
         third.pop();
-        assert_eq!(capacity.room().await.rows(), 1);
-        drop((held, second, third, fourth));
-        assert_eq!(capacity.room().await.rows(), 4);
+        assert_eq!(capacity.reserve().await.rows(), 1);
+        drop((claimed, second, third, fourth));
+        assert_eq!(capacity.reserve().await.rows(), 4);
     }
 
     #[test]
     fn claims_grow_only_with_a_flowing_backlog() {
         let mut capacity = Capacity::new(500, 1 << 20);
         let sizes = [(false, 0), (true, 0), (true, 0), (true, 0), (true, 500), (false, 0)].map(|(filled, waiting)| {
-            capacity.adapt(filled, Load { waiting, ..Load::default() });
+            capacity.adapt(filled, PublishLoad { waiting, ..PublishLoad::default() });
             capacity.claim_rows()
         });
         assert_eq!(sizes, [100, 200, 400, 500, 375, 281]);
@@ -305,29 +308,29 @@ pub(super) mod tests {
     #[tokio::test]
     async fn the_largest_row_always_fits() {
         let capacity = Capacity::new(100, 8 << 20);
-        let first = capacity.room().await;
+        let first = capacity.reserve().await;
         assert_eq!(first.bytes(), 8 << 20);
-        let held = first.hold((0..8).map(|_| message(1 << 20)).collect(), ServerStart::UNIX_EPOCH);
-        let second = capacity.room().await;
+        let claimed = first.assign_to((0..8).map(|_| message(1 << 20)).collect(), ServerStart::UNIX_EPOCH);
+        let second = capacity.reserve().await;
         assert_eq!(second.bytes(), 8 << 20);
-        let more = second.hold((0..8).map(|_| message(1 << 20)).collect(), ServerStart::UNIX_EPOCH);
-        let third = capacity.room().await;
+        let more = second.assign_to((0..8).map(|_| message(1 << 20)).collect(), ServerStart::UNIX_EPOCH);
+        let third = capacity.reserve().await;
         assert_eq!(third.bytes(), 4 << 20);
-        drop((held, more, third));
-        assert!(capacity.is_all_in(&capacity.room().await));
+        drop((claimed, more, third));
+        assert!(capacity.is_all_in(&capacity.reserve().await));
     }
 
     #[tokio::test]
     async fn an_oversized_row_delays_the_next_claim() {
         let capacity = Capacity::new(10, 1 << 20);
-        let first = capacity.room().await;
+        let first = capacity.reserve().await;
         assert_eq!(first.bytes(), 1 << 20);
-        let held = first.hold(vec![message(1 << 20)], ServerStart::UNIX_EPOCH);
-        let large = capacity.room().await.hold(vec![message(4 << 20)], ServerStart::UNIX_EPOCH);
-        let waits = tokio::time::timeout(Duration::from_millis(30), capacity.room());
+        let claimed = first.assign_to(vec![message(1 << 20)], ServerStart::UNIX_EPOCH);
+        let large = capacity.reserve().await.assign_to(vec![message(4 << 20)], ServerStart::UNIX_EPOCH);
+        let waits = tokio::time::timeout(Duration::from_millis(30), capacity.reserve());
         assert!(waits.await.is_err(), "more than two batches are held");
         drop(large);
-        assert_eq!(capacity.room().await.bytes(), 1 << 20);
-        drop(held);
+        assert_eq!(capacity.reserve().await.bytes(), 1 << 20);
+        drop(claimed);
     }
 }

@@ -16,27 +16,27 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::cursor::Cursor;
-use self::extender::{Extender, Plan};
-use self::polling::{Next, Observed, Polling};
-use self::prefetch::{Budget, Exclusion, Limiter};
+use self::extender::{Extender, ExtensionPlan};
+use self::polling::{ClaimObservation, NextStep, Polling};
+use self::prefetch::{ClaimBudget, Exclusion, PrefetchLimiter};
 use self::request::{Claim, ClaimRequest, Look};
 use self::runs::RunShare;
-use self::statements::{ClaimOptions, Findings};
-use super::capacity::{Capacity, Load, Room, Urgency};
+use self::statements::{ClaimFindings, ClaimOptions};
+use super::capacity::{Capacity, PublishLoad, ReservedCapacity, WriteUrgency};
 use super::destination::policy::{Expiry, Identity, Packing};
 use super::destination::{Admission, PROBE_ROWS};
 use super::lane::Lane;
-use super::shared::{Mode, Shared};
+use super::shared::{RunMode, SharedState};
 use super::tasks::recovery::LostClaims;
-use super::tasks::route_lease::Permit;
+use super::tasks::route_lease::RoutePermit;
 use super::tasks::{DATABASE_BACKOFF, listener};
-use super::wakeup::Reason;
+use super::wakeup::WakeReason;
 use crate::message::{Message, MessageId};
 use crate::model::server::ServerStart;
 use crate::store::{Session, StoreError};
 use crate::telemetry::health::Pulse;
 use crate::telemetry::metrics;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 mod contention;
 pub(crate) mod cursor;
@@ -55,11 +55,11 @@ const MAX_CURSORS: usize = 256;
 
 /// Claims until it is stopped or, in a drain, until no due message is left.
 pub(super) struct Claimer {
-    pub(super) shared: Shared,
+    pub(super) shared: SharedState,
     pub(super) session: Session,
     pub(super) pulse: Pulse,
     pub(super) capacity: Capacity,
-    pub(super) load: watch::Receiver<Load>,
+    pub(super) load: watch::Receiver<PublishLoad>,
     /// Tells the finalizer that no claim waits for its results.
     pub(super) may_delay_results: watch::Sender<bool>,
     pub(super) lanes: mpsc::Sender<Vec<Lane>>,
@@ -84,7 +84,7 @@ struct ClaimerState {
     extender: Extender,
     /// Where the lanes of `extender` were claimed. Their extensions count as claimed there too.
     server: ServerStart,
-    limiter: Limiter,
+    limiter: PrefetchLimiter,
     options: ClaimOptions,
     run_share: RunShare,
     /// Changes when a receiver in this process has stored messages since the last claim.
@@ -94,8 +94,8 @@ struct ClaimerState {
     claimed: u64,
     /// Consecutive failed statements.
     failures: u32,
-    failed: Repeated,
-    sleep_failed: Repeated,
+    failed: LogRateLimiter,
+    sleep_failed: LogRateLimiter,
 }
 
 impl ClaimerState {
@@ -118,13 +118,13 @@ impl Claimer {
     /// Returns how many messages were claimed. Dropping `lanes` then ends the publish stage.
     pub(super) async fn run(mut self, stop: CancellationToken) -> u64 {
         let mut state = ClaimerState {
-            polling: Polling::new(self.shared.mode == Mode::Drain),
+            polling: Polling::new(self.shared.mode == RunMode::Drain),
             cursor: Cursor::new(self.capacity.claim_rows(), Instant::now()),
             excluded: Exclusion::default(),
             other_cursors: HashMap::new(),
             extender: Extender::new(&self.shared.config),
             server: ServerStart::default(),
-            limiter: Limiter::new(&self.shared.destinations),
+            limiter: PrefetchLimiter::new(&self.shared.destinations),
             options: ClaimOptions {
                 refunded: self.shared.destinations.types_where(|policy| policy.expiry == Expiry::Refunds),
                 recorded: self.shared.destinations.types_where(|policy| policy.identity == Identity::Recorded),
@@ -139,33 +139,33 @@ impl Claimer {
             may_extend: false,
             claimed: 0,
             failures: 0,
-            failed: Repeated::default(),
-            sleep_failed: Repeated::default(),
+            failed: LogRateLimiter::default(),
+            sleep_failed: LogRateLimiter::default(),
         };
         while let Some(room) = self.room(&stop).await {
             let started = Instant::now();
             // `stop` does not cancel a claim, since that could leave messages leased to nobody.
             let next = self.step(room, &mut state, &stop).await;
-            state.limiter.set_claiming(matches!(next, Ok(Next::Scan | Next::Rewind) | Err(_)));
+            state.limiter.set_claiming(matches!(next, Ok(NextStep::Scan | NextStep::Rewind) | Err(_)));
             match next {
-                Ok(Next::Scan) => {}
-                Ok(Next::Rewind) => state.cursor.rewind(),
-                Ok(Next::End) => break,
-                Ok(Next::Pause) if state.cursor.avoids_contention() => {}
+                Ok(NextStep::Scan) => {}
+                Ok(NextStep::Rewind) => state.cursor.rewind(),
+                Ok(NextStep::End) => break,
+                Ok(NextStep::Pause) if state.cursor.avoids_contention() => {}
                 Ok(_) if state.extender.plan(self.load().per_message, 1).is_some() => {}
-                Ok(Next::Pause) => {
+                Ok(NextStep::Pause) => {
                     self.wait(&stop, self.shared.wakeup.pause(started.elapsed().min(MAX_PAUSE))).await;
                 }
-                Ok(Next::Gather) => {
+                Ok(NextStep::Gather) => {
                     self.wait(&stop, self.shared.wakeup.gather(self.load().gather.unwrap_or(MAX_PAUSE))).await;
                 }
-                Ok(Next::Wait { subscribes: true, .. }) if self.sleep(&state.sleep_failed).await => {}
-                Ok(Next::Wait { idle, frees_connection, .. }) => {
+                Ok(NextStep::Wait { subscribes: true, .. }) if self.sleep(&state.sleep_failed).await => {}
+                Ok(NextStep::Wait { idle, frees_connection, .. }) => {
                     if frees_connection {
                         self.session.rest();
                     }
                     let woken = self.shared.wakeup.wait_or_arrival(idle, &mut state.arrivals);
-                    if self.wait(&stop, woken).await == Reason::Enqueued {
+                    if self.wait(&stop, woken).await == WakeReason::Enqueued {
                         state.polling.notified();
                     }
                 }
@@ -174,7 +174,7 @@ impl Claimer {
         }
         self.shared.health.stops();
         if stop.is_cancelled() {
-            tracing::info!(held = self.capacity.held().count(), "stopping: no longer claiming");
+            tracing::info!(held = self.capacity.claimed_count().count(), "stopping: no longer claiming");
         }
         state.claimed
     }
@@ -182,30 +182,30 @@ impl Claimer {
     /// Claims or extends once, or waits until routes and breakers allow it.
     async fn step(
         &mut self,
-        room: Room,
+        room: ReservedCapacity,
         state: &mut ClaimerState,
         stop: &CancellationToken,
-    ) -> Result<Next, StoreError> {
+    ) -> Result<NextStep, StoreError> {
         let permit = self.shared.routes.permit().await?;
         let Some(in_conflict) = &permit.except else {
             self.pulse.report(None);
             self.session.rest();
             state.limiter.set_claiming(false);
             self.wait(stop, self.shared.wakeup.wait_until(permit.until)).await;
-            return Ok(Next::Scan);
+            return Ok(NextStep::Scan);
         };
         let mut admission = match self.shared.destinations.admission(Instant::now()) {
             Ok(admission) => admission,
             Err(until) => {
                 self.wait_for_probe(until, stop).await;
-                return Ok(Next::Scan);
+                return Ok(NextStep::Scan);
             }
         };
         state.limiter.set_claiming(true);
         let budget = state.limiter.budget(&self.shared.config);
         if budget.excluded.full.is_all() {
             self.wait(stop, self.shared.wakeup.pause(self.shared.config.poll_interval)).await;
-            return Ok(Next::Scan);
+            return Ok(NextStep::Scan);
         }
         state.switch_cursor(&budget.excluded, self.capacity.claim_rows());
         admission.except.extend_from_slice(in_conflict);
@@ -221,7 +221,7 @@ impl Claimer {
         state.cursor.resize(self.capacity.claim_rows());
         let request = self.request(&room, state.cursor.next(Instant::now()), admission);
         let (mut lanes, next) = match plan {
-            Some(plan) => (self.extend(plan, request, room, &permit, state).await?, Next::Scan),
+            Some(plan) => (self.extend(plan, request, room, &permit, state).await?, NextStep::Scan),
             None => self.claim(request, &budget, room, &permit, state).await?,
         };
         state.limiter.count(&mut lanes);
@@ -231,17 +231,17 @@ impl Claimer {
             state.failures = 0;
         }
         // The lanes are sent together, so that requests fill up.
-        Ok(if lanes.is_empty() || self.lanes.send(lanes).await.is_ok() { next } else { Next::End })
+        Ok(if lanes.is_empty() || self.lanes.send(lanes).await.is_ok() { next } else { NextStep::End })
     }
 
     async fn claim(
         &mut self,
         mut request: ClaimRequest,
-        budget: &Budget,
-        room: Room,
-        permit: &Permit,
+        budget: &ClaimBudget,
+        room: ReservedCapacity,
+        permit: &RoutePermit,
         state: &mut ClaimerState,
-    ) -> Result<(Vec<Lane>, Next), StoreError> {
+    ) -> Result<(Vec<Lane>, NextStep), StoreError> {
         request.batch_size = request.batch_size.min(budget.rows);
         request.run_length = request.run_length.min(budget.run_length);
         // A claim that has just failed may still lock its rows, so this one could skip them.
@@ -254,7 +254,7 @@ impl Claimer {
         state.arrivals.mark_unchanged();
         let claim = statements::claim(&mut self.session, &request, &state.options);
         let claim = self.pulse.during(claim).await;
-        let (Claim { messages, window }, Findings { mut continued, all_lone, server }) =
+        let (Claim { messages, window }, ClaimFindings { mut continued, all_lone, server }) =
             claim.inspect_err(|_| self.shared.lost.add(request.owner.clone()))?;
         if let Some(server) = server.filter(|server| *server != state.server) {
             state.extender.clear();
@@ -268,7 +268,8 @@ impl Claimer {
         let at_end = state.cursor.saw(&window, is_filled, sent.elapsed(), Instant::now());
         let found = !messages.is_empty();
         let is_live_traffic = all_lone && state.polling.is_steady(messages.len(), Instant::now());
-        let seen = Observed { found, is_live_traffic, at_end, from_front: request.look.from.is_none(), nothing_held };
+        let seen =
+            ClaimObservation { found, is_live_traffic, at_end, from_front: request.look.from.is_none(), nothing_held };
         if window.waiting > window.excepted {
             self.shared.saw_waiting.notify_one();
         }
@@ -280,30 +281,30 @@ impl Claimer {
         state.limiter.claimed(&messages, &request.except);
         let is_caught_up = at_end && window.waiting == 0 && continued.is_empty() && budget.excluded.is_empty();
         state.options.expects_lone = is_caught_up;
-        let may_delay_results = is_caught_up && self.shared.mode == Mode::Continuous;
+        let may_delay_results = is_caught_up && self.shared.mode == RunMode::Continuous;
         self.may_delay_results.send_if_modified(|was| std::mem::replace(was, may_delay_results) != may_delay_results);
         for message in messages.iter().filter(|message| !state.limiter.may_extend(message, heads)) {
             continued.remove(&message.id);
         }
-        let mut held = room.hold(messages, state.server);
+        let mut held = room.assign_to(messages, state.server);
         for held in &mut held {
-            held.permit.urgency = if all_lone { Urgency::None } else { Urgency::Successor };
+            held.permit.urgency = if all_lone { WriteUrgency::None } else { WriteUrgency::Successor };
         }
         let mut lanes = Lane::split(held, self.start_by(sent, permit));
         state.extender.claimed(&mut lanes, &continued, &request.owner);
 
         let next = state.polling.next(seen);
         let may_have_retries = state.limiter.pass_turn(budget, at_end);
-        Ok((lanes, if may_have_retries { Next::Scan } else { next }))
+        Ok((lanes, if may_have_retries { NextStep::Scan } else { next }))
     }
 
     /// Returns the runs that no lane took.
     async fn extend(
         &mut self,
-        plan: Plan,
+        plan: ExtensionPlan,
         request: ClaimRequest,
-        room: Room,
-        permit: &Permit,
+        room: ReservedCapacity,
+        permit: &RoutePermit,
         state: &mut ClaimerState,
     ) -> Result<Vec<Lane>, StoreError> {
         let request = ClaimRequest { owner: LostClaims::owner(""), ..request };
@@ -317,15 +318,17 @@ impl Claimer {
         })?;
         state.claimed += messages.len() as u64;
         record_metrics(&messages, "empty", sent);
-        Ok(state.extender.extended(plan, Lane::split(room.hold(messages, state.server), self.start_by(sent, permit))))
+        Ok(state
+            .extender
+            .extended(plan, Lane::split(room.assign_to(messages, state.server), self.start_by(sent, permit))))
     }
 
     /// A claim that outlasted the route lease is released untried.
-    fn start_by(&self, sent: Instant, permit: &Permit) -> Instant {
+    fn start_by(&self, sent: Instant, permit: &RoutePermit) -> Instant {
         if self.shared.routes.covers(permit) { sent + self.shared.config.start_within() } else { sent }
     }
 
-    fn load(&self) -> Load {
+    fn load(&self) -> PublishLoad {
         *self.load.borrow()
     }
 
@@ -338,21 +341,22 @@ impl Claimer {
         self.pulse.report(Some(error.into()));
         repeated!(state.failed, warn, %error, failures, "claim failed; retrying");
         let pause = tokio::time::sleep(DATABASE_BACKOFF.full_jitter(failures));
-        self.wait(stop, pause.map(|()| Reason::Poll)).await;
+        self.wait(stop, pause.map(|()| WakeReason::Poll)).await;
     }
 
     /// Waits while every breaker is open.
     async fn wait_for_probe(&mut self, until: Instant, stop: &CancellationToken) {
         self.session.rest();
         let woken = self.shared.wakeup.wait_until(until);
-        self.wait(stop, woken.map(|reason| if reason == Reason::Poll { Reason::ProbeDue } else { reason })).await;
+        self.wait(stop, woken.map(|reason| if reason == WakeReason::Poll { WakeReason::ProbeDue } else { reason }))
+            .await;
     }
 
     /// Capacity for at least one row; `None` at shutdown.
-    async fn room(&mut self, stop: &CancellationToken) -> Option<Room> {
+    async fn room(&mut self, stop: &CancellationToken) -> Option<ReservedCapacity> {
         let room = async {
             self.load.wait_for(|load| !self.capacity.is_saturated(*load)).await.ok()?;
-            Some(self.capacity.room().await)
+            Some(self.capacity.reserve().await)
         };
         tokio::select! {
             biased;
@@ -361,7 +365,7 @@ impl Claimer {
         }
     }
 
-    fn request(&self, room: &Room, look: Look, Admission { except, probes }: Admission) -> ClaimRequest {
+    fn request(&self, room: &ReservedCapacity, look: Look, Admission { except, probes }: Admission) -> ClaimRequest {
         ClaimRequest {
             owner: LostClaims::owner(&self.shared.config.owner),
             lease: self.shared.config.lease,
@@ -377,7 +381,7 @@ impl Claimer {
     }
 
     /// Requests a notification. Returns whether to scan once more before waiting.
-    async fn sleep(&mut self, failed: &Repeated) -> bool {
+    async fn sleep(&mut self, failed: &LogRateLimiter) -> bool {
         if !self.shared.wakeup.is_listening() {
             return false;
         }
@@ -388,13 +392,13 @@ impl Claimer {
     }
 
     /// Waits for `until`, for the shutdown, or for the end of a destination's pause.
-    async fn wait(&self, stop: &CancellationToken, until: impl Future<Output = Reason>) -> Reason {
+    async fn wait(&self, stop: &CancellationToken, until: impl Future<Output = WakeReason>) -> WakeReason {
         let admits_more_at = self.shared.destinations.admits_more_at();
         let reason = tokio::select! {
-            () = stop.cancelled() => return Reason::Poll,
+            () = stop.cancelled() => return WakeReason::Poll,
             reason = until => reason,
             () = tokio::time::sleep_until(admits_more_at.unwrap_or_else(Instant::now)), if admits_more_at.is_some() => {
-                Reason::ProbeDue
+                WakeReason::ProbeDue
             }
         };
         metrics::woke_up(reason.as_str());

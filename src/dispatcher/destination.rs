@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime};
 
 use tokio::time::Instant;
 
-use self::attribution::{Attribution, Call, History, Judgement};
-use self::bottleneck::Meter;
-use self::breaker::{Access, Breaker, Signal, Transition};
-use self::limit::{Ending, Limit};
+use self::attribution::{Attribution, FinishedRequest, Judgement, RequestHistory};
+use self::bottleneck::BottleneckMeter;
+use self::breaker::{Breaker, BreakerSignal, BreakerTransition, SendAccess};
+use self::limit::{ConcurrencyLimit, RequestEnding};
 use self::outages::{Outage, Outages};
 use self::policy::{Concurrency, Policy, TypeSet};
 use self::retries::{Finished, Retries, RetryBudget, RetryStart};
@@ -23,7 +23,7 @@ use crate::model::reply::Reply;
 use crate::model::target::HoldKind;
 use crate::publisher::{Destination, Publisher};
 use crate::telemetry::metrics;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 mod attribution;
 mod bottleneck;
@@ -52,42 +52,42 @@ pub(super) struct Destinations {
     max_concurrency: u32,
     publish_timeout: Duration,
     max_defer_age: Duration,
-    targets: Mutex<HashMap<Destination, Arc<Target>>>,
+    targets: Mutex<HashMap<Destination, Arc<PublishTarget>>>,
     pub(super) outages: Arc<Outages>,
 }
 
 /// One destination, with its policy and its state.
 #[derive(Debug)]
-pub(super) struct Target {
+pub(super) struct PublishTarget {
     pub(super) destination: Destination,
     pub(super) policy: Policy,
     /// The aggregate types that go there.
     pub(super) types: TypeSet,
-    state: Mutex<TargetState>,
+    state: Mutex<PublishTargetState>,
     outages: Arc<Outages>,
-    overloaded: Repeated,
-    decreased: Repeated,
+    overloaded: LogRateLimiter,
+    decreased: LogRateLimiter,
 }
 
 #[derive(Debug)]
-struct TargetState {
+struct PublishTargetState {
     /// While it is open, nothing is sent.
     breaker: Breaker,
     retries: Retries,
     attribution: Attribution,
     /// Only with [`Concurrency::Adaptive`].
-    limit: Option<Limit>,
+    limit: Option<ConcurrencyLimit>,
     last_decrease: Option<(DecreaseCause, Instant)>,
     /// Whether the claimer has more to claim for it.
     awaits_claim: bool,
-    bottleneck: Meter,
+    bottleneck: BottleneckMeter,
     /// The destination asked for no requests before this.
     paused_until: Option<Instant>,
 }
 
 /// How many messages a destination can take.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Demand {
+pub(super) struct DestinationDemand {
     /// Concurrent requests, or candidates for a probe.
     pub(super) slots: usize,
     pub(super) latency: Option<Duration>,
@@ -110,7 +110,7 @@ pub(super) struct RequestStart {
     is_probe: bool,
     /// Set if the request is a slowed retry.
     retry: Option<RetryStart>,
-    before: History,
+    before: RequestHistory,
     met_overload: bool,
 }
 
@@ -150,7 +150,7 @@ impl Destinations {
     }
 
     /// Chooses the destination's policy when it is first met.
-    pub(super) fn target(&self, destination: &Destination, publisher: &impl Publisher) -> Arc<Target> {
+    pub(super) fn target(&self, destination: &Destination, publisher: &impl Publisher) -> Arc<PublishTarget> {
         let mut targets = lock(&self.targets);
         let target = targets.entry(destination.clone()).or_insert_with(|| {
             let policy = Policy::of(publisher, destination);
@@ -162,42 +162,42 @@ impl Destinations {
                 Concurrency::Adaptive => self.max_concurrency,
             };
 
-            let state = TargetState {
+            let state = PublishTargetState {
                 breaker: Breaker::new(self.pause, max_concurrency, now),
                 retries: Retries::new(self.pause, self.publish_timeout, pool_size as usize, now),
                 attribution: Attribution::new(policy.attribution, self.pause, self.max_defer_age, now),
                 limit: (policy.concurrency == Concurrency::Adaptive).then(|| {
-                    Limit::new(self.max_concurrency as usize, self.publish_timeout, now, since_epoch())
+                    ConcurrencyLimit::new(self.max_concurrency as usize, self.publish_timeout, now, since_epoch())
                         .with_min(self.min_concurrency as usize)
                 }),
                 last_decrease: None,
                 awaits_claim: false,
-                bottleneck: Meter::new(now),
+                bottleneck: BottleneckMeter::new(now),
                 paused_until: None,
             };
             metrics::queue_known(destination.label());
             state.export(destination, now);
-            Arc::new(Target {
+            Arc::new(PublishTarget {
                 destination: destination.clone(),
                 policy,
                 types: TypeSet::new(publisher.aggregate_types(destination)),
                 state: Mutex::new(state),
                 outages: Arc::clone(&self.outages),
-                overloaded: Repeated::default(),
-                decreased: Repeated::default(),
+                overloaded: LogRateLimiter::default(),
+                decreased: LogRateLimiter::default(),
             })
         });
         Arc::clone(target)
     }
 
-    pub(super) fn all(&self) -> Vec<Arc<Target>> {
+    pub(super) fn all(&self) -> Vec<Arc<PublishTarget>> {
         lock(&self.targets).values().cloned().collect()
     }
 
     /// The limit and the bottleneck of each destination whose concurrency is adaptive.
     pub(super) fn handler_loads(&self) -> Vec<HandlerLoad> {
         let now = Instant::now();
-        let load = |target: Arc<Target>| {
+        let load = |target: Arc<PublishTarget>| {
             let state = lock(&target.state);
             state.limit.is_some().then(|| HandlerLoad {
                 handler: target.destination.label().to_owned(),
@@ -248,7 +248,7 @@ impl Destinations {
 
     /// When the next pause ends.
     pub(super) fn admits_more_at(&self) -> Option<Instant> {
-        let of_target = |target: &Arc<Target>| {
+        let of_target = |target: &Arc<PublishTarget>| {
             let state = lock(&target.state);
             state.admits_again_at().or(state.retries.breaker.admits_again_at())
         };
@@ -267,7 +267,7 @@ impl Destinations {
     }
 }
 
-impl TargetState {
+impl PublishTargetState {
     fn admits_again_at(&self) -> Option<Instant> {
         self.paused_until.or(self.breaker.admits_again_at())
     }
@@ -282,7 +282,7 @@ impl TargetState {
     /// The slots that are divided between slowed retries and other messages. It leaves out the extra ones
     /// for hanging requests, with which hanging retries would fill the handler's pool.
     fn regular_slots(&self) -> usize {
-        self.breaker.concurrency_limit().min(self.limit.as_ref().map_or(usize::MAX, Limit::in_effect))
+        self.breaker.concurrency_limit().min(self.limit.as_ref().map_or(usize::MAX, ConcurrencyLimit::in_effect))
     }
 
     /// The rules for retries apply only while the destination is up. Otherwise any message can be its probe.
@@ -290,16 +290,16 @@ impl TargetState {
         self.breaker.is_closed().then_some(&self.retries)
     }
 
-    fn access(&self, now: Instant) -> Access {
+    fn access(&self, now: Instant) -> SendAccess {
         match self.breaker.access(now) {
-            Access::Concurrency(_) => Access::Concurrency(self.slots(now)),
+            SendAccess::Concurrency(_) => SendAccess::Concurrency(self.slots(now)),
             other => other,
         }
     }
 
     fn update_bottleneck(&mut self, now: Instant) {
         let Some(limit) = &self.limit else { return };
-        let has_room = matches!(self.access(now), Access::Concurrency(slots) if limit.in_flight() < slots);
+        let has_room = matches!(self.access(now), SendAccess::Concurrency(slots) if limit.in_flight() < slots);
         let bottleneck = if has_room && self.paused_until.is_none() {
             self.awaits_claim.then_some(Bottleneck::Database)
         } else {
@@ -318,7 +318,7 @@ impl TargetState {
     }
 }
 
-impl Target {
+impl PublishTarget {
     /// Whether its lanes must be released.
     pub(super) fn is_open(&self) -> bool {
         lock(&self.state).breaker.is_open()
@@ -328,7 +328,7 @@ impl Target {
         lock(&self.state).breaker.is_closed()
     }
 
-    pub(super) fn access(&self, now: Instant) -> Access {
+    pub(super) fn access(&self, now: Instant) -> SendAccess {
         lock(&self.state).access(now)
     }
 
@@ -391,10 +391,10 @@ impl Target {
     }
 
     /// `None` while nothing is claimed for it.
-    pub(super) fn demand(&self, now: Instant) -> Option<Demand> {
+    pub(super) fn demand(&self, now: Instant) -> Option<DestinationDemand> {
         let state = lock(&self.state);
         let is_down = !state.breaker.is_closed();
-        state.admits_again_at().is_none_or(|at| at <= now).then(|| Demand {
+        state.admits_again_at().is_none_or(|at| at <= now).then(|| DestinationDemand {
             slots: if is_down { PROBE_ROWS as usize } else { state.slots(now) },
             latency: state.attribution.latency(now).filter(|_| !is_down),
             prefers_untried: state.attribution.prefers_untried(is_down, now),
@@ -422,14 +422,14 @@ impl Target {
         }
 
         let Some(limit) = &mut state.limit else { return };
-        start.met_overload = limit.request_ends(start.started, Ending::of(outcomes, replies), now);
+        start.met_overload = limit.request_ends(start.started, RequestEnding::of(outcomes, replies), now);
         if let Some(cause) = limit.take_decrease() {
             self.record_decrease(&mut state, cause, now);
         }
         state.update_bottleneck(now);
     }
 
-    fn record_decrease(&self, state: &mut TargetState, cause: DecreaseCause, now: Instant) {
+    fn record_decrease(&self, state: &mut PublishTargetState, cause: DecreaseCause, now: Instant) {
         state.last_decrease = Some((cause, now));
         let destination = &self.destination;
         let limit = state.slots(now);
@@ -454,13 +454,13 @@ impl Target {
         sent: &[Message],
         outcomes: Vec<Outcome>,
         replies: &[Reply],
-    ) -> (Vec<Outcome>, Option<Transition>) {
+    ) -> (Vec<Outcome>, Option<BreakerTransition>) {
         let RequestStart { started, is_probe, retry, before, met_overload } = start;
         let mut state = lock(&self.state);
         let now = Instant::now();
 
         let published = sent.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_published());
-        let call = Call {
+        let call = FinishedRequest {
             started,
             ended: now,
             before,
@@ -473,12 +473,12 @@ impl Target {
         let Judgement { outcomes, results, destination: signal, retries: retry_signal } =
             state.attribution.judge(sent, outcomes, replies, call);
 
-        let Call { is_slowed_retry, success_counts, .. } = call;
+        let FinishedRequest { is_slowed_retry, success_counts, .. } = call;
         let slots = state.regular_slots();
         let finished = Finished { took: now - started, ended: now, is_slowed_retry, success_counts, slots };
         state.retries.learn(sent, &results, finished);
 
-        let is_throttled_handler = signal == Signal::Failure(Trouble::Throttled) && state.limit.is_some();
+        let is_throttled_handler = signal == BreakerSignal::Failure(Trouble::Throttled) && state.limit.is_some();
         if is_throttled_handler {
             let slots = state.slots(now);
             state.breaker.lower_concurrency_to(slots);
@@ -498,7 +498,7 @@ impl Target {
             let cause = if has_full_pool { DecreaseCause::NoConnection } else { DecreaseCause::Throttled };
             self.record_decrease(&mut state, cause, now);
         }
-        if [transition, retry_transition].contains(&Some(Transition::Closed)) {
+        if [transition, retry_transition].contains(&Some(BreakerTransition::Closed)) {
             self.recovered(&mut state, down_since, now);
         }
         self.report_failure(signal, transition, Paused::Everything, &outcomes, down_since);
@@ -510,7 +510,7 @@ impl Target {
     }
 
     /// One of the breakers has closed. The outage is over once both are.
-    fn recovered(&self, state: &mut TargetState, down_since: Instant, now: Instant) {
+    fn recovered(&self, state: &mut PublishTargetState, down_since: Instant, now: Instant) {
         if let Some(limit) = &mut state.limit {
             limit.restart(now);
         }
@@ -528,16 +528,16 @@ impl Target {
 
     fn report_failure(
         &self,
-        signal: Signal,
-        transition: Option<Transition>,
+        signal: BreakerSignal,
+        transition: Option<BreakerTransition>,
         paused: Paused,
         outcomes: &[Outcome],
         since: Instant,
     ) {
-        let Signal::Failure(trouble) = signal else { return };
+        let BreakerSignal::Failure(trouble) = signal else { return };
         let destination = &self.destination;
         metrics::destination_trouble(destination.label(), trouble);
-        if transition == Some(Transition::Opened) {
+        if transition == Some(BreakerTransition::Opened) {
             metrics::breaker_opened(destination.label(), trouble);
         }
 
@@ -546,7 +546,7 @@ impl Target {
             _ => None,
         });
         match (transition, paused) {
-            (Some(Transition::Opened), Paused::Everything) => tracing::warn!(
+            (Some(BreakerTransition::Opened), Paused::Everything) => tracing::warn!(
                 target: LOG,
                 %destination,
                 trouble = trouble.as_str(),
@@ -554,7 +554,7 @@ impl Target {
                 "destination unavailable; circuit breaker open: claims are paused, and \
                  failures do not count as attempts"
             ),
-            (Some(Transition::Opened), Paused::Retries) => tracing::warn!(
+            (Some(BreakerTransition::Opened), Paused::Retries) => tracing::warn!(
                 target: LOG,
                 %destination,
                 trouble = trouble.as_str(),
@@ -562,7 +562,7 @@ impl Target {
                 "destination unavailable; circuit breaker open: retries of the failing event types are \
                  paused, and failures do not count as attempts"
             ),
-            (Some(Transition::StaysOpen), _) => tracing::warn!(
+            (Some(BreakerTransition::StaysOpen), _) => tracing::warn!(
                 target: LOG,
                 %destination,
                 trouble = trouble.as_str(),
@@ -570,7 +570,7 @@ impl Target {
                 since_seconds = since.elapsed().as_secs(),
                 "destination still unavailable"
             ),
-            (Some(Transition::Closed) | None, _) => return,
+            (Some(BreakerTransition::Closed) | None, _) => return,
         }
 
         let outage = Outage { trouble, error: error.unwrap_or_default().to_owned(), since };
@@ -581,7 +581,7 @@ impl Target {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::dispatcher::capacity::tests::held;
+    use crate::dispatcher::capacity::tests::claimed_message;
     use crate::message::MessageId;
     use crate::model::outcome::Trouble;
     use crate::publisher::{Limits, RecordingPublisher};
@@ -619,18 +619,18 @@ pub(super) mod tests {
     }
 
     /// Ends a request that had only this message.
-    pub(in crate::dispatcher) fn respond(target: &Target, id: MessageId, outcome: Outcome) {
-        let sent = [held("a", id).message];
+    pub(in crate::dispatcher) fn respond(target: &PublishTarget, id: MessageId, outcome: Outcome) {
+        let sent = [claimed_message("a", id).message];
         target.request_ends(target.request_starts(&sent, Instant::now()), &sent, vec![outcome], &[Reply::None]);
     }
 
-    pub(in crate::dispatcher) fn open(target: &Target) {
+    pub(in crate::dispatcher) fn open(target: &PublishTarget) {
         respond(target, 0, Outcome::Unavailable { trouble: Trouble::Kms, error: "KmsAccessDenied".into() });
         assert!(target.is_open());
     }
 
     fn of_type(aggregate_type: &str) -> Message {
-        Message { aggregate_type: aggregate_type.into(), ..held("x", 1).message }
+        Message { aggregate_type: aggregate_type.into(), ..claimed_message("x", 1).message }
     }
 
     #[tokio::test]

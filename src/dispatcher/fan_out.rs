@@ -34,7 +34,7 @@ use crate::model::server::{ServerFence, ServerStart};
 use crate::publisher::entry::Entry;
 use crate::publisher::{Destination, Publisher as _};
 use crate::store::{Store, StoreError};
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::inbox::{Failure, InboxPublisher, Receipt, entries};
 
 /// A request first pays up to this many debts of its own aggregates. Otherwise each new message of a
@@ -42,7 +42,7 @@ use crate::transport::inbox::{Failure, InboxPublisher, Receipt, entries};
 const MAX_PAID_AHEAD: usize = 100;
 
 /// The valid messages of a request.
-struct Batch<'m> {
+struct DirectBatch<'m> {
     messages: Vec<(&'m Message, Entry)>,
     /// Where their lanes were claimed.
     server: ServerStart,
@@ -50,7 +50,7 @@ struct Batch<'m> {
     keys: Arc<ServerKeys>,
 }
 
-impl Batch<'_> {
+impl DirectBatch<'_> {
     fn fence(&self, inbox: &Destination) -> ServerFence<'_> {
         ServerFence { outbox: Some(self.server), inbox: self.keys.get(inbox.as_str()) }
     }
@@ -63,12 +63,12 @@ pub(super) struct FanOut {
     inboxes: InboxPublisher,
     lag: Lag,
     timeout: Duration,
-    fell_behind: Repeated,
+    fell_behind: LogRateLimiter,
 }
 
 /// One way in which a request reaches inboxes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Attempt {
+enum InboxAttempt {
     /// Inboxes of one database, in one transaction.
     Together(Vec<Destination>),
     Alone(Destination),
@@ -76,7 +76,7 @@ enum Attempt {
     AfterDebts(Destination, ConsumerId),
 }
 
-enum Response {
+enum InboxResponse {
     Stored,
     /// Its inboxes must be tried separately.
     Split,
@@ -93,13 +93,13 @@ enum EarlierDebts {
 
 /// How a request starts.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Plan {
-    attempts: Vec<Attempt>,
+struct AttemptPlan {
+    attempts: Vec<InboxAttempt>,
     /// The inboxes that are not tried.
     missed: Vec<Missed>,
 }
 
-impl Attempt {
+impl InboxAttempt {
     fn inboxes(&self) -> &[Destination] {
         match self {
             Self::Together(inboxes) => inboxes,
@@ -108,7 +108,7 @@ impl Attempt {
     }
 }
 
-impl Plan {
+impl AttemptPlan {
     /// `standings` has one for each inbox, in the order of `databases`.
     fn new(databases: &[Vec<Destination>], standings: &[Standing]) -> Self {
         // If no other inbox is available, this request is the probe of the route's own circuit breaker.
@@ -124,15 +124,15 @@ impl Plan {
                 if must_wait || standing.has_trouble && has_available {
                     plan.missed.push(missed(inbox, None));
                 } else if let Some(consumer) = standing.id.filter(|_| standing.is_behind) {
-                    plan.attempts.push(Attempt::AfterDebts(inbox.clone(), consumer));
+                    plan.attempts.push(InboxAttempt::AfterDebts(inbox.clone(), consumer));
                 } else {
                     current.push(inbox.clone());
                 }
             }
             if current.len() > 1 {
-                plan.attempts.push(Attempt::Together(current));
+                plan.attempts.push(InboxAttempt::Together(current));
             } else {
-                plan.attempts.extend(current.into_iter().map(Attempt::Alone));
+                plan.attempts.extend(current.into_iter().map(InboxAttempt::Alone));
             }
         }
         plan
@@ -150,7 +150,7 @@ pub(super) fn slow(inbox: &Destination) -> String {
 
 impl FanOut {
     pub(super) const fn new(store: Store, inboxes: InboxPublisher, lag: Lag, timeout: Duration) -> Self {
-        Self { store, inboxes, lag, timeout, fell_behind: Repeated::new() }
+        Self { store, inboxes, lag, timeout, fell_behind: LogRateLimiter::new() }
     }
 
     pub(super) fn has_route(&self, destination: &Destination) -> bool {
@@ -202,9 +202,9 @@ impl FanOut {
     ) -> Result<(), Failure> {
         let started = Instant::now();
         let (standings, keys) = self.standings(route, &messages, server).await?;
-        let Plan { attempts, mut missed } = Plan::new(self.inboxes.databases(route), &standings);
-        let batch = &Batch { messages, server, keys };
-        let mut unanswered: BTreeSet<_> = attempts.iter().flat_map(Attempt::inboxes).cloned().collect();
+        let AttemptPlan { attempts, mut missed } = AttemptPlan::new(self.inboxes.databases(route), &standings);
+        let batch = &DirectBatch { messages, server, keys };
+        let mut unanswered: BTreeSet<_> = attempts.iter().flat_map(InboxAttempt::inboxes).cloned().collect();
         let mut attempts: FuturesUnordered<_> = attempts.into_iter().map(|it| self.attempt(it, batch)).collect();
         let mut failure = None;
         let mut has_available = false;
@@ -229,22 +229,23 @@ impl FanOut {
             };
             let inboxes = attempt.inboxes();
             match response {
-                Response::Split => {
-                    attempts.extend(inboxes.iter().map(|inbox| self.attempt(Attempt::Alone(inbox.clone()), batch)));
+                InboxResponse::Split => {
+                    attempts
+                        .extend(inboxes.iter().map(|inbox| self.attempt(InboxAttempt::Alone(inbox.clone()), batch)));
                     continue;
                 }
-                Response::Stored if has_stored => {}
-                Response::Stored => {
+                InboxResponse::Stored if has_stored => {}
+                InboxResponse::Stored => {
                     has_stored = true;
                     has_available = true;
                     // Under a load that slows all of them, none is late.
                     deadline = Some(Instant::now() + PROMPT + 2 * started.elapsed());
                 }
-                Response::Deferred => {
+                InboxResponse::Deferred => {
                     has_available = true;
                     missed.extend(inboxes.iter().map(|inbox| self::missed(inbox, None)));
                 }
-                Response::Failed(cause) => {
+                InboxResponse::Failed(cause) => {
                     missed.extend(inboxes.iter().map(|inbox| self::missed(inbox, Some(cause.error.clone()))));
                     failure.get_or_insert(cause);
                 }
@@ -283,30 +284,30 @@ impl FanOut {
         Ok((standings, keys))
     }
 
-    async fn attempt(&self, attempt: Attempt, batch: &Batch<'_>) -> (Attempt, Response) {
+    async fn attempt(&self, attempt: InboxAttempt, batch: &DirectBatch<'_>) -> (InboxAttempt, InboxResponse) {
         let response = match &attempt {
-            Attempt::Together(inboxes) => {
+            InboxAttempt::Together(inboxes) => {
                 match self.inboxes.store_together(inboxes, &batch.messages, |inbox| batch.fence(inbox)).await {
-                    Ok(Receipt::Stored) => Response::Stored,
-                    Ok(Receipt::Refused) => Response::Split,
-                    Err(failure) => Response::Failed(failure),
+                    Ok(Receipt::Stored) => InboxResponse::Stored,
+                    Ok(Receipt::Refused) => InboxResponse::Split,
+                    Err(failure) => InboxResponse::Failed(failure),
                 }
             }
-            Attempt::Alone(inbox) => self.store(inbox, batch).await,
-            Attempt::AfterDebts(inbox, consumer) => match self.pay_ahead(inbox, *consumer, batch).await {
+            InboxAttempt::Alone(inbox) => self.store(inbox, batch).await,
+            InboxAttempt::AfterDebts(inbox, consumer) => match self.pay_ahead(inbox, *consumer, batch).await {
                 Ok(EarlierDebts::Paid) => self.store(inbox, batch).await,
-                Ok(EarlierDebts::Remain) | Err(PayError::Outbox(_) | PayError::OtherServer) => Response::Deferred,
-                Err(PayError::Inbox(error)) => Response::Failed(Failure { trouble: Trouble::Network, error }),
+                Ok(EarlierDebts::Remain) | Err(PayError::Outbox(_) | PayError::OtherServer) => InboxResponse::Deferred,
+                Err(PayError::Inbox(error)) => InboxResponse::Failed(Failure { trouble: Trouble::Network, error }),
             },
         };
         (attempt, response)
     }
 
-    async fn store(&self, inbox: &Destination, batch: &Batch<'_>) -> Response {
+    async fn store(&self, inbox: &Destination, batch: &DirectBatch<'_>) -> InboxResponse {
         match self.inboxes.store(inbox, self.inboxes.source(), &batch.messages, batch.fence(inbox)).await {
-            Ok(Receipt::Stored) => Response::Stored,
-            Ok(Receipt::Refused) => Response::Deferred,
-            Err(failure) => Response::Failed(failure),
+            Ok(Receipt::Stored) => InboxResponse::Stored,
+            Ok(Receipt::Refused) => InboxResponse::Deferred,
+            Err(failure) => InboxResponse::Failed(failure),
         }
     }
 
@@ -315,7 +316,7 @@ impl FanOut {
         &self,
         inbox: &Destination,
         consumer: ConsumerId,
-        batch: &Batch<'_>,
+        batch: &DirectBatch<'_>,
     ) -> Result<EarlierDebts, PayError> {
         let mut heads = keys(batch);
         heads.dedup_by_key(|(aggregate, _)| *aggregate);
@@ -326,7 +327,7 @@ impl FanOut {
         self.payer(inbox).pay(consumer, &earlier, batch.fence(inbox)).await.map(|_| EarlierDebts::Paid)
     }
 
-    async fn owe(&self, missed: &[Missed], batch: &Batch<'_>) -> Result<(), StoreError> {
+    async fn owe(&self, missed: &[Missed], batch: &DirectBatch<'_>) -> Result<(), StoreError> {
         debts::owe(&self.store, missed, &keys(batch), self.inboxes.source()).await?;
         self.lag.raise();
         for Missed { inbox, trouble } in missed.iter().filter(|missed| missed.trouble.is_some()) {
@@ -358,7 +359,7 @@ async fn while_polling<T, A: Future>(
     }
 }
 
-fn keys<'m>(batch: &Batch<'m>) -> Vec<(&'m str, MessageId)> {
+fn keys<'m>(batch: &DirectBatch<'m>) -> Vec<(&'m str, MessageId)> {
     batch.messages.iter().map(|(message, _)| (message.aggregate_id.as_str(), message.id)).collect()
 }
 
@@ -391,8 +392,8 @@ mod tests {
         Destination::new(name)
     }
 
-    fn plan(standings: &[Standing; 2]) -> Plan {
-        Plan::new(&[vec![inbox("a"), inbox("b")]], standings)
+    fn plan(standings: &[Standing; 2]) -> AttemptPlan {
+        AttemptPlan::new(&[vec![inbox("a"), inbox("b")]], standings)
     }
 
     #[tokio::test(start_paused = true)]
@@ -411,8 +412,8 @@ mod tests {
 
     #[test]
     fn healthy_inboxes_of_one_database_share_a_transaction() {
-        let attempts = vec![Attempt::Together(vec![inbox("a"), inbox("b")])];
-        assert_eq!(plan(&[Standing::default(), Standing::default()]), Plan { attempts, missed: Vec::new() });
+        let attempts = vec![InboxAttempt::Together(vec![inbox("a"), inbox("b")])];
+        assert_eq!(plan(&[Standing::default(), Standing::default()]), AttemptPlan { attempts, missed: Vec::new() });
     }
 
     #[test]
@@ -426,14 +427,17 @@ mod tests {
             off_route,
             Standing { has_unlisted: true, ..BEHIND },
         ] {
-            let expected = Plan { attempts: vec![Attempt::Alone(inbox("a"))], missed: vec![missed(&inbox("b"), None)] };
+            let expected = AttemptPlan {
+                attempts: vec![InboxAttempt::Alone(inbox("a"))],
+                missed: vec![missed(&inbox("b"), None)],
+            };
             assert_eq!(plan(&[Standing::default(), standing]), expected);
         }
     }
 
     #[test]
     fn if_all_inboxes_fail_each_is_tried_behind_its_debts() {
-        let attempts = vec![Attempt::AfterDebts(inbox("a"), 1), Attempt::AfterDebts(inbox("b"), 1)];
-        assert_eq!(plan(&[failing(), failing()]), Plan { attempts, missed: Vec::new() });
+        let attempts = vec![InboxAttempt::AfterDebts(inbox("a"), 1), InboxAttempt::AfterDebts(inbox("b"), 1)];
+        assert_eq!(plan(&[failing(), failing()]), AttemptPlan { attempts, missed: Vec::new() });
     }
 }

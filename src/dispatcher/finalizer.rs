@@ -17,16 +17,16 @@ use tokio::time::Instant;
 
 use self::gathering::Gathering;
 use self::statements::{Finalized, Settlement};
-use super::capacity::Permit;
+use super::capacity::CapacityPermit;
 use super::records::Records;
-use super::shared::Shared;
+use super::shared::SharedState;
 use super::tasks::DATABASE_BACKOFF;
-use super::wakeup::{Reason, Wakeup};
+use super::wakeup::{WakeReason, Wakeup};
 use crate::model::outcome::Verdict;
 use crate::store::Session;
 use crate::telemetry::health::{Obstacle, Pulse};
 use crate::telemetry::metrics;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 pub(super) mod gathering;
 pub(crate) mod statements;
@@ -50,14 +50,14 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 const FLUSHED_AFTER: Duration = Duration::from_secs(1);
 
 /// A settlement that is not written yet, and the capacity that it still occupies.
-struct Unwritten {
+struct UnwrittenSettlement {
     settlement: Settlement,
-    _permit: Permit,
+    _permit: CapacityPermit,
     busy_since: Option<Instant>,
 }
 
-impl Unwritten {
-    fn new((settlement, permit): (Settlement, Permit)) -> Self {
+impl UnwrittenSettlement {
+    fn new((settlement, permit): (Settlement, CapacityPermit)) -> Self {
         Self { settlement, _permit: permit, busy_since: None }
     }
 
@@ -73,34 +73,34 @@ pub(super) struct Finalizer {
     wakeup: Arc<Wakeup>,
     records: Records,
     gathering: Gathering,
-    unflushed: Unflushed,
+    unflushed: UnflushedWrites,
     /// The database has failed since `unflushed` was written.
     had_outage: bool,
-    failed: Repeated,
-    lost_leases: Repeated,
-    rejected: Repeated,
-    rejected_release: Repeated,
+    failed: LogRateLimiter,
+    lost_leases: LogRateLimiter,
+    rejected: LogRateLimiter,
+    rejected_release: LogRateLimiter,
 }
 
 impl Finalizer {
-    pub(super) fn new(shared: &Shared, pulse: Pulse, gathering: Gathering) -> Self {
+    pub(super) fn new(shared: &SharedState, pulse: Pulse, gathering: Gathering) -> Self {
         Self {
             session: shared.store.session(),
             pulse,
             wakeup: Arc::clone(&shared.wakeup),
             records: shared.records.clone(),
             gathering,
-            unflushed: Unflushed::default(),
+            unflushed: UnflushedWrites::default(),
             had_outage: false,
-            failed: Repeated::default(),
-            lost_leases: Repeated::default(),
-            rejected: Repeated::default(),
-            rejected_release: Repeated::default(),
+            failed: LogRateLimiter::default(),
+            lost_leases: LogRateLimiter::default(),
+            rejected: LogRateLimiter::default(),
+            rejected_release: LogRateLimiter::default(),
         }
     }
 
     /// Runs until the publish stage has ended and everything is written. Returns how many leases were lost.
-    pub(super) async fn run(mut self, mut settlements: mpsc::Receiver<(Settlement, Permit)>) -> u64 {
+    pub(super) async fn run(mut self, mut settlements: mpsc::Receiver<(Settlement, CapacityPermit)>) -> u64 {
         let mut lease_lost = 0;
         let mut more = true;
         let mut batch = Vec::with_capacity(MAX_ROWS);
@@ -124,7 +124,7 @@ impl Finalizer {
             }
             if !more || !busy.is_empty() || self.gathering.is_due(Instant::now()) {
                 self.gathering.written(Instant::now());
-                let all = batch.drain(..).map(Unwritten::new).chain(busy.drain(..)).collect();
+                let all = batch.drain(..).map(UnwrittenSettlement::new).chain(busy.drain(..)).collect();
                 lease_lost += self.settle(all, &mut busy).await;
             }
         }
@@ -154,12 +154,12 @@ impl Finalizer {
         }
         if lost > 0 {
             tracing::info!(messages = lost, "rewrote results that the database had lost");
-            self.wakeup.wake(Reason::LaneEnded);
+            self.wakeup.wake(WakeReason::LaneEnded);
         }
     }
 
     /// Writes a batch, and moves its locked rows to `busy`. Returns how many leases were lost.
-    async fn settle(&mut self, batch: Vec<Unwritten>, busy: &mut Vec<Unwritten>) -> u64 {
+    async fn settle(&mut self, batch: Vec<UnwrittenSettlement>, busy: &mut Vec<UnwrittenSettlement>) -> u64 {
         self.session.store.count_messages(batch.len());
         let (tried, untried): (Vec<_>, Vec<_>) = batch.into_iter().partition(|it| it.settlement.verdict.is_some());
         let verdicts: Vec<_> = tried.iter().map(|it| it.settlement.clone()).collect();
@@ -195,7 +195,7 @@ impl Finalizer {
             lane_ended |= ends_lane;
         }
         if lane_ended {
-            self.wakeup.wake(Reason::LaneEnded);
+            self.wakeup.wake(WakeReason::LaneEnded);
         }
         lost
     }
@@ -273,16 +273,16 @@ fn count_written(results: &[Option<Finalized>]) -> usize {
     results.iter().filter(|result| **result == Some(Finalized::Finalized)).count()
 }
 
-fn busy_wait(busy: &[Unwritten]) -> Duration {
-    let is_busy_for_long = |it: &Unwritten| it.busy_since.is_some_and(|since| since.elapsed() >= FORCE_AFTER);
+fn busy_wait(busy: &[UnwrittenSettlement]) -> Duration {
+    let is_busy_for_long = |it: &UnwrittenSettlement| it.busy_since.is_some_and(|since| since.elapsed() >= FORCE_AFTER);
     if busy.iter().all(is_busy_for_long) { LONG_BUSY_WAIT } else { BUSY_WAIT }
 }
 
 /// Asynchronous commits that may not be durable yet. A crash or a failover can undo them.
 #[derive(Debug, Default)]
-struct Unflushed(VecDeque<(Instant, Vec<Settlement>)>);
+struct UnflushedWrites(VecDeque<(Instant, Vec<Settlement>)>);
 
-impl Unflushed {
+impl UnflushedWrites {
     /// Notes settlements that were just written, with no outage since the previous ones.
     fn add(&mut self, written: Vec<Settlement>, now: Instant) {
         let was_synchronous = written.iter().any(|it| !matches!(it.verdict, Some(Verdict::Done { .. })));
@@ -322,7 +322,7 @@ mod tests {
 
     #[tokio::test]
     async fn results_stay_unflushed_for_a_second() {
-        let (mut unflushed, now) = (Unflushed::default(), Instant::now());
+        let (mut unflushed, now) = (UnflushedWrites::default(), Instant::now());
         unflushed.add(done(1), now);
         unflushed.add(done(2), now + FLUSHED_AFTER / 2);
         unflushed.add(done(3), now + FLUSHED_AFTER);
@@ -332,7 +332,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_synchronous_commit_flushes_earlier_ones() {
-        let (mut unflushed, now) = (Unflushed::default(), Instant::now());
+        let (mut unflushed, now) = (UnflushedWrites::default(), Instant::now());
         unflushed.add(done(1), now);
         unflushed.add(result(2, Verdict::Dead { error: "x".into() }), now);
         assert!(unflushed.is_empty());

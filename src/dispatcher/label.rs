@@ -15,13 +15,13 @@ static IN_USE: Mutex<Vec<Weak<Label>>> = Mutex::new(Vec::new());
 pub(super) struct Label {
     /// The address of the recorder, since tests can each have their own.
     recorder: usize,
-    place: Place,
+    place: OutboxAddress,
     name: Option<String>,
 }
 
 /// What identifies an outbox without a query, since the database may be down.
 #[derive(Debug, PartialEq, Eq)]
-struct Place {
+struct OutboxAddress {
     server: String,
     database: String,
     schema: Option<Arc<str>>,
@@ -29,7 +29,7 @@ struct Place {
     options: Option<String>,
 }
 
-impl Place {
+impl OutboxAddress {
     fn of(store: &Store) -> Self {
         let login = store.pool().connect_options();
         Self {
@@ -44,7 +44,7 @@ impl Place {
 impl Label {
     pub(super) fn of(store: &Store) -> Arc<Self> {
         let recorder = metrics::with_recorder(|recorder| std::ptr::from_ref(recorder).addr());
-        let place = Place::of(store);
+        let place = OutboxAddress::of(store);
         let mut in_use = IN_USE.lock().unwrap_or_else(PoisonError::into_inner);
         in_use.retain(|label| label.strong_count() > 0);
         let others: Vec<_> = in_use.iter().filter_map(Weak::upgrade).filter(|it| it.recorder == recorder).collect();

@@ -20,10 +20,10 @@ pub(super) type ServerKeys = BTreeMap<String, ServerKey>;
 
 /// Clones share the flag.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lag(watch::Sender<Flag>);
+pub(crate) struct Lag(watch::Sender<LagFlag>);
 
 #[derive(Clone, Debug, Default)]
-struct Flag {
+struct LagFlag {
     is_raised: bool,
     raises: u64,
     lowered_on: Option<ServerStart>,
@@ -32,14 +32,14 @@ struct Flag {
 
 /// What a statement of a claim has read beside its messages.
 #[derive(Clone, Debug)]
-pub(super) struct Sighting {
+pub(super) struct LagSighting {
     pub(super) is_any_behind: bool,
     pub(super) server: ServerStart,
     /// A JSON array with the name, the former name and the key of each inbox.
     pub(super) keys: Option<String>,
 }
 
-impl Sighting {
+impl LagSighting {
     fn keys(&self) -> serde_json::Result<ServerKeys> {
         let inboxes: Vec<(String, Option<String>, Option<String>)> =
             serde_json::from_str(self.keys.as_deref().unwrap_or("[]"))?;
@@ -52,7 +52,7 @@ impl Sighting {
 
 /// A claim that has begun.
 #[derive(Debug)]
-pub(super) struct Reading<'l> {
+pub(super) struct LagReading<'l> {
     lag: &'l Lag,
     raises: u64,
 }
@@ -69,7 +69,7 @@ impl Lag {
     }
 
     pub(super) fn raise(&self) {
-        self.0.send_modify(|flag| *flag = Flag { is_raised: true, raises: flag.raises + 1, ..Flag::default() });
+        self.0.send_modify(|flag| *flag = LagFlag { is_raised: true, raises: flag.raises + 1, ..LagFlag::default() });
     }
 
     pub(super) async fn wait_until_raised(&self) {
@@ -78,14 +78,14 @@ impl Lag {
     }
 
     /// Call it before the claim is sent.
-    pub(super) fn reading(&self) -> Reading<'_> {
-        Reading { lag: self, raises: self.0.borrow().raises }
+    pub(super) fn reading(&self) -> LagReading<'_> {
+        LagReading { lag: self, raises: self.0.borrow().raises }
     }
 }
 
-impl Reading<'_> {
+impl LagReading<'_> {
     /// `None`: the statement has returned no row, and so says nothing.
-    pub(super) fn saw(self, sighting: Option<Sighting>) {
+    pub(super) fn saw(self, sighting: Option<LagSighting>) {
         let Some(sighting) = sighting else { return };
         let Some(keys) = sighting.keys().ok().filter(|_| !sighting.is_any_behind) else { return self.lag.raise() };
         self.lag.0.send_if_modified(|flag| {
@@ -103,7 +103,7 @@ impl Reading<'_> {
 mod tests {
     use super::*;
 
-    const NO_DEBT: Sighting = Sighting { is_any_behind: false, server: ServerStart::UNIX_EPOCH, keys: None };
+    const NO_DEBT: LagSighting = LagSighting { is_any_behind: false, server: ServerStart::UNIX_EPOCH, keys: None };
 
     #[test]
     fn the_flag_is_lowered_only_for_claims_from_the_same_server() {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use self::feed::{Feed, Intake, Pushed, Run};
-use super::capacity::Held;
+use self::feed::{Feed, Intake, PushResult, Run};
+use super::capacity::ClaimedMessage;
 use crate::message::{Message, MessageId};
 
 pub(super) mod feed;
@@ -15,7 +15,7 @@ pub(super) mod feed;
 #[derive(Debug)]
 pub(super) struct Lane {
     /// The current run.
-    waiting: VecDeque<Held>,
+    waiting: VecDeque<ClaimedMessage>,
     /// No publish starts after this: it could outlive the lease (P6).
     start_by: Instant,
     intake: Intake,
@@ -40,12 +40,14 @@ impl Lane {
     }
 
     /// Splits a claim, ordered by (aggregate id, id), into lanes, oldest head first.
-    pub(super) fn split(claimed: Vec<Held>, start_by: Instant) -> Vec<Self> {
+    pub(super) fn split(messages: Vec<ClaimedMessage>, start_by: Instant) -> Vec<Self> {
         let mut lanes: Vec<Self> = Vec::new();
-        for held in claimed {
+        for claimed in messages {
             match lanes.last_mut() {
-                Some(lane) if lane.aggregate_id() == Some(&held.message.aggregate_id) => lane.waiting.push_back(held),
-                _ => lanes.push(Self::new(Run { messages: VecDeque::from([held]), start_by }, Intake::NONE)),
+                Some(lane) if lane.aggregate_id() == Some(&claimed.message.aggregate_id) => {
+                    lane.waiting.push_back(claimed)
+                }
+                _ => lanes.push(Self::new(Run { messages: VecDeque::from([claimed]), start_by }, Intake::NONE)),
             }
         }
         lanes.sort_by_key(Self::head_id);
@@ -63,9 +65,9 @@ impl Lane {
     /// publish stage.
     pub(super) fn append_to(self, feed: &Feed) -> Option<Self> {
         match feed.push(Run { messages: self.waiting, start_by: self.start_by }) {
-            Pushed::Queued => None,
-            Pushed::Restarts(run, intake) => Some(Self::new(run, intake)),
-            Pushed::Rejected(run) => Some(Self { is_cancelled: true, ..Self::new(run, Intake::NONE) }),
+            PushResult::Queued => None,
+            PushResult::Restarts(run, intake) => Some(Self::new(run, intake)),
+            PushResult::Rejected(run) => Some(Self { is_cancelled: true, ..Self::new(run, Intake::NONE) }),
         }
     }
 
@@ -100,38 +102,38 @@ impl Lane {
 
     /// The last message of the current run.
     pub(super) fn last(&self) -> Option<&Message> {
-        self.waiting.back().map(|held| &held.message)
+        self.waiting.back().map(|claimed| &claimed.message)
     }
 
     fn aggregate_id(&self) -> Option<&String> {
-        self.waiting.front().map(|held| &held.message.aggregate_id)
+        self.waiting.front().map(|claimed| &claimed.message.aggregate_id)
     }
 
     fn head_id(&self) -> Option<MessageId> {
-        self.waiting.front().map(|held| held.message.id)
+        self.waiting.front().map(|claimed| claimed.message.id)
     }
 
     /// The message to send next.
     pub(super) fn head(&self) -> Option<&Message> {
-        self.waiting.front().map(|held| &held.message)
+        self.waiting.front().map(|claimed| &claimed.message)
     }
 
     /// Takes the message to send next; the lane continues only after everything taken was published.
-    pub(super) fn take_head(&mut self) -> Option<Held> {
+    pub(super) fn take_head(&mut self) -> Option<ClaimedMessage> {
         self.waiting.pop_front()
     }
 
     /// Takes all but the message to send next. The lane is no longer extended.
-    pub(super) fn take_tail(&mut self) -> VecDeque<Held> {
+    pub(super) fn take_tail(&mut self) -> VecDeque<ClaimedMessage> {
         let mut tail = self.waiting.split_off(self.waiting.len().min(1));
         tail.extend(self.intake.close());
         tail
     }
 
     /// Puts back the messages that were taken and not published, in order, to be sent again.
-    pub(super) fn put_back(&mut self, taken: Vec<Held>) {
-        for held in taken.into_iter().rev() {
-            self.waiting.push_front(held);
+    pub(super) fn put_back(&mut self, taken: Vec<ClaimedMessage>) {
+        for claimed in taken.into_iter().rev() {
+            self.waiting.push_front(claimed);
         }
     }
 
@@ -150,7 +152,7 @@ impl Lane {
     }
 
     /// The messages that were not tried, in order.
-    pub(super) fn into_untried(mut self) -> impl Iterator<Item = Held> {
+    pub(super) fn into_untried(mut self) -> impl Iterator<Item = ClaimedMessage> {
         self.waiting.into_iter().chain(self.intake.close())
     }
 }
@@ -160,22 +162,32 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::dispatcher::capacity::tests::held;
+    use crate::dispatcher::capacity::tests::claimed_message;
 
     fn untried(lane: Lane) -> Vec<MessageId> {
-        lane.into_untried().map(|held| held.message.id).collect()
+        lane.into_untried().map(|claimed| claimed.message.id).collect()
     }
 
     #[tokio::test]
     async fn a_claim_splits_into_one_lane_per_aggregate() {
-        let claimed = vec![held("a", 4), held("a", 9), held("b", 1), held("b", 2), held("b", 7), held("c", 3)];
+        let claimed = vec![
+            claimed_message("a", 4),
+            claimed_message("a", 9),
+            claimed_message("b", 1),
+            claimed_message("b", 2),
+            claimed_message("b", 7),
+            claimed_message("c", 3),
+        ];
         let lanes = Lane::split(claimed, Instant::now());
         assert_eq!(lanes.into_iter().map(untried).collect::<Vec<_>>(), [vec![1, 2, 7], vec![3], vec![4, 9]]);
     }
 
     #[tokio::test]
     async fn a_lane_gives_its_messages_one_by_one() {
-        let mut lanes = Lane::split(vec![held("a", 1), held("a", 2), held("a", 3)], Instant::now());
+        let mut lanes = Lane::split(
+            vec![claimed_message("a", 1), claimed_message("a", 2), claimed_message("a", 3)],
+            Instant::now(),
+        );
         let mut lane = lanes.pop().unwrap();
         assert_eq!(lane.take_head().unwrap().message.id, 1);
         assert_eq!(lane.head().unwrap().id, 2);
@@ -188,7 +200,7 @@ mod tests {
     }
 
     fn lane_of(ids: &[MessageId]) -> Lane {
-        Lane::split(ids.iter().map(|id| held("a", *id)).collect(), Instant::now()).pop().unwrap()
+        Lane::split(ids.iter().map(|id| claimed_message("a", *id)).collect(), Instant::now()).pop().unwrap()
     }
 
     // P6
@@ -230,14 +242,14 @@ mod tests {
         let mut lane = lane_of(&[1, 2]);
         let feed = lane.open_feed();
         lane_of(&[3]).append_to(&feed);
-        assert_eq!(lane.take_tail().iter().map(|held| held.message.id).collect::<Vec<_>>(), [2, 3]);
+        assert_eq!(lane.take_tail().iter().map(|claimed| claimed.message.id).collect::<Vec<_>>(), [2, 3]);
         assert!(lane_of(&[4]).append_to(&feed).unwrap().is_cancelled());
     }
 
     #[tokio::test]
     async fn a_lane_is_too_late_only_after_its_last_start() {
         let start_by = Instant::now();
-        let lane = Lane::split(vec![held("a", 1)], start_by).pop().unwrap();
+        let lane = Lane::split(vec![claimed_message("a", 1)], start_by).pop().unwrap();
         assert!(!lane.is_too_late(start_by));
         assert!(lane.is_too_late(start_by + Duration::from_nanos(1)));
     }

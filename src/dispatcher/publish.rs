@@ -14,21 +14,21 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::isolation::Isolation;
-use self::ready::{Batch, Ready};
-use self::request::{EndedRequest, Share, Tried};
-use self::verdicts::{Next, Terms, Verdicts};
+use self::ready::{PackedRequest, ReadyLanes};
+use self::request::{EndedRequest, LaneShare, TriedMessage};
+use self::verdicts::{LaneStep, SettlementTerms, Verdicts};
 use super::Summary;
-use super::capacity::{Held, Load, Permit, Urgency};
-use super::destination::breaker::Transition;
+use super::capacity::{CapacityPermit, ClaimedMessage, PublishLoad, WriteUrgency};
+use super::destination::breaker::BreakerTransition;
 use super::destination::outages::Outage;
 use super::destination::policy::{Identity, Policy, Prefetch};
-use super::destination::{Destinations, PROBE_ROWS, Target};
+use super::destination::{Destinations, PROBE_ROWS, PublishTarget};
 use super::fan_out::FanOut;
 use super::finalizer::statements::Settlement;
 use super::lane::Lane;
 use super::records::Records;
-use super::shared::Shared;
-use super::wakeup::{Reason, Wakeup};
+use super::shared::SharedState;
+use super::wakeup::{WakeReason, Wakeup};
 use crate::dispatcher::tasks::route_lease::RouteKeeper;
 use crate::model::config::{DEDUPLICATION_WINDOW, DispatcherConfig};
 use crate::model::outcome::{Outcome, Trouble};
@@ -36,7 +36,7 @@ use crate::model::reply::Reply;
 use crate::model::target::HoldKind;
 use crate::publisher::Publisher;
 use crate::telemetry::metrics;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::telemetry::scope;
 use crate::telemetry::span::Span;
 
@@ -58,22 +58,22 @@ pub(super) struct PublishStage<P> {
     routes: Arc<RouteKeeper>,
     config: DispatcherConfig,
     verdicts: Verdicts,
-    ready: Ready,
+    ready: ReadyLanes,
     requests: JoinSet<EndedRequest>,
     /// Responses that wait for their record. They occupy no request slot.
     comparisons: JoinSet<EndedRequest>,
     destinations: Arc<Destinations>,
     wakeup: Arc<Wakeup>,
     records: Records,
-    load: watch::Sender<Load>,
-    too_late: Repeated,
+    load: watch::Sender<PublishLoad>,
+    too_late: LogRateLimiter,
 }
 
 impl<P: Publisher> PublishStage<P> {
     pub(super) fn new(
         publisher: P,
-        shared: &Shared,
-        finalizer: mpsc::Sender<(Settlement, Permit)>,
+        shared: &SharedState,
+        finalizer: mpsc::Sender<(Settlement, CapacityPermit)>,
         observer: Option<Observer>,
     ) -> Self {
         Self {
@@ -83,18 +83,18 @@ impl<P: Publisher> PublishStage<P> {
             routes: Arc::clone(&shared.routes),
             config: shared.config.clone(),
             verdicts: Verdicts::new(shared.config.patience, finalizer, observer),
-            ready: Ready::default(),
+            ready: ReadyLanes::default(),
             requests: JoinSet::new(),
             comparisons: JoinSet::new(),
             destinations: Arc::clone(&shared.destinations),
             wakeup: Arc::clone(&shared.wakeup),
             records: shared.records.clone(),
             load: watch::Sender::default(),
-            too_late: Repeated::default(),
+            too_late: LogRateLimiter::default(),
         }
     }
 
-    pub(super) fn load(&self) -> watch::Receiver<Load> {
+    pub(super) fn load(&self) -> watch::Receiver<PublishLoad> {
         self.load.subscribe()
     }
 
@@ -163,8 +163,8 @@ impl<P: Publisher> PublishStage<P> {
             if target.is_open() || self.ready.count(&target) >= PROBE_ROWS as usize {
                 return self.verdicts.release_lanes([lane]).await;
             }
-            for held in lane.take_tail() {
-                self.verdicts.release(held).await;
+            for claimed in lane.take_tail() {
+                self.verdicts.release(claimed).await;
             }
         }
         self.ready.push(&target, lane);
@@ -172,7 +172,7 @@ impl<P: Publisher> PublishStage<P> {
 
     /// A missing route is treated like an outage: it may be a mistake in this process's options.
     async fn defer_unrouted(&mut self, mut lane: Lane) {
-        let Some(Held { message, permit }) = lane.take_head() else { return };
+        let Some(ClaimedMessage { message, permit }) = lane.take_head() else { return };
         let aggregate_type = &message.aggregate_type;
         let error = format!("no route for aggregate type `{aggregate_type}`: add one and restart");
         let outage = Outage { trouble: Trouble::Route, error: error.clone(), since: Instant::now() };
@@ -187,8 +187,8 @@ impl<P: Publisher> PublishStage<P> {
         // Older messages are retried less often, since only an operator can help them.
         let wait = message.age.max(self.config.patience.backoff.base);
         let outcome = Outcome::Unavailable { trouble: Trouble::Route, error };
-        let tried = vec![Tried { message, permit, outcome, reply: Reply::None }];
-        let terms = Terms { queue: None, retry: Policy::BROKER.retry, wait, has_runs: false };
+        let tried = vec![TriedMessage { message, permit, outcome, reply: Reply::None }];
+        let terms = SettlementTerms { queue: None, retry: Policy::BROKER.retry, wait, has_runs: false };
         let _ended = self.verdicts.conclude(tried, lane, &terms).await;
     }
 
@@ -209,7 +209,7 @@ impl<P: Publisher> PublishStage<P> {
         // One instant for both calls: a pause that ended between them would wake nobody.
         let now = Instant::now();
         let group_batching = self.config.group_batching as usize;
-        let access = |target: &Target| target.access(now);
+        let access = |target: &PublishTarget| target.access(now);
         while let Some(batch) = self.ready.take(self.publisher.as_ref(), access, group_batching) {
             self.start(batch);
         }
@@ -228,7 +228,7 @@ impl<P: Publisher> PublishStage<P> {
         }
     }
 
-    fn start(&mut self, Batch { target, shares, taken_at }: Batch) {
+    fn start(&mut self, PackedRequest { target, shares, taken_at }: PackedRequest) {
         let fan_out = self.fan_out.clone().filter(|fan_out| fan_out.has_route(&target.destination));
         // The inbox of a direct route drops a duplicate of any age.
         if target.policy.identity == Identity::Windowed && fan_out.is_none() {
@@ -270,12 +270,12 @@ impl<P: Publisher> PublishStage<P> {
     }
 
     /// Counts messages whose first try has left the deduplication window.
-    fn count_late_copies(&self, shares: &[Share]) {
+    fn count_late_copies(&self, shares: &[LaneShare]) {
         let now = Instant::now();
-        let late = shares.iter().map(|Share { messages, lane }| {
+        let late = shares.iter().map(|LaneShare { messages, lane }| {
             let since_claim = self.since_claim(lane, now);
             let is_late = |tried: Duration| tried + since_claim > DEDUPLICATION_WINDOW;
-            messages.iter().filter(|held| held.message.first_tried.is_some_and(is_late)).count()
+            messages.iter().filter(|claimed| claimed.message.first_tried.is_some_and(is_late)).count()
         });
         metrics::dedup_window_exceeded(late.sum());
     }
@@ -322,13 +322,13 @@ impl<P: Publisher> PublishStage<P> {
         }
         spans.into_iter().zip(&outcomes).for_each(|(span, outcome)| span.end(outcome));
         match transition {
-            Some(Transition::Opened | Transition::StaysOpen) => {
-                self.verdicts.summary.outages += u64::from(transition == Some(Transition::Opened));
+            Some(BreakerTransition::Opened | BreakerTransition::StaysOpen) => {
+                self.verdicts.summary.outages += u64::from(transition == Some(BreakerTransition::Opened));
                 if target.is_open() {
                     self.verdicts.release_lanes(self.ready.take_of(&target)).await;
                 }
             }
-            Some(Transition::Closed) => self.wakeup.wake(Reason::BreakerClosed),
+            Some(BreakerTransition::Closed) => self.wakeup.wake(WakeReason::BreakerClosed),
             None => {}
         }
         // An open breaker delays the retry by itself.
@@ -337,29 +337,29 @@ impl<P: Publisher> PublishStage<P> {
         if outcomes.iter().any(Outcome::is_published) {
             accepted.request();
         }
-        let terms = Terms { queue: Some(label.into()), retry: target.policy.retry, wait, has_runs };
+        let terms = SettlementTerms { queue: Some(label.into()), retry: target.policy.retry, wait, has_runs };
         let mut responses = sent.into_iter().zip(outcomes.into_iter().zip(replies));
         // A broker's responses are large enough without gathering, and its claims wait for their capacity.
         let has_backlog = target.policy.prefetch == Prefetch::Slots && self.ready.has_backlog(&target);
         for rest in rests {
             let (mut tried, lane) = rest.with_outcomes(&mut responses);
             for tried in tried.iter_mut().filter(|_| has_backlog) {
-                tried.permit.urgency = Urgency::Backlog;
+                tried.permit.urgency = WriteUrgency::Backlog;
             }
             let since_claim = self.since_claim(&lane, Instant::now());
             let published = tried.iter().filter(|tried| tried.is_published());
             accepted.messages(published.map(|tried| tried.message.age.saturating_add(since_claim)));
             match self.verdicts.conclude(tried, lane, &terms).await {
-                Next::Advance(lane) => {
+                LaneStep::Advance(lane) => {
                     if lane.runs_low() {
-                        self.wakeup.wake(Reason::LaneEnded);
+                        self.wakeup.wake(WakeReason::LaneEnded);
                     }
                     self.accept(lane).await;
                 }
                 // This response may have opened the breaker, which has released the other lanes already.
-                Next::Repeat(lane) if target.is_open() => self.verdicts.release_lanes([lane]).await,
-                Next::Repeat(lane) => self.ready.push_front(&target, lane),
-                Next::End => {}
+                LaneStep::Repeat(lane) if target.is_open() => self.verdicts.release_lanes([lane]).await,
+                LaneStep::Repeat(lane) => self.ready.push_front(&target, lane),
+                LaneStep::End => {}
             }
         }
     }
@@ -373,9 +373,9 @@ fn report_lost(error: &JoinError) {
 mod tests {
     use super::*;
     use crate::dispatcher::Dispatcher;
-    use crate::dispatcher::capacity::tests::held;
+    use crate::dispatcher::capacity::tests::claimed_message;
     use crate::dispatcher::destination::tests::{destinations, open};
-    use crate::dispatcher::shared::Mode;
+    use crate::dispatcher::shared::RunMode;
     use crate::message::Message;
     use crate::publisher::{Destination, Limits};
     use crate::store::Store;
@@ -415,10 +415,10 @@ mod tests {
         // The stage runs no statement, so this pool never connects.
         let store = Store::new(sqlx::PgPool::connect_lazy("postgres://127.0.0.1:1").unwrap());
         let dispatcher = Dispatcher::new(store, publisher, config).unwrap();
-        let shared = Shared { destinations, ..dispatcher.prepare(Mode::Continuous).0 };
+        let shared = SharedState { destinations, ..dispatcher.prepare(RunMode::Continuous).0 };
         let stage = PublishStage::new(dispatcher.publisher, &shared, to_finalizer, None);
         let (claimed, lanes) = mpsc::channel(1);
-        let messages = (0..90).map(|id| held(&format!("order-{:02}", id / 3), id)).collect();
+        let messages = (0..90).map(|id| claimed_message(&format!("order-{:02}", id / 3), id)).collect();
         claimed.send(Lane::split(messages, Instant::now() + Duration::from_mins(1))).await.unwrap();
         let stage = tokio::spawn(stage.run(lanes, CancellationToken::new()));
         assert_eq!(requests.recv().await, Some(1), "a probe is one message");

@@ -34,7 +34,7 @@ use crate::model::reply::Reply;
 use crate::store::{Session, Store, StoreError};
 use crate::telemetry::health::{Obstacle, Pulse};
 use crate::telemetry::metrics;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 const NOT_APPLIED: &str = "NotApplied: the handler reported success, but did not commit outbox_apply: check the \
                            URL, and that the handler calls it for every event type and commits";
@@ -53,7 +53,7 @@ const FIRST_POLL: Duration = Duration::from_millis(2);
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug)]
-enum Mode {
+enum RecordMode {
     Unknown,
     /// An outbox that requires no record.
     Outbox {
@@ -66,29 +66,29 @@ enum Mode {
 }
 
 #[derive(Debug)]
-struct Question {
+struct RecordQuery {
     response: (MessageId, i64, Response),
     reply: oneshot::Sender<Option<Effect>>,
 }
 
-/// The handle through which requests reach the [`Reader`].
+/// The handle through which requests reach the [`RecordReader`].
 #[derive(Clone, Debug)]
 pub(super) struct Records {
-    questions: mpsc::Sender<Question>,
-    mode: watch::Receiver<Mode>,
+    questions: mpsc::Sender<RecordQuery>,
+    mode: watch::Receiver<RecordMode>,
 }
 
 /// The task that reads the records.
 #[derive(Debug)]
-pub(super) struct Reader {
-    questions: mpsc::Receiver<Question>,
-    mode: watch::Sender<Mode>,
+pub(super) struct RecordReader {
+    questions: mpsc::Receiver<RecordQuery>,
+    mode: watch::Sender<RecordMode>,
 }
 
-pub(super) fn open() -> (Records, Reader) {
+pub(super) fn open() -> (Records, RecordReader) {
     let (asking, questions) = mpsc::channel(MAX_BATCH);
-    let (mode, watching) = watch::channel(Mode::Unknown);
-    (Records { questions: asking, mode: watching }, Reader { questions, mode })
+    let (mode, watching) = watch::channel(RecordMode::Unknown);
+    (Records { questions: asking, mode: watching }, RecordReader { questions, mode })
 }
 
 impl Records {
@@ -96,11 +96,11 @@ impl Records {
     pub(super) fn can_change(&self, outcome: &Outcome, reply: Reply, is_retry: bool) -> bool {
         classify(outcome, reply).is_some_and(|response| match *self.mode.borrow() {
             // If a type has become required since, the database turns a success without a record into a retry.
-            Mode::Outbox { read_at } => {
+            RecordMode::Outbox { read_at } => {
                 (is_retry || response != Response::Success) && read_at.elapsed() >= MODE_MAX_AGE
             }
-            Mode::Optional { read_at } => response != Response::Success || read_at.elapsed() >= MODE_MAX_AGE,
-            Mode::Unknown | Mode::Required => true,
+            RecordMode::Optional { read_at } => response != Response::Success || read_at.elapsed() >= MODE_MAX_AGE,
+            RecordMode::Unknown | RecordMode::Required => true,
         })
     }
 
@@ -143,22 +143,22 @@ impl Records {
     }
 
     fn is_required(&self) -> bool {
-        matches!(*self.mode.borrow(), Mode::Required)
+        matches!(*self.mode.borrow(), RecordMode::Required)
     }
 
     /// `None` while a refused request may yet commit.
     async fn ask(&self, response: (MessageId, i64, Response)) -> Option<Effect> {
         let (reply, effect) = oneshot::channel();
-        self.questions.send(Question { response, reply }).await.ok()?;
+        self.questions.send(RecordQuery { response, reply }).await.ok()?;
         effect.await.ok()?
     }
 }
 
-impl Reader {
+impl RecordReader {
     /// Runs until every handle is dropped.
     pub(super) async fn run(mut self, store: Store, pulse: Pulse) {
         let mut session = store.session();
-        let failed = Repeated::default();
+        let failed = LogRateLimiter::default();
         let mut batch = Vec::new();
         loop {
             let received = timeout(IDLE_AFTER, self.questions.recv_many(&mut batch, MAX_BATCH)).await;
@@ -195,19 +195,24 @@ impl Reader {
         responses: &[(MessageId, i64, Response)],
     ) -> Result<Vec<Option<Effect>>, StoreError> {
         let mode = *self.mode.borrow();
-        if matches!(mode, Mode::Unknown | Mode::Outbox { .. }) && !inbox::expects_records(store).await? {
+        if matches!(mode, RecordMode::Unknown | RecordMode::Outbox { .. }) && !inbox::expects_records(store).await? {
             // There are no records, so every response stands.
-            self.mode.send_replace(Mode::Outbox { read_at: Instant::now() });
+            self.mode.send_replace(RecordMode::Outbox { read_at: Instant::now() });
             return Ok(vec![Some(Effect::Applied); responses.len()]);
         }
-        if matches!(mode, Mode::Required) && responses.iter().all(|(.., response)| *response == Response::Success) {
+        if matches!(mode, RecordMode::Required) && responses.iter().all(|(.., response)| *response == Response::Success)
+        {
             let ids: Vec<_> = responses.iter().map(|(id, ..)| *id).collect();
             if inbox::confirmed(session, &ids).await?.len() == ids.len() {
                 return Ok(vec![Some(Effect::Applied); ids.len()]);
             }
         }
         let (is_required, effects) = inbox::compare(session, responses).await?;
-        self.mode.send_replace(if is_required { Mode::Required } else { Mode::Optional { read_at: Instant::now() } });
+        self.mode.send_replace(if is_required {
+            RecordMode::Required
+        } else {
+            RecordMode::Optional { read_at: Instant::now() }
+        });
         Ok(effects)
     }
 }

@@ -20,7 +20,7 @@ use crate::telemetry::health::Health;
 
 /// When a dispatcher ends, unless it is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(super) enum RunMode {
     /// It waits for new messages.
     Continuous,
     /// It ends when no due message is left.
@@ -28,8 +28,8 @@ pub(super) enum Mode {
 }
 
 #[derive(Clone)]
-pub(super) struct Shared {
-    pub(super) mode: Mode,
+pub(super) struct SharedState {
+    pub(super) mode: RunMode,
     pub(super) config: DispatcherConfig,
     pub(super) store: Store,
     pub(super) health: Health,

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::model::backoff::Backoff;
 use crate::store::StoreError;
 use crate::telemetry::health::{Health, Obstacle, Pulse};
-use crate::telemetry::repeated::Repeated;
+use crate::telemetry::repeated::LogRateLimiter;
 use crate::telemetry::scope;
 
 pub(crate) mod bounds;
@@ -56,7 +56,7 @@ pub(super) trait Task: Send + 'static {
     fn step(&mut self) -> impl Future<Output = Result<Duration, StoreError>> + Send;
 
     /// Logs a failed step through `log`, and returns the pause before the retry.
-    fn failed(&mut self, log: &Repeated, error: &StoreError, failures: u32) -> Duration;
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, failures: u32) -> Duration;
 
     /// What blocks the dispatcher, as of the last step.
     fn obstacle(&self) -> Option<Obstacle> {
@@ -66,7 +66,7 @@ pub(super) trait Task: Send + 'static {
 
 /// Never cancels a step: only waiting is interrupted by `stop`.
 async fn run<T: Task>(mut task: T, pulse: Pulse, stop: CancellationToken) {
-    let log = Repeated::default();
+    let log = LogRateLimiter::default();
     let mut failures = 0;
     while failures > 0 || stop.run_until_cancelled(task.ready()).await.is_some() {
         let started = Instant::now();
@@ -147,7 +147,7 @@ mod tests {
             if succeeds { Ok(SECOND) } else { Err(StoreError::OnlyReads) }
         }
 
-        fn failed(&mut self, _: &Repeated, _: &StoreError, failures: u32) -> Duration {
+        fn failed(&mut self, _: &LogRateLimiter, _: &StoreError, failures: u32) -> Duration {
             10 * failures * SECOND
         }
     }

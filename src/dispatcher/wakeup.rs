@@ -13,7 +13,7 @@ const FIRST_POLL: Duration = Duration::from_millis(10);
 /// Why the claimer checks again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Reason {
+pub(super) enum WakeReason {
     /// The poll interval is over.
     Poll,
     /// A lane has ended or is about to, and its aggregate may have more messages.
@@ -32,7 +32,7 @@ pub(super) enum Reason {
     Received,
 }
 
-impl Reason {
+impl WakeReason {
     const ALL: [Self; 8] = [
         Self::Poll,
         Self::LaneEnded,
@@ -74,7 +74,7 @@ impl Wakeup {
     pub(super) fn new(poll_interval: Duration) -> Self {
         Self {
             notify: Notify::new(),
-            reason: AtomicU8::new(Reason::Poll as u8),
+            reason: AtomicU8::new(WakeReason::Poll as u8),
             is_listening: AtomicBool::new(false),
             poll_interval,
         }
@@ -89,41 +89,41 @@ impl Wakeup {
     }
 
     /// There may be something to claim.
-    pub(super) fn wake(&self, reason: Reason) {
+    pub(super) fn wake(&self, reason: WakeReason) {
         self.reason.store(reason as u8, Ordering::Relaxed);
         self.notify.notify_one();
     }
 
     /// Waits for a wake-up or the next poll. The delay doubles with each empty scan, up to the poll
     /// interval, so a short gap between messages stays cheap. Jitter keeps dispatchers apart.
-    pub(super) async fn wait(&self, idle_scans: u32) -> Reason {
+    pub(super) async fn wait(&self, idle_scans: u32) -> WakeReason {
         let wait = self.delay(idle_scans).mul_f64(rand::rng().random_range(0.5..=1.0));
         self.wait_until(Instant::now() + wait).await
     }
 
     /// Like [`wait`](Self::wait), but also ends when a receiver has stored messages. Only this wait
     /// does, so that steady traffic still [gathers](Self::gather).
-    pub(super) async fn wait_or_arrival(&self, idle_scans: u32, arrivals: &mut watch::Receiver<()>) -> Reason {
+    pub(super) async fn wait_or_arrival(&self, idle_scans: u32, arrivals: &mut watch::Receiver<()>) -> WakeReason {
         tokio::select! {
-            Ok(()) = arrivals.changed() => Reason::Received,
+            Ok(()) = arrivals.changed() => WakeReason::Received,
             reason = self.wait(idle_scans) => reason,
         }
     }
 
     /// Lets new messages gather for this long, or for the poll interval if that is shorter.
-    pub(super) async fn gather(&self, delay: Duration) -> Reason {
+    pub(super) async fn gather(&self, delay: Duration) -> WakeReason {
         let wait = delay.min(self.poll_interval).mul_f64(rand::rng().random_range(0.9..=1.0));
         self.pause(wait).await
     }
 
-    pub(super) async fn pause(&self, max: Duration) -> Reason {
+    pub(super) async fn pause(&self, max: Duration) -> WakeReason {
         self.wait_until(Instant::now() + max).await
     }
 
-    pub(super) async fn wait_until(&self, until: Instant) -> Reason {
+    pub(super) async fn wait_until(&self, until: Instant) -> WakeReason {
         match tokio::time::timeout_at(until, self.notify.notified()).await {
-            Ok(()) => Reason::ALL[usize::from(self.reason.load(Ordering::Relaxed))],
-            Err(_elapsed) => Reason::Poll,
+            Ok(()) => WakeReason::ALL[usize::from(self.reason.load(Ordering::Relaxed))],
+            Err(_elapsed) => WakeReason::Poll,
         }
     }
 
@@ -149,18 +149,18 @@ mod tests {
         let (receiver, mut arrivals) = watch::channel(());
 
         receiver.send_replace(());
-        assert_eq!(wakeup.wait_or_arrival(0, &mut arrivals).await, Reason::Received);
-        assert_eq!(wakeup.wait_or_arrival(0, &mut arrivals).await, Reason::Poll);
+        assert_eq!(wakeup.wait_or_arrival(0, &mut arrivals).await, WakeReason::Received);
+        assert_eq!(wakeup.wait_or_arrival(0, &mut arrivals).await, WakeReason::Poll);
 
         drop(receiver);
-        assert_eq!(wakeup.wait_or_arrival(0, &mut arrivals).await, Reason::Poll);
+        assert_eq!(wakeup.wait_or_arrival(0, &mut arrivals).await, WakeReason::Poll);
     }
 
     #[tokio::test]
     async fn a_wait_returns_its_reason() {
         let wakeup = Wakeup::new(Duration::from_millis(1));
-        assert_eq!(wakeup.wait(0).await, Reason::Poll);
-        for reason in Reason::ALL {
+        assert_eq!(wakeup.wait(0).await, WakeReason::Poll);
+        for reason in WakeReason::ALL {
             wakeup.wake(reason);
             assert_eq!(wakeup.pause(Duration::from_hours(1)).await, reason);
         }

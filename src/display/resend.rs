@@ -18,7 +18,7 @@ const LATE: &str = "at the consumer, an operator must admit or dismiss them: its
 
 /// What is known before a resend starts.
 #[derive(Serialize)]
-pub(crate) struct Plan {
+pub(crate) struct ResendPlan {
     #[serde(flatten)]
     pub(crate) preview: Preview,
     /// Only a report can tell.
@@ -27,7 +27,7 @@ pub(crate) struct Plan {
     pub(crate) warnings: Vec<String>,
 }
 
-impl Plan {
+impl ResendPlan {
     /// The lines of a dry run or a confirmation prompt.
     pub(crate) fn proposal(&self, purpose: Purpose<'_>, per_second: NonZeroU32) -> Vec<String> {
         let Preview { messages: count, purged, erased, unsendable, purged_before, waits_until, .. } = self.preview;
@@ -120,11 +120,11 @@ fn losses([purged, erased, unsendable]: [u64; 3], before: Option<DateTime<Utc>>)
     counted([(purged, "purged"), (erased, "erased"), (unsendable, UNSENDABLE)]).chain(before.map(warning))
 }
 
-pub(crate) fn result(Report { resend, problems, .. }: &Report, plan: Option<&Plan>) -> String {
+pub(crate) fn result(Report { resend, problems, .. }: &Report, plan: Option<&ResendPlan>) -> String {
     let mut lines = vec![summary(resend)];
     lines
         .extend(losses([resend.purged, resend.erased, resend.unsendable].map(i64::unsigned_abs), resend.purged_before));
-    lines.extend(plan.into_iter().flat_map(Plan::notes));
+    lines.extend(plan.into_iter().flat_map(ResendPlan::notes));
     if !problems.is_empty() {
         let rows = problems.iter().map(|it| [it.id.to_string(), one_line(&it.aggregate_id), one_line(&it.cause)]);
         lines.push(format!("\n{}\n", text::wrapped(["id", "aggregate", "cause"], rows)));

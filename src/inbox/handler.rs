@@ -131,13 +131,13 @@ impl<F> fmt::Debug for Handler<F> {
 }
 
 /// Closes the connection if a call is cancelled. A rollback would wait for the running statement.
-struct Checkout {
+struct CallConnection {
     connection: PoolConnection<Postgres>,
     is_reusable: bool,
     _call: Arc<()>,
 }
 
-impl Drop for Checkout {
+impl Drop for CallConnection {
     fn drop(&mut self) {
         if !self.is_reusable {
             self.connection.close_on_drop();
@@ -276,7 +276,7 @@ impl<F> Handler<F> {
         }
     }
 
-    async fn check_out(&self, deadline: Instant) -> Result<Checkout, (Outcome, Reply)> {
+    async fn check_out(&self, deadline: Instant) -> Result<CallConnection, (Outcome, Reply)> {
         let acquired = tokio::time::timeout_at(deadline, self.pool.acquire()).await;
         let connection = acquired.unwrap_or(Err(sqlx::Error::PoolTimedOut)).map_err(|error| {
             // If other calls have the connections, fewer concurrent calls are the remedy.
@@ -285,7 +285,7 @@ impl<F> Handler<F> {
             let error = format!("no connection: {}; check the database and the pool size", describe(&error));
             (Outcome::Unavailable { trouble, error }, Reply::NoConnection)
         })?;
-        Ok(Checkout { connection, is_reusable: false, _call: Arc::clone(&self.calls) })
+        Ok(CallConnection { connection, is_reusable: false, _call: Arc::clone(&self.calls) })
     }
 
     /// Applies these messages, each in its own transaction, until one fails or ends after `start_by`.

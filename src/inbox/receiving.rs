@@ -11,7 +11,7 @@ use crate::model::check::Check;
 use crate::store::{Store, StoreError};
 use crate::telemetry::health::{Obstacle, Pulse};
 use crate::telemetry::metrics;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 /// The released log targets.
 const LOG: &str = "ordered_outbox::receiver::pause";
@@ -37,12 +37,12 @@ pub(crate) struct Pause {
     stop: CancellationToken,
     /// The step that fails, and how often it was retried.
     failing: Option<(&'static str, u32)>,
-    logged: Repeated,
+    logged: LogRateLimiter,
 }
 
 impl Pause {
     pub(crate) const fn new(pulse: Pulse, is_drain: bool, stop: CancellationToken) -> Self {
-        Self { pulse, is_drain, stop, failing: None, logged: Repeated::new() }
+        Self { pulse, is_drain, stop, failing: None, logged: LogRateLimiter::new() }
     }
 
     pub(crate) const fn is_active(&self) -> bool {
@@ -96,7 +96,7 @@ impl Drop for Pause {
 
 /// Reports what one statement has committed: to this process's claimer, the total and the metrics.
 pub(crate) fn committed(store: &Store, total: &mut Received, Received { stored, duplicates, gated, .. }: Received) {
-    static GATED: Repeated = Repeated::new();
+    static GATED: LogRateLimiter = LogRateLimiter::new();
 
     if stored > 0 {
         store.announce_arrival();

@@ -38,7 +38,7 @@ const NOT_FAILED: &str = "it waits for a hold, a route or the end of an outage, 
 #[derive(Debug)]
 pub struct Plan<'a> {
     action: Action<'a>,
-    accepted: Vec<Target>,
+    accepted: Vec<SelectedMessage>,
     rejected: Vec<Overtaken>,
     unsendable: Vec<(MessageId, String)>,
     needs_repair: HashSet<MessageId>,
@@ -48,14 +48,14 @@ pub struct Plan<'a> {
 }
 
 #[derive(Clone, Debug)]
-struct Target {
+struct SelectedMessage {
     seen: Death,
     status: Status,
     /// Set if it was not dead. Every try changes its lease version, so its cause identifies it instead.
     cause: Option<Arc<Fingerprint>>,
 }
 
-impl Target {
+impl SelectedMessage {
     const fn fixed(seen: Death, status: Status) -> Self {
         Self { seen, status, cause: None }
     }
@@ -124,7 +124,7 @@ impl<'a> Plan<'a> {
         if accepted.is_empty() {
             return Err(OperatorError::NoMatch);
         }
-        let accepted = accepted.into_iter().map(|message| Target::fixed(message.seen, Status::Done)).collect();
+        let accepted = accepted.into_iter().map(|message| SelectedMessage::fixed(message.seen, Status::Done)).collect();
         Ok(Self {
             action: Action::skip(by, reason),
             accepted,
@@ -168,8 +168,8 @@ impl<'a> Plan<'a> {
             format!("{} has an outage, so these may be healthy messages that only wait for its end", outage.name)
         });
         let targets = heads.into_iter().map(|head| match head.status {
-            Status::Dead => Target::fixed(head.seen, Status::Dead),
-            _ => Target { seen: head.seen, status: Status::Pending, cause: Some(head.cause) },
+            Status::Dead => SelectedMessage::fixed(head.seen, Status::Dead),
+            _ => SelectedMessage { seen: head.seen, status: Status::Pending, cause: Some(head.cause) },
         });
         Ok(Self { warning, ..Self::validate(store, action, targets.collect(), unsuited).await? })
     }
@@ -182,7 +182,7 @@ impl<'a> Plan<'a> {
     ) -> Result<Self, OperatorError> {
         check(&action, filter)?;
         let gates = inspect::dead_messages(store, filter, include_blocked).await?;
-        let targets = gates.into_iter().map(|seen| Target::fixed(seen, Status::Dead)).collect();
+        let targets = gates.into_iter().map(|seen| SelectedMessage::fixed(seen, Status::Dead)).collect();
         Self::validate(store, action, targets, Vec::new()).await
     }
 
@@ -190,7 +190,7 @@ impl<'a> Plan<'a> {
     async fn validate(
         store: &Store,
         action: Action<'a>,
-        mut accepted: Vec<Target>,
+        mut accepted: Vec<SelectedMessage>,
         mut unsendable: Vec<(MessageId, String)>,
     ) -> Result<Self, OperatorError> {
         if accepted.is_empty() {
@@ -210,7 +210,9 @@ impl<'a> Plan<'a> {
             let recorded = action.inapplicable(store, &ids).await?.into_iter().filter(|it| rejected_ids.insert(it.id));
             unsendable.extend(recorded.map(|it| (it.id, RECORDED.to_owned())));
         }
-        for Target { seen, status, .. } in accepted.iter().filter(|target| needs_repair.contains(&target.seen.id)) {
+        for SelectedMessage { seen, status, .. } in
+            accepted.iter().filter(|target| needs_repair.contains(&target.seen.id))
+        {
             if let Repaired::Rejected(reason) = action.repair_one(store, (seen, *status), true).await?
                 && rejected_ids.insert(seen.id)
             {
@@ -306,9 +308,9 @@ impl<'a> Plan<'a> {
     async fn resolve(
         &self,
         store: &Store,
-        batch: Vec<Target>,
+        batch: Vec<SelectedMessage>,
         progress: &mut Progress,
-    ) -> Result<Vec<Target>, StoreError> {
+    ) -> Result<Vec<SelectedMessage>, StoreError> {
         let batch = refresh(store, batch, progress).await?;
         let known = progress.resolved.len();
         for status in [Status::Dead, Status::Pending, Status::Done] {
@@ -342,7 +344,11 @@ fn check(action: &Action<'_>, filter: &GateFilter) -> Result<(), OperatorError> 
 }
 
 /// Reads the current state of heads that are being retried, and drops those that lost their cause.
-async fn refresh(store: &Store, batch: Vec<Target>, progress: &mut Progress) -> Result<Vec<Target>, StoreError> {
+async fn refresh(
+    store: &Store,
+    batch: Vec<SelectedMessage>,
+    progress: &mut Progress,
+) -> Result<Vec<SelectedMessage>, StoreError> {
     let (moving, mut current): (Vec<_>, Vec<_>) = batch.into_iter().partition(|target| target.cause.is_some());
     if moving.is_empty() {
         return Ok(current);
@@ -351,9 +357,9 @@ async fn refresh(store: &Store, batch: Vec<Target>, progress: &mut Progress) -> 
     let heads = blocked::Reader::open(store).await?.read(&ids).await?;
     let mut heads: HashMap<_, _> = heads.into_iter().map(|head| (head.seen.id, head)).collect();
     let mut gone = Vec::new();
-    for Target { seen, cause, .. } in moving {
+    for SelectedMessage { seen, cause, .. } in moving {
         match heads.remove(&seen.id).filter(|head| Some(&head.cause) == cause.as_ref()) {
-            Some(head) => current.push(Target { seen: head.seen, status: head.status, cause }),
+            Some(head) => current.push(SelectedMessage { seen: head.seen, status: head.status, cause }),
             None => gone.push(seen.id),
         }
     }

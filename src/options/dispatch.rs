@@ -13,7 +13,7 @@ use crate::input::values::{boolean, name, number};
 use crate::model::check::Check;
 use crate::model::warning::Warning;
 use crate::runtime::host::Host;
-use crate::runtime::setup::{CONNECTIONS, Inflow, LeftTypes, Queues, Setup, Target};
+use crate::runtime::setup::{CONNECTIONS, DeliveryTarget, Inflow, LeftTypes, Queues, Setup};
 use crate::store::Login;
 use crate::transport::kafka::settings::Subscription;
 use crate::transport::{Kind, Transports};
@@ -115,7 +115,7 @@ impl DispatchArgs {
             self.routing.add_debezium_routes(self.transports.kafka.debezium()).and_then(|()| self.routing.target());
         #[cfg_attr(not(feature = "webhook"), expect(unused_variables, reason = "there are none"))]
         let (target, webhooks) = invalid.note("routes", routed).unzip();
-        let routing = target.as_ref().and_then(Target::routing);
+        let routing = target.as_ref().and_then(DeliveryTarget::routing);
         #[cfg(feature = "webhook")]
         let webhooks = routing.and_then(|_| invalid.note("webhook files", self.webhooks.apply(webhooks.flatten()))?);
 

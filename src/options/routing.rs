@@ -9,7 +9,7 @@ use super::webhook::{Webhooks, extract_webhooks, public_name};
 use crate::input::values::{bare, boolean, entries, unquoted, words};
 use crate::publisher::routes::Routes;
 use crate::runtime::mistakes::reject_destination_as_file;
-use crate::runtime::setup::{Target, To};
+use crate::runtime::setup::{DeliveryTarget, To};
 use crate::transport::kafka::settings::DEBEZIUM_TOPIC;
 use crate::transport::routing::{Route, Routing, place};
 use crate::transport::{KAFKA_PREFIX, Kind, WEBHOOK_PREFIX};
@@ -150,7 +150,7 @@ impl RoutingArgs {
     }
 
     /// The target, if exactly one was chosen, and the webhooks of its routes.
-    pub(crate) fn target(self) -> Result<(Target, Option<Webhooks>), BadUsage> {
+    pub(crate) fn target(self) -> Result<(DeliveryTarget, Option<Webhooks>), BadUsage> {
         if let Some(To::File(path)) = &self.to {
             reject_destination_as_file(path).map_err(BadUsage::new)?;
         }
@@ -160,18 +160,18 @@ impl RoutingArgs {
         let has_routes =
             !self.queue_url.is_empty() || !self.route.iter().all(|list| list.0.as_ref().is_ok_and(Vec::is_empty));
         match self.to {
-            None if self.embedded_handler && !has_routes => Ok((Target::Embedded, None)),
+            None if self.embedded_handler && !has_routes => Ok((DeliveryTarget::Embedded, None)),
             Some(_) if !self.queue_url.is_empty() || !self.route.is_empty() => Err(BadUsage::new(
                 "--to replaces queues and topics: remove either --to, or --destination (--queue-url) and --route",
             )),
             Some(_) if self.webhook.is_some() => {
                 Err(BadUsage::new("--to and --webhook are both given: keep one of them"))
             }
-            Some(to) => Ok((Target::Lines(to), None)),
+            Some(to) => Ok((DeliveryTarget::Lines(to), None)),
             None => {
                 let mut routes = self.routes()?;
                 let webhooks = extract_webhooks(&mut routes)?;
-                Ok((Target::Routes(Routing::parse(&routes).map_err(BadUsage::new)?), webhooks))
+                Ok((DeliveryTarget::Routes(Routing::parse(&routes).map_err(BadUsage::new)?), webhooks))
             }
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::host::{Host, ServicePart};
 use super::mistakes::{check_file_name, check_route_names};
-use super::setup::{Inflow, LeftTypes, Setup, Target, To};
+use super::setup::{DeliveryTarget, Inflow, LeftTypes, Setup, To};
 use crate::display::inbox::detect;
 use crate::display::sentence::with_causes;
 use crate::inbox::receiving::{ReceiverError, check_storing};
@@ -126,7 +126,7 @@ impl Setup {
         if let Some(transports) = &self.transports {
             checks.extend(transports.checks(opened.map(|(store, _)| store)).await);
         }
-        if let Some(Target::Lines(To::File(path))) = &self.target {
+        if let Some(DeliveryTarget::Lines(To::File(path))) = &self.target {
             checks.extend(check_file_name(path));
         }
         #[cfg(feature = "kafka")]
@@ -252,7 +252,7 @@ impl Setup {
         if let Some((name, route)) = self.routing().and_then(|routing| routing.diverted(&required)) {
             return Ok(Some(self.host.diverted_type(name, route)));
         }
-        if !required.is_empty() && matches!(self.target, Some(Target::Lines(_))) {
+        if !required.is_empty() && matches!(self.target, Some(DeliveryTarget::Lines(_))) {
             return problem("some aggregate types require outbox_apply, so --to could not finish them: use --route");
         }
         if !required.is_empty() && self.source.is_some() && self.source != Some(schema::source(store).await?) {
@@ -359,7 +359,7 @@ impl Setup {
                     .to_owned(),
             );
         }
-        if matches!(self.target, Some(Target::Lines(_))) && inbox::requires_apply(store).await.ok()? {
+        if matches!(self.target, Some(DeliveryTarget::Lines(_))) && inbox::requires_apply(store).await.ok()? {
             return Some(
                 "this inbox requires outbox_apply, so --to could finish no message: use --webhook, or first run \
                  `outbox migrate --inbox --require-apply=false`"

@@ -2,7 +2,7 @@
 
 use tokio::time::timeout;
 
-use super::setup::{Setup, Target};
+use super::setup::{DeliveryTarget, Setup};
 use crate::consumers::{self, Backlog, Consumer, ConsumerRoute};
 use crate::display::consumers::{lag, owed, removal, types};
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
@@ -32,7 +32,7 @@ pub(crate) async fn consumer_checks(setup: &Setup, store: &Store) -> Vec<Check> 
 }
 
 fn route_table(setup: &Setup) -> RouteTable {
-    if let Some(lines @ Target::Lines(_)) = &setup.target {
+    if let Some(lines @ DeliveryTarget::Lines(_)) = &setup.target {
         return RouteTable::from([(String::new(), Some(lines.to_string()))]);
     }
     let routes = setup.routing().into_iter().flat_map(Routing::routes);

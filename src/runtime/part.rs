@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 use super::checks::Cause;
 use super::host::ServicePart;
 use super::receivers::{self, Receiver};
-use super::setup::{Setup, Target};
+use super::setup::{DeliveryTarget, Setup};
 use super::start::{Opened, PAUSE, StartupFailed, Waiting};
 use crate::dispatcher::application::Application;
 use crate::dispatcher::{Dispatcher, DispatcherError, Summary, maintain};
@@ -26,7 +26,7 @@ pub(crate) struct Part {
     /// The settings in effect.
     pub(crate) config: DispatcherConfig,
     pub(crate) health: Health,
-    /// With [`Target::Lines`], the only client.
+    /// With [`DeliveryTarget::Lines`], the only client.
     pub(crate) lines: Option<LinePublisher>,
     setup: Setup,
     /// Without one, the part only purges and exports metrics.
@@ -74,8 +74,11 @@ impl Part {
         let bad_usage = |error: String| StartupFailed::because(Cause::Usage, &error);
         let Opened { store, source } = &opened;
 
-        let lines =
-            if let Some(Target::Lines(to)) = &setup.target { Some(to.open().map_err(bad_usage)?) } else { None };
+        let lines = if let Some(DeliveryTarget::Lines(to)) = &setup.target {
+            Some(to.open().map_err(bad_usage)?)
+        } else {
+            None
+        };
         let mut clients = Vec::from_iter(lines.clone().map(|lines| Box::new(lines) as Box<dyn AnyClient>));
         if let Some(transports) = &setup.transports {
             let opening = transports.open_each(source, store).await;

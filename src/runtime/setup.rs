@@ -38,7 +38,7 @@ pub(crate) struct Setup {
     pub(crate) min_concurrency: u32,
     /// `None` turns healing off.
     pub(crate) heal_limit: Option<Duration>,
-    pub(crate) target: Option<Target>,
+    pub(crate) target: Option<DeliveryTarget>,
     /// Also `None` without routes.
     pub(crate) transports: Option<Transports>,
     pub(crate) left_types: LeftTypes,
@@ -108,7 +108,7 @@ impl Setup {
             config,
             min_concurrency: 1,
             heal_limit: Some(healing::DEFAULT_LIMIT),
-            target: Some(Target::Embedded),
+            target: Some(DeliveryTarget::Embedded),
             transports: None,
             left_types: LeftTypes::None,
             inflow: None,
@@ -118,7 +118,7 @@ impl Setup {
 
     /// Gives it the routes of these transports.
     pub(crate) fn sending_by(self, transports: Transports) -> Self {
-        Self { target: Some(Target::Routes(transports.routing.clone())), transports: Some(transports), ..self }
+        Self { target: Some(DeliveryTarget::Routes(transports.routing.clone())), transports: Some(transports), ..self }
     }
 
     /// Sends and receives with this configuration.
@@ -134,7 +134,7 @@ impl Setup {
     }
 
     pub(crate) fn routing(&self) -> Option<&Routing> {
-        self.target.as_ref().and_then(Target::routing)
+        self.target.as_ref().and_then(DeliveryTarget::routing)
     }
 
     /// The name of each queue that it reads, or one for all of its topics.
@@ -173,14 +173,14 @@ pub(crate) enum To {
 
 /// Where messages go.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Target {
+pub(crate) enum DeliveryTarget {
     Routes(Routing),
     Lines(To),
     /// To a handler in a Rust application. Any other process only purges, and exports metrics.
     Embedded,
 }
 
-impl Target {
+impl DeliveryTarget {
     pub(crate) const fn routing(&self) -> Option<&Routing> {
         match self {
             Self::Routes(routing) => Some(routing),
@@ -189,7 +189,7 @@ impl Target {
     }
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for DeliveryTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Routes(routing) => routing.fmt(f),

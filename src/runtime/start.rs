@@ -8,7 +8,7 @@ use tracing::{info, warn};
 use super::checks::{Cause, problems};
 use super::consumers::consumer_checks;
 use super::protection::protection_checks;
-use super::setup::{Setup, Target};
+use super::setup::{DeliveryTarget, Setup};
 use crate::display::sentence::safe;
 use crate::display::suggestion::completed;
 use crate::model::backoff::Backoff;
@@ -92,7 +92,7 @@ pub(crate) async fn once(setup: &Setup) -> Result<Opened, StartupFailed> {
 /// Like [`once`], but waits until the database can be used, unless waiting cannot help.
 pub(crate) async fn with_retries(setup: &Setup, waiting: &mut Waiting<'_>) -> Result<Opened, StartupFailed> {
     // Permanent errors come first. The stored source is not known yet, so any valid name stands in.
-    if let Some(Target::Lines(to)) = &setup.target {
+    if let Some(DeliveryTarget::Lines(to)) = &setup.target {
         to.open().map_err(|error| StartupFailed::because(Cause::Usage, &error))?;
     }
     if let Some(transports) = &setup.transports {

@@ -9,9 +9,9 @@ use tokio::time::Instant;
 /// How long a line is left out after it was reported.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// One line of the log, whatever its fields. What is left out is still reported to who wants `debug`.
+/// Logs a repeated line only at intervals, whatever its fields. A suppressed line is still logged at `debug`.
 #[derive(Debug)]
-pub(crate) struct Repeated(Mutex<State>);
+pub(crate) struct LogRateLimiter(Mutex<State>);
 
 #[derive(Debug)]
 struct State {
@@ -19,7 +19,7 @@ struct State {
     left_out: u64,
 }
 
-impl Default for Repeated {
+impl Default for LogRateLimiter {
     fn default() -> Self {
         Self::new()
     }
@@ -33,7 +33,7 @@ pub(crate) enum Turn {
     LeftOut,
 }
 
-impl Repeated {
+impl LogRateLimiter {
     pub(crate) const fn new() -> Self {
         Self(Mutex::new(State { logged: None, left_out: 0 }))
     }
@@ -53,7 +53,7 @@ impl Repeated {
 /// Reports a line that repeats: `repeated!(self.lost_leases, warn, message.id = id, "lost lease")`.
 macro_rules! repeated {
     (target: $target:expr, $repeated:expr, $level:ident, $($line:tt)+) => {
-        match $crate::telemetry::repeated::Repeated::next(&$repeated) {
+        match $crate::telemetry::repeated::LogRateLimiter::next(&$repeated) {
             $crate::telemetry::repeated::Turn::Told(left_out) => tracing::$level!(target: $target, left_out, $($line)+),
             $crate::telemetry::repeated::Turn::LeftOut => {
                 tracing::event!(target: $target, tracing::Level::DEBUG, $($line)+);
@@ -72,7 +72,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_line_that_repeats_is_logged_once_a_pause_and_then_says_how_many_were_left_out() {
-        let line = Repeated::default();
+        let line = LogRateLimiter::default();
         assert_eq!(line.next(), Turn::Told(None));
         assert_eq!(line.next(), Turn::LeftOut);
         tokio::time::advance(PAUSE / 2).await;

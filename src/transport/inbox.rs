@@ -24,7 +24,7 @@ use crate::publisher::entry::{Entry, entry};
 use crate::publisher::routes::{Routes, Targets};
 use crate::publisher::{Destination, Limits, Publisher};
 use crate::store::{Login, Store, StoreError, is_refused};
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::telemetry::scope;
 use crate::validation::{MAX_BYTES, preflight};
 
@@ -38,7 +38,7 @@ const NOT_IN_PREREQUISITE_STATE: &str = "55000";
 
 const GRANT: &str = "grant the inbox's role PREFIX_receiver to this login";
 
-static GATED: Repeated = Repeated::new();
+static GATED: LogRateLimiter = LogRateLimiter::new();
 
 /// An inbox as a destination: `inbox:SCHEMA`, or `inbox:SCHEMA@DATABASE`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

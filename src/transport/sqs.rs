@@ -61,10 +61,10 @@ pub fn is_refusal(last_error: &str) -> bool {
 /// seven headers, if a header has that name, or if it would exceed the size limit.
 #[derive(Clone)]
 pub struct SqsPublisher {
-    shared: Arc<Shared>,
+    shared: Arc<PublisherState>,
 }
 
-struct Shared {
+struct PublisherState {
     targets: Targets,
     batches: Batches<Queues>,
 }
@@ -72,7 +72,7 @@ struct Shared {
 /// Omits the client, which contains credentials.
 impl fmt::Debug for SqsPublisher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Shared { targets, batches } = &*self.shared;
+        let PublisherState { targets, batches } = &*self.shared;
         f.debug_struct("SqsPublisher")
             .field("source", &batches.source)
             .field("targets", targets)

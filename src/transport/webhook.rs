@@ -32,7 +32,7 @@ use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::model::reply::Reply;
 use crate::publisher::{Destination, Limits, Publisher};
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 mod batch;
 mod client;
@@ -54,7 +54,7 @@ pub use request::Format;
 /// A request ends this long before the dispatcher would drop it, so that its outcome is kept.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(20);
 
-static REFUSED_BATCH: Repeated = Repeated::new();
+static REFUSED_BATCH: LogRateLimiter = LogRateLimiter::new();
 
 /// The name of the webhook at this URL in logs, metrics and holds: `webhook:HOST:PORT:HASH`. The
 /// hash replaces the path and query, which may contain a token.

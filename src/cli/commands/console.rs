@@ -20,7 +20,7 @@ use crate::cli::output::Output;
 use crate::cli::signals::stop_token;
 use crate::console::access::{Policy, Proxy, Token};
 use crate::console::app::App;
-use crate::console::connection::{Connection, Target};
+use crate::console::connection::{Connection, ConnectionSpec};
 use crate::console::declared::{Declared, Reader};
 use crate::console::jobs::Jobs;
 use crate::console::server;
@@ -74,12 +74,12 @@ pub(crate) struct ConsoleArgs {
 }
 
 impl ConsoleArgs {
-    pub(super) fn targets(&self, database: &DatabaseArgs) -> anyhow::Result<Vec<Target>> {
+    pub(super) fn targets(&self, database: &DatabaseArgs) -> anyhow::Result<Vec<ConnectionSpec>> {
         if self.connect.is_empty() {
             let login = database.login_with(None, None, None)?;
-            return Ok(vec![Target { name: "default".to_owned(), login, feed: None, declared: None }]);
+            return Ok(vec![ConnectionSpec { name: "default".to_owned(), login, feed: None, declared: None }]);
         }
-        let mut targets: Vec<Target> = Vec::new();
+        let mut targets: Vec<ConnectionSpec> = Vec::new();
         for connect in &self.connect {
             let name = &connect.name;
             if targets.iter().any(|other| other.name == *name) {
@@ -99,7 +99,7 @@ impl ConsoleArgs {
                 self.transports.transports(routing, inboxes)
             });
             let feed = feed.transpose()?;
-            targets.push(Target { name: name.clone(), login, feed, declared: None });
+            targets.push(ConnectionSpec { name: name.clone(), login, feed, declared: None });
         }
         Ok(targets)
     }
@@ -128,7 +128,7 @@ impl ConsoleArgs {
 }
 
 /// Adds what the file says to the targets that are its parts.
-pub(super) fn declare(mut targets: Vec<Target>, system: &System) -> Vec<Target> {
+pub(super) fn declare(mut targets: Vec<ConnectionSpec>, system: &System) -> Vec<ConnectionSpec> {
     let links = system.links();
     for target in targets.iter_mut().filter(|_| system.has_file) {
         let Some(part) = system.parts().iter().find(|part| part.name() == target.name) else { continue };
@@ -206,7 +206,7 @@ pub(crate) async fn execute(mut args: ConsoleArgs, system: &System, output: Outp
 /// Serves until `stop`. `announce` gets the link and the address once the first page has its data.
 pub(super) async fn serve(
     listener: TcpListener,
-    targets: Vec<Target>,
+    targets: Vec<ConnectionSpec>,
     policy: Policy,
     stop: CancellationToken,
     announce: impl FnOnce(&str, SocketAddr) -> anyhow::Result<()>,

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::folder::Folder;
 use self::pipeline::Pipeline;
-use self::plan::Plan;
+use self::plan::DevPlan;
 use self::postgres::Server;
 use self::report::{Report, Welcome};
 use super::console;
@@ -98,9 +98,9 @@ pub(crate) async fn execute(args: DevArgs, system: &System, output: Output) -> a
     }
     let given_url = if system.has_file { None } else { database.optional_url()? };
     let mut plan = if system.has_file {
-        Plan::of_system(system)?
+        DevPlan::of_system(system)?
     } else {
-        Plan::single(args.inbox(), webhook.map(|it| it.with_format(args.webhook_format)))
+        DevPlan::single(args.inbox(), webhook.map(|it| it.with_format(args.webhook_format)))
     };
     if plan.services.is_empty() && Path::new("outbox.toml").exists() {
         plan.warnings
@@ -157,7 +157,7 @@ async fn run(
     args: &DevArgs,
     system: &System,
     login: Login,
-    mut plan: Plan,
+    mut plan: DevPlan,
     listener: TcpListener,
     welcome: Welcome,
     report: Report,

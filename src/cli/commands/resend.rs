@@ -10,7 +10,7 @@ use self::report::ReportFile;
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::cli::resolve::confirm;
-use crate::display::resend::{self, Plan};
+use crate::display::resend::{self, ResendPlan};
 use crate::display::text::messages;
 use crate::input::values::Rate;
 use crate::options::transports::TransportArgs;
@@ -132,7 +132,7 @@ async fn start(
     run::execute(store, draft.start().await?, None, recipient, Some(plan), output).await
 }
 
-async fn fill(draft: &mut Draft, input: Input) -> anyhow::Result<Plan> {
+async fn fill(draft: &mut Draft, input: Input) -> anyhow::Result<ResendPlan> {
     let counter = progress::counter("read");
     let (overtaken, warnings) = match input {
         Input::Selection(selection) => {
@@ -149,5 +149,5 @@ async fn fill(draft: &mut Draft, input: Input) -> anyhow::Result<Plan> {
         }
     };
     counter.finish_and_clear();
-    Ok(Plan { preview: draft.preview().clone(), overtaken, warnings })
+    Ok(ResendPlan { preview: draft.preview().clone(), overtaken, warnings })
 }

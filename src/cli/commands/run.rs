@@ -24,7 +24,7 @@ use crate::options::run::Job;
 use crate::publisher::Publisher as _;
 use crate::runtime::checks::problems;
 use crate::runtime::part::{Connections, Part, Totals};
-use crate::runtime::setup::{Inflow, Setup, Target, To};
+use crate::runtime::setup::{DeliveryTarget, Inflow, Setup, To};
 use crate::runtime::start::{self, Waiting};
 use crate::store::{Store, StoreError};
 use crate::telemetry::health::Health;
@@ -167,7 +167,7 @@ fn report(totals: &Totals, setup: &Setup, output: Output) -> anyhow::Result<()> 
         format!("received {}: {stored} stored, {duplicates} duplicate, {gated} gated; ", stored + duplicates + gated)
     });
     let text = counts.unwrap_or_default() + &text(summary);
-    if setup.target == Some(Target::Lines(To::Stdout)) {
+    if setup.target == Some(DeliveryTarget::Lines(To::Stdout)) {
         info!(target: LOG, summary = text, "finished");
         return Ok(());
     }
@@ -176,7 +176,7 @@ fn report(totals: &Totals, setup: &Setup, output: Output) -> anyhow::Result<()> 
 
 async fn announce(setup: &Setup, Part { connections, source, config, .. }: &Part, listen: Listen) {
     let outbox = inspect::surroundings(&connections.store).await.map(|it| it.place()).unwrap_or_default();
-    let queues = setup.target.as_ref().map(Target::to_string).unwrap_or_default();
+    let queues = setup.target.as_ref().map(DeliveryTarget::to_string).unwrap_or_default();
     info!(
         target: LOG,
         version = env!("CARGO_PKG_VERSION"),

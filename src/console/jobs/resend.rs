@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, ensure};
 
 use super::job::{Job, Request};
-use crate::display::resend::{Plan, next_steps};
+use crate::display::resend::{ResendPlan, next_steps};
 use crate::display::sentence::{safe, sentence};
 use crate::resend::records::Resend;
 use crate::resend::{self, Draft, Purpose, Report, Run, Selection, Wait};
@@ -31,7 +31,7 @@ async fn execute(job: &Job, selection: &Selection, feed: Option<&Transports>) ->
     let Some(selected) = job.stop.run_until_cancelled(draft.select(selection, drop)).await else { return Ok(()) };
     selected?;
     draft.check()?;
-    let plan = Plan { preview: draft.preview().clone(), overtaken: None, warnings: Vec::new() };
+    let plan = ResendPlan { preview: draft.preview().clone(), overtaken: None, warnings: Vec::new() };
     job.update(|state| state.notes = plan.proposal(purpose, rate.per_second()));
     ensure!(plan.preview.messages > 0, "none of the selected messages can be resent, so nothing was changed");
     if !job.confirmed(plan.preview.messages).await {

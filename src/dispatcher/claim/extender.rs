@@ -23,7 +23,7 @@ const AHEAD: Duration = Duration::from_millis(600);
 /// The lanes that may have more messages, by aggregate.
 #[derive(Debug)]
 pub(crate) struct Extender {
-    lanes: HashMap<String, Extensible>,
+    lanes: HashMap<String, ExtensibleLane>,
     /// Rows for all lanes together: two batches, which leaves one for the heads of other aggregates.
     budget: usize,
     run_length: usize,
@@ -31,7 +31,7 @@ pub(crate) struct Extender {
 }
 
 #[derive(Debug)]
-struct Extensible {
+struct ExtensibleLane {
     feed: Feed,
     last: MessageId,
     owner: String,
@@ -41,7 +41,7 @@ struct Extensible {
 
 /// The lanes of one statement.
 #[derive(Debug, Default)]
-pub(super) struct Plan {
+pub(super) struct ExtensionPlan {
     aggregates: Vec<String>,
     pub(super) extensions: Vec<Extension>,
 }
@@ -63,12 +63,12 @@ impl Extender {
                 continue;
             };
             let feed = lane.open_feed();
-            self.lanes.insert(aggregate, Extensible { feed, last, owner: owner.to_owned(), retry_at: usize::MAX });
+            self.lanes.insert(aggregate, ExtensibleLane { feed, last, owner: owner.to_owned(), retry_at: usize::MAX });
         }
     }
 
     /// The lanes that run low, shortest first, for up to `room` rows. The others will wake the claimer.
-    pub(super) fn plan(&mut self, per_message: Option<Duration>, room: u32) -> Option<Plan> {
+    pub(super) fn plan(&mut self, per_message: Option<Duration>, room: u32) -> Option<ExtensionPlan> {
         let depth = self.depth(per_message);
         let mut low = Vec::new();
         self.lanes.retain(|aggregate, lane| {
@@ -81,7 +81,7 @@ impl Extender {
             is_low || left > 0
         });
         low.sort_unstable();
-        let mut plan = Plan::default();
+        let mut plan = ExtensionPlan::default();
         let mut room = room as usize;
         for (left, after, aggregate) in low {
             let rows = (depth - left).min(room);
@@ -104,7 +104,7 @@ impl Extender {
     }
 
     /// Appends the claimed runs to their lanes. Returns those whose lane has ended meanwhile.
-    pub(super) fn extended(&mut self, plan: Plan, runs: Vec<Lane>) -> Vec<Lane> {
+    pub(super) fn extended(&mut self, plan: ExtensionPlan, runs: Vec<Lane>) -> Vec<Lane> {
         let mut runs: HashMap<_, _> =
             runs.into_iter().filter_map(|run| Some((run.head()?.aggregate_id.clone(), run))).collect();
         let mut detached = Vec::new();
@@ -137,10 +137,11 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::dispatcher::capacity::tests::held;
+    use crate::dispatcher::capacity::tests::claimed_message;
 
     fn with_lanes(count: i64) -> (Extender, Vec<Lane>) {
-        let mut lanes = Lane::split((0..count).map(|id| held(&format!("order-{id}"), id)).collect(), Instant::now());
+        let mut lanes =
+            Lane::split((0..count).map(|id| claimed_message(&format!("order-{id}"), id)).collect(), Instant::now());
         let mut extender = Extender::new(&DispatcherConfig::default());
         extender.claimed(&mut lanes, &(0..count).collect(), "w");
         (extender, lanes)

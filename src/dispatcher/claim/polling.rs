@@ -43,7 +43,7 @@ pub(super) struct Polling {
 /// The result of one claim.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is true or false whatever the others are")]
-pub(super) struct Observed {
+pub(super) struct ClaimObservation {
     /// It took rows.
     pub(super) found: bool,
     /// It took all that was due, and traffic is steady.
@@ -58,7 +58,7 @@ pub(super) struct Observed {
 
 /// What to do before the next claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum NextStep {
     /// Claim again at once.
     Scan,
     /// Go back to the front.
@@ -101,7 +101,7 @@ impl Polling {
     }
 
     /// Whether this claim's messages may have been committed late.
-    pub(super) const fn may_be_late(&self, seen: Observed) -> bool {
+    pub(super) const fn may_be_late(&self, seen: ClaimObservation) -> bool {
         seen.found && (self.was_at_end || seen.from_front)
     }
 
@@ -115,30 +115,34 @@ impl Polling {
         is_steady
     }
 
-    pub(super) fn next(&mut self, seen: Observed) -> Next {
-        let Observed { found, is_live_traffic, at_end, from_front, nothing_held } = seen;
+    pub(super) fn next(&mut self, seen: ClaimObservation) -> NextStep {
+        let ClaimObservation { found, is_live_traffic, at_end, from_front, nothing_held } = seen;
         let is_idle = !found && nothing_held && self.excepted.is_empty();
         self.was_at_end = at_end;
         self.is_drained = is_idle && (self.is_drained || from_front);
         self.is_notified &= !found;
         self.idle = if found || is_live_traffic { 0 } else { self.idle + u32::from(at_end) };
         if !at_end {
-            return if found { Next::Scan } else { Next::Pause };
+            return if found { NextStep::Scan } else { NextStep::Pause };
         }
         if is_live_traffic && !self.drains {
-            return Next::Gather;
+            return NextStep::Gather;
         }
         if self.drains && is_idle {
             // Only a scan from the front can prove it.
-            return if self.is_drained { Next::End } else { Next::Rewind };
+            return if self.is_drained { NextStep::End } else { NextStep::Rewind };
         }
         if std::mem::take(&mut self.is_notified) {
             // Others took the message, or it committed late, behind the cursor. If others take them all,
             // this dispatcher must not make producers notify it again at once.
             self.idle = 0;
-            return Next::Rewind;
+            return NextStep::Rewind;
         }
-        Next::Wait { idle: self.idle, subscribes: self.idle >= SLEEP_AFTER, frees_connection: self.idle >= IDLE_AFTER }
+        NextStep::Wait {
+            idle: self.idle,
+            subscribes: self.idle >= SLEEP_AFTER,
+            frees_connection: self.idle >= IDLE_AFTER,
+        }
     }
 
     pub(super) const fn notified(&mut self) {
@@ -150,14 +154,14 @@ impl Polling {
 mod tests {
     use super::*;
 
-    const ROWS: Observed =
-        Observed { found: true, is_live_traffic: false, at_end: false, from_front: false, nothing_held: false };
-    const NOTHING: Observed =
-        Observed { found: false, is_live_traffic: false, at_end: true, from_front: false, nothing_held: true };
-    const NOTHING_AT_ALL: Observed = Observed { from_front: true, ..NOTHING };
+    const ROWS: ClaimObservation =
+        ClaimObservation { found: true, is_live_traffic: false, at_end: false, from_front: false, nothing_held: false };
+    const NOTHING: ClaimObservation =
+        ClaimObservation { found: false, is_live_traffic: false, at_end: true, from_front: false, nothing_held: true };
+    const NOTHING_AT_ALL: ClaimObservation = ClaimObservation { from_front: true, ..NOTHING };
 
-    const fn wait(idle: u32) -> Next {
-        Next::Wait { idle, subscribes: idle >= 2, frees_connection: idle >= 6 }
+    const fn wait(idle: u32) -> NextStep {
+        NextStep::Wait { idle, subscribes: idle >= 2, frees_connection: idle >= 6 }
     }
 
     #[test]
@@ -171,15 +175,15 @@ mod tests {
     #[test]
     fn it_pauses_only_if_all_rows_are_blocked() {
         let mut polling = Polling::new(false);
-        assert_eq!(polling.next(ROWS), Next::Scan);
-        assert_eq!(polling.next(Observed { found: false, ..ROWS }), Next::Pause);
-        assert_eq!(polling.next(Observed { at_end: true, ..ROWS }), wait(0));
+        assert_eq!(polling.next(ROWS), NextStep::Scan);
+        assert_eq!(polling.next(ClaimObservation { found: false, ..ROWS }), NextStep::Pause);
+        assert_eq!(polling.next(ClaimObservation { at_end: true, ..ROWS }), wait(0));
     }
 
     #[test]
     fn only_steady_traffic_gathers() {
-        let steady = Observed { is_live_traffic: true, at_end: true, ..ROWS };
-        assert_eq!(Polling::new(false).next(steady), Next::Gather);
+        let steady = ClaimObservation { is_live_traffic: true, at_end: true, ..ROWS };
+        assert_eq!(Polling::new(false).next(steady), NextStep::Gather);
         assert_eq!(Polling::new(true).next(steady), wait(0));
     }
 
@@ -189,7 +193,7 @@ mod tests {
         for idle in 1..=7 {
             assert_eq!(polling.next(NOTHING), wait(idle));
         }
-        assert_eq!(polling.next(Observed { at_end: true, ..ROWS }), wait(0), "what is found begins it anew");
+        assert_eq!(polling.next(ClaimObservation { at_end: true, ..ROWS }), wait(0), "what is found begins it anew");
         assert_eq!(polling.next(NOTHING), wait(1));
     }
 
@@ -198,26 +202,26 @@ mod tests {
         let mut polling = Polling::new(false);
         assert_eq!([polling.next(NOTHING), polling.next(NOTHING)], [wait(1), wait(2)]);
         polling.notified();
-        assert_eq!(polling.next(NOTHING), Next::Rewind);
+        assert_eq!(polling.next(NOTHING), NextStep::Rewind);
         assert_eq!(polling.next(NOTHING_AT_ALL), wait(1));
         polling.notified();
-        assert_eq!(polling.next(Observed { at_end: true, ..ROWS }), wait(0), "found");
+        assert_eq!(polling.next(ClaimObservation { at_end: true, ..ROWS }), wait(0), "found");
     }
 
     #[test]
     fn a_drain_ends_after_a_complete_empty_scan() {
         let mut polling = Polling::new(true);
-        assert_eq!(polling.next(NOTHING), Next::Rewind);
+        assert_eq!(polling.next(NOTHING), NextStep::Rewind);
         assert_eq!(
-            polling.next(Observed { nothing_held: false, ..NOTHING_AT_ALL }),
+            polling.next(ClaimObservation { nothing_held: false, ..NOTHING_AT_ALL }),
             wait(2),
             "what is held may come back"
         );
         assert!(!polling.except(&["order".to_owned()]));
         assert_eq!(polling.next(NOTHING_AT_ALL), wait(3), "a queue is down");
         assert!(polling.except(&[]));
-        assert_eq!(polling.next(Observed { at_end: false, ..NOTHING_AT_ALL }), Next::Pause);
-        assert_eq!(polling.next(NOTHING), Next::End, "begun at the front, and empty ever since");
+        assert_eq!(polling.next(ClaimObservation { at_end: false, ..NOTHING_AT_ALL }), NextStep::Pause);
+        assert_eq!(polling.next(NOTHING), NextStep::End, "begun at the front, and empty ever since");
     }
 
     #[test]
@@ -233,7 +237,7 @@ mod tests {
     fn late_commits_appear_at_the_front_or_end() {
         let mut polling = Polling::new(false);
         assert!(!polling.may_be_late(ROWS));
-        assert!(polling.may_be_late(Observed { from_front: true, ..ROWS }));
+        assert!(polling.may_be_late(ClaimObservation { from_front: true, ..ROWS }));
         polling.next(NOTHING);
         assert!(polling.may_be_late(ROWS));
         assert!(!polling.may_be_late(NOTHING));

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::dispatcher::destination::policy::{Prefetch, TypeSet};
 use crate::dispatcher::destination::retries::{EventTypes, RetryBudget};
-use crate::dispatcher::destination::{Demand, Destinations, Target};
+use crate::dispatcher::destination::{DestinationDemand, Destinations, PublishTarget};
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
 use crate::model::config::DispatcherConfig;
@@ -25,16 +25,16 @@ const MAX_PREFETCH: Duration = Duration::from_millis(500);
 const RUN: Duration = Duration::from_millis(600);
 
 #[derive(Debug)]
-pub(super) struct Limiter {
-    each: Vec<Limited>,
+pub(super) struct PrefetchLimiter {
+    each: Vec<LimitedDestination>,
     is_only_destination: bool,
     /// The last claim was limited for slowed retries, and did not reach the messages behind them.
     is_others_turn: bool,
 }
 
 #[derive(Debug)]
-struct Limited {
-    target: Arc<Target>,
+struct LimitedDestination {
+    target: Arc<PublishTarget>,
     /// Each of its lanes holds a clone.
     lanes: Arc<()>,
     /// So does each lane whose head is a retry.
@@ -47,7 +47,7 @@ struct Limited {
 
 /// The limits of one claim.
 #[derive(Debug)]
-pub(super) struct Budget {
+pub(super) struct ClaimBudget {
     pub(super) rows: u32,
     pub(super) run_length: u32,
     pub(super) excluded: Exclusion,
@@ -71,18 +71,18 @@ impl Exclusion {
     }
 }
 
-impl Budget {
+impl ClaimBudget {
     fn limit_rows(&mut self, rows: usize) {
         self.rows = self.rows.min(u32::try_from(rows).unwrap_or(u32::MAX));
     }
 }
 
-impl Limiter {
+impl PrefetchLimiter {
     pub(super) fn new(destinations: &Destinations) -> Self {
         let targets = destinations.all();
         let is_only_destination = targets.len() == 1;
         let limited = targets.into_iter().filter(|target| target.policy.prefetch == Prefetch::Slots);
-        let each = limited.map(|target| Limited {
+        let each = limited.map(|target| LimitedDestination {
             target,
             lanes: Arc::default(),
             retry_lanes: Arc::default(),
@@ -92,8 +92,8 @@ impl Limiter {
         Self { each: each.collect(), is_only_destination, is_others_turn: false }
     }
 
-    pub(super) fn budget(&mut self, config: &DispatcherConfig) -> Budget {
-        let mut budget = Budget {
+    pub(super) fn budget(&mut self, config: &DispatcherConfig) -> ClaimBudget {
+        let mut budget = ClaimBudget {
             rows: u32::MAX,
             run_length: u32::MAX,
             excluded: Exclusion::default(),
@@ -104,7 +104,8 @@ impl Limiter {
         // Each message of a lane may wait this long for a slot, so a short lease would allow no runs.
         let prefetch = MAX_PREFETCH.min(config.start_within() / 10);
         for limited in &mut self.each {
-            let Some(Demand { slots, latency, prefers_untried }) = limited.target.demand(Instant::now()) else {
+            let Some(DestinationDemand { slots, latency, prefers_untried }) = limited.target.demand(Instant::now())
+            else {
                 continue;
             };
             let latency = latency.unwrap_or(RUN).max(Duration::from_millis(1));
@@ -147,7 +148,7 @@ impl Limiter {
 
     /// Decides whether the next claim excludes slowed retries. Returns whether this one did so only because
     /// it was the other messages' turn, so that retries may be waiting.
-    pub(super) const fn pass_turn(&mut self, budget: &Budget, reached_end: bool) -> bool {
+    pub(super) const fn pass_turn(&mut self, budget: &ClaimBudget, reached_end: bool) -> bool {
         std::mem::replace(&mut self.is_others_turn, budget.is_limited_for_retries && !reached_end)
     }
 
@@ -165,7 +166,7 @@ impl Limiter {
 
     /// Notes whose messages a claim found.
     pub(super) fn claimed(&mut self, messages: &[Message], except: &[String]) {
-        for Limited { target, is_idle, .. } in &mut self.each {
+        for LimitedDestination { target, is_idle, .. } in &mut self.each {
             let was_excepted = target.types.names().iter().any(|name| except.contains(name));
             let was_found = messages.iter().any(|message| target.types.contains(message));
             *is_idle = !(was_excepted || was_found || messages.is_empty());
@@ -174,7 +175,7 @@ impl Limiter {
 
     /// Counts these lanes until they end.
     pub(super) fn count(&self, lanes: &mut [Lane]) {
-        for Limited { target, lanes: counter, retry_lanes, .. } in &self.each {
+        for LimitedDestination { target, lanes: counter, retry_lanes, .. } in &self.each {
             for lane in lanes.iter_mut().filter(|lane| lane.head().is_some_and(|head| target.types.contains(head))) {
                 let is_retry = lane.head().is_some_and(|head| head.first_tried.is_some());
                 lane.counter = Some(Arc::clone(counter));

@@ -79,7 +79,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::dispatcher::capacity::tests::held;
+    use crate::dispatcher::capacity::tests::claimed_message;
     use crate::dispatcher::claim::request::Look;
 
     fn request(fill_up_to: u32) -> ClaimRequest {
@@ -109,7 +109,8 @@ mod tests {
             let mut ids: Vec<_> = (0..heads * depth).take(100).collect();
             ids.sort_by_key(|id| (id % heads, *id));
 
-            let messages: Vec<_> = ids.iter().map(|id| held(&(id % heads).to_string(), *id).message).collect();
+            let messages: Vec<_> =
+                ids.iter().map(|id| claimed_message(&(id % heads).to_string(), *id).message).collect();
             let continued = if depth > 1 { (0..heads).collect() } else { HashSet::new() };
             share.learn(&request, &messages, &continued);
             heads

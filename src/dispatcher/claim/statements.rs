@@ -20,7 +20,7 @@ use sqlx::pool::PoolConnection;
 use super::request::{Claim, ClaimRequest, Extension, Window};
 use crate::dispatcher::destination::policy::TypeSet;
 use crate::dispatcher::destination::retries::EventTypes;
-use crate::dispatcher::lag::{Lag, Sighting};
+use crate::dispatcher::lag::{Lag, LagSighting};
 use crate::message::{Message, MessageId};
 use crate::model::crash;
 use crate::model::server::ServerStart;
@@ -55,7 +55,7 @@ macro_rules! message {
 /// What these rows of a claim have in common, if there are any.
 macro_rules! sighting {
     ($rows:expr) => {
-        $rows.first().map(|row| Sighting {
+        $rows.first().map(|row| LagSighting {
             is_any_behind: row.is_any_behind,
             server: row.server,
             keys: row.server_keys.clone(),
@@ -84,7 +84,7 @@ pub(crate) struct ClaimOptions {
 
 /// What a claim has found beside its messages.
 #[derive(Debug, Default)]
-pub(crate) struct Findings {
+pub(crate) struct ClaimFindings {
     /// The heads that have a due message behind them, so that their lanes may be extended.
     pub(crate) continued: HashSet<MessageId>,
     /// Every due message was claimed, and none has a successor.
@@ -101,12 +101,12 @@ pub(crate) async fn claim(
     session: &mut Session,
     request: &ClaimRequest,
     options: &ClaimOptions,
-) -> Result<(Claim, Findings), StoreError> {
+) -> Result<(Claim, ClaimFindings), StoreError> {
     let mut connection = session.connection("claim").await?;
-    let mut scan = Scan {
+    let mut scan = ClaimInProgress {
         successors_per_head: options.successors_per_head,
         excluded_retries: options.excluded_retries.to_json(),
-        ..Scan::new(session, &mut connection, request)
+        ..ClaimInProgress::new(session, &mut connection, request)
     };
     let lag = options.lag.reading();
     let window = scan.all(options).await?;
@@ -177,7 +177,7 @@ async fn complete(
 }
 
 /// A claim in progress.
-struct Scan<'c> {
+struct ClaimInProgress<'c> {
     session: &'c Session,
     connection: &'c mut PoolConnection<Postgres>,
     request: &'c ClaimRequest,
@@ -185,22 +185,22 @@ struct Scan<'c> {
     excluded_retries: Value,
     bounds: Bounds,
     messages: Vec<Message>,
-    findings: Findings,
+    findings: ClaimFindings,
     successors_per_head: f64,
     /// As of the last statement that returned a row.
-    sighting: Option<Sighting>,
+    sighting: Option<LagSighting>,
 }
 
 /// A range of due rows.
-struct Part {
+struct ScanRange {
     from: Position,
     window: u32,
     skip: u32,
 }
 
-/// The result of scanning a [`Part`].
+/// The result of scanning a [`ScanRange`].
 #[derive(Clone, Copy)]
-struct Scanned {
+struct ScanResult {
     rows: i64,
     /// Where the next claim continues.
     reached: Position,
@@ -220,7 +220,7 @@ fn count(count: i64) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
-impl<'c> Scan<'c> {
+impl<'c> ClaimInProgress<'c> {
     fn new(session: &'c Session, connection: &'c mut PoolConnection<Postgres>, request: &'c ClaimRequest) -> Self {
         Self {
             session,
@@ -230,7 +230,7 @@ impl<'c> Scan<'c> {
             excluded_retries: Value::Null,
             bounds: session.store.bounds(),
             messages: Vec::new(),
-            findings: Findings::default(),
+            findings: ClaimFindings::default(),
             successors_per_head: 0.0,
             sighting: None,
         }
@@ -263,7 +263,7 @@ impl<'c> Scan<'c> {
             return Ok(Window { reached: end, tail: end, ended: true, aggregates, ..window });
         }
         if (look.from.is_none() || look.from < tail) && self.room() > 0 {
-            let scanned = self.scan(Part { from: window.reached, window: look.window, skip: look.skip }).await?;
+            let scanned = self.scan(ScanRange { from: window.reached, window: look.window, skip: look.skip }).await?;
             window.add(&scanned);
             window.lost_of_backlog = scanned.lost;
             window.reached = scanned.reached;
@@ -278,7 +278,8 @@ impl<'c> Scan<'c> {
             }
         }
         if self.room() > 0 {
-            let scanned = self.scan(Part { from: window.tail, window: look.tail_window, skip: look.tail_skip }).await?;
+            let scanned =
+                self.scan(ScanRange { from: window.tail, window: look.tail_window, skip: look.tail_skip }).await?;
             window.add(&scanned);
             window.lost_of_tail = scanned.lost;
             if window.reached == window.tail {
@@ -290,7 +291,7 @@ impl<'c> Scan<'c> {
         Ok(window)
     }
 
-    fn saw(&mut self, sighting: Option<Sighting>) {
+    fn saw(&mut self, sighting: Option<LagSighting>) {
         self.findings.server = self.findings.server.or(sighting.as_ref().map(|it| it.server));
         self.sighting = sighting.or(self.sighting.take());
     }
@@ -387,8 +388,8 @@ impl<'c> Scan<'c> {
         Ok(seen.filter(|(rows, _)| *rows < room && *rows == self.messages.len() as i64).map(|(_, end)| end))
     }
 
-    async fn scan(&mut self, part: Part) -> Result<Scanned, StoreError> {
-        let Some(start) = self.start(&part).await? else { return Ok(Scanned::nothing(part.from)) };
+    async fn scan(&mut self, part: ScanRange) -> Result<ScanResult, StoreError> {
+        let Some(start) = self.start(&part).await? else { return Ok(ScanResult::nothing(part.from)) };
         let is_first = self.messages.is_empty();
         let room = self.room();
         let bytes = self.bytes();
@@ -405,7 +406,7 @@ impl<'c> Scan<'c> {
     }
 
     /// The position after the skipped rows; `None` if there are not that many.
-    async fn start(&mut self, part: &Part) -> Result<Option<Position>, StoreError> {
+    async fn start(&mut self, part: &ScanRange) -> Result<Option<Position>, StoreError> {
         if part.skip == 0 {
             return Ok(Some(part.from));
         }
@@ -421,7 +422,7 @@ impl<'c> Scan<'c> {
         .map_err(failed("claim"))
     }
 
-    async fn claim(&mut self, from: Position, window: u32, room: i64, bytes: i64) -> Result<Scanned, StoreError> {
+    async fn claim(&mut self, from: Position, window: u32, room: i64, bytes: i64) -> Result<ScanResult, StoreError> {
         let rows = statement!(
             claim,
             owner = self.request.owner,
@@ -442,11 +443,11 @@ impl<'c> Scan<'c> {
         .await
         .map_err(failed("claim"))?;
         // The statement always returns a row.
-        let Some(seen) = rows.first() else { return Ok(Scanned::nothing(from)) };
+        let Some(seen) = rows.first() else { return Ok(ScanResult::nothing(from)) };
         let ended = seen.dealt == seen.rows && seen.rows < i64::from(window);
         let end = Position::new(seen.end, 0);
         let reached = seen.reached_at.zip(seen.reached_id).map(|(at, id)| Position::new(at, id));
-        let scanned = Scanned {
+        let scanned = ScanResult {
             rows: seen.rows,
             reached: if ended { end } else { reached.unwrap_or(from) },
             ended,
@@ -464,7 +465,7 @@ impl<'c> Scan<'c> {
     }
 }
 
-impl Scanned {
+impl ScanResult {
     const fn nothing(from: Position) -> Self {
         Self {
             rows: 0,
@@ -481,7 +482,7 @@ impl Scanned {
 }
 
 impl Window {
-    const fn add(&mut self, scanned: &Scanned) {
+    const fn add(&mut self, scanned: &ScanResult) {
         self.aggregates += scanned.aggregates;
         self.waiting += scanned.waiting;
         self.excepted += scanned.excepted;

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::breaker::Signal;
+use super::breaker::BreakerSignal;
 use super::retries::CallResult;
 use crate::message::{Message, MessageId};
 use crate::model::backoff::Backoff;
@@ -49,7 +49,7 @@ const MAX_THROTTLED: usize = 32;
 
 /// The part of a destination's policy that attribution follows.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Rules {
+pub(crate) struct AttributionRules {
     pub(crate) ambiguous: Ambiguous,
     /// Successes needed for each failure of another request. With fewer, it is a brownout.
     pub(crate) successes_per_failure: u64,
@@ -75,18 +75,18 @@ pub(crate) enum Ambiguous {
 /// What one destination's responses have shown.
 #[derive(Debug)]
 pub(super) struct Attribution {
-    rules: Rules,
+    rules: AttributionRules,
     /// The breaker's delays, which are also how long failures must last to open it.
     pause: Backoff,
     max_defer_age: Duration,
-    history: History,
+    history: RequestHistory,
     quiet_at: Instant,
     suspects: HashMap<MessageId, Suspect>,
     evict_at: Instant,
     /// Failures that may concern any message, since the last success.
-    streak: Streak,
+    streak: FailureStreak,
     /// Own errors since the last success that counted.
-    own_streak: Streak,
+    own_streak: FailureStreak,
     /// Failed requests since the last success, except for slowed retries.
     failures_in_a_row: usize,
     /// The messages that were throttled most recently.
@@ -101,7 +101,7 @@ pub(super) struct Attribution {
 
 /// The destination's requests up to some moment.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct History {
+pub(super) struct RequestHistory {
     /// The latest start of a request that succeeded.
     last_success: Option<Instant>,
     successes: u64,
@@ -117,12 +117,12 @@ struct Suspect {
     attempts: i32,
     /// Comparisons that it has lost.
     strikes: u32,
-    last_try: Call,
+    last_try: FinishedRequest,
 }
 
 /// Failures without a success between them.
 #[derive(Debug, Default)]
-struct Streak {
+struct FailureStreak {
     /// Up to [`SEVERAL`] messages that suggest an outage, and when the first of them failed.
     witnesses: HashSet<MessageId>,
     since: Option<Instant>,
@@ -131,11 +131,11 @@ struct Streak {
 /// One finished request.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is true or false whatever the others are")]
-pub(super) struct Call {
+pub(super) struct FinishedRequest {
     pub(super) started: Instant,
     pub(super) ended: Instant,
     /// [`Attribution::history`] when it started.
-    pub(super) before: History,
+    pub(super) before: RequestHistory,
     /// The breaker is open or half open.
     pub(super) is_down: bool,
     /// It may have spent its time waiting for other requests.
@@ -155,13 +155,13 @@ pub(super) struct Judgement {
     /// What each message's function did.
     pub(super) results: Vec<CallResult>,
     /// For the breaker that pauses everything.
-    pub(super) destination: Signal,
+    pub(super) destination: BreakerSignal,
     /// For the breaker that pauses only retries.
-    pub(super) retries: Signal,
+    pub(super) retries: BreakerSignal,
 }
 
 /// An ambiguous failure.
-struct Failure {
+struct AmbiguousFailure {
     trouble: Trouble,
     error: String,
     suggests: Culprit,
@@ -179,7 +179,7 @@ enum Culprit {
     NeverMessage,
 }
 
-impl Streak {
+impl FailureStreak {
     /// Records a failure that suggests an outage, and returns whether there is one. Waiting gives
     /// healthy messages behind a run of failing ones their turn.
     fn witness(&mut self, id: MessageId, suggests: Culprit, pause: Backoff, now: Instant) -> bool {
@@ -196,17 +196,17 @@ impl Streak {
 }
 
 impl Attribution {
-    pub(super) fn new(rules: Rules, pause: Backoff, max_defer_age: Duration, now: Instant) -> Self {
+    pub(super) fn new(rules: AttributionRules, pause: Backoff, max_defer_age: Duration, now: Instant) -> Self {
         Self {
             rules,
             pause,
             max_defer_age,
-            history: History::default(),
+            history: RequestHistory::default(),
             quiet_at: now + QUIET,
             suspects: HashMap::new(),
             evict_at: now,
-            streak: Streak::default(),
-            own_streak: Streak::default(),
+            streak: FailureStreak::default(),
+            own_streak: FailureStreak::default(),
             failures_in_a_row: 0,
             throttled: VecDeque::new(),
             crowded: None,
@@ -215,7 +215,7 @@ impl Attribution {
         }
     }
 
-    pub(super) const fn history(&self) -> History {
+    pub(super) const fn history(&self) -> RequestHistory {
         self.history
     }
 
@@ -239,7 +239,7 @@ impl Attribution {
         sent: &[Message],
         outcomes: Vec<Outcome>,
         replies: &[Reply],
-        call: Call,
+        call: FinishedRequest,
     ) -> Judgement {
         let tried = outcomes.iter().filter(|outcome| **outcome != Outcome::Untried).count().max(1) as u32;
         let has_success = outcomes.iter().any(Outcome::is_published);
@@ -279,7 +279,7 @@ impl Attribution {
             outcomes.push(outcome);
             if matches!(result, CallResult::OwnError | CallResult::Deferral) {
                 // The function has run, so the destination can take other messages.
-                signals.push(Signal::Success);
+                signals.push(BreakerSignal::Success);
                 own_signals.push(signal);
             } else {
                 signals.push(signal);
@@ -287,12 +287,12 @@ impl Attribution {
         }
 
         let retries =
-            if has_success && call.success_counts { Signal::Success } else { combine(own_signals, has_success) };
+            if has_success && call.success_counts { BreakerSignal::Success } else { combine(own_signals, has_success) };
         Judgement { outcomes, results, destination: combine(signals, has_success), retries }
     }
 
     /// Updates the time per message, and notices a run of failures.
-    fn measure(&mut self, call: Call, tried: u32, has_failure: bool) {
+    fn measure(&mut self, call: FinishedRequest, tried: u32, has_failure: bool) {
         let took = (call.ended - call.started) / tried;
         self.latency = Some(self.latency.map_or(took, |before| (before * 7 + took * tried) / (7 + tried)));
 
@@ -302,19 +302,19 @@ impl Attribution {
         }
     }
 
-    fn record_success(&mut self, call: Call) {
+    fn record_success(&mut self, call: FinishedRequest) {
         self.failures_in_a_row = 0;
-        self.streak = Streak::default();
+        self.streak = FailureStreak::default();
         if call.success_counts {
             self.history.successes += 1;
             self.history.last_success = self.history.last_success.max(Some(call.started));
-            self.own_streak = Streak::default();
+            self.own_streak = FailureStreak::default();
             self.quiet_at = call.ended + QUIET;
         }
     }
 
     /// `Err` if the outcome does not show who caused it.
-    fn classify(&self, message: &Message, outcome: Outcome, reply: Reply) -> Result<Outcome, Failure> {
+    fn classify(&self, message: &Message, outcome: Outcome, reply: Reply) -> Result<Outcome, AmbiguousFailure> {
         let is_own_error = match outcome {
             Outcome::TimedOut { .. } => self.rules.owns_timeouts,
             Outcome::Backoff { .. } => matches!(reply, Reply::FromHandler | Reply::None),
@@ -340,39 +340,45 @@ impl Attribution {
             }
             outcome => return Ok(outcome),
         };
-        Err(Failure { trouble, error, suggests, is_own_error })
+        Err(AmbiguousFailure { trouble, error, suggests, is_own_error })
     }
 
-    fn result_of(&self, classified: &Result<Outcome, Failure>) -> CallResult {
+    fn result_of(&self, classified: &Result<Outcome, AmbiguousFailure>) -> CallResult {
         match classified {
             Ok(Outcome::Published { .. }) => CallResult::Success,
             Ok(Outcome::Defer { .. }) if self.rules.ambiguous == Ambiguous::Failures => CallResult::Deferral,
-            Err(Failure { is_own_error: true, .. }) => CallResult::OwnError,
+            Err(AmbiguousFailure { is_own_error: true, .. }) => CallResult::OwnError,
             Ok(_) | Err(_) => CallResult::Other,
         }
     }
 
     /// What an unambiguous outcome says about the destination.
-    fn signal(&mut self, id: MessageId, outcome: &Outcome, is_down: bool) -> Signal {
+    fn signal(&mut self, id: MessageId, outcome: &Outcome, is_down: bool) -> BreakerSignal {
         let is_trusted = self.rules.ambiguous == Ambiguous::Timeouts;
         let signal = match outcome {
-            Outcome::Published { .. } => Signal::Success,
+            Outcome::Published { .. } => BreakerSignal::Success,
             // The broker responded about this very message. A permanent error may be our own.
-            Outcome::Backoff { .. } | Outcome::Defer { .. } if is_trusted => Signal::Success,
+            Outcome::Backoff { .. } | Outcome::Defer { .. } if is_trusted => BreakerSignal::Success,
             Outcome::Unavailable { trouble: Trouble::Throttled, .. } if self.is_throttled_again(id) && !is_down => {
-                Signal::Inconclusive
+                BreakerSignal::Inconclusive
             }
-            Outcome::Unavailable { trouble, .. } => Signal::Failure(*trouble),
-            _ => Signal::Inconclusive,
+            Outcome::Unavailable { trouble, .. } => BreakerSignal::Failure(*trouble),
+            _ => BreakerSignal::Inconclusive,
         };
-        if signal == Signal::Success {
+        if signal == BreakerSignal::Success {
             self.suspects.remove(&id);
         }
         signal
     }
 
-    fn compare(&mut self, message: &Message, failure: Failure, is_alone: bool, call: Call) -> (Outcome, Signal) {
-        let Failure { trouble, error, suggests, is_own_error } = failure;
+    fn compare(
+        &mut self,
+        message: &Message,
+        failure: AmbiguousFailure,
+        is_alone: bool,
+        call: FinishedRequest,
+    ) -> (Outcome, BreakerSignal) {
+        let AmbiguousFailure { trouble, error, suggests, is_own_error } = failure;
         let suspect = self.suspects.get(&message.id).filter(|suspect| {
             suspect.attempts == message.attempts
                 && call.started - suspect.last_try.started < self.rules.max_evidence_age
@@ -389,7 +395,7 @@ impl Attribution {
             let attempts = message.attempts.saturating_add(counts.into());
             self.suspect(message.id, Suspect { since: call.ended, attempts, strikes: strikes + 1, last_try: call });
             let outcome = if counts { Outcome::Backoff { error } } else { Outcome::Unavailable { trouble, error } };
-            return (outcome, Signal::Inconclusive);
+            return (outcome, BreakerSignal::Inconclusive);
         }
 
         self.suspect(message.id, Suspect { since, attempts: message.attempts, strikes, last_try: call });
@@ -403,12 +409,12 @@ impl Attribution {
         let is_outage = !self.rules.corroborates_outages
             || is_open
             || !failed_beside_successes && streak.witness(message.id, suggests, self.pause, call.ended);
-        let signal = if is_outage { Signal::Failure(trouble) } else { Signal::Inconclusive };
+        let signal = if is_outage { BreakerSignal::Failure(trouble) } else { BreakerSignal::Inconclusive };
         (Outcome::Unavailable { trouble, error }, signal)
     }
 
     /// Since the start of a suspect's previous try. Its own two tries are no evidence.
-    fn is_brownout(&self, since: History) -> bool {
+    fn is_brownout(&self, since: RequestHistory) -> bool {
         let failures = (self.history.failures - since.failures).saturating_sub(2);
         self.history.successes - since.successes < self.rules.successes_per_failure * failures
     }
@@ -437,20 +443,20 @@ impl Attribution {
 }
 
 /// One signal for a request. Beside an accepted message, only throttling matters.
-fn combine(signals: Vec<Signal>, has_success: bool) -> Signal {
-    let rank = |signal: &Signal| match signal {
-        Signal::Failure(Trouble::Throttled) => 1,
-        Signal::Failure(_) if !has_success => 0,
-        Signal::Success => 2,
-        Signal::Failure(_) | Signal::Inconclusive => 3,
+fn combine(signals: Vec<BreakerSignal>, has_success: bool) -> BreakerSignal {
+    let rank = |signal: &BreakerSignal| match signal {
+        BreakerSignal::Failure(Trouble::Throttled) => 1,
+        BreakerSignal::Failure(_) if !has_success => 0,
+        BreakerSignal::Success => 2,
+        BreakerSignal::Failure(_) | BreakerSignal::Inconclusive => 3,
     };
-    signals.into_iter().min_by_key(rank).unwrap_or(Signal::Inconclusive)
+    signals.into_iter().min_by_key(rank).unwrap_or(BreakerSignal::Inconclusive)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dispatcher::capacity::tests::held;
+    use crate::dispatcher::capacity::tests::claimed_message;
     use crate::dispatcher::destination::policy::Policy;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -468,9 +474,9 @@ mod tests {
             Self(Attribution::new(policy.attribution, pause, Duration::MAX, Instant::now()), Instant::now())
         }
 
-        fn start(&mut self) -> Call {
+        fn start(&mut self) -> FinishedRequest {
             self.1 += SECOND;
-            Call {
+            FinishedRequest {
                 started: self.1,
                 ended: self.1,
                 before: self.0.history(),
@@ -483,18 +489,18 @@ mod tests {
         }
 
         /// Who is blamed for the first of these messages.
-        fn end(&mut self, call: Call, ids: &[MessageId], attempts: i32, outcome: Outcome) -> &'static str {
+        fn end(&mut self, call: FinishedRequest, ids: &[MessageId], attempts: i32, outcome: Outcome) -> &'static str {
             self.1 += SECOND;
-            let sent: Vec<_> = ids.iter().map(|id| Message { attempts, ..held("a", *id).message }).collect();
+            let sent: Vec<_> = ids.iter().map(|id| Message { attempts, ..claimed_message("a", *id).message }).collect();
             let Judgement { outcomes, destination, retries, .. } = self.0.judge(
                 &sent,
                 vec![outcome; ids.len()],
                 &vec![Reply::None; ids.len()],
-                Call { ended: self.1, ..call },
+                FinishedRequest { ended: self.1, ..call },
             );
             match (&outcomes[0], destination, retries) {
                 (Outcome::Backoff { .. }, ..) => "message",
-                (_, Signal::Failure(_), _) | (.., Signal::Failure(_)) => "destination",
+                (_, BreakerSignal::Failure(_), _) | (.., BreakerSignal::Failure(_)) => "destination",
                 _ => "unknown",
             }
         }
@@ -556,7 +562,7 @@ mod tests {
         let mut time = Timeline::new(Policy::HANDLER);
         time.hang(&[1]);
         time.succeed(99);
-        let call = Call { met_overload: true, ..time.start() };
+        let call = FinishedRequest { met_overload: true, ..time.start() };
         assert_eq!([time.end(call, &[1], 1, timeout()), time.hang(&[1])], ["unknown", "message"]);
     }
 
@@ -615,9 +621,9 @@ mod tests {
 
     #[test]
     fn a_request_reports_its_worst_signal() {
-        let [down, throttled] = [Trouble::Kms, Trouble::Throttled].map(Signal::Failure);
-        assert_eq!(combine(vec![Signal::Success, throttled, down], false), down);
-        assert_eq!(combine(vec![Signal::Success, down, throttled], true), throttled);
-        assert_eq!(combine(vec![down, Signal::Success], true), Signal::Success);
+        let [down, throttled] = [Trouble::Kms, Trouble::Throttled].map(BreakerSignal::Failure);
+        assert_eq!(combine(vec![BreakerSignal::Success, throttled, down], false), down);
+        assert_eq!(combine(vec![BreakerSignal::Success, down, throttled], true), throttled);
+        assert_eq!(combine(vec![down, BreakerSignal::Success], true), BreakerSignal::Success);
     }
 }

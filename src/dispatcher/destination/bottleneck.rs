@@ -11,13 +11,13 @@ const MEMORY: Duration = Duration::from_secs(5);
 
 /// The recent shares of time with each bottleneck.
 #[derive(Debug)]
-pub(super) struct Meter {
+pub(super) struct BottleneckMeter {
     current: Option<Bottleneck>,
     since: Instant,
     shares: Shares,
 }
 
-impl Meter {
+impl BottleneckMeter {
     pub(super) fn new(now: Instant) -> Self {
         Self { current: None, since: now, shares: Shares::default() }
     }
@@ -46,7 +46,7 @@ mod tests {
     fn the_bottleneck_is_what_took_most_of_the_recent_time() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        let mut meter = Meter::new(start);
+        let mut meter = BottleneckMeter::new(start);
         meter.set(Some(Bottleneck::Handler), at(0));
         meter.set(Some(Bottleneck::Database), at(60));
         assert_eq!(meter.shares(at(61)).bottleneck(), Some(Bottleneck::Handler));

@@ -23,7 +23,7 @@ use crate::model::outcome::Trouble;
 
 /// What a response says about the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Signal {
+pub(crate) enum BreakerSignal {
     /// It accepted a message, or rejected one for its contents.
     Success,
     Failure(Trouble),
@@ -32,7 +32,7 @@ pub(crate) enum Signal {
 
 /// A change of the breaker's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Transition {
+pub(crate) enum BreakerTransition {
     /// Its waiting lanes must be released.
     Opened,
     /// The probe failed. Its waiting lanes must be released.
@@ -42,7 +42,7 @@ pub(crate) enum Transition {
 
 /// What may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Access {
+pub(crate) enum SendAccess {
     /// Up to this many requests in flight.
     Concurrency(usize),
     NotBefore(Instant),
@@ -123,12 +123,12 @@ impl Breaker {
         }
     }
 
-    pub(crate) fn access(&self, now: Instant) -> Access {
+    pub(crate) fn access(&self, now: Instant) -> SendAccess {
         match self.state {
-            BreakerState::Closed if now < self.pace.not_before() => Access::NotBefore(self.pace.not_before()),
-            BreakerState::Closed => Access::Concurrency(self.pace.concurrency_limit()),
-            BreakerState::HalfOpen { is_probing: false, .. } => Access::Probe,
-            BreakerState::HalfOpen { .. } | BreakerState::Open { .. } => Access::Denied,
+            BreakerState::Closed if now < self.pace.not_before() => SendAccess::NotBefore(self.pace.not_before()),
+            BreakerState::Closed => SendAccess::Concurrency(self.pace.concurrency_limit()),
+            BreakerState::HalfOpen { is_probing: false, .. } => SendAccess::Probe,
+            BreakerState::HalfOpen { .. } | BreakerState::Open { .. } => SendAccess::Denied,
         }
     }
 
@@ -168,21 +168,21 @@ impl Breaker {
 
     pub(crate) fn request_ends(
         &mut self,
-        signal: Signal,
+        signal: BreakerSignal,
         is_probe: bool,
         started: Instant,
         now: Instant,
-    ) -> Option<Transition> {
+    ) -> Option<BreakerTransition> {
         match signal {
-            Signal::Success => self.succeeded(now),
-            Signal::Failure(Trouble::Throttled) => {
+            BreakerSignal::Success => self.succeeded(now),
+            BreakerSignal::Failure(Trouble::Throttled) => {
                 // It is up, but wants fewer requests.
                 let transition = self.close(now);
                 self.pace.throttled(started, now);
                 transition
             }
-            Signal::Failure(trouble) => self.failed(trouble, is_probe, started, now),
-            Signal::Inconclusive => {
+            BreakerSignal::Failure(trouble) => self.failed(trouble, is_probe, started, now),
+            BreakerSignal::Inconclusive => {
                 if is_probe && let BreakerState::HalfOpen { candidates_until, is_probing, .. } = &mut self.state {
                     (*candidates_until, *is_probing) = (None, false);
                 }
@@ -191,28 +191,36 @@ impl Breaker {
         }
     }
 
-    fn succeeded(&mut self, now: Instant) -> Option<Transition> {
+    fn succeeded(&mut self, now: Instant) -> Option<BreakerTransition> {
         self.last_success = Some(now);
         let transition = self.close(now);
         self.pace.succeeded(now);
         transition
     }
 
-    fn close(&mut self, now: Instant) -> Option<Transition> {
+    fn close(&mut self, now: Instant) -> Option<BreakerTransition> {
         if self.is_closed() {
             return None;
         }
         self.state = BreakerState::Closed;
         self.down_since = None;
         self.pace = Pace::slow_start(self.max_concurrency, now);
-        Some(Transition::Closed)
+        Some(BreakerTransition::Closed)
     }
 
-    fn failed(&mut self, trouble: Trouble, is_probe: bool, started: Instant, now: Instant) -> Option<Transition> {
+    fn failed(
+        &mut self,
+        trouble: Trouble,
+        is_probe: bool,
+        started: Instant,
+        now: Instant,
+    ) -> Option<BreakerTransition> {
         let (probes, transition) = match self.state {
             BreakerState::Closed if self.had_success(trouble, started, now) => return None,
-            BreakerState::Closed => (0, Transition::Opened),
-            BreakerState::HalfOpen { probes, .. } if is_probe => (probes.saturating_add(1), Transition::StaysOpen),
+            BreakerState::Closed => (0, BreakerTransition::Opened),
+            BreakerState::HalfOpen { probes, .. } if is_probe => {
+                (probes.saturating_add(1), BreakerTransition::StaysOpen)
+            }
             // The request started before the breaker opened.
             BreakerState::HalfOpen { .. } | BreakerState::Open { .. } => return None,
         };
@@ -236,7 +244,7 @@ mod tests {
 
     const PAUSE: Backoff = Backoff { base: Duration::from_secs(1), cap: Duration::from_secs(30) };
     const SECOND: Duration = Duration::from_secs(1);
-    const DOWN: Signal = Signal::Failure(Trouble::Network);
+    const DOWN: BreakerSignal = BreakerSignal::Failure(Trouble::Network);
 
     fn breaker(now: Instant) -> Breaker {
         Breaker::new(PAUSE, 16, now)
@@ -244,7 +252,7 @@ mod tests {
 
     fn opened(now: Instant) -> Breaker {
         let mut breaker = breaker(now);
-        assert_eq!(breaker.request_ends(DOWN, false, now, now), Some(Transition::Opened));
+        assert_eq!(breaker.request_ends(DOWN, false, now, now), Some(BreakerTransition::Opened));
         breaker
     }
 
@@ -252,11 +260,11 @@ mod tests {
     fn fail_probe(breaker: &mut Breaker, now: Instant) -> Duration {
         assert!(breaker.admits(now));
         breaker.claimed(now + 60 * SECOND);
-        assert_eq!(breaker.access(now), Access::Probe);
+        assert_eq!(breaker.access(now), SendAccess::Probe);
         assert!(breaker.request_starts());
-        assert_eq!(breaker.access(now), Access::Denied, "one probe at a time");
+        assert_eq!(breaker.access(now), SendAccess::Denied, "one probe at a time");
         assert!(!breaker.admits(now), "nothing more is claimed meanwhile");
-        assert_eq!(breaker.request_ends(DOWN, true, now, now), Some(Transition::StaysOpen));
+        assert_eq!(breaker.request_ends(DOWN, true, now, now), Some(BreakerTransition::StaysOpen));
         breaker.admits_again_at().unwrap() - now
     }
 
@@ -266,13 +274,13 @@ mod tests {
         let start = Instant::now();
         for trouble in Trouble::ALL.into_iter().filter(|trouble| *trouble != Trouble::Throttled) {
             let mut breaker = breaker(start);
-            breaker.request_ends(Signal::Success, false, start, start + SECOND);
+            breaker.request_ends(BreakerSignal::Success, false, start, start + SECOND);
             let sent = start + 2 * SECOND;
             assert_eq!(
-                breaker.request_ends(Signal::Failure(trouble), false, sent, sent + SECOND),
-                Some(Transition::Opened)
+                breaker.request_ends(BreakerSignal::Failure(trouble), false, sent, sent + SECOND),
+                Some(BreakerTransition::Opened)
             );
-            assert!(breaker.is_open() && breaker.access(sent + SECOND) == Access::Denied);
+            assert!(breaker.is_open() && breaker.access(sent + SECOND) == SendAccess::Denied);
         }
     }
 
@@ -280,13 +288,13 @@ mod tests {
     async fn a_failure_among_successes_keeps_it_closed() {
         let start = Instant::now();
         let mut breaker = breaker(start);
-        breaker.request_ends(Signal::Success, false, start, start + 6 * SECOND);
+        breaker.request_ends(BreakerSignal::Success, false, start, start + 6 * SECOND);
         assert_eq!(breaker.request_ends(DOWN, false, start + SECOND, start + 9 * SECOND), None);
-        let late = Signal::Failure(Trouble::Timeout);
+        let late = BreakerSignal::Failure(Trouble::Timeout);
         assert_eq!(breaker.request_ends(late, false, start + SECOND, start + 11 * SECOND), None);
         assert_eq!(
             breaker.request_ends(late, false, start + 3 * SECOND, start + 13 * SECOND),
-            Some(Transition::Opened)
+            Some(BreakerTransition::Opened)
         );
     }
 
@@ -296,7 +304,7 @@ mod tests {
         let mut breaker = breaker(now);
         for nth in 0..100 {
             let now = now + nth * SECOND;
-            assert_eq!(breaker.request_ends(Signal::Failure(Trouble::Throttled), false, now, now), None);
+            assert_eq!(breaker.request_ends(BreakerSignal::Failure(Trouble::Throttled), false, now, now), None);
         }
         assert!(breaker.is_closed());
     }
@@ -305,10 +313,10 @@ mod tests {
     async fn throttling_at_one_request_delays_the_next() {
         let now = Instant::now();
         let mut breaker = Breaker::new(PAUSE, 1, now);
-        breaker.request_ends(Signal::Failure(Trouble::Throttled), false, now, now);
-        let Access::NotBefore(at) = breaker.access(now) else { panic!("{:?}", breaker.access(now)) };
+        breaker.request_ends(BreakerSignal::Failure(Trouble::Throttled), false, now, now);
+        let SendAccess::NotBefore(at) = breaker.access(now) else { panic!("{:?}", breaker.access(now)) };
         assert!(at > now);
-        assert_eq!(breaker.access(at), Access::Concurrency(1));
+        assert_eq!(breaker.access(at), SendAccess::Concurrency(1));
     }
 
     #[tokio::test]
@@ -359,8 +367,8 @@ mod tests {
         let mut breaker = opened(now);
         let now = now + PAUSE.cap;
         assert!(breaker.admits(now) && breaker.request_starts());
-        assert_eq!(breaker.request_ends(Signal::Success, true, now, now), Some(Transition::Closed));
-        assert_eq!((breaker.access(now), breaker.down_since()), (Access::Concurrency(2), None));
+        assert_eq!(breaker.request_ends(BreakerSignal::Success, true, now, now), Some(BreakerTransition::Closed));
+        assert_eq!((breaker.access(now), breaker.down_since()), (SendAccess::Concurrency(2), None));
     }
 
     #[tokio::test]
@@ -368,7 +376,10 @@ mod tests {
         let now = Instant::now();
         let mut breaker = opened(now);
         assert_eq!(breaker.request_ends(DOWN, false, now, now + SECOND), None);
-        assert_eq!(breaker.request_ends(Signal::Success, false, now, now + SECOND), Some(Transition::Closed));
+        assert_eq!(
+            breaker.request_ends(BreakerSignal::Success, false, now, now + SECOND),
+            Some(BreakerTransition::Closed)
+        );
     }
 
     #[tokio::test]
@@ -378,7 +389,7 @@ mod tests {
         let later = now + PAUSE.cap;
         assert!(breaker.admits(later));
         assert_eq!(breaker.request_ends(DOWN, false, now, later), None);
-        assert_eq!(breaker.access(later), Access::Probe);
+        assert_eq!(breaker.access(later), SendAccess::Probe);
     }
 
     #[tokio::test]
@@ -389,8 +400,8 @@ mod tests {
         assert!(breaker.admits(now));
         breaker.claimed(now + SECOND);
         assert!(breaker.request_starts());
-        assert_eq!(breaker.request_ends(Signal::Inconclusive, true, now, now), None);
-        assert_eq!(breaker.access(now), Access::Probe);
+        assert_eq!(breaker.request_ends(BreakerSignal::Inconclusive, true, now, now), None);
+        assert_eq!(breaker.access(now), SendAccess::Probe);
         assert!(breaker.admits(now) && breaker.wants_candidates());
     }
 

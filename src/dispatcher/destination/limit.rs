@@ -82,7 +82,7 @@ const ONSET_MARGIN: Duration = Duration::from_millis(100);
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ending {
+pub(super) enum RequestEnding {
     /// The handler worked on this many messages, and applied at least one.
     Applied(u32),
     TimedOut,
@@ -96,7 +96,7 @@ pub(super) enum Ending {
     Other,
 }
 
-impl Ending {
+impl RequestEnding {
     pub(super) fn of(outcomes: &[Outcome], replies: &[Reply]) -> Self {
         let mut tried = outcomes.iter().filter(|outcome| **outcome != Outcome::Untried);
         if outcomes.iter().any(|outcome| matches!(outcome, Outcome::TimedOut { .. })) {
@@ -118,12 +118,12 @@ impl Ending {
 
 /// The adaptive concurrency limit of one handler.
 #[derive(Debug)]
-pub(super) struct Limit {
+pub(super) struct ConcurrencyLimit {
     current: usize,
     min: usize,
     max: usize,
     timeout: Duration,
-    in_flight: Vec<Request>,
+    in_flight: Vec<RequestInFlight>,
     /// The latest start of a request that succeeded.
     last_success: Option<Instant>,
     /// When the last success ended.
@@ -161,7 +161,7 @@ struct Onset {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Request {
+struct RequestInFlight {
     started: Instant,
     /// Others were in flight when it started, so it may have waited for them.
     is_behind_others: bool,
@@ -225,7 +225,7 @@ impl Round {
     }
 }
 
-impl Limit {
+impl ConcurrencyLimit {
     /// `since_epoch` is `now` by the system clock.
     pub(super) fn new(max: usize, timeout: Duration, now: Instant, since_epoch: Duration) -> Self {
         Self {
@@ -318,29 +318,35 @@ impl Limit {
             self.reached_at = now;
         }
         self.round.has_reached_limit |= took_last_slot;
-        self.in_flight.push(Request { started: now, is_behind_others: !self.in_flight.is_empty(), took_last_slot });
+        self.in_flight.push(RequestInFlight {
+            started: now,
+            is_behind_others: !self.in_flight.is_empty(),
+            took_last_slot,
+        });
     }
 
     /// Returns whether overload explains the request's failure.
-    pub(super) fn request_ends(&mut self, started: Instant, ending: Ending, now: Instant) -> bool {
+    pub(super) fn request_ends(&mut self, started: Instant, ending: RequestEnding, now: Instant) -> bool {
         let Some(place) = self.in_flight.iter().position(|request| request.started == started) else { return false };
         if self.in_flight.len() >= self.in_effect() {
             self.reached_at = now;
         }
         let request = self.in_flight.remove(place);
-        self.refused_share += (f64::from(ending == Ending::Refused) - self.refused_share) / RECENT_RESPONSES;
+        self.refused_share += (f64::from(ending == RequestEnding::Refused) - self.refused_share) / RECENT_RESPONSES;
         match ending {
-            Ending::Applied(messages) => {
+            RequestEnding::Applied(messages) => {
                 self.succeeded(started, messages, now);
                 false
             }
-            Ending::TimedOut => self.timed_out(request, now),
-            Ending::Refused | Ending::NoConnection | Ending::Failed if self.is_overdue(now - started) => {
+            RequestEnding::TimedOut => self.timed_out(request, now),
+            RequestEnding::Refused | RequestEnding::NoConnection | RequestEnding::Failed
+                if self.is_overdue(now - started) =>
+            {
                 self.timed_out(request, now)
             }
-            Ending::Refused => self.refused(request, DecreaseCause::Unavailable),
-            Ending::NoConnection => self.refused(request, DecreaseCause::NoConnection),
-            Ending::Failed | Ending::Other => false,
+            RequestEnding::Refused => self.refused(request, DecreaseCause::Unavailable),
+            RequestEnding::NoConnection => self.refused(request, DecreaseCause::NoConnection),
+            RequestEnding::Failed | RequestEnding::Other => false,
         }
     }
 
@@ -469,7 +475,7 @@ impl Limit {
         self.current = allowed;
     }
 
-    fn refused(&mut self, request: Request, cause: DecreaseCause) -> bool {
+    fn refused(&mut self, request: RequestInFlight, cause: DecreaseCause) -> bool {
         let is_overload = request.is_behind_others && request.took_last_slot;
         let may_be_stray = cause == DecreaseCause::Unavailable && self.refused_share <= MAX_STRAY_SHARE;
         if is_overload && !may_be_stray {
@@ -479,7 +485,7 @@ impl Limit {
         is_overload
     }
 
-    fn timed_out(&mut self, request: Request, now: Instant) -> bool {
+    fn timed_out(&mut self, request: RequestInFlight, now: Instant) -> bool {
         let halfway = request.started + (now - request.started) / 2;
         let is_stalled = !self.is_overtaken(request.started) || self.progressed_at < Some(halfway);
         if !self.is_judged(request.started) {

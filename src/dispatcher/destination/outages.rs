@@ -30,7 +30,7 @@ pub(crate) struct Outage {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct OutageEntry {
     /// `None`: it has ended.
     outage: Option<Outage>,
     observed_at: Instant,
@@ -40,7 +40,7 @@ struct Entry {
 
 #[derive(Debug, Default)]
 pub(crate) struct Outages {
-    by_name: Mutex<BTreeMap<Name, Entry>>,
+    by_name: Mutex<BTreeMap<Name, OutageEntry>>,
     changed: Notify,
 }
 
@@ -48,7 +48,7 @@ impl Outages {
     /// Returns whether the outage is new.
     pub(crate) fn observe(&self, kind: HoldKind, name: &str, outage: Outage) -> bool {
         let now = Instant::now();
-        let has_ended = |entry: &Entry| now - entry.observed_at >= EXPIRE_AFTER || entry.outage.is_none();
+        let has_ended = |entry: &OutageEntry| now - entry.observed_at >= EXPIRE_AFTER || entry.outage.is_none();
         let name = (kind, name.to_owned());
         let mut by_name = self.lock();
         if let Some(entry) = by_name.get_mut(&name).filter(|entry| !has_ended(entry)) {
@@ -67,7 +67,10 @@ impl Outages {
         if by_name.len() >= MAX_NAMES {
             return false;
         }
-        by_name.insert(name, Entry { outage: Some(outage), observed_at: now, is_unreported: true, reported_at: None });
+        by_name.insert(
+            name,
+            OutageEntry { outage: Some(outage), observed_at: now, is_unreported: true, reported_at: None },
+        );
         self.changed.notify_one();
         true
     }
@@ -102,7 +105,7 @@ impl Outages {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Name, Entry>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Name, OutageEntry>> {
         // No panic can leave these values half changed.
         self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
     }

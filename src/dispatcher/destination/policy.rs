@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use super::attribution::{Ambiguous, Rules};
+use super::attribution::{Ambiguous, AttributionRules};
 use crate::inbox::handler;
 use crate::message::Message;
 use crate::model::outcome::{ErrorCode, Outcome, Patience, Verdict};
@@ -32,8 +32,8 @@ pub(crate) struct Policy {
     /// In steady traffic, new messages gather at least this long before they are claimed.
     min_gather: Duration,
     /// How a failure is attributed to the message or the destination (P7).
-    pub(crate) attribution: Rules,
-    pub(crate) retry: Retry,
+    pub(crate) attribution: AttributionRules,
+    pub(crate) retry: RetryRules,
     pub(crate) expiry: Expiry,
     pub(crate) prefetch: Prefetch,
     pub(crate) identity: Identity,
@@ -69,7 +69,7 @@ pub(crate) enum Concurrency {
 
 /// How an attributed failure is retried.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Retry {
+pub(crate) struct RetryRules {
     /// Its last argument is the maximum delay after a failure of the destination.
     pub(crate) verdict: fn(&Patience, &Message, Outcome, Reply, Duration) -> Option<Verdict>,
     /// Stored with every failure that is retried, except a deferral. `None`: the outcome decides.
@@ -111,14 +111,14 @@ impl Policy {
         packing: Packing::Heads,
         concurrency: Concurrency::Fixed,
         min_gather: Duration::from_millis(1),
-        attribution: Rules {
+        attribution: AttributionRules {
             ambiguous: Ambiguous::Timeouts,
             successes_per_failure: 10,
             max_evidence_age: Duration::from_mins(10),
             corroborates_outages: false,
             owns_timeouts: false,
         },
-        retry: Retry {
+        retry: RetryRules {
             verdict: |patience, message, outcome, _, wait| patience.verdict(message, outcome, wait),
             error_code: None,
             keeps_throttled: true,
@@ -132,14 +132,14 @@ impl Policy {
         packing: Packing::Single,
         concurrency: Concurrency::Adaptive,
         min_gather: Duration::from_millis(5),
-        attribution: Rules {
+        attribution: AttributionRules {
             ambiguous: Ambiguous::Failures,
             successes_per_failure: 0,
             max_evidence_age: Duration::MAX,
             corroborates_outages: true,
             owns_timeouts: false,
         },
-        retry: Retry {
+        retry: RetryRules {
             verdict: |patience, message, outcome, reply, wait| {
                 patience.handler_verdict(message, outcome, reply == Reply::InvalidPayload, wait)
             },

@@ -18,7 +18,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::breaker::{Access, Breaker};
+use super::breaker::{Breaker, SendAccess};
 use crate::message::Message;
 use crate::model::backoff::Backoff;
 use crate::model::outcome::MAX_OUTAGE_WAIT;
@@ -187,7 +187,7 @@ impl Retries {
             return Vec::new();
         }
         let mut room = self.max_claimed(slots, now).saturating_sub(self.in_flight);
-        let mut needs_probe = self.breaker.access(now) == Access::Probe;
+        let mut needs_probe = self.breaker.access(now) == SendAccess::Probe;
 
         let mut surplus = Vec::new();
         for (place, message) in waiting {
@@ -204,7 +204,7 @@ impl Retries {
 
     pub(super) fn may_start(&self, message: &Message, slots: usize, now: Instant) -> bool {
         self.slowed_type(message).is_none_or(|slowed| {
-            let is_due = !self.is_paused(slowed, now) || self.breaker.access(now) == Access::Probe;
+            let is_due = !self.is_paused(slowed, now) || self.breaker.access(now) == SendAccess::Probe;
             is_due && self.in_flight < self.share(slots)
         })
     }
@@ -339,15 +339,15 @@ pub(super) struct Finished {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dispatcher::capacity::tests::held;
-    use crate::dispatcher::destination::breaker::Signal;
+    use crate::dispatcher::capacity::tests::claimed_message;
+    use crate::dispatcher::destination::breaker::BreakerSignal;
     use crate::model::outcome::Trouble;
 
     const SECOND: Duration = Duration::from_secs(1);
     const SLOTS: usize = 10;
 
     fn first_try(event_type: &str) -> Message {
-        Message { event_type: event_type.into(), first_tried: None, ..held("a", 1).message }
+        Message { event_type: event_type.into(), first_tried: None, ..claimed_message("a", 1).message }
     }
 
     fn retry(event_type: &str) -> Message {
@@ -370,7 +370,7 @@ mod tests {
     fn paused(now: Instant) -> Retries {
         let mut retries = with_pool(usize::MAX, now);
         (0..PAUSE_AFTER_ERRORS).for_each(|_| end(&mut retries, "Charge", CallResult::OwnError, now));
-        retries.breaker.request_ends(Signal::Failure(Trouble::Internal), false, now, now);
+        retries.breaker.request_ends(BreakerSignal::Failure(Trouble::Internal), false, now, now);
         retries
     }
 

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::statements::Settlement;
-use crate::dispatcher::capacity::Urgency;
+use crate::dispatcher::capacity::WriteUrgency;
 use crate::model::config::DispatcherConfig;
 use crate::model::outcome::Verdict;
 
@@ -48,15 +48,15 @@ impl Gathering {
         (claimer, Self { may_delay_results, interval, max_rows, rows, write_by, has_gathered, written_at })
     }
 
-    pub(super) fn add(&mut self, result: &Settlement, urgency: Urgency, now: Instant) {
+    pub(super) fn add(&mut self, result: &Settlement, urgency: WriteUrgency, now: Instant) {
         self.rows += 1;
         let is_done = matches!(result.verdict, Some(Verdict::Done { .. }));
         let due = if self.rows >= self.max_rows {
             now
-        } else if is_done && urgency == Urgency::None {
+        } else if is_done && urgency == WriteUrgency::None {
             self.has_gathered = true;
             self.written_at.map_or(now, |at| at + self.interval)
-        } else if is_done && urgency == Urgency::Backlog {
+        } else if is_done && urgency == WriteUrgency::Backlog {
             self.written_at.map_or(now, |at| at + self.interval)
         } else if result.ends_lane {
             now
@@ -114,24 +114,25 @@ mod tests {
     #[tokio::test]
     async fn lone_successes_wait_for_the_interval() {
         let (_claimer, mut gathering, now) = live(&DispatcherConfig::default());
-        gathering.add(&done(), Urgency::None, now + 30 * MS);
+        gathering.add(&done(), WriteUrgency::None, now + 30 * MS);
         assert_eq!([99, 100].map(|ms| gathering.is_due(now + ms * MS)), [false, true]);
     }
 
     #[tokio::test]
     async fn a_result_after_a_pause_does_not_wait() {
         let (_claimer, mut gathering, now) = live(&DispatcherConfig::default());
-        gathering.add(&done(), Urgency::None, now + INTERVAL);
+        gathering.add(&done(), WriteUrgency::None, now + INTERVAL);
         assert!(gathering.is_due(now + INTERVAL));
     }
 
     #[tokio::test]
     async fn failures_and_predecessors_do_not_wait() {
         let dead = || result(Verdict::Dead { error: "x".into() }, true);
-        for (settlement, urgency) in [(dead(), Urgency::None), (dead(), Urgency::Backlog), (done(), Urgency::Successor)]
+        for (settlement, urgency) in
+            [(dead(), WriteUrgency::None), (dead(), WriteUrgency::Backlog), (done(), WriteUrgency::Successor)]
         {
             let (_claimer, mut gathering, now) = live(&DispatcherConfig::default());
-            gathering.add(&done(), Urgency::None, now);
+            gathering.add(&done(), WriteUrgency::None, now);
             gathering.add(&settlement, urgency, now);
             assert!(gathering.is_due(now), "{settlement:?}");
         }
@@ -141,7 +142,7 @@ mod tests {
     async fn successes_gather_beside_a_backlog() {
         let (claimer, mut gathering, now) = live(&DispatcherConfig::default());
         claimer.send_replace(false);
-        gathering.add(&done(), Urgency::Backlog, now);
+        gathering.add(&done(), WriteUrgency::Backlog, now);
         assert_eq!([99, 100].map(|ms| gathering.is_due(now + ms * MS)), [false, true]);
     }
 
@@ -149,7 +150,7 @@ mod tests {
     async fn a_result_within_a_lane_lingers() {
         let (claimer, mut gathering, now) = live(&DispatcherConfig::default());
         claimer.send_replace(false);
-        gathering.add(&Settlement { ends_lane: false, ..done() }, Urgency::Successor, now);
+        gathering.add(&Settlement { ends_lane: false, ..done() }, WriteUrgency::Successor, now);
         assert_eq!([4, 5].map(|ms| gathering.is_due(now + ms * MS)), [false, true]);
     }
 
@@ -157,7 +158,7 @@ mod tests {
     async fn a_blocked_claim_ends_the_wait() {
         let (claimer, mut gathering, now) = live(&DispatcherConfig::default());
         gathering.written(now + Duration::from_hours(1));
-        gathering.add(&done(), Urgency::None, now);
+        gathering.add(&done(), WriteUrgency::None, now);
         assert_eq!(gathering.wait().now_or_never(), None);
         claimer.send_replace(false);
         assert_eq!((gathering.wait().now_or_never(), gathering.is_due(now)), (Some(()), true));
@@ -167,9 +168,9 @@ mod tests {
     async fn a_short_lease_and_a_full_batch_limit_the_wait() {
         let config = DispatcherConfig { lease: Duration::from_secs(1), batch_size: 2, ..DispatcherConfig::default() };
         let (_claimer, mut gathering, now) = live(&config);
-        gathering.add(&done(), Urgency::None, now);
+        gathering.add(&done(), WriteUrgency::None, now);
         assert_eq!([19, 20].map(|ms| gathering.is_due(now + ms * MS)), [false, true]);
-        gathering.add(&done(), Urgency::None, now);
+        gathering.add(&done(), WriteUrgency::None, now);
         assert!(gathering.is_due(now));
     }
 }

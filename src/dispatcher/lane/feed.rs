@@ -8,25 +8,25 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::time::Instant;
 
-use crate::dispatcher::capacity::Held;
+use crate::dispatcher::capacity::ClaimedMessage;
 
 /// Consecutive messages under one lease.
 #[derive(Debug)]
 pub(crate) struct Run {
-    pub(crate) messages: VecDeque<Held>,
+    pub(crate) messages: VecDeque<ClaimedMessage>,
     pub(crate) start_by: Instant,
 }
 
 /// The claimer's end.
 #[derive(Debug)]
-pub(crate) struct Feed(Arc<Mutex<Shared>>);
+pub(crate) struct Feed(Arc<Mutex<FeedState>>);
 
 /// The lane's end. Dropping it counts as a failure, unless the lane has published everything.
 #[derive(Debug)]
-pub(super) struct Intake(Option<Arc<Mutex<Shared>>>);
+pub(super) struct Intake(Option<Arc<Mutex<FeedState>>>);
 
 #[derive(Debug)]
-struct Shared {
+struct FeedState {
     runs: VecDeque<Run>,
     /// Unpublished messages, in the lane and in `runs`. At 0 there is no lane.
     left: usize,
@@ -36,7 +36,7 @@ struct Shared {
 }
 
 /// What became of a run.
-pub(super) enum Pushed {
+pub(super) enum PushResult {
     Queued,
     /// The lane had published everything, so the run starts a new one.
     Restarts(Run, Intake),
@@ -44,13 +44,13 @@ pub(super) enum Pushed {
     Rejected(Run),
 }
 
-fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
+fn lock(shared: &Mutex<FeedState>) -> MutexGuard<'_, FeedState> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// For a lane with this many messages.
 pub(super) fn open(left: usize) -> (Feed, Intake) {
-    let shared = Arc::new(Mutex::new(Shared { runs: VecDeque::new(), left, wake_at: None, has_failed: false }));
+    let shared = Arc::new(Mutex::new(FeedState { runs: VecDeque::new(), left, wake_at: None, has_failed: false }));
     (Feed(Arc::clone(&shared)), Intake(Some(shared)))
 }
 
@@ -63,18 +63,18 @@ impl Feed {
         (!shared.has_failed).then_some(shared.left)
     }
 
-    pub(super) fn push(&self, run: Run) -> Pushed {
+    pub(super) fn push(&self, run: Run) -> PushResult {
         let mut shared = lock(&self.0);
         if shared.has_failed {
-            return Pushed::Rejected(run);
+            return PushResult::Rejected(run);
         }
         let has_lane = shared.left > 0;
         shared.left += run.messages.len();
         if !has_lane {
-            return Pushed::Restarts(run, Intake(Some(Arc::clone(&self.0))));
+            return PushResult::Restarts(run, Intake(Some(Arc::clone(&self.0))));
         }
         shared.runs.push_back(run);
-        Pushed::Queued
+        PushResult::Queued
     }
 }
 
@@ -101,13 +101,13 @@ impl Intake {
     /// Whether to wake the claimer. True once per request.
     pub(super) fn runs_low(&self) -> bool {
         self.0.as_ref().is_some_and(|shared| {
-            let Shared { left, wake_at, .. } = &mut *lock(shared);
+            let FeedState { left, wake_at, .. } = &mut *lock(shared);
             wake_at.take_if(|wake_at| *left <= *wake_at).is_some()
         })
     }
 
     /// Rejects further runs, and returns the queued messages in order.
-    pub(super) fn close(&mut self) -> Vec<Held> {
+    pub(super) fn close(&mut self) -> Vec<ClaimedMessage> {
         let Some(shared) = self.0.take() else { return Vec::new() };
         let mut shared = lock(&shared);
         shared.has_failed = true;

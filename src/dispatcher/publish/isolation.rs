@@ -21,8 +21,8 @@ use tokio::sync::{Mutex, RwLock, oneshot};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::dispatcher::destination::Target;
-use crate::dispatcher::shared::Shared;
+use crate::dispatcher::destination::PublishTarget;
+use crate::dispatcher::shared::SharedState;
 use crate::inbox::handler;
 use crate::message::{Message, MessageId};
 use crate::model::config::{DispatcherConfig, FINALIZE_MARGIN};
@@ -30,7 +30,7 @@ use crate::model::crash;
 use crate::model::outcome::Outcome;
 use crate::model::reply::Reply;
 use crate::store::{Store, StoreError, failed};
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::telemetry::scope;
 
 /// Each call of a function holds this: a suspect's exclusively. It is static, because the handlers of a
@@ -60,11 +60,11 @@ pub(super) struct Isolation {
     started: Instant,
     has_applied: AtomicBool,
     stopping: CancellationToken,
-    failed: Repeated,
+    failed: LogRateLimiter,
 }
 
 impl Isolation {
-    pub(super) fn new(shared: &Shared) -> Self {
+    pub(super) fn new(shared: &SharedState) -> Self {
         Self {
             store: shared.store.clone(),
             config: shared.config.clone(),
@@ -72,7 +72,7 @@ impl Isolation {
             started: Instant::now(),
             has_applied: AtomicBool::new(false),
             stopping: CancellationToken::new(),
-            failed: Repeated::default(),
+            failed: LogRateLimiter::default(),
         }
     }
 
@@ -84,7 +84,7 @@ impl Isolation {
     /// Runs `request` in its turn, or withholds its messages if that does not come by `start_by` (P6).
     pub(super) async fn run(
         &self,
-        target: &Target,
+        target: &PublishTarget,
         messages: &[Message],
         start_by: Instant,
         request: impl Future<Output = Results>,
@@ -132,7 +132,7 @@ impl Isolation {
 
     async fn run_alone(
         &self,
-        target: &Target,
+        target: &PublishTarget,
         suspect: &Message,
         deaths: usize,
         start_by: Instant,
@@ -207,7 +207,7 @@ impl Isolation {
     }
 
     /// Renews the suspect's lease, and marks it if a death would count. Returns `false` if it is lost.
-    async fn begin_call(&self, target: &Target, suspect: &Message, is_alone: bool) -> Result<bool, StoreError> {
+    async fn begin_call(&self, target: &PublishTarget, suspect: &Message, is_alone: bool) -> Result<bool, StoreError> {
         let renewed = sqlx::query_file!(
             "src/dispatcher/sql/alone_begin.sql",
             suspect.id,

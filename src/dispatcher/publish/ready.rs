@@ -8,11 +8,11 @@ use rand::RngExt as _;
 use tokio::time::Instant;
 
 use super::linger::{LONG_LANE, Linger};
-use super::request::{Share, fill};
-use super::runs::Size;
-use crate::dispatcher::capacity::Load;
-use crate::dispatcher::destination::Target;
-use crate::dispatcher::destination::breaker::Access;
+use super::request::{LaneShare, fill};
+use super::runs::RequestSize;
+use crate::dispatcher::capacity::PublishLoad;
+use crate::dispatcher::destination::PublishTarget;
+use crate::dispatcher::destination::breaker::SendAccess;
 use crate::dispatcher::destination::policy::{Concurrency, Packing};
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
@@ -23,15 +23,15 @@ const RECHECK_LIMIT: Duration = Duration::from_millis(250);
 
 /// One queue of lanes per destination.
 #[derive(Debug, Default)]
-pub(super) struct Ready {
-    queues: Vec<Queue>,
+pub(super) struct ReadyLanes {
+    queues: Vec<DestinationLanes>,
     /// Which destination is served first next time, so that a busy one cannot starve the others.
     turn: usize,
 }
 
 #[derive(Debug)]
-struct Queue {
-    target: Arc<Target>,
+struct DestinationLanes {
+    target: Arc<PublishTarget>,
     lanes: VecDeque<Lane>,
     in_flight: usize,
     linger: Linger,
@@ -41,7 +41,7 @@ struct Queue {
     per_lane: usize,
 }
 
-impl Queue {
+impl DestinationLanes {
     /// Whether all its lanes fit into one request with room for another.
     fn is_partial(&self, publisher: &impl Publisher, group_batching: usize) -> bool {
         let limits = publisher.limits(&self.target.destination);
@@ -57,18 +57,18 @@ impl Queue {
         group_batching: usize,
         free_slots: usize,
         now: Instant,
-    ) -> Vec<Share> {
+    ) -> Vec<LaneShare> {
         let target = Arc::clone(&self.target);
         let goes_alone = |lane: &Lane| lane.head().is_some_and(|head| target.goes_alone(head));
         if goes_alone(&self.lanes[0]) {
-            return self.lanes.pop_front().map(Share::of_head).into_iter().collect();
+            return self.lanes.pop_front().map(LaneShare::of_head).into_iter().collect();
         }
         let packing = target.policy.packing;
         let limits = publisher.limits(&target.destination);
         let size = match packing {
-            Packing::Single => Size { messages: 1, lanes: 1 },
-            Packing::Heads | Packing::Runs => Size { messages: usize::MAX, lanes: usize::MAX },
-            Packing::TimedRuns => Size::timed(target.latency(now), self.lanes.len(), free_slots),
+            Packing::Single => RequestSize { messages: 1, lanes: 1 },
+            Packing::Heads | Packing::Runs => RequestSize { messages: usize::MAX, lanes: usize::MAX },
+            Packing::TimedRuns => RequestSize::timed(target.latency(now), self.lanes.len(), free_slots),
         };
         let limits = Limits { entries: limits.entries.clamp(1, size.messages), ..limits };
         self.per_lane = if packing == Packing::Heads { group_batching } else { limits.entries };
@@ -86,7 +86,7 @@ impl Queue {
             has_room && !goes_alone(lane)
         });
         let fitting = limits.fit(lanes.map(|lane| lane.head().map_or(0, |head| publisher.size(head))));
-        let mut shares: Vec<_> = self.lanes.drain(..fitting).map(Share::of_head).collect();
+        let mut shares: Vec<_> = self.lanes.drain(..fitting).map(LaneShare::of_head).collect();
         // The next message may have another type, and so another destination.
         let may_join = |next: &Message| {
             publisher.destination(next).as_ref() == Some(&target.destination)
@@ -121,19 +121,19 @@ impl Queue {
 
 /// The contents of one request.
 #[derive(Debug)]
-pub(super) struct Batch {
-    pub(super) target: Arc<Target>,
-    pub(super) shares: Vec<Share>,
+pub(super) struct PackedRequest {
+    pub(super) target: Arc<PublishTarget>,
+    pub(super) shares: Vec<LaneShare>,
     pub(super) taken_at: Instant,
 }
 
-impl Ready {
+impl ReadyLanes {
     /// Queues a lane ahead of the others, because it has waited before.
-    pub(super) fn push_front(&mut self, target: &Arc<Target>, lane: Lane) {
+    pub(super) fn push_front(&mut self, target: &Arc<PublishTarget>, lane: Lane) {
         self.queue(target).lanes.push_front(lane);
     }
 
-    pub(super) fn push(&mut self, target: &Arc<Target>, lane: Lane) {
+    pub(super) fn push(&mut self, target: &Arc<PublishTarget>, lane: Lane) {
         self.queue(target).lanes.push_back(lane);
     }
 
@@ -143,65 +143,65 @@ impl Ready {
     pub(super) fn take(
         &mut self,
         publisher: &impl Publisher,
-        access: impl Fn(&Target) -> Access,
+        access: impl Fn(&PublishTarget) -> SendAccess,
         group_batching: usize,
-    ) -> Option<Batch> {
+    ) -> Option<PackedRequest> {
         let count = self.queues.len();
         let taken_at = Instant::now();
         let (at, access) = (0..count).map(|step| (self.turn + step) % count).find_map(|at| {
             let queue = &mut self.queues[at];
             queue.lingers_until = None;
-            let access = if queue.lanes.is_empty() { Access::Denied } else { access(&queue.target) };
+            let access = if queue.lanes.is_empty() { SendAccess::Denied } else { access(&queue.target) };
             match access {
-                Access::Concurrency(concurrency_limit) if queue.in_flight < concurrency_limit => {
+                SendAccess::Concurrency(concurrency_limit) if queue.in_flight < concurrency_limit => {
                     let starts =
                         queue.bring_forward_startable(taken_at) && !queue.lingers(publisher, group_batching, taken_at);
                     starts.then_some((at, access))
                 }
-                Access::Probe => Some((at, access)),
-                Access::Concurrency(_) | Access::NotBefore(_) | Access::Denied => None,
+                SendAccess::Probe => Some((at, access)),
+                SendAccess::Concurrency(_) | SendAccess::NotBefore(_) | SendAccess::Denied => None,
             }
         })?;
         self.turn = at + 1;
         let queue = &mut self.queues[at];
         queue.in_flight += 1;
         let target = Arc::clone(&queue.target);
-        let Access::Concurrency(slots) = access else {
+        let SendAccess::Concurrency(slots) = access else {
             let drawn = queue.newest_untried().filter(|_| target.policy.attribution.corroborates_outages);
             let drawn = drawn.unwrap_or_else(|| rand::rng().random_range(0..queue.lanes.len()));
-            let shares = queue.lanes.remove(drawn).map(Share::of_head).into_iter().collect();
-            return Some(Batch { target, shares, taken_at });
+            let shares = queue.lanes.remove(drawn).map(LaneShare::of_head).into_iter().collect();
+            return Some(PackedRequest { target, shares, taken_at });
         };
         let free_slots = slots + 1 - queue.in_flight;
         let shares = queue.pack(publisher, group_batching, free_slots, taken_at);
-        Some(Batch { target, shares, taken_at })
+        Some(PackedRequest { target, shares, taken_at })
     }
 
     /// When a waiting lane may be able to start, even if no request ends.
-    pub(super) fn later(&self, access: impl Fn(&Target) -> Access) -> Option<Instant> {
+    pub(super) fn later(&self, access: impl Fn(&PublishTarget) -> SendAccess) -> Option<Instant> {
         let waiting = self.queues.iter().filter(|queue| !queue.lanes.is_empty());
         waiting
             .filter_map(|queue| match access(&queue.target) {
-                Access::NotBefore(at) => Some(at),
-                Access::Concurrency(_) if queue.target.policy.concurrency == Concurrency::Adaptive => {
+                SendAccess::NotBefore(at) => Some(at),
+                SendAccess::Concurrency(_) if queue.target.policy.concurrency == Concurrency::Adaptive => {
                     Some(Instant::now() + RECHECK_LIMIT)
                 }
-                Access::Concurrency(_) | Access::Probe | Access::Denied => queue.lingers_until,
+                SendAccess::Concurrency(_) | SendAccess::Probe | SendAccess::Denied => queue.lingers_until,
             })
             .min()
     }
 
     /// Every destination that has had a lane.
-    pub(super) fn targets(&self) -> impl Iterator<Item = &Arc<Target>> {
+    pub(super) fn targets(&self) -> impl Iterator<Item = &Arc<PublishTarget>> {
         self.queues.iter().map(|queue| &queue.target)
     }
 
-    pub(super) fn take_of(&mut self, target: &Arc<Target>) -> Vec<Lane> {
+    pub(super) fn take_of(&mut self, target: &Arc<PublishTarget>) -> Vec<Lane> {
         self.queue(target).lanes.drain(..).collect()
     }
 
     /// Removes the lanes whose head has the same type as this message.
-    pub(super) fn take_of_type(&mut self, target: &Arc<Target>, message: &Message) -> Vec<Lane> {
+    pub(super) fn take_of_type(&mut self, target: &Arc<PublishTarget>, message: &Message) -> Vec<Lane> {
         let has_type =
             |head: &Message| head.aggregate_type == message.aggregate_type && head.event_type == message.event_type;
         let queue = self.queue(target);
@@ -211,25 +211,25 @@ impl Ready {
     }
 
     /// How many lanes of a destination wait, plus one if a request is in flight.
-    pub(super) fn count(&mut self, target: &Arc<Target>) -> usize {
+    pub(super) fn count(&mut self, target: &Arc<PublishTarget>) -> usize {
         let queue = self.queue(target);
         queue.lanes.len() + queue.in_flight.min(1)
     }
 
     /// Whether a further lane would have to wait for a request.
-    pub(super) fn has_backlog(&mut self, target: &Arc<Target>) -> bool {
+    pub(super) fn has_backlog(&mut self, target: &Arc<PublishTarget>) -> bool {
         !self.queue(target).lanes.is_empty()
     }
 
-    pub(super) fn ended_request(&mut self, target: &Arc<Target>, taken_at: Instant) {
+    pub(super) fn ended_request(&mut self, target: &Arc<PublishTarget>, taken_at: Instant) {
         let queue = self.queue(target);
         queue.in_flight -= 1;
         queue.linger.ended(taken_at, Instant::now());
     }
 
-    pub(super) fn load(&self) -> Load {
+    pub(super) fn load(&self) -> PublishLoad {
         let timed = || self.queues.iter().filter_map(|queue| Some((queue, queue.linger.round_trip()?)));
-        Load {
+        PublishLoad {
             waiting: self.queues.iter().map(|queue| queue.lanes.len()).sum(),
             per_message: timed().map(|(queue, round_trip)| round_trip / queue.per_lane as u32).min(),
             gather: timed().map(|(queue, round_trip)| queue.target.policy.gather(round_trip)).min(),
@@ -250,7 +250,7 @@ impl Ready {
     /// Removes the slowed retries that would not start soon, so that they leave room for other messages.
     pub(super) fn take_surplus_retries(&mut self, now: Instant) -> Vec<Lane> {
         let mut surplus = Vec::new();
-        for Queue { target, lanes, .. } in &mut self.queues {
+        for DestinationLanes { target, lanes, .. } in &mut self.queues {
             let heads = lanes.iter().enumerate().filter_map(|(at, lane)| Some((at, lane.head()?)));
             let places = target.surplus_retries(heads, now);
             surplus.extend(places.into_iter().rev().filter_map(|at| lanes.remove(at)));
@@ -266,9 +266,9 @@ impl Ready {
         self.queues.iter().all(|queue| queue.lanes.is_empty())
     }
 
-    fn queue(&mut self, target: &Arc<Target>) -> &mut Queue {
+    fn queue(&mut self, target: &Arc<PublishTarget>) -> &mut DestinationLanes {
         let at = self.queues.iter().position(|queue| Arc::ptr_eq(&queue.target, target)).unwrap_or_else(|| {
-            self.queues.push(Queue {
+            self.queues.push(DestinationLanes {
                 target: Arc::clone(target),
                 lanes: VecDeque::new(),
                 in_flight: 0,
@@ -290,13 +290,13 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::dispatcher::capacity::Held;
-    use crate::dispatcher::capacity::tests::held;
+    use crate::dispatcher::capacity::ClaimedMessage;
+    use crate::dispatcher::capacity::tests::claimed_message;
     use crate::dispatcher::destination::tests::{destinations, respond};
     use crate::model::outcome::Outcome;
     use crate::publisher::{Destination, RecordingPublisher};
 
-    fn target(name: &str) -> Arc<Target> {
+    fn target(name: &str) -> Arc<PublishTarget> {
         let publisher = RecordingPublisher::new();
         destinations(&publisher).target(&Destination::new(name), &publisher)
     }
@@ -307,32 +307,32 @@ mod tests {
 
     /// Three messages, of ids 1, 2, 3 after `base`.
     fn lane_of_three(base: i64) -> Lane {
-        let messages = (1..=3).map(|nth| held(&format!("order-{base}"), base + nth)).collect();
+        let messages = (1..=3).map(|nth| claimed_message(&format!("order-{base}"), base + nth)).collect();
         Lane::split(messages, Instant::now() + Duration::from_mins(1)).pop().unwrap()
     }
 
     fn lane_until(id: i64, start_by: Instant) -> Lane {
-        Lane::split(vec![held(&format!("order-{id}"), id)], start_by).pop().unwrap()
+        Lane::split(vec![claimed_message(&format!("order-{id}"), id)], start_by).pop().unwrap()
     }
 
     fn heads(lanes: &[Lane]) -> Vec<i64> {
         lanes.iter().map(|lane| lane.head().unwrap().id).collect()
     }
 
-    fn take(ready: &mut Ready, concurrency: usize) -> Option<(String, Vec<i64>)> {
+    fn take(ready: &mut ReadyLanes, concurrency: usize) -> Option<(String, Vec<i64>)> {
         take_up_to(ready, concurrency, 1)
     }
 
-    fn take_up_to(ready: &mut Ready, concurrency: usize, group_batching: usize) -> Option<(String, Vec<i64>)> {
-        let up = |_: &Target| Access::Concurrency(concurrency);
+    fn take_up_to(ready: &mut ReadyLanes, concurrency: usize, group_batching: usize) -> Option<(String, Vec<i64>)> {
+        let up = |_: &PublishTarget| SendAccess::Concurrency(concurrency);
         let batch = ready.take(&RecordingPublisher::new(), up, group_batching)?;
         let messages = batch.shares.iter().flat_map(|share| &share.messages);
-        Some((batch.target.destination.to_string(), messages.map(|held| held.message.id).collect()))
+        Some((batch.target.destination.to_string(), messages.map(|claimed| claimed.message.id).collect()))
     }
 
     #[tokio::test]
     async fn a_request_takes_the_longest_waiting_lanes() {
-        let (queue, mut ready) = (target("q"), Ready::default());
+        let (queue, mut ready) = (target("q"), ReadyLanes::default());
         (1..=12).for_each(|id| ready.push(&queue, lane(id)));
         assert_eq!(take(&mut ready, 9), Some(("q".into(), (1..=10).collect())));
         assert_eq!(take(&mut ready, 9), Some(("q".into(), vec![11, 12])));
@@ -342,7 +342,7 @@ mod tests {
     // P2
     #[tokio::test]
     async fn without_group_batching_only_heads_are_sent() {
-        let (queue, mut ready) = (target("q"), Ready::default());
+        let (queue, mut ready) = (target("q"), ReadyLanes::default());
         for base in [0, 10] {
             ready.push(&queue, lane_of_three(base));
         }
@@ -352,7 +352,7 @@ mod tests {
 
     #[tokio::test]
     async fn every_head_precedes_any_second_message() {
-        let (queue, mut ready) = (target("recording"), Ready::default());
+        let (queue, mut ready) = (target("recording"), ReadyLanes::default());
         (0..9).for_each(|lane| ready.push(&queue, lane_of_three(lane * 10)));
         assert_eq!(
             take_up_to(&mut ready, 9, 3),
@@ -363,7 +363,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_lanes_messages_are_adjacent_and_ordered() {
-        let (queue, mut ready) = (target("recording"), Ready::default());
+        let (queue, mut ready) = (target("recording"), ReadyLanes::default());
         for base in [0, 10] {
             ready.push(&queue, lane_of_three(base));
         }
@@ -372,7 +372,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_full_destination_does_not_block_another() {
-        let (slow, fast, mut ready) = (target("slow"), target("fast"), Ready::default());
+        let (slow, fast, mut ready) = (target("slow"), target("fast"), ReadyLanes::default());
         (1..=30).for_each(|id| ready.push(&slow, lane(id)));
         (31..=50).for_each(|id| ready.push(&fast, lane(id)));
         let served: Vec<_> = std::iter::from_fn(|| take(&mut ready, 2).map(|(name, _)| name)).collect();
@@ -383,11 +383,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_denied_destination_yields_its_turn() {
-        let (shut, open, mut ready) = (target("shut"), target("open"), Ready::default());
+        let (shut, open, mut ready) = (target("shut"), target("open"), ReadyLanes::default());
         ready.push(&shut, lane(1));
         ready.push(&open, lane(2));
-        let access = |target: &Target| {
-            if target.destination == shut.destination { Access::Denied } else { Access::Concurrency(9) }
+        let access = |target: &PublishTarget| {
+            if target.destination == shut.destination { SendAccess::Denied } else { SendAccess::Concurrency(9) }
         };
         let batch = ready.take(&RecordingPublisher::new(), access, 1).unwrap();
         assert_eq!(batch.target.destination, open.destination);
@@ -395,7 +395,7 @@ mod tests {
 
     #[tokio::test]
     async fn lanes_are_removed_by_destination_or_altogether() {
-        let (one, two, mut ready) = (target("one"), target("two"), Ready::default());
+        let (one, two, mut ready) = (target("one"), target("two"), ReadyLanes::default());
         assert!(ready.is_empty());
         (1..=2).for_each(|id| ready.push(&one, lane(id)));
         ready.push_front(&one, lane(3));
@@ -406,9 +406,9 @@ mod tests {
         assert!(ready.is_empty());
     }
 
-    fn taken(ready: &mut Ready, access: Access) -> Option<Vec<i64>> {
+    fn taken(ready: &mut ReadyLanes, access: SendAccess) -> Option<Vec<i64>> {
         let batch = ready.take(&RecordingPublisher::new(), |_| access, 3)?;
-        Some(batch.shares.iter().flat_map(|share| &share.messages).map(|held| held.message.id).collect())
+        Some(batch.shares.iter().flat_map(|share| &share.messages).map(|claimed| claimed.message.id).collect())
     }
 
     #[tokio::test]
@@ -416,11 +416,11 @@ mod tests {
         let queue = target("recording");
         let mut drawn: Vec<_> = (0..200)
             .map(|_| {
-                let mut ready = Ready::default();
+                let mut ready = ReadyLanes::default();
                 for base in [0, 10, 20] {
                     ready.push(&queue, lane_of_three(base));
                 }
-                taken(&mut ready, Access::Probe).unwrap()
+                taken(&mut ready, SendAccess::Probe).unwrap()
             })
             .collect();
         drawn.sort_unstable();
@@ -430,30 +430,30 @@ mod tests {
 
     #[tokio::test]
     async fn a_suspect_is_sent_alone() {
-        let (queue, mut ready) = (target("recording"), Ready::default());
+        let (queue, mut ready) = (target("recording"), ReadyLanes::default());
         for base in [0, 10, 20, 30] {
             ready.push(&queue, lane_of_three(base));
         }
         respond(&queue, 21, Outcome::TimedOut { error: String::new() });
-        let requests: Vec<_> = std::iter::from_fn(|| taken(&mut ready, Access::Concurrency(9))).collect();
+        let requests: Vec<_> = std::iter::from_fn(|| taken(&mut ready, SendAccess::Concurrency(9))).collect();
         assert_eq!(requests, [vec![1, 2, 3, 11, 12, 13], vec![21], vec![31, 32, 33]]);
     }
 
     #[tokio::test]
     async fn nothing_is_sent_without_access() {
-        let (queue, mut ready, now) = (target("recording"), Ready::default(), Instant::now());
-        assert_eq!(ready.later(|_| Access::NotBefore(now)), None, "nothing waits");
+        let (queue, mut ready, now) = (target("recording"), ReadyLanes::default(), Instant::now());
+        assert_eq!(ready.later(|_| SendAccess::NotBefore(now)), None, "nothing waits");
         ready.push(&queue, lane(1));
-        for access in [Access::Denied, Access::NotBefore(now), Access::Concurrency(0)] {
+        for access in [SendAccess::Denied, SendAccess::NotBefore(now), SendAccess::Concurrency(0)] {
             assert_eq!(taken(&mut ready, access), None);
         }
-        assert_eq!(ready.later(|_| Access::NotBefore(now)), Some(now));
-        assert_eq!(ready.later(|_| Access::Denied), None);
+        assert_eq!(ready.later(|_| SendAccess::NotBefore(now)), Some(now));
+        assert_eq!(ready.later(|_| SendAccess::Denied), None);
     }
 
     #[tokio::test]
     async fn a_late_lane_is_removed_in_place() {
-        let (queue, mut ready, now) = (target("q"), Ready::default(), Instant::now());
+        let (queue, mut ready, now) = (target("q"), ReadyLanes::default(), Instant::now());
         for (id, seconds) in [(1, 9), (2, 1), (3, 9)] {
             ready.push(&queue, lane_until(id, now + Duration::from_secs(seconds)));
         }
@@ -463,13 +463,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_long_lane_lingers_until_a_short_one_arrives() {
-        let (queue, mut ready, now) = (target("q"), Ready::default(), Instant::now());
+        let (queue, mut ready, now) = (target("q"), ReadyLanes::default(), Instant::now());
         let linger = &mut ready.queue(&queue).linger;
         linger.ended(now - Duration::from_secs(20), now);
         linger.joinable_started(now - Duration::from_secs(10));
-        ready.push(&queue, Lane::split((1..=9).map(|id| held("long", id)).collect(), now).pop().unwrap());
+        ready.push(&queue, Lane::split((1..=9).map(|id| claimed_message("long", id)).collect(), now).pop().unwrap());
         assert_eq!(take(&mut ready, 9), None);
-        assert_eq!(ready.later(|_| Access::Concurrency(9)), Some(now + Duration::from_secs(15)));
+        assert_eq!(ready.later(|_| SendAccess::Concurrency(9)), Some(now + Duration::from_secs(15)));
         ready.push(&queue, lane(20));
         assert_eq!(take(&mut ready, 9), Some(("q".into(), vec![1, 20])));
     }
@@ -499,10 +499,10 @@ mod tests {
     fn lanes_of(messages: &[Vec<(usize, &'static str)>]) -> Vec<Lane> {
         let claimed = messages.iter().enumerate().flat_map(|(aggregate, messages)| {
             messages.iter().enumerate().map(move |(place, (size, aggregate_type))| {
-                let mut held = held(&format!("order-{aggregate}"), (100 * aggregate + place) as i64);
-                held.message.payload = "x".repeat(*size);
-                held.message.aggregate_type = (*aggregate_type).into();
-                held
+                let mut claimed = claimed_message(&format!("order-{aggregate}"), (100 * aggregate + place) as i64);
+                claimed.message.payload = "x".repeat(*size);
+                claimed.message.aggregate_type = (*aggregate_type).into();
+                claimed
             })
         });
         Lane::split(claimed.collect(), Instant::now() + Duration::from_mins(1))
@@ -516,7 +516,7 @@ mod tests {
             (entries, bytes, group_batching) in (1usize..=10, 1usize..60, 1usize..=10),
             accepted in vec(0usize..=10, 0..9),
         ) {
-            let (publisher, mut ready) = (Narrow(Limits { entries, bytes }), Ready::default());
+            let (publisher, mut ready) = (Narrow(Limits { entries, bytes }), ReadyLanes::default());
             let all = destinations(&publisher);
             let to = |lane: &Lane| Some(all.target(&publisher.destination(lane.head()?)?, &publisher));
             for lane in lanes_of(&messages) {
@@ -525,17 +525,17 @@ mod tests {
             // How many messages of each share are accepted. At least one, now and then.
             let mut accepted = accepted.into_iter().chain([1]).collect::<Vec<_>>().into_iter().cycle();
             let mut delivered = BTreeMap::<_, Vec<_>>::new();
-            while let Some(Batch { target, shares, taken_at }) =
-                ready.take(&publisher, |_| Access::Concurrency(1), group_batching)
+            while let Some(PackedRequest { target, shares, taken_at }) =
+                ready.take(&publisher, |_| SendAccess::Concurrency(1), group_batching)
             {
-                let request: Vec<_> = shares.iter().flat_map(|share| &share.messages).map(|held| &held.message).collect();
+                let request: Vec<_> = shares.iter().flat_map(|share| &share.messages).map(|claimed| &claimed.message).collect();
                 prop_assert!((1..=entries).contains(&request.len()));
                 prop_assert!(request.len() == 1 || request.iter().map(|message| message.payload.len()).sum::<usize>() <= bytes);
                 prop_assert!(request.iter().all(|message| publisher.destination(message).as_ref() == Some(&target.destination)));
-                for Share { mut messages, mut lane } in shares {
+                for LaneShare { mut messages, mut lane } in shares {
                     prop_assert!((1..=group_batching).contains(&messages.len()));
                     let refused = messages.split_off(accepted.next().unwrap().min(messages.len()));
-                    for Held { message, .. } in messages {
+                    for ClaimedMessage { message, .. } in messages {
                         delivered.entry(message.aggregate_id).or_default().push(message.id);
                     }
                     lane.put_back(refused);
@@ -546,7 +546,7 @@ mod tests {
                 ready.ended_request(&target, taken_at);
             }
             let in_order = lanes_of(&messages).into_iter().map(|lane| {
-                let messages: Vec<_> = lane.into_untried().map(|held| held.message).collect();
+                let messages: Vec<_> = lane.into_untried().map(|claimed| claimed.message).collect();
                 (messages[0].aggregate_id.clone(), messages.iter().map(|message| message.id).collect())
             });
             prop_assert_eq!(delivered, in_order.collect());

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use tokio::time::Instant;
 
-use crate::dispatcher::capacity::{Held, Permit};
-use crate::dispatcher::destination::{RequestStart, Target};
+use crate::dispatcher::capacity::{CapacityPermit, ClaimedMessage};
+use crate::dispatcher::destination::{PublishTarget, RequestStart};
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
 use crate::model::outcome::Outcome;
@@ -19,12 +19,12 @@ use crate::telemetry::span::Span;
 
 /// A request that has ended.
 pub(super) struct EndedRequest {
-    pub(super) target: Arc<Target>,
+    pub(super) target: Arc<PublishTarget>,
     pub(super) start: RequestStart,
     pub(super) taken_at: Instant,
     pub(super) took: Duration,
     pub(super) sent: Vec<Message>,
-    pub(super) rests: Vec<Rest>,
+    pub(super) rests: Vec<ShareInFlight>,
     pub(super) spans: Vec<Span>,
     /// One for each of `sent`.
     pub(super) outcomes: Vec<Outcome>,
@@ -69,50 +69,50 @@ pub(super) fn result(outcomes: &[Outcome]) -> &'static str {
 
 /// One lane's part of a request, and the rest of the lane.
 #[derive(Debug)]
-pub(super) struct Share {
-    pub(super) messages: Vec<Held>,
+pub(super) struct LaneShare {
+    pub(super) messages: Vec<ClaimedMessage>,
     pub(super) lane: Lane,
 }
 
-impl Share {
+impl LaneShare {
     /// Takes the head out of its lane.
     pub(super) fn of_head(mut lane: Lane) -> Self {
         Self { messages: lane.take_head().into_iter().collect(), lane }
     }
 
     /// Appends its messages to a request.
-    pub(super) fn take_into(self, request: &mut Vec<Message>) -> Rest {
+    pub(super) fn take_into(self, request: &mut Vec<Message>) -> ShareInFlight {
         let Self { messages, lane } = self;
         let (messages, permits): (Vec<_>, Vec<_>) =
-            messages.into_iter().map(|Held { message, permit }| (message, permit)).unzip();
+            messages.into_iter().map(|ClaimedMessage { message, permit }| (message, permit)).unzip();
         request.extend(messages);
-        Rest { permits, lane }
+        ShareInFlight { permits, lane }
     }
 }
 
 /// The server on which all of these lanes were claimed, unless they differ.
-pub(super) fn common_server(shares: &[Share]) -> Option<ServerStart> {
-    let mut servers = shares.iter().flat_map(|share| &share.messages).map(|held| held.permit.server);
+pub(super) fn common_server(shares: &[LaneShare]) -> Option<ServerStart> {
+    let mut servers = shares.iter().flat_map(|share| &share.messages).map(|claimed| claimed.permit.server);
     servers.next().filter(|first| servers.all(|server| server == *first))
 }
 
 /// The permits and the lane of a share that is in flight.
 #[derive(Debug)]
-pub(super) struct Rest {
-    permits: Vec<Permit>,
+pub(super) struct ShareInFlight {
+    permits: Vec<CapacityPermit>,
     lane: Lane,
 }
 
-impl Rest {
+impl ShareInFlight {
     /// Takes its own outcomes from the front of a request's, and returns the lane.
     pub(super) fn with_outcomes(
         self,
         responses: &mut impl Iterator<Item = (Message, (Outcome, Reply))>,
-    ) -> (Vec<Tried>, Lane) {
+    ) -> (Vec<TriedMessage>, Lane) {
         let own = responses.by_ref().take(self.permits.len());
         let tried = own
             .zip(self.permits)
-            .map(|((message, (outcome, reply)), permit)| Tried { message, permit, outcome, reply })
+            .map(|((message, (outcome, reply)), permit)| TriedMessage { message, permit, outcome, reply })
             .collect();
         (tried, self.lane)
     }
@@ -120,16 +120,16 @@ impl Rest {
 
 /// A message and its outcome.
 #[derive(Debug)]
-pub(super) struct Tried {
+pub(super) struct TriedMessage {
     pub(super) message: Message,
-    pub(super) permit: Permit,
+    pub(super) permit: CapacityPermit,
     pub(super) outcome: Outcome,
     pub(super) reply: Reply,
 }
 
-impl Tried {
-    pub(super) fn into_held(self) -> Held {
-        Held { message: self.message, permit: self.permit }
+impl TriedMessage {
+    pub(super) fn into_claimed(self) -> ClaimedMessage {
+        ClaimedMessage { message: self.message, permit: self.permit }
     }
 
     pub(super) const fn is_published(&self) -> bool {
@@ -140,7 +140,7 @@ impl Tried {
 /// Fills the space that a request's heads leave, with up to `per_lane` messages per lane.
 /// Round robin, so that a hot aggregate takes no entry that another lane could use.
 pub(super) fn fill(
-    shares: &mut [Share],
+    shares: &mut [LaneShare],
     per_lane: usize,
     limits: Limits,
     may_join: impl Fn(&Message) -> bool,
@@ -151,11 +151,11 @@ pub(super) fn fill(
         return;
     }
     let mut entries = limits.entries.saturating_sub(shares.len());
-    let heads = shares.iter().flat_map(|share| &share.messages).map(|held| publisher.size(&held.message));
+    let heads = shares.iter().flat_map(|share| &share.messages).map(|claimed| publisher.size(&claimed.message));
     let mut bytes = limits.bytes.saturating_sub(heads.fold(0, usize::saturating_add));
     let longest = shares.iter().map(|share| 1 + share.lane.run_length()).max().unwrap_or(0);
     for _ in 1..per_lane.min(longest) {
-        for Share { messages, lane } in &mut *shares {
+        for LaneShare { messages, lane } in &mut *shares {
             let Some(next) = lane.head().filter(|_| entries > 0) else { continue };
             let size = publisher.size(next);
             if size > bytes || !may_join(next) {
@@ -175,7 +175,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::dispatcher::capacity::tests::held;
+    use crate::dispatcher::capacity::tests::claimed_message;
     use crate::publisher::Destination;
 
     /// Messages of type `other` go elsewhere.
@@ -199,24 +199,24 @@ mod tests {
         }
     }
 
-    fn lane(held: Vec<Held>) -> Lane {
-        Lane::split(held, Instant::now() + Duration::from_mins(1)).pop().unwrap()
+    fn lane(claimed: Vec<ClaimedMessage>) -> Lane {
+        Lane::split(claimed, Instant::now() + Duration::from_mins(1)).pop().unwrap()
     }
 
     /// `length` messages of `size` bytes; ids 1, 2, 3 and so on after `base`.
     fn lane_of(base: i64, length: i64, size: usize) -> Lane {
         let messages = (1..=length).map(|nth| {
-            let mut held = held(&format!("order-{base}"), base + nth);
-            held.message.payload = "x".repeat(size);
-            held
+            let mut claimed = claimed_message(&format!("order-{base}"), base + nth);
+            claimed.message.payload = "x".repeat(size);
+            claimed
         });
         lane(messages.collect())
     }
 
     fn filled(lanes: Vec<Lane>, group_batching: usize, limits: Limits) -> Vec<Vec<i64>> {
-        let mut shares: Vec<_> = lanes.into_iter().map(Share::of_head).collect();
+        let mut shares: Vec<_> = lanes.into_iter().map(LaneShare::of_head).collect();
         fill(&mut shares, group_batching, limits, |next| next.aggregate_type == "order", &ByType);
-        shares.iter().map(|share| share.messages.iter().map(|held| held.message.id).collect()).collect()
+        shares.iter().map(|share| share.messages.iter().map(|claimed| claimed.message.id).collect()).collect()
     }
 
     fn limits(entries: usize, bytes: usize) -> Limits {
@@ -226,8 +226,8 @@ mod tests {
     #[tokio::test]
     async fn only_an_accepted_message_is_published() {
         for (outcome, is_published) in [(Outcome::published(), true), (Outcome::Untried, false)] {
-            let Held { message, permit } = held("order-1", 1);
-            assert_eq!(Tried { message, permit, outcome, reply: Reply::None }.is_published(), is_published);
+            let ClaimedMessage { message, permit } = claimed_message("order-1", 1);
+            assert_eq!(TriedMessage { message, permit, outcome, reply: Reply::None }.is_published(), is_published);
         }
     }
 
@@ -263,7 +263,8 @@ mod tests {
 
     #[tokio::test]
     async fn each_share_gets_its_own_outcomes() {
-        let mut shares: Vec<_> = [lane_of(0, 3, 1), lane_of(10, 1, 1), lane_of(20, 2, 1)].map(Share::of_head).into();
+        let mut shares: Vec<_> =
+            [lane_of(0, 3, 1), lane_of(10, 1, 1), lane_of(20, 2, 1)].map(LaneShare::of_head).into();
         fill(&mut shares, 2, limits(10, 100), |_| true, &ByType);
         let mut request = Vec::new();
         let rests: Vec<_> = shares.into_iter().map(|share| share.take_into(&mut request)).collect();
@@ -275,17 +276,22 @@ mod tests {
         let met = rests.into_iter().map(|rest| {
             let (tried, lane) = rest.with_outcomes(&mut responses);
             let ids: Vec<_> = tried.iter().map(|tried| tried.message.id).collect();
-            for Tried { message, outcome, .. } in tried {
+            for TriedMessage { message, outcome, .. } in tried {
                 assert_eq!(outcome, Outcome::Backoff { error: message.id.to_string() });
             }
-            (ids, lane.into_untried().map(|held| held.message.id).collect::<Vec<_>>())
+            (ids, lane.into_untried().map(|claimed| claimed.message.id).collect::<Vec<_>>())
         });
         assert_eq!(met.collect::<Vec<_>>(), [(vec![1, 2], vec![3]), (vec![11], vec![]), (vec![21, 22], vec![])]);
     }
 
     #[tokio::test]
     async fn another_destination_ends_a_share() {
-        let mut mixed = vec![held("order-1", 1), held("order-1", 2), held("order-1", 3), held("order-1", 4)];
+        let mut mixed = vec![
+            claimed_message("order-1", 1),
+            claimed_message("order-1", 2),
+            claimed_message("order-1", 3),
+            claimed_message("order-1", 4),
+        ];
         mixed[2].message.aggregate_type = "other".into();
         assert_eq!(filled(vec![lane(mixed)], 10, limits(10, 100)), [[1, 2]]);
     }

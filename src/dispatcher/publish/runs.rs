@@ -19,12 +19,12 @@ const MIN_WORK: Duration = Duration::from_millis(10);
 
 /// The maximum size of the next request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Size {
+pub(super) struct RequestSize {
     pub(super) messages: usize,
     pub(super) lanes: usize,
 }
 
-impl Size {
+impl RequestSize {
     /// For a handler that needs `latency` per message. It works through a request in order, so the
     /// waiting lanes are spread over the free slots.
     pub(super) fn timed(latency: Option<Duration>, waiting: usize, free_slots: usize) -> Self {
@@ -67,14 +67,14 @@ pub(super) fn isolate_failures(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dispatcher::capacity::tests::held;
+    use crate::dispatcher::capacity::tests::claimed_message;
 
     /// Runs are separated by spaces. `+` is published, `x` failed, `.` untried, and `t` marked as tried.
     /// `r` is marked too, and its discarded failure was reported.
     fn isolated(request: &str) -> String {
         let (mut sent, mut outcomes) = (Vec::new(), Vec::new());
         for (aggregate, run) in request.split(' ').enumerate() {
-            sent.extend(run.chars().map(|_| held(&aggregate.to_string(), 1).message));
+            sent.extend(run.chars().map(|_| claimed_message(&aggregate.to_string(), 1).message));
             outcomes.extend(run.chars().map(|sign| match sign {
                 '+' => Outcome::published(),
                 'x' => Outcome::Permanent { error: "closed".into() },
@@ -117,13 +117,13 @@ mod tests {
     #[test]
     fn a_slow_or_unknown_handler_gets_single_messages() {
         for latency in [None, Some(Duration::from_millis(80))] {
-            assert_eq!(Size::timed(latency, 500, 1).messages, 1);
+            assert_eq!(RequestSize::timed(latency, 500, 1).messages, 1);
         }
     }
 
     #[test]
     fn lanes_are_spread_unless_they_are_quick() {
-        let lanes = |ms| Size::timed(Some(Duration::from_millis(ms)), 20, 10).lanes;
+        let lanes = |ms| RequestSize::timed(Some(Duration::from_millis(ms)), 20, 10).lanes;
         assert_eq!([lanes(20), lanes(2)], [2, 5]);
     }
 }

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use super::request::Tried;
+use super::request::TriedMessage;
 use crate::dispatcher::Summary;
-use crate::dispatcher::capacity::{Held, Permit};
-use crate::dispatcher::destination::policy::Retry;
+use crate::dispatcher::capacity::{CapacityPermit, ClaimedMessage};
+use crate::dispatcher::destination::policy::RetryRules;
 use crate::dispatcher::finalizer::statements::Settlement;
 use crate::dispatcher::lane::Lane;
 use crate::message::Message;
 use crate::model::outcome::{ErrorCode, Outcome, Patience, Trouble, Verdict, without_response};
 use crate::model::reply::Reply;
 use crate::telemetry::metrics;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::Kind;
 
 /// The released log target.
@@ -25,7 +25,7 @@ const LOG: &str = "ordered_outbox::dispatcher::publish::journal";
 const LOG_GAP: &str = "ordered_outbox::dispatcher::publish::requests::gap";
 
 /// What a lane does after a request.
-pub(super) enum Next {
+pub(super) enum LaneStep {
     /// It sends its next message.
     Advance(Lane),
     /// It sends the same message again, which was throttled or not started.
@@ -35,10 +35,10 @@ pub(super) enum Next {
 }
 
 /// The facts of a request that decide how each of its messages is settled.
-pub(super) struct Terms {
+pub(super) struct SettlementTerms {
     /// The label of the destination, or `None` if the messages have no route.
     pub(super) queue: Option<Arc<str>>,
-    pub(super) retry: Retry,
+    pub(super) retry: RetryRules,
     /// The maximum delay after an outage.
     pub(super) wait: Duration,
     /// Whether the request may have had several messages of one aggregate, and stopped among them.
@@ -46,9 +46,9 @@ pub(super) struct Terms {
 }
 
 /// The index from which all messages were throttled or withheld.
-fn throttled_end(tried: &[Tried]) -> usize {
+fn throttled_end(tried: &[TriedMessage]) -> usize {
     let first = tried.iter().position(|tried| !tried.is_published()).unwrap_or(tried.len());
-    let is_throttled = |tried: &Tried| {
+    let is_throttled = |tried: &TriedMessage| {
         matches!(tried.outcome, Outcome::Unavailable { trouble: Trouble::Throttled, .. } | Outcome::Untried)
     };
     let begins = tried.get(first).is_some_and(|tried| !matches!(tried.outcome, Outcome::Untried));
@@ -56,9 +56,9 @@ fn throttled_end(tried: &[Tried]) -> usize {
 }
 
 /// The index from which the destination had no time left for a run.
-fn unstarted_end(tried: &[Tried]) -> usize {
+fn unstarted_end(tried: &[TriedMessage]) -> usize {
     let first = tried.iter().position(|tried| !tried.is_published()).unwrap_or(tried.len());
-    let is_unstarted = |tried: &Tried| tried.outcome == Outcome::Untried && tried.message.first_tried.is_none();
+    let is_unstarted = |tried: &TriedMessage| tried.outcome == Outcome::Untried && tried.message.first_tried.is_none();
     if tried[first..].iter().all(is_unstarted) { first } else { tried.len() }
 }
 
@@ -77,16 +77,16 @@ impl fmt::Debug for Observer {
 pub(super) struct Verdicts {
     observer: Option<Observer>,
     patience: Patience,
-    finalizer: mpsc::Sender<(Settlement, Permit)>,
+    finalizer: mpsc::Sender<(Settlement, CapacityPermit)>,
     pub(super) summary: Summary,
-    log: Log,
+    log: VerdictLog,
     counted: metrics::Outcomes,
 }
 
 impl Verdicts {
     pub(super) fn new(
         patience: Patience,
-        finalizer: mpsc::Sender<(Settlement, Permit)>,
+        finalizer: mpsc::Sender<(Settlement, CapacityPermit)>,
         observer: Option<Observer>,
     ) -> Self {
         Self {
@@ -94,13 +94,18 @@ impl Verdicts {
             patience,
             finalizer,
             summary: Summary::default(),
-            log: Log::default(),
+            log: VerdictLog::default(),
             counted: metrics::Outcomes::new(),
         }
     }
 
     /// Settles a lane's part of a request, in order.
-    pub(super) async fn conclude(&mut self, mut tried: Vec<Tried>, mut lane: Lane, terms: &Terms) -> Next {
+    pub(super) async fn conclude(
+        &mut self,
+        mut tried: Vec<TriedMessage>,
+        mut lane: Lane,
+        terms: &SettlementTerms,
+    ) -> LaneStep {
         let outcomes: Vec<_> = tried.iter().map(|tried| (&tried.message, &tried.outcome)).collect();
         self.summary.order_gaps += report_gaps(&outcomes);
         let settled = if terms.has_runs {
@@ -111,16 +116,16 @@ impl Verdicts {
             tried.len()
         };
         let repeats = settled < tried.len();
-        lane.put_back(tried.split_off(settled).into_iter().map(Tried::into_held).collect());
-        let continues = tried.iter().all(Tried::is_published) && lane.advance();
+        lane.put_back(tried.split_off(settled).into_iter().map(TriedMessage::into_claimed).collect());
+        let continues = tried.iter().all(TriedMessage::is_published) && lane.advance();
         let mut unbroken = true;
         for tried in tried {
             let published = tried.is_published();
             match tried {
-                Tried { message, permit, outcome: Outcome::Untried, reply }
+                TriedMessage { message, permit, outcome: Outcome::Untried, reply }
                     if terms.has_runs || !unbroken || reply == Reply::Withheld =>
                 {
-                    self.release(Held { message, permit }).await;
+                    self.release(ClaimedMessage { message, permit }).await;
                 }
                 tried => self.settle(tried, terms, !continues).await,
             }
@@ -128,14 +133,14 @@ impl Verdicts {
         }
         if !continues {
             self.release_lanes([lane]).await;
-            return Next::End;
+            return LaneStep::End;
         }
-        if repeats { Next::Repeat(lane) } else { Next::Advance(lane) }
+        if repeats { LaneStep::Repeat(lane) } else { LaneStep::Advance(lane) }
     }
 
     /// Applies the retry policy to one outcome, and passes the result on.
-    async fn settle(&mut self, tried: Tried, terms: &Terms, ends_lane: bool) {
-        let Tried { message, permit, outcome, reply } = tried;
+    async fn settle(&mut self, tried: TriedMessage, terms: &SettlementTerms, ends_lane: bool) {
+        let TriedMessage { message, permit, outcome, reply } = tried;
         let outcome = match outcome {
             // If it were released, it would return like this at once, for ever.
             Outcome::Untried => Outcome::Unclassified {
@@ -192,20 +197,20 @@ impl Verdicts {
     }
 
     /// Returns a message that was not tried to `pending`.
-    pub(super) async fn release(&mut self, Held { message, permit }: Held) {
+    pub(super) async fn release(&mut self, ClaimedMessage { message, permit }: ClaimedMessage) {
         self.summary.released += 1;
         self.send(Settlement::new(&message, None), permit).await;
     }
 
     pub(super) async fn release_lanes(&mut self, lanes: impl IntoIterator<Item = Lane>) {
         for lane in lanes {
-            for held in lane.into_untried() {
-                self.release(held).await;
+            for claimed in lane.into_untried() {
+                self.release(claimed).await;
             }
         }
     }
 
-    async fn send(&self, settlement: Settlement, permit: Permit) {
+    async fn send(&self, settlement: Settlement, permit: CapacityPermit) {
         // The finalizer ends only after this stage, or when both are aborted.
         if self.finalizer.send((settlement, permit)).await.is_err() {
             tracing::error!("the finalizer has stopped; a message waits for its lease to expire");
@@ -215,14 +220,14 @@ impl Verdicts {
 
 /// One line per message that was tried: a success at `debug`, a retry rate-limited, a gate always.
 #[derive(Debug, Default)]
-struct Log {
-    backoff: Repeated,
-    shared: Repeated,
-    unclassified: Repeated,
-    unattributed: Repeated,
+struct VerdictLog {
+    backoff: LogRateLimiter,
+    shared: LogRateLimiter,
+    unclassified: LogRateLimiter,
+    unattributed: LogRateLimiter,
 }
 
-impl Log {
+impl VerdictLog {
     fn verdict(&self, message: &Message, outcome: &'static str, verdict: &Verdict, code: Option<ErrorCode>) {
         let Message { id, lease_version, attempts, aggregate_id, event_type, .. } = message;
         match verdict {
@@ -330,7 +335,7 @@ mod tests {
     use ::metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 
     use super::*;
-    use crate::dispatcher::capacity::tests::held;
+    use crate::dispatcher::capacity::tests::claimed_message;
 
     /// Counts order gaps and refuses to count anything else.
     #[derive(Default)]
@@ -356,9 +361,9 @@ mod tests {
     }
 
     #[derive(Clone, Default)]
-    struct Log(Arc<Mutex<Vec<u8>>>);
+    struct VerdictLog(Arc<Mutex<Vec<u8>>>);
 
-    impl Write for Log {
+    impl Write for VerdictLog {
         fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
             self.0.lock().unwrap().write(bytes)
         }
@@ -370,9 +375,9 @@ mod tests {
 
     /// What is returned, counted and logged where the messages 1, 2, 3 and so on of one lane end so.
     fn reported(outcomes: &[Outcome]) -> (u64, u64, Vec<String>) {
-        let messages: Vec<_> = (1..).take(outcomes.len()).map(|id| held("order-7", id).message).collect();
+        let messages: Vec<_> = (1..).take(outcomes.len()).map(|id| claimed_message("order-7", id).message).collect();
         let tried: Vec<_> = messages.iter().zip(outcomes).collect();
-        let (gaps, log) = (Gaps::default(), Log::default());
+        let (gaps, log) = (Gaps::default(), VerdictLog::default());
         let writer = log.clone();
         let subscriber = tracing_subscriber::fmt().without_time().with_ansi(false).with_target(false);
         let subscriber = subscriber.with_writer(move || writer.clone()).finish();

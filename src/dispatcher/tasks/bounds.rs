@@ -10,7 +10,7 @@ use super::Task;
 use crate::message::MessageId;
 use crate::store::bounds::{Bounds, Fronts, Horizon};
 use crate::store::{Store, StoreError, failed};
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::dispatcher::upkeep::surveyor";
@@ -147,7 +147,7 @@ impl Task for Survey {
         Self::step(self).await.map(|()| INTERVAL)
     }
 
-    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
         repeated!(target: LOG, log, warn, %error, "scan bounds are stale; claims may be slower");
         INTERVAL
     }

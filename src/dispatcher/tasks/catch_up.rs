@@ -15,7 +15,7 @@ use crate::dispatcher::lag::Lag;
 use crate::model::backoff::Backoff;
 use crate::model::config::DispatcherConfig;
 use crate::store::{Store, StoreError};
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::{consumers, schema};
 
 /// The pause while this inbox needs nothing of this dispatcher.
@@ -43,7 +43,7 @@ pub(in crate::dispatcher) struct CatchingUp {
     slow_until: Instant,
     idle_steps: u32,
     failures: u32,
-    failed: Repeated,
+    failed: LogRateLimiter,
 }
 
 impl CatchingUp {
@@ -59,13 +59,13 @@ impl CatchingUp {
             slow_until: Instant::now(),
             idle_steps: 0,
             failures: 0,
-            failed: Repeated::default(),
+            failed: LogRateLimiter::default(),
         }
     }
 
     /// For a drain: pays until no debt is due, whoever has the turn. It waits for an inbox that is down.
     pub(in crate::dispatcher) async fn finish(mut self) {
-        let log = Repeated::default();
+        let log = LogRateLimiter::default();
         for failures in 1.. {
             match self.pay_all().await {
                 Ok(()) => return,
@@ -214,7 +214,7 @@ impl Task for CatchingUp {
         }
     }
 
-    fn failed(&mut self, log: &Repeated, error: &StoreError, failures: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, failures: u32) -> Duration {
         let inbox = &self.catch_up.payer.inbox;
         repeated!(log, warn, queue = %inbox, %error, "an inbox cannot catch up yet; retrying");
         DATABASE_BACKOFF.full_jitter(failures)

@@ -10,7 +10,7 @@ use crate::consumers::catch_up::{PayError, Payer};
 use crate::consumers::healing::{Healer, Progress};
 use crate::dispatcher::lag::Lag;
 use crate::store::StoreError;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 /// The interval under traffic, and while any inbox is behind.
 const BUSY_INTERVAL: Duration = Duration::from_secs(5);
@@ -31,12 +31,12 @@ pub(in crate::dispatcher) struct Healing {
     offered: u64,
     /// Whether it had got any since the look before that.
     was_busy: bool,
-    failed: Repeated,
+    failed: LogRateLimiter,
 }
 
 impl Healing {
     pub(in crate::dispatcher) fn new(healer: Healer, routes: InboxRoutes, lag: Lag) -> Self {
-        Self { healer, routes, lag, settled_at: None, offered: 0, was_busy: false, failed: Repeated::default() }
+        Self { healer, routes, lag, settled_at: None, offered: 0, was_busy: false, failed: LogRateLimiter::default() }
     }
 
     /// For a drain: takes steps until nothing is left to do, or one fails.
@@ -63,7 +63,7 @@ impl Healing {
         self.was_busy = is_busy;
     }
 
-    fn log(&self, log: &Repeated, error: &dyn std::error::Error) {
+    fn log(&self, log: &LogRateLimiter, error: &dyn std::error::Error) {
         let inbox = &self.healer.payer.inbox;
         repeated!(log, warn, queue = %inbox, %error, "an inbox cannot be checked for lost messages yet; retrying");
     }
@@ -109,7 +109,7 @@ impl Task for Healing {
         Ok(MIN_PAUSE)
     }
 
-    fn failed(&mut self, log: &Repeated, error: &StoreError, failures: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, failures: u32) -> Duration {
         self.log(log, error);
         DATABASE_BACKOFF.full_jitter(failures)
     }

@@ -13,10 +13,10 @@ use super::route_lease::InboxRoutes;
 use crate::consumers::catch_up::Payer;
 use crate::consumers::healing::Healer;
 use crate::dispatcher::fan_out::FanOut;
-use crate::dispatcher::shared::Shared;
+use crate::dispatcher::shared::SharedState;
 
 pub(in crate::dispatcher) struct InboxTasks<'d> {
-    pub(in crate::dispatcher) shared: &'d Shared,
+    pub(in crate::dispatcher) shared: &'d SharedState,
     pub(in crate::dispatcher) heal_limit: Option<Duration>,
 }
 

@@ -12,7 +12,7 @@ use super::Task;
 use crate::message::MessageId;
 use crate::store::{Store, StoreError, failed};
 use crate::telemetry::metrics;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::dispatcher::upkeep::inversions";
@@ -88,7 +88,7 @@ impl Task for InversionCheck {
     }
 
     /// The search is given up.
-    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
         repeated!(target: LOG, log, warn, %error, "order inversion check failed; messages are still sent");
         Duration::ZERO
     }

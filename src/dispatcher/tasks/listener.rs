@@ -15,11 +15,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::{DATABASE_BACKOFF, Task};
-use crate::dispatcher::wakeup::{Reason, Wakeup};
+use crate::dispatcher::wakeup::{WakeReason, Wakeup};
 use crate::store::health::with_timeout;
 use crate::store::pool::{ACQUIRE_TIMEOUT, needs_session};
 use crate::store::{Address, Session, Store, StoreError, failed, refusal};
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::dispatcher::claim::listener";
@@ -93,7 +93,7 @@ impl Task for Notifications {
         Ok(Duration::ZERO)
     }
 
-    fn failed(&mut self, log: &Repeated, error: &StoreError, failures: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, failures: u32) -> Duration {
         self.leader = None;
         self.wakeup.set_listening(false);
         repeated!(target: LOG, log, warn, %error, failures, "listen failed; polling for new messages and resolutions");
@@ -150,14 +150,14 @@ impl Leader {
         self.listener.add(subscription.outbox).await.map_err(failed("listen"))?;
         subscription.wakeup.set_listening(true);
         // A notification may have been missed.
-        subscription.wakeup.wake(Reason::Resolved);
+        subscription.wakeup.wake(WakeReason::Resolved);
         self.subscriptions.retain(|subscription| !subscription.active.is_closed());
         self.subscriptions.push(subscription);
         Ok(())
     }
 
     fn wake(&self, channel: &str) {
-        let reason = if channel.starts_with(ENQUEUED) { Reason::Enqueued } else { Reason::Resolved };
+        let reason = if channel.starts_with(ENQUEUED) { WakeReason::Enqueued } else { WakeReason::Resolved };
         for subscription in &self.subscriptions {
             if channels(subscription.outbox).iter().any(|own| own == channel) {
                 subscription.wakeup.wake(reason);

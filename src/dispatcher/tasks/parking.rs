@@ -13,11 +13,11 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::Task;
-use crate::dispatcher::wakeup::{Reason, Wakeup};
+use crate::dispatcher::wakeup::{WakeReason, Wakeup};
 use crate::message::MessageId;
 use crate::store::{Position, Store, StoreError, failed};
 use crate::telemetry::metrics;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::dispatcher::claim::parker";
@@ -61,7 +61,7 @@ impl Task for Parker {
         Ok(if parked.ended { PARK_AFTER } else { MIN_PAUSE })
     }
 
-    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
         repeated!(target: LOG, log, warn, %error, "park failed; retrying");
         PARK_AFTER
     }
@@ -97,14 +97,14 @@ impl Task for Sweeper {
                 { message.ids = ?stranded },
                 "unparked heads that had no predecessor, possibly after a manual change"
             );
-            self.wakeup.wake(Reason::Unparked);
+            self.wakeup.wake(WakeReason::Unparked);
         }
         let pause = if reached.is_some() { MIN_PAUSE } else { SWEEP_INTERVAL };
         self.after = reached.unwrap_or_default();
         Ok(pause)
     }
 
-    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
         repeated!(target: LOG, log, warn, %error, "sweep failed; retrying");
         SWEEP_INTERVAL
     }

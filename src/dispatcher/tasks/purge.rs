@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::Task;
 use crate::store::{Position, Store, StoreError, failed};
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::{inbox, resend};
 
 /// The released log target.
@@ -25,7 +25,7 @@ const TURN: Duration = Duration::from_mins(1);
 /// How often a dispatcher asks for the turn.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-static UNCOUNTED: Repeated = Repeated::new();
+static UNCOUNTED: LogRateLimiter = LogRateLimiter::new();
 
 pub(in crate::dispatcher) struct Purger {
     store: Store,
@@ -64,7 +64,7 @@ impl Task for Purger {
         Ok(if self.turn.is_some() { Duration::ZERO } else { INTERVAL })
     }
 
-    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
         repeated!(target: LOG, log, warn, %error, "done messages could not be purged; retrying");
         INTERVAL
     }

@@ -10,7 +10,7 @@ use crate::dispatcher::destination::policy::TypeSet;
 use crate::message::MessageId;
 use crate::store::{Store, StoreError, failed};
 use crate::telemetry::metrics;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::dispatcher::upkeep::reaper";
@@ -45,7 +45,7 @@ impl Task for Reaper {
         Ok(INTERVAL)
     }
 
-    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
         repeated!(target: LOG, log, warn, %error, "reap failed; retrying");
         INTERVAL
     }
@@ -96,7 +96,7 @@ impl Task for LostClaims {
         Ok(INTERVAL)
     }
 
-    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
         repeated!(target: LOG, log, warn, %error, "could not release claims whose response was lost; retrying");
         INTERVAL
     }

@@ -15,7 +15,7 @@ use crate::model::outcome::{MAX_OUTAGE_WAIT, clean};
 use crate::model::target::HoldKind;
 use crate::registry::{self, FoundTrouble};
 use crate::store::{Store, StoreError};
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::inbox::members;
 
 /// The released log target.
@@ -125,7 +125,7 @@ impl Task for Reporter {
         Ok(Duration::ZERO)
     }
 
-    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
         repeated!(target: LOG, log, warn, %error, "destination states could not be saved; retrying");
         RETRY_DELAY
     }

@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{DATABASE_BACKOFF, Task};
 use crate::dispatcher::application::Application;
 use crate::dispatcher::destination::Destinations;
-use crate::dispatcher::wakeup::{Reason, Wakeup};
+use crate::dispatcher::wakeup::{WakeReason, Wakeup};
 use crate::model::config::DispatcherConfig;
 use crate::publisher::Destination;
 use crate::registry;
@@ -38,7 +38,7 @@ use crate::registry::shared_inbox::{self, consumer};
 use crate::store::{Store, StoreError};
 use crate::telemetry::health::Obstacle;
 use crate::telemetry::metrics;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::dispatcher::routes";
@@ -55,7 +55,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What the route lease allows a claim.
 #[derive(Clone, Debug)]
-pub(crate) struct Permit {
+pub(crate) struct RoutePermit {
     /// The aggregate types that must not be claimed; `None`: nothing may be claimed.
     pub(crate) except: Option<Vec<String>>,
     /// The aggregate types that are left to other dispatchers. Unlike a conflict, a drain does not wait for them.
@@ -73,7 +73,7 @@ pub(crate) struct RouteKeeper {
     source: Option<String>,
     duration: Duration,
     wakeup: Arc<Wakeup>,
-    permit: watch::Sender<Permit>,
+    permit: watch::Sender<RoutePermit>,
     /// Locked for a whole renewal.
     renewal: Mutex<Renewal>,
 }
@@ -139,7 +139,7 @@ impl RouteKeeper {
             source: source.map(str::to_owned),
             duration: config.lease,
             wakeup,
-            permit: watch::Sender::new(Permit { except: None, left_to_others: Vec::new(), until: Instant::now() }),
+            permit: watch::Sender::new(RoutePermit { except: None, left_to_others: Vec::new(), until: Instant::now() }),
             renewal: Mutex::new(Renewal { own, ..Renewal::default() }),
         }
     }
@@ -175,7 +175,7 @@ impl RouteKeeper {
     }
 
     /// The current permit. Queries the database only if the lease has expired.
-    pub(crate) async fn permit(&self) -> Result<Permit, StoreError> {
+    pub(crate) async fn permit(&self) -> Result<RoutePermit, StoreError> {
         if self.has_expired() {
             let mut renewal = self.renewal.lock().await;
             if self.has_expired() {
@@ -186,7 +186,7 @@ impl RouteKeeper {
     }
 
     /// Whether a claim that was sent under this permit is still covered by the lease.
-    pub(crate) fn covers(&self, permit: &Permit) -> bool {
+    pub(crate) fn covers(&self, permit: &RoutePermit) -> bool {
         !self.has_expired() && self.permit.borrow().except == permit.except || Instant::now() < permit.until
     }
 
@@ -232,9 +232,9 @@ impl RouteKeeper {
         renewal.report_shared_inbox();
         let except = agreement.except();
         let until = sent + self.duration;
-        let permit = Permit { except: except.clone(), left_to_others: self.left_to(&renewal.others), until };
+        let permit = RoutePermit { except: except.clone(), left_to_others: self.left_to(&renewal.others), until };
         if self.permit.send_replace(permit).except != except && reported.is_some() {
-            self.wakeup.wake(Reason::Poll);
+            self.wakeup.wake(WakeReason::Poll);
         }
         Ok(())
     }
@@ -302,7 +302,7 @@ impl Task for Renewer {
         renewed.map(|()| self.interval())
     }
 
-    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
         repeated!(target: LOG, log, warn, %error, "the route lease could not be renewed; retrying");
         self.interval()
     }

@@ -16,7 +16,7 @@ use crate::inspect::blocked::{self, Count, HeadState};
 use crate::inspect::sample::Sample;
 use crate::store::{Store, StoreError};
 use crate::telemetry::metrics::{self, ATTEMPTS_SPENT};
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::{inbox, inspect, schema};
 
 /// The released log target.
@@ -28,19 +28,19 @@ const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Only a wait of this length is named, since every name is a new series in Prometheus.
 const NAMED_WAIT_SECONDS: f64 = 30.0;
 
-static CONTRADICTED: Repeated = Repeated::new();
-static UNHANDLED: Repeated = Repeated::new();
-static GUARD_WAIT: Repeated = Repeated::new();
+static CONTRADICTED: LogRateLimiter = LogRateLimiter::new();
+static UNHANDLED: LogRateLimiter = LogRateLimiter::new();
+static GUARD_WAIT: LogRateLimiter = LogRateLimiter::new();
 
 /// The last sample.
-struct Reading {
+struct LastSample {
     sample: Sample,
     /// What each inbox of a direct route is owed, by its name.
     backlogs: BTreeMap<String, Behind>,
     read_at: Instant,
 }
 
-type Latest = Option<Reading>;
+type Latest = Option<LastSample>;
 
 pub(in crate::dispatcher) struct Sampler {
     store: Store,
@@ -97,12 +97,12 @@ impl Task for Sampler {
         let former: Vec<_> = self.latest.borrow().iter().flat_map(|last| last.backlogs.keys().cloned()).collect();
         let mut backlogs: BTreeMap<_, _> = former.into_iter().map(|inbox| (inbox, Behind::default())).collect();
         backlogs.extend(sample_backlogs(&self.store).await?.into_iter().map(|it| (it.consumer.inbox.clone(), it)));
-        self.latest.send_replace(Some(Reading { sample, backlogs, read_at: Instant::now() }));
+        self.latest.send_replace(Some(LastSample { sample, backlogs, read_at: Instant::now() }));
         export(&self.store, self.latest.borrow().as_ref());
         Ok(self.interval)
     }
 
-    fn failed(&mut self, log: &Repeated, error: &StoreError, failures: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, failures: u32) -> Duration {
         repeated!(target: LOG, log, warn, %error, failures, "the table could not be sampled; its metrics are stale");
         self.interval
     }
@@ -116,7 +116,7 @@ impl Task for Gauges {
         Ok(EXPORT_INTERVAL)
     }
 
-    fn failed(&mut self, _: &Repeated, _: &StoreError, _: u32) -> Duration {
+    fn failed(&mut self, _: &LogRateLimiter, _: &StoreError, _: u32) -> Duration {
         EXPORT_INTERVAL
     }
 }
@@ -142,7 +142,7 @@ impl Task for SourceInfo {
         Ok(Duration::ZERO)
     }
 
-    fn failed(&mut self, log: &Repeated, error: &StoreError, _: u32) -> Duration {
+    fn failed(&mut self, log: &LogRateLimiter, error: &StoreError, _: u32) -> Duration {
         repeated!(target: LOG, log, warn, %error, "the source could not be read; its metric is missing");
         self.interval
     }
@@ -250,10 +250,10 @@ async fn count_contradictions(store: &Store, interval: Duration) -> Result<(), S
     Ok(())
 }
 
-fn export(store: &Store, last: Option<&Reading>) {
+fn export(store: &Store, last: Option<&LastSample>) {
     let pool = store.pool();
     metrics::connections(pool.size() as usize, pool.num_idle(), pool.options().get_max_connections());
-    let Some(Reading { sample, backlogs, read_at }) = last else { return };
+    let Some(LastSample { sample, backlogs, read_at }) = last else { return };
     let age = |age: Option<Duration>| age.map_or(0.0, |age| age.saturating_add(read_at.elapsed()).as_secs_f64());
     for (gauge, value) in [
         (metrics::PARKED_MESSAGES, sample.parked as f64),

@@ -11,7 +11,7 @@ use crate::model::outcome::Outcome;
 use crate::publisher::Destination;
 use crate::publisher::entry::{Entry, entry};
 use crate::publisher::rejection::Rejection;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::aws::classify::{Fault, request_fault};
 use crate::transport::aws::failure::Failed;
 use crate::validation::MAX_BYTES;
@@ -52,14 +52,19 @@ pub(crate) trait Service: Sync {
 pub(crate) struct Batches<S> {
     pub(crate) service: S,
     pub(crate) source: String,
-    strays: Repeated,
-    one_by_one: Repeated,
+    strays: LogRateLimiter,
+    one_by_one: LogRateLimiter,
 }
 
 impl<S: Service> Batches<S> {
     /// `source` prefixes every deduplication id.
     pub(crate) fn new(service: S, source: &str) -> Self {
-        Self { service, source: source.to_owned(), strays: Repeated::default(), one_by_one: Repeated::default() }
+        Self {
+            service,
+            source: source.to_owned(),
+            strays: LogRateLimiter::default(),
+            one_by_one: LogRateLimiter::default(),
+        }
     }
 
     /// Fetches the size limits that are not cached yet, and returns the failures.

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use crate::model::outcome::{Outcome, Trouble};
 use crate::publisher::rejection::Rejection;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::aws::classify::{Fault, entry_fault};
 use crate::transport::aws::failure::describe;
 
@@ -43,7 +43,7 @@ pub(crate) fn outcomes(
     rejection: Rejection,
     ids: &[String],
     results: Vec<(String, EntryResult)>,
-    strays: &Repeated,
+    strays: &LogRateLimiter,
 ) -> Vec<Outcome> {
     let mut by_id: HashMap<String, Vec<EntryResult>> = HashMap::new();
     let mut unknown = 0usize;
@@ -121,7 +121,7 @@ mod tests {
 
     fn classes(ids: &[&str], results: Vec<(String, EntryResult)>) -> Vec<&'static str> {
         let ids: Vec<_> = ids.iter().map(|id| (*id).to_owned()).collect();
-        outcomes("SQS", Rejection::Sqs, &ids, results, &Repeated::default()).iter().map(Outcome::class).collect()
+        outcomes("SQS", Rejection::Sqs, &ids, results, &LogRateLimiter::default()).iter().map(Outcome::class).collect()
     }
 
     #[test]
@@ -138,7 +138,7 @@ mod tests {
             broker_sequence: Some(format!("s{id}")),
         };
         assert_eq!(
-            outcomes("SQS", Rejection::Sqs, &ids, vec![accepted("1"), accepted("0")], &Repeated::default()),
+            outcomes("SQS", Rejection::Sqs, &ids, vec![accepted("1"), accepted("0")], &LogRateLimiter::default()),
             [published("0"), published("1")]
         );
     }
@@ -214,7 +214,7 @@ mod tests {
     }
 
     fn outcomes_of(results: Vec<(String, EntryResult)>) -> Vec<Outcome> {
-        outcomes("SQS", Rejection::Sqs, &SENT.map(str::to_owned), results, &Repeated::default())
+        outcomes("SQS", Rejection::Sqs, &SENT.map(str::to_owned), results, &LogRateLimiter::default())
     }
 
     proptest! {

@@ -33,7 +33,7 @@ use crate::publisher::rejection::Rejection;
 use crate::publisher::routes::Targets;
 use crate::publisher::{Destination, Limits, Publisher, Routes};
 use crate::store::Store;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::Kind;
 use crate::transport::client::Client;
 use crate::validation::preflight;
@@ -48,7 +48,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(3);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-static NOT_RELOADED: Repeated = Repeated::new();
+static NOT_RELOADED: LogRateLimiter = LogRateLimiter::new();
 
 /// Sends to the topics of one Kafka cluster. It connects on first use. Clones share their clients.
 ///

@@ -24,7 +24,7 @@ use crate::message::Message;
 use crate::model::outcome::Outcome;
 use crate::publisher::entry::entry;
 use crate::publisher::rejection::Rejection;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::KAFKA_PREFIX;
 use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE, MAX_BYTES, OUTBOX_ID};
 
@@ -161,7 +161,7 @@ impl Record {
             }
             Writer::Other => {
                 if let Some(header) = subscription.id_header.as_deref().filter(|_| header_id.is_none()) {
-                    static NO_ID: Repeated = Repeated::new();
+                    static NO_ID: LogRateLimiter = LogRateLimiter::new();
                     let topic = at.topic.as_str();
                     repeated!(
                         target: LOG,

@@ -11,7 +11,7 @@ use super::subscription::Subscription;
 use crate::message::MessageId;
 use crate::publisher::Destination;
 use crate::telemetry::metrics;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::aws::renewing::Renewing;
 use crate::validation::{AGGREGATE_TYPE, EVENT_TYPE};
 
@@ -81,14 +81,14 @@ pub(super) struct Exposure {
     lookup_timeout: Duration,
     /// With the time at which it expires. Locked during a lookup, so that requests share one.
     cached: Mutex<Option<(Filters, Instant)>>,
-    warnings: Repeated,
+    warnings: LogRateLimiter,
 }
 
 impl Exposure {
     pub(super) fn new(topic: Destination, publish_timeout: Duration) -> Self {
         // A lookup must never turn an accepted request into one that timed out.
         let lookup_timeout = publish_timeout / 4;
-        Self { topic, lookup_timeout, cached: Mutex::new(None), warnings: Repeated::new() }
+        Self { topic, lookup_timeout, cached: Mutex::new(None), warnings: LogRateLimiter::new() }
     }
 
     /// The topic's filters, as far as they can be read in time.

@@ -8,7 +8,7 @@ use super::endpoint::Endpoints;
 use super::error::SqsError;
 use super::queue::{Queue, Queues};
 use super::url::{QueueUrl, shown};
-use super::{Shared, SqsPublisher};
+use super::{PublisherState, SqsPublisher};
 use crate::publisher::Destination;
 use crate::publisher::routes::{Routes, Targets};
 use crate::transport::aws::batches::Batches;
@@ -42,7 +42,8 @@ pub(crate) async fn connect_lazy(
         .zip(&queues)
         .map(|(url, queue)| (Destination::new(url), Queue::new(Arc::clone(&client), url, endpoints.of_queue(queue))));
     let queues = queues.collect();
-    let shared = Shared { targets: Targets::of(routes), batches: Batches::new(Queues { client, queues }, source) };
+    let shared =
+        PublisherState { targets: Targets::of(routes), batches: Batches::new(Queues { client, queues }, source) };
     Ok(SqsPublisher { shared: Arc::new(shared) })
 }
 

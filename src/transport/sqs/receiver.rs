@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use self::drain::Drain;
-use self::pipeline::Pipeline;
-use self::queue::{Inbound, SOURCE_QUEUE};
+use self::pipeline::ReceivePipeline;
+use self::queue::{InboundQueue, SOURCE_QUEUE};
 use crate::inbox::Received;
 use crate::inbox::receiving::{Pause, ReceiverError, VISIBILITY_TIMEOUT, check_storing};
 use crate::model::check::Check;
@@ -33,7 +33,7 @@ const LOG: &str = "ordered_outbox::receiver";
 /// one connection at a time, so add one to a pool that they share.
 pub struct Receiver {
     store: Store,
-    queue: Arc<Inbound>,
+    queue: Arc<InboundQueue>,
     visibility_timeout: Duration,
     counter_lag: Duration,
     health: Health,
@@ -66,10 +66,10 @@ impl Receiver {
     }
 
     pub(crate) async fn connect_by(aws: &AwsConfig, store: Store, queue_url: &str) -> Result<Self, SqsError> {
-        Ok(Self::new(store, Box::pin(Inbound::open(aws, queue_url)).await?))
+        Ok(Self::new(store, Box::pin(InboundQueue::open(aws, queue_url)).await?))
     }
 
-    fn new(store: Store, queue: Inbound) -> Self {
+    fn new(store: Store, queue: InboundQueue) -> Self {
         let (store, queue) = (store.with_query_timeout(), Arc::new(queue));
         Self {
             store,
@@ -110,7 +110,7 @@ impl Receiver {
     /// Checks the inbox, the privilege to store, and the queue. Consumes no message.
     pub async fn checks(store: &Store, queue_url: &str) -> Vec<Check> {
         let mut checks = vec![check_storing(store).await];
-        match Box::pin(Inbound::open(&AwsConfig::DefaultChain, queue_url)).await {
+        match Box::pin(InboundQueue::open(&AwsConfig::DefaultChain, queue_url)).await {
             Ok(queue) => checks.extend(Box::pin(queue.checks()).await),
             Err(error) => checks.push(Check::problem(SOURCE_QUEUE, &error)),
         }
@@ -160,6 +160,6 @@ impl Receiver {
         }
         let pause = Pause::new(self.health.enter("receiver"), is_drain, stop.clone());
         let drain = is_drain.then(|| Drain::new(self.counter_lag));
-        Box::pin(Pipeline::new(self.store, self.queue, self.visibility_timeout, pause, drain).run(&stop)).await
+        Box::pin(ReceivePipeline::new(self.store, self.queue, self.visibility_timeout, pause, drain).run(&stop)).await
     }
 }

@@ -17,7 +17,7 @@ use super::endpoint::Endpoint;
 use super::file::RELOAD_WAIT;
 use super::tls::{self, Certificates, Identity};
 use crate::model::outcome::{Outcome, Trouble};
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::publisher::webhook::client";
@@ -42,7 +42,7 @@ const MAX_HEADERS: usize = 1_000;
 pub(super) struct Pool {
     connector: Connector,
     state: Mutex<State>,
-    failures: Repeated,
+    failures: LogRateLimiter,
 }
 
 struct State {
@@ -62,7 +62,7 @@ impl Pool {
         let connector = Connector::new(endpoint, certificates, CONNECT_TIMEOUT.min(publish_timeout / 2))?;
         let (client, renew_at) = (connector.client(certificates)?, Some(Instant::now() + MAX_AGE));
         let state = Mutex::new(State { client, certificates: certificates.clone(), renew_at });
-        Ok(Self { connector, state, failures: Repeated::new() })
+        Ok(Self { connector, state, failures: LogRateLimiter::new() })
     }
 
     /// The client for the next request. A replaced one still finishes its requests.

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use super::WebhookError;
 use super::sections::{self, ByOrigin, Entries};
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::publisher::webhook::file";
@@ -29,7 +29,7 @@ pub(super) struct WatchedFile<T> {
     state: Mutex<State<T>>,
     /// Makes concurrent requests wait for a reload: after an idle hour, a token may have expired.
     reloading: tokio::sync::Mutex<()>,
-    failures: Repeated,
+    failures: LogRateLimiter,
 }
 
 struct State<T> {
@@ -48,7 +48,7 @@ impl<T: Entries> WatchedFile<T> {
             origins,
             state: Mutex::new(State { text, entries, reload_at }),
             reloading: tokio::sync::Mutex::default(),
-            failures: Repeated::default(),
+            failures: LogRateLimiter::default(),
         })
     }
 

@@ -10,9 +10,9 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::chaos::Chaos;
-use super::plan::{InboxPlan, OutboxPlan, Plan};
+use super::plan::{DevPlan, InboxPlan, OutboxPlan};
 use super::report::{LeftOut, Report, Success};
-use crate::console::connection::Target;
+use crate::console::connection::ConnectionSpec;
 use crate::dispatcher::DispatcherError;
 use crate::inbox::discards::DiscardState;
 use crate::inbox::handler::{Event, Handler, HandlerError};
@@ -108,7 +108,7 @@ pub(super) struct Pipeline {
 impl Pipeline {
     /// Migrates all schemas, unless other dispatchers use a database. `login` leads to that of a service.
     pub(super) async fn install(
-        plan: Plan,
+        plan: DevPlan,
         login: impl Fn(Option<&str>) -> Login,
         publish_timeout: Duration,
         has_chaos: bool,
@@ -255,9 +255,13 @@ impl Pipeline {
     }
 
     /// What the console shows.
-    pub(super) fn targets(&self) -> Vec<Target> {
-        let target =
-            |part: &Part, feed| Target { name: part.name.clone(), login: part.login.clone(), feed, declared: None };
+    pub(super) fn targets(&self) -> Vec<ConnectionSpec> {
+        let target = |part: &Part, feed| ConnectionSpec {
+            name: part.name.clone(),
+            login: part.login.clone(),
+            feed,
+            declared: None,
+        };
         let feed = |plan: &InboxPlan| self.transports(&Routes::All(plan.address())).ok();
         let inboxes = self.inboxes.iter().map(|(inbox, plan)| target(inbox, feed(plan)));
         self.outboxes.iter().map(|(outbox, _)| target(outbox, None)).chain(inboxes).collect()

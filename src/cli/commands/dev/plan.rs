@@ -18,7 +18,7 @@ use crate::transport::webhook::WebhookConfig;
 use crate::transport::{INBOX_PREFIX, WEBHOOK_PREFIX};
 
 #[derive(Default)]
-pub(super) struct Plan {
+pub(super) struct DevPlan {
     /// Each gets a database of that name. Empty without a file.
     pub(super) services: Vec<String>,
     pub(super) outboxes: Vec<OutboxPlan>,
@@ -50,7 +50,7 @@ pub(super) struct InboxPlan {
     pub(super) requires_apply: bool,
 }
 
-impl Plan {
+impl DevPlan {
     pub(super) fn single(schema: &str, webhook: Option<WebhookConfig>) -> Self {
         let inbox = InboxPlan {
             service: None,

@@ -13,7 +13,7 @@ use tracing::{info, warn};
 use crate::cli::output::Output;
 use crate::cli::progress;
 use crate::cli::signals::stop_token;
-use crate::display::resend::{self, Plan, next_steps};
+use crate::display::resend::{self, ResendPlan, next_steps};
 use crate::display::text::{messages, one_line};
 use crate::resend::records::Resend;
 use crate::resend::{Report, ResendError, Run, Wait};
@@ -30,7 +30,7 @@ struct Document<'a> {
     #[serde(flatten)]
     report: &'a Report,
     #[serde(skip_serializing_if = "Option::is_none")]
-    preview: Option<&'a Plan>,
+    preview: Option<&'a ResendPlan>,
 }
 
 /// Fails unless every selected message was resent.
@@ -39,7 +39,7 @@ pub(super) async fn execute(
     id: i64,
     rate: Option<NonZeroU32>,
     recipient: Option<Clients>,
-    plan: Option<Plan>,
+    plan: Option<ResendPlan>,
     output: Output,
 ) -> anyhow::Result<()> {
     let (stop, bar) = (stop_token()?, progress::bar(0, "resent"));

@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::Instant;
 
-use super::{Ending, Limit};
+use super::{ConcurrencyLimit, RequestEnding};
 use crate::model::bottleneck::DecreaseCause;
 use crate::model::outcome::Outcome;
 use crate::model::reply::Reply;
@@ -51,7 +51,7 @@ struct System {
     is_pool_fair: bool,
     /// The function needs a second connection, and so deadlocks if it fills the pool.
     is_nested: bool,
-    limits: Vec<Limit>,
+    limits: Vec<ConcurrencyLimit>,
     waiting: VecDeque<Request>,
     /// By the time at which each ends, which a serial number makes unique.
     running: BTreeMap<(Instant, u64), Request>,
@@ -68,7 +68,7 @@ impl System {
             work,
             is_pool_fair: true,
             is_nested: false,
-            limits: (0..dispatchers).map(|_| Limit::new(MAX, TIMEOUT, now, Duration::ZERO)).collect(),
+            limits: (0..dispatchers).map(|_| ConcurrencyLimit::new(MAX, TIMEOUT, now, Duration::ZERO)).collect(),
             waiting: VecDeque::new(),
             running: BTreeMap::new(),
             calls: 0,
@@ -92,9 +92,9 @@ impl System {
                 self.waiting.pop_front_if(|_| next_timeout == Some(self.now))
             };
             let Some(Request { dispatcher, started }) = request else { continue };
-            let ending = if self.now < started + TIMEOUT { Ending::Applied(1) } else { Ending::TimedOut };
+            let ending = if self.now < started + TIMEOUT { RequestEnding::Applied(1) } else { RequestEnding::TimedOut };
             let is_overload = self.limits[dispatcher].request_ends(started, ending, self.now);
-            if ending == Ending::TimedOut {
+            if ending == RequestEnding::TimedOut {
                 figures.timeouts += 1;
                 figures.blamed += u32::from(!is_overload);
             } else {
@@ -253,10 +253,10 @@ fn a_deadlock_is_tried_ever_more_rarely() {
 #[test]
 fn light_traffic_does_not_raise_the_limit() {
     let mut now = Instant::now();
-    let mut limit = Limit::new(MAX, TIMEOUT, now, Duration::ZERO);
+    let mut limit = ConcurrencyLimit::new(MAX, TIMEOUT, now, Duration::ZERO);
     for _ in 0..100 {
         limit.request_starts(now);
-        limit.request_ends(now, Ending::Applied(1), now + SECOND);
+        limit.request_ends(now, RequestEnding::Applied(1), now + SECOND);
         now += SECOND;
     }
     assert_eq!(limit.slots(now), 4);
@@ -265,19 +265,19 @@ fn light_traffic_does_not_raise_the_limit() {
 #[test]
 fn hanging_requests_give_up_their_slots_once_another_succeeds() {
     let start = Instant::now();
-    let mut limit = Limit::new(MAX, TIMEOUT, start, Duration::ZERO);
+    let mut limit = ConcurrencyLimit::new(MAX, TIMEOUT, start, Duration::ZERO);
     (0..4).for_each(|_| limit.request_starts(start));
     let later = start + SECOND;
     assert_eq!([limit.slots(start), limit.slots(later)], [4, 5]);
     limit.request_starts(later);
-    limit.request_ends(later, Ending::Applied(1), later + MS);
+    limit.request_ends(later, RequestEnding::Applied(1), later + MS);
     assert_eq!(limit.slots(later + MS), 8);
 }
 
 /// Fills the limit, and lets its last request end in each of these ways. Returns whether the limit fell.
-fn decrease_after(endings: impl IntoIterator<Item = Ending>) -> Option<DecreaseCause> {
+fn decrease_after(endings: impl IntoIterator<Item = RequestEnding>) -> Option<DecreaseCause> {
     let now = Instant::now();
-    let mut limit = Limit::new(MAX, TIMEOUT, now, Duration::ZERO);
+    let mut limit = ConcurrencyLimit::new(MAX, TIMEOUT, now, Duration::ZERO);
     (0..3).for_each(|_| limit.request_starts(now));
     for ending in endings {
         limit.request_starts(now + MS);
@@ -288,13 +288,14 @@ fn decrease_after(endings: impl IntoIterator<Item = Ending>) -> Option<DecreaseC
 
 #[test]
 fn only_frequent_503s_lower_the_limit() {
-    let every = |nth| (1..200).map(move |n| if n % nth == 0 { Ending::Refused } else { Ending::Applied(1) });
+    let every =
+        |nth| (1..200).map(move |n| if n % nth == 0 { RequestEnding::Refused } else { RequestEnding::Applied(1) });
     assert_eq!([8, 2].map(every).map(decrease_after), [None, Some(DecreaseCause::Unavailable)]);
 }
 
 #[test]
 fn an_exhausted_pool_lowers_the_limit_at_once() {
-    assert_eq!(decrease_after([Ending::NoConnection]), Some(DecreaseCause::NoConnection));
+    assert_eq!(decrease_after([RequestEnding::NoConnection]), Some(DecreaseCause::NoConnection));
 }
 
 #[test]
@@ -302,7 +303,7 @@ fn slow_events_after_light_traffic_are_not_taken_for_a_queue() {
     let mut system = System::new(1, MAX, about(3 * SECOND));
     for _ in 0..24 {
         system.limits[0].request_starts(system.now);
-        system.limits[0].request_ends(system.now, Ending::Applied(1), system.now + 20 * MS);
+        system.limits[0].request_ends(system.now, RequestEnding::Applied(1), system.now + 20 * MS);
         system.now += 100 * MS;
     }
     let figures = system.run(60);
@@ -335,7 +336,7 @@ fn much_slower_events_spend_no_attempt_in_a_small_pool() {
 #[test]
 fn neither_a_queue_nor_timeouts_lower_the_limit_below_its_minimum() {
     let mut system = System::new(1, 50, about(SECOND));
-    system.limits = vec![Limit::new(MAX, TIMEOUT, system.now, Duration::ZERO).with_min(30)];
+    system.limits = vec![ConcurrencyLimit::new(MAX, TIMEOUT, system.now, Duration::ZERO).with_min(30)];
     for second in 0..300 {
         assert!(system.limits[0].slots(system.now) >= 30, "after {second} s");
         system.pool = if second < 150 { 20 } else { 2 };
@@ -346,5 +347,5 @@ fn neither_a_queue_nor_timeouts_lower_the_limit_below_its_minimum() {
 #[test]
 fn a_batch_that_ends_with_a_failure_is_measured_too() {
     let outcomes = [Outcome::published(), Outcome::Backoff { error: String::new() }, Outcome::Untried];
-    assert_eq!(Ending::of(&outcomes, &[Reply::None; 3]), Ending::Applied(2));
+    assert_eq!(RequestEnding::of(&outcomes, &[Reply::None; 3]), RequestEnding::Applied(2));
 }

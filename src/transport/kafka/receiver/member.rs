@@ -18,7 +18,7 @@ use super::fetched::Fetched;
 use super::positions::{Batch, Change, Partition, Positions};
 use super::topics::{Logs, Offsets, Partitions, TIMEOUT, Topics, list, look_up, offsets};
 use crate::model::outcome::Trouble;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 use crate::transport::kafka::client::Context;
 use crate::transport::kafka::fault::Fault;
 use crate::transport::kafka::group::{COORDINATOR_TIMEOUT, Committed, Group};
@@ -222,7 +222,7 @@ impl Member {
     }
 
     fn report_transactions(&self, behind: &Offsets) -> Result<(), Fault> {
-        static OPEN: Repeated = Repeated::new();
+        static OPEN: LogRateLimiter = LogRateLimiter::new();
         let stalled = behind.iter().filter(|(partition, next)| self.behind.0.get(partition) == Some(next));
         let stalled = stalled.map(|(partition, _)| partition.clone()).collect();
         let stable = look_up(&self.consumer, &stalled, Offset::End).map_err(|error| self.context.explain(&error))?;

@@ -23,26 +23,26 @@ const SMALL_BYTES: usize = 256 << 10;
 /// Ten messages of the maximum size.
 const LARGEST_BYTES: u32 = 10 << 20;
 
-pub(super) struct Budget(Arc<Semaphore>);
+pub(super) struct ResponseBudget(Arc<Semaphore>);
 
-impl Budget {
+impl ResponseBudget {
     pub(super) fn new() -> Self {
         Self(Arc::new(Semaphore::new(MAX_BYTES)))
     }
 
-    pub(super) fn share(&self) -> Share {
-        Share { budget: Arc::clone(&self.0), permit: Arc::default() }
+    pub(super) fn share(&self) -> BudgetShare {
+        BudgetShare { budget: Arc::clone(&self.0), permit: Arc::default() }
     }
 }
 
 /// The part of the budget that one response holds, as an interceptor of its request.
 #[derive(Clone, Debug)]
-pub(super) struct Share {
+pub(super) struct BudgetShare {
     budget: Arc<Semaphore>,
     permit: Arc<Mutex<Option<OwnedSemaphorePermit>>>,
 }
 
-impl Share {
+impl BudgetShare {
     /// Returns to the budget what a response of this size did not need.
     pub(super) fn keep(self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         let mut permit = self.permit().take()?;
@@ -62,7 +62,7 @@ impl Share {
     }
 }
 
-impl Intercept for Share {
+impl Intercept for BudgetShare {
     fn name(&self) -> &'static str {
         "budget"
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use humantime::format_duration;
 use tokio::time::Instant;
 
-use super::queue::Counts;
+use super::queue::QueueCounts;
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::inbox::receiver::drain";
@@ -23,7 +23,7 @@ impl Drain {
     }
 
     /// Takes the counts after an empty poll. It does not wait for delayed messages.
-    pub(super) fn is_complete(&mut self, counts: Counts) -> bool {
+    pub(super) fn is_complete(&mut self, counts: QueueCounts) -> bool {
         if counts.visible > 0 || counts.in_flight > 0 {
             return false;
         }
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     const LAG: Duration = Duration::from_mins(1);
-    const EMPTY: Counts = Counts { visible: 0, in_flight: 0, delayed: 0 };
+    const EMPTY: QueueCounts = QueueCounts { visible: 0, in_flight: 0, delayed: 0 };
 
     #[test]
     fn exact_counts_end_a_drain_at_once() {
@@ -52,7 +52,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_wait_starts_at_the_first_empty_count() {
         let mut drain = Drain::new(LAG);
-        assert!(!drain.is_complete(Counts { visible: 1, ..EMPTY }));
+        assert!(!drain.is_complete(QueueCounts { visible: 1, ..EMPTY }));
         advance(LAG).await;
         assert!(!drain.is_complete(EMPTY));
         advance(LAG / 2).await;
@@ -66,7 +66,7 @@ mod tests {
         let mut drain = Drain::new(LAG);
         assert!(!drain.is_complete(EMPTY));
         advance(LAG).await;
-        assert!(!drain.is_complete(Counts { in_flight: 1, ..EMPTY }));
+        assert!(!drain.is_complete(QueueCounts { in_flight: 1, ..EMPTY }));
         assert!(drain.is_complete(EMPTY));
     }
 }

@@ -16,13 +16,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::budget::MAX_BYTES;
 use super::drain::Drain;
-use super::queue::{Batch, Inbound};
-use super::wait::{self, Wait};
+use super::queue::{InboundQueue, ReceivedBatch};
+use super::wait::{self, PollWait};
 use crate::inbox::receiving::{InboundError, Pause, ReceiverError, committed};
 use crate::inbox::{Received, is_inbox, receive};
 use crate::store::Store;
 use crate::telemetry::metrics;
-use crate::telemetry::repeated::{Repeated, repeated};
+use crate::telemetry::repeated::{LogRateLimiter, repeated};
 
 /// The released log target.
 const LOG: &str = "ordered_outbox::receiver::pipeline";
@@ -33,35 +33,35 @@ const STATEMENT_BYTES: usize = 1 << 20;
 const LAST_POLLS: Duration = Duration::from_millis(250);
 const GRACE: Duration = Duration::from_secs(5);
 
-static NOT_DELETED: Repeated = Repeated::new();
+static NOT_DELETED: LogRateLimiter = LogRateLimiter::new();
 
 /// The receipt handles, and the result of deleting them.
 type Deletion = (Vec<String>, Result<Vec<String>, InboundError>);
 
-struct Polled {
+struct PollResult {
     wait: Duration,
     elapsed: Duration,
-    result: Result<Batch, InboundError>,
+    result: Result<ReceivedBatch, InboundError>,
 }
 
-pub(super) struct Pipeline {
+pub(super) struct ReceivePipeline {
     store: Store,
-    queue: Arc<Inbound>,
+    queue: Arc<InboundQueue>,
     visibility_timeout: Duration,
     pause: Pause,
     drain: Option<Drain>,
     wanted_polls: usize,
-    wait: Wait,
-    polls: JoinSet<Polled>,
-    unstored: VecDeque<Batch>,
+    wait: PollWait,
+    polls: JoinSet<PollResult>,
+    unstored: VecDeque<ReceivedBatch>,
     deletes: JoinSet<Deletion>,
     total: Received,
 }
 
-impl Pipeline {
+impl ReceivePipeline {
     pub(super) fn new(
         store: Store,
-        queue: Arc<Inbound>,
+        queue: Arc<InboundQueue>,
         visibility_timeout: Duration,
         pause: Pause,
         drain: Option<Drain>,
@@ -116,15 +116,15 @@ impl Pipeline {
             self.polls.spawn(async move {
                 let start = Instant::now();
                 let result = queue.receive(wait, timeout).await;
-                Polled { wait, elapsed: start.elapsed(), result }
+                PollResult { wait, elapsed: start.elapsed(), result }
             });
         }
     }
 
     /// Handles all responses that have arrived. Returns whether a drain is complete.
-    async fn polled(&mut self, first: Polled) -> Result<bool, ReceiverError> {
+    async fn polled(&mut self, first: PollResult) -> Result<bool, ReceiverError> {
         let (mut next, mut failure) = (Some(first), None);
-        while let Some(Polled { wait, elapsed, result }) = next {
+        while let Some(PollResult { wait, elapsed, result }) = next {
             match result {
                 Ok(batch) => self.accept(batch),
                 Err(_) if self.wait.excuses(wait, elapsed) => {}
@@ -158,7 +158,7 @@ impl Pipeline {
         Ok(false)
     }
 
-    fn accept(&mut self, batch: Batch) {
+    fn accept(&mut self, batch: ReceivedBatch) {
         self.pause.succeeded("receive");
         self.wait.succeeded();
         self.wanted_polls = after(self.wanted_polls, &batch);
@@ -182,7 +182,7 @@ impl Pipeline {
     }
 
     /// Commits the messages in order, then starts to delete them. Without any, it tests storing.
-    async fn store(&mut self, batches: Vec<Batch>) -> Result<(), ReceiverError> {
+    async fn store(&mut self, batches: Vec<ReceivedBatch>) -> Result<(), ReceiverError> {
         let mut records: VecDeque<_> = batches.iter().flat_map(|batch| &batch.records).map(String::as_str).collect();
         loop {
             let (mut statement, mut bytes) = (Vec::new(), 0);
@@ -201,7 +201,7 @@ impl Pipeline {
                 break;
             }
         }
-        for Batch { receipt_handles, .. } in batches {
+        for ReceivedBatch { receipt_handles, .. } in batches {
             let queue = Arc::clone(&self.queue);
             self.deletes.spawn(async move {
                 let result = queue.delete(&receipt_handles).await;
@@ -271,7 +271,7 @@ async fn commit(store: &Store, records: &str, pause: &mut Pause, total: &mut Rec
 pub(super) const MAX_POLLS: usize = 32;
 
 /// The number of polls after this response. A backlog doubles it with each round trip.
-pub(super) fn after(polls: usize, batch: &Batch) -> usize {
+pub(super) fn after(polls: usize, batch: &ReceivedBatch) -> usize {
     let wanted = match batch.records.len() {
         0 => polls / 2,
         _ if batch.is_full() => polls + 1,
@@ -287,7 +287,7 @@ mod tests {
     use super::*;
 
     fn settled(polls: usize, messages: usize, bytes: usize) -> usize {
-        let batch = Batch { records: vec!["x".repeat(bytes); messages], ..Batch::default() };
+        let batch = ReceivedBatch { records: vec!["x".repeat(bytes); messages], ..ReceivedBatch::default() };
         (0..MAX_POLLS).fold(polls, |polls, _| after(polls, &batch))
     }
 

@@ -10,7 +10,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::budget::Budget;
+use super::budget::ResponseBudget;
 use crate::inbox::receiving::InboundError;
 use crate::model::backoff::Backoff;
 use crate::model::check::{CHECK_TIMEOUT, Check, State};
@@ -36,11 +36,11 @@ const AWS_COUNTER_LAG: Duration = Duration::from_mins(1);
 
 const CHECK_RETRY: Backoff = Backoff { base: Duration::from_secs(1), cap: Duration::from_mins(5) };
 
-pub(crate) struct Inbound {
+pub(crate) struct InboundQueue {
     client: Renewing<Client>,
     url: String,
     endpoint: Option<String>,
-    budget: Budget,
+    budget: ResponseBudget,
     /// By its name, so that it is known without a request.
     pub(crate) is_fifo: bool,
     /// How far its message counts can be behind. Emulators count exactly.
@@ -49,7 +49,7 @@ pub(crate) struct Inbound {
 
 /// The messages of one response, in order.
 #[derive(Default)]
-pub(crate) struct Batch {
+pub(crate) struct ReceivedBatch {
     /// As in the event of a Lambda function.
     pub(crate) records: Vec<String>,
     pub(crate) receipt_handles: Vec<String>,
@@ -57,7 +57,7 @@ pub(crate) struct Batch {
     pub(crate) share: Option<OwnedSemaphorePermit>,
 }
 
-impl Batch {
+impl ReceivedBatch {
     pub(crate) fn bytes(&self) -> usize {
         self.records.iter().map(String::len).sum()
     }
@@ -69,13 +69,13 @@ impl Batch {
 
 /// The approximate numbers of messages in the queue.
 #[derive(Clone, Copy)]
-pub(crate) struct Counts {
+pub(crate) struct QueueCounts {
     pub(crate) visible: u64,
     pub(crate) in_flight: u64,
     pub(crate) delayed: u64,
 }
 
-impl Inbound {
+impl InboundQueue {
     /// Validates the URL and the region without contacting SQS.
     pub(crate) async fn open(aws: &AwsConfig, url: &str) -> Result<Self, SqsError> {
         let parsed = QueueUrl::parse(url).map_err(|problem| SqsError::MalformedUrl { url: shown(url), problem })?;
@@ -89,7 +89,7 @@ impl Inbound {
             client,
             url: url.to_owned(),
             endpoint: endpoints.of_queue(&parsed),
-            budget: Budget::new(),
+            budget: ResponseBudget::new(),
             is_fifo: parsed.is_fifo(),
             counter_lag,
         })
@@ -99,7 +99,11 @@ impl Inbound {
         self.url.rsplit('/').next().unwrap_or_default()
     }
 
-    pub(crate) async fn receive(&self, wait: Duration, visibility_timeout: Duration) -> Result<Batch, InboundError> {
+    pub(crate) async fn receive(
+        &self,
+        wait: Duration,
+        visibility_timeout: Duration,
+    ) -> Result<ReceivedBatch, InboundError> {
         let limit = wait + CHECK_TIMEOUT;
         let limits = timeouts(limit).into_builder().operation_attempt_timeout(limit).build();
         let settings = at(self.endpoint.as_deref()).timeout_config(limits).retry_config(RetryConfig::disabled());
@@ -113,7 +117,7 @@ impl Inbound {
         let share = self.budget.share();
         let reply = Box::pin(request.customize().config_override(settings).interceptor(share.clone()).send()).await;
         let reply = reply.map_err(|error| self.error(Failed::of("ReceiveMessage", &error)))?;
-        let mut batch = Batch::default();
+        let mut batch = ReceivedBatch::default();
         for message in reply.messages.unwrap_or_default() {
             batch.records.push(record(self.name(), &message));
             batch.receipt_handles.extend(message.receipt_handle);
@@ -148,10 +152,10 @@ impl Inbound {
         Ok(codes)
     }
 
-    pub(crate) async fn counts(&self) -> Result<Counts, InboundError> {
+    pub(crate) async fn counts(&self) -> Result<QueueCounts, InboundError> {
         let attributes = self.attributes().await?;
         let count = |name| attributes.number(&name).unwrap_or(0);
-        Ok(Counts {
+        Ok(QueueCounts {
             visible: count(QueueAttributeName::ApproximateNumberOfMessages),
             in_flight: count(QueueAttributeName::ApproximateNumberOfMessagesNotVisible),
             delayed: count(QueueAttributeName::ApproximateNumberOfMessagesDelayed),

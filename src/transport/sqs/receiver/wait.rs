@@ -16,7 +16,7 @@ pub(super) const SHORT: Duration = Duration::from_secs(1);
 const RESTORE_AFTER: Duration = Duration::from_hours(1);
 
 #[derive(Default)]
-pub(super) struct Wait {
+pub(super) struct PollWait {
     /// The wait, and when it was chosen.
     shortened: Option<(Duration, Instant)>,
     /// How long the last poll lasted, if it may have been cut. A short poll then tells a cut from
@@ -24,7 +24,7 @@ pub(super) struct Wait {
     cut_after: Option<Duration>,
 }
 
-impl Wait {
+impl PollWait {
     pub(super) fn when_idle(&self) -> Duration {
         match self.shortened {
             _ if self.cut_after.is_some() => SHORT,
@@ -55,7 +55,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_cut_shortens_polls_for_an_hour() {
-        let mut wait = Wait::default();
+        let mut wait = PollWait::default();
         assert!(wait.excuses(LONG, Duration::from_secs(15)));
         wait.succeeded();
         assert_eq!(wait.when_idle(), Duration::from_secs(7));
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn an_outage_does_not_shorten_polls() {
-        let mut wait = Wait::default();
+        let mut wait = PollWait::default();
         assert!(wait.excuses(LONG, 2 * LONG));
         assert!(!wait.excuses(wait.when_idle(), LONG));
         wait.succeeded();
