@@ -136,15 +136,8 @@ impl<P: Publisher> Dispatcher<P> {
         let (may_delay_results, gathering) = Gathering::new(config);
 
         let publish = PublishStage::new(self.publisher, &shared, to_finalizer, self.observer);
-        let claimer = |pulse| Claimer {
-            shared: shared.clone(),
-            session: shared.store.session(),
-            pulse,
-            capacity,
-            load: publish.load(),
-            may_delay_results,
-            lanes: to_publish,
-        };
+        let load = publish.load();
+        let claimer = |pulse| Claimer::new(&shared, pulse, capacity, load, to_publish, may_delay_results);
         let finalizer = |pulse| Finalizer::new(&shared, pulse, gathering);
 
         // Dropping `stages` or `background` aborts them, so no return leaves a loop running.

@@ -1,13 +1,10 @@
-//! The claimer: turns due messages into lanes, within the dispatcher's capacity.
+//! The claimer: leases due messages, and passes them on as lanes, within the dispatcher's capacity.
 //!
-//! The batch size is a maximum. A claim takes up to 100 rows, and doubles while there is a backlog and
-//! the destinations keep up. Claims pause while a batch of lanes, or at least 300, waits for a request.
-//! So the work in flight follows the round trip.
-//!
-//! Each set of full destinations and excluded retries has its own cursor, so that a busy handler's
-//! backlog is not scanned again.
+//! This file has what keeps a promise. The order itself is kept by the statements, which lease only a
+//! head and the messages right behind it (P2). [`tuning`] decides where a claim looks, how much it
+//! takes and when the next one starts. A mistake there can delay a message, but cannot reorder it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -15,23 +12,21 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use self::cursor::Cursor;
 use self::extender::{Extender, ExtensionPlan};
-use self::polling::{ClaimObservation, NextStep, Polling};
-use self::prefetch::{ClaimBudget, Exclusion, PrefetchLimiter};
+use self::polling::NextStep;
+use self::prefetch::ClaimBudget;
 use self::request::{Claim, ClaimRequest, Look};
-use self::runs::RunShare;
-use self::statements::{ClaimFindings, ClaimOptions};
-use super::capacity::{Capacity, PublishLoad, ReservedCapacity, WriteUrgency};
-use super::destination::policy::{Expiry, Identity, Packing};
+use self::statements::ClaimFindings;
+use self::tuning::{ClaimTuning, FinishedClaim};
+use super::capacity::{Capacity, PublishLoad, ReservedCapacity};
 use super::destination::{Admission, PROBE_ROWS};
 use super::lane::Lane;
-use super::shared::{RunMode, SharedState};
+use super::shared::SharedState;
 use super::tasks::recovery::LostClaims;
 use super::tasks::route_lease::RoutePermit;
 use super::tasks::{DATABASE_BACKOFF, listener};
 use super::wakeup::WakeReason;
-use crate::message::{Message, MessageId};
+use crate::message::Message;
 use crate::model::server::ServerStart;
 use crate::store::{Session, StoreError};
 use crate::telemetry::health::Pulse;
@@ -46,362 +41,369 @@ mod prefetch;
 pub(crate) mod request;
 pub(crate) mod runs;
 pub(crate) mod statements;
+mod tuning;
 
 /// The maximum pause after a claim that saw only blocked rows. The pause is as long as that claim took.
 const MAX_PAUSE: Duration = Duration::from_millis(10);
 
-/// Maximum cursors kept: one for each combination of eight full destinations.
-const MAX_CURSORS: usize = 256;
-
-/// Claims until it is stopped or, in a drain, until no due message is left.
+/// The first stage. It claims until it is stopped or, in a drain, until no due message is left.
 pub(super) struct Claimer {
-    pub(super) shared: SharedState,
-    pub(super) session: Session,
-    pub(super) pulse: Pulse,
-    pub(super) capacity: Capacity,
-    pub(super) load: watch::Receiver<PublishLoad>,
-    /// Tells the finalizer that no claim waits for its results.
-    pub(super) may_delay_results: watch::Sender<bool>,
-    pub(super) lanes: mpsc::Sender<Vec<Lane>>,
-}
+    shared: SharedState,
+    session: Session,
+    pulse: Pulse,
+    capacity: Capacity,
+    load: watch::Receiver<PublishLoad>,
+    to_publish_stage: mpsc::Sender<Vec<Lane>>,
 
-fn first_tries(messages: &[Message]) -> Vec<MessageId> {
-    messages.iter().filter(|message| message.first_tried.is_none()).map(|message| message.id).collect()
-}
-
-/// `if_empty` is the label `result` of a claim without messages.
-fn record_metrics(messages: &[Message], if_empty: &'static str, sent: Instant) {
-    metrics::claim(if messages.is_empty() { if_empty } else { "rows" }, sent.elapsed(), messages.len());
-}
-
-/// What the claimer remembers between statements.
-struct ClaimerState {
-    polling: Polling,
-    cursor: Cursor,
-    /// What `cursor` passes over, and the cursors for other exclusions.
-    excluded: Exclusion,
-    other_cursors: HashMap<Exclusion, Cursor>,
+    tuning: ClaimTuning,
     extender: Extender,
+    /// Extensions and claims of new heads take turns.
+    is_extensions_turn: bool,
     /// Where the lanes of `extender` were claimed. Their extensions count as claimed there too.
     server: ServerStart,
-    limiter: PrefetchLimiter,
-    options: ClaimOptions,
-    run_share: RunShare,
     /// Changes when a receiver in this process has stored messages since the last claim.
     arrivals: watch::Receiver<()>,
-    /// Extensions and claims of new heads take turns.
-    may_extend: bool,
-    claimed: u64,
-    /// Consecutive failed statements.
-    failures: u32,
-    failed: LogRateLimiter,
-    sleep_failed: LogRateLimiter,
+
+    claimed_total: u64,
+    consecutive_failures: u32,
+    failure_log: LogRateLimiter,
+    subscription_log: LogRateLimiter,
 }
 
-impl ClaimerState {
-    /// A slow destination is full after every claim. A single cursor would rewind each time that it has
-    /// room again, and never reach the messages behind its backlog.
-    fn switch_cursor(&mut self, wanted: &Exclusion, rows: u32) {
-        if *wanted == self.excluded {
-            return;
-        }
-        let cursor = self.other_cursors.remove(wanted).unwrap_or_else(|| Cursor::new(rows, Instant::now()));
-        if self.other_cursors.len() >= MAX_CURSORS {
-            self.other_cursors.clear();
-        }
-        let excluded = std::mem::replace(&mut self.excluded, wanted.clone());
-        self.other_cursors.insert(excluded, std::mem::replace(&mut self.cursor, cursor));
-    }
+/// What may be claimed now, according to the routes, the circuit breakers and the handlers' free slots.
+struct Clearance {
+    route: RoutePermit,
+    admission: Admission,
+    budget: ClaimBudget,
 }
 
 impl Claimer {
-    /// Returns how many messages were claimed. Dropping `lanes` then ends the publish stage.
-    pub(super) async fn run(mut self, stop: CancellationToken) -> u64 {
-        let mut state = ClaimerState {
-            polling: Polling::new(self.shared.mode == RunMode::Drain),
-            cursor: Cursor::new(self.capacity.claim_rows(), Instant::now()),
-            excluded: Exclusion::default(),
-            other_cursors: HashMap::new(),
-            extender: Extender::new(&self.shared.config),
+    /// `may_delay_results` tells the finalizer when no claim waits for its results.
+    pub(super) fn new(
+        shared: &SharedState,
+        pulse: Pulse,
+        capacity: Capacity,
+        load: watch::Receiver<PublishLoad>,
+        to_publish_stage: mpsc::Sender<Vec<Lane>>,
+        may_delay_results: watch::Sender<bool>,
+    ) -> Self {
+        Self {
+            tuning: ClaimTuning::new(shared, capacity.claim_rows(), may_delay_results),
+            shared: shared.clone(),
+            session: shared.store.session(),
+            pulse,
+            capacity,
+            load,
+            to_publish_stage,
+            extender: Extender::new(&shared.config),
+            is_extensions_turn: false,
             server: ServerStart::default(),
-            limiter: PrefetchLimiter::new(&self.shared.destinations),
-            options: ClaimOptions {
-                refunded: self.shared.destinations.types_where(|policy| policy.expiry == Expiry::Refunds),
-                recorded: self.shared.destinations.types_where(|policy| policy.identity == Identity::Recorded),
-                lag: self.shared.lag.clone(),
-                ..ClaimOptions::default()
-            },
-            run_share: RunShare::new(
-                self.shared.destinations.types_where(|policy| policy.packing.has_runs()),
-                self.shared.destinations.types_where(|policy| policy.packing == Packing::Heads),
-            ),
-            arrivals: self.shared.store.watch_arrivals(),
-            may_extend: false,
-            claimed: 0,
-            failures: 0,
-            failed: LogRateLimiter::default(),
-            sleep_failed: LogRateLimiter::default(),
-        };
-        while let Some(room) = self.room(&stop).await {
+            arrivals: shared.store.watch_arrivals(),
+            claimed_total: 0,
+            consecutive_failures: 0,
+            failure_log: LogRateLimiter::default(),
+            subscription_log: LogRateLimiter::default(),
+        }
+    }
+
+    /// Returns how many messages were claimed. Its end closes the channel, which ends the publish stage.
+    pub(super) async fn run(mut self, stop: CancellationToken) -> u64 {
+        while let Some(reserved) = self.reserve_capacity(&stop).await {
             let started = Instant::now();
+
             // `stop` does not cancel a claim, since that could leave messages leased to nobody.
-            let next = self.step(room, &mut state, &stop).await;
-            state.limiter.set_claiming(matches!(next, Ok(NextStep::Scan | NextStep::Rewind) | Err(_)));
+            let next = self.claim_or_extend(reserved, &stop).await;
+            self.tuning.set_claiming(matches!(next, Ok(NextStep::Scan | NextStep::Rewind) | Err(_)));
+
             match next {
-                Ok(NextStep::Scan) => {}
-                Ok(NextStep::Rewind) => state.cursor.rewind(),
                 Ok(NextStep::End) => break,
-                Ok(NextStep::Pause) if state.cursor.avoids_contention() => {}
-                Ok(_) if state.extender.plan(self.load().per_message, 1).is_some() => {}
-                Ok(NextStep::Pause) => {
-                    self.wait(&stop, self.shared.wakeup.pause(started.elapsed().min(MAX_PAUSE))).await;
-                }
-                Ok(NextStep::Gather) => {
-                    self.wait(&stop, self.shared.wakeup.gather(self.load().gather.unwrap_or(MAX_PAUSE))).await;
-                }
-                Ok(NextStep::Wait { subscribes: true, .. }) if self.sleep(&state.sleep_failed).await => {}
-                Ok(NextStep::Wait { idle, frees_connection, .. }) => {
-                    if frees_connection {
-                        self.session.rest();
-                    }
-                    let woken = self.shared.wakeup.wait_or_arrival(idle, &mut state.arrivals);
-                    if self.wait(&stop, woken).await == WakeReason::Enqueued {
-                        state.polling.notified();
-                    }
-                }
-                Err(error) => self.back_off(&error, started, &mut state, &stop).await,
+                Ok(next) => self.wait_for_next_claim(next, started, &stop).await,
+                Err(error) => self.back_off(&error, started, &stop).await,
             }
         }
+
         self.shared.health.stops();
         if stop.is_cancelled() {
             tracing::info!(held = self.capacity.claimed_count().count(), "stopping: no longer claiming");
         }
-        state.claimed
+        self.claimed_total
     }
 
-    /// Claims or extends once, or waits until routes and breakers allow it.
-    async fn step(
-        &mut self,
-        room: ReservedCapacity,
-        state: &mut ClaimerState,
-        stop: &CancellationToken,
-    ) -> Result<NextStep, StoreError> {
-        let permit = self.shared.routes.permit().await?;
-        let Some(in_conflict) = &permit.except else {
-            self.pulse.report(None);
-            self.session.rest();
-            state.limiter.set_claiming(false);
-            self.wait(stop, self.shared.wakeup.wait_until(permit.until)).await;
-            return Ok(NextStep::Scan);
-        };
-        let mut admission = match self.shared.destinations.admission(Instant::now()) {
-            Ok(admission) => admission,
-            Err(until) => {
-                self.wait_for_probe(until, stop).await;
-                return Ok(NextStep::Scan);
-            }
-        };
-        state.limiter.set_claiming(true);
-        let budget = state.limiter.budget(&self.shared.config);
-        if budget.excluded.full.is_all() {
-            self.wait(stop, self.shared.wakeup.pause(self.shared.config.poll_interval)).await;
-            return Ok(NextStep::Scan);
-        }
-        state.switch_cursor(&budget.excluded, self.capacity.claim_rows());
-        admission.except.extend_from_slice(in_conflict);
-        if state.polling.except(&admission.except) || admission.probes {
-            // The excluded rows are behind the cursor.
-            state.cursor.rewind();
-        }
-        admission.except.extend_from_slice(&permit.left_to_others);
-        admission.except.extend_from_slice(budget.excluded.full.names());
-        let may_extend = state.may_extend && !admission.probes;
-        let plan = may_extend.then(|| state.extender.plan(self.load().per_message, room.rows())).flatten();
-        state.may_extend = plan.is_none();
-        state.cursor.resize(self.capacity.claim_rows());
-        let request = self.request(&room, state.cursor.next(Instant::now()), admission);
-        let (mut lanes, next) = match plan {
-            Some(plan) => (self.extend(plan, request, room, &permit, state).await?, NextStep::Scan),
-            None => self.claim(request, &budget, room, &permit, state).await?,
-        };
-        state.limiter.count(&mut lanes);
-        if state.failures > 0 {
-            tracing::info!(failures = state.failures, "claims succeed again");
-            self.pulse.report(None);
-            state.failures = 0;
-        }
-        // The lanes are sent together, so that requests fill up.
-        Ok(if lanes.is_empty() || self.lanes.send(lanes).await.is_ok() { next } else { NextStep::End })
-    }
-
-    async fn claim(
-        &mut self,
-        mut request: ClaimRequest,
-        budget: &ClaimBudget,
-        room: ReservedCapacity,
-        permit: &RoutePermit,
-        state: &mut ClaimerState,
-    ) -> Result<(Vec<Lane>, NextStep), StoreError> {
-        request.batch_size = request.batch_size.min(budget.rows);
-        request.run_length = request.run_length.min(budget.run_length);
-        // A claim that has just failed may still lock its rows, so this one could skip them.
-        let nothing_held = self.capacity.is_all_in(&room) && budget.excluded.is_empty() && state.failures == 0;
-        // The clock is read first, because the lease starts before the response arrives (P6).
-        let sent = Instant::now();
-        state.options.untried_first.clone_from(&budget.untried_first);
-        state.options.excluded_retries.clone_from(&budget.excluded.retries);
-        state.options.successors_per_head = state.run_share.successors_per_head(&request);
-        state.arrivals.mark_unchanged();
-        let claim = statements::claim(&mut self.session, &request, &state.options);
-        let claim = self.pulse.during(claim).await;
-        let (Claim { messages, window }, ClaimFindings { mut continued, all_lone, server }) =
-            claim.inspect_err(|_| self.shared.lost.add(request.owner.clone()))?;
-        if let Some(server) = server.filter(|server| *server != state.server) {
-            state.extender.clear();
-            state.server = server;
-        }
-        state.claimed += messages.len() as u64;
-        record_metrics(&messages, if window.ended { "empty" } else { "window_exhausted" }, sent);
-        let heads = messages.chunk_by(|one, next| one.aggregate_id == next.aggregate_id).count();
-        let is_filled = state.run_share.learn(&request, &messages, &continued);
-        self.capacity.adapt(is_filled && request.batch_size < budget.rows, self.load());
-        let at_end = state.cursor.saw(&window, is_filled, sent.elapsed(), Instant::now());
-        let found = !messages.is_empty();
-        let is_live_traffic = all_lone && state.polling.is_steady(messages.len(), Instant::now());
-        let seen =
-            ClaimObservation { found, is_live_traffic, at_end, from_front: request.look.from.is_none(), nothing_held };
-        if window.waiting > window.excepted {
-            self.shared.saw_waiting.notify_one();
-        }
-        if state.polling.may_be_late(seen) {
-            // These ids are dropped if the inversion check is behind.
-            let _queued = self.shared.tried.try_send(first_tries(&messages));
-        }
-        self.shared.destinations.claimed(&messages, sent + self.shared.config.lease);
-        state.limiter.claimed(&messages, &request.except);
-        let is_caught_up = at_end && window.waiting == 0 && continued.is_empty() && budget.excluded.is_empty();
-        state.options.expects_lone = is_caught_up;
-        let may_delay_results = is_caught_up && self.shared.mode == RunMode::Continuous;
-        self.may_delay_results.send_if_modified(|was| std::mem::replace(was, may_delay_results) != may_delay_results);
-        for message in messages.iter().filter(|message| !state.limiter.may_extend(message, heads)) {
-            continued.remove(&message.id);
-        }
-        let mut held = room.assign_to(messages, state.server);
-        for held in &mut held {
-            held.permit.urgency = if all_lone { WriteUrgency::None } else { WriteUrgency::Successor };
-        }
-        let mut lanes = Lane::split(held, self.start_by(sent, permit));
-        state.extender.claimed(&mut lanes, &continued, &request.owner);
-
-        let next = state.polling.next(seen);
-        let may_have_retries = state.limiter.pass_turn(budget, at_end);
-        Ok((lanes, if may_have_retries { NextStep::Scan } else { next }))
-    }
-
-    /// Returns the runs that no lane took.
-    async fn extend(
-        &mut self,
-        plan: ExtensionPlan,
-        request: ClaimRequest,
-        room: ReservedCapacity,
-        permit: &RoutePermit,
-        state: &mut ClaimerState,
-    ) -> Result<Vec<Lane>, StoreError> {
-        let request = ClaimRequest { owner: LostClaims::owner(""), ..request };
-        let sent = Instant::now();
-        let extend = statements::extend(&mut self.session, &request, &plan.extensions, &state.options);
-        let messages = self.pulse.during(extend).await.inspect_err(|_| {
-            let owners: HashSet<_> = plan.extensions.iter().map(|lane| lane.owner.clone() + &request.owner).collect();
-            for owner in owners {
-                self.shared.lost.add(owner);
-            }
-        })?;
-        state.claimed += messages.len() as u64;
-        record_metrics(&messages, "empty", sent);
-        Ok(state
-            .extender
-            .extended(plan, Lane::split(room.assign_to(messages, state.server), self.start_by(sent, permit))))
-    }
-
-    /// A claim that outlasted the route lease is released untried.
-    fn start_by(&self, sent: Instant, permit: &RoutePermit) -> Instant {
-        if self.shared.routes.covers(permit) { sent + self.shared.config.start_within() } else { sent }
-    }
-
-    fn load(&self) -> PublishLoad {
-        *self.load.borrow()
-    }
-
-    /// Reports a failed claim, and waits before the next one.
-    async fn back_off(&self, error: &StoreError, sent: Instant, state: &mut ClaimerState, stop: &CancellationToken) {
-        state.extender.clear();
-        state.failures += 1;
-        let failures = state.failures;
-        metrics::claim("failed", sent.elapsed(), 0);
-        self.pulse.report(Some(error.into()));
-        repeated!(state.failed, warn, %error, failures, "claim failed; retrying");
-        let pause = tokio::time::sleep(DATABASE_BACKOFF.full_jitter(failures));
-        self.wait(stop, pause.map(|()| WakeReason::Poll)).await;
-    }
-
-    /// Waits while every breaker is open.
-    async fn wait_for_probe(&mut self, until: Instant, stop: &CancellationToken) {
-        self.session.rest();
-        let woken = self.shared.wakeup.wait_until(until);
-        self.wait(stop, woken.map(|reason| if reason == WakeReason::Poll { WakeReason::ProbeDue } else { reason }))
-            .await;
-    }
-
-    /// Capacity for at least one row; `None` at shutdown.
-    async fn room(&mut self, stop: &CancellationToken) -> Option<ReservedCapacity> {
-        let room = async {
+    /// Waits for the capacity of at least one row. Returns `None` at shutdown.
+    async fn reserve_capacity(&mut self, stop: &CancellationToken) -> Option<ReservedCapacity> {
+        let reserving = async {
             self.load.wait_for(|load| !self.capacity.is_saturated(*load)).await.ok()?;
             Some(self.capacity.reserve().await)
         };
         tokio::select! {
             biased;
             () = stop.cancelled() => None,
-            room = room => room,
+            reserved = reserving => reserved,
         }
     }
 
-    fn request(&self, room: &ReservedCapacity, look: Look, Admission { except, probes }: Admission) -> ClaimRequest {
+    /// Leases either new heads or more messages for long lanes, and sends the lanes to the publish stage.
+    async fn claim_or_extend(
+        &mut self,
+        reserved: ReservedCapacity,
+        stop: &CancellationToken,
+    ) -> Result<NextStep, StoreError> {
+        let Some(clearance) = self.clearance_or_wait(stop).await? else { return Ok(NextStep::Scan) };
+
+        let look = self.tuning.next_look(&clearance.admission, &clearance.budget, self.capacity.claim_rows());
+        let request = self.request(&reserved, look, &clearance);
+
+        let may_extend = self.is_extensions_turn && !clearance.admission.probes;
+        let extension = if may_extend { self.extender.plan(self.load().per_message, reserved.rows()) } else { None };
+        self.is_extensions_turn = extension.is_none();
+
+        let (mut lanes, next) = match extension {
+            Some(plan) => (self.extend(plan, request, reserved, &clearance.route).await?, NextStep::Scan),
+            None => self.claim(request, reserved, &clearance).await?,
+        };
+        self.tuning.count_until_they_end(&mut lanes);
+        self.end_failures();
+
+        // The lanes are sent together, so that requests fill up.
+        let has_publish_stage_ended = !lanes.is_empty() && self.to_publish_stage.send(lanes).await.is_err();
+        Ok(if has_publish_stage_ended { NextStep::End } else { next })
+    }
+
+    /// Finds what may be claimed. If that is nothing, it waits for a change, and returns `None`.
+    async fn clearance_or_wait(&mut self, stop: &CancellationToken) -> Result<Option<Clearance>, StoreError> {
+        // Dispatchers with different routes must not send one aggregate to two destinations (P2).
+        let route = self.shared.routes.permit().await?;
+        let Some(types_in_conflict) = &route.except else {
+            self.pulse.report(None);
+            self.session.rest();
+            self.tuning.set_claiming(false);
+            wait(&self.shared, stop, self.shared.wakeup.wait_until(route.until)).await;
+            return Ok(None);
+        };
+
+        // Nothing is claimed for a destination that is down, except for a probe (P7).
+        let mut admission = match self.shared.destinations.admission(Instant::now()) {
+            Ok(admission) => admission,
+            Err(next_probe) => {
+                self.wait_for_probe(next_probe, stop).await;
+                return Ok(None);
+            }
+        };
+        admission.except.extend_from_slice(types_in_conflict);
+
+        // A handler gets only what it can start soon.
+        self.tuning.set_claiming(true);
+        let budget = self.tuning.budget();
+        if budget.excluded.full.is_all() {
+            wait(&self.shared, stop, self.shared.wakeup.pause(self.shared.config.poll_interval)).await;
+            return Ok(None);
+        }
+
+        Ok(Some(Clearance { route, admission, budget }))
+    }
+
+    fn request(&self, reserved: &ReservedCapacity, look: Look, clearance: &Clearance) -> ClaimRequest {
+        let Clearance { route, admission, budget } = clearance;
+        let config = &self.shared.config;
+
         ClaimRequest {
-            owner: LostClaims::owner(&self.shared.config.owner),
-            lease: self.shared.config.lease,
-            max_attempts: self.shared.config.patience.max_attempts,
-            batch_size: if probes { room.rows().min(PROBE_ROWS) } else { room.rows() },
-            batch_bytes: room.bytes(),
-            run_length: if probes { 1 } else { self.shared.config.run_length },
-            fill_up_to: room.fill_up_to(),
+            owner: LostClaims::owner(&config.owner),
+            lease: config.lease,
+            max_attempts: config.patience.max_attempts,
+            batch_size: if admission.probes { reserved.rows().min(PROBE_ROWS) } else { reserved.rows() },
+            batch_bytes: reserved.bytes(),
+            run_length: if admission.probes { 1 } else { config.run_length },
+            fill_up_to: reserved.fill_up_to(),
             look,
-            except,
+            except: [&admission.except, &route.left_to_others, budget.excluded.full.names()].concat(),
             queues: self.shared.queues.clone(),
         }
     }
 
-    /// Requests a notification. Returns whether to scan once more before waiting.
-    async fn sleep(&mut self, failed: &LogRateLimiter) -> bool {
+    /// Leases the next heads and their successors, and returns one lane for each aggregate.
+    async fn claim(
+        &mut self,
+        request: ClaimRequest,
+        reserved: ReservedCapacity,
+        Clearance { route, budget, .. }: &Clearance,
+    ) -> Result<(Vec<Lane>, NextStep), StoreError> {
+        let request = self.tuning.fit_to_budget(request, budget);
+
+        // A drain ends only after a claim that could have found every message. A claim that has just
+        // failed may still lock its rows, so this one could skip them.
+        let could_find_all =
+            self.capacity.is_all_in(&reserved) && budget.excluded.is_empty() && self.consecutive_failures == 0;
+
+        // Read the clock first, because the lease starts before the response arrives (P6).
+        let sent_at = Instant::now();
+        let (claim, findings) = self.run_claim_statements(&request, sent_at).await?;
+
+        // This only decides how to claim next. It cannot affect the order.
+        let load = self.load();
+        let finished =
+            FinishedClaim { request: &request, budget, claim: &claim, findings, could_find_all, sent_at, load };
+        let advice = self.tuning.learn_from(finished, &mut self.capacity);
+
+        let mut messages = reserved.assign_to(claim.messages, self.server);
+        for message in &mut messages {
+            message.permit.urgency = advice.urgency;
+        }
+        let mut lanes = Lane::split(messages, self.start_by(sent_at, route));
+        self.extender.claimed(&mut lanes, &advice.heads_to_extend, &request.owner);
+
+        Ok((lanes, advice.next))
+    }
+
+    async fn run_claim_statements(
+        &mut self,
+        request: &ClaimRequest,
+        sent_at: Instant,
+    ) -> Result<(Claim, ClaimFindings), StoreError> {
+        self.arrivals.mark_unchanged();
+        let claiming = statements::claim(&mut self.session, request, self.tuning.options());
+
+        // After an error, messages may be leased anyway. A background task releases those.
+        let claimed = self.pulse.during(claiming).await;
+        let (claim, findings) = claimed.inspect_err(|_| self.shared.lost.add(request.owner.clone()))?;
+
+        // A failover may have lost what earlier lanes have stored, so those must not grow (P12).
+        if let Some(server) = findings.server.filter(|server| *server != self.server) {
+            self.extender.clear();
+            self.server = server;
+        }
+
+        self.shared.destinations.claimed(&claim.messages, sent_at + request.lease);
+        self.count(&claim.messages, if claim.window.ended { "empty" } else { "window_exhausted" }, sent_at);
+        Ok((claim, findings))
+    }
+
+    /// Leases the messages that follow the lanes of `plan`, and appends them there. Returns new lanes
+    /// for the messages whose lane has ended meanwhile.
+    async fn extend(
+        &mut self,
+        plan: ExtensionPlan,
+        request: ClaimRequest,
+        reserved: ReservedCapacity,
+        route: &RoutePermit,
+    ) -> Result<Vec<Lane>, StoreError> {
+        // This is a suffix, which the statement appends to each lane's owner.
+        let request = ClaimRequest { owner: LostClaims::owner(""), ..request };
+
+        let sent_at = Instant::now();
+        let extending = statements::extend(&mut self.session, &request, &plan.extensions, self.tuning.options());
+        let messages = self.pulse.during(extending).await.inspect_err(|_| {
+            let owners: HashSet<_> = plan.extensions.iter().map(|lane| lane.owner.clone() + &request.owner).collect();
+            for owner in owners {
+                self.shared.lost.add(owner);
+            }
+        })?;
+        self.count(&messages, "empty", sent_at);
+
+        let runs = Lane::split(reserved.assign_to(messages, self.server), self.start_by(sent_at, route));
+        Ok(self.extender.extended(plan, runs))
+    }
+
+    /// The last moment at which a request may start, so that it ends within the lease (P6).
+    ///
+    /// If the claim has outlasted the route lease, that moment is over, and its lanes are released untried.
+    fn start_by(&self, sent_at: Instant, route: &RoutePermit) -> Instant {
+        if self.shared.routes.covers(route) { sent_at + self.shared.config.start_within() } else { sent_at }
+    }
+
+    /// Counts a statement's messages. `if_empty` is the label `result` of one without any.
+    fn count(&mut self, messages: &[Message], if_empty: &'static str, sent_at: Instant) {
+        self.claimed_total += messages.len() as u64;
+        metrics::claim(if messages.is_empty() { if_empty } else { "rows" }, sent_at.elapsed(), messages.len());
+    }
+
+    fn load(&self) -> PublishLoad {
+        *self.load.borrow()
+    }
+
+    /// Waits as long as `next` asks, after a claim that began at `started`.
+    async fn wait_for_next_claim(&mut self, next: NextStep, started: Instant, stop: &CancellationToken) {
+        let load = self.load();
+        let SharedState { wakeup, .. } = &self.shared;
+
+        match next {
+            NextStep::Scan | NextStep::End => {}
+            NextStep::Rewind => self.tuning.rewind(),
+            NextStep::Pause if self.tuning.avoids_contention() => {}
+            // No wait may keep a lane from getting more messages.
+            _ if self.extender.plan(load.per_message, 1).is_some() => {}
+            NextStep::Pause => _ = wait(&self.shared, stop, wakeup.pause(started.elapsed().min(MAX_PAUSE))).await,
+            NextStep::Gather => _ = wait(&self.shared, stop, wakeup.gather(load.gather.unwrap_or(MAX_PAUSE))).await,
+            NextStep::Wait { idle, subscribes, frees_connection } => {
+                // A message may have come just before the subscription, so a new one is followed by a scan.
+                if subscribes && self.subscribe().await {
+                    return;
+                }
+                if frees_connection {
+                    self.session.rest();
+                }
+
+                let woken = self.shared.wakeup.wait_or_arrival(idle, &mut self.arrivals);
+                if wait(&self.shared, stop, woken).await == WakeReason::Enqueued {
+                    self.tuning.notified();
+                }
+            }
+        }
+    }
+
+    /// Asks producers for a notification. Returns whether to scan once more before waiting.
+    async fn subscribe(&mut self) -> bool {
         if !self.shared.wakeup.is_listening() {
             return false;
         }
         listener::sleep(&mut self.session).await.unwrap_or_else(|error| {
-            repeated!(failed, warn, %error, "cannot request notifications; falling back to polling");
+            repeated!(self.subscription_log, warn, %error, "cannot request notifications; falling back to polling");
             false
         })
     }
 
-    /// Waits for `until`, for the shutdown, or for the end of a destination's pause.
-    async fn wait(&self, stop: &CancellationToken, until: impl Future<Output = WakeReason>) -> WakeReason {
-        let admits_more_at = self.shared.destinations.admits_more_at();
-        let reason = tokio::select! {
-            () = stop.cancelled() => return WakeReason::Poll,
-            reason = until => reason,
-            () = tokio::time::sleep_until(admits_more_at.unwrap_or_else(Instant::now)), if admits_more_at.is_some() => {
-                WakeReason::ProbeDue
-            }
-        };
-        metrics::woke_up(reason.as_str());
-        reason
+    /// Waits while every circuit breaker is open.
+    async fn wait_for_probe(&mut self, until: Instant, stop: &CancellationToken) {
+        self.session.rest();
+        let woken = self.shared.wakeup.wait_until(until);
+        let woken = woken.map(|reason| if reason == WakeReason::Poll { WakeReason::ProbeDue } else { reason });
+        wait(&self.shared, stop, woken).await;
     }
+
+    /// Reports a failed claim, and waits before the next one.
+    async fn back_off(&mut self, error: &StoreError, started: Instant, stop: &CancellationToken) {
+        self.extender.clear();
+        self.consecutive_failures += 1;
+        let failures = self.consecutive_failures;
+
+        metrics::claim("failed", started.elapsed(), 0);
+        self.pulse.report(Some(error.into()));
+        repeated!(self.failure_log, warn, %error, failures, "claim failed; retrying");
+
+        let pause = tokio::time::sleep(DATABASE_BACKOFF.full_jitter(failures));
+        wait(&self.shared, stop, pause.map(|()| WakeReason::Poll)).await;
+    }
+
+    /// Reports the first success after failed claims.
+    fn end_failures(&mut self) {
+        if self.consecutive_failures > 0 {
+            tracing::info!(failures = self.consecutive_failures, "claims succeed again");
+            self.pulse.report(None);
+            self.consecutive_failures = 0;
+        }
+    }
+}
+
+/// Waits for `until`, for the shutdown, or for the end of a destination's pause.
+async fn wait(shared: &SharedState, stop: &CancellationToken, until: impl Future<Output = WakeReason>) -> WakeReason {
+    let admits_more_at = shared.destinations.admits_more_at();
+    let reason = tokio::select! {
+        () = stop.cancelled() => return WakeReason::Poll,
+        reason = until => reason,
+        () = tokio::time::sleep_until(admits_more_at.unwrap_or_else(Instant::now)), if admits_more_at.is_some() => {
+            WakeReason::ProbeDue
+        }
+    };
+
+    metrics::woke_up(reason.as_str());
+    reason
 }

@@ -193,7 +193,7 @@ impl FanOut {
         outcomes.into_iter().map(|outcome| (outcome, Reply::None)).collect()
     }
 
-    /// Succeeds once each inbox has the messages, or is owed them.
+    /// Stores the messages in the route's inboxes. Succeeds once each inbox has them, or is owed them.
     async fn deliver(
         &self,
         route: &Destination,
@@ -262,7 +262,7 @@ impl FanOut {
         }
     }
 
-    /// Runs no statement while no inbox is behind or held.
+    /// Reads how each inbox of the route stands. That needs no statement while no inbox is behind or held.
     async fn standings(
         &self,
         route: &Destination,

@@ -23,7 +23,7 @@ use super::shared::SharedState;
 use super::tasks::DATABASE_BACKOFF;
 use super::wakeup::{WakeReason, Wakeup};
 use crate::model::outcome::Verdict;
-use crate::store::Session;
+use crate::store::{Session, StoreError};
 use crate::telemetry::health::{Obstacle, Pulse};
 use crate::telemetry::metrics;
 use crate::telemetry::repeated::{LogRateLimiter, repeated};
@@ -67,6 +67,7 @@ impl UnwrittenSettlement {
     }
 }
 
+/// The last stage. It writes what the publish stage has decided for each message.
 pub(super) struct Finalizer {
     session: Session,
     pulse: Pulse,
@@ -102,15 +103,15 @@ impl Finalizer {
     /// Runs until the publish stage has ended and everything is written. Returns how many leases were lost.
     pub(super) async fn run(mut self, mut settlements: mpsc::Receiver<(Settlement, CapacityPermit)>) -> u64 {
         let mut lease_lost = 0;
-        let mut more = true;
+        let mut is_publish_stage_running = true;
         let mut batch = Vec::with_capacity(MAX_ROWS);
         // Locked rows are retried with the next batch, so that they delay no other.
         let mut busy = Vec::new();
-        while more || !busy.is_empty() || !batch.is_empty() {
+        while is_publish_stage_running || !busy.is_empty() || !batch.is_empty() {
             let room = MAX_ROWS.saturating_sub(batch.len()).max(1);
             tokio::select! {
-                received = settlements.recv_many(&mut batch, room), if more => {
-                    more = received > 0;
+                received = settlements.recv_many(&mut batch, room), if is_publish_stage_running => {
+                    is_publish_stage_running = received > 0;
                     for (settlement, permit) in &batch[batch.len() - received..] {
                         self.gathering.add(settlement, permit.urgency, Instant::now());
                     }
@@ -122,7 +123,7 @@ impl Finalizer {
                     continue;
                 }
             }
-            if !more || !busy.is_empty() || self.gathering.is_due(Instant::now()) {
+            if !is_publish_stage_running || !busy.is_empty() || self.gathering.is_due(Instant::now()) {
                 self.gathering.written(Instant::now());
                 let all = batch.drain(..).map(UnwrittenSettlement::new).chain(busy.drain(..)).collect();
                 lease_lost += self.settle(all, &mut busy).await;
@@ -164,46 +165,90 @@ impl Finalizer {
         let (tried, untried): (Vec<_>, Vec<_>) = batch.into_iter().partition(|it| it.settlement.verdict.is_some());
         let verdicts: Vec<_> = tried.iter().map(|it| it.settlement.clone()).collect();
         let unsent: Vec<_> = untried.iter().map(|it| it.settlement.clone()).collect();
+
+        // Each row is written only if its lease version is unchanged (P4).
         let finalized = self.write(&verdicts).await;
         let released = self.write(&unsent).await;
+        metrics::released(count_written(&released));
+
+        // A crash of the database may have undone earlier successes, which commit asynchronously.
         self.had_outage |= self.session.may_have_missed_a_crash();
         if self.had_outage {
             self.replay().await;
         }
         self.unflushed.add(verdicts, Instant::now());
-        metrics::released(count_written(&released));
-        let mut lost = 0;
-        let mut lane_ended = false;
-        // Permits are freed here, before the claimer is woken.
+
+        // Dropping a settlement frees its capacity, which must happen before the claimer is woken.
+        let mut lost_leases = 0;
+        let mut has_lane_ended = false;
         for (unwritten, result) in tried.into_iter().zip(finalized).chain(untried.into_iter().zip(released)) {
-            let Settlement { id, lease_version, ends_lane, .. } = unwritten.settlement;
             if result == Some(Finalized::Busy) {
                 busy.push(unwritten.still_busy(Instant::now()));
                 continue;
             }
             if result == Some(Finalized::LeaseLost) {
-                lost += 1;
-                metrics::lease_lost();
-                repeated!(
-                    self.lost_leases,
-                    warn,
-                    message.id = id,
-                    lease.version = lease_version,
-                    "lost lease; result discarded"
-                );
+                lost_leases += 1;
+                self.report_lost_lease(&unwritten.settlement);
             }
-            lane_ended |= ends_lane;
+            has_lane_ended |= unwritten.settlement.ends_lane;
         }
-        if lane_ended {
+
+        if has_lane_ended {
             self.wakeup.wake(WakeReason::LaneEnded);
         }
-        lost
+        lost_leases
     }
 
-    /// Writes only verdicts or only releases. `None` for a row that the table rejects.
+    fn report_lost_lease(&self, &Settlement { id, lease_version, .. }: &Settlement) {
+        metrics::lease_lost();
+        repeated!(
+            self.lost_leases,
+            warn,
+            message.id = id,
+            lease.version = lease_version,
+            "lost lease; result discarded"
+        );
+    }
+
+    /// Writes a batch of only verdicts or only releases. Returns one result for each, which is `None` if
+    /// the table rejects that row. Such a message is left to its lease, and blocks no other.
     async fn write(&mut self, batch: &[Settlement]) -> Vec<Option<Finalized>> {
         let Some(first) = batch.first() else { return Vec::new() };
         let is_release = first.verdict.is_none();
+
+        let error = match self.write_despite_outages(batch, is_release).await {
+            Ok(results) => return results.into_iter().map(Some).collect(),
+            Err(error) => error,
+        };
+
+        if is_release {
+            repeated!(
+                self.rejected_release,
+                error,
+                %error,
+                rows = batch.len(),
+                "messages could not be released; they wait for their lease to expire"
+            );
+        } else if batch.len() > 1 {
+            return self.write_singly(batch).await;
+        } else {
+            repeated!(
+                self.rejected,
+                error,
+                message.id = first.id,
+                %error,
+                "the database rejected a result; the message waits for its lease to expire"
+            );
+        }
+        vec![None; batch.len()]
+    }
+
+    /// Retries the statement until it succeeds, or until the table rejects one of its rows.
+    async fn write_despite_outages(
+        &mut self,
+        batch: &[Settlement],
+        is_release: bool,
+    ) -> Result<Vec<Finalized>, StoreError> {
         let mut failures = 0;
         loop {
             let started = Instant::now();
@@ -217,49 +262,28 @@ impl Finalizer {
                 }
             };
             let written = self.pulse.during(write).await;
-            // A rejected row is left to its lease, and blocks no other.
             self.pulse.report(written.as_ref().err().filter(|error| !error.is_of_a_row()).map(Obstacle::from));
-            let error = match written {
+
+            match written {
                 Ok(results) => {
                     if failures > 0 {
                         tracing::info!(failures, "writes succeed again");
                     }
                     metrics::wrote(if is_release { "release" } else { "finalize" }, batch.len(), started.elapsed());
-                    return results.into_iter().map(Some).collect();
+                    return Ok(results);
                 }
-                Err(error) => error,
-            };
-            if !error.is_of_a_row() {
-                failures += 1;
-                self.had_outage = true;
-                repeated!(self.failed, warn, %error, failures, "write failed; retrying");
-                tokio::time::sleep(DATABASE_BACKOFF.full_jitter(failures)).await;
-                continue;
+                Err(error) if error.is_of_a_row() => return Err(error),
+                Err(error) => {
+                    failures += 1;
+                    self.had_outage = true;
+                    repeated!(self.failed, warn, %error, failures, "write failed; retrying");
+                    tokio::time::sleep(DATABASE_BACKOFF.full_jitter(failures)).await;
+                }
             }
-            if is_release {
-                repeated!(
-                    self.rejected_release,
-                    error,
-                    %error,
-                    rows = batch.len(),
-                    "messages could not be released; they wait for their lease to expire"
-                );
-            } else if batch.len() > 1 {
-                return self.write_singly(batch).await;
-            } else {
-                repeated!(
-                    self.rejected,
-                    error,
-                    message.id = first.id,
-                    %error,
-                    "the database rejected a result; the message waits for its lease to expire"
-                );
-            }
-            return vec![None; batch.len()];
         }
     }
 
-    /// One row must not keep the others from being finalized.
+    /// Writes each verdict by itself, since one row must not keep the others from being finalized.
     async fn write_singly(&mut self, batch: &[Settlement]) -> Vec<Option<Finalized>> {
         let mut results = Vec::with_capacity(batch.len());
         for one in batch.chunks(1) {

@@ -21,7 +21,7 @@ pub(super) struct Lane {
     intake: Intake,
     /// An earlier message failed while this lane was being claimed. Its messages must be released unsent.
     is_cancelled: bool,
-    /// Its reference count is the number of its destination's lanes.
+    /// Counts this lane for its handler: the reference count is the number of that handler's lanes.
     pub(super) counter: Option<Arc<()>>,
     /// The same for the lanes whose head is a retry.
     pub(super) retry_counter: Option<Arc<()>>,
@@ -45,7 +45,7 @@ impl Lane {
         for claimed in messages {
             match lanes.last_mut() {
                 Some(lane) if lane.aggregate_id() == Some(&claimed.message.aggregate_id) => {
-                    lane.waiting.push_back(claimed)
+                    lane.waiting.push_back(claimed);
                 }
                 _ => lanes.push(Self::new(Run { messages: VecDeque::from([claimed]), start_by }, Intake::NONE)),
             }
@@ -71,7 +71,7 @@ impl Lane {
         }
     }
 
-    /// Call when everything that was taken has been published. Returns whether a message is left.
+    /// Moves on, once everything that was taken has been published. Returns whether a message is left.
     pub(super) fn advance(&mut self) -> bool {
         self.retry_counter = None;
         if let Some(run) = self.intake.advance(self.waiting.len()) {

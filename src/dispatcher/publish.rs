@@ -30,6 +30,7 @@ use super::records::Records;
 use super::shared::SharedState;
 use super::wakeup::{WakeReason, Wakeup};
 use crate::dispatcher::tasks::route_lease::RouteKeeper;
+use crate::message::Message;
 use crate::model::config::{DEDUPLICATION_WINDOW, DispatcherConfig};
 use crate::model::outcome::{Outcome, Trouble};
 use crate::model::reply::Reply;
@@ -101,20 +102,20 @@ impl<P: Publisher> PublishStage<P> {
     /// Runs until the claimer has ended and every message is settled. After `stop`, waiting lanes
     /// are released, and requests in flight complete.
     pub(super) async fn run(mut self, mut lanes: mpsc::Receiver<Vec<Lane>>, stop: CancellationToken) -> Summary {
-        let mut more = true;
+        let mut is_claimer_running = true;
         let mut before_stop = self.verdicts.summary;
-        while more || !self.ready.is_empty() || self.requests.len() + self.comparisons.len() > 0 {
+        while is_claimer_running || !self.ready.is_empty() || self.requests.len() + self.comparisons.len() > 0 {
             if stop.is_cancelled() {
                 self.isolation.stop();
                 self.verdicts.release_lanes(self.ready.take_all()).await;
             } else {
                 before_stop = self.verdicts.summary;
             }
-            let later = self.start_requests().await;
+            let retry_at = self.start_requests().await;
             self.load.send_replace(self.ready.load());
             tokio::select! {
-                claimed = lanes.recv(), if more => {
-                    more = claimed.is_some();
+                claimed = lanes.recv(), if is_claimer_running => {
+                    is_claimer_running = claimed.is_some();
                     for lane in claimed.into_iter().flatten() {
                         self.accept(lane).await;
                     }
@@ -128,7 +129,7 @@ impl<P: Publisher> PublishStage<P> {
                     Ok(ended) => self.conclude(ended).await,
                     Err(error) => report_lost(&error),
                 },
-                () = tokio::time::sleep_until(later.unwrap_or_else(Instant::now)), if later.is_some() => {}
+                () = tokio::time::sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => {}
                 () = stop.cancelled(), if !self.ready.is_empty() => {}
                 // The last waiting lanes were just released.
                 else => {}
@@ -228,6 +229,7 @@ impl<P: Publisher> PublishStage<P> {
         }
     }
 
+    /// Sends one request, in a task of its own.
     fn start(&mut self, PackedRequest { target, shares, taken_at }: PackedRequest) {
         let fan_out = self.fan_out.clone().filter(|fan_out| fan_out.has_route(&target.destination));
         // The inbox of a direct route drops a duplicate of any age.
@@ -238,7 +240,7 @@ impl<P: Publisher> PublishStage<P> {
         let server = request::common_server(&shares);
         let start_by = shares.iter().map(|share| share.lane.start_by()).min().unwrap_or(taken_at);
         let mut sent = Vec::new();
-        let rests = shares.into_iter().map(|share| share.take_into(&mut sent)).collect();
+        let shares = shares.into_iter().map(|share| share.take_into(&mut sent)).collect();
         metrics::request_starts(label, sent.len(), sent.iter().map(|message| self.publisher.size(message)).sum());
         let system = self.publisher.system_of(&target.destination);
         let spans = sent.iter().map(|message| Span::start(message, label, system)).collect();
@@ -261,7 +263,7 @@ impl<P: Publisher> PublishStage<P> {
                 taken_at,
                 took: start.started.elapsed(),
                 sent,
-                rests,
+                shares,
                 spans,
                 outcomes,
                 replies,
@@ -303,64 +305,99 @@ impl<P: Publisher> PublishStage<P> {
         }));
     }
 
-    /// Attributes the request's failures, settles its messages, and continues or ends their lanes.
+    /// Judges a request's outcomes, settles its messages, and continues or ends their lanes.
     async fn conclude(&mut self, ended: EndedRequest) {
-        let EndedRequest { target, start, took, mut sent, rests, spans, mut outcomes, replies, .. } = ended;
+        let EndedRequest { target, start, took, mut sent, shares, spans, mut outcomes, replies, .. } = ended;
         let label = target.destination.label();
         metrics::request_ends(label, request::result(&outcomes), took);
+
+        // The messages of a run can fail together, and then only its first unsent one gets a verdict.
         let has_runs = target.policy.packing.has_runs() && sent.len() > 1;
         if has_runs {
             runs::isolate_failures(&mut sent, &mut outcomes, |message, failure| {
                 self.verdicts.log_shared_failure(message, failure);
             });
         }
+
+        // Each failure is attributed to its message or to the destination, whose failures spend no attempt (P7).
         let timed_out = outcomes.iter().position(|outcome| matches!(outcome, Outcome::TimedOut { .. }));
         let (outcomes, transition) = target.request_ends(start, &sent, outcomes, &replies);
-        if let Some(hanging) = timed_out.and_then(|at| sent.get(at)).filter(|_| target.is_crowded_by_calls()) {
-            // They were claimed while calls were quick, and each may now keep a slot until its timeout.
-            self.verdicts.release_lanes(self.ready.take_of_type(&target, hanging)).await;
+        if let Some(hanging) = timed_out.and_then(|at| sent.get(at)) {
+            self.release_if_crowded(&target, hanging).await;
         }
-        spans.into_iter().zip(&outcomes).for_each(|(span, outcome)| span.end(outcome));
-        match transition {
-            Some(BreakerTransition::Opened | BreakerTransition::StaysOpen) => {
-                self.verdicts.summary.outages += u64::from(transition == Some(BreakerTransition::Opened));
-                if target.is_open() {
-                    self.verdicts.release_lanes(self.ready.take_of(&target)).await;
-                }
-            }
-            Some(BreakerTransition::Closed) => self.wakeup.wake(WakeReason::BreakerClosed),
-            None => {}
+        if let Some(transition) = transition {
+            self.follow_breaker(&target, transition).await;
         }
-        // An open breaker delays the retry by itself.
-        let wait = if target.is_open() { Duration::ZERO } else { self.config.patience.backoff.base };
+
+        for (span, outcome) in spans.into_iter().zip(&outcomes) {
+            span.end(outcome);
+        }
         let accepted = metrics::Accepted::of(label);
         if outcomes.iter().any(Outcome::is_published) {
             accepted.request();
         }
+
+        // An open breaker delays the retry by itself.
+        let wait = if target.is_open() { Duration::ZERO } else { self.config.patience.backoff.base };
         let terms = SettlementTerms { queue: Some(label.into()), retry: target.policy.retry, wait, has_runs };
-        let mut responses = sent.into_iter().zip(outcomes.into_iter().zip(replies));
+
         // A broker's responses are large enough without gathering, and its claims wait for their capacity.
-        let has_backlog = target.policy.prefetch == Prefetch::Slots && self.ready.has_backlog(&target);
-        for rest in rests {
-            let (mut tried, lane) = rest.with_outcomes(&mut responses);
-            for tried in tried.iter_mut().filter(|_| has_backlog) {
-                tried.permit.urgency = WriteUrgency::Backlog;
+        let may_gather = target.policy.prefetch == Prefetch::Slots && self.ready.has_backlog(&target);
+
+        let mut responses = sent.into_iter().zip(outcomes.into_iter().zip(replies));
+        for share in shares {
+            let (mut tried, lane) = share.with_outcomes(&mut responses);
+            if may_gather {
+                for message in &mut tried {
+                    message.permit.urgency = WriteUrgency::Backlog;
+                }
             }
+
             let since_claim = self.since_claim(&lane, Instant::now());
             let published = tried.iter().filter(|tried| tried.is_published());
             accepted.messages(published.map(|tried| tried.message.age.saturating_add(since_claim)));
-            match self.verdicts.conclude(tried, lane, &terms).await {
-                LaneStep::Advance(lane) => {
-                    if lane.runs_low() {
-                        self.wakeup.wake(WakeReason::LaneEnded);
-                    }
-                    self.accept(lane).await;
+
+            let step = self.verdicts.conclude(tried, lane, &terms).await;
+            self.continue_lane(&target, step).await;
+        }
+    }
+
+    /// Releases the waiting lanes of a hanging message's type, if the handler's calls crowd out others.
+    /// They were claimed while calls were quick, and each may now keep a slot until its timeout.
+    async fn release_if_crowded(&mut self, target: &Arc<PublishTarget>, hanging: &Message) {
+        if target.is_crowded_by_calls() {
+            self.verdicts.release_lanes(self.ready.take_of_type(target, hanging)).await;
+        }
+    }
+
+    /// Releases a destination's lanes when its circuit breaker opens, and wakes the claimer when it closes.
+    async fn follow_breaker(&mut self, target: &Arc<PublishTarget>, transition: BreakerTransition) {
+        match transition {
+            BreakerTransition::Closed => return self.wakeup.wake(WakeReason::BreakerClosed),
+            BreakerTransition::Opened => self.verdicts.summary.outages += 1,
+            BreakerTransition::StaysOpen => {}
+        }
+
+        // A breaker that pauses only retries lets other messages through.
+        if target.is_open() {
+            self.verdicts.release_lanes(self.ready.take_of(target)).await;
+        }
+    }
+
+    /// Queues a lane for its next request. Only here does a lane return from a request, so it never has
+    /// two in flight (P2).
+    async fn continue_lane(&mut self, target: &Arc<PublishTarget>, step: LaneStep) {
+        match step {
+            LaneStep::Advance(lane) => {
+                if lane.runs_low() {
+                    self.wakeup.wake(WakeReason::LaneEnded);
                 }
-                // This response may have opened the breaker, which has released the other lanes already.
-                LaneStep::Repeat(lane) if target.is_open() => self.verdicts.release_lanes([lane]).await,
-                LaneStep::Repeat(lane) => self.ready.push_front(&target, lane),
-                LaneStep::End => {}
+                self.accept(lane).await;
             }
+            // This response may have opened the breaker, which has released the other lanes already.
+            LaneStep::Repeat(lane) if target.is_open() => self.verdicts.release_lanes([lane]).await,
+            LaneStep::Repeat(lane) => self.ready.push_front(target, lane),
+            LaneStep::End => {}
         }
     }
 }
@@ -376,7 +413,6 @@ mod tests {
     use crate::dispatcher::capacity::tests::claimed_message;
     use crate::dispatcher::destination::tests::{destinations, open};
     use crate::dispatcher::shared::RunMode;
-    use crate::message::Message;
     use crate::publisher::{Destination, Limits};
     use crate::store::Store;
 

@@ -27,6 +27,7 @@ pub(super) enum RunMode {
     Drain,
 }
 
+/// The handles that every stage and task has a clone of.
 #[derive(Clone)]
 pub(super) struct SharedState {
     pub(super) mode: RunMode,

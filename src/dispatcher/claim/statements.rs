@@ -240,6 +240,7 @@ impl<'c> ClaimInProgress<'c> {
     async fn all(&mut self, options: &ClaimOptions) -> Result<Window, StoreError> {
         let look = &self.request.look;
         let mut window = Window::before(look, self.bounds.fronts.position());
+
         if look.takes_over {
             if !options.refunded.is_empty() {
                 self.release_expired(&options.refunded).await?;
@@ -247,9 +248,12 @@ impl<'c> ClaimInProgress<'c> {
             self.take_over(&options.refunded).await?;
             window.expired = self.messages.len() as u32;
         }
+
         if !options.untried_first.is_empty() && self.room() > 0 {
             self.claim_untried(&options.untried_first).await?;
         }
+
+        // In live traffic, the cheaper statement usually takes all that is due.
         let tail = look.tail.or(look.from);
         let is_at_tail = look.from.is_some() && look.from == tail && look.tail_skip == 0;
         if options.expects_lone
@@ -262,35 +266,24 @@ impl<'c> ClaimInProgress<'c> {
             let aggregates = self.messages.len() as u32;
             return Ok(Window { reached: end, tail: end, ended: true, aggregates, ..window });
         }
-        if (look.from.is_none() || look.from < tail) && self.room() > 0 {
+
+        let has_backlog = look.from.is_none() || look.from < tail;
+        if has_backlog && self.room() > 0 {
             let scanned = self.scan(ScanRange { from: window.reached, window: look.window, skip: look.skip }).await?;
-            window.add(&scanned);
-            window.lost_of_backlog = scanned.lost;
-            window.reached = scanned.reached;
-            window.ended = scanned.ended;
-            // A window may reach beyond the tail.
-            window.tail = tail.or(scanned.end).map_or(scanned.reached, |tail| tail.max(scanned.reached));
-            if scanned.ended {
-                window.tail = scanned.reached;
-            }
+            window.add_backlog(&scanned, tail);
             if scanned.ended || scanned.is_cut {
                 return Ok(window);
             }
         }
+
         if self.room() > 0 {
-            let scanned =
-                self.scan(ScanRange { from: window.tail, window: look.tail_window, skip: look.tail_skip }).await?;
-            window.add(&scanned);
-            window.lost_of_tail = scanned.lost;
-            if window.reached == window.tail {
-                window.reached = scanned.reached;
-                window.ended = scanned.ended;
-            }
-            window.tail = scanned.reached;
+            let range = ScanRange { from: window.tail, window: look.tail_window, skip: look.tail_skip };
+            window.add_tail(&self.scan(range).await?);
         }
         Ok(window)
     }
 
+    /// Notes what a statement has read beside its messages.
     fn saw(&mut self, sighting: Option<LagSighting>) {
         self.findings.server = self.findings.server.or(sighting.as_ref().map(|it| it.server));
         self.sighting = sighting.or(self.sighting.take());
@@ -306,8 +299,10 @@ impl<'c> ClaimInProgress<'c> {
             - self.messages.iter().map(|message| message.size_bytes() as i64).sum::<i64>()
     }
 
-    /// Leaves out the `refunded` types. A lease of theirs may have expired since `release_expired`, and
-    /// taking it over would spend an attempt and hide the crash (P7).
+    /// Claims the heads whose lease has expired.
+    ///
+    /// It leaves out the `refunded` types. A lease of theirs may have expired since `release_expired`,
+    /// and taking it over would spend an attempt and hide the crash (P7).
     async fn take_over(&mut self, refunded: &TypeSet) -> Result<(), StoreError> {
         if refunded.is_all() {
             return Ok(());
@@ -364,7 +359,7 @@ impl<'c> ClaimInProgress<'c> {
         Ok(())
     }
 
-    /// Returns the end of the due rows, if it has claimed them all.
+    /// Claims messages that are alone in their aggregate. Returns the end of the due rows, if it has claimed them all.
     async fn claim_lone(&mut self, from: Position) -> Result<Option<Position>, StoreError> {
         let room = self.room();
         let rows = statement!(
@@ -482,6 +477,30 @@ impl ScanResult {
 }
 
 impl Window {
+    /// Adds the scan of the backlog. `tail` is that of the previous claim, if there was one.
+    fn add_backlog(&mut self, scanned: &ScanResult, tail: Option<Position>) {
+        self.add(scanned);
+        self.lost_of_backlog = scanned.lost;
+        self.reached = scanned.reached;
+        self.ended = scanned.ended;
+
+        // A window may reach beyond the tail.
+        let tail = tail.or(scanned.end).filter(|_| !scanned.ended);
+        self.tail = tail.map_or(scanned.reached, |tail| tail.max(scanned.reached));
+    }
+
+    /// Adds the scan at the tail. Without a backlog, the position moves with it.
+    fn add_tail(&mut self, scanned: &ScanResult) {
+        self.add(scanned);
+        self.lost_of_tail = scanned.lost;
+
+        if self.reached == self.tail {
+            self.reached = scanned.reached;
+            self.ended = scanned.ended;
+        }
+        self.tail = scanned.reached;
+    }
+
     const fn add(&mut self, scanned: &ScanResult) {
         self.aggregates += scanned.aggregates;
         self.waiting += scanned.waiting;

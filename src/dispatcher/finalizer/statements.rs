@@ -158,7 +158,8 @@ pub(crate) async fn release(session: &mut Session, untried: &[Settlement]) -> Re
     results(session, untried, written).await
 }
 
-/// Queries why a row was not written only if there is one, so the usual batch takes one round trip.
+/// The result of each settlement, given the ids that were written. It queries why a row was not written
+/// only if there is one, so the usual batch takes one round trip.
 async fn results(
     session: &mut Session,
     settlements: &[Settlement],

@@ -29,6 +29,7 @@ pub(super) struct ReadyLanes {
     turn: usize,
 }
 
+/// The lanes that wait for one destination, the longest-waiting first.
 #[derive(Debug)]
 struct DestinationLanes {
     target: Arc<PublishTarget>,
@@ -63,21 +64,27 @@ impl DestinationLanes {
         if goes_alone(&self.lanes[0]) {
             return self.lanes.pop_front().map(LaneShare::of_head).into_iter().collect();
         }
+
         let packing = target.policy.packing;
-        let limits = publisher.limits(&target.destination);
         let size = match packing {
             Packing::Single => RequestSize { messages: 1, lanes: 1 },
             Packing::Heads | Packing::Runs => RequestSize { messages: usize::MAX, lanes: usize::MAX },
             Packing::TimedRuns => RequestSize::timed(target.latency(now), self.lanes.len(), free_slots),
         };
+        let limits = publisher.limits(&target.destination);
         let limits = Limits { entries: limits.entries.clamp(1, size.messages), ..limits };
+
+        // A broker can accept a message after an earlier one of the same request has failed. So it gets
+        // one message of each aggregate (P2), unless the user has chosen group batching.
         self.per_lane = if packing == Packing::Heads { group_batching } else { limits.entries };
+
         if packing == Packing::Heads
             && self.is_partial(publisher, group_batching)
             && self.lanes.iter().any(|lane| lane.len() > LONG_LANE)
         {
             self.linger.joinable_started(now);
         }
+
         // A run is cheaper in one request than in several, so further heads leave it the room.
         let mut reserved = 0;
         let lanes = self.lanes.iter().take(size.lanes).take_while(|lane| {
@@ -87,6 +94,7 @@ impl DestinationLanes {
         });
         let fitting = limits.fit(lanes.map(|lane| lane.head().map_or(0, |head| publisher.size(head))));
         let mut shares: Vec<_> = self.lanes.drain(..fitting).map(LaneShare::of_head).collect();
+
         // The next message may have another type, and so another destination.
         let may_join = |next: &Message| {
             publisher.destination(next).as_ref() == Some(&target.destination)
@@ -94,6 +102,14 @@ impl DestinationLanes {
         };
         fill(&mut shares, self.per_lane, limits, may_join, publisher);
         shares
+    }
+
+    /// Takes the one message of a probe. It is untried or random, so that one failing message cannot keep
+    /// the breaker open.
+    fn take_probe(&mut self) -> Vec<LaneShare> {
+        let untried = self.newest_untried().filter(|_| self.target.policy.attribution.corroborates_outages);
+        let drawn = untried.unwrap_or_else(|| rand::rng().random_range(0..self.lanes.len()));
+        self.lanes.remove(drawn).map(LaneShare::of_head).into_iter().collect()
     }
 
     /// Lets a lane pass the slowed retries that must wait. Returns whether any lane may start.
@@ -138,8 +154,6 @@ impl ReadyLanes {
     }
 
     /// Assembles the next request, if a destination has both lanes and a free slot.
-    ///
-    /// A probe is one message, untried or random, so that one failing message cannot keep the breaker open.
     pub(super) fn take(
         &mut self,
         publisher: &impl Publisher,
@@ -163,18 +177,14 @@ impl ReadyLanes {
             }
         })?;
         self.turn = at + 1;
+
         let queue = &mut self.queues[at];
-        queue.in_flight += 1;
-        let target = Arc::clone(&queue.target);
-        let SendAccess::Concurrency(slots) = access else {
-            let drawn = queue.newest_untried().filter(|_| target.policy.attribution.corroborates_outages);
-            let drawn = drawn.unwrap_or_else(|| rand::rng().random_range(0..queue.lanes.len()));
-            let shares = queue.lanes.remove(drawn).map(LaneShare::of_head).into_iter().collect();
-            return Some(PackedRequest { target, shares, taken_at });
+        let shares = match access {
+            SendAccess::Concurrency(slots) => queue.pack(publisher, group_batching, slots - queue.in_flight, taken_at),
+            _ => queue.take_probe(),
         };
-        let free_slots = slots + 1 - queue.in_flight;
-        let shares = queue.pack(publisher, group_batching, free_slots, taken_at);
-        Some(PackedRequest { target, shares, taken_at })
+        queue.in_flight += 1;
+        Some(PackedRequest { target: Arc::clone(&queue.target), shares, taken_at })
     }
 
     /// When a waiting lane may be able to start, even if no request ends.

@@ -24,7 +24,7 @@ pub(super) struct EndedRequest {
     pub(super) taken_at: Instant,
     pub(super) took: Duration,
     pub(super) sent: Vec<Message>,
-    pub(super) rests: Vec<ShareInFlight>,
+    pub(super) shares: Vec<ShareInFlight>,
     pub(super) spans: Vec<Span>,
     /// One for each of `sent`.
     pub(super) outcomes: Vec<Outcome>,
@@ -32,7 +32,7 @@ pub(super) struct EndedRequest {
     pub(super) replies: Vec<Reply>,
 }
 
-/// Returns one outcome per message, in order, whatever the publisher does.
+/// Awaits a request. Returns one outcome per message, in order, whatever the publisher does.
 pub(super) async fn send(
     publishing: impl Future<Output = Vec<(Outcome, Reply)>>,
     messages: &[Message],

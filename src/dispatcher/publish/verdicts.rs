@@ -45,6 +45,17 @@ pub(super) struct SettlementTerms {
     pub(super) has_runs: bool,
 }
 
+/// The index from which a lane's messages are sent again without a verdict, or their number if none is.
+fn first_to_repeat(tried: &[TriedMessage], terms: &SettlementTerms) -> usize {
+    if terms.has_runs {
+        unstarted_end(tried)
+    } else if terms.retry.keeps_throttled {
+        throttled_end(tried)
+    } else {
+        tried.len()
+    }
+}
+
 /// The index from which all messages were throttled or withheld.
 fn throttled_end(tried: &[TriedMessage]) -> usize {
     let first = tried.iter().position(|tried| !tried.is_published()).unwrap_or(tried.len());
@@ -74,6 +85,7 @@ impl fmt::Debug for Observer {
     }
 }
 
+/// Decides what is written for each message that leaves the publish stage, and tells the finalizer.
 pub(super) struct Verdicts {
     observer: Option<Observer>,
     patience: Patience,
@@ -99,7 +111,8 @@ impl Verdicts {
         }
     }
 
-    /// Settles a lane's part of a request, in order.
+    /// Settles a lane's part of a request, in order. The lane continues only if all that was settled
+    /// has been published (P2). Otherwise, the rest of it is released.
     pub(super) async fn conclude(
         &mut self,
         mut tried: Vec<TriedMessage>,
@@ -108,29 +121,27 @@ impl Verdicts {
     ) -> LaneStep {
         let outcomes: Vec<_> = tried.iter().map(|tried| (&tried.message, &tried.outcome)).collect();
         self.summary.order_gaps += report_gaps(&outcomes);
-        let settled = if terms.has_runs {
-            unstarted_end(&tried)
-        } else if terms.retry.keeps_throttled {
-            throttled_end(&tried)
-        } else {
-            tried.len()
-        };
-        let repeats = settled < tried.len();
-        lane.put_back(tried.split_off(settled).into_iter().map(TriedMessage::into_claimed).collect());
+
+        // What was throttled or never started gets no verdict. It returns to the front of its lane.
+        let to_repeat = tried.split_off(first_to_repeat(&tried, terms));
+        let repeats = !to_repeat.is_empty();
+        lane.put_back(to_repeat.into_iter().map(TriedMessage::into_claimed).collect());
+
         let continues = tried.iter().all(TriedMessage::is_published) && lane.advance();
-        let mut unbroken = true;
-        for tried in tried {
-            let published = tried.is_published();
-            match tried {
-                TriedMessage { message, permit, outcome: Outcome::Untried, reply }
-                    if terms.has_runs || !unbroken || reply == Reply::Withheld =>
-                {
-                    self.release(ClaimedMessage { message, permit }).await;
-                }
-                tried => self.settle(tried, terms, !continues).await,
+
+        let mut follows_failure = false;
+        for message in tried {
+            // Without one of these reasons, `Untried` is the publisher's mistake, which `settle` reports.
+            let may_be_untried = terms.has_runs || follows_failure || message.reply == Reply::Withheld;
+            follows_failure |= !message.is_published();
+
+            if message.outcome == Outcome::Untried && may_be_untried {
+                self.release(message.into_claimed()).await;
+            } else {
+                self.settle(message, terms, !continues).await;
             }
-            unbroken &= published;
         }
+
         if !continues {
             self.release_lanes([lane]).await;
             return LaneStep::End;
@@ -142,7 +153,7 @@ impl Verdicts {
     async fn settle(&mut self, tried: TriedMessage, terms: &SettlementTerms, ends_lane: bool) {
         let TriedMessage { message, permit, outcome, reply } = tried;
         let outcome = match outcome {
-            // If it were released, it would return like this at once, for ever.
+            // If it were released, it would be claimed and returned untried again, without end.
             Outcome::Untried => Outcome::Unclassified {
                 error: "the publisher returned Untried, but no earlier message of the aggregate failed".into(),
             },

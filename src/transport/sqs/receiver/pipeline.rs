@@ -66,8 +66,19 @@ impl ReceivePipeline {
         pause: Pause,
         drain: Option<Drain>,
     ) -> Self {
-        let (wait, polls, unstored, deletes, total) = Default::default();
-        Self { store, queue, visibility_timeout, pause, drain, wanted_polls: 1, wait, polls, unstored, deletes, total }
+        Self {
+            store,
+            queue,
+            visibility_timeout,
+            pause,
+            drain,
+            wanted_polls: 1,
+            wait: PollWait::default(),
+            polls: JoinSet::new(),
+            unstored: VecDeque::new(),
+            deletes: JoinSet::new(),
+            total: Received::default(),
+        }
     }
 
     pub(super) async fn run(mut self, stop: &CancellationToken) -> Result<Received, ReceiverError> {
@@ -121,9 +132,40 @@ impl ReceivePipeline {
         }
     }
 
-    /// Handles all responses that have arrived. Returns whether a drain is complete.
+    /// Stores the messages of all responses that have arrived. Returns whether a drain is complete.
     async fn polled(&mut self, first: PollResult) -> Result<bool, ReceiverError> {
-        let (mut next, mut failure) = (Some(first), None);
+        let mut failure = self.accept_responses(first)?;
+        let is_idle = self.unstored.is_empty() && self.polls.is_empty();
+
+        // The next messages arrive while these are stored.
+        if failure.is_none() && !self.unstored.is_empty() {
+            self.start_polls();
+        }
+        self.store_all().await?;
+
+        if failure.is_none() && is_idle {
+            // Notices a database outage before the next message does.
+            self.store(Vec::new()).await?;
+
+            match self.is_drain_complete().await {
+                Ok(true) => return Ok(true),
+                Ok(false) => {}
+                Err(error) => failure = Some(error),
+            }
+        }
+
+        if let Some(error) = failure {
+            self.wanted_polls = self.wanted_polls.div_ceil(2);
+            self.pause.after("receive", error).await?;
+        }
+        Ok(false)
+    }
+
+    /// Accepts this response, and every other that has arrived. Returns the last failure among them.
+    fn accept_responses(&mut self, first: PollResult) -> Result<Option<InboundError>, ReceiverError> {
+        let mut failure = None;
+        let mut next = Some(first);
+
         while let Some(PollResult { wait, elapsed, result }) = next {
             match result {
                 Ok(batch) => self.accept(batch),
@@ -132,30 +174,19 @@ impl ReceivePipeline {
             }
             next = self.polls.try_join_next().transpose()?;
         }
-        let is_idle = self.unstored.is_empty() && self.polls.is_empty();
-        if failure.is_none() && !self.unstored.is_empty() {
-            // The next messages arrive while these are stored.
-            self.start_polls();
+        Ok(failure)
+    }
+
+    /// Asks SQS whether the queue is empty, if this is a drain.
+    async fn is_drain_complete(&mut self) -> Result<bool, InboundError> {
+        let Some(drain) = &mut self.drain else { return Ok(false) };
+
+        let counts = self.queue.counts().await?;
+        let is_complete = drain.is_complete(counts);
+        if is_complete {
+            self.total.delayed = counts.delayed;
         }
-        self.store_all().await?;
-        if failure.is_none() && is_idle {
-            // Notices a database outage before the next message does.
-            self.store(Vec::new()).await?;
-            if let Some(drain) = &mut self.drain {
-                match self.queue.counts().await {
-                    Ok(counts) if drain.is_complete(counts) => {
-                        self.total.delayed = counts.delayed;
-                        return Ok(true);
-                    }
-                    other => failure = other.err(),
-                }
-            }
-        }
-        if let Some(error) = failure {
-            self.wanted_polls = self.wanted_polls.div_ceil(2);
-            self.pause.after("receive", error).await?;
-        }
-        Ok(false)
+        Ok(is_complete)
     }
 
     fn accept(&mut self, batch: ReceivedBatch) {

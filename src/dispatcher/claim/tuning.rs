@@ -1,0 +1,227 @@
+//! Learns from each claim where the next one looks, how much it takes, and when it starts. No I/O.
+//!
+//! The batch size is a maximum. A claim takes up to 100 rows, and doubles while there is a backlog and
+//! the destinations keep up. Claims pause while a batch of lanes, or at least 300, waits for a request.
+//! So the work in flight follows the round trip.
+//!
+//! Each set of full destinations and excluded retries has its own cursor, so that a busy handler's
+//! backlog is not scanned again.
+
+use std::collections::{HashMap, HashSet};
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::cursor::Cursor;
+use super::polling::{ClaimObservation, NextStep, Polling};
+use super::prefetch::{ClaimBudget, Exclusion, PrefetchLimiter};
+use super::request::{Claim, ClaimRequest, Look};
+use super::runs::RunShare;
+use super::statements::{ClaimFindings, ClaimOptions};
+use crate::dispatcher::capacity::{Capacity, PublishLoad, WriteUrgency};
+use crate::dispatcher::destination::Admission;
+use crate::dispatcher::destination::policy::{Expiry, Identity, Packing};
+use crate::dispatcher::lane::Lane;
+use crate::dispatcher::shared::{RunMode, SharedState};
+use crate::message::{Message, MessageId};
+
+/// Maximum cursors kept: one for each combination of eight full destinations.
+const MAX_CURSORS: usize = 256;
+
+/// The state of the mechanisms that make claims cheaper.
+pub(super) struct ClaimTuning {
+    shared: SharedState,
+    cursor: Cursor,
+    /// What `cursor` passes over, and the cursors for other exclusions.
+    excluded: Exclusion,
+    other_cursors: HashMap<Exclusion, Cursor>,
+    polling: Polling,
+    prefetch: PrefetchLimiter,
+    run_share: RunShare,
+    options: ClaimOptions,
+    may_delay_results: watch::Sender<bool>,
+}
+
+/// A claim that has succeeded, with its circumstances.
+pub(super) struct FinishedClaim<'c> {
+    pub(super) request: &'c ClaimRequest,
+    pub(super) budget: &'c ClaimBudget,
+    pub(super) claim: &'c Claim,
+    pub(super) findings: ClaimFindings,
+    /// Neither this dispatcher's own messages nor an exclusion can have hidden a message from it.
+    pub(super) could_find_all: bool,
+    pub(super) sent_at: Instant,
+    pub(super) load: PublishLoad,
+}
+
+/// What to do with a claim's messages, and after the claim.
+pub(super) struct ClaimAdvice {
+    /// How soon their successes should be written.
+    pub(super) urgency: WriteUrgency,
+    pub(super) heads_to_extend: HashSet<MessageId>,
+    pub(super) next: NextStep,
+}
+
+impl ClaimTuning {
+    pub(super) fn new(shared: &SharedState, claim_rows: u32, may_delay_results: watch::Sender<bool>) -> Self {
+        let destinations = &shared.destinations;
+        let run_share = RunShare::new(
+            destinations.types_where(|policy| policy.packing.has_runs()),
+            destinations.types_where(|policy| policy.packing == Packing::Heads),
+        );
+        let options = ClaimOptions {
+            refunded: destinations.types_where(|policy| policy.expiry == Expiry::Refunds),
+            recorded: destinations.types_where(|policy| policy.identity == Identity::Recorded),
+            lag: shared.lag.clone(),
+            ..ClaimOptions::default()
+        };
+
+        Self {
+            shared: shared.clone(),
+            cursor: Cursor::new(claim_rows, Instant::now()),
+            excluded: Exclusion::default(),
+            other_cursors: HashMap::new(),
+            polling: Polling::new(shared.mode == RunMode::Drain),
+            prefetch: PrefetchLimiter::new(destinations),
+            run_share,
+            options,
+            may_delay_results,
+        }
+    }
+
+    /// How much the handlers can start soon.
+    pub(super) fn budget(&mut self) -> ClaimBudget {
+        self.prefetch.budget(&self.shared.config)
+    }
+
+    /// The due rows that the next claim scans.
+    pub(super) fn next_look(&mut self, admission: &Admission, budget: &ClaimBudget, claim_rows: u32) -> Look {
+        self.switch_cursor(&budget.excluded, claim_rows);
+
+        // The rows of a type that was excluded until now are behind the cursor.
+        if self.polling.except(&admission.except) || admission.probes {
+            self.cursor.rewind();
+        }
+
+        self.cursor.resize(claim_rows);
+        self.cursor.next(Instant::now())
+    }
+
+    /// Takes up the cursor for this exclusion.
+    ///
+    /// A slow destination is full after every claim. A single cursor would rewind each time that it has
+    /// room again, and never reach the messages behind its backlog.
+    fn switch_cursor(&mut self, wanted: &Exclusion, rows: u32) {
+        if *wanted == self.excluded {
+            return;
+        }
+
+        let cursor = self.other_cursors.remove(wanted).unwrap_or_else(|| Cursor::new(rows, Instant::now()));
+        if self.other_cursors.len() >= MAX_CURSORS {
+            self.other_cursors.clear();
+        }
+        let excluded = std::mem::replace(&mut self.excluded, wanted.clone());
+        self.other_cursors.insert(excluded, std::mem::replace(&mut self.cursor, cursor));
+    }
+
+    /// Limits a claim of new heads to the budget, and chooses its [options](Self::options).
+    pub(super) fn fit_to_budget(&mut self, mut request: ClaimRequest, budget: &ClaimBudget) -> ClaimRequest {
+        request.batch_size = request.batch_size.min(budget.rows);
+        request.run_length = request.run_length.min(budget.run_length);
+
+        self.options.untried_first.clone_from(&budget.untried_first);
+        self.options.excluded_retries.clone_from(&budget.excluded.retries);
+        self.options.successors_per_head = self.run_share.successors_per_head(&request);
+        request
+    }
+
+    pub(super) const fn options(&self) -> &ClaimOptions {
+        &self.options
+    }
+
+    /// Adapts the size, the position and the statement of the next claim, and says when to make it.
+    pub(super) fn learn_from(&mut self, finished: FinishedClaim<'_>, capacity: &mut Capacity) -> ClaimAdvice {
+        let FinishedClaim { request, budget, claim, findings, could_find_all, sent_at, load } = finished;
+        let Claim { messages, window } = claim;
+
+        let is_filled = self.run_share.learn(request, messages, &findings.continued);
+        capacity.adapt(is_filled && request.batch_size < budget.rows, load);
+        self.prefetch.claimed(messages, &request.except);
+
+        let at_end = self.cursor.saw(window, is_filled, sent_at.elapsed(), Instant::now());
+        let has_no_backlog = window.waiting == 0 && findings.continued.is_empty() && budget.excluded.is_empty();
+        self.set_caught_up(at_end && has_no_backlog);
+
+        let seen = ClaimObservation {
+            found: !messages.is_empty(),
+            is_live_traffic: findings.all_lone && self.polling.is_steady(messages.len(), Instant::now()),
+            at_end,
+            from_front: request.look.from.is_none(),
+            nothing_held: could_find_all,
+        };
+        self.inform_background_tasks(claim, seen);
+
+        let next = self.polling.next(seen);
+        let may_have_retries = self.prefetch.pass_turn(budget, at_end);
+        ClaimAdvice {
+            urgency: if findings.all_lone { WriteUrgency::None } else { WriteUrgency::Successor },
+            heads_to_extend: self.worth_extending(findings.continued, messages),
+            next: if may_have_retries { NextStep::Scan } else { next },
+        }
+    }
+
+    /// Without a backlog, the next claim tries the cheaper statement, and results may gather.
+    fn set_caught_up(&mut self, is_caught_up: bool) {
+        self.options.expects_lone = is_caught_up;
+
+        let may_delay = is_caught_up && self.shared.mode == RunMode::Continuous;
+        self.may_delay_results.send_if_modified(|was| std::mem::replace(was, may_delay) != may_delay);
+    }
+
+    /// Wakes the parker if messages wait, and gives the inversion check those that may have committed late.
+    fn inform_background_tasks(&self, Claim { messages, window }: &Claim, seen: ClaimObservation) {
+        if window.waiting > window.excepted {
+            self.shared.saw_waiting.notify_one();
+        }
+
+        if self.polling.may_be_late(seen) {
+            let first_tries = messages.iter().filter(|message| message.first_tried.is_none());
+            // These ids are dropped if the inversion check is behind.
+            let _queued = self.shared.tried.try_send(first_tries.map(|message| message.id).collect());
+        }
+    }
+
+    /// Those of the heads with a due successor whose destination would otherwise run out of work.
+    fn worth_extending(&self, mut continued: HashSet<MessageId>, messages: &[Message]) -> HashSet<MessageId> {
+        let heads = messages.chunk_by(|one, next| one.aggregate_id == next.aggregate_id).count();
+        for message in messages.iter().filter(|message| !self.prefetch.may_extend(message, heads)) {
+            continued.remove(&message.id);
+        }
+        continued
+    }
+
+    /// Counts these lanes against their handler's budget.
+    pub(super) fn count_until_they_end(&self, lanes: &mut [Lane]) {
+        self.prefetch.count(lanes);
+    }
+
+    /// Tells the handlers' limits whether more is about to be claimed for them.
+    pub(super) fn set_claiming(&self, is_claiming: bool) {
+        self.prefetch.set_claiming(is_claiming);
+    }
+
+    /// Lets the next claim begin at the front.
+    pub(super) fn rewind(&mut self) {
+        self.cursor.rewind();
+    }
+
+    /// Whether the next claim skips rows that other dispatchers compete for.
+    pub(super) const fn avoids_contention(&self) -> bool {
+        self.cursor.avoids_contention()
+    }
+
+    /// Notes that a producer has announced a message.
+    pub(super) const fn notified(&mut self) {
+        self.polling.notified();
+    }
+}
