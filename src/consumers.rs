@@ -109,6 +109,7 @@ pub(crate) struct Backlog {
 /// The recorded consumers, by name.
 pub(crate) async fn recorded(store: &Store) -> Result<Vec<Consumer>, StoreError> {
     let rows = sqlx::query_file!("src/consumers/sql/consumers.sql").fetch_all(store.executor()).await;
+
     let mut consumers: Vec<Consumer> = Vec::new();
     for row in rows.map_err(failed("read the consumers"))? {
         let route = ConsumerRoute {
@@ -117,6 +118,7 @@ pub(crate) async fn recorded(store: &Store) -> Result<Vec<Consumer>, StoreError>
             is_declared: row.is_declared,
             is_routed: row.is_routed,
         };
+
         match consumers.last_mut().filter(|consumer| consumer.id == row.id) {
             Some(consumer) => consumer.routes.push(route),
             None => consumers.push(Consumer {

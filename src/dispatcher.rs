@@ -177,10 +177,12 @@ impl<P: Publisher> Dispatcher<P> {
         } else {
             config.validate()?;
         }
+
         let connections = store.pool().options().get_max_connections();
         if connections < MIN_CONNECTIONS {
             return Err(ConfigError::Connections(connections));
         }
+
         Ok(Self {
             name: Scope::active().map_or_else(|| MetricsName::Derived(Label::of(&store)), MetricsName::Given),
             store: store.with_query_timeout(),
@@ -300,12 +302,14 @@ impl<P: Publisher> Dispatcher<P> {
     fn prepare(&self, mode: RunMode) -> (SharedState, Background) {
         let config = &self.config;
         metrics::start(config.patience.max_attempts, config.sample_interval);
+
         let survey = match mode {
             RunMode::Continuous => bounds::survey(self.store.clone()),
             RunMode::Drain => bounds::survey_for_drain(self.store.clone()),
         };
         let store = survey.store();
         let wakeup = Arc::new(Wakeup::new(config.poll_interval));
+
         let source = self.publisher.source_name();
         let routes = routes_of(&self.publisher);
         let queues = routes
@@ -316,10 +320,12 @@ impl<P: Publisher> Dispatcher<P> {
             .of_application(&self.application)
             .knowing_debts(self.inboxes.is_some())
             .leaving(self.left_types.clone());
+
         let lag = Lag::default();
         let fan_out = |inboxes| Arc::new(FanOut::new(store.clone(), inboxes, lag.clone(), config.publish_timeout));
         let (inversion_check, tried) = InversionCheck::new(store.clone());
         let (records, record_reader) = records::open();
+
         let shared = SharedState {
             mode,
             config: config.clone(),
@@ -337,6 +343,7 @@ impl<P: Publisher> Dispatcher<P> {
             tried,
             store,
         };
+
         let source = source.map(str::to_owned);
         (shared, Background { survey, inversion_check, record_reader, source, heal_limit: self.heal_limit })
     }

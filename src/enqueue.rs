@@ -59,10 +59,12 @@ impl NewMessage {
                 return Err(InvalidMessage::NulCharacter(name));
             }
         }
+
         check_aggregate_id(&self.aggregate_id)?;
         if !self.ordered && self.aggregate_id.len() > MAX_AGGREGATE_ID_CHARS - OWN_ID_CHARS {
             return Err(InvalidMessage::UnorderedIdTooLong(self.aggregate_id.len()));
         }
+
         let headers = self.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let headers: Vec<_> = headers.filter(|header| *header != (BODY_HEADER, TEXT_BODY)).collect();
         let is_text = headers.len() < self.headers.len();
@@ -73,10 +75,12 @@ impl NewMessage {
         } else {
             payload_size(&self.payload, MAX_BYTES.saturating_sub(attributes_size))?
         };
+
         if self.headers.iter().any(|(name, value)| name.contains('\0') || value.contains('\0')) {
             return Err(InvalidMessage::NulCharacter("headers"));
         }
         check_attributes(&self.event_type, &self.aggregate_type, headers.into_iter())?;
+
         let size = payload_size + attributes_size;
         if size > MAX_BYTES { Err(InvalidMessage::TooLarge { size }) } else { Ok(()) }
     }
@@ -139,6 +143,7 @@ pub async fn enqueue_many(
     for (index, message) in messages.iter().enumerate() {
         message.validate().map_err(|source| EnqueueError::Invalid { index, source })?;
     }
+
     let column = |text: fn(&NewMessage) -> &String| messages.iter().map(text).cloned().collect::<Vec<_>>();
     let mut ids = sqlx::query_file!(
         "src/enqueue/sql/enqueue.sql",
@@ -154,6 +159,7 @@ pub async fn enqueue_many(
     .fetch_all(&mut **tx)
     .await
     .map_err(EnqueueError::Insert)?;
+
     // RETURNING has no order of its own, but the ids were drawn in the order given.
     ids.sort_unstable();
     Ok(ids)

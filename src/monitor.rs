@@ -190,16 +190,19 @@ impl Monitor {
     /// Whether it can dispatch. A destination that goes down is no reason: its breaker waits, and other destinations flow.
     async fn readiness(&self) -> Result<(), String> {
         let obstacle = self.obstacle.read().unwrap_or_else(PoisonError::into_inner).clone();
+
         let Some(dispatcher) = self.dispatcher.get() else {
             return Err(obstacle.map_or_else(|| "starting".into(), |obstacle| format!("starting: {obstacle}")));
         };
         let Some((health, store)) = dispatcher else { return Ok(()) };
+
         if !health.is_dispatching() {
             return Err("stopping".into());
         }
         if let Some(obstacle) = obstacle {
             return Err(obstacle);
         }
+
         let asked = async {
             let _turn = self.asks.lock().await;
             schema::check_schema(store).await.map_err(|error| error.to_string())?;
@@ -208,6 +211,7 @@ impl Monitor {
         };
         let answered = tokio::time::timeout(DATABASE_TIMEOUT, asked).await;
         answered.unwrap_or_else(|_elapsed| Err("the database does not respond".into()))?;
+
         // the error itself can quote a row, and this endpoint has no authentication
         health.failing().map_or(Ok(()), |name| {
             let calls = if name == "receiver" { "requests" } else { "statements" };

@@ -59,6 +59,7 @@ impl Restore {
         let stop = &CancellationToken::new();
         let (locals, unreachable) = local::find(&request).await?;
         let producers = peers::producers(&request, &locals).await?;
+
         // A consumer is compared now too, since a wrong source would let it apply the replays again.
         let (mut consumers, mut doubts, mut notes) = (Vec::new(), Vec::new(), Vec::new());
         for link in peers::consumers(&request, &locals).await? {
@@ -69,13 +70,16 @@ impl Restore {
             );
             consumers.push((link, parties.started_at));
         }
+
         let mut backfills = Vec::new();
         for link in producers {
             let inbox = &locals[link.local];
             backfills.push(Backfill::plan(link, inbox, request.backup_time, stop).await?);
         }
+
         let mut restore = Self { request, locals, unreachable, backfills, consumers };
         restore.order_shards(stop).await?;
+
         let mut report = restore.report(decisions::of_plan).await?;
         report.decisions.extend(doubts);
         report.notes.extend(restore.backfills.iter().filter_map(decisions::dated));
@@ -141,6 +145,7 @@ impl Restore {
             }
             backfill.is_owed = Box::pin(backfill.catch_up(mandate, stop, &mut count_paid)).await?;
         }
+
         for inbox in 0..self.locals.len() {
             for (index, draft) in self.drafts(inbox, Some(mandate), stop).await? {
                 let backfill = &mut self.backfills[index];
@@ -148,6 +153,7 @@ impl Restore {
                 backfill.complete(id, mandate, stop, &mut observe).await?;
             }
         }
+
         for backfill in &mut self.backfills {
             backfill.compare(stop).await?;
         }
@@ -184,6 +190,7 @@ impl Restore {
     ) -> Result<Vec<(usize, Draft)>, RestoreError> {
         let senders = self.locals[inbox].senders.iter().map(|sender| sender.source.as_str());
         let mut unavailable: BTreeSet<_> = senders.filter(|it| !self.request.ignored_sources.contains(*it)).collect();
+
         let mut drafts = Vec::new();
         for (index, backfill) in self.backfills.iter().enumerate().filter(|(_, it)| it.link.local == inbox) {
             let source = backfill.link.source.as_str();
@@ -192,11 +199,13 @@ impl Restore {
             } else {
                 unavailable.insert(source);
             }
+
             let lacks_any = backfill.comparison.survey.counts().lacking() + backfill.comparison.survey.unsent() > 0;
             if lacks_any && !backfill.is_owed && backfill.interrupted.is_none() && !backfill.has_blocking_question() {
                 drafts.push((index, backfill.draft(mandate, stop).await?));
             }
         }
+
         drafts.retain(|(_, draft)| draft.preview().messages > 0);
         let shards = drafts.iter().map(|(index, draft)| Shard {
             source: &self.backfills[*index].link.source,
@@ -204,12 +213,14 @@ impl Restore {
             moved_to: draft.preview().moved_to.keys().map(String::as_str).collect(),
         });
         let order = shards::order(&shards.collect::<Vec<_>>(), &unavailable);
+
         let mut ordered = Vec::new();
         for (place, (index, draft)) in drafts.into_iter().enumerate() {
             let turn = order.iter().position(|next| *next == place);
             self.backfills[index].awaited_shards = turn.is_none().then(|| listed(draft.preview().moved_from.keys()));
             ordered.extend(turn.map(|turn| (turn, (index, draft))));
         }
+
         ordered.sort_by_key(|(turn, _)| *turn);
         Ok(ordered.into_iter().map(|(_, draft)| draft).collect())
     }
@@ -217,6 +228,7 @@ impl Restore {
     /// Lets the direct routes of each complete inbox resume, compares the consumers, and reports what is left.
     async fn conclude(&mut self, stop: &CancellationToken) -> Result<Report, RestoreError> {
         let mut report = self.report(decisions::of_inbox).await?;
+
         for (inbox, _) in report.schemas.iter().enumerate().filter(|(_, it)| it.is_backfilled == Some(true)) {
             for backfill in self.of(inbox) {
                 if let Some(route) = &backfill.route {
@@ -226,11 +238,13 @@ impl Restore {
                 report.decisions.extend(held.iter().map(|destination| decisions::held(backfill, destination)));
             }
         }
+
         for backfill in &self.backfills {
             let is_approved = report.schemas[backfill.link.local].is_backfilled == Some(true);
             let waiting = decisions::waiting(backfill, is_approved);
             report.notes.extend(waiting.or_else(|| decisions::owed(&backfill.link, &backfill.comparison)));
         }
+
         let mut is_catching_up = self.backfills.iter().any(|backfill| backfill.report.resent > 0)
             || report.schemas.iter().any(|schema| schema.is_backfilled == Some(false));
         // Inboxes, outboxes and then consumers, as a replay travels, so that none slips between two reads.
@@ -241,6 +255,7 @@ impl Restore {
         }
         // Only a handler replays.
         is_catching_up &= self.locals.iter().any(|local| local.has_handler);
+
         let mut compared = Vec::new();
         for (link, began_at) in &self.consumers {
             let comparison = link.compare(*began_at, stop).await?;
@@ -249,6 +264,7 @@ impl Restore {
             report.notes.extend(decisions::queued(link, &comparison));
             compared.push((link, comparison));
         }
+
         for (index, outbox) in self.locals.iter().enumerate().filter(|(_, local)| !local.is_inbox()) {
             let compared: Vec<_> = compared.iter().filter(|(link, _)| link.local == index).collect();
             for consumer in consumers::recorded(&outbox.store).await.map_err(at(&outbox.subject))? {
@@ -268,6 +284,7 @@ impl Restore {
             notes: self.backfills.iter().flat_map(decisions::left_out).collect(),
             ..Report::default()
         };
+
         for (index, local) in self.locals.iter().enumerate() {
             let mut open = local.decisions().await?;
             if local.is_inbox() {
@@ -280,11 +297,13 @@ impl Restore {
                     local.subject
                 ));
             }
+
             for backfill in self.of(index) {
                 open.extend(decisions::of_selection(backfill));
                 open.extend(self.judge_purges(backfill));
                 open.extend(judge(backfill));
             }
+
             let is_backfilled = !open.iter().any(|decision| decision.kind.delays_receivers())
                 && !self.of(index).any(Backfill::may_lose_more);
             let is_backfilled = (local.is_inbox() && local.report.next_id.is_some()).then_some(is_backfilled);

@@ -175,15 +175,18 @@ pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
     if found < *POSTGRES_VERSIONS.start() {
         return Err(MigrateError::ServerTooOld { found });
     }
+
     let known = known_version();
     let Installed { version: mut from, oldest_program } = installed(pool).await?.unwrap_or_default();
     if oldest_program > known {
         return Err(MigrateError::Newer { found: from, known });
     }
+
     // sqlx would send DDL even then, which ends a blue/green deployment of RDS.
     if from > known || from == known && history::is_complete(pool).await? {
         return Ok(Migrated { from, to: from });
     }
+
     while let Err(error) = apply(pool, &mut from).await {
         if index::is_needed(&error) {
             let own = limited(pool).await?;
@@ -195,6 +198,7 @@ pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
         } else if !is_locked_out(&error) {
             return Err(error.into());
         }
+
         let error = describe_migration(&error);
         let hint = "see pg_stat_activity for the oldest xact_start";
         repeated!(
@@ -203,6 +207,7 @@ pub async fn run(pool: &PgPool) -> Result<Migrated, MigrateError> {
         );
         tokio::time::sleep(LET_PASS).await;
     }
+
     Ok(Migrated { from, to: known })
 }
 

@@ -93,6 +93,7 @@ impl Kind {
     pub(crate) const fn traits(self) -> Traits {
         // Their publishers validate a URL or an ARN, together with the region.
         let any_name = |_: &str| Ok(());
+
         match self {
             Self::Sqs => Traits {
                 prefixes: &["https://", "http://"],
@@ -179,6 +180,7 @@ impl Transports {
     ) -> Result<Option<Box<dyn AnyClient>>, Box<dyn std::error::Error + Send + Sync>> {
         const UNSET: &str = "the options of a destination are missing, which is a bug";
         let timeout = self.publish_timeout;
+
         Ok(Some(match kind {
             #[cfg(feature = "sqs")]
             Kind::Sqs => Box::new(sqs::connect::connect_lazy(&self.aws, &routes, source, timeout).await?),

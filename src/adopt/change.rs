@@ -71,7 +71,9 @@ impl Adoption {
             }
             return Ok(());
         }
+
         self.review_missed(tx, found).await?;
+
         let Some(previous) = &self.previous else { return Ok(()) };
         if previous.is_legacy && self.filters_new_rows {
             let warning = "the old trigger also forwarded drafts: one that becomes unsent later is forwarded again";
@@ -81,6 +83,7 @@ impl Adoption {
             let warning = "invalid rows now become gates: --accept-refusals makes their INSERT fail as before";
             found.warnings.push(warning.to_owned());
         }
+
         if let (count @ 1.., Some(first)) = self.overtaken(tx, previous).await? {
             let question = format!(
                 "the key changes, so new messages could overtake undelivered ones ({count}, such as id {first}): \
@@ -93,15 +96,18 @@ impl Adoption {
 
     async fn review_missed(&self, tx: &mut PgConnection, found: &mut Findings) -> Result<(), sqlx::Error> {
         let is_broken = self.previous.is_some() && self.forwarded().is_none();
+
         if is_broken {
             let warning = "rows that were written and deleted while the adoption was broken cannot be recovered";
             found.warnings.push(warning.to_owned());
         }
+
         let rows = if self.decisions.missed.is_some() { self.backlog() } else { self.uncertain() };
         let (count,): (i64,) = one(tx, format!("SELECT count(*) FROM {} AS r WHERE {rows}", self.table.sql)).await?;
         if count == 0 {
             return Ok(());
         }
+
         if self.decisions.missed.is_none() {
             let cause = match &self.previous {
                 None => "an earlier adoption was dropped without marking its rows",
@@ -122,6 +128,7 @@ impl Adoption {
         } else {
             found.warnings.push("missed rows are sent after the messages that are in the outbox already".to_owned());
         }
+
         Ok(())
     }
 
@@ -132,6 +139,7 @@ impl Adoption {
         if is_same_key && (old.unordered.is_none() || old.unordered == self.mapping.unordered) {
             return Ok((0, None));
         }
+
         // The source rows may be deleted, so rebuild what the messages show of them.
         let parts = [
             (&old.aggregate_type, "aggregate_type"),
@@ -146,12 +154,14 @@ impl Adoption {
         } else {
             format!("{}::text IS DISTINCT FROM r.outbox_key", self.aggregate_id)
         };
+
         let exact = format!(
             "SELECT count(*), min(r.outbox_id)\n\
              FROM (SELECT o.id AS outbox_id, o.aggregate_id AS outbox_key, o.ordered AS outbox_ordered, {} {undelivered}) AS r\n\
              WHERE NOT r.outbox_ordered OR r.outbox_key COLLATE \"C\" !~ '^[!-~]{{1,128}}$' OR {differs}",
             row.join(", ")
         );
+
         match attempt(tx, exact).await? {
             Some(found) => Ok(found),
             None => one(tx, format!("SELECT count(*), min(o.id) {undelivered}")).await,

@@ -45,10 +45,12 @@ impl Adoption {
                 format!("--only reads the clock, so a row written before it matches is never sent: {REMEDY}");
             found.ask_unless(only_expires || given.is_explicit() || self.reads_ignored(&only), question);
         }
+
         let is_known = self.previous.as_ref().is_some_and(|it| it.record.mapping.unsent == self.mapping.unsent);
         if !reads_clock(&self.unsent) || is_known {
             return Ok(());
         }
+
         let mut is_harmless = self.reads_ignored(&self.unsent) || self.has_history() && given.is_explicit();
         if !is_harmless {
             let rows = self.not_due(tx).await?;
@@ -59,6 +61,7 @@ impl Adoption {
             self.rechecks_clock = rows.is_some();
             is_harmless = rows.is_some() || given.is_explicit();
         }
+
         let question = format!(
             "--unsent reads the clock, so rows that it selects only later would never be copied, nor marked by \
              --drop: {REMEDY}"

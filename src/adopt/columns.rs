@@ -15,6 +15,7 @@ impl Adoption {
         let used = self.table.read_by(&[self.sources(), self.waits(), self.mark.text(), self.sorted("")].join(" "));
         found.unused_columns =
             self.table.columns.iter().filter(|it| !used.contains(it)).map(|it| it.name.clone()).collect();
+
         for column in self.unmapped() {
             let name = &column.name;
             let option = if column.resembles(names::HEADERS) {
@@ -28,6 +29,7 @@ impl Adoption {
                 .warnings
                 .push(format!("`{name}` may hold headers, but is not sent: add {option}, or --ignore {name}"));
         }
+
         if let Some(column) = self.column(self.mapping.available_at.as_deref())
             && column.kind != "timestamp with time zone"
         {
@@ -37,6 +39,7 @@ impl Adoption {
                 column.name
             ));
         }
+
         self.warn_of_types(found);
     }
 

@@ -253,11 +253,14 @@ impl Adoption {
         mut progress: impl FnMut(i64),
     ) -> Result<i64, AdoptError> {
         let mut range = Range { from: None, to: Some(to.to_owned()), most: None };
+
         let mut tx = self.begin(own).await?;
         self.check_order(&mut tx, &range).await?;
         tx.rollback().await.map_err(failed("roll back"))?;
+
         range.most = Some(step);
         let (mut total, mut changed) = (0, 0);
+
         loop {
             let mut tx = self.begin(own).await?;
             let copied = match self.copy_range(&mut tx, &range).await {
@@ -272,9 +275,11 @@ impl Adoption {
                     continue;
                 }
             };
+
             tx.commit().await.map_err(failed("copy waiting rows"))?;
             total += copied.copied;
             progress(total);
+
             if copied.copied == 0 {
                 return Ok(total);
             }

@@ -102,6 +102,7 @@ fn legacy(source: &str, waits: Option<&str>, mark: Option<&str>) -> Record {
         [_, name] if sql == format!("r.{}", quoted(name)) => name.clone(),
         _ => sql.to_owned(),
     };
+
     let payload = between(" AS event_type,", " AS payload,").and_then(|sql| {
         let mut forms =
             [Encoding::Json, Encoding::Base64, Encoding::Text].into_iter().flat_map(|it| [(it, true), (it, false)]);
@@ -113,8 +114,10 @@ fn legacy(source: &str, waits: Option<&str>, mark: Option<&str>) -> Record {
         })
     });
     let (payload, encoding) = payload.unzip();
+
     let only = between("FROM written AS r\n    WHERE ", "\n), refused AS");
     let end = only.map_or_else(|| ")".to_owned(), |only| format!(") AND ({only})"));
+
     let mapping = Mapping {
         aggregate_type: between("SELECT ", "::text AS aggregate_type,").map(option),
         aggregate_id: between(" AS aggregate_type,", "::text AS aggregate_id,").map(option),
@@ -127,6 +130,7 @@ fn legacy(source: &str, waits: Option<&str>, mark: Option<&str>) -> Record {
         only: only.map(str::to_owned),
         ..Mapping::default()
     };
+
     let read = words(between("SELECT ", "FROM written AS r").unwrap_or_default());
     let columns = read.windows(2).filter(|pair| pair[0] == "r").map(|pair| pair[1].clone()).collect();
     Record { mapping, columns, triggers: 1, rejects: true, ..Record::default() }

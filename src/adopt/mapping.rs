@@ -109,6 +109,7 @@ impl Mapping {
                 None => more_headers.push((name, column)),
             }
         }
+
         Self {
             aggregate_type: self.aggregate_type.or(recorded.aggregate_type),
             aggregate_id: self.aggregate_id.or(recorded.aggregate_id),

@@ -86,6 +86,7 @@ impl Adoption {
             found.questions.extend(questions);
             return Ok(());
         }
+
         for (column, position) in self.rival_orders() {
             let inverted = format!("r.outbox$key IS NOT NULL AND {position} < max({position}) {EARLIER}");
             if let rows @ 1.. = count(tx, &inverted).await? {
@@ -96,8 +97,10 @@ impl Adoption {
                 ));
             }
         }
+
         let Some(column) = self.sort_column() else { return Ok(()) };
         let (name, is_chosen) = (&column.name, !self.mapping.order_by.is_empty());
+
         if column.is_nullable {
             let condition = format!("{0} IS NULL AND count({0}) OVER earlier > 0", column.sql());
             let last = self.aggregates(tx, &Range::default(), &condition).await?;
@@ -107,6 +110,7 @@ impl Adoption {
                 found.ask_unless(is_chosen, question);
             }
         }
+
         if !is_chosen
             && self.order.len() == 1
             && column.kind == "timestamp without time zone"

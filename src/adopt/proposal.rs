@@ -29,10 +29,12 @@ pub(super) fn sent_columns(table: &Table) -> Vec<(&Column, String)> {
 /// Fills in what the names show. Returns an error that lists the options still missing, if any.
 pub(super) fn complete(table: &Table, mapping: &mut Mapping) -> Option<AdoptError> {
     let sent = sent_columns(table);
+
     // A table may have both `published` and `published_at`.
     let marks =
         sent.iter().map(|(it, _)| format!("{} = {}", quoted(&it.name), if it.is_time() { "now()" } else { "true" }));
     let mark = if mapping.copies_nothing() { Some(Mark::Nothing.text()) } else { marks.reduce(|a, b| a + ", " + &b) };
+
     let first = |names| table.named(names).next().map(|column| column.name.clone());
     let mut missing = Vec::new();
     for (flag, option, found) in [
@@ -46,9 +48,11 @@ pub(super) fn complete(table: &Table, mapping: &mut Mapping) -> Option<AdoptErro
         *option = option.take().or(found);
         missing.extend(option.is_none().then_some(flag));
     }
+
     let headers = table.named("headers").find(|it| it.kind.starts_with("json") && !mapping.ignored.contains(&it.name));
     mapping.headers = mapping.headers.take().or(headers.map(|column| column.name.clone()));
     mapping.encoding.get_or_insert(Encoding::Json);
+
     (!missing.is_empty()).then(|| AdoptError::Missing {
         table: table.name.clone(),
         flags: missing.join(", "),
@@ -104,13 +108,17 @@ pub(super) fn propose(
     has_timed_ids: bool,
 ) -> Result<Adoption, AdoptError> {
     let part = |asked: &Option<String>| expression(&table, asked.as_deref().unwrap_or(UNKNOWN));
+
     let payload = expression(&table, mapping.payload.as_deref().unwrap_or("('{}')"))?;
     let is_binary = table.is_binary(&payload);
     let encoding = mapping.encoding.unwrap_or(Encoding::Json);
+
     let order = order(&table, &mapping.order_by, has_timed_ids)?;
     let unsent = mapping.unsent.clone().unwrap_or_else(|| "true".to_owned());
+
     let ordered = mapping.unordered.as_ref().map(|unordered| format!("(({unordered}) IS NOT TRUE)"));
     let id = part(&mapping.aggregate_id)?;
+
     Ok(Adoption {
         aggregate_type: part(&mapping.aggregate_type)?,
         aggregate_id: match &ordered {

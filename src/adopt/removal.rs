@@ -46,6 +46,7 @@ impl Removal {
     pub async fn new(pool: &PgPool, name: &str) -> Result<Self, AdoptError> {
         let reading = failed("read the adoption");
         let mut all = Installed::all(pool).await.map_err(&reading)?;
+
         let table = match Table::find(pool, name).await {
             Ok(table) => table,
             Err(error @ (AdoptError::NoTable(_) | AdoptError::NotATable(_) | AdoptError::Ours(_))) => {
@@ -58,9 +59,11 @@ impl Removal {
             }
             Err(error) => return Err(error),
         };
+
         let installed = all.into_iter().find(|installed| installed.oid == Some(table.oid));
         let installed = installed.ok_or_else(|| AdoptError::NotAdopted(table.name.clone()))?;
         let mut removal = Self { table: Some(table), installed };
+
         if let (Some(table), Some(mark)) = (&removal.table, removal.mark(None)) {
             table.check_row_security()?;
             // PREPARE finds a missing column, and leaves missing privileges to fail the real statement.
@@ -74,6 +77,7 @@ impl Removal {
             }
             own.close().await;
         }
+
         Ok(removal)
     }
 

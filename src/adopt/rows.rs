@@ -33,6 +33,7 @@ impl Adoption {
         found: &mut Findings,
     ) -> Result<(), sqlx::Error> {
         let keys: Vec<_> = self.order.iter().map(|key| key.known.as_str()).chain(["NULL::int"]).collect();
+
         let sample = format!(
             "CREATE TEMPORARY TABLE outbox_adopt_sample ON COMMIT DROP AS\n\
              SELECT r.*, {key} AS outbox$key, {body} AS outbox$body, {normalized} AS outbox$normalized,\n\
@@ -48,11 +49,14 @@ impl Adoption {
             examined = self.examined(),
         );
         tx.execute(AssertSqlSafe(sample)).await?;
+
         found.examined = count(tx, "true").await?;
+
         self.review_candidates(tx, given, found).await?;
         self.review_body(tx, given, found).await?;
         self.review_delays(tx, given, found).await?;
         self.review_state(tx, given, found).await?;
+
         if self.mapping.aggregate_id.is_some() {
             self.review_order(tx, found).await?;
             self.review_key(tx, given, found).await?;
@@ -84,10 +88,12 @@ impl Adoption {
              min(r.outbox$key) FILTER (WHERE r.outbox$is_copied) OVER (PARTITION BY {other}::text)",
             "unsent rows that share another of them could overtake each other",
         );
+
         let empties = (
             "coalesce(r.outbox$body, 'null') = 'null' AND {other} IS NOT NULL",
             "rows with a value in another have no body",
         );
+
         let unmapped = self.unmapped();
         for (flag, given, chosen, names, harm) in [
             ("--aggregate-type", &given.aggregate_type, &self.mapping.aggregate_type, names::AGGREGATE_TYPE, None),
@@ -97,7 +103,9 @@ impl Adoption {
         ] {
             let others: Vec<&Column> = self.table.named(names).filter(|it| unmapped.contains(it)).collect();
             let (None, Some(chosen), [_, ..]) = (given, chosen, &others[..]) else { continue };
+
             let fit = format!("several columns fit (`{chosen}`, {})", listed(others.iter().copied()));
+
             if let Some((condition, harm)) = harm {
                 let conditions: Vec<_> = others.iter().map(|it| condition.replace("{other}", &it.sql())).collect();
                 if count(tx, &conditions.join(" OR ")).await? > 0 {
@@ -105,6 +113,7 @@ impl Adoption {
                     continue;
                 }
             }
+
             found.warnings.push(format!("{fit}, and `{chosen}` is used: choose one with {flag}"));
         }
         Ok(())
@@ -117,16 +126,19 @@ impl Adoption {
         found: &mut Findings,
     ) -> Result<(), sqlx::Error> {
         const OPTIONS: &str = "choose --payload-as raw (byte for byte), json (normalized), text or base64";
+
         let Some(Ok(payload)) = self.mapping.payload.as_ref().map(|it| expression(&self.table, it)) else {
             return Ok(());
         };
         let kind = format!("SELECT pg_typeof((SELECT {payload} FROM {} AS r LIMIT 0))::text", self.table.sql);
         let (kind,): (String,) = one(tx, kind).await?;
+
         let column = self.column(self.mapping.payload.as_deref());
         if column.is_none() && kind == "bytea" {
             let warning = "--payload yields bytea, which is sent as hex: wrap it in convert_from() or encode()";
             found.warnings.push(warning.to_owned());
         }
+
         let kind = column.map_or(&kind, |column| &column.kind);
         if given.encoding.is_some() || kind == "jsonb" {
             return Ok(());
@@ -136,10 +148,12 @@ impl Adoption {
                 .warnings
                 .push(format!("the payload is {kind}, and is read as JSON, though no row shows that: {OPTIONS}"));
         }
+
         let bare = |text: &str| format!(r#"regexp_replace({text}, '"([^"\\]|\\.)*"', '', 'g')"#);
         let members = |text: &str| format!("regexp_count({}, ':')", bare(text));
         let leading = |text: &str| format!(r#"regexp_count({text}, '\{{\s*"([$@]|__type)')"#);
         let (body, normalized) = ("r.outbox$body", "r.outbox$normalized");
+
         for (change, condition) in [
             ("rewrite numbers such as 1.0E3 or -0", format!(r"{} ~ '\d[eE]|-0(\.0+)?(?![.\d])'", bare(body))),
             ("drop duplicate keys", format!("{} <> {}", members(body), members(normalized))),
@@ -162,9 +176,11 @@ impl Adoption {
         for column in self.table.columns.iter().filter(|it| !self.mapping.ignored.contains(&it.name)) {
             let (name, is_delay) = (&column.name, column.resembles(names::DELAY));
             let future = if column.is_time() { format!("{} > now()", column.sql()) } else { "false".to_owned() };
+
             if given.available_at.is_some() || !unmapped.contains(&column) || column.is_named(names::WRITTEN) {
                 continue;
             }
+
             let pending = count(tx, &format!("r.outbox$is_copied AND {future}")).await?;
             if pending > 0 || is_delay && (column.is_time() || column.is_integer() || column.kind == "interval") {
                 let time = match column.kind.as_str() {
@@ -190,6 +206,7 @@ impl Adoption {
         let Some(key) = self.column(self.mapping.aggregate_id.as_deref()).filter(|_| given.unordered.is_none()) else {
             return Ok(());
         };
+
         let select = format!(
             "SELECT (SELECT quote_nullable(left(r.outbox$key, 40)) FROM {SAMPLE} GROUP BY r.outbox$key\n\
              HAVING coalesce(r.outbox$key, '') ~* '{PLACEHOLDER}' OR count(*) >= greatest(100, {})\n\
@@ -197,6 +214,7 @@ impl Adoption {
             found.examined
         );
         let (value,): (Option<String>,) = one(tx, select).await?;
+
         if let Some(value) = value.or_else(|| key.constant_default.clone()) {
             found.warnings.push(format!(
                 "{value} in `{}` may be a placeholder, whose rows are sent one by one: select rows that need no \

@@ -161,9 +161,11 @@ impl Adoption {
             let refused = format!("SELECT {ENQUEUE} AS id\n    FROM message AS m\n    WHERE NOT ({IS_VALID})");
             (self.parts(), format!("refused AS (\n    {refused}\n), {INSERT}"))
         };
+
         let (table, waits, order) = (&self.table.sql, self.waits(), self.sorted(""));
         let reached = self.first_key().map_or("NULL", |(key, _)| key);
         let most = range.most.map_or_else(String::new, |most| format!("\n    LIMIT {most}"));
+
         let marked = match &self.mark {
             Mark::Nothing => "SELECT false AS waits FROM message".to_owned(),
             Mark::Delete => {
@@ -176,6 +178,7 @@ impl Adoption {
                 )
             }
         };
+
         format!(
             "WITH message AS MATERIALIZED (\n    SELECT {parts},\n           row_number() OVER (ORDER BY {order}) AS place, r.tableoid AS part, \
              r.ctid AS at, {reached}::text AS reached\n    FROM {table} AS r\n    WHERE {}{}\n    ORDER BY {order}{most}\n\

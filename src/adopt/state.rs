@@ -61,15 +61,18 @@ impl Adoption {
         found: &mut Findings,
     ) -> Result<(), sqlx::Error> {
         self.review_citext(tx, found).await?;
+
         if self.mapping.unsent.is_none() || self.mapping.copies_nothing() {
             return Ok(());
         }
+
         let (read, rivals) = (self.table.read_by(&self.unsent), self.rival_states());
         if let Some(column) = read.iter().find(|it| given.unsent.is_none() && is_always_set(it)) {
             let name = &column.name;
             found.questions.push(format!("`{name}` is set in new rows too, so unsent rows would be missed: {REMEDY}"));
             return Ok(());
         }
+
         if !rivals.is_empty() && (given.unsent.is_none() || given.mark.is_none()) {
             let marked = self.table.read_by(&self.mark.text());
             let (unsent, mark) = (&self.unsent, self.mark.text());
@@ -83,6 +86,7 @@ impl Adoption {
                 ));
             }
         }
+
         if self.mapping.is_unsent_in_doubt {
             let warning = "every new row is forwarded, even a draft, until you settle the condition with --unsent";
             found.warnings.push(warning.to_owned());
@@ -94,6 +98,7 @@ impl Adoption {
                            being sent: give the condition on the status as --only, or add --only true";
             found.warnings.push(warning.to_owned());
         }
+
         let is_guessed = given.unsent.is_none() && !rivals.is_empty();
         if is_guessed && let Some(rival) = self.contradiction(tx).await? {
             found.questions.push(format!(
@@ -127,12 +132,14 @@ impl Adoption {
     /// A column that contradicts the guessed condition. Reads all rows, since failed ones can be old.
     async fn contradiction(&self, tx: &mut PgConnection) -> Result<Option<&Column>, sqlx::Error> {
         let (only, is_unsent) = (self.only(), format!("(({}) IS TRUE)", self.unsent));
+
         for (column, unsent) in sent_columns(&self.table) {
             let is_rival = unsent != self.unsent && !is_always_set(column);
             if is_rival && self.count_all(tx, &format!("{only} AND {is_unsent} <> ({unsent})")).await? > 0 {
                 return Ok(Some(column));
             }
         }
+
         for column in self.status_columns().into_iter().filter(|it| !it.is_time()) {
             let select = format!(
                 "SELECT {is_unsent}, lower(translate(left({0}::text, 40), '_- ', '')) FROM {1} AS r\n\
@@ -141,10 +148,12 @@ impl Adoption {
                 self.table.sql
             );
             let states: Vec<(bool, String)> = sqlx::query_as(AssertSqlSafe(select)).fetch_all(&mut *tx).await?;
+
             let is_opposite = |(is_unsent, value): &(bool, String)| {
                 let opposite = if *is_unsent { names::SENT_STATES } else { names::UNSENT_STATES };
                 opposite.split(' ').any(|state| state == value)
             };
+
             // A code such as 2 or F has no known meaning, so sent and unsent rows must each have their own.
             let is_code = |it: &&(bool, String)| it.1.len() == 1 || it.1.parse::<i64>().is_ok();
             let has_unclear_codes = match states.iter().filter(is_code).collect::<Vec<_>>()[..] {
@@ -152,10 +161,12 @@ impl Adoption {
                 [first, second] => first.0 == second.0 || first.1 == second.1,
                 _ => true,
             };
+
             if states.iter().any(is_opposite) || has_unclear_codes && column.resembles("status state") {
                 return Ok(Some(column));
             }
         }
+
         Ok(None)
     }
 
@@ -167,19 +178,23 @@ impl Adoption {
         found: &mut Findings,
     ) -> Result<(), sqlx::Error> {
         let (read, mut doubts) = (self.table.read_by(&self.unsent), Vec::new());
+
         if self.mapping.aggregate_id.is_some() {
             let condition = format!("r.outbox$key IS NOT NULL AND bool_or(r.outbox$is_unsent) {EARLIER}");
             doubts.push(("follow an unsent row of their aggregate".to_owned(), condition, false));
         }
+
         for (column, unsent) in sent_columns(&self.table) {
             doubts.push((format!("are unsent according to `{}`", column.name), unsent, false));
         }
+
         // Beside `sent_at`, an error is that of an earlier attempt. Beside `processed_at`, it may be the result.
         let means_success = !read.iter().any(|column| column.resembles(names::ATTEMPTED));
         for column in self.unmapped().into_iter().filter(|column| column.resembles(names::ERROR)) {
             let condition = format!("{}::text NOT IN ('', '0', 'false', 'null', '{{}}', '[]')", column.sql());
             doubts.push((format!("have a value in `{}`", column.name), condition, means_success));
         }
+
         for (doubt, condition, is_harmless) in doubts {
             if let rows @ 1.. = count(tx, &format!("NOT r.outbox$is_unsent AND {condition}")).await? {
                 let question =
@@ -187,6 +202,7 @@ impl Adoption {
                 found.ask_unless(is_harmless || given.unsent.is_some(), question);
             }
         }
+
         for column in read.into_iter().filter(|it| it.resembles(names::STATUS) && !it.is_time()) {
             let values = format!(
                 "SELECT string_agg(v, ', ') FROM (SELECT DISTINCT quote_nullable(left({}::text, 40)) AS v \

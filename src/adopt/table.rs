@@ -138,6 +138,7 @@ impl Table {
         let step = |source| AdoptError::Query { step: "search for the table", source };
         let mut found =
             sqlx::query_file!("src/adopt/sql/adopt_tables.sql", name).fetch_all(pool).await.map_err(step)?;
+
         if found.iter().any(|table| !table.is_ours) {
             found.retain(|table| !table.is_ours);
         }
@@ -146,12 +147,15 @@ impl Table {
                 found.retain(|table| is_better(table.is_exact, table.is_visible));
             }
         }
+
         if found.len() > 1 {
             let names = found.iter().map(|table| format!("{}.{}", table.schema, table.name)).collect::<Vec<_>>();
             return Err(AdoptError::ManyTables(names.join(" or ")));
         }
+
         let Some(table) = found.pop() else { return Err(AdoptError::NoTable(name.to_owned())) };
         let full = format!("{}.{}", table.schema, table.name);
+
         if table.is_ours {
             return Err(AdoptError::Ours(full));
         }
@@ -161,6 +165,7 @@ impl Table {
         if let Some(parent) = table.parent {
             return Err(AdoptError::Partition { table: full, parent });
         }
+
         let columns = sqlx::query_file_as!(Column, "src/adopt/sql/adopt_columns.sql", table.oid).fetch_all(pool).await;
         Ok(Self {
             oid: table.oid,

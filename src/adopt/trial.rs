@@ -52,9 +52,11 @@ impl Adoption {
             parts = self.parts(),
         );
         tx.execute(AssertSqlSafe(function)).await?;
+
         let id =
             self.table.columns.iter().find(|column| column.is_key).map(|column| format!("r.{}", quoted(&column.name)));
         let key = id.as_deref().or(self.first_key().map(|(key, _)| key)).unwrap_or("r.ctid");
+
         let select = format!(
             "SELECT t.reason, count(*) AS rows, (array_agg(t.key))[1:3] AS examples\n\
              FROM (SELECT pg_temp.outbox_adopt_why(s.it) AS reason, coalesce(s.key, 'NULL') AS key\n      \

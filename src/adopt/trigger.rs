@@ -99,11 +99,13 @@ impl Adoption {
         let row =
             |name: &str| format!("(SELECT {name}.* WHERE {}::regclass IS NOT NULL) AS r", literal(&self.table.sql));
         let key = format!("CASE WHEN {forwards} AND {} THEN {}::text END", self.ordered, self.aggregate_id);
+
         let rejects = self.decisions.accept_refusals;
         let reject =
             |rows: &str| format!("PERFORM {ENQUEUE} FROM (SELECT {parts} FROM {rows} AS r WHERE {forwards}) AS m");
         let gate =
             |row: &str| format!("PERFORM outbox_adopt_row(TG_RELID, {row}::text, {})", self.expressions(&forwards));
+
         let fill = |piece: &str| match piece {
             "old" => row("OLD"),
             "new" => row("NEW"),
@@ -126,6 +128,7 @@ impl Adoption {
             "invalid_rows" => gate("ROW(r.*)") + " FROM written AS r",
             text => text.to_owned(),
         };
+
         let code: String = TEMPLATE.splitn(4, '\n').skip(3).flat_map(|code| code.split('@')).map(fill).collect();
         format!("{RECORD}{}\n{code}", serde_json::json!(self.record()))
     }
@@ -137,6 +140,7 @@ impl Adoption {
         while body.contains(&tag) {
             tag.insert(1, '_');
         }
+
         let function = format!("{}.{}", quoted(&self.outbox), quoted(&self.table.function()));
         // `--drop` of every release reads these arguments to mark the forwarded rows.
         let arguments = format!("{}, {}", literal(&self.waits()), literal(&self.mark.text()));
@@ -146,6 +150,7 @@ impl Adoption {
                 self.table.sql
             )
         });
+
         format!(
             "CREATE FUNCTION {function}() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER\n\
              SET plan_cache_mode = force_generic_plan SET {} AS {tag}\n{body}{tag};\n\

@@ -176,6 +176,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<(Cli, Ar
     let command = recursively(grouped(program, &TASKS), |command| {
         if command.get_after_help().is_some() { command } else { command.after_help(AFTER_HELP) }
     });
+
     // `--to` takes precedence over the environment variables of the options that it replaces.
     let is_to = |arg: &OsString| arg.to_str().is_some_and(|arg| arg == "--to" || arg.starts_with("--to="));
     let has_to = args.iter().any(is_to);
@@ -187,8 +188,10 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<(Cli, Ar
             arg
         }
     };
+
     let without_empty =
         move |command: clap::Command| command.mut_args(without_empty_variable).mut_args(without_replaced);
+
     let reading = recursively(command.clone(), without_empty);
     match reading.try_get_matches_from(&args) {
         // help names every variable, whatever it is set to
@@ -203,6 +206,7 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<(Cli, Ar
         matches => {
             let matches = matches?;
             let mut cli = Cli::from_arg_matches(&matches)?;
+
             // `dev` prints its own line for everything that a dispatcher logs.
             if matches.subcommand_name() == Some("dev")
                 && matches.value_source("log") == Some(ValueSource::DefaultValue)

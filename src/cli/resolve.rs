@@ -40,16 +40,19 @@ pub(crate) async fn execute(
     output: Output,
 ) -> anyhow::Result<()> {
     let Target { id, filter, bulk } = target;
+
     if id.is_none() && filter.is_empty() {
         let sentence = "no messages selected: pass a message id or a --cause, or select gates with --aggregate, \
                         --aggregate-type, --event-type or --older-than";
         return Err(BadUsage::new(sentence).into());
     }
+
     let store = if bulk.dry_run { database.open().await? } else { database.open_to_write().await? };
     let id = match id {
         Some(id) => Some(id.resolve(&store).await?),
         None => None,
     };
+
     match id {
         Some(id) if bulk.dry_run => {
             let moved = action.dry_run(&store, id).await?;
@@ -72,13 +75,16 @@ async fn one(
 ) -> anyhow::Result<()> {
     let overrides = overrides(store, action.resolution(), &[id]).await?;
     warn_of(&overrides);
+
     let Applied { status, obstacle, risk, moved, copy, .. } = action.apply(store, id).await?;
+
     let mut document = json!({ "id": id, "status": status });
     let mut done = format!("message {id} is {}", past(action.resolution()));
     if let Some(copy) = copy {
         document["copy_id"] = json!(copy);
         done = format!("{done} as the new message {copy}");
     }
+
     let Some(timeout) = wait else {
         if action.resolution() == Answer::Skip {
             document["skip_reason"] = json!(action.reason());
@@ -90,12 +96,16 @@ async fn one(
         };
         return write(output, document, text, &Caveats { obstacle, risk }, &overrides, &moved);
     };
+
     // The wait shows what an obstacle or another rejection comes to, but not what a consumer drops.
     let caveats = Caveats { obstacle: None, risk: risk.filter(|risk| *risk != Risk::RejectedAgain) };
+
     let waited = wait_until_sent(store, copy.unwrap_or(id), timeout).await;
+
     document["status"] = json!(waited.as_ref().map_or(status, |waited| waited.status));
     let is_sent = waited.as_ref().is_ok_and(|waited| waited.sent.is_ok());
     let text = if is_sent { format!("{done} and sent") } else { done.clone() };
+
     write(output, document, text, &caveats, &overrides, &moved)?;
     waited?.sent.map_err(|cause| anyhow!("{done}, but {cause}"))
 }
@@ -128,6 +138,7 @@ fn write(
     if !warnings.is_empty() {
         text = format!("{text}, but {}", warnings.join("\nalso, "));
     }
+
     if !overrides.is_empty() {
         document["overrides"] = json!(overrides.iter().map(Overridden::of).collect::<Vec<_>>());
     }
@@ -135,12 +146,14 @@ fn write(
         text = format!("{text}\n{}", override_line(it));
         warnings.push(override_warning(it));
     }
+
     if !warnings.is_empty() {
         document["warnings"] = json!(warnings);
     }
     if *risk == Some(Risk::Deduplicated) {
         document["may_have_arrived"] = json!([document["id"]]);
     }
+
     if !moved.is_empty() {
         document["moved"] = json!(moved);
         let moved = messages(moved.len() as u64) + &listed(moved);
@@ -148,6 +161,7 @@ fn write(
             "{text}\nthe new aggregate id also applies to {moved} behind it; any with another problem stay dead"
         );
     }
+
     output.write(&document, || text)
 }
 
@@ -156,6 +170,7 @@ async fn many(action: Action<'_>, store: &Store, args: &FilterArgs, bulk: &Bulk,
     let by_cause = args.has_cause();
     let in_any_state = by_cause && !args.only_dead();
     let filter = &args.filter(store).await?;
+
     let plan = if by_cause {
         let heads = args.heads(store, filter, bulk.include_blocked).await?;
         Plan::of_heads(store, action, filter, heads).await
@@ -164,6 +179,7 @@ async fn many(action: Action<'_>, store: &Store, args: &FilterArgs, bulk: &Bulk,
     } else {
         Plan::new(store, action, filter).await
     };
+
     let other_versions = versions::of_heads(store, filter, in_any_state, bulk.include_blocked).await?;
     let plan = match plan {
         Err(OperatorError::NoMatch) => {
@@ -187,9 +203,11 @@ async fn many(action: Action<'_>, store: &Store, args: &FilterArgs, bulk: &Bulk,
         }
         plan => plan?,
     };
+
     if let Some(warning) = plan.warning() {
         tracing::warn!(warning, "check the selection before you confirm it");
     }
+
     let state = if in_any_state { "blocked" } else { "dead" };
     let question = question(action.resolution(), plan.accepted().len(), state, bulk.include_blocked);
     carry_out(plan, action.resolution(), &question, other_versions, store, bulk, output).await
@@ -206,8 +224,10 @@ pub(crate) async fn skip_unapplied(
     if filter.is_empty() {
         return Err(BadUsage::new("--unapplied needs a filter: add, for example, --older-than=1h").into());
     }
+
     let store = if bulk.dry_run { database.open().await? } else { database.open_to_write().await? };
     let filter = filter.filter(&store).await?;
+
     let other_versions = versions::of_unapplied(&store, &filter).await?;
     let plan = match Plan::skipping_unapplied(&store, &filter, by, reason).await {
         Err(OperatorError::NoMatch) => {
@@ -218,6 +238,7 @@ pub(crate) async fn skip_unapplied(
         }
         plan => plan?,
     };
+
     let count = messages(plan.accepted().len() as u64);
     let question = format!("this skips {count} without a record, and stops reporting them as not applied");
     carry_out(plan, Answer::Skip, &question, other_versions, &store, &bulk, output).await
@@ -234,14 +255,18 @@ async fn carry_out(
     output: Output,
 ) -> anyhow::Result<()> {
     let verb = past(resolution);
+
     let mut rejected: Vec<_> =
         plan.rejected().iter().map(|cause| Rejection { id: cause.id(), reason: cause.to_string() }).collect();
     let unsendable = plan.unsendable().iter();
     rejected.extend(unsendable.map(|(id, reason)| Rejection { id: *id, reason: format!("message {id}: {reason}") }));
+
     let accepted = plan.accepted().len();
     let matched = accepted + rejected.len();
+
     let mut may_have_arrived = plan.may_have_arrived().to_vec();
     let mut overrides = plan.overrides().to_vec();
+
     let Progress { resolved, changed, delivered } = if bulk.dry_run || accepted == 0 {
         Progress { resolved: plan.accepted().collect(), ..Progress::default() }
     } else {
@@ -253,6 +278,7 @@ async fn carry_out(
         }
         execute_plan(plan, store, bulk.rate, verb).await?
     };
+
     // That is what a retry is for. But the operator who skips or replaces must learn of it.
     let delivered_meanwhile = if resolution == Answer::Retry { delivered.len() } else { 0 };
     let resolved_ids: HashSet<_> = resolved.iter().collect();
@@ -261,6 +287,7 @@ async fn carry_out(
         it.ids.retain(|id| resolved_ids.contains(id));
         !it.ids.is_empty()
     });
+
     let report = Report {
         matched,
         resolved,
@@ -275,6 +302,7 @@ async fn carry_out(
     };
     let lines: Vec<_> = std::iter::once(report.text(resolution)).chain(overrides.iter().map(override_line)).collect();
     output.write(&report, || lines.join("\n"))?;
+
     match matched - report.resolved.len() - delivered_meanwhile {
         0 => Ok(()),
         left if bulk.dry_run => bail!("{left} of {} would not be {verb}: see above", messages(matched as u64)),
@@ -384,8 +412,10 @@ impl Report {
             messages(self.resolved.len() as u64),
             listed(&self.resolved)
         )];
+
         lines.extend(deduplicated(&self.may_have_arrived));
         lines.extend(text::other_versions(&self.other_versions));
+
         if !self.changed.is_empty() {
             let changed = &self.changed;
             lines.push(format!(
@@ -398,12 +428,14 @@ impl Report {
             let delivered = &self.delivered;
             lines.push(format!("delivered meanwhile: {}{}", messages(delivered.len() as u64), listed(delivered)));
         }
+
         lines.extend(
             self.rejected.iter().take(LISTED).map(|rejection| format!("rejected: {}", one_line(&rejection.reason))),
         );
         if self.rejected.len() > LISTED {
             lines.push(format!("rejected: {} more, use --json to list all", self.rejected.len() - LISTED));
         }
+
         lines.join("\n")
     }
 }

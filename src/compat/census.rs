@@ -62,6 +62,7 @@ impl CountedGate {
 pub(crate) async fn census(store: &Store, limit: usize) -> Result<Vec<CountedGate>, StoreError> {
     let mut causes = HashMap::<String, Arc<Cause>>::new();
     let cause = |fingerprint: &Fingerprint| Cause { key: fingerprint.key(), text: fingerprint.text().to_owned() };
+
     let (mut gates, mut after) = (Vec::new(), 0);
     while gates.len() < limit
         && let Some(heads) = gates::dead_heads(store, &GateFilter::default(), false, PAGE, &mut after).await?
@@ -81,6 +82,7 @@ pub(crate) async fn census(store: &Store, limit: usize) -> Result<Vec<CountedGat
             }
         }));
     }
+
     gates.truncate(limit);
     Ok(gates)
 }

@@ -163,6 +163,7 @@ impl Live {
     async fn connect(name: &str, login: Login, declared: Option<Arc<Declared>>) -> anyhow::Result<Self> {
         let store = Store::log_in_by(login.clone(), POOL_SIZE).await?.sharing_a_connection(PAGE_PATIENCE);
         let probing = Store::log_in_by(login, 1).await?.sharing_a_connection(PROBE_PATIENCE);
+
         let surroundings = inspect::surroundings(&store).await?;
         ensure!(
             surroundings.has_outbox,
@@ -171,6 +172,7 @@ impl Live {
             surroundings.place()
         );
         schema::check_schema(&store).await?;
+
         Ok(Self {
             name: name.to_owned(),
             is_inbox: inbox::is_inbox(&store).await?,

@@ -44,17 +44,21 @@ impl Jobs {
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
         let mut list = self.list.lock().unwrap_or_else(PoisonError::into_inner);
+
         if list.iter().filter(|job| !job.state().phase.is_over()).count() >= MAX_UNFINISHED {
             let text = format!("{MAX_UNFINISHED} actions are unfinished. Confirm or discard one under Actions first.");
             return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, text));
         }
+
         if list.len() >= MAX_KEPT
             && let Some(oldest) = list.iter().rposition(|job| job.state().phase.is_over())
         {
             list.remove(oldest);
         }
+
         let job = Arc::new(Job::new(request, self.shutdown.child_token()));
         list.push_front(Arc::clone(&job));
+
         let (work, ended) = (tokio::spawn(work(Arc::clone(&job))), Arc::clone(&job));
         self.tasks.spawn(async move {
             ended
@@ -63,6 +67,7 @@ impl Jobs {
             live.changed();
             info!(target: LOG, name = live.name, by, result = phase.label(), done, total, "a console action has ended");
         });
+
         Ok(job)
     }
 

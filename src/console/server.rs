@@ -45,6 +45,7 @@ const HEADERS: [(&str, &str); 6] = [
 
 pub(crate) async fn serve(listener: TcpListener, app: Arc<App>, stop: CancellationToken) -> std::io::Result<()> {
     let asset = |kind: &'static str, text: &'static str| get(move || async move { ([(CONTENT_TYPE, kind)], text) });
+
     let router = Router::new()
         .route("/", get(overview::show))
         .route("/search", get(search::show))
@@ -78,6 +79,7 @@ pub(crate) async fn serve(listener: TcpListener, app: Arc<App>, stop: Cancellati
         .route("/icon.svg", asset("image/svg+xml", include_str!("assets/icon.svg")))
         .layer(axum::middleware::map_response(with_headers))
         .with_state(Arc::clone(&app));
+
     let prefix = app.policy.prefix();
     link::set_prefix(prefix);
     // A proxy may pass the prefix on or strip it, and probes do not know it.
@@ -85,6 +87,7 @@ pub(crate) async fn serve(listener: TcpListener, app: Arc<App>, stop: Cancellati
         "" => router,
         _ => Router::new().nest_service(prefix, router.clone()).fallback_service(router),
     };
+
     let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
     let service = router.into_make_service_with_connect_info::<SocketAddr>();
     axum::serve(listener, service).with_graceful_shutdown(stop.cancelled_owned()).await
@@ -108,17 +111,21 @@ async fn guard(
         Ok(user) => user,
         Err(response) => return render(*response, None),
     };
+
     let is_action = !is_read(request.method());
     if is_action && !user.is_operator {
         let text = "Viewers cannot act or view payloads, so nothing was changed. Ask an operator.";
         return render(Failure::new(StatusCode::FORBIDDEN, text).into_response(), Some(&user));
     }
+
     let mut parameters = url::form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
     let live = parameters.find(|(name, _)| name == "outbox").and_then(|(_, outbox)| app.live(&outbox).ok());
+
     request.extensions_mut().insert(user.clone());
     let mut response = timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(|_| {
         Failure::unavailable("The request timed out. Check the database, then try again.").into_response()
     });
+
     if let Some(failure) = response.extensions_mut().get_mut::<Failure>() {
         if let Some(live) = live {
             failure.text = command::with_schema(&live, &failure.text);
@@ -127,6 +134,7 @@ async fn guard(
             failure.text += " — If the action had already started, it may have been committed: check the audit log.";
         }
     }
+
     render(response, Some(&user))
 }
 

@@ -114,6 +114,7 @@ impl AttemptPlan {
         // If no other inbox is available, this request is the probe of the route's own circuit breaker.
         let has_available =
             standings.iter().any(|it| !it.is_held && !it.is_off_route && !it.is_suspended && !it.has_trouble);
+
         let mut standings = standings.iter();
         let mut plan = Self::default();
         for inboxes in databases {
@@ -129,12 +130,14 @@ impl AttemptPlan {
                     current.push(inbox.clone());
                 }
             }
+
             if current.len() > 1 {
                 plan.attempts.push(InboxAttempt::Together(current));
             } else {
                 plan.attempts.extend(current.into_iter().map(InboxAttempt::Alone));
             }
         }
+
         plan
     }
 }
@@ -204,13 +207,16 @@ impl FanOut {
         let (standings, keys) = self.standings(route, &messages, server).await?;
         let AttemptPlan { attempts, mut missed } = AttemptPlan::new(self.inboxes.databases(route), &standings);
         let batch = &DirectBatch { messages, server, keys };
+
         let mut unanswered: BTreeSet<_> = attempts.iter().flat_map(InboxAttempt::inboxes).cloned().collect();
         let mut attempts: FuturesUnordered<_> = attempts.into_iter().map(|it| self.attempt(it, batch)).collect();
+
         let mut failure = None;
         let mut has_available = false;
         let mut has_stored = false;
         let mut deadline = None;
         let mut responses = Vec::new();
+
         while !attempts.is_empty() || !responses.is_empty() {
             let (attempt, response) = tokio::select! {
                 biased;
@@ -227,6 +233,7 @@ impl FanOut {
                     continue;
                 }
             };
+
             let inboxes = attempt.inboxes();
             match response {
                 InboxResponse::Split => {
@@ -252,6 +259,7 @@ impl FanOut {
             }
             unanswered.retain(|inbox| !inboxes.contains(inbox));
         }
+
         match failure {
             Some(failure) if !has_available => Err(failure),
             _ if missed.is_empty() => Ok(()),

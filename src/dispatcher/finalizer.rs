@@ -107,6 +107,7 @@ impl Finalizer {
         let mut batch = Vec::with_capacity(MAX_ROWS);
         // Locked rows are retried with the next batch, so that they delay no other.
         let mut busy = Vec::new();
+
         while is_publish_stage_running || !busy.is_empty() || !batch.is_empty() {
             let room = MAX_ROWS.saturating_sub(batch.len()).max(1);
             tokio::select! {
@@ -123,12 +124,14 @@ impl Finalizer {
                     continue;
                 }
             }
+
             if !is_publish_stage_running || !busy.is_empty() || self.gathering.is_due(Instant::now()) {
                 self.gathering.written(Instant::now());
                 let all = batch.drain(..).map(UnwrittenSettlement::new).chain(busy.drain(..)).collect();
                 lease_lost += self.settle(all, &mut busy).await;
             }
         }
+
         lease_lost
     }
 

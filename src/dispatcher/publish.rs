@@ -104,6 +104,7 @@ impl<P: Publisher> PublishStage<P> {
     pub(super) async fn run(mut self, mut lanes: mpsc::Receiver<Vec<Lane>>, stop: CancellationToken) -> Summary {
         let mut is_claimer_running = true;
         let mut before_stop = self.verdicts.summary;
+
         while is_claimer_running || !self.ready.is_empty() || self.requests.len() + self.comparisons.len() > 0 {
             if stop.is_cancelled() {
                 self.isolation.stop();
@@ -111,8 +112,10 @@ impl<P: Publisher> PublishStage<P> {
             } else {
                 before_stop = self.verdicts.summary;
             }
+
             let retry_at = self.start_requests().await;
             self.load.send_replace(self.ready.load());
+
             tokio::select! {
                 claimed = lanes.recv(), if is_claimer_running => {
                     is_claimer_running = claimed.is_some();
@@ -135,6 +138,7 @@ impl<P: Publisher> PublishStage<P> {
                 else => {}
             }
         }
+
         if stop.is_cancelled() {
             tracing::info!(
                 published = self.verdicts.summary.published - before_stop.published,
@@ -236,15 +240,18 @@ impl<P: Publisher> PublishStage<P> {
         if target.policy.identity == Identity::Windowed && fan_out.is_none() {
             self.count_late_copies(&shares);
         }
+
         let label = target.destination.label();
         let server = request::common_server(&shares);
         let start_by = shares.iter().map(|share| share.lane.start_by()).min().unwrap_or(taken_at);
         let mut sent = Vec::new();
         let shares = shares.into_iter().map(|share| share.take_into(&mut sent)).collect();
+
         metrics::request_starts(label, sent.len(), sent.iter().map(|message| self.publisher.size(message)).sum());
         let system = self.publisher.system_of(&target.destination);
         let spans = sent.iter().map(|message| Span::start(message, label, system)).collect();
         let start = target.request_starts(&sent, Instant::now());
+
         let publisher = Arc::clone(&self.publisher);
         let isolation = Arc::clone(&self.isolation);
         let timeout = self.config.publish_timeout;
@@ -257,6 +264,7 @@ impl<P: Publisher> PublishStage<P> {
             };
             let results = isolation.run(&target, &sent, start_by, request::send(publishing, &sent, timeout)).await;
             let (outcomes, replies) = results.into_iter().unzip();
+
             EndedRequest {
                 target,
                 start,

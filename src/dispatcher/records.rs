@@ -108,6 +108,7 @@ impl Records {
     pub(super) async fn settle(&self, message: &Message, outcome: Outcome, reply: Reply) -> Outcome {
         let Some(response) = classify(&outcome, reply) else { return outcome };
         let ask = |response| self.ask((message.id, message.lease_version, response));
+
         let deadline = Instant::now() + COMMIT_GRACE;
         let mut effect = ask(response).await;
         let mut pause = FIRST_POLL;
@@ -121,15 +122,18 @@ impl Records {
             effect = ask(response).await;
             pause *= 2;
         }
+
         if lacks_record(effect) && lacks_record(ask(Response::Unrecorded).await) {
             metrics::contradiction("unapplied");
             return Outcome::Backoff { error: NOT_APPLIED.to_owned() };
         }
+
         if effect == Some(Effect::Refused) && (self.is_required() || !outcome.is_published()) {
             metrics::contradiction("refused");
             let cause = if message.first_tried.is_some() { REFUSED_RETRY } else { REFUSED };
             return refused(outcome, cause, self.is_required());
         }
+
         outcome
     }
 
@@ -160,6 +164,7 @@ impl RecordReader {
         let mut session = store.session();
         let failed = LogRateLimiter::default();
         let mut batch = Vec::new();
+
         loop {
             let received = timeout(IDLE_AFTER, self.questions.recv_many(&mut batch, MAX_BATCH)).await;
             if received.is_err() {
@@ -169,6 +174,7 @@ impl RecordReader {
             if batch.is_empty() {
                 return;
             }
+
             let responses: Vec<_> = batch.iter().map(|question| question.response).collect();
             let mut failures = 0;
             let effects = loop {
@@ -181,6 +187,7 @@ impl RecordReader {
                 failures += 1;
                 sleep(DATABASE_BACKOFF.full_jitter(failures)).await;
             };
+
             for (question, effect) in batch.drain(..).zip(effects) {
                 // A request that was aborted no longer waits.
                 let _ = question.reply.send(effect);
@@ -195,11 +202,13 @@ impl RecordReader {
         responses: &[(MessageId, i64, Response)],
     ) -> Result<Vec<Option<Effect>>, StoreError> {
         let mode = *self.mode.borrow();
+
         if matches!(mode, RecordMode::Unknown | RecordMode::Outbox { .. }) && !inbox::expects_records(store).await? {
             // There are no records, so every response stands.
             self.mode.send_replace(RecordMode::Outbox { read_at: Instant::now() });
             return Ok(vec![Some(Effect::Applied); responses.len()]);
         }
+
         if matches!(mode, RecordMode::Required) && responses.iter().all(|(.., response)| *response == Response::Success)
         {
             let ids: Vec<_> = responses.iter().map(|(id, ..)| *id).collect();
@@ -207,6 +216,7 @@ impl RecordReader {
                 return Ok(vec![Some(Effect::Applied); ids.len()]);
             }
         }
+
         let (is_required, effects) = inbox::compare(session, responses).await?;
         self.mode.send_replace(if is_required {
             RecordMode::Required

@@ -48,6 +48,7 @@ pub(crate) fn lag(consumer: &Consumer, backlog: Backlog) -> Option<String> {
     consumer.behind_since?;
     let inbox = one_line(&consumer.inbox);
     let extent = format!("{inbox} is owed {}, for up to {}", owed(backlog), age(backlog.age_seconds));
+
     let unrouted: Vec<_> = consumer.unrouted().collect();
     let cause = if !unrouted.is_empty() {
         format!(
@@ -69,6 +70,7 @@ pub(crate) fn lag(consumer: &Consumer, backlog: Backlog) -> Option<String> {
     } else {
         "it is catching up. If that stalls, check that a dispatcher has its route, and see `outbox holds`".to_owned()
     };
+
     Some(format!("{extent}: {cause}"))
 }
 

@@ -168,6 +168,7 @@ pub(crate) fn group<'a>(heads: impl IntoIterator<Item = &'a Blocked>) -> Vec<Gro
             oldest: head,
             event_types: BTreeSet::new(),
         });
+
         *group.states.entry(head.state).or_default() += 1;
         if let Some(kind) = head.kind {
             group.kinds.add(kind, head.seen.id);
@@ -179,6 +180,7 @@ pub(crate) fn group<'a>(heads: impl IntoIterator<Item = &'a Blocked>) -> Vec<Gro
         }
         group.event_types.insert(head.event_type.as_str());
     }
+
     let mut groups: Vec<_> = groups.into_values().collect();
     groups.sort_by_key(|group| (Reverse(group.aggregates()), group.first.seen.id));
     groups
@@ -208,13 +210,16 @@ impl<'a> Reader<'a> {
     pub(crate) async fn read(&mut self, ids: &[MessageId]) -> Result<Vec<Blocked>, StoreError> {
         let query = sqlx::query_file!("src/inspect/sql/blocked.sql", ids, Json(&self.labels) as _);
         let rows = query.fetch_all(self.store.executor()).await.map_err(failed("read blocked heads"))?;
+
         let dead: Vec<_> = rows.iter().filter(|row| row.status == Status::Dead.as_str()).map(|row| row.id).collect();
         let kinds = gate_kinds(self.store, &dead).await?;
+
         let mut found = Vec::new();
         for row in rows {
             let unknown =
                 |error: UnknownStatus| StoreError::Row { step: "read", id: row.id, reason: error.to_string() };
             let status = row.status.parse().map_err(unknown)?;
+
             let error = row.last_error.as_deref().unwrap_or_default();
             let is_deferred = row.error_code.as_deref() == Some(ErrorCode::Deferred.as_str());
             let of_error = || Fingerprint::of(without_verdict(error));
@@ -237,6 +242,7 @@ impl<'a> Reader<'a> {
                 },
                 None => (if is_deferred { HeadState::Deferred } else { HeadState::Failing }, of_error()),
             };
+
             let has_verdict = state == HeadState::Dead && without_verdict(error) != error;
             found.push(Blocked {
                 seen: Death { id: row.id, aggregate_id: row.aggregate_id, lease_version: row.lease_version },
@@ -257,6 +263,7 @@ impl<'a> Reader<'a> {
                 is_head: row.is_head,
             });
         }
+
         Ok(found)
     }
 
@@ -361,6 +368,7 @@ pub(crate) async fn count_without_gates(store: &Store) -> Result<Vec<Count>, Sto
         let own = heads.iter().filter(|head| head.state == state);
         let (ids, aggregates): (Vec<_>, Vec<_>) = own.map(|head| (head.seen.id, &*head.seen.aggregate_id)).unzip();
         let mut count = Count { state, aggregates: ids.len() as u64, waiting: 0 };
+
         if !ids.is_empty() {
             let query = sqlx::query_file_scalar!(
                 "src/inspect/sql/blocked_waiting.sql",

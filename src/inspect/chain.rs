@@ -241,17 +241,20 @@ impl Installation {
             received: None,
             dropped_as_replay_of: None,
         };
+
         if !self.is_inbox {
             let own = wanted.iter().filter(|it| self.sources.contains(&it.source));
             let ids: Vec<_> = own.filter_map(|it| it.producer_id.parse().ok()).collect();
             return Ok(show::rows(store, &ids).await?.into_iter().map(|row| record(row.id, Some(row))).collect());
         }
+
         let (sources, ids) = columns(wanted);
         let query = sqlx::query_file_scalar!("src/inspect/sql/received.sql", &sources, &ids);
         let ids = query.fetch_all(store.executor()).await.map_err(failed("search for received messages"))?;
         if ids.is_empty() {
             return Ok(Vec::new());
         }
+
         let mut rows: BTreeMap<_, _> = show::rows(store, &ids).await?.into_iter().map(|row| (row.id, row)).collect();
         let replays = inbox::replays(store, &ids).await?;
         let records = inbox::receipts(store, &ids).await?.into_iter().map(|(id, receipt)| Record {

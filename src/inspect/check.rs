@@ -98,12 +98,14 @@ async fn check_applying(store: &Store, deadline: Instant) -> Option<Check> {
 async fn check_objects(store: &Store, deadline: Instant, version: i64, checks: &mut Vec<Check>) {
     let is_ok = |name| checks.iter().any(|check| check.name == name && check.state == State::Ok);
     let (is_writable, may_dispatch) = (is_ok(WRITABLE), is_ok(PRIVILEGES));
+
     if version == schema::known_version() {
         checks.extend(schema::check_drift(store, deadline).await);
     } else {
         let finding = format!("schema version {version} was not checked for drift: that needs the newer program");
         checks.push(Check::new(REVIEW, State::Warning, finding));
     }
+
     checks.extend(roles::check_other_roles(store, deadline).await);
     checks.extend(check_adoptions(store, deadline).await);
     checks.extend(risks::check_ids_until(store, deadline, 0).await);
@@ -114,9 +116,11 @@ async fn check_objects(store: &Store, deadline: Instant, version: i64, checks: &
     checks.extend(check_gaps(store, deadline).await);
     checks.extend(check_discards(store, deadline).await);
     checks.extend(check_unhandled(store, deadline).await);
+
     // Producers and handlers may not read the leases.
     let shared = timeout_at(deadline, registry::shared_inbox(store)).await.ok().and_then(Result::ok);
     checks.extend(shared.into_iter().flatten().map(shared_inbox::as_check));
+
     if is_writable {
         checks.extend(statements::check_statements(store, deadline, may_dispatch).await);
     }
@@ -151,9 +155,11 @@ async fn check_guard_waits(store: &Store, deadline: Instant) -> Vec<Check> {
 async fn check_session(store: &Store, deadline: Instant) -> Result<Vec<Check>, String> {
     let query = sqlx::query_file!("src/inspect/sql/check_session.sql").fetch_one(store.executor());
     let found = query_by(deadline, query).await.map_err(|failed| failed.finding)?;
+
     let (oldest, newest) = (POSTGRES_VERSIONS.start(), POSTGRES_VERSIONS.end());
     let version = format!("PostgreSQL {}", found.version);
     let options = store.pool.connect_options();
+
     let mut checks = vec![
         Check::ok(CONNECTION, target(&options)),
         if found.major < *oldest {
@@ -188,6 +194,7 @@ async fn check_session(store: &Store, deadline: Instant) -> Result<Vec<Check>, S
             Check::new(PLANNER, State::Warning, finding)
         },
     ];
+
     checks.extend(store.tls_weaknesses().await.into_iter().map(|finding| Check::new(TLS, State::Warning, finding)));
     Ok(checks)
 }

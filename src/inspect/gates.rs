@@ -167,6 +167,7 @@ pub(crate) async fn gates(
     limit: u32,
 ) -> Result<Vec<Gate>, StoreError> {
     let limit = limit as usize;
+
     let mut first = BTreeMap::new();
     let mut after = 0;
     while let Some(heads) = dead_heads(store, filter, false, PAGE, &mut after).await? {
@@ -174,6 +175,7 @@ pub(crate) async fn gates(
             GateOrder::Widest(..) => waiting(store, ids(&heads), MOST_COUNTED).await?,
             GateOrder::Newest(_) | GateOrder::Oldest(_) => HashMap::new(),
         };
+
         for head in heads {
             let rows = counted.get(&head.death.id).map_or(0, |waiting| waiting.rows);
             let key = order.key(rows, head.death.id);
@@ -185,6 +187,7 @@ pub(crate) async fn gates(
             }
         }
     }
+
     let heads: Vec<_> = first.into_values().collect();
     let waiting = waiting(store, ids(&heads), i64::MAX).await?;
     Ok(heads.into_iter().map(|head| head.with(&waiting)).collect())
@@ -207,6 +210,7 @@ pub(crate) struct GroupWithKinds {
 pub(crate) async fn groups_with_kinds(store: &Store, filter: &GateFilter) -> Result<Vec<GroupWithKinds>, StoreError> {
     let mut groups = BTreeMap::<Fingerprint, GroupWithKinds>::new();
     let mut after = 0;
+
     while let Some(heads) = dead_heads(store, filter, false, PAGE, &mut after).await? {
         let waiting = waiting(store, ids(&heads), MOST_COUNTED).await?;
         let all_kinds = gate_kinds(store, &ids(&heads)).await?;
@@ -225,6 +229,7 @@ pub(crate) async fn groups_with_kinds(store: &Store, filter: &GateFilter) -> Res
                 };
                 GroupWithKinds { group, kinds: KindCounts::default() }
             });
+
             group.gates += 1;
             group.waiting += waiting.get(&id).map_or(0, |waiting| waiting.rows);
             *group.event_types.entry(head.event_type).or_default() += 1;
@@ -232,6 +237,7 @@ pub(crate) async fn groups_with_kinds(store: &Store, filter: &GateFilter) -> Res
             kinds.add(all_kinds.main(id), id);
         }
     }
+
     let mut groups: Vec<_> = groups.into_values().collect();
     groups.sort_by_key(|it| (std::cmp::Reverse(it.group.gates), it.group.sample_id));
     Ok(groups)
@@ -277,8 +283,10 @@ pub(crate) async fn dead_heads(
     .fetch_all(store.executor())
     .await
     .map_err(failed("list gates"))?;
+
     let Some(last) = rows.last() else { return Ok(None) };
     *after = last.id;
+
     let heads = rows.into_iter().map(|row| DeadHead {
         death: Death { id: row.id, aggregate_id: row.aggregate_id, lease_version: row.lease_version },
         aggregate_type: row.aggregate_type,

@@ -58,6 +58,7 @@ pub(crate) async fn guard_waits(store: &Store) -> Result<Vec<GuardWait>, StoreEr
         Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(FEATURE_NOT_SUPPORTED) => Vec::new(),
         rows => rows.map_err(failed("search for waits for the order guard"))?,
     };
+
     let mut waits: Vec<GuardWait> = Vec::new();
     for row in rows {
         let shown = ApplicationName::parse(row.application.as_deref());
@@ -65,6 +66,7 @@ pub(crate) async fn guard_waits(store: &Store) -> Result<Vec<GuardWait>, StoreEr
         let aggregate_id = row.aggregate_id.or(shown.aggregate_id);
         let waiter =
             Waiter { pid: row.pid, user: row.user, application: shown.own, waiting_seconds: row.waiting_seconds };
+
         let is_same = |wait: &&mut GuardWait| {
             wait.aggregate_id == aggregate_id && wait.holder.transaction == row.holder_transaction
         };
@@ -72,6 +74,7 @@ pub(crate) async fn guard_waits(store: &Store) -> Result<Vec<GuardWait>, StoreEr
             wait.waiters.push(waiter);
             continue;
         }
+
         let holder = Holder {
             pid: row.holder_pid,
             transaction: row.holder_transaction,

@@ -75,6 +75,7 @@ pub(crate) async fn history_since(
         }
         None => None,
     };
+
     let before = part.before.unwrap_or(MessageId::MAX);
     // one more than requested shows whether there is another page
     let limit = i64::from(part.limit) + 1;
@@ -82,8 +83,10 @@ pub(crate) async fn history_since(
         .fetch_all(store.executor())
         .await
         .map_err(failed("list messages"))?;
+
     let newest: Vec<_> = ids.iter().take(part.limit as usize).rev().copied().collect();
     let next_before = newest.first().copied().filter(|_| ids.len() > newest.len());
+
     let messages = show::rows(store, &newest).await?;
     let answers = resolutions(store, &newest).await?;
     Ok((History { messages, answers, next_before, read_back_to: None, passed_over: None }, since))

@@ -95,10 +95,12 @@ pub(crate) async fn sample(store: &Store, interval: Duration, blocked_without_ga
         .fetch_one(store.executor())
         .await
         .map_err(failed("read the sample"))?;
+
     let count = |count: i64| u64::try_from(count).unwrap_or(0);
     // a clock that was set back must not make an age negative
     let time = |seconds: f64| Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::MAX);
     let age = |seconds: Option<f64>| seconds.map(time);
+
     Ok(Sample {
         taken_at: time(row.taken_at_seconds),
         took: time(row.took_seconds),

@@ -132,6 +132,7 @@ pub(crate) async fn show(store: &Store, id: MessageId) -> Result<Option<Row>, St
 pub(crate) async fn rows(store: &Store, ids: &[MessageId]) -> Result<Vec<Row>, StoreError> {
     let rows =
         sqlx::query_file!("src/inspect/sql/show.sql", ids).fetch_all(store.executor()).await.map_err(failed("show"))?;
+
     let rows = rows.into_iter().map(|row| {
         let unknown = |error: UnknownStatus| StoreError::Row { step: "show", id: row.id, reason: error.to_string() };
         let waits_behind = match (row.head_id, row.head_status, row.head_available_at) {
@@ -145,6 +146,7 @@ pub(crate) async fn rows(store: &Store, ids: &[MessageId]) -> Result<Vec<Row>, S
             (Some(kind), Some(reason), Some(held_by), Some(held_at)) => Some(HeldBy { kind, reason, held_by, held_at }),
             _ => None,
         };
+
         Ok(Row {
             id: row.id,
             aggregate_type: row.aggregate_type,

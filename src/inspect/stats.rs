@@ -61,11 +61,13 @@ pub(crate) async fn stats(store: &Store) -> Result<Stats, StoreError> {
     )
     .await
     .map_err(failed("start the status transaction"))?;
+
     if let Some(schema) = &store.schema {
         // Through a pooler, the session has no search_path.
         let path = format!("SET LOCAL search_path = {}", crate::store::quoted(schema));
         tx.execute(sqlx::AssertSqlSafe(path)).await.map_err(failed("start the status transaction"))?;
     }
+
     let depth = sqlx::query_file_as!(StatusCount, "src/inspect/sql/stats_depth.sql")
         .fetch_all(store.within(&mut tx))
         .await
@@ -78,6 +80,7 @@ pub(crate) async fn stats(store: &Store) -> Result<Stats, StoreError> {
         .fetch_all(store.within(&mut tx))
         .await
         .map_err(failed("count rows by attempts"))?;
+
     Ok(Stats {
         depth,
         oldest_undelivered_seconds: waiting.oldest_undelivered_seconds,

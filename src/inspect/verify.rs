@@ -83,6 +83,7 @@ async fn verify_order(
         .map_err(failed("find the first and the last message"))?;
     let (Some(first), Some(last)) = (span.first_id, span.last_id) else { return Ok(()) };
     let ids = (last - first + 1) as u64;
+
     let mut walk = Walk::new();
     loop {
         let mut up_to = last;
@@ -95,6 +96,7 @@ async fn verify_order(
             let of_this_part = ids.min((last - up_to) as u64);
             progress(ids.saturating_mul(part).saturating_add(of_this_part), ids.saturating_mul(parts));
         }
+
         if !walk.again() {
             return Ok(());
         }
@@ -113,6 +115,7 @@ async fn verify_step(
         .fetch_all(store.executor())
         .await
         .map_err(failed("read messages"))?;
+
     let is_first_part = walk.parts().1 == 0;
     let Verification { verified, queue_changes } = report;
     let mut found = Candidates::default();
@@ -126,6 +129,7 @@ async fn verify_step(
         let (queue, first_tried) = (row.queue.and_then(NonZeroI32::new), row.first_tried);
         walk.pass(Passing { id, aggregate, is_sent, is_waiting, sequence, queue, first_tried }, &mut found);
     }
+
     for suspects in found.suspects.chunks(ROWS_PER_QUERY) {
         verify_suspects(store, suspects, verified, listed).await?;
     }
@@ -136,6 +140,7 @@ async fn verify_step(
             queue_changes.add(change, listed);
         }
     }
+
     Ok(rows.last().map(|row| row.id))
 }
 
@@ -149,10 +154,12 @@ async fn verify_suspects(
     let earlier: Vec<_> = suspects.iter().map(|pair| pair.earlier).collect();
     let later: Vec<_> = suspects.iter().map(|pair| pair.later).collect();
     let is_lower: Vec<_> = suspects.iter().map(|pair| pair.is_lower).collect();
+
     let rows = sqlx::query_file!("src/inspect/sql/verify_order.sql", &earlier, &later, &is_lower)
         .fetch_all(store.executor())
         .await
         .map_err(failed("compare messages"))?;
+
     for row in rows {
         let finding = match (row.is_late, row.is_repeated, row.is_sent) {
             (true, ..) => Finding::Late,

@@ -209,12 +209,14 @@ impl DispatcherConfig {
 
     fn problems_with(&self, max_lease: Duration) -> Vec<ConfigError> {
         let mut problems = Vec::new();
+
         if !(1..=MAX_BATCH_SIZE).contains(&self.batch_size) {
             problems.push(ConfigError::BatchSize(self.batch_size));
         }
         if !(1..=MAX_BATCH_BYTES).contains(&self.batch_bytes) {
             problems.push(ConfigError::BatchBytes(self.batch_bytes));
         }
+
         for (name, zero) in [
             ("run length", self.run_length == 0),
             ("concurrency", self.concurrency == 0),
@@ -232,6 +234,7 @@ impl DispatcherConfig {
         if !(1..=MAX_GROUP_BATCHING).contains(&self.group_batching) {
             problems.push(ConfigError::GroupBatching(self.group_batching));
         }
+
         if self.lease < MIN_LEASE {
             problems.push(ConfigError::LeaseTooShort(self.lease));
         }
@@ -244,6 +247,7 @@ impl DispatcherConfig {
         if let Some(retention) = self.retention.filter(|retention| *retention < MIN_RETENTION) {
             problems.push(ConfigError::Retention(retention));
         }
+
         problems
     }
 

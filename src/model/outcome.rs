@@ -304,6 +304,7 @@ impl Patience {
             let wait = wait.min(MAX_OUTAGE_WAIT);
             Verdict::Defer { delay: wait / 2 + jitter(wait / 2), error }
         };
+
         let mut verdict = match outcome {
             Outcome::Defer { reason, .. } if is_invalid_payload => uncounted(growing, reason),
             Outcome::Defer { .. } => return self.verdict(message, outcome, wait),
@@ -312,6 +313,7 @@ impl Patience {
             // one counted failure may be the start of a second outage
             outcome => Self { max_attempts: self.max_attempts.max(2), ..*self }.verdict(message, outcome, wait)?,
         };
+
         if let Verdict::Backoff { error, .. } | Verdict::Defer { error, .. } = &mut verdict {
             *error = clean(&format!("{HANDLER_FAILED}{error}"));
         }

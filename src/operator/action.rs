@@ -130,6 +130,7 @@ impl<'a> Action<'a> {
         reason: &'a str,
     ) -> Result<Self, OperatorError> {
         let invalid = |part, reason: &str| Err(OperatorError::InvalidJson { part, reason: reason.to_owned() });
+
         if let Some(payload) = contents.payload {
             if payload.contains('\0') {
                 return invalid("payload", "contains NUL, which PostgreSQL cannot store: remove it");
@@ -138,6 +139,7 @@ impl<'a> Action<'a> {
                 return invalid("payload", "is not JSON: correct it, or pass --text");
             }
         }
+
         if let Some(headers) = contents.headers {
             json::check(headers).map_err(|reason| OperatorError::InvalidJson { part: "headers object", reason })?;
             let headers = serde_json::from_str::<BTreeMap<String, String>>(headers);
@@ -145,6 +147,7 @@ impl<'a> Action<'a> {
                 return invalid("headers object", "needs string values, and no name that starts with `outbox:`");
             }
         }
+
         Ok(Self {
             resolution: Answer::ReplaceContents(contents),
             repair: Some(repair),
@@ -324,6 +327,7 @@ impl<'a> Action<'a> {
                 resolvable => resolvable?,
             },
         };
+
         let is_as_seen = match self.seen {
             None => true,
             Some(Seen::Version(seen, lease_version)) => (seen, lease_version) == (status, death.lease_version),

@@ -120,10 +120,12 @@ impl<'a> Plan<'a> {
         if (GateFilter { fingerprint: None, ..filter.clone() }) == GateFilter::default() {
             return Err(OperatorError::NoFilter);
         }
+
         let accepted = inspect::done_unapplied(store, filter).await?;
         if accepted.is_empty() {
             return Err(OperatorError::NoMatch);
         }
+
         let accepted = accepted.into_iter().map(|message| SelectedMessage::fixed(message.seen, Status::Done)).collect();
         Ok(Self {
             action: Action::skip(by, reason),
@@ -196,6 +198,7 @@ impl<'a> Plan<'a> {
         if accepted.is_empty() {
             return Err(OperatorError::NoMatch);
         }
+
         let deaths: Vec<_> = accepted.iter().map(|target| target.seen.clone()).collect();
         let rejected = if action.resolution() == Answer::Skip {
             Vec::new()
@@ -204,6 +207,7 @@ impl<'a> Plan<'a> {
         };
         let mut rejected_ids: HashSet<_> =
             rejected.iter().map(Overtaken::id).chain(unsendable.iter().map(|(id, _)| *id)).collect();
+
         let needs_repair = action.needs_repair(store, &deaths).await?;
         if !action.applies_again {
             let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
@@ -219,10 +223,12 @@ impl<'a> Plan<'a> {
                 unsendable.push((seen.id, reason));
             }
         }
+
         accepted.retain(|target| !rejected_ids.contains(&target.seen.id));
         let ids: Vec<_> = accepted.iter().map(|target| target.seen.id).collect();
         let may_have_arrived = action.may_be_deduplicated(store, &ids).await?;
         let overrides = overrides(store, action.resolution(), &ids).await?;
+
         Ok(Self { action, accepted, rejected, unsendable, needs_repair, may_have_arrived, overrides, warning: None })
     }
 
@@ -278,22 +284,27 @@ impl<'a> Plan<'a> {
         let mut ticks = tokio::time::interval(period);
         // Do not burst to catch up after a slow transaction.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         let mut cancel = pin!(cancel);
         let mut progress = Progress::default();
+
         let mut queue: VecDeque<_> = self.accepted.iter().cloned().collect();
         let mut untouched = queue.len();
         let mut deadline = Instant::now();
+
         while !queue.is_empty() {
             tokio::select! {
                 biased;
                 () = &mut cancel => return Err(Stopped { progress, failure: None }),
                 _ = ticks.tick() => {}
             }
+
             let batch: Vec<_> = queue.drain(..batch_size.min(queue.len())).collect();
             if untouched > 0 {
                 untouched = untouched.saturating_sub(batch.len());
                 deadline = Instant::now() + FLIGHT_TIMEOUT;
             }
+
             match self.resolve(store, batch, &mut progress).await {
                 Ok(in_flight) if Instant::now() < deadline => queue.extend(in_flight),
                 Ok(in_flight) => progress.changed.extend(in_flight.iter().map(|target| target.seen.id)),
@@ -312,6 +323,7 @@ impl<'a> Plan<'a> {
         progress: &mut Progress,
     ) -> Result<Vec<SelectedMessage>, StoreError> {
         let batch = refresh(store, batch, progress).await?;
+
         let known = progress.resolved.len();
         for status in [Status::Dead, Status::Pending, Status::Done] {
             let own = batch.iter().filter(|target| target.status == status).map(|target| target.seen.clone());
@@ -325,6 +337,7 @@ impl<'a> Plan<'a> {
                 progress.resolved.extend(self.action.resolve(store, &plain, status).await?);
             }
         }
+
         let resolved: HashSet<_> = progress.resolved[known..].iter().copied().collect();
         let left = batch.into_iter().filter(|target| !resolved.contains(&target.seen.id));
         let (in_flight, changed): (Vec<_>, Vec<_>) = left.partition(|target| target.cause.is_some());
@@ -353,9 +366,11 @@ async fn refresh(
     if moving.is_empty() {
         return Ok(current);
     }
+
     let ids: Vec<_> = moving.iter().map(|target| target.seen.id).collect();
     let heads = blocked::Reader::open(store).await?.read(&ids).await?;
     let mut heads: HashMap<_, _> = heads.into_iter().map(|head| (head.seen.id, head)).collect();
+
     let mut gone = Vec::new();
     for SelectedMessage { seen, cause, .. } in moving {
         match heads.remove(&seen.id).filter(|head| Some(&head.cause) == cause.as_ref()) {
@@ -363,6 +378,7 @@ async fn refresh(
             None => gone.push(seen.id),
         }
     }
+
     let rows = inspect::rows(store, &gone).await?;
     let is_sent = |id| rows.iter().any(|row| row.id == id && row.status == Status::Done && row.skip_reason.is_none());
     for id in gone {

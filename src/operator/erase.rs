@@ -53,6 +53,7 @@ impl Erasure {
         };
         ids.sort_unstable();
         ids.dedup();
+
         let mut planned = Erased::default();
         for batch in ids.chunks(BATCH) {
             let found = erasable(store, batch).await?;
@@ -64,12 +65,14 @@ impl Erasure {
             if !skip_unsent && let Some(Owed { id, inbox }) = consumers::owed(store, batch).await?.into_iter().next() {
                 return Err(OperatorError::Owed { id, inbox });
             }
+
             for Erasable { id, status, .. } in found.into_iter().filter(|message| message.has_data) {
                 check(id, status, skip_unsent)?;
                 planned.erased.push(id);
                 planned.skipped.extend((status != Status::Done).then_some(id));
             }
         }
+
         Ok(Self { planned })
     }
 
@@ -151,11 +154,13 @@ async fn erase<E: From<StoreError>>(
 ) -> Result<Vec<MessageId>, E> {
     let failed = failed("erase");
     let mut tx = store.begin().await.map_err(&failed)?;
+
     let lock = sqlx::query_file!("src/operator/sql/erase_lock.sql", ids);
     let rows = lock.fetch_all(store.within(&mut tx)).await.map_err(&failed)?;
     for row in &rows {
         check(row.id, parse(row.id, &row.status)?)?;
     }
+
     let mut skipped = Vec::new();
     for status in [Status::Dead, Status::Pending].map(Status::as_str) {
         let (ids, versions): (Vec<_>, Vec<_>) =
@@ -163,11 +168,13 @@ async fn erase<E: From<StoreError>>(
         let skip = sqlx::query_file_scalar!("src/operator/sql/skip.sql", &ids, &versions, by, reason, status);
         skipped.extend(skip.fetch_all(store.within(&mut tx)).await.map_err(&failed)?);
     }
+
     if !skipped.is_empty() {
         let unpark = sqlx::query_file_scalar!("src/operator/sql/unpark_next.sql", &skipped);
         unpark.fetch_all(store.within(&mut tx)).await.map_err(&failed)?;
         sqlx::query_file!("src/store/sql/wake.sql").execute(store.within(&mut tx)).await.map_err(&failed)?;
     }
+
     let erase = sqlx::query_file_scalar!("src/operator/sql/erase.sql", ids, by, reason);
     erase.fetch_all(store.within(&mut tx)).await.map_err(&failed)?;
     tx.commit().await.map_err(&failed)?;

@@ -108,6 +108,7 @@ async fn release_hold(
     reason: Option<&str>,
 ) -> Result<Option<MessageId>, HoldError> {
     let may_be_resent = kind == HoldKind::Aggregate && resend::has_resends(store).await?;
+
     // Read committed, whatever the default is: the second statement must see what was parked before the first one
     // had its lock.
     let mut tx = begin_hold(store, may_be_resent).await.map_err(failed("unhold"))?;
@@ -115,12 +116,14 @@ async fn release_hold(
         .fetch_optional(store.within(&mut tx))
         .await
         .map_err(failed("unhold"))?;
+
     if released.is_none() {
         return Err(HoldError::NotHeld { kind, name: name.to_owned() });
     }
     if may_be_resent && released == Some(true) {
         resend::hold_for_resends(store, &mut tx, &[name.to_owned()], None).await.map_err(failed("unhold"))?;
     }
+
     let head = match kind {
         HoldKind::Aggregate => sqlx::query_file_scalar!("src/operator/sql/unpark_head.sql", name)
             .fetch_optional(store.within(&mut tx))
@@ -128,6 +131,7 @@ async fn release_hold(
             .map_err(failed("unhold, make the next message ready"))?,
         HoldKind::AggregateType | HoldKind::Queue => None,
     };
+
     let wake = sqlx::query_file!("src/store/sql/wake.sql").execute(store.within(&mut tx)).await;
     wake.map_err(failed("unhold, wake dispatchers"))?;
     tx.commit().await.map_err(failed("unhold"))?;
@@ -175,6 +179,7 @@ pub(crate) async fn holds_from(
         .fetch_all(store.executor())
         .await
         .map_err(failed("list holds"))?;
+
     let holds = rows.into_iter().filter_map(|row| {
         Some(Hold {
             // the table's constraint knows no other

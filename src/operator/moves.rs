@@ -103,8 +103,10 @@ impl Move<'_> {
         let mut shards = self.shards().await?;
         // A cancelled move looks like none.
         let mut cancelled = BTreeSet::new();
+
         loop {
             let steps = self.steps(phase, &mut shards, is_dry_run).await?;
+
             let (mut blocked, mut due) = (Vec::new(), Vec::new());
             for (aggregate, step) in self.aggregates.iter().zip(steps) {
                 match step {
@@ -115,10 +117,12 @@ impl Move<'_> {
                 }
             }
             cancelled.extend(due.iter().filter(|due| due.0 == Step::CancelOnNew).map(|due| due.1));
+
             let may_act = !is_dry_run && !due.is_empty() && (phase != Phase::Start || blocked.is_empty());
             if may_act && self.act(&due, &shards).await? > 0 {
                 continue;
             }
+
             let may_pass = may_act || blocked.iter().any(|(_, obstacle)| obstacle.may_pass());
             if may_pass && Instant::now() < deadline {
                 sleep(POLL_INTERVAL).await;

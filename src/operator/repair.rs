@@ -62,6 +62,7 @@ pub(super) async fn repair_gate(
         "headers": contents.headers,
         "without_headers": contents.without_headers,
     });
+
     let (by, reason) = audit.unzip();
     let failed = failed("replace");
     // Read committed: the order checks must see what was committed before the locks were taken.
@@ -69,6 +70,7 @@ pub(super) async fn repair_gate(
     if let Some(by) = by.filter(|_| applies_again) {
         resolution::apply_again(store, &mut tx, std::slice::from_ref(death), by, reason).await.map_err(&failed)?;
     }
+
     let row = sqlx::query_file!(
         "src/operator/sql/repair.sql",
         death.id,
@@ -81,12 +83,14 @@ pub(super) async fn repair_gate(
     .fetch_one(store.within(&mut tx))
     .await
     .map_err(&failed)?;
+
     if audit.is_some() && !row.repaired.is_empty() {
         sqlx::query_file!("src/store/sql/wake.sql").execute(store.within(&mut tx)).await.map_err(&failed)?;
         tx.commit().await.map_err(&failed)?;
     } else {
         tx.rollback().await.map_err(&failed)?;
     }
+
     Ok(match (row.problem, row.repaired.split_first()) {
         (Some(problem), _) => Repaired::Rejected(problem),
         (None, Some((_, moved))) => Repaired::Done { moved: moved.to_vec() },

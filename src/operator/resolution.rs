@@ -167,16 +167,19 @@ pub(crate) async fn resolve(
 ) -> Result<Vec<MessageId>, StoreError> {
     let ids: Vec<_> = deaths.iter().map(|death| death.id).collect();
     let versions: Vec<_> = deaths.iter().map(|death| death.lease_version).collect();
+
     let failed = failed(match answer {
         Answer::Retry => "retry",
         Answer::Replace(_) | Answer::ReplaceContents(_) => "replace",
         Answer::Skip => "skip",
     });
+
     // Read committed, whatever the default is: unpark_next.sql must see what was parked before skip.sql had its locks.
     let mut tx = store.begin().await.map_err(&failed)?;
     if applies_again {
         apply_again(store, &mut tx, deaths, by, reason).await.map_err(&failed)?;
     }
+
     let status = status.as_str();
     let answered = match answer {
         Answer::Retry => {
@@ -203,14 +206,17 @@ pub(crate) async fn resolve(
             skip.fetch_all(store.within(&mut tx)).await
         }
     };
+
     let mut answered = answered.map_err(&failed)?;
     answered.sort_unstable();
+
     if answer == Answer::Skip {
         let unpark = sqlx::query_file_scalar!("src/operator/sql/unpark_next.sql", &answered)
             .fetch_all(store.within(&mut tx))
             .await;
         unpark.map_err(&failed)?;
     }
+
     sqlx::query_file!("src/store/sql/wake.sql").execute(store.within(&mut tx)).await.map_err(&failed)?;
     tx.commit().await.map_err(&failed)?;
     Ok(answered)

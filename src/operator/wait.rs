@@ -67,6 +67,7 @@ pub enum Delay {
 /// The message does not exist, or the database failed.
 pub async fn wait_until_sent(store: &Store, id: MessageId, timeout: Duration) -> Result<Waited, OperatorError> {
     let started = Instant::now();
+
     let row = loop {
         let row = inspect::show(store, id).await?.ok_or(AnswerError::Unknown(id))?;
         if matches!(row.status, Status::Done | Status::Dead) || started.elapsed() >= timeout {
@@ -74,6 +75,7 @@ pub async fn wait_until_sent(store: &Store, id: MessageId, timeout: Duration) ->
         }
         sleep(POLL_INTERVAL).await;
     };
+
     let error = row.last_error.unwrap_or_default();
     let sent = match row.status {
         Status::Done if row.skip_reason.is_none() => match inbox::after_grace(store, &[id], true).await?.pop() {
@@ -92,5 +94,6 @@ pub async fn wait_until_sent(store: &Store, id: MessageId, timeout: Duration) ->
             Err(NotSent::TimedOut(timeout, delay))
         }
     };
+
     Ok(Waited { status: row.status, sent })
 }

@@ -149,8 +149,10 @@ impl KafkaArgs {
         if self.sasl != Some(Sasl::Oauthbearer) && (self.oauth_url.is_some() || self.oauth_scope.is_some()) {
             return Err("a --kafka-oauth-* option is set: add --kafka-sasl oauthbearer");
         }
+
         let missing = "this --kafka-sasl needs a login: add --kafka-username and --kafka-password-file";
         let login = self.username.as_deref().zip(file).ok_or(missing);
+
         let mechanism = match self.sasl {
             Some(Sasl::Plain) => Mechanism::Plain,
             Some(Sasl::ScramSha256) => Mechanism::ScramSha256,
@@ -166,6 +168,7 @@ impl KafkaArgs {
             Some(Sasl::AwsMskIam) => return Ok(cluster.with_msk_iam()),
             None => return Ok(cluster),
         };
+
         login.map(|(username, file)| cluster.with_password(mechanism, username, file))
     }
 }

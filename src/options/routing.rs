@@ -157,6 +157,7 @@ impl RoutingArgs {
         if self.embedded_handler && (self.to.is_some() || self.webhook.is_some()) {
             return Err(BadUsage::new("--embedded-handler replaces --webhook and --to: keep one of them"));
         }
+
         let has_routes =
             !self.queue_url.is_empty() || !self.route.iter().all(|list| list.0.as_ref().is_ok_and(Vec::is_empty));
         match self.to {
@@ -180,9 +181,11 @@ impl RoutingArgs {
         if self.queue_url.len() > 1 {
             return Err(BadUsage::new("--destination (or --queue-url) is repeated: use --route per aggregate type"));
         }
+
         let queue_url = self.queue_url.into_iter().find(|url| !url.is_empty());
         let webhook = self.webhook.as_deref().map(bare).filter(|url| !url.is_empty());
         let webhook = webhook.map(|url| format!("{WEBHOOK_PREFIX}{url}"));
+
         let lists = self.route.into_iter().map(|list| list.0).collect::<Result<Vec<_>, _>>();
         let lists = lists.map_err(|remedy| BadUsage::new(format!("a --route is invalid: {remedy}")))?;
         let mut routes = BTreeMap::new();
@@ -199,6 +202,7 @@ impl RoutingArgs {
                 )));
             }
         }
+
         if self.is_receiving
             && (webhook.is_none() && routes.is_empty() || !routes.values().all(|to| Kind::Webhook.matches(to)))
         {
@@ -214,6 +218,7 @@ impl RoutingArgs {
                  destinations with --route AGGREGATE_TYPE=webhook:URL"
             )));
         }
+
         match (queue_url.or(webhook), routes.is_empty()) {
             (Some(url), true) => Ok(Routes::All(url)),
             (None, false) => Ok(Routes::ByAggregateType(with_stripped_names(&routes))),

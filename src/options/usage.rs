@@ -29,6 +29,7 @@ pub(crate) fn without_empty_variable(arg: Arg) -> Arg {
 /// The problem, any suggestion, and a pointer to the help of `command`.
 pub(crate) fn describe(error: &clap::Error, command: &str) -> String {
     let mut parts = vec![problem(error)];
+
     for (kind, noun) in [
         (ContextKind::SuggestedSubcommand, "subcommand"),
         (ContextKind::SuggestedArg, "argument"),
@@ -40,6 +41,7 @@ pub(crate) fn describe(error: &clap::Error, command: &str) -> String {
             names => parts.push(format!("some similar {noun}s exist: '{}'", names.join("', '"))),
         }
     }
+
     // clap reads a leading hyphen as an option even where a value is expected. Its own tip, `--`,
     // only works for positional arguments.
     if let (ErrorKind::UnknownArgument, [found]) = (error.kind(), values(error, ContextKind::InvalidArg))
@@ -48,6 +50,7 @@ pub(crate) fn describe(error: &clap::Error, command: &str) -> String {
     {
         parts.push("to pass a value that starts with a hyphen, use =, for example --reason='- x'".to_owned());
     }
+
     // An invalid value has no usage context: its message already names the remedy.
     if error.get(ContextKind::Usage).is_some() {
         parts.push(format!("see `{command} --help`"));
@@ -58,12 +61,14 @@ pub(crate) fn describe(error: &clap::Error, command: &str) -> String {
 fn problem(error: &clap::Error) -> String {
     let [arg, value, subcommand] = [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand]
         .map(|kind| values(error, kind).join(" "));
+
     let list = |label, kind| match values(error, kind) {
         [] => String::new(),
         names => format!(" [{label}: {}]", names.join(", ")),
     };
     let choices = list("possible values", ContextKind::ValidValue);
     let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
+
     match error.kind() {
         ErrorKind::InvalidValue if value.is_empty() => format!("a value is required for '{arg}'{choices}"),
         ErrorKind::InvalidValue | ErrorKind::ValueValidation => {

@@ -67,6 +67,7 @@ impl WebhookArgs {
             );
             return Ok(None);
         };
+
         if let Some(path) = &self.secret_file {
             config = config.with_secret_file(unquoted(path))?;
         }
@@ -82,6 +83,7 @@ impl WebhookArgs {
         } else {
             ensure!(self.key_file.is_none(), "--webhook-key-file needs a certificate: add --webhook-cert-file");
         }
+
         if self.quote_idempotency_key {
             config = config.with_quoted_idempotency_key();
         }

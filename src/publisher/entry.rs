@@ -49,6 +49,7 @@ pub(crate) fn entry(
 ) -> Result<Entry, Unsendable> {
     let message = &*fitted(message, limit);
     let headers = preflight::check(message, limit, of)?;
+
     let mut attributes = vec![
         Attribute { name: OUTBOX_ID.to_owned(), kind: "Number", value: message.id.to_string() },
         Attribute::text(EVENT_TYPE, &message.event_type),
@@ -58,6 +59,7 @@ pub(crate) fn entry(
         attributes.push(Attribute::text(CREATED_AT, message.created_at.to_rfc3339_opts(SecondsFormat::Micros, true)));
     }
     attributes.extend(headers.into_iter().map(|(name, value)| Attribute::text(name, value)));
+
     Ok(Entry {
         id: place.to_string(),
         group: message.aggregate_id.clone(),

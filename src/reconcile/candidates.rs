@@ -58,11 +58,13 @@ impl Candidates {
     ) -> Result<Vec<Candidate>, ReconcileError> {
         let mut selected = Self::recheck(sides, batch.unmatched, totals).await.map_err(ReconcileError::Producer)?;
         let owed = owed(sides, &batch.written).await.map_err(ReconcileError::Producer)?;
+
         for message in batch.written {
             self.unused.aggregates.remove(&message.aggregate_id);
             self.unused.aggregates.remove(unordered::key(&message.aggregate_id, message.id));
             self.unused.aggregate_types.remove(&message.aggregate_type);
             self.unused.event_types.retain(|name| !covers(name, &message.event_type));
+
             if is_discarded(sides, &message) {
                 totals.discard(&message.event_type);
                 continue;
@@ -71,6 +73,7 @@ impl Candidates {
                 totals.pass_over(Reason::Filtered);
                 continue;
             }
+
             // What a waiting inbox has lost is owed too, but it does not arrive by itself.
             let awaits_restore = owed.contains(&message.id) && message.done_at < sides.expectation.waiting_since();
             let origin = match message.done_at {
@@ -79,6 +82,7 @@ impl Candidates {
                 Some(sent) if sent > sides.at_producer.settled && !awaits_restore => Origin::SentRecently,
                 Some(_) => Origin::Sent,
             };
+
             let (aggregate_id, aggregate_type) = (message.aggregate_id.clone(), message.aggregate_type.clone());
             let id = message.id;
             let excuse = match origin {
@@ -88,6 +92,7 @@ impl Candidates {
             };
             selected.push(Candidate { aggregate_id, id, aggregate_type, origin, excuse, written: Some(message) });
         }
+
         selected.sort_by(|a, b| (&a.aggregate_id, a.id).cmp(&(&b.aggregate_id, b.id)));
         selected.dedup_by(|a, b| a.id == b.id && a.aggregate_id == b.aggregate_id);
         Ok(selected)
@@ -98,6 +103,7 @@ impl Candidates {
         if records.is_empty() {
             return Ok(Vec::new());
         }
+
         let ids: Vec<_> = records.iter().map(|record| record.id).collect();
         let mut absent = Vec::new();
         for (nearest, record) in producer::nearest(&sides.producer, &ids).await?.into_iter().zip(records) {
@@ -114,8 +120,10 @@ impl Candidates {
                 absent.push((record, is_id_taken));
             }
         }
+
         // After the lookup, so that it covers a purge that ran meanwhile.
         let purged = if absent.is_empty() { None } else { producer::purged_below(&sides.producer).await? };
+
         let candidates = absent.into_iter().map(|(record, is_id_taken)| {
             let Record { aggregate_id, id, aggregate_type, recorded_at, .. } = record;
             let origin = if purged.as_ref().is_some_and(|bound| id <= bound.id) && !is_id_taken {

@@ -113,6 +113,7 @@ pub(super) async fn records_after(
         Table::Inbox => {
             // Records without an id sort last in their source, so continue with the next source.
             let source = if *id == 0 { format!("{source}\u{1}") } else { source.clone() };
+
             sqlx::query_file_as!(Record, "src/reconcile/sql/inbox_records.sql", aggregate_id, source, id, limit)
                 .fetch_all(database)
                 .await
@@ -150,6 +151,7 @@ pub(super) async fn states(
     if messages.is_empty() {
         return Ok(Vec::new());
     }
+
     let (aggregates, ids, types): (Vec<_>, Vec<_>, Vec<_>) = messages.into_iter().collect();
     let database = server::read_only(store);
     let states = match subject.table {

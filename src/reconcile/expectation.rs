@@ -124,6 +124,7 @@ impl Expectation {
         let destination = message.queue.as_deref().unwrap_or(UNRECORDED);
         let is_direct = Kind::Inbox.matches(destination);
         let is_named = self.names.iter().any(|name| reaches(destination, name));
+
         if self.routes(aggregate_type).any(|route| covers(route, message)) || is_named && !is_direct {
             return Intent::Meant;
         }
@@ -133,15 +134,18 @@ impl Expectation {
         if is_named {
             return Intent::Meant;
         }
+
         // It was stored once. If its type has moved to an inbox since, a resend would apply it again (P10).
         if message.is_applied {
             return Intent::OtherType;
         }
+
         // The record knows only direct routes.
         let is_described = self.file.is_some() || is_direct && self.record.is_some();
         if is_described {
             return if self.takes(aggregate_type) { Intent::SentWithout } else { Intent::OtherType };
         }
+
         let has_only_others = members(destination).all(|name| self.other_inboxes.contains(name));
         if is_direct && (has_only_others || self.inbox_name().is_some()) {
             Intent::SentWithout

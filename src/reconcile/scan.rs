@@ -110,6 +110,7 @@ impl Scan {
             let has_own_scan = sides.scope.aggregates.contains(aggregate_id);
             only.is_none_or(|only| only == if has_own_scan { aggregate_id } else { unordered::key(aggregate_id, id) })
         };
+
         let messages = async {
             if let Some((aggregate_id, id)) = self.written.next_page() {
                 let mut page = producer::written_after(&sides.producer, aggregate_id, *id)
@@ -122,6 +123,7 @@ impl Scan {
             }
             Ok(())
         };
+
         let records = async {
             for (table, pages) in &mut self.records {
                 let Some(after) = pages.next_page() else { continue };
@@ -136,6 +138,7 @@ impl Scan {
             }
             Ok(())
         };
+
         let (messages, records) = tokio::join!(messages, records);
         messages.and(records)
     }

@@ -40,13 +40,16 @@ impl Sides {
     ) -> Result<Self, ReconcileError> {
         let [producer, consumer] = [producer, consumer].map(|store| store.clone().with_query_timeout());
         check_outbox(&producer).await?;
+
         let source = match &scope.source {
             Some(source) => source.clone(),
             None => schema::source(&producer).await.map_err(Producer)?,
         };
+
         let ours = server::server(&producer).await.map_err(Producer)?;
         let theirs = server::server(&consumer).await.map_err(Consumer)?;
         let mut place = inspect::surroundings(&consumer).await.map_err(Consumer)?;
+
         let table = if inbox::is_inbox(&consumer).await.map_err(Consumer)? {
             Table::Inbox
         } else if crate::without_inbox::has_consumer_schema(&consumer).await.map_err(Consumer)? {
@@ -57,12 +60,15 @@ impl Sides {
             place.others = theirs.consumer_schemas;
             return Err(not_found("an inbox or marks", &place, "CONSUMER_DATABASE_URL and --consumer-schema"));
         };
+
         let name = consumer_name(&consumer, table, scope.consumer.as_deref()).await?;
         let inbox = table == Table::Inbox;
+
         let subscription =
             if inbox { subscription::read(&consumer).await.map_err(Consumer)? } else { Subscription::default() };
         ensure_taken(&scope.event_types, &subscription)?;
         let expectation = expectation(&producer, inbox.then_some(&consumer), &scope, description).await?;
+
         let parties = Parties {
             source: source.clone(),
             consumer: place.schema.filter(|_| inbox).unwrap_or_else(|| shown(&name).to_owned()),

@@ -83,6 +83,7 @@ impl Tally {
 
     pub(super) fn finish(self, Parties { source, consumer, .. }: &Parties) -> Result<Totals, ReconcileError> {
         let mut totals = self.totals;
+
         if let Some((count, other)) = self.under_other_source {
             let problem = format!(
                 "the consumer has {count} of the missing ids under source {other:?} instead of {source:?}: \
@@ -94,18 +95,21 @@ impl Tally {
             }
             totals.warnings.push(problem);
         }
+
         if !self.has_records && totals.missing > 0 && totals.missing == totals.compared {
             totals.warnings.push(format!(
                 "consumer {consumer:?} has none of these messages of source {source:?}: unless that is \
                  expected, check both databases, --consumer-schema, --consumer and --source"
             ));
         }
+
         if let Some((count, first)) = self.skipped_but_received {
             totals.warnings.push(format!(
                 "the consumer received {count} of the skipped messages, such as {first}: check that \
                  nobody also applied them manually"
             ));
         }
+
         Ok(totals)
     }
 }

@@ -126,6 +126,7 @@ pub(crate) async fn renew_route_lease(
         lease.knows_debts,
         lease.service
     );
+
     match query.execute(store.executor()).await {
         Ok(_) => Ok(true),
         Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(OBJECT_IN_USE) => Ok(false),

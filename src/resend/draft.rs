@@ -263,17 +263,20 @@ impl Draft {
         if (Selection { by_creation: false, skip_copied: false, ..selection.clone() }) == Selection::default() {
             return Err(ResendError::NoCondition);
         }
+
         let (now, _) = items::retained(&self.store).await?;
         let [since, until] = [selection.since, selection.until].map(|moment| Some(moment?.resolve(now)));
         if since.zip(until).is_some_and(|(since, until)| since >= until) {
             return Err(ResendError::NoMatch("a period that ends before it starts".to_owned()));
         }
         let is_within = |time| since.is_none_or(|since| time >= since) && until.is_none_or(|until| time < until);
+
         let is_again = self.queue.is_none();
         let mut period = Period { by_creation: selection.by_creation || !is_again, ..Period::default() };
         self.skips_copied = selection.skip_copied && is_again;
         // A consumer ignores an original that it has, but applies every copy.
         let selects: fn(&str, &str) -> bool = if is_again { str::eq } else { covers };
+
         let mut unmatched = selection.clone();
         let mut next = next_position(selection, Item::default());
         while let Some(after) = next {
@@ -281,6 +284,7 @@ impl Draft {
             scanned(page.len() as u64);
             let last = page.last().map(|last| Item { aggregate_id: last.aggregate_id.clone(), id: last.id });
             next = last.and_then(|last| next_position(selection, last));
+
             page.retain(|message| {
                 if !selection.has_aggregate_of(message) {
                     return false;
@@ -298,11 +302,13 @@ impl Draft {
                 }
                 false
             });
+
             for message in &page {
                 unmatched.remove_names_of(message, selects);
             }
             self.add(&page.into_iter().map(|message| (message.aggregate_id, message.id)).collect::<Vec<_>>()).await?;
         }
+
         let unmatched = unmatched.names();
         let other = if period.by_creation { String::new() } else { period.hint() } + &self.preview.version_hint();
         if !unmatched.is_empty() {
@@ -313,11 +319,13 @@ impl Draft {
                 "the selection (skipped messages and copies do not count){other}"
             )));
         }
+
         self.preview.period = Some(period).filter(|_| is_again && since.or(until).is_some());
         (self.preview.since, self.preview.until) = (since, until);
         // Read again, since a purge may have run during the scan.
         let (_, retained) = items::retained(&self.store).await?;
         self.preview.purged_before = retained.filter(|_| since <= retained);
+
         self.selection = json!({
             "aggregates": selection.aggregates, "aggregate_types": selection.aggregate_types,
             "event_types": selection.event_types, "since": since, "until": until,

@@ -158,9 +158,11 @@ impl<F: FnMut(&Resend, Option<&Wait>)> Run<F> {
     ) -> Result<(usize, Option<Wait>), ResendError> {
         let lanes = std::mem::take(&mut pass.lanes);
         let ids: Vec<_> = lanes.iter().map(|lane| lane.head.id).collect();
+
         // Contents first: the second query then sees any erasure that the first one saw.
         let mut contents = items::sent_messages(&self.store, &ids).await?;
         let candidates = items::resend_candidates(&self.store, &ids, Some(queue.label())).await?;
+
         let (mut finished, mut sending, mut messages) = (Vec::new(), Vec::new(), Vec::new());
         for (lane, candidate) in lanes.into_iter().zip(candidates) {
             match (contents.remove(&lane.head.id), candidate.deduplicated_until(queue.label()), candidate.obstacle) {
@@ -176,6 +178,7 @@ impl<F: FnMut(&Resend, Option<&Wait>)> Run<F> {
                 (_, _, obstacle) => finished.push((lane.head, obstacle.unwrap_or_else(|| "purged".to_owned()))),
             }
         }
+
         let mut wait = None;
         for (lane, outcome) in sending.into_iter().zip(send(publisher, queue, &messages).await) {
             if outcome.is_published() {
@@ -184,6 +187,7 @@ impl<F: FnMut(&Resend, Option<&Wait>)> Run<F> {
                 wait = pass.fail(lane, outcome).or(wait);
             }
         }
+
         pass.failed_rounds = if wait.is_some() && finished.is_empty() { pass.failed_rounds + 1 } else { 0 };
         pass.extend(self.lease.record(finished).await?);
         Ok((messages.len(), wait))

@@ -64,10 +64,12 @@ impl Backfill {
         // The inbox's source tells it from other inboxes whose schema has the same name.
         let name: String = inbox.report.source.chars().filter(char::is_ascii_alphanumeric).take(30).collect();
         let destination = format!("{INBOX_PREFIX}{}@restored-{}", inbox.report.schema, name.to_ascii_lowercase());
+
         let resends = resend::resends(&link.producer).await.map_err(at(&link.subject))?;
         let is_ours =
             |it: &Resend| it.queue_url.as_ref() == Some(&destination) && it.source.as_ref() == Some(&link.source);
         let resumes = resends.iter().find(|it| it.finished_at.is_none() && is_ours(it)).map(|it| it.id);
+
         let Parties { started_at: began_at, since, .. } = *link.start().await?.parties();
         // Either would hide lost messages.
         for (name, time) in [("--backup-time", backup_time), (&link.syntax.key("since"), since)] {
@@ -76,6 +78,7 @@ impl Backfill {
                 return Err(RestoreError::Request(problem));
             }
         }
+
         let comparison = link.compare(began_at, stop).await?;
         let report = BackfillReport {
             producer: link.peer.clone(),
@@ -88,6 +91,7 @@ impl Backfill {
             resumes,
             resent: 0,
         };
+
         let mut backfill = Self {
             link,
             began_at,
@@ -149,6 +153,7 @@ impl Backfill {
         stop: &CancellationToken,
     ) -> Result<Draft, RestoreError> {
         let (Link { producer, consumer, source, subject, .. }, survey) = (&self.link, &self.comparison.survey);
+
         // Holds delay the producer's other consumers too, so they are placed only against live messages.
         let leases = registry::route_leases(consumer).await.map_err(at(subject))?;
         let hold = survey.has_direct_route() || leases.iter().any(|lease| lease.consumer.is_some());
@@ -157,7 +162,9 @@ impl Backfill {
             Some(Mandate { by, reason, rate }) => Draft::new(producer, purpose, rate, by, reason).await,
             None => Draft::dry_run(producer, purpose).await,
         };
+
         let (mut draft, mut reconciliation) = (draft.map_err(at(subject))?, self.link.start().await?);
+
         loop {
             let mut batch = Vec::new();
             let select = |Observation { message, standing }: Observation<'_>| {
@@ -165,6 +172,7 @@ impl Backfill {
                     batch.push((message.aggregate_id.clone(), message.id));
                 }
             };
+
             if !self.link.step(&mut reconciliation, stop, select).await? {
                 return Ok(draft);
             }
@@ -183,9 +191,11 @@ impl Backfill {
         let Link { producer, source, subject, .. } = &self.link;
         let logins = Logins::only(&self.destination, self.login.clone(), 1);
         let inbox = InboxPublisher::new(&Routes::All(self.destination.clone()), logins, source);
+
         let run = Run::acquire(producer, id, Some(mandate.rate), stop.clone(), observe).await.map_err(at(subject))?;
         let result = Box::pin(run.publish(&inbox)).await;
         inbox.disconnect().await;
+
         let resend::Report { resend, problems } = result.map_err(at(subject))?;
         if stop.is_cancelled() {
             return Err(RestoreError::Interrupted);
@@ -199,6 +209,7 @@ impl Backfill {
                 self.link.producer_locator.command(&format!("resend cancel {id} --reason TEXT"))
             )));
         }
+
         self.report.resent += resend.resent as u64;
         Ok(())
     }

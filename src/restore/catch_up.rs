@@ -58,21 +58,25 @@ impl Backfill {
         if self.has_blocking_question() {
             return Ok(false);
         }
+
         // The watermark advances once the route resumes, so a repeated restore finds it in the audit log.
         let watermark = self.route.as_ref().filter(|route| route.has_new_server).and_then(|route| route.backup_time);
         if watermark.is_some() {
             self.audit(&consumer, mandate, watermark).await?;
         }
+
         if survey.lacks_brokered() || self.must_pass_holds(&consumer).await? {
             return Ok(false);
         }
         if survey.counts().lacking() + survey.unsent() == 0 {
             return Ok(true);
         }
+
         let Recording::UpTo(last) = self.record_debts(&consumer, stop).await? else { return Ok(false) };
         if watermark.is_none() {
             self.audit(&consumer, mandate, None).await?;
         }
+
         let logins = Logins::only(&consumer.inbox, self.login.clone(), CONNECTIONS);
         let inboxes = InboxPublisher::new(&Routes::All(consumer.inbox.clone()), logins, &self.link.source);
         let payer = Payer {
@@ -81,6 +85,7 @@ impl Backfill {
             inbox: Destination::new(&consumer.inbox),
             timeout: REQUEST_TIMEOUT,
         };
+
         let sending = Box::pin(self.send(&payer, &consumer, last, mandate.rate, observe));
         let result = stop.run_until_cancelled(sending).await;
         inboxes.disconnect().await;
@@ -115,11 +120,13 @@ impl Backfill {
         let link = &self.link;
         let survey = &self.comparison.survey;
         let missed = [Missed { inbox: consumer.inbox.clone(), trouble: None }];
+
         // It writes nothing. It checks each message's source, and finds the moves.
         let purpose = Purpose::Missing { queue_url: &self.destination, source: &link.source, hold: false };
         let mut draft = Draft::dry_run(&link.producer, purpose).await.map_err(at(&link.subject))?;
         let mut reconciliation = link.start().await?;
         let mut last = 0;
+
         loop {
             let mut sent = Vec::new();
             let mut in_flight = Vec::new();
@@ -137,10 +144,12 @@ impl Backfill {
             if !link.step(&mut reconciliation, stop, select).await? {
                 return Ok(Recording::UpTo(last));
             }
+
             draft.add(&sent).await.map_err(at(&link.subject))?;
             if !draft.preview().moved_from.is_empty() || !draft.preview().moved_to.is_empty() {
                 return Ok(Recording::NeedsResend);
             }
+
             let owed: Vec<_> = sent.iter().chain(&in_flight).map(|(aggregate, id)| (aggregate.as_str(), *id)).collect();
             let Some(highest) = owed.iter().map(|(_, id)| *id).max() else { continue };
             last = last.max(highest);

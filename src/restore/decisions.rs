@@ -158,6 +158,7 @@ pub(super) fn of_consumer(link: &Link, comparison: &Comparison, is_catching_up: 
         "sent, but not received yet: repeat this command once the consumer has emptied its queue. If they stay, \
          repair it as docs/operations/repairing.md describes"
     };
+
     let is_behind = totals.not_compared.contains_key(&Reason::Owed);
     let (kind, unknown) = if is_catching_up || is_behind || survey.counts().missing > 0 {
         let text = format!(
@@ -172,6 +173,7 @@ pub(super) fn of_consumer(link: &Link, comparison: &Comparison, is_catching_up: 
         );
         (Topic::Unknown, text)
     };
+
     let open = counted([(Topic::Missing, survey.counts().missing, missing), (kind, totals.unknown, &unknown)]);
     [of_consumer_selection(link, comparison), about(link, open.chain(stuck(totals, link)))].concat()
 }
@@ -186,6 +188,7 @@ pub(super) fn of_lost_debts(
     let is_own =
         |comparison: &Comparison| comparison.survey.expectation().record().is_some_and(|it| it.id == consumer.id);
     let own = compared.iter().find(|(_, comparison)| is_own(comparison));
+
     let mut lacking = BTreeSet::new();
     let mut holders = BTreeSet::new();
     for (link, comparison) in compared {
@@ -197,6 +200,7 @@ pub(super) fn of_lost_debts(
             }
         }
     }
+
     let (name, finding) = match own {
         Some((link, _)) => (&link.peer, "it lacks them"),
         None => (&consumer.inbox, "it is not compared, so it may lack them"),
@@ -208,6 +212,7 @@ pub(super) fn of_lost_debts(
         listed(holders),
         listed(&lacking)
     );
+
     let kind = if is_catching_up { Topic::Replaying } else { Topic::Unknown };
     let (kind, text) = counted([(kind, lacking.len() as u64, text)]).next()?;
     Some(Decision::new(kind, &format!("consumer {name}"), text))

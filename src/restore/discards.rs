@@ -63,6 +63,7 @@ impl RestoredList {
         let inbox = &link.consumer_locator;
         let place = link.syntax.place();
         let are_named = !link.filter.event_types.is_empty();
+
         let trusts_file = self.of_file.is_some() && !are_named;
         if trusts_file {
             discarded.retain(|name| !self.acknowledged.iter().any(|known| known == name));
@@ -70,6 +71,7 @@ impl RestoredList {
         if discarded.is_empty() {
             return None;
         }
+
         let discarded = listed(discarded);
         let migrate = inbox.command("migrate --inbox --event-type=NAME");
         let text = if are_named {
@@ -93,6 +95,7 @@ impl RestoredList {
                 keys.join(",")
             )
         };
+
         // With the file's list, the inbox discarded these before the restore too, so a backfill does no harm.
         Some(Question { text, blocks: !trusts_file })
     }

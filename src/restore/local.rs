@@ -127,6 +127,7 @@ impl Local {
         if !is_usable {
             return Err(denied());
         }
+
         let login = request.database.clone().in_schema(&name);
         let locator = request.locator.in_schema(&name);
         let store = Store::log_in_by(login.clone(), 1).await.map_err(at(&subject))?;
@@ -140,14 +141,17 @@ impl Local {
             }
             checked => checked.map_err(at(&subject))?,
         }
+
         let privileges = privileges(&store).await.map_err(at(&subject))?;
         if !privileges.is_operator || is_inbox && !privileges.is_receiver {
             return Err(denied());
         }
+
         let list = RestoredList::read(&store, request.event_types.get(&name)).await.map_err(at(&subject))?;
         if let Some(problem) = list.outdated(&locator) {
             return Err(at(&subject)(problem));
         }
+
         let has_moved = schema::source::has_moved(&store).await.map_err(at(&subject))?;
         let report = SchemaReport {
             source: schema::source(&store).await.map_err(at(&subject))?,

@@ -22,6 +22,7 @@ pub(super) async fn producers(request: &Request, locals: &[Local]) -> Result<Vec
         let mut inboxes = candidates(peer, locals, Kind::Inbox)?;
         let (store, source) = open_producer(peer).await?;
         let recorded = consumers::recorded(&store).await.map_err(at(&format!("producer {}", peer.name)))?;
+
         let feeds = |index: &usize| {
             let inbox = &locals[*index];
             inbox.has_received_from(&source)
@@ -30,6 +31,7 @@ pub(super) async fn producers(request: &Request, locals: &[Local]) -> Result<Vec
         if inboxes.iter().any(feeds) {
             inboxes.retain(feeds);
         }
+
         for index in inboxes {
             if let Some(other) = links.iter().find(|link| link.local == index && link.source == source) {
                 return Err(RestoreError::Request(format!(
@@ -40,6 +42,7 @@ pub(super) async fn producers(request: &Request, locals: &[Local]) -> Result<Vec
             links.push(inbound(peer, (&store, &source), locals, index));
         }
     }
+
     for outbox in locals.iter().filter(|local| !local.is_inbox()) {
         let (schema, source) = (&outbox.report.schema, &outbox.report.source);
         let recorded = consumers::recorded(&outbox.store).await.map_err(at(&outbox.subject))?;
@@ -47,6 +50,7 @@ pub(super) async fn producers(request: &Request, locals: &[Local]) -> Result<Vec
             let name = format!("{INBOX_PREFIX}{}", inbox.report.schema);
             inbox.has_received_from(source) || inbox.is_inbox() && recorded.iter().any(|it| it.is_named(&name))
         };
+
         for index in (0..locals.len()).filter(|index| feeds(&locals[*index])) {
             let is_named = links.iter().any(|link| link.local == index && link.source == *source);
             if !is_named && !request.ignored_sources.contains(source) {
@@ -153,8 +157,10 @@ pub(super) async fn consumers(request: &Request, locals: &[Local]) -> Result<Vec
     for peer in &request.consumers {
         let index = candidates(peer, locals, Kind::Outbox)?[0];
         let (outbox, subject) = (&locals[index], format!("consumer {}", peer.name));
+
         let store = open_consumer(peer, &subject).await?;
         let schema = inspect::surroundings(&store).await.map_err(at(&subject))?.schema;
+
         links.push(Link {
             producer_locator: outbox.locator.clone(),
             consumer_locator: Locator { schema, ..peer.locator.clone() },
@@ -203,6 +209,7 @@ async fn open_consumer(peer: &Peer, subject: &str) -> Result<Store, RestoreError
 pub(super) fn uncovered<'a>(request: &Request, inbox: &Local, links: impl Iterator<Item = &'a Link>) -> Vec<Decision> {
     let covered: BTreeSet<_> = links.map(|link| &link.source).collect();
     let is_open = |source| !covered.contains(source) && !request.ignored_sources.contains(source);
+
     let decisions =
         inbox.senders.iter().filter(|sender| !sender.has_position && is_open(&sender.source)).map(|sender| {
             let source = &sender.source;
@@ -220,6 +227,7 @@ pub(super) fn uncovered<'a>(request: &Request, inbox: &Local, links: impl Iterat
                 format!("messages of source {source} are not backfilled: {remedy}, pass `--ignore-source {source}`");
             Decision::new(kind, &inbox.subject, text)
         });
+
     let mut decisions: Vec<_> = decisions.collect();
     if inbox.senders.is_empty() && covered.is_empty() {
         let schema = &inbox.report.schema;

@@ -143,6 +143,7 @@ impl Repair {
     fn report(&mut self, judge: fn(&Backfill) -> Vec<Decision>) -> RepairReport {
         self.0.mark_blocked();
         let mut report = RepairReport::default();
+
         for backfill in &self.0.backfills {
             let Backfill { link, comparison, .. } = backfill;
             report.backfills.push(RepairedRoute {
@@ -153,9 +154,11 @@ impl Repair {
                 late: comparison.totals.late,
                 differences: Vec::new(),
             });
+
             report.decisions.extend(decisions::of_selection(backfill));
             report.decisions.extend(judge(backfill));
             report.decisions.extend(decisions::of_held_predecessors(link, comparison));
+
             report.notes.extend(decisions::only_reported(link));
             report.notes.extend(decisions::still_being_sent(link, comparison));
             report.notes.extend(decisions::left_out(backfill));
@@ -163,6 +166,7 @@ impl Repair {
             report.notes.extend(decisions::owed(link, comparison));
             report.notes.extend(decisions::doubts(link, comparison));
         }
+
         report
     }
 }
@@ -230,12 +234,14 @@ async fn first_missing(backfill: &Backfill, stop: &CancellationToken) -> Result<
     let mut room = MAX_LISTED.min(backfill.report.missing as usize);
     let survey = &backfill.comparison.survey;
     let mut reconciliation = backfill.link.start().await?;
+
     while room > 0 {
         let list = |Observation { message, standing }: Observation<'_>| {
             let Standing::Absent { is_overtaken, .. } = standing else { return };
             if room == 0 || !survey.is_meant(message) || !survey.may_be_lost(message) {
                 return;
             }
+
             room -= 1;
             let aggregate_id = message.aggregate_id.clone();
             let overtaken = Some(is_overtaken);
@@ -253,6 +259,7 @@ async fn first_missing(backfill: &Backfill, stop: &CancellationToken) -> Result<
                 }
             }
         };
+
         if !backfill.link.step(&mut reconciliation, stop, list).await? {
             break;
         }

@@ -132,14 +132,17 @@ impl Survey {
             self.has_overflowed = true;
             return;
         }
+
         let stream = self.stream(message);
         for name in members(&stream.destination).chain([stream.destination.as_str()]) {
             self.unused.destinations.remove(name);
         }
         self.unused.aggregate_types.remove(&message.aggregate_type);
         self.unused.event_types.retain(|name| !covers(name, &message.event_type));
+
         let tried_at = message.first_tried_at.or(message.done_at);
         let may_be_lost = self.may_be_lost(message);
+
         match standing {
             Standing::Unsent if may_be_lost && stream.has_wanted_type && self.may_have_arrived(message) => {
                 *self.unsent.entry(stream.aggregate_type).or_default() += 1;

@@ -83,8 +83,10 @@ fn check_dropped(consumer: &Consumer, backlog: Backlog, routes: &RouteTable) -> 
     if dropped.is_empty() {
         return None;
     }
+
     let inbox = &consumer.inbox;
     let names = types(dropped.iter().map(|route| route.aggregate_type.as_deref()));
+
     if consumer.behind_since.is_none() && !dropped.iter().any(|route| route.is_declared) {
         let finding = format!(
             "these routes no longer send {names} to {inbox}, which ends it as a consumer. If it is to return, keep \
@@ -92,9 +94,11 @@ fn check_dropped(consumer: &Consumer, backlog: Backlog, routes: &RouteTable) -> 
         );
         return Some(Check::new("former consumer", State::Warning, finding));
     }
+
     let remove = removal(consumer, &dropped);
     let owed = owed(backlog);
     let broker = dropped.iter().flat_map(|route| destinations(routes, route)).find(|to| !Kind::Inbox.matches(to));
+
     let finding = match broker {
         Some(broker) if backlog.messages > 0 => format!(
             "{inbox} is owed {owed}, and these routes send {names} to {broker}. If that leads to the same inbox, new \

@@ -35,6 +35,7 @@ pub(crate) async fn check_drift(store: &Store, deadline: Instant) -> Vec<Check> 
             return [INDEXES, DRIFT].map(|name| Check::new(name, State::Unknown, &failed.finding)).into();
         }
     };
+
     let check = |drift: &Drift| match drift.severity {
         Severity::Review => Check::new(REVIEW, State::Warning, drift.to_string()),
         Severity::Broken => Check::new(DRIFT, State::Warning, drift.to_string()),
@@ -47,6 +48,7 @@ pub(crate) async fn check_drift(store: &Store, deadline: Instant) -> Vec<Check> 
         Ok(Err(error)) => checks.push(Check::new(DRIFT, State::Unknown, error.to_string())),
         Err(_) => checks.push(Check::new(DRIFT, State::Unknown, "the comparison timed out: check again")),
     }
+
     if checks.iter().all(|check| check.name != INDEXES) {
         let indexes = object::expected().iter().filter(|it| it.is_dispatch_index()).count();
         checks.insert(0, Check::ok(INDEXES, format!("{indexes} present and valid")));
@@ -100,6 +102,7 @@ async fn compare_contents(
     compared: &mut Compared,
 ) -> Result<(), sqlx::Error> {
     let name = object.parent;
+
     let (is_allowed, query, drift) = match (object.kind, &table.sequence) {
         ("row", _) if name == "outbox_identity" => (
             table.is_readable,
@@ -130,6 +133,7 @@ async fn compare_contents(
         }
         _ => return Ok(()),
     };
+
     compared.is_complete &= is_allowed;
     if is_allowed && sqlx::query_scalar(AssertSqlSafe(query)).fetch_one(store.within(tx)).await? {
         compared.drift.push(drift);

@@ -101,9 +101,11 @@ impl<'a> Script<'a> {
         let row = |file: &Migration| {
             format!("({},\n'{}',\n{})", history::entry(file), history::stamp(file), verbatim(file.sql.as_str()))
         };
+
         let files = history::files();
         let migrations = files.iter().map(row).collect::<Vec<_>>().join(",\n\n");
         let last_version = files.iter().map(|file| file.version).max().unwrap_or_default();
+
         let apply = format!(
             include_str!("script/apply.sql"),
             migrations = migrations,
@@ -113,6 +115,7 @@ impl<'a> Script<'a> {
             draw_source = history::DRAW_SOURCE
         );
         let apply = defaults::suspended(defaults::OUTBOX, &[history::CREATE, &apply].concat());
+
         let mut steps = vec![history::lock_and_restore(), apply];
         if is_inbox {
             steps.insert(1, inbox::CHECK.to_owned());
@@ -120,12 +123,14 @@ impl<'a> Script<'a> {
             steps.extend(self.requires_apply.map(|is_required| inbox::requirement(is_required).to_owned()));
             steps.extend(self.event_types.map(subscribe));
         }
+
         let changes =
             [inbox::requirement_for(self.required_types, true), inbox::requirement_for(self.waived_types, false)];
         steps.extend(changes.into_iter().filter(|change| !change.is_empty()));
         if order_guard {
             steps.push(execute(install::TRIGGER));
         }
+
         if let Some(prefix) = roles {
             let set = RoleSet::of(is_inbox, self.required_types);
             let names: Vec<_> = roles::names(prefix, set).iter().map(|name| literal(name)).collect();
@@ -135,6 +140,7 @@ impl<'a> Script<'a> {
         if !self.memberships.is_empty() {
             steps.push(grant(self.memberships));
         }
+
         self.frame(defaults::OUTBOX, &steps.join("\n"))
     }
 

@@ -55,6 +55,7 @@ impl Service {
                 Routes::ByAggregateType(by_type)
             }
         };
+
         Routing::parse(&routes).map(Some)
     }
 

@@ -126,6 +126,7 @@ fn parameter_problem(name: &str) -> String {
             );
         }
     };
+
     format!("has an invalid value for `{name}`: {remedy}")
 }
 

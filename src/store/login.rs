@@ -316,6 +316,7 @@ impl SchemaChoice {
         if !may_ignore_url && self.preferred.is_none() {
             return Ok(named);
         }
+
         let found = sqlx::query_file!("src/store/sql/installations.sql")
             .fetch_all(catalog.executor())
             .await
@@ -324,6 +325,7 @@ impl SchemaChoice {
         if is_installed(self.preferred.as_ref()) {
             return Ok(self.preferred.clone());
         }
+
         // Version 0.1.0 ignored `?schema=`, and created its outbox in the role's search_path.
         let outboxes: Vec<_> = found.iter().filter(|found| found.is_outbox).collect();
         match outboxes[..] {

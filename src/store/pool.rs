@@ -112,6 +112,7 @@ impl Store {
                     Ok(true)
                 })
             });
+
         let renewal = Some(Arc::new(Renewal::new(login, is_pooled, version)));
         let begin = Begin::in_schema(schema);
         let openings = Arc::new(Openings::default());
@@ -125,9 +126,11 @@ impl Store {
             arrivals: Some(tokio::sync::watch::Sender::default()),
             ..Self::new(pool)
         };
+
         if is_pooled {
             return store(pool.connect_lazy_with(options.statement_cache_capacity(0)));
         }
+
         let search_path = schema.map(|schema| format!("; SET search_path = {}", store::quoted(schema)));
         let session: Arc<str> = format!("{SESSION}{}", search_path.unwrap_or_default()).into();
         let pool = pool

@@ -77,8 +77,10 @@ impl Wishes {
     /// `system_file` is the only file that the system's CAs come from, if one is named.
     fn unmet(&self, mode: PgSslMode, system_file: Option<&Path>) -> Vec<String> {
         let own_file = self.root_certificate.as_deref().filter(|_| !self.trusts_system());
+
         let trusts_more = own_file.is_none() || own_file != system_file;
         let verifies = matches!(mode, PgSslMode::VerifyCa | PgSslMode::VerifyFull);
+
         let certificates = match mode {
             PgSslMode::VerifyCa if trusts_more => Some(
                 "sslmode=verify-ca accepts a public certificate for any host, because the system's CAs are trusted \
@@ -95,10 +97,12 @@ impl Wishes {
             ),
             _ => None,
         };
+
         let unsupported = self.unsupported.iter().filter(|_| !matches!(mode, PgSslMode::VerifyFull));
         let revocations = (verifies && self.has_revocation_list).then_some(
             "a revoked certificate is accepted, because the revocation list that psql would read is not supported",
         );
+
         let findings = certificates.into_iter().chain(revocations).map(str::to_owned);
         findings.chain(unsupported.map(|parameter| not_supported(parameter))).collect()
     }

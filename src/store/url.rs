@@ -66,6 +66,7 @@ pub(super) struct Filtered {
 pub(super) fn filter(url: &str) -> Result<Filtered, StoreError> {
     let (protocol, rest) = url.trim().split_once("://").ok_or(StoreError::Url)?;
     let (authority, rest) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+
     let protocol = protocol.to_ascii_lowercase();
     if protocol.starts_with("jdbc:") {
         // Its parameters have other names, and one that is ignored could select another schema.
@@ -73,6 +74,7 @@ pub(super) fn filter(url: &str) -> Result<Filtered, StoreError> {
     }
     // SQLAlchemy appends its driver, as in `postgresql+psycopg`.
     let protocol = protocol.split_once('+').map_or(&*protocol, |(dialect, _driver)| dialect);
+
     // An @ after the host means that an unescaped character in the password ended the authority
     // early. The rest of the password would show up in errors as a port, database or parameter.
     if !matches!(protocol, "postgres" | "postgresql") || rest.contains('@') {
@@ -81,10 +83,12 @@ pub(super) fn filter(url: &str) -> Result<Filtered, StoreError> {
     if authority.rsplit('@').next().is_some_and(|hosts| hosts.contains(',') && !hosts.starts_with('%')) {
         return Err(StoreError::UrlProtection("host".to_owned()));
     }
+
     let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (authority, mut parameters) = without_empty_host(authority);
     let (mut schema, mut is_in_fragment) = (None, path.contains('#'));
     let mut given = BTreeMap::new();
+
     for parameter in query.split('&') {
         // libpq reads the first so too, and asyncpg the others.
         let parameter = match parameter {
@@ -94,12 +98,14 @@ pub(super) fn filter(url: &str) -> Result<Filtered, StoreError> {
             other => other,
         };
         let Some((name, value)) = form_urlencoded::parse(before_hash(parameter).as_bytes()).next() else { continue };
+
         let is_known = KNOWN.contains(&&*name) || name.starts_with("options");
         let is_tls = name.to_ascii_lowercase().starts_with("ssl");
         given.insert(name.to_string(), value.to_string());
         if WITHOUT_EFFECT.contains(&&*name) || tls::is_unsupported(&name) {
             continue;
         }
+
         if name == "schema" {
             schema = Some(value.into_owned()).filter(|schema| !schema.is_empty());
         } else if is_known && !is_in_fragment {
@@ -128,6 +134,7 @@ pub(super) fn filter(url: &str) -> Result<Filtered, StoreError> {
             tracing::warn!(target: LOG, parameter = &*name, "ignoring an unknown parameter in the database URL");
         }
     }
+
     let for_driver = format!("postgres://{authority}{}?{}", before_hash(path), parameters.join("&"));
     Ok(Filtered { for_driver, schema, wishes: Wishes::new(&given) })
 }

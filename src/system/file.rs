@@ -168,6 +168,7 @@ impl<'a> Reader<'a> {
     ) -> Result<(), String> {
         let [variable, url_file, auth] = ["database-url-env", "database-url-file", "database-auth"]
             .map(|key| shared.remove(key).and_then(|mut setting| setting.values.pop()));
+
         if variable.is_some() && url_file.is_some() {
             return Err(service.error("has both `database-url-env` and `database-url-file`: keep one of them"));
         }
@@ -177,6 +178,7 @@ impl<'a> Reader<'a> {
             ));
         }
         file.services.insert(service.name.to_owned(), Location { variable, file: url_file, auth, options: Vec::new() });
+
         let mut schemas = BTreeSet::new();
         for table in tables {
             let part = self.part(service.name, table, &shared, written_keys(&[top, own, &table.entries]))?;
@@ -240,8 +242,10 @@ impl<'a> Reader<'a> {
             }
             return Ok(setting);
         }
+
         let routes = entry.item.as_table_like();
         let routes = routes.ok_or_else(|| entry.error("must be a table, as in route.order = \"kafka:orders\""))?;
+
         for route in self.entries(routes) {
             if route.item.is_table_like() {
                 return Err(route.error("is a table: quote an aggregate type with a dot, as in route.\"shop.order\""));
@@ -249,6 +253,7 @@ impl<'a> Reader<'a> {
             let destinations = values(&route, Shape::List)?;
             let destinations = destinations.iter().map(|name| self.destination(&route, name));
             let destinations = destinations.collect::<Result<Vec<_>, _>>()?;
+
             if destinations.len() > 1 && !destinations.iter().all(|to| Kind::Inbox.matches(to)) {
                 return Err(route.error(
                     "has several destinations, which only inboxes can be: for several consumers behind a broker, \
@@ -259,6 +264,7 @@ impl<'a> Reader<'a> {
             if !destination.contains("${") {
                 Route::parse(None, &destination).map_err(|remedy| route.error(&format!("is invalid: {remedy}")))?;
             }
+
             self.add(&mut setting, &route, key, &format!("{}={destination}", route.name))?;
         }
         Ok(setting)

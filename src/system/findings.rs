@@ -34,6 +34,7 @@ fn sources(system: &System, part: &Part) -> Vec<Check> {
     let Some(inbox) = &part.inbox else { return Vec::new() };
     let name = part.name();
     let mut checks = Vec::new();
+
     for (other, theirs) in system.parts().iter().filter_map(|other| Some((other.name(), other.inbox.as_ref()?))) {
         let shares_queue = inbox.queues.iter().any(|queue| theirs.queues.contains(queue));
         let shares_group = inbox.kafka_group.is_some() && inbox.kafka_group == theirs.kafka_group;
@@ -45,6 +46,7 @@ fn sources(system: &System, part: &Part) -> Vec<Check> {
             checks.push(Check::new("sources", State::Problem, finding));
         }
     }
+
     let is_fed = |outbox: &Part| outbox.destinations().any(|destination| part.reads(outbox, destination));
     if !inbox.has_receiver() && !system.outboxes().any(is_fed) {
         let finding = format!(
@@ -105,6 +107,7 @@ fn routes(system: &System, outbox: &Part) -> Vec<Check> {
     let name = outbox.name();
     let mut checks = Vec::new();
     let destinations: BTreeSet<_> = outbox.destinations().filter(|to| !Kind::Webhook.matches(to)).collect();
+
     for to in destinations {
         let readers = system.readers(outbox, to);
         let service = InboxName::parse(to).ok().map(|inbox| inbox.database.unwrap_or(&outbox.service));
@@ -120,6 +123,7 @@ fn routes(system: &System, outbox: &Part) -> Vec<Check> {
                 format!("no inbox in the file reads {to}, to which {name} sends: unless another system does, add one");
             checks.push(Check::new("consumers", State::Warning, finding));
         }
+
         // A direct route to an inbox of its own is deliberate, as between two modules.
         for inbox in readers.iter().filter(|inbox| service.is_none() && inbox.service == outbox.service) {
             let finding = format!(
@@ -159,6 +163,7 @@ fn shared_source(outbox: &str, other: &str) -> Check {
 pub(crate) async fn of_databases(system: &System) -> Vec<Check> {
     let mut checks = Vec::new();
     let mut sources = BTreeMap::new();
+
     for part in system.selected() {
         let read = async {
             let store = Store::log_in_by(part.database.login()?, 1).await?;
@@ -171,6 +176,7 @@ pub(crate) async fn of_databases(system: &System) -> Vec<Check> {
             store.close().await;
             anyhow::Ok((types?, source?))
         };
+
         let name = part.name();
         match Box::pin(read).await {
             Ok((types, source)) => {
@@ -227,16 +233,19 @@ async fn sent_types(system: &System, outbox: &Part, store: &Store) -> anyhow::Re
         );
         return Ok(vec![Check::new("outbox settings", State::Problem, finding)]);
     }
+
     let types = inspect::lookup::recent_types(store).await?;
     let sent: BTreeSet<_> = types.iter().map(|(_, event_type)| unversioned(event_type)).collect();
     let mut findings = BTreeSet::new();
     let mut unconsumed = Vec::new();
+
     for (aggregate_type, event_type) in &types {
         let route =
             outbox.routes.iter().find(|route| route.aggregate_type.as_ref().is_none_or(|name| name == aggregate_type));
         let readers = route.map(|route| system.readers(outbox, &route.destination)).unwrap_or_default();
         let (taking, discarding): (Vec<_>, Vec<_>) =
             readers.into_iter().partition(|inbox| Subscription::new(inbox.event_types()).takes(event_type));
+
         // A type without a route, and a destination without readers, have findings of their own.
         if taking.is_empty() && !discarding.is_empty() && unconsumed.len() < MAX_TYPES {
             unconsumed.push(event_type.as_str());
@@ -251,6 +260,7 @@ async fn sent_types(system: &System, outbox: &Part, store: &Store) -> anyhow::Re
             }));
         }
     }
+
     let finding = format!(
         "no inbox takes {} of {}: if one should, add it to its `event-type`",
         unconsumed.join(", "),

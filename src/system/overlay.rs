@@ -23,10 +23,12 @@ pub(crate) fn overlay(
 ) -> Result<(), BadUsage> {
     let choices = choices(parts.iter().map(|part| (&*part.service, &*part.schema)));
     let is_single = parts.len() == 1;
+
     for part in parts {
         let mut given: Settings = variables(part.is_inbox).into_iter().chain(typed.clone()).collect();
         // An option without its value, such as a bare `--roles`, keeps the file's.
         given.retain(|key, setting| applies(key) && !setting.values.is_empty());
+
         for key in given.keys().filter(|key| !keys::levels(key).contains(&Level::Service)) {
             if !is_single {
                 return Err(BadUsage::new(format!(
@@ -38,6 +40,7 @@ pub(crate) fn overlay(
                 warn!(target: LOG, outbox, option = key, "a variable replaces a route or source of the file");
             }
         }
+
         // These are alternatives, so one replaces them all.
         let further = if part.is_inbox { "embedded-handler" } else { "queue-url" };
         let is_destination = |key: &String| HANDLER_KEYS.contains(&key.as_str()) || key == further;

@@ -326,6 +326,7 @@ impl InboxPublisher {
         for name in names {
             self.inbox(name)?.count(messages.len());
         }
+
         let inbox = self.inbox(first)?;
         let schemas: Vec<_> = names.iter().map(|name| (schema_of(name), binding(name, fence_of(name)))).collect();
         let stored = match inbox.connect().await {
@@ -335,6 +336,7 @@ impl InboxPublisher {
             }
             Err(error) => Err(error),
         };
+
         let gated = stored.map_err(|error| classify(first, &error))?;
         if let Some(gated @ 1..) = gated {
             log_gates(&joined(names.iter().map(Destination::as_str)), gated);

@@ -112,11 +112,13 @@ fn line(message: &Message) -> Result<Vec<u8>, Outcome> {
         Ok(headers) if headers.iter().any(|(name, _)| name == "outbox:source") => headers,
         _ => preflight::check(message, MAX_BYTES, "queue").map_err(|unsendable| unsendable.outcome())?,
     };
+
     let body = message.payload.as_str();
     // Many JSON parsers reject an unpaired surrogate. PostgreSQL never prints a surrogate escape.
     let is_embeddable =
         body.trim_ascii().len() == body.len() && !body.contains(['\n', '\r']) && !has_surrogate_escape(body);
     let payload = serde_json::from_str::<&RawValue>(body).ok().filter(|_| is_embeddable);
+
     let line = serde_json::to_vec(&Line {
         id: message.id,
         aggregate_id: &message.aggregate_id,
@@ -160,6 +162,7 @@ impl Publisher for LinePublisher {
         // Aggregates with an unwritable message, which later messages must not overtake.
         let mut held_back = HashSet::new();
         let mut outcomes = Vec::with_capacity(messages.len());
+
         for message in messages {
             outcomes.push(match line(message) {
                 _ if held_back.contains(&message.aggregate_id) => Outcome::Untried,
@@ -173,6 +176,7 @@ impl Publisher for LinePublisher {
                 }
             });
         }
+
         if lines.is_empty() {
             return outcomes;
         }

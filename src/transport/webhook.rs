@@ -142,6 +142,7 @@ impl WebhookPublisher {
         let is_batch = messages.len() != 1;
         let for_all = |outcome| vec![(outcome, Reply::None); messages.len()];
         let deadline = Instant::now() + timeout.saturating_sub(TIMEOUT_MARGIN.min(*timeout / 10));
+
         let (secrets, fixed) = config.credentials(endpoint).await;
         let request = match messages {
             [message] => Request::new(message, source, config.format, &secrets, now()),
@@ -156,6 +157,7 @@ impl WebhookPublisher {
             request::quote_key(&mut headers);
         }
         headers.extend(fixed.to_map());
+
         let lost = |outcome, reply| {
             if is_batch {
                 webhook.refused_batch(None);
@@ -163,6 +165,7 @@ impl WebhookPublisher {
             vec![(outcome, reply); messages.len()]
         };
         let sending = pool.client().await.post(endpoint.url.clone()).headers(headers).body(body).send();
+
         let (head, body) = match timeout_at(deadline, sending).await {
             // Also after a success: only a connection whose response was read can be reused.
             Ok(Ok(response)) => response::read(response, is_batch, deadline).await,
@@ -177,6 +180,7 @@ impl WebhookPublisher {
                 return for_all(Outcome::TimedOut { error });
             }
         };
+
         let judge = |head: &Head, body: &[u8]| {
             if head.status.is_success() {
                 return (Outcome::published(), Reply::None);
@@ -188,6 +192,7 @@ impl WebhookPublisher {
             let sensitive = [endpoint.sensitive(), secrets.sensitive(), fixed.sensitive()].concat();
             (response::failure(endpoint, head, &response::excerpt(body, sensitive), now()), response::reply(head))
         };
+
         let (outcome, reply) = judge(&head, &body);
         if !is_batch {
             if outcome.is_published() && config.format == Format::CloudEvents {
@@ -202,6 +207,7 @@ impl WebhookPublisher {
             outcomes[0] = (outcome, reply);
             return outcomes;
         }
+
         let Some(results) = batch::results(&head, &body, messages.len()) else {
             webhook.refused_batch(Some(head.status));
             return for_all(Outcome::Untried);

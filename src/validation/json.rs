@@ -18,6 +18,7 @@ struct Object<'a> {
 pub fn check(json: &str) -> Result<(), String> {
     let mut objects: Vec<Object<'_>> = Vec::new();
     let mut rest = json;
+
     while let Some(at) = rest.find(['{', '}', '"']) {
         let (sign, behind) = (rest.as_bytes()[at], &rest[at + 1..]);
         rest = behind;

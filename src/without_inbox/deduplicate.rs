@@ -45,6 +45,7 @@ pub async fn deduplicate<'c>(
         delivery.id,
         message
     );
+
     let arrival = match query.fetch_one(&mut *tx).await?.as_str() {
         "new" => return Ok(Arrival::New(tx)),
         "duplicate" => Arrival::Duplicate,

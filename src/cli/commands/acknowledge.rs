@@ -57,9 +57,11 @@ async fn of_topic(store: &Store, topic: &str, by: &str, reason: &str, output: Ou
 /// A type need not have arrived yet, so that it can be acknowledged in advance, or after a restore.
 async fn of_event_types(store: &Store, typed: &[String], by: &str, reason: &str, output: Output) -> anyhow::Result<()> {
     ensure!(inbox::is_inbox(store).await?, "this is an outbox, which discards nothing: select an inbox with --schema");
+
     let unhandled = external::unhandled(store).await?;
     let (skipped, discarded): (Vec<_>, Vec<_>) =
         typed.iter().cloned().partition(|name| unhandled.iter().any(|it| it.event_type == *name));
+
     let names = Subscription::new(&discarded).names();
     let list = subscription::read(store).await?;
     if let Some(taken) = names.iter().find(|name| list.takes(name)) {
@@ -69,9 +71,11 @@ async fn of_event_types(store: &Store, typed: &[String], by: &str, reason: &str,
             exact_name(taken)
         );
     }
+
     discards::acknowledge(store, &names, by, reason).await?;
     let dismissed = external::acknowledge(store, &skipped, by, reason).await?;
     let counted = discards::discards(store).await?;
+
     let of_discards = names.iter().map(|name| {
         let count = counted.iter().find(|discard| discard.event_type == *name).map_or(0, |discard| discard.messages);
         format!("acknowledged that the inbox discards {}: {} so far", exact_name(name), messages(count))
@@ -83,6 +87,7 @@ async fn of_event_types(store: &Store, typed: &[String], by: &str, reason: &str,
             exact_name(name)
         )
     });
+
     let lines: Vec<_> = of_discards.chain(of_unhandled).collect();
     output.write(&json!({ "event_types": names, "unhandled_events": dismissed }), || lines.join("\n"))
 }

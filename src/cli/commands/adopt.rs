@@ -150,20 +150,24 @@ impl Columns {
 /// Adopts a table, previews the adoption, or undoes it.
 pub(crate) async fn execute(args: AdoptArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = if args.print || args.dry_run { database.open().await? } else { database.open_to_write().await? };
+
     if store.is_pooled() {
         bail!(
             "the database URL points to a pooler in transaction mode, which does not preserve session \
              settings: connect directly to PostgreSQL, or use session mode"
         );
     }
+
     let pool = store.pool();
     if args.drop {
         return remove(&args, &store, output).await;
     }
+
     let schema = inspect::surroundings(&store).await?.schema.unwrap_or_default();
     let AdoptArgs { stored_order, accept_refusals, accept_gates, accept_reordering, missed, .. } = args;
     let decisions = Decisions { stored_order, accept_refusals, accept_gates, accept_reordering, missed };
     let mut plan = Plan::new(pool, &schema, &args.table, args.columns.into_mapping(), decisions).await?;
+
     let mut old_queue = None;
     if let Some(url) = &args.old_queue
         && let waiting @ 1.. = *old_queue.insert(SqsPublisher::waiting(url).await?)
@@ -174,11 +178,13 @@ pub(crate) async fn execute(args: AdoptArgs, database: &DatabaseArgs, output: Ou
             messages(waiting)
         ));
     }
+
     let Plan { proposal, trial, findings, .. } = &plan;
     if args.dry_run {
         let document = json!({ "columns": proposal, "trial": trial, "findings": findings, "old_queue": old_queue });
         output.write(&document, || format!("{}\n\nunsent rows: {}", report(&plan), trial.waiting))?;
     }
+
     let (Some(adoption), []) = (&plan.adoption, &findings.questions[..]) else {
         bail!(StartupFailed { problems: findings.questions.clone(), cause: Cause::Other });
     };
@@ -191,9 +197,11 @@ pub(crate) async fn execute(args: AdoptArgs, database: &DatabaseArgs, output: Ou
     if args.print {
         return print(&adoption.script(pool, STEP).await?, &findings.warnings, output);
     }
+
     let bar = progress::bar(trial.waiting as u64, "rows copied");
     let copied = adoption.adopt(pool, STEP, |copied| bar.set_position(copied as u64)).await?;
     bar.finish_and_clear();
+
     output.write(&json!({ "columns": proposal, "findings": findings, "adopted": true, "copied": copied }), || {
         let first = match old_queue {
             Some(_) => "start `outbox run`, and do not start the old sender again",
@@ -241,6 +249,7 @@ fn report(Plan { proposal, details, trial, findings, .. }: &Plan) -> String {
         proposal;
     let list = |items: &[String]| if items.is_empty() { "none".to_owned() } else { items.join(", ") };
     let (order_by, unused, examined) = (list(order_by), list(&findings.unused_columns), findings.examined.to_string());
+
     let mut fields = vec![
         ("table", table),
         ("aggregate type", aggregate_type),
@@ -255,6 +264,7 @@ fn report(Plan { proposal, details, trial, findings, .. }: &Plan) -> String {
     fields.extend(details.iter().map(|(label, value)| (*label, value)));
     fields.extend([("unused columns", &unused), ("rows examined", &examined)]);
     let mut parts = vec![text::fields(fields.into_iter().map(|(label, value)| (label, one_line(value))))];
+
     if !trial.refused.is_empty() {
         let rows = trial
             .refused
@@ -262,6 +272,7 @@ fn report(Plan { proposal, details, trial, findings, .. }: &Plan) -> String {
             .map(|it| [it.rows.to_string(), one_line(&it.examples.join(", ")), one_line(&it.reason)]);
         parts.push(text::wrapped(["rows", "for example", "cannot be sent because"], rows));
     }
+
     let warnings = findings.warnings.iter().map(|warning| format!("warning: {}", one_line(warning)));
     parts.extend(warnings.reduce(|lines, line| lines + "\n" + &line));
     parts.join("\n\n")

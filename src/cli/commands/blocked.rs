@@ -251,6 +251,7 @@ fn heads_text(heads: &[Head<'_>], receipts: &Receipts, next_after: Option<Cursor
         ]
     });
     let header = [id_heading(receipts), "aggregate", "event", "state", "age", "waiting", "cause", "why"];
+
     let kinds: KindCounts = heads.iter().filter_map(|head| Some((head.kind?, head.id))).collect();
     let next = match next_after {
         Some(after) => format!("more: repeat with --after {after}; grouped: `outbox blocked --by-cause`"),
@@ -260,6 +261,7 @@ fn heads_text(heads: &[Head<'_>], receipts: &Receipts, next_after: Option<Cursor
             "details: `outbox show ID`; resolve with `outbox retry`, `replace` or `skip`, by ID or --cause".to_owned()
         }
     };
+
     let mut paragraphs = vec![text::fitted(header, rows.collect(), &["age", "event", "waiting"])];
     paragraphs.extend(explanations(&kinds));
     paragraphs.push(next);

@@ -79,12 +79,14 @@ impl ConsoleArgs {
             let login = database.login_with(None, None, None)?;
             return Ok(vec![ConnectionSpec { name: "default".to_owned(), login, feed: None, declared: None }]);
         }
+
         let mut targets: Vec<ConnectionSpec> = Vec::new();
         for connect in &self.connect {
             let name = &connect.name;
             if targets.iter().any(|other| other.name == *name) {
                 return Err(BadUsage::new(format!("--connect {name} is given twice: choose another name")).into());
             }
+
             let schema = connect.get("schema");
             let destination = connect.get("destination");
             let inbox = destination.and_then(|name| InboxName::parse(name).ok());
@@ -92,6 +94,7 @@ impl ConsoleArgs {
                 let remedy = format!("set schema={}, or correct destination", inbox.schema);
                 return Err(BadUsage::new(format!("--connect {name} names two inboxes: {remedy}")).into());
             }
+
             let login = connect.login(database)?;
             let feed = destination.map(|destination| {
                 let routing = Routing::for_resend(destination).map_err(BadUsage::new)?;
@@ -99,8 +102,10 @@ impl ConsoleArgs {
                 self.transports.transports(routing, inboxes)
             });
             let feed = feed.transpose()?;
+
             targets.push(ConnectionSpec { name: name.clone(), login, feed, declared: None });
         }
+
         Ok(targets)
     }
 

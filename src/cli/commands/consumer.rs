@@ -114,6 +114,7 @@ fn listed_types(names: &[String]) -> String {
 /// Runs the subcommand, if the consumer's tables exist.
 async fn without_inbox(command: WithoutInbox, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open_unchecked().await?;
+
     if !without_inbox::has_consumer_schema(&store).await? {
         let marks = without_inbox::marks(&store).await?;
         let remedy = match marks.others.first() {
@@ -125,7 +126,9 @@ async fn without_inbox(command: WithoutInbox, database: &DatabaseArgs, output: O
             marks.database
         );
     }
+
     warn_of_drift(&store).await?;
+
     match command {
         WithoutInbox::Late(args) => late::execute(args, &store, output).await,
         WithoutInbox::Admit { args, allow_unknown } => {

@@ -86,22 +86,27 @@ impl DevArgs {
 /// Runs until SIGTERM, SIGINT or SIGHUP.
 pub(crate) async fn execute(args: DevArgs, system: &System, output: Output) -> anyhow::Result<()> {
     let database = &system.database;
+
     let has_part_options = args.webhook.is_some() || args.inbox.is_some();
     if system.has_file && (has_part_options || system.selected().len() < system.parts().len()) {
         let remedy = "remove --service, --schema, --webhook and --inbox";
         return Err(BadUsage::new(format!("`outbox dev` runs all services of the file: {remedy}")).into());
     }
+
     let webhook = args.webhook.as_deref().map(|url| WebhookConfig::new(bare(url))).transpose();
     let webhook = webhook.map_err(|error| BadUsage::new(error.to_string()))?;
+
     if args.publish_timeout.0 > Duration::from_mins(30) {
         return Err(BadUsage::new("--publish-timeout is too long: choose up to 30m").into());
     }
+
     let given_url = if system.has_file { None } else { database.optional_url()? };
     let mut plan = if system.has_file {
         DevPlan::of_system(system)?
     } else {
         DevPlan::single(args.inbox(), webhook.map(|it| it.with_format(args.webhook_format)))
     };
+
     if plan.services.is_empty() && Path::new("outbox.toml").exists() {
         plan.warnings
             .push("outbox.toml is not used, since a database is given: unset DATABASE_URL to run it".to_owned());
@@ -109,8 +114,10 @@ pub(crate) async fn execute(args: DevArgs, system: &System, output: Output) -> a
     if args.chaos && plan.webhooks().next().is_none() {
         return Err(BadUsage::new("--chaos tests a handler: add --webhook <URL>").into());
     }
+
     let (stop, listener) = (signals::patient_stop_token()?, listen(args.listen).await?);
     let folder = Folder::open(&args.data_dir)?;
+
     // A shell that has read the folder's env file has the URL of the folder's server.
     let server = if given_url.is_none() || given_url == folder.database_url() {
         postgres::drop_foreign_settings()?;
@@ -120,11 +127,13 @@ pub(crate) async fn execute(args: DevArgs, system: &System, output: Output) -> a
     } else {
         None
     };
+
     let own_url = server.as_ref().map(|server| server.url.clone());
     let mut services = BTreeMap::new();
     for (server, name) in server.iter().cycle().zip(&plan.services) {
         services.insert(name.clone(), server.database(name).await?);
     }
+
     // With DATABASE_URL, other commands would not read the file.
     let single = own_url.iter().filter(|_| services.is_empty()).map(|url| ("DATABASE_URL".to_owned(), url.clone()));
     let urls = single.chain(services.iter().map(|(name, url)| (variable_of(name, "URL"), url.clone())));
@@ -135,6 +144,7 @@ pub(crate) async fn execute(args: DevArgs, system: &System, output: Output) -> a
         database_url: own_url.clone(),
         ..Welcome::default()
     };
+
     let login = match own_url {
         Some(url) => {
             let login = Login::new(move || Ok(url.clone()));
@@ -145,6 +155,7 @@ pub(crate) async fn execute(args: DevArgs, system: &System, output: Output) -> a
     for webhook in plan.webhooks() {
         *webhook = webhook.clone().with_secret_file(folder.secret_file())?;
     }
+
     let running = Box::pin(run(&args, system, login, plan, listener, welcome, Report::new(output), stop));
     match server {
         Some(server) => server.during(running).await,
@@ -167,6 +178,7 @@ async fn run(
         Some(url) => Login::new(move || Ok(url.clone())),
         None => login.clone(),
     };
+
     let warnings = std::mem::take(&mut plan.warnings);
     let installing = Pipeline::install(plan, login, args.publish_timeout.0, args.chaos, report.clone());
     let Some(pipeline) = stop.run_until_cancelled(installing).await else { return Ok(()) };
@@ -176,11 +188,14 @@ async fn run(
         }
         _ => error,
     })?;
+
     pipeline.ensure_nothing_waits().await?;
+
     let mut welcome = Welcome { has_handler: args.webhook.is_some(), has_chaos: args.chaos, ..welcome };
     if let Some((outbox, _)) = pipeline.outboxes.first() {
         (welcome.database, welcome.outbox_schema) = (outbox.database.clone(), outbox.schema.clone());
     }
+
     let announced = CancellationToken::new();
     let announce = |link: &str, _| {
         report.welcome(&Welcome { inbox_schema: args.inbox().to_owned(), console_url: link.to_owned(), ..welcome })?;
@@ -190,9 +205,11 @@ async fn run(
         announced.cancel();
         Ok(())
     };
+
     let policy = Policy::Token(Token::new(By::default().name()));
     let serving =
         console::serve(listener, console::declare(pipeline.targets(), system), policy, stop.clone(), announce);
+
     let dispatching = async {
         if stop.run_until_cancelled(announced.cancelled()).await.is_none() {
             return Ok(());
@@ -209,6 +226,7 @@ async fn run(
         }
         report.conclude()
     };
+
     // A failure of either stops the other.
     let (served, dispatched) = tokio::join!(async { Box::pin(serving).await.inspect_err(|_| stop.cancel()) }, async {
         Box::pin(dispatching).await.inspect_err(|_| stop.cancel())

@@ -48,10 +48,12 @@ pub(crate) struct EraseArgs {
 pub(crate) async fn execute(args: EraseArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let EraseArgs { ids, aggregate, skip_unsent, reason, by, dry_run, yes } = args;
     let store = if dry_run { database.open().await? } else { database.open_to_write().await? };
+
     let mut rows = Vec::new();
     for id in ids {
         rows.push(id.resolve(&store).await?);
     }
+
     let plan = async |aggregate: Option<&str>| {
         Erasure::new(&store, aggregate.map_or(EraseTarget::Messages(&rows), EraseTarget::Aggregate), skip_unsent).await
     };
@@ -62,6 +64,7 @@ pub(crate) async fn execute(args: EraseArgs, database: &DatabaseArgs, output: Ou
         (erasure, _) => erasure,
     };
     let erasure = erasure.context("nothing was erased")?;
+
     let planned = erasure.planned();
     let Erased { erased, skipped, .. } = if dry_run || planned.erased.is_empty() {
         planned.clone()
@@ -74,6 +77,7 @@ pub(crate) async fn execute(args: EraseArgs, database: &DatabaseArgs, output: Ou
         }
         erasure.execute(&store, &by.name(), &reason).await.context("the erasure is incomplete, run it again")?
     };
+
     output.write(&json!({ "erased": erased, "skipped": skipped, "dry_run": dry_run }), || {
         let would_be = if dry_run { "would be " } else { "" };
         let line = |verb, ids: &[MessageId]| format!("{would_be}{verb}: {}{}", messages(ids.len() as u64), listed(ids));

@@ -71,16 +71,20 @@ pub(crate) async fn execute(args: GatesArgs, database: &DatabaseArgs, output: Ou
     if args.filter.has_cause() {
         return Err(BadUsage::new("gates have a --fingerprint: use that, or `outbox blocked --cause KEY`").into());
     }
+
     let order = order(args.sort, args.after)?;
     let store = database.open().await?;
     let filter = args.filter.filter(&store).await?;
+
     let is_all = filter == GateFilter::default() && args.after.is_none();
     let unrouted = if is_all { others(&store).await? } else { String::new() };
+
     if args.by_fingerprint {
         let groups = Groups { groups: groups_with_kinds(&store, &filter).await? };
         let warning = if groups.groups.is_empty() { args.filter.unknown_cause(&store).await? } else { None };
         return output.write_or_warn(&groups, warning, || groups_text(&groups.groups, is_all, &unrouted));
     }
+
     let page = read(&store, &filter, order, args.limit).await?;
     let ids: Vec<_> = page.gates.iter().map(|gate| gate.id).collect();
     let receipts = inbox::receipts(&store, &ids).await?;
@@ -89,6 +93,7 @@ pub(crate) async fn execute(args: GatesArgs, database: &DatabaseArgs, output: Ou
         gate: WithReceipt { message: gate, received: receipts.get(&gate.id) },
         kind: kinds.main(gate.id),
     });
+
     let warning = if page.gates.is_empty() { args.filter.unknown_cause(&store).await? } else { None };
     let document = Page { gates: gates.collect(), next_after: page.next_after.clone() };
     output.write_or_warn(&document, warning, || text(&page, &receipts, &kinds, is_all, &unrouted))
@@ -132,6 +137,7 @@ fn text(page: &Page, receipts: &Receipts, kinds: &GateKinds, is_all: bool, unrou
     if page.gates.is_empty() {
         return none(is_all, unrouted);
     }
+
     let rows = page.gates.iter().map(|gate| {
         [
             id_cell(gate.id, receipts),
@@ -146,6 +152,7 @@ fn text(page: &Page, receipts: &Receipts, kinds: &GateKinds, is_all: bool, unrou
             error_cell([kinds.main(gate.id)], gate.last_error.as_deref().unwrap_or_default(), ERROR_CHARS),
         ]
     });
+
     let header = [
         id_heading(receipts),
         "aggregate",
@@ -159,6 +166,7 @@ fn text(page: &Page, receipts: &Receipts, kinds: &GateKinds, is_all: bool, unrou
         "error",
     ];
     let table = text::fitted(header, rows.collect(), &["attempts", "waiting for", "type", "age", "event", "waiting"]);
+
     let counts: KindCounts = page.gates.iter().map(|gate| (kinds.main(gate.id), gate.id)).collect();
     let next = match &page.next_after {
         Some(after) => format!("more: repeat with --after {after}; by cause: `outbox gates --by-fingerprint`"),
@@ -168,6 +176,7 @@ fn text(page: &Page, receipts: &Receipts, kinds: &GateKinds, is_all: bool, unrou
                 .to_owned()
         }
     };
+
     let mut paragraphs = vec![table];
     paragraphs.extend(explanations(&counts));
     paragraphs.push(next);
@@ -178,6 +187,7 @@ fn groups_text(groups: &[GroupWithKinds], is_all: bool, unrouted: &str) -> Strin
     if groups.is_empty() {
         return none(is_all, unrouted);
     }
+
     let rows = groups.iter().map(|GroupWithKinds { group, kinds }| {
         let events: Vec<_> =
             group.event_types.iter().map(|(event, gates)| format!("{} {gates}", one_line(event))).collect();
@@ -191,8 +201,10 @@ fn groups_text(groups: &[GroupWithKinds], is_all: bool, unrouted: &str) -> Strin
             error_cell(kinds.needing_decision().map(|(kind, _)| kind), &group.text, ERROR_CHARS),
         ]
     });
+
     let header = ["fingerprint", "gates", "waiting", "oldest", "events", "sample", "error"];
     let mut paragraphs = vec![text::fitted(header, rows.collect(), &["sample", "oldest", "events"])];
+
     let counts = KindCounts::total(groups.iter().map(|it| &it.kinds));
     paragraphs.extend(explanations(&counts));
     if let Some(GroupWithKinds { group, .. }) = groups.iter().find(|it| !it.kinds.needs_decision()) {
@@ -203,5 +215,6 @@ fn groups_text(groups: &[GroupWithKinds], is_all: bool, unrouted: &str) -> Strin
             group.fingerprint
         ));
     }
+
     paragraphs.join("\n\n") + unrouted
 }

@@ -91,15 +91,18 @@ pub(crate) async fn execute(args: HistoryArgs, system: &System, output: Output) 
 async fn print(args: HistoryArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let HistoryArgs { aggregate, since, before, limit, within } = args;
     let part = HistoryPart { before, since: None, limit, within: within.0 };
+
     let store = database.open().await?;
     let aggregate = aggregate.resolve(HoldKind::Aggregate, &store).await?;
     let (history, since) = inspect::history_since(&store, &aggregate, part, since).await?;
+
     let mut unordered = Vec::new();
     if before.is_none() {
         unordered = inspect::lookup::unordered(&store, &aggregate, limit).await?;
     }
     let may_have_more = unordered.len() == limit as usize;
     unordered.retain(|row| since.is_none_or(|since| row.created_at >= since));
+
     let records = Records::read(&store, &history, &unordered).await?;
     let document = Document {
         aggregate_id: &aggregate,
@@ -112,18 +115,21 @@ async fn print(args: HistoryArgs, database: &DatabaseArgs, output: Output) -> an
         read_back_to: (),
         passed_over: (),
     };
+
     output.write_verbatim(&document, || {
         let aggregate = one_line(&aggregate);
         let mut parts = Vec::from_iter(since.map(|since| format!("since {}", precise_time(since))));
         if !history.messages.is_empty() {
             parts.push(records.table(&history.messages));
         }
+
         if let Some(last) = unordered.last() {
             let example = one_line(&last.aggregate_id);
             let extent = if may_have_more { "; a higher --limit may list more" } else { "" };
             parts.push(format!("unordered messages, each with its own aggregate id, such as {example}{extent}"));
             parts.push(records.table(&unordered));
         }
+
         parts.extend(match history.next_before {
             Some(before) => Some(format!("more: --before {before}")),
             None if !history.messages.is_empty() || !unordered.is_empty() => None,
@@ -170,6 +176,7 @@ impl Records {
 
     fn table(&self, messages: &[Row]) -> String {
         let Self { answers, receipts, owed, resends, unrouted } = self;
+
         let rows = messages.iter().map(|row| {
             let answers = answers.iter().filter(|answer| answer.name == row.id.to_string());
             let applied = match receipts.get(&row.id).map(|receipt| (receipt.effect, receipt.applied_at)) {
@@ -180,11 +187,13 @@ impl Records {
                 Some((_, Some(at))) => format!("recorded {}, ", time(at)),
                 _ => String::new(),
             };
+
             // A debt comes first, since a terminal cuts the end of the line.
             let owed_to = owed.inboxes(row.id);
             let debt = (!owed_to.is_empty()).then(|| format!("still owed to {}", owed_to.join(" and ")));
             let mut events: Vec<_> = debt.into_iter().chain([story(row, answers, unrouted)]).collect();
             events.extend(resends.iter().filter(|resent| resent.message_id == row.id).map(display::resend::event));
+
             [
                 id_cell(row.id, receipts),
                 time(row.created_at),
@@ -192,6 +201,7 @@ impl Records {
                 applied + &one_line(&events.join(", ")),
             ]
         });
+
         let created = if receipts.is_empty() { "created" } else { "received" };
         text::fitted([id_heading(receipts), created, "event", "state"], rows.collect(), &["event"])
     }
@@ -205,6 +215,7 @@ fn time(at: DateTime<Utc>) -> String {
 fn story<'a>(row: &Row, answers: impl Iterator<Item = &'a Answered>, unrouted: &[String]) -> String {
     let mut story = Vec::new();
     let mut skipped_by = None;
+
     for answer in answers {
         let what = match answer.action.as_str() {
             "skip" => {
@@ -220,6 +231,7 @@ fn story<'a>(row: &Row, answers: impl Iterator<Item = &'a Answered>, unrouted: &
         };
         story.push(format!("{what} by {}", answer.answered_by));
     }
+
     story.push(match (&row.skip_reason, row.done_at) {
         (Some(reason), Some(at)) => {
             let by = skipped_by.map_or_else(String::new, |by| format!(" by {by}"));

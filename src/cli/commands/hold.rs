@@ -49,14 +49,17 @@ pub(crate) async fn execute(args: HoldArgs, system: &System, output: Output) -> 
 async fn hold(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let HoldArgs { what, in_advance, reason, by } = args;
     let store = database.open_to_write().await?;
+
     let (target, by) = (what.target(&store).await?, by.name());
     let (kind, name) = (target.kind(), target.name());
+
     let is_inbox = kind == HoldKind::Queue && Kind::Inbox.matches(name) && members(name).count() == 1;
     let recorded = if is_inbox { consumers::recorded(&store).await? } else { Vec::new() };
     // No dispatcher reports a recorded consumer that is on no route.
     let needs_no_check = in_advance || recorded.iter().any(|consumer| consumer.is_named(name));
     let is_unverified =
         kind == HoldKind::Queue && !needs_no_check && registry::known(&store, kind, name).await?.is_empty();
+
     let inbox_effect = if is_inbox { Some(effect_on_inbox(&store, name, &recorded).await?) } else { None };
     let has_unordered = kind == HoldKind::Aggregate && unordered::warn_of_unsent(&store, &[name.to_owned()]).await?;
     if needs_no_check || has_unordered {
@@ -64,8 +67,10 @@ async fn hold(args: HoldArgs, database: &DatabaseArgs, output: Output) -> anyhow
     } else {
         target.hold(&store, &by, &reason).await.map_err(with_remedy)?;
     }
+
     // The hold is committed, so a failure of this query is not an error.
     let is_idle = kind == HoldKind::Aggregate && matches!(inspect::head(&store, name).await, Ok(None));
+
     output.write(&json!({ "kind": kind, "name": name, "held": true, "held_by": by, "reason": reason }), || {
         let held = format!("{kind} {} is held by {}", exact_name(name), one_line(&by));
         if is_unverified {

@@ -93,6 +93,7 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
     } else {
         database.open_unchecked().await?
     };
+
     if store.is_pooled() {
         anyhow::bail!(
             "the database URL points to a pooler in transaction mode, which cannot keep the migration \
@@ -100,9 +101,11 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
         );
     }
     store.check_writable().await?;
+
     if wanted.is_consumer {
         return install_consumer(&store, wanted.allows_another, output).await;
     }
+
     check_place(&store, wanted.allows_another || wanted.is_inbox).await?;
     let migrated = if wanted.is_inbox { schema::migrate_inbox(&store).await? } else { schema::migrate(&store).await? };
     let mut document = json!({ "from": migrated.from, "to": migrated.to });
@@ -111,19 +114,23 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
     } else {
         format!("migrated the schema from version {} to {}", migrated.from, migrated.to)
     };
+
     if inbox::is_inbox(&store).await? {
         if scope::current().is_none() {
             text += "\nthis is an inbox: pass its --schema to every command";
         }
         document["inbox"] = json!(true);
     }
+
     // First: the order guard and the roles need the functions.
     let (mut repaired, mut remaining) = repair(&store).await;
+
     if let Some(is_required) = wanted.requires_apply {
         schema::require_apply(&store, is_required).await?;
         text += requirement(&store, is_required).await?;
         document["require_apply"] = json!(is_required);
     }
+
     schema::require_apply_for(&store, &wanted.required_types, true).await?;
     let required_before = inbox::required_types(&store).await?;
     for name in &wanted.waived_types {
@@ -131,11 +138,13 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
         text = format!("{text}\noutbox_apply {result} for {}", safe(name));
     }
     schema::require_apply_for(&store, &wanted.waived_types, false).await?;
+
     let required_types = inbox::required_types(&store).await?;
     if !required_types.is_empty() {
         text = format!("{text}\noutbox_apply is required for {}", safe(&required_types.join(", ")));
         document["require_apply_for"] = json!(required_types);
     }
+
     if let Some(event_types) = wanted.event_types {
         text += &subscribe(&store, event_types, wanted.keeps_event_types).await?;
     }
@@ -146,11 +155,13 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
             document["event_types"] = json!(event_types);
         }
     }
+
     if wanted.has_order_guard {
         schema::install_guard(&store).await.context("install the order guard")?;
         text = format!("{text}\norder guard installed: inserts are serialized per aggregate");
         document["order_guard"] = json!(true);
     }
+
     if let Some(grants) = &wanted.grants {
         text += &grant(&store, grants, &mut document).await?;
         if !remaining.is_empty() {
@@ -160,6 +171,7 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
             remaining = rest;
         }
     }
+
     remaining.extend(schema::row_security::warning(&store).await?);
     for (key, label, findings) in [("repaired", "repaired", repaired), ("not_repaired", "not repaired", remaining)] {
         if !findings.is_empty() {
@@ -167,12 +179,14 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
             document[key] = json!(findings);
         }
     }
+
     output.write(&document, || text)
 }
 
 /// Sets up the roles, and grants them to their logins. Returns lines about that, and adds it to `document`.
 async fn grant(store: &Store, grants: &Grants, document: &mut serde_json::Value) -> anyhow::Result<String> {
     let Grants { prefix, memberships } = grants;
+
     let roles = match schema::install_roles(store, prefix).await {
         Err(RolesError::MayNotCreate { role, statements }) => {
             let statements = [vec![statements], grants.statements(store).await?].concat().join("; ");
@@ -180,6 +194,7 @@ async fn grant(store: &Store, grants: &Grants, document: &mut serde_json::Value)
         }
         roles => roles?,
     };
+
     if grants.needs_responder() && !roles.contains(&prefix.of("responder")) {
         anyhow::bail!(
             "this login may not set up the role {}: ask an administrator to run `{}`, then repeat this command",
@@ -188,6 +203,7 @@ async fn grant(store: &Store, grants: &Grants, document: &mut serde_json::Value)
         );
     }
     document["roles"] = json!(roles);
+
     let mut text = "\nprivileges are up to date".to_owned();
     if memberships.is_empty() {
         text = format!("{text}; GRANT these roles to your login roles: {}", roles.join(", "));
@@ -199,6 +215,7 @@ async fn grant(store: &Store, grants: &Grants, document: &mut serde_json::Value)
         let roles: Vec<_> = of_login.iter().map(|membership| membership.role.as_str()).collect();
         text = format!("{text}\nlogin {} has {}", safe(&of_login[0].login), roles.join(", "));
     }
+
     let responder = prefix.of("responder");
     if !roles.contains(&responder) {
         text = format!(

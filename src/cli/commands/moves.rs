@@ -101,8 +101,10 @@ pub(crate) async fn execute(args: MoveArgs, database: &DatabaseArgs, output: Out
         Command::Cancel(args) => (Phase::Cancel, args),
     };
     let names = args.aggregates.read()?;
+
     let new = args.new_shard.open_to_write(database).await?;
     let old = database.open_to_write().await.context("old shard")?;
+
     let allowed = Allowed {
         unknown: args.allow.contains(&Allow::Unknown),
         other_destination: args.allow.contains(&Allow::OtherDestination),
@@ -111,15 +113,19 @@ pub(crate) async fn execute(args: MoveArgs, database: &DatabaseArgs, output: Out
     if phase == Phase::Start && allowed.unknown {
         reject_rows(&names, &old).await?;
     }
+
     let aggregates = Vec::from_iter(Name::resolve_all(&names, &old).await.context("old shard")?);
     unordered::warn_of_unsent(&old, &aggregates).await.context("old shard")?;
+
     let planned =
         Move { old: &old, new: &new, aggregates: &aggregates, allowed, by: &args.by.name(), reason: &args.reason };
     let Outcome { from, to, unknown, blocked, .. } = planned.run(phase, args.wait.0, args.dry_run).await?;
+
     let blocked =
         blocked.iter().map(|(id, obstacle)| Blocked { aggregate_id: id, obstacle, reason: obstacle.to_string() });
     let blocked: Vec<_> = blocked.collect();
     let (ok, dry_run) = (blocked.is_empty(), args.dry_run);
+
     let document = Document { ok, dry_run, from: &from, to: &to, aggregates: aggregates.len(), unknown, blocked };
     output.write(&document, || if ok { success(phase, &document) } else { obstacles(&document.blocked) })?;
     ensure!(ok, failure(phase, &document));

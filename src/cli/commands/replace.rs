@@ -69,15 +69,18 @@ pub(crate) async fn execute(args: ReplaceArgs, database: &DatabaseArgs, output: 
         is_text: args.text,
         ..Repair::default()
     };
+
     let payload = payload_file.as_deref().map(read_payload).transpose()?;
     let headers = headers_file.as_deref().map(read_headers).transpose()?;
     let contents =
         NewContents { payload: payload.as_deref(), headers: headers.as_deref(), without_headers: &remove_header };
+
     let by = by.name();
     let action = match Action::repair(contents, repair, &by, &reason) {
         Err(_) if database.is_inbox().await => Action::repair_received(contents, repair, &by, &reason)?,
         action => action?,
     };
+
     if let Some(name) = repair.aggregate_type
         && registry::lease::lacks_route(&database.open().await?, name).await?
     {

@@ -50,6 +50,7 @@ pub(crate) async fn execute(args: ResendArgs, system: &System, output: Output) -
 async fn resend(args: ResendArgs, part: &Part, of_file: Option<TransportArgs>, output: Output) -> anyhow::Result<()> {
     let database = &part.database;
     let store = if args.command.is_read_only() { database.open().await? } else { database.open_to_write().await? };
+
     match args.command {
         Command::Missing { queue_url, from, no_hold, source, filters, common, transports } => {
             let source = match source {
@@ -112,20 +113,25 @@ async fn start(
     output: Output,
 ) -> anyhow::Result<()> {
     let Common { reason, by, dry_run, yes, rate } = common;
+
     let can_start = !dry_run && (yes || io::stdin().is_terminal());
     let mut draft = match reason.filter(|_| can_start) {
         Some(reason) => Draft::new(store, purpose, rate.per_second(), &by.name(), &reason).await?,
         None => Draft::dry_run(store, purpose).await?,
     };
+
     let plan = fill(&mut draft, input).await?;
     draft.check()?;
+
     let (count, unavailable) = (plan.preview.messages, plan.preview.unavailable());
     let proposal = plan.proposal(purpose, rate.per_second());
+
     if dry_run || count + unavailable == 0 {
         output.write(&json!({ "dry_run": dry_run, "resent": 0, "preview": plan }), || proposal.join("\n"))?;
         ensure!(unavailable == 0, "{} would not be resent: see above", messages(unavailable));
         return Ok(());
     }
+
     if !yes {
         confirm(&proposal.join(";\n"), count as usize, "resent")?;
     }

@@ -88,6 +88,7 @@ struct Document<'a> {
 /// Fails unless nothing is left to do.
 pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Output) -> anyhow::Result<()> {
     let mut event_types = BTreeMap::new();
+
     let database = &if system.has_file {
         let service = system.one_service()?;
         add_peers(&mut args, system, service)?;
@@ -98,6 +99,7 @@ pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Outp
     } else {
         system.database.clone()
     };
+
     let resolve = |option, peers: Vec<PeerArg>| {
         peers.into_iter().map(|peer| peer.resolve(option, database)).collect::<anyhow::Result<_>>()
     };
@@ -111,7 +113,9 @@ pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Outp
         ignored_schemas: args.ignore_schema.into_iter().collect(),
         event_types,
     };
+
     let (mut restore, plan) = Box::pin(Restore::plan(request)).await.map_err(failure)?;
+
     let report = match args.reason.filter(|_| !args.dry_run) {
         Some(reason) => {
             let mandate = Mandate { by: &args.by.name(), reason: &reason, rate: args.rate.per_second() };
@@ -120,10 +124,12 @@ pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Outp
         None => Ok(plan),
     };
     restore.close().await;
+
     let report = report?;
     let dry_run = args.dry_run;
     let document = Document { ok: report.decisions.is_empty(), dry_run, report: &report };
     output.write(&document, || if dry_run { text::plan(&report) } else { text::result(&report) })?;
+
     let verb = if dry_run { "would not be" } else { "is not" };
     ensure!(document.ok, "the restore {verb} complete: settle what is listed, and repeat the command");
     Ok(())
@@ -133,6 +139,7 @@ pub(crate) async fn execute(mut args: RestoreArgs, system: &System, output: Outp
 fn add_peers(args: &mut RestoreArgs, system: &System, service: &str) -> Result<(), BadUsage> {
     let mut producers = Vec::new();
     let mut consumers = Vec::new();
+
     for link in system.links() {
         let Link { outbox, inbox, .. } = link;
         if inbox.service == service {
@@ -155,6 +162,7 @@ fn add_peers(args: &mut RestoreArgs, system: &System, service: &str) -> Result<(
             ));
         }
     }
+
     merge(&mut args.producer, &producers);
     merge(&mut args.consumer, &consumers);
     Ok(())

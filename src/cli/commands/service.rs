@@ -84,12 +84,14 @@ impl Supervisor<'_> {
     /// Starts the part again whenever it fails. Returns its last exit code.
     async fn supervise(&self, part: &Part, job: &Job) -> u8 {
         let name = part.name();
+
         loop {
             let monitor = self.monitor.map(|monitor| monitor.part(&name));
             let own_job = job.clone();
             let stop = self.stop.child_token();
             let inbox = part.is_inbox().then(|| part.clone());
             let output = self.output;
+
             let work = move || async move {
                 metrics::not_sampled();
                 if let Some(inbox) = inbox {
@@ -97,10 +99,12 @@ impl Supervisor<'_> {
                 }
                 Box::pin(dispatch(own_job, monitor.as_deref(), stop, output)).await
             };
+
             let code = isolated(&name, work).await;
             if job.drain || self.stop.is_cancelled() {
                 return code;
             }
+
             error!(outbox = name, "a part of the service has failed; it is started again, and the others keep running");
             if let Some(monitor) = self.monitor {
                 monitor.part(&name).waits_for(Some("it has failed: see the log".to_owned()));

@@ -144,28 +144,34 @@ fn elsewhere(system: &System, part: &Part) -> Vec<Connect> {
 async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open().await?;
     let id = args.id.resolve(&store).await?;
+
     let receipts = inbox::receipts(&store, &[id]).await?;
     let received = receipts.get(&id);
     let other_version = chain::replayed(&store, id).await?;
     let repeats = external::repeats(&store, id, args.payload).await?;
     let row = inspect::show(&store, id).await?.ok_or_else(|| absent(id, received, other_version.as_ref(), &repeats))?;
+
     let can_unskip = row.skip_reason.is_some() && received.is_some() && unskip::refusal(&store, id).await?.is_none();
     let owed = OwedMessages::read(&store, &[id]).await?;
     let owed_to = owed.inboxes(id);
+
     let links = links::find(&store, id, database, &args.connect).await?;
     let other_contents = match &other_version {
         Some(original) if args.payload => inspect::contents(&store, original.id).await?,
         _ => None,
     };
+
     let mut history =
         inspect::audit(&store, AuditFilter { message: Some(id), ..AuditFilter::default() }, ENTRIES).await?;
     history.reverse();
     let resends = resend::resent(&store, &[id]).await?;
     let failures = inspect::failures(&store, id).await?;
     let kinds = inspect::gate_kinds(&store, &[id]).await?;
+
     let contents = if args.payload { inspect::contents(&store, id).await? } else { None };
     let replaced = if args.payload { operator::replaced_contents(&store, id).await? } else { Vec::new() };
     let original = if args.payload { inspect::original(&store, id).await? } else { None };
+
     let headers = json(contents.as_ref().map(|contents| &contents.headers))?;
     let payload = json(contents.as_ref().map(|contents| &contents.payload))?;
     let old = replaced.iter().map(|old| {
@@ -176,6 +182,7 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
         })
     });
     let old = old.collect::<anyhow::Result<Vec<_>>>()?;
+
     let document = Document {
         row: &row,
         received,
@@ -192,6 +199,7 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
         headers,
         payload,
     };
+
     output.write_verbatim(&document, || {
         let written = original.as_ref().map(written).unwrap_or_default();
         let mut whole = contents
@@ -201,6 +209,7 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
             .chain(replaced.iter().flat_map(|old| old.payload.iter().chain(&old.headers)))
             .chain(repeats.iter().flat_map(|repeat| &repeat.body))
             .chain(written.iter().map(|(_, text)| text));
+
         let cut = if whole.any(|text| text::excerpt(text) != *text) {
             completed(format!(
                 "\n\ntruncated to fit this terminal: `outbox show {} --payload --json` prints everything",
@@ -209,10 +218,12 @@ async fn show(args: ShowArgs, database: &DatabaseArgs, output: Output) -> anyhow
         } else {
             String::new()
         };
+
         let advice = display::gates::advice(id, kinds.all(id), args.payload).or_else(|| {
             can_unskip.then(|| format!("To have it applied after all, run `outbox unskip row:{id} --reason TEXT`."))
         });
         let advice = advice.map(|advice| format!("\n\n{}", completed(advice))).unwrap_or_default();
+
         format!(
             "{}{}\n\n{}{}{}{}{advice}{cut}",
             text(&row, received, &owed_to, contents.as_ref(), &written),
@@ -281,12 +292,14 @@ fn json(text: Option<&String>) -> anyhow::Result<Option<&RawValue>> {
 /// The message's history, in the order of time.
 fn story(row: &Row, history: &[Answered], replaced: &[Replaced], resends: &[Resent]) -> String {
     let by_itself = |at, what: &str| (at, [what, "-", "-", "-"].map(str::to_owned));
+
     let mut events = vec![by_itself(row.created_at, "created")];
     events.extend(row.first_tried_at.map(|at| by_itself(at, "first attempt")));
     let answered = history.iter().filter_map(|answered| answered.before["died_at"].as_str()?.parse().ok());
     events.extend(answered.chain(row.died_at).map(|at| by_itself(at, "died")));
     events
         .extend(row.done_at.map(|at| by_itself(at, if row.skip_reason.is_some() { "done, skipped" } else { "done" })));
+
     events.extend(history.iter().map(|answered| {
         let mut was = one_line(&before(&answered.before));
         if let Some(old) = replaced.iter().find(|old| old.audit_id == answered.id) {
@@ -302,9 +315,11 @@ fn story(row: &Row, history: &[Answered], replaced: &[Replaced], resends: &[Rese
         let why = one_line(answered.reason.as_deref().unwrap_or("-"));
         (answered.answered_at, [answered.action.clone(), one_line(&answered.answered_by), why, was])
     }));
+
     events.extend(resends.iter().map(|it| {
         (it.resent_at, [display::resend::event(it), one_line(&it.by), one_line(&it.reason), "-".to_owned()])
     }));
+
     events.sort_by_key(|(at, _)| *at);
     let lines = events.into_iter().map(|(at, [what, by, why, was])| [time(at), what, by, why, was]);
     text::table(["history", "event", "by", "reason", "previous state"], lines)
@@ -390,6 +405,7 @@ fn text(
         [] => row.status.to_string(),
         inboxes => format!("{}, but still owed to {}", row.status, one_line(&inboxes.join(", "))),
     };
+
     let mut fields = vec![
         ("id", row.id.to_string()),
         ("aggregate", one_line(&row.aggregate_id)),
@@ -404,6 +420,7 @@ fn text(
         ("lease version", row.lease_version.to_string()),
     ];
     fields.splice(1..1, received.into_iter().flat_map(record));
+
     let optional = [
         ("lease owner", row.lease_owner.clone()),
         ("lease until", row.lease_until.map(time)),

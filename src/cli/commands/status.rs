@@ -133,19 +133,24 @@ fn handler_reports(leases: &[RouteLease]) -> Vec<HandlerReport> {
 /// Prints the state of the outbox.
 pub(crate) async fn execute(database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open().await?;
+
     let troubles = registry::troubles(&store).await?;
+
     let unrouted = troubles.iter().filter(|known| known.kind == HoldKind::AggregateType);
     let unrouted: Vec<_> = unrouted.map(|known| known.name.clone()).collect();
     let waiting_for_route =
         if unrouted.is_empty() { Vec::new() } else { registry::waiting_for_route(&store, &unrouted).await? };
+
     let route_conflicts = registry::route_conflicts(&store).await?;
     let late_messages = without_inbox::late_checks(&store).await;
     let broken_adoptions = inspect::broken_adoptions(&store).await?;
     let causes = blocked::causes(&store, &GateFilter::default()).await?;
     let stats = inspect::stats(&store).await?;
     let leases = registry::route_leases(&store).await?;
+
     let behind = inspect::behind(&store).await?;
     let has_work = stats.oldest_undelivered_seconds.is_some() || behind.iter().any(Behind::may_lack_messages);
+
     let document = Document {
         blocked_aggregates: causes.iter().map(|cause| cause.aggregates).sum(),
         waiting_behind_blocked: causes.iter().map(|cause| cause.waiting).sum(),
@@ -212,6 +217,7 @@ fn text(
     let depth = stats.depth.iter().map(|depth| [depth.status.clone(), depth.count.to_string()]);
     let is_owed = inboxes_behind.iter().any(|it| it.behind.may_lack_messages());
     let no_oldest = if is_owed { "none, but an inbox is owed done messages" } else { "none" };
+
     let waiting = [
         ("oldest undelivered", stats.oldest_undelivered_seconds.map_or_else(|| no_oldest.to_owned(), age)),
         ("not yet due (backoff, deferral)", stats.not_yet_due.to_string()),
@@ -222,9 +228,11 @@ fn text(
         ("waiting behind gates", stats.waiting_behind_gates.to_string()),
         ("expired leases", stats.expired_leases.to_string()),
     ];
+
     let mode = require_apply.map(|is_on| ("outbox_apply", if is_on { "required" } else { "optional" }.to_owned()));
     let for_types = format!("required for {}", safe(&require_apply_for.join(", ")));
     let mode = mode.or((!require_apply_for.is_empty()).then_some(("outbox_apply", for_types)));
+
     let mut parts = vec![text::table(["status", "messages"], depth), text::fields(waiting.into_iter().chain(mode))];
     parts.extend(inboxes_behind.iter().filter_map(InboxReport::text));
     if *lacks_dispatcher {
@@ -238,6 +246,7 @@ fn text(
     }
     parts.extend(inbox::discards::warning(discards).map(|warning| one_line(&warning)));
     parts.extend(external_events(unhandled_events, changed_repeats));
+
     if !stats.attempts.is_empty() {
         let attempts = stats.attempts.iter().map(|spent| [spent.attempts.to_string(), spent.count.to_string()]);
         parts.push(text::table(["attempts", "undelivered messages"], attempts));
@@ -254,10 +263,12 @@ fn text(
     if !failing_messages.is_empty() {
         parts.push(failing(failing_messages));
     }
+
     parts.extend(blocking_sessions.iter().map(display::contradictions::blocker));
     parts.extend(guard_waits.iter().map(|wait| one_line(&wait.to_string())));
     parts.extend(display::contradictions::text(contradictions));
     parts.extend(gaps.iter().map(|gap| format!("gap: {}", one_line(&display::gaps::explanation(gap)))));
+
     parts.extend(waiting_for_route.iter().map(without_route));
     parts.extend(route_conflicts.iter().map(|RouteConflict { dispatcher, reason, .. }| {
         one_line(&format!("route conflict, {dispatcher} waits: {reason}"))
@@ -266,6 +277,7 @@ fn text(
     parts.extend(late_messages.iter().map(|late| format!("{}: {}", late.name, one_line(&late.finding))));
     parts.extend(broken_adoptions.iter().map(|fault| format!("broken adoption: {}", one_line(fault))));
     parts.extend(unfinished_resends.iter().map(display::resend::unfinished));
+
     parts.join("\n\n")
 }
 

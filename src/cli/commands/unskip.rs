@@ -62,10 +62,12 @@ pub(crate) async fn execute(args: UnskipArgs, database: &DatabaseArgs, output: O
         inbox::is_inbox(&store).await?,
         "this is an outbox, where a skip is final: enqueue a new message, or select an inbox with --schema"
     );
+
     let ids = match &args.id {
         Some(reference) => vec![one(&store, reference).await?],
         None => of_types(&store, &args.event_type).await?,
     };
+
     if args.id.is_none() && !args.dry_run && !args.yes {
         let question = format!(
             "this sends {} to the handler, and each blocks its aggregate if its type still has no function",
@@ -73,12 +75,14 @@ pub(crate) async fn execute(args: UnskipArgs, database: &DatabaseArgs, output: O
         );
         confirm(&question, ids.len(), "unskipped")?;
     }
+
     let dry_run = args.dry_run;
     let unskipped = if dry_run {
         ids.into_iter().map(|id| Unskipped { id, copy: None }).collect()
     } else {
         copy_all(&store, ids, args).await?
     };
+
     let document = Document { unskipped, dry_run };
     output.write(&document, || text(&document))
 }

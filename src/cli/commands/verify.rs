@@ -69,6 +69,7 @@ fn text(
     dead: i64,
 ) -> String {
     let mut parts = Vec::new();
+
     if !verified.findings.is_empty() {
         let rows = verified.findings.iter().flat_map(|(finding, of_a_kind)| {
             of_a_kind.first.iter().map(|found| {
@@ -83,10 +84,12 @@ fn text(
         });
         parts.push(kinds.collect::<Vec<_>>().join("\n"));
     }
+
     parts.extend(display::contradictions::text(contradictions));
     if queue_changes.total > 0 {
         parts.push(changes(queue_changes));
     }
+
     let uncompared = match verified.without_sequence {
         0 => String::new(),
         count => format!(", {count} of them sent without a sequence number to compare"),

@@ -63,9 +63,11 @@ impl Aggregates {
 pub(crate) async fn reject_rows(ids: &[Name], store: &Store) -> anyhow::Result<()> {
     let unquoted = ids.iter().filter(|id| id.stripped() == id.typed().trim());
     let suspects: Vec<_> = unquoted.map(Name::stripped).filter(|id| id.contains(is_separator)).collect();
+
     let names = suspects.iter().flat_map(|id| fields(id).chain([*id])).map(str::to_owned);
     let stored = operator::stored_aggregates(store, &names.collect::<Vec<_>>()).await?;
     let unknown: Vec<_> = suspects.into_iter().filter(|id| !stored.contains(*id)).collect();
+
     let shown = |id| one_line(&shortened(id, 100));
     for id in &unknown {
         if let Some(field) = fields(id).find(|field| stored.contains(*field)) {
@@ -78,6 +80,7 @@ pub(crate) async fn reject_rows(ids: &[Name], store: &Store) -> anyhow::Result<(
             .into());
         }
     }
+
     if let Some(first) = unknown.first() {
         warn!(
             target: LOG, count = unknown.len(), aggregate.id = shown(first),

@@ -25,12 +25,14 @@ pub(crate) struct Connect {
 impl Connect {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let (name, settings) = named::split(text, &KEYS);
+
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         if name.is_empty() || name.len() > MAX_NAME || !name.bytes().all(is_allowed) {
             return Err(format!(
                 "start with a name of up to {MAX_NAME} letters, digits, `-`, `_` or `.`, as in billing,schema=billing"
             ));
         }
+
         let mut keys = BTreeMap::new();
         for (key, value) in settings? {
             let is_destination = match Kind::of(value) {
@@ -48,6 +50,7 @@ impl Connect {
                 return Err(format!("`{key}` is given twice: remove one"));
             }
         }
+
         Ok(Self { name: name.to_owned(), keys, service: None })
     }
 

@@ -42,6 +42,7 @@ pub(crate) fn question(resolution: Answer<'_>, count: usize, state: &str, includ
         format!("the {} of {}", heads(count), aggregates(count))
     };
     let what = format!("{count} {state} {noun}, {place}");
+
     match resolution {
         Answer::Retry => format!("this sends {what}, again"),
         Answer::ReplaceContents(NewContents {

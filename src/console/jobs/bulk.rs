@@ -42,6 +42,7 @@ struct Reported {
 
 pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Selection) -> Result<(), String> {
     let Request { live, by, reason, rate, .. } = &job.request;
+
     let action = match &resolution {
         Resolution::Retry => Action::retry(by, Some(reason)),
         Resolution::Skip => Action::skip(by, reason),
@@ -50,23 +51,27 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
             Action::replace(contents, by, reason).map_err(|error| error.to_string())?
         }
     };
+
     let select = Plan::by_cause(&live.store, action, &selection.filter, selection.include_blocked);
     let plan = match job.stop.run_until_cancelled(select).await {
         None => return Ok(()),
         Some(Err(OperatorError::NoMatch)) => return Err("nothing matches any more, so nothing was changed".to_owned()),
         Some(plan) => plan.map_err(|error| error.to_string())?,
     };
+
     if let Resolution::RemoveHeader(name) = &resolution
         && !has_header(&live.store, plan.accepted(), name).await.map_err(|error| error.to_string())?
     {
         return Err(format!("the first messages have no header `{name}`: enter its exact name, without quotes"));
     }
+
     let example = match plan.accepted().next() {
         Some(id) => {
             inspect::show(&live.store, id).await.map_err(|error| error.to_string())?.and_then(|row| row.last_error)
         }
         None => None,
     };
+
     job.update(|state| {
         state.example = example;
         state.overrides = plan.overrides().iter().map(override_warning).collect();
@@ -86,6 +91,7 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
             Resolution::RemoveHeader(name) => format!("Each is sent again without the header `{name}`."),
         });
     });
+
     let total = plan.accepted().len() as u64;
     if total == 0 {
         return Err("every matching message was rejected, so nothing was changed".to_owned());
@@ -93,11 +99,13 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
     if !job.confirmed(total).await {
         return Ok(());
     }
+
     let (retried, receiver) = mpsc::unbounded_channel();
     if !matches!(resolution, Resolution::Skip) {
         job.update(|state| state.fate.get_or_insert_default().is_watched = true);
         tokio::spawn(follow(Arc::clone(&job), receiver));
     }
+
     let mut reported = Reported::default();
     let is_retry = matches!(resolution, Resolution::Retry);
     let mut report = |Progress { resolved, changed, delivered }: &Progress| {
@@ -119,6 +127,7 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
         });
         reported = Reported { resolved: resolved.len(), changed: changed.len(), delivered: delivered.len() };
     };
+
     let Err(stopped) = plan.execute(&live.store, rate.per_second(), job.stop.cancelled(), &mut report).await else {
         return Ok(());
     };
@@ -153,16 +162,19 @@ pub(super) async fn follow(job: Arc<Job>, mut retried: UnboundedReceiver<Message
     let mut deadline = Instant::now() + TIMEOUT;
     while Instant::now() < deadline && !(retried.is_closed() && retried.is_empty() && unsettled.is_empty()) {
         sleep(INTERVAL).await;
+
         while let Ok(id) = retried.try_recv() {
             unsettled.push_back(id);
             deadline = Instant::now() + TIMEOUT;
         }
+
         let ids: Vec<_> = unsettled.drain(..unsettled.len().min(BATCH)).collect();
         let Ok(Ok((waiting, failed))) = timeout_at(deadline, unfinished(&job.request.live.store, &ids)).await else {
             unsettled.extend(ids);
             continue;
         };
         unsettled.extend(&waiting);
+
         job.update(|state| {
             let fate = state.fate.get_or_insert_default();
             fate.failed_again += failed as u64;
@@ -170,6 +182,7 @@ pub(super) async fn follow(job: Arc<Job>, mut retried: UnboundedReceiver<Message
             fate.finished += (ids.len() - waiting.len() - failed) as u64;
         });
     }
+
     job.update(|state| state.fate.get_or_insert_default().is_watched = false);
     job.request.live.changed();
 }

@@ -98,6 +98,7 @@ fn page(job: &Job, user: &User, mistake: Option<&str>) -> Page {
     let Request { live, verb, subject, href, by, reason, rate, command } = &job.request;
     let sentence = |text: &str| prose(&command::with_schema(live, text));
     let rejections = state.rejections.iter().map(|(id, cause)| vec![link::message(&live.name, *id), sentence(cause)]);
+
     let body = html! {
         p.crumbs { a href=(link::to("/actions")) { "Actions" } " / " (live.name) }
         h1.long { (verb) ": " a href=(href) { (name(subject)) } " in " (live.name) }
@@ -148,6 +149,7 @@ fn page(job: &Job, user: &User, mistake: Option<&str>) -> Page {
             }
         }
     };
+
     let page = Page::new("/actions", &format!("{verb}: {subject}"), body);
     let is_final = state.phase.is_over() && state.fate.is_none_or(|fate| !fate.is_watched);
     if is_final || mistake.is_some() { page } else { page.refreshed(1) }

@@ -60,12 +60,14 @@ pub(crate) async fn show(
     Params(Address { outbox, id, before }): Params<Address>,
 ) -> Result<Page, Failure> {
     let live = app.live(&outbox)?;
+
     let part = HistoryPart { before, since: None, limit: PAGE_SIZE, within: Duration::ZERO };
     let history = inspect::history(&live.store, &id, part).await?;
     let unordered =
         if before.is_none() { inspect::unordered(&live.store, &id, MAX_UNORDERED).await? } else { Vec::new() };
     let all = [&history.messages[..], &unordered].concat();
     let ids: Vec<_> = all.iter().map(|row| row.id).collect();
+
     let head = timeline::head(&live, &id).await?;
     let owed = OwedMessages::read(&live.store, &ids).await?;
     let (inboxes, chain, unavailable) = timeline::follow(&app, &live, &id, &all, &owed, MAX_EFFECTS).await;
@@ -76,6 +78,7 @@ pub(crate) async fn show(
         inboxes,
         chain,
     };
+
     // If only an inbox is stuck, it comes first: a hold at the producer would not stop its retries.
     let is_flowing = head.as_ref().is_none_or(|head| head.last_error.is_none());
     let (stuck, others): (Vec<_>, Vec<_>) = records.inboxes.iter().partition(|it| is_flowing && it.head.is_some());
@@ -89,10 +92,12 @@ pub(crate) async fn show(
             places.is_empty(),
         ));
     }
+
     let lost_at = records.inboxes.iter().find(|it| it.has_loss()).map(|it| it.inbox.name.as_str());
     let earlier = history
         .next_before
         .map(|before| href("/aggregate", &[("outbox", &outbox), ("id", &id), ("before", &before.to_string())]));
+
     let body = html! {
         p.crumbs { (live.name) " / " @if let Some(row) = all.last() { (name(&row.aggregate_type)) } @else { "aggregate" } }
         h1.long { (name(&id)) }
@@ -137,6 +142,7 @@ pub(crate) async fn show(
             }
         }
     };
+
     Ok(Page::new("", &id, body).refreshed(5))
 }
 
@@ -176,6 +182,7 @@ fn obstacle(live: &Live, head: &Row) -> Markup {
         }
         (None, None) => return html! {},
     };
+
     let body = html! {
         span {
             strong { (what) " in " (live.name) } " at " (name(&head.event_type)) ", " (live.created()) " "
@@ -192,6 +199,7 @@ fn messages(live: &Live, messages: &[Row], Records { receipts, owed, resent, inb
     headings.extend(inboxes.iter().map(|it| it.inbox.name.as_str()));
     let has_effects = chain.has_effects();
     headings.extend(has_effects.then_some("Effects"));
+
     let rows = messages.iter().map(|row| {
         let receipt = receipts.get(&row.id);
         let identity = receipt.map_or_else(|| row.id.to_string(), display::inbox::identity);
@@ -214,5 +222,6 @@ fn messages(live: &Live, messages: &[Row], Records { receipts, owed, resent, inb
         let effects = has_effects.then(|| chain.effects(&live.name, row.id));
         [message, time(row.created_at), own].into_iter().chain(inboxes.iter().map(|it| it.cell(row))).chain(effects).collect()
     });
+
     html! { div.timeline { (table(&headings, rows)) } }
 }

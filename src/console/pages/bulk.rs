@@ -45,11 +45,13 @@ pub(super) fn form(filter: &Filter, group: &Group<'_>, behind: usize, allows_all
     if !allows_all && !group.first.state.is_retryable() {
         return needs_operator();
     }
+
     let is_late = group.kinds.has(GateKind::LateArrival);
     let needs_decision = group.kinds.needs_decision();
     let consequences = |of_action: fn(&Guidance) -> &'static str| {
         html! { @for (kind, _) in group.kinds.needing_decision() { p.detail { (prose(of_action(kind.guidance()))) } } }
     };
+
     html! {
         @for (kind, count) in group.kinds.needing_decision() {
             p { strong { (display::gates::counted(count.gates, kind)) ": " } (prose(kind.guidance().meaning)) }
@@ -103,11 +105,13 @@ pub(crate) async fn plan(
     Fields(form): Fields<Form>,
 ) -> Result<Response, Failure> {
     let live = app.writable(&filter.outbox)?;
+
     if filter.fingerprint.trim().is_empty() {
         return Err(Failure::invalid("A bulk action needs a cause. Choose one under Causes."));
     }
     let selection = Selection { filter: filter.gates()?, include_blocked: form.include_blocked };
     let rate = Rate::parse(&form.rate).map_err(|cause| Failure::invalid(format!("Messages per second: {cause}.")))?;
+
     let (verb, resolution, header) = match (form.action.as_str(), form.header.as_str()) {
         ("retry", _) => ("Retry", Resolution::Retry, ""),
         ("skip", _) => ("Skip", Resolution::Skip, ""),
@@ -115,6 +119,7 @@ pub(crate) async fn plan(
         ("replace", header) => ("Replace", Resolution::RemoveHeader(header.to_owned()), header),
         _ => return Err(Failure::invalid("No action is chosen. Go back and choose one.")),
     };
+
     let command = Command::new(&live, &form.action).option("cause", &filter.fingerprint);
     let command = filter
         .narrowing()
@@ -126,6 +131,7 @@ pub(crate) async fn plan(
     if form.copy {
         return Ok(command.into_response());
     }
+
     let conditions = filter.narrowing().map(|(name, value)| format!("{} {value}", name.replace('-', " ")));
     let subject: Vec<_> = std::iter::once(format!("cause {}", filter.fingerprint)).chain(conditions).collect();
     let request = Request {
@@ -138,6 +144,7 @@ pub(crate) async fn plan(
         rate,
         command,
     };
+
     let job = app.jobs.start(request, |job| bulk::run(job, resolution, selection))?;
     Ok(actions::open(&job).await.into_response())
 }

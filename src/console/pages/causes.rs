@@ -70,6 +70,7 @@ async fn section(connection: &Connection, filter: &Filter, wanted: &GateFilter) 
     let card = |about: Markup, body: Markup| {
         html! { section.card { header { h2 { (connection.name) } span.about { (about) } } (body) } }
     };
+
     let live = match connection.live() {
         Ok(live) => live,
         Err(failure) => return card(html! {}, notice(Tone::Bad, &prose(&failure.text))),
@@ -79,6 +80,7 @@ async fn section(connection: &Connection, filter: &Filter, wanted: &GateFilter) 
         Ok(census) => &census.heads,
         Err(error) => return card(html! {}, notice(Tone::Bad, &prose(error))),
     };
+
     let now = live.now();
     let groups = group(heads.iter().filter(|head| head.matches(wanted)));
     let rows = groups.iter().take(MAX_CAUSES).map(|group| {
@@ -100,10 +102,12 @@ async fn section(connection: &Connection, filter: &Filter, wanted: &GateFilter) 
             since(group.oldest.since, now),
         ]
     });
+
     let total: u64 = groups.iter().map(Group::aggregates).sum();
     let about = html! {
         (live.kind()) " · " (counted(total, "blocked aggregate")) " · " (counted(groups.len(), "cause")) (as_of(reading.started))
     };
+
     let body = html! {
         (truncation(heads))
         @if heads.is_empty() { (empty("Nothing is blocked.")) }
@@ -156,11 +160,13 @@ fn advice(live: &Live, state: HeadState) -> Markup {
             a.button href=(href("/holds", &[("outbox", &live.name)])) { "See holds" }
         },
     };
+
     notice(Tone::Neutral, &text)
 }
 
 async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> Result<Page, Failure> {
     let mut reading = live.blocked(OWN_PAGE_WAIT).await;
+
     // A link to a new cause must not find it resolved.
     let has_none = |census: &Census| !census.heads.iter().any(|head| head.matches(wanted));
     if reading.as_ref().is_some_and(|it| it.started.elapsed() > RECOUNT_AFTER && it.value.as_ref().is_ok_and(has_none))
@@ -168,18 +174,23 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
         live.changed();
         reading = live.blocked(OWN_PAGE_WAIT).await;
     }
+
     let reading = reading.ok_or_else(|| Failure::unavailable("It is still being counted. Reload in a moment."))?;
     let census = reading.value.as_ref().map_err(Failure::unavailable)?;
+
     let now = live.now();
     let heads: Vec<_> = census.heads.iter().filter(|head| head.matches(wanted)).collect();
     let behind = census.dead_behind.iter().filter(|it| it.matches(wanted)).count();
+
     let remaining = &heads[heads.partition_point(|head| Some(head.seen.id) <= filter.after)..];
     let listed = &remaining[..remaining.len().min(PAGE_SIZE)];
+
     let current = inspect::rows(&live.store, &listed.iter().map(|head| head.seen.id).collect::<Vec<_>>()).await?;
     let unresolved = |head: &Blocked| {
         let row = current.iter().find(|row| row.id == head.seen.id)?;
         (row.status != Status::Done && (row.status == Status::Dead || head.status != Status::Dead)).then_some(row)
     };
+
     let rows = listed.iter().map(|head| {
         vec![
             link::aggregate(&live.name, &head.seen.aggregate_id),
@@ -189,12 +200,14 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
             since(head.since, now),
         ]
     });
+
     let example = listed
         .iter()
         .filter(|head| head.has_failed())
         .find_map(|head| Some((head.seen.id, unresolved(head)?.last_error.as_ref()?)));
     let next =
         listed.last().filter(|_| remaining.len() > PAGE_SIZE).map(|last| filter.href("/causes", Some(last.seen.id)));
+
     let body = html! {
         p.crumbs { a href=(link::to("/causes")) { "Causes" } " / " (live.name) " / " span.id { (name(&shortened(&filter.fingerprint, 40))) } }
         @if let Some(group) = group(heads.iter().copied()).first() {
@@ -232,5 +245,6 @@ async fn one(live: &Live, user: &User, filter: &Filter, wanted: &GateFilter) -> 
             (filter.form())
         }
     };
+
     Ok(Page::new("/causes", &format!("Cause {}", filter.fingerprint), body))
 }

@@ -39,10 +39,12 @@ impl Chain {
                 }
             }
         }
+
         let others: Vec<_> = connections.iter().filter(|it| it.name != live.name).map(|it| it.installation()).collect();
         // The page waits for its own database anyway.
         let own = Installation { timeout: MAX_LOOKUP_TIMEOUT, ..live.installation() };
         let (links, not_searched) = chain::links(&own, &others, ids, max_effects).await;
+
         for it in not_searched {
             failures
                 .insert(it.name.clone(), format!("{} was not searched for causes and effects: {}", it.name, it.error));

@@ -76,14 +76,17 @@ pub(crate) async fn show_payload(
 
 async fn page(app: &App, user: &User, address: &Address, with_contents: bool) -> Result<Page, Failure> {
     let (live, id) = (&*app.live(&address.outbox)?, address.id);
+
     // The row is read first: if the message changes before its contents are read, the forms are stale.
     let (row, original) = (inspect::show(&live.store, id).await?, replayed(&live.store, id).await?);
     let Some(row) = row else { return without_row(live, id, original.as_ref()) };
+
     let contents = if with_contents { Some(operator::view(&live.store, id, &user.name).await?) } else { None };
     let original_contents = match original.as_ref().filter(|it| with_contents && it.message.is_some()) {
         Some(original) => Some(operator::view(&live.store, original.id, &user.name).await?),
         None => None,
     };
+
     let receipt = inbox::receipts(&live.store, &[id]).await?.remove(&id);
     let effect = receipt.as_ref().map(|it| it.effect);
     let trace = if live.access.can_read_headers {
@@ -93,17 +96,22 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
     };
     let entries =
         inspect::audit(&live.store, AuditFilter { message: Some(id), ..AuditFilter::default() }, MAX_ENTRIES).await?;
+
     let owed = OwedMessages::read(&live.store, &[id]).await?;
     let (inboxes, links, unavailable) =
         timeline::follow(app, live, &row.aggregate_id, std::slice::from_ref(&row), &owed, MAX_EFFECTS).await;
+
     let blocked = blocked::of(&live.store, id).await?;
     let blocked = blocked.as_ref();
     let (seen, can_skip) = (Seen::of(live, &row, blocked), operator::can_skip(&live.store, &row).await?);
+
     let failures = inspect::failures(&live.store, id).await?;
     let repeats: i64 = inbox::external::repeats(&live.store, id, false).await?.iter().map(|it| it.deliveries).sum();
     let obstacles = obstacles(live, &row).await?;
+
     let id_text = id.to_string();
     let parameters = [("outbox", live.name.as_str()), ("id", &id_text)];
+
     let body = html! {
         p.crumbs { (live.name) " / " (link::aggregate(&live.name, &row.aggregate_id)) " / " span.id { (id) } }
         h1.long { (name(&row.event_type)) " " (state_or_owed(live, &row, receipt.as_ref(), &owed)) }
@@ -167,6 +175,7 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
             @if entries.is_empty() { (empty("None.")) } @else { (audit::entries(live, &entries)) }
         }
     };
+
     Ok(Page::new("", &format!("Message {id}"), body))
 }
 
@@ -241,6 +250,7 @@ fn details(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup {
         (None, false) => "Sent",
     };
     let recorded = if receipt.is_some_and(|it| it.effect == Effect::Applied) { "Applied" } else { "Recorded" };
+
     let fields = [
         ("Aggregate", Some(link::aggregate(&live.name, &row.aggregate_id))),
         ("Type", Some(name(&row.aggregate_type))),
@@ -258,6 +268,7 @@ fn details(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup {
         ("Destination", row.queue.as_deref().map(name)),
         ("Broker's id", row.broker_message_id.as_deref().map(|id| html! { span.id { (name(id)) } })),
     ];
+
     html! { @for (label, value) in fields { @if let Some(value) = value { dt { (label) } dd { (value) } } } }
 }
 

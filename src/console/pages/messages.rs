@@ -103,6 +103,7 @@ pub(crate) async fn show(
     let shelf = SHELVES.into_iter().find(|(_, name, ..)| address.state.is_empty() || *name == address.state);
     let (shelf, _, _, time_heading) =
         shelf.ok_or_else(|| Failure::invalid("There is no such state. Choose one under Messages."))?;
+
     let bound = |label: &str, text: &str| {
         let moment = optional(text).map(moment).transpose();
         let moment = moment.map_err(|cause| Failure::invalid(format!("{label}: {cause}.")))?;
@@ -118,10 +119,12 @@ pub(crate) async fn show(
     if filter.since.zip(filter.until).is_some_and(|(since, until)| since >= until) {
         return Err(Failure::invalid("The period ends before it starts. Go back and swap Since and Until."));
     }
+
     let Listed { messages, searched, next } = list::list(&live.store, &filter, address.position()?, PAGE_SIZE).await?;
     let ids: Vec<_> = messages.iter().map(|(row, _)| row.id).collect();
     let receipts = inbox::receipts(&live.store, &ids).await?;
     let owed = OwedMessages::read(&live.store, &ids).await?;
+
     let rows = messages.iter().map(|(row, at)| {
         vec![
             html! { a href=(message_href(&live.name, row.id)) { (name(&row.event_type)) } p.detail.id { (row.id) } },
@@ -134,6 +137,7 @@ pub(crate) async fn show(
     let next = next.map(|it| format!("{}:{}:{}", it.at.timestamp_micros().max(0), it.id, it.aggregate_id));
     let first = (!address.after.is_empty()).then(|| address.href(&live, ""));
     let prefill = resend::Form::of_period(&address.aggregate_type, &address.event_type, &address.since, &address.until);
+
     let body = html! {
         h1 { "Messages" }
         (tabs("/messages", app.connections.iter().map(|it| it.name.as_str()), &live.name))
@@ -148,5 +152,6 @@ pub(crate) async fn show(
             (pager(first, next.map(|next| address.href(&live, &next)), if is_partial { "Search further" } else { "Next page" }))
         }
     };
+
     Ok(Page::new("/messages", "Messages", body))
 }

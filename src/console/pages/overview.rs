@@ -44,6 +44,7 @@ type Finding = (Tone, Markup);
 
 pub(crate) async fn show(State(app): State<Arc<App>>) -> Page {
     let mut cards = join_all(app.connections.iter().map(|connection| card(&app, connection))).await;
+
     let named = |tone| {
         let matching = app.connections.iter().zip(&cards).filter(|(_, card)| card.0 == tone);
         matching.map(|(connection, _)| connection.name.as_str()).collect::<Vec<_>>()
@@ -57,6 +58,7 @@ pub(crate) async fn show(State(app): State<Arc<App>>) -> Page {
         (_, [first, second]) => format!("{first} and {second} need attention"),
         (_, many) => format!("{} of {} need attention", many.len(), app.connections.len()),
     };
+
     worst_first(&mut cards);
     let body = html! {
         div #overview data-live {
@@ -83,6 +85,7 @@ async fn card(app: &App, connection: &Connection) -> Finding {
         (tone, html! { section.card { (heading) (body) } })
     };
     let unavailable = |text: &str| frame(Tone::Bad, "Unavailable", html! {}, notice(Tone::Bad, &prose(text)));
+
     let live = match connection.live() {
         Ok(live) => live,
         Err(failure) => return unavailable(&failure.text),
@@ -96,6 +99,7 @@ async fn card(app: &App, connection: &Connection) -> Finding {
         Ok(status) => status,
         Err(error) => return unavailable(error),
     };
+
     let heads = census.as_ref().map(|census| census.value.as_ref().map(|census| &census.heads[..]));
     let mut findings = Vec::from_iter(match heads {
         None => Some((Tone::Neutral, html! { "Counting blocked aggregates." })),
@@ -116,6 +120,7 @@ async fn card(app: &App, connection: &Connection) -> Finding {
     findings.extend(guard_findings(&live, &status.guard_waits));
     findings.extend(other_findings(&live, status));
     worst_first(&mut findings);
+
     let tone = findings.iter().map(|finding| finding.0).max().unwrap_or(Tone::Good);
     let label = match tone {
         Tone::Good => "Flowing",
@@ -123,6 +128,7 @@ async fn card(app: &App, connection: &Connection) -> Finding {
         Tone::Warning => "Delayed",
         Tone::Bad => "Blocked",
     };
+
     let about = html! {
         (live.kind()) " · " (name(&live.database)) "." (name(&live.schema)) " · " (counted(status.dispatchers, "dispatcher"))
         (as_of(census.as_ref().map_or(reading.started, |census| census.started.min(reading.started))))
@@ -258,6 +264,7 @@ fn guard_findings(live: &Live, waits: &[GuardWait]) -> Vec<Finding> {
 fn other_findings(live: &Live, status: &Status) -> Vec<Finding> {
     let mut findings = Vec::new();
     let now = status.read_at;
+
     if status.dispatchers == 0 {
         let command = if live.is_inbox { "receive" } else { "run" };
         findings.push((
@@ -265,6 +272,7 @@ fn other_findings(live: &Live, status: &Status) -> Vec<Finding> {
             html! { span { strong { "No dispatcher is running." } " Start " code { "outbox " (command) } "." } },
         ));
     }
+
     findings.extend(status.outages.iter().take(MAX_OUTAGES).map(|outage| {
         let what =
             html! { strong { "Outage of " (outage.kind) " " (name(&outage.name)) } " for " (since(outage.since, now)) };
@@ -276,18 +284,21 @@ fn other_findings(live: &Live, status: &Status) -> Vec<Finding> {
             html! { span { (counted(more, "more outage")) ": see " code { (Command::new(live, "status")) } } },
         ));
     }
+
     let sentences = status.conflicts.iter().map(|conflict| ("Route conflict: ", &conflict.reason));
     let sentences = sentences.chain(status.broken_adoptions.iter().map(|fault| ("Broken adoption: ", fault)));
     let sentences = sentences.chain(status.late.iter().map(|late| ("Late messages: ", &late.finding)));
     findings.extend(sentences.map(|(what, text)| (Tone::Bad, html! { span { strong { (what) } (prose(text)) } })));
     let shared = status.shared_inbox.iter().map(|text| html! { span { strong { "Shared inbox: " } (prose(text)) } });
     findings.extend(shared.map(|finding| (Tone::Warning, finding)));
+
     if status.oldest.first().is_some_and(|it| (now - it.due_at).as_seconds_f64() > TOO_OLD_SECONDS) {
         findings.push((
             Tone::Warning,
             html! { span { strong { "Messages have waited over 5 minutes." } " The oldest are below." } },
         ));
     }
+
     if !status.holds.is_empty() {
         let at_least = if status.holds.len() == MAX_HOLDS as usize { "At least " } else { "" };
         let finding = html! {
@@ -296,11 +307,13 @@ fn other_findings(live: &Live, status: &Status) -> Vec<Finding> {
         };
         findings.push((Tone::Warning, finding));
     }
+
     findings.extend(status.unfinished_resends.iter().map(|resend| {
         let resume = Command::new(live, &format!("resend resume {}", resend.id));
         let next = html! { @if resend.lease_until.is_none() { ". Continue it with " code { (resume) } } };
         (Tone::Warning, html! { span { (prose(&display::resend::summary(resend))) (next) } })
     }));
+
     findings
 }
 
@@ -310,23 +323,27 @@ fn tiles(live: &Live, status: &Status, heads: Option<&[Blocked]>) -> Markup {
     let sampled =
         latest.map(|it| (now - it.taken_at).as_seconds_f64()).filter(|seconds| *seconds > LATE_SAMPLE_SECONDS);
     let sampled = sampled.map(|seconds| format!(", {} ago", age(seconds))).unwrap_or_default();
+
     let behind: i64 = heads.unwrap_or_default().iter().map(|head| head.waiting).sum();
     let undelivered = latest.map(|sample| match sample.waiting {
         ..=EXACT_UP_TO => number(sample.waiting),
         // The catalog's estimate lags behind a burst.
         estimate => format!("~{}", number(estimate.max(behind))),
     });
+
     let blocked = heads.map(<[_]>::len);
     let count = |value: f64| number(value as u64);
     let oldest = status.oldest.first().map_or_else(
         || if blocked > Some(0) { "only blocked" } else { "none" }.to_owned(),
         |it| age((now - it.due_at).as_seconds_f64()),
     );
+
     let tile = |label: &str, current: Option<String>, value: fn(&PastSample) -> f64, format: fn(f64) -> String| {
         let current = current.unwrap_or_else(|| "–".to_owned());
         html! { div.tile { h3 { (label) } p.figure { (current) } (plot(&status.samples, now, value, format)) } }
     };
     let sent = if live.is_inbox { "Delivered" } else { "Sent" };
+
     html! {
         div.tiles {
             (tile("Blocked", blocked.map(number), |it| (it.gated_aggregates + it.blocked_without_gate) as f64, capped))

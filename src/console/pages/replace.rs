@@ -126,6 +126,7 @@ impl Form {
 
     fn render(&self, seen: &Seen, reviewed: Option<String>) -> Markup {
         let has_names = self.names().iter().any(|(_, value)| !value.is_empty());
+
         html! {
             form.stack method="post" action=(seen.href("/message/replace")) aria-label="Replace" {
                 input type="hidden" name="old_payload" value=(self.old_payload);
@@ -170,13 +171,16 @@ pub(crate) async fn submit(
     Fields(form): Fields<Form>,
 ) -> Result<Response, Failure> {
     let live = app.writable(&seen.outbox)?;
+
     let (payload, headers) = form.edited();
     let removed = form.removed_headers();
     let contents = NewContents { payload: payload.as_deref(), headers: headers.as_deref(), without_headers: &removed };
     let is_refused = inbox::receipts(&live.store, &[seen.id]).await?.values().any(|it| it.effect == Effect::Refused);
+
     if form.copy {
         return Ok(command(&live, &seen, &form, contents).flag("apply-again", is_refused).into_response());
     }
+
     let (action, moved) = match validate(&live, &user, &seen, &form, contents, is_refused).await {
         Ok(valid) => valid,
         // The form stays, so that the edit is not lost.
@@ -185,13 +189,16 @@ pub(crate) async fn submit(
             return Ok((failure.status, page(&live, &seen, &problem, &form.render(&seen, None))).into_response());
         }
     };
+
     if form.reviewed == form.digest() {
         return Ok(resolve::apply(&live, &seen, action).await?.into_response());
     }
+
     // The diff discloses the old contents, so it is audited like any view.
     let old = Form::of(&operator::view(&live.store, seen.id, &user.name).await?);
     let risk = action.replacement_risk(&live.store, seen.id).await?;
     let overrides = overrides(&live.store, action.resolution(), &[seen.id]).await?;
+
     let review = html! {
         (notice(Tone::Good, &html! { "The new contents are valid. Nothing has changed yet." }))
         @for it in &overrides { (notice(Tone::Bad, &html! { span { (prose(&override_warning(it))) } })) }
@@ -211,6 +218,7 @@ pub(crate) async fn submit(
             }
         }
     };
+
     Ok(page(&live, &seen, &review, &form.render(&seen, Some(form.digest()))).into_response())
 }
 

@@ -60,6 +60,7 @@ impl Form {
 pub(super) fn form(app: &App, live: &Live, aggregate: Option<&str>, prefill: &Form) -> Markup {
     // Queues come from the command line only, so that no user can send payloads elsewhere.
     let inboxes: Vec<_> = app.connections.iter().filter(|it| !live.is_inbox && it.feed.is_some()).collect();
+
     html! {
         form.stack method="post" action=(href("/resend", &[("outbox", &live.name), ("id", aggregate.unwrap_or_default())])) {
             fieldset {
@@ -106,6 +107,7 @@ pub(crate) async fn plan(
     Fields(form): Fields<Form>,
 ) -> Result<Response, Failure> {
     let live = app.writable(&outbox)?;
+
     let no_purpose = || Failure::invalid("No purpose is chosen. Go back and choose one.");
     let (verb, command, feed) = match form.purpose.strip_prefix("missing:") {
         Some(inbox) => {
@@ -119,11 +121,13 @@ pub(crate) async fn plan(
         None if form.purpose == "again" => ("Process again", Command::new(&live, "resend again"), None),
         None => return Err(no_purpose()),
     };
+
     let [aggregate_type, event_type, since, until] =
         [&form.aggregate_type, &form.event_type, &form.since, &form.until].map(|text| optional(text));
     if id.is_none() && since.is_none() {
         return Err(Failure::invalid("A period needs a start. Go back and enter one."));
     }
+
     let time = |label: &str, text: Option<&str>| {
         text.map(moment).transpose().map_err(|cause| Failure::invalid(format!("{label}: {cause}.")))
     };
@@ -136,6 +140,7 @@ pub(crate) async fn plan(
         by_creation: false,
         skip_copied: form.skip_copied && feed.is_none(),
     };
+
     let command = command
         .option("aggregate", id.as_deref().unwrap_or_default())
         .option("aggregate-type", aggregate_type.unwrap_or_default())
@@ -148,6 +153,7 @@ pub(crate) async fn plan(
     if form.copy {
         return Ok(command.into_response());
     }
+
     let request = Request {
         live,
         verb,

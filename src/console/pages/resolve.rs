@@ -139,9 +139,11 @@ pub(super) fn forms(
             }
         }
     };
+
     if let Some(kind) = blocked.and_then(|head| head.kind).filter(|kind| *kind != GateKind::Failed) {
         return decision(kind, form);
     }
+
     if effect == Some(Effect::Refused) || status == Status::Done {
         return html! {
             p.muted {
@@ -152,6 +154,7 @@ pub(super) fn forms(
             details { summary { "The effect is there, or not wanted" } (form("skip", "Skip", "danger")) }
         };
     }
+
     html! {
         @if blocked.is_some_and(Blocked::has_failed) {
             p.muted { "Retry it if the cause is fixed." @if allows_all { " To correct its contents, show the payload below." } }

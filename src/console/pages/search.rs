@@ -58,6 +58,7 @@ pub(crate) async fn show(
             "Enter an aggregate id or a message id of up to {MAX_QUERY_BYTES} bytes."
         )));
     };
+
     let results = join_all(
         app.connections
             .iter()
@@ -66,6 +67,7 @@ pub(crate) async fn show(
     .await;
     let failures: Vec<_> = results.iter().filter_map(|result| result.as_ref().err()).collect();
     let hits: Vec<_> = results.iter().flatten().flat_map(|found| &found.hits).collect();
+
     // The producer's page also shows the inboxes.
     let in_outboxes: Vec<_> = hits.iter().filter(|hit| !hit.live.is_inbox).collect();
     match (&hits[..], &in_outboxes[..]) {
@@ -73,6 +75,7 @@ pub(crate) async fn show(
         ([only], _) if failures.is_empty() => return Ok(Redirect::to(&only.href).into_response()),
         _ => {}
     }
+
     let rows = hits.iter().map(|hit| {
         vec![
             html! { a href=(hit.href) { (hit.label) } },
@@ -92,6 +95,7 @@ pub(crate) async fn show(
             } @else { (table(&["Match", "In"], rows)) }
         }
     };
+
     let status = failures.first().map_or(StatusCode::NOT_FOUND, |failure| failure.status);
     Ok((if hits.is_empty() { status } else { StatusCode::OK }, Page::new("", "Search", body)).into_response())
 }
@@ -99,6 +103,7 @@ pub(crate) async fn show(
 async fn find(live: Arc<Live>, typed: &Name) -> Result<Found, StoreError> {
     let (store, query) = (&live.store, bare(typed.typed()));
     let mut hits = Vec::new();
+
     // A search lists every spelling that exists.
     for id in typed.spellings() {
         if operator::has_messages(store, HoldKind::Aggregate, id).await? {
@@ -106,6 +111,7 @@ async fn find(live: Arc<Live>, typed: &Name) -> Result<Found, StoreError> {
             hits.push(Hit { live: Arc::clone(&live), is_aggregate: true, href, label });
         }
     }
+
     let ids = MessageRef::search(typed.typed(), store, live.is_inbox).await?;
     let receipts = inbox::receipts(store, &ids).await?;
     let owed = OwedMessages::read(store, &ids).await?;
@@ -118,6 +124,7 @@ async fn find(live: Arc<Live>, typed: &Name) -> Result<Found, StoreError> {
         let (href, label) = (message_href(&live.name, id), html! { "A dropped replay" });
         hits.push(Hit { live: Arc::clone(&live), is_aggregate: false, href, label });
     }
+
     let similar = if hits.is_empty() { similar(store, query).await? } else { Vec::new() };
     let similar = similar.iter().map(|id| html! { (link::aggregate(&live.name, id)) " " span.muted { (live.name) } });
     Ok(Found { hits, similar: similar.collect() })

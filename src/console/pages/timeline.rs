@@ -53,6 +53,7 @@ pub(super) async fn follow(
     max_effects: usize,
 ) -> (Vec<Arrivals>, Chain, Markup) {
     let others: Vec<_> = app.connections.iter().filter(|other| !live.is_inbox && other.name != live.name).collect();
+
     let read = async |inbox: Arc<Live>| {
         if !inbox.is_inbox {
             return Ok(None);
@@ -60,9 +61,11 @@ pub(super) async fn follow(
         let arrivals = Arrivals::read(inbox, live, aggregate, rows, owed).await?;
         Ok(arrivals.is_involved(live, rows).then_some(arrivals))
     };
+
     let ids: Vec<_> = rows.iter().map(|row| row.id).collect();
     let arrivals = join_all(others.iter().map(|other| other.briefly(false, read)));
     let (results, (chain, mut failures)) = tokio::join!(arrivals, Chain::read(app, live, &ids, max_effects));
+
     for (other, result) in others.iter().zip(&results) {
         failures.extend(result.as_ref().err().map(|failure| (other.name.clone(), failure.text.clone())));
     }
@@ -159,6 +162,7 @@ impl Arrivals {
     pub(super) fn cell(&self, sent: &Row) -> Markup {
         let id = sent.id.to_string();
         let receipts: Vec<_> = self.receipts.iter().filter(|receipt| receipt.producer_id == id).collect();
+
         html! {
             @for receipt in &receipts {
                 @match (self.rows.get(&receipt.message_id), self.replays.get(&receipt.message_id)) {

@@ -18,6 +18,7 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) fn diff(label: &str, old: &str, new: &str) -> Markup {
     let diff = TextDiff::configure().timeout(TIMEOUT).diff_lines(old, new);
     let groups = diff.grouped_ops(CONTEXT_LINES);
+
     // `None` separates the groups.
     let mut lines = groups.iter().enumerate().flat_map(|(index, group)| {
         let changes = group.iter().flat_map(|operation| diff.iter_changes(operation)).map(Some);
@@ -25,6 +26,7 @@ pub(crate) fn diff(label: &str, old: &str, new: &str) -> Markup {
     });
     let shown: Vec<_> = lines.by_ref().take(MAX_LINES).collect();
     let omitted = lines.count();
+
     html! {
         h3 { (label) }
         pre.diff tabindex="0" role="group" aria-label={ "Changes to " (label) } {

@@ -10,6 +10,7 @@ pub(crate) fn indented(json: &str) -> String {
     if serde_json::from_str::<IgnoredAny>(json).is_err() {
         return json.to_owned();
     }
+
     let mut out = String::with_capacity(json.len());
     let (mut depth, mut is_quoted, mut is_escaped, mut previous) = (0, false, false, ' ');
     for c in json.chars() {
@@ -18,9 +19,11 @@ pub(crate) fn indented(json: &str) -> String {
             out.push(c);
             continue;
         }
+
         if c.is_ascii_whitespace() {
             continue;
         }
+
         let (has_opened, closes) = (matches!(previous, '{' | '['), matches!(c, '}' | ']'));
         if (has_opened != closes || previous == ',') && depth <= MAX_DEPTH {
             out.push('\n');
@@ -28,6 +31,7 @@ pub(crate) fn indented(json: &str) -> String {
         } else if previous == ':' {
             out.push(' ');
         }
+
         depth = depth + usize::from(matches!(c, '{' | '[')) - usize::from(closes);
         (is_quoted, previous) = (c == '"', c);
         out.push(c);

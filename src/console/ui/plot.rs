@@ -27,8 +27,10 @@ pub(crate) fn plot(
 ) -> Markup {
     let points: Vec<_> = samples.iter().map(|it| ((now - it.taken_at).as_seconds_f64().max(0.0), value(it))).collect();
     let Some((oldest, _)) = points.first() else { return html! { p.axis { "No samples yet" } } };
+
     let span = (oldest + SAMPLE_SECONDS).max(MIN_SPAN_SECONDS);
     let top = points.iter().map(|(_, value)| *value).fold(1.0, f64::max);
+
     let (mut line, mut area) = (String::new(), String::new());
     for run in points.chunk_by(|(earlier, _), (later, _)| earlier - later <= MAX_GAP_SECONDS) {
         let x = |ago: f64| MARGIN + (WIDTH - 2.0 * MARGIN) * (1.0 - ago / span);
@@ -39,6 +41,7 @@ pub(crate) fn plot(
         let path = path.join(" ");
         write!(line, "M{path}").and(write!(area, "M{:.1} {HEIGHT} {path}V{HEIGHT}Z", x(start.0))).ok();
     }
+
     let period = age((span / 60.0).round() * 60.0).replace(" 0s", "").replace(" 0m", "");
     html! {
         div.chart {

@@ -48,9 +48,11 @@ impl Comparison {
     pub(super) async fn begin(payer: &Payer, record: ServerRecord, watermark: Watermark) -> Result<Self, PayError> {
         // From here on, a message that the old server has confirmed is either done or owed.
         record.owe(&payer.store, &[]).await?;
+
         let since = (watermark.complete_until - CLOCK_MARGIN).max(watermark.tracked_since);
         let query = sqlx::query_file!("src/consumers/sql/heal_start.sql", record.id, since, watermark.tracked_since);
         let start = query.fetch_one(payer.store.executor()).await.map_err(failed("search for recent backfills"))?;
+
         // A restore has compared all earlier messages, and may have left some out on purpose.
         let earliest = |time: DateTime<Utc>, other: Option<DateTime<Utc>>| {
             other.filter(|_| !watermark.is_approved).map_or(time, |other| other.min(time))
@@ -58,8 +60,10 @@ impl Comparison {
         let all_since = earliest(since, start.backfilled_from);
         let after_time = earliest(all_since, start.resent_from);
         let complete_until = if after_time < since { after_time } else { watermark.complete_until };
+
         let mut sources = start.sources;
         sources.push(payer.inboxes.source().to_owned());
+
         Ok(Self {
             record,
             watermark,

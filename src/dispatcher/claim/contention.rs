@@ -62,12 +62,14 @@ impl Detour {
             self.reach = if stayed { self.reach / 2 } else { self.reach.saturating_mul(2) }.clamp(1, MAX_SKIP);
             self.skip = 0;
         }
+
         if lost.saturating_mul(COLLISION_DIVISOR) >= batch.max(1) {
             self.home.get_or_insert(reached);
             self.claims_left = MAX_CLAIMS;
             self.skip = rand::rng().random_range(1..=self.reach).saturating_mul(batch);
             return reached;
         }
+
         self.claims_left = self.claims_left.saturating_sub(1);
         if continues && self.claims_left > 0 {
             return reached;

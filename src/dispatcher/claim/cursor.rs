@@ -130,12 +130,14 @@ impl Cursor {
     /// Advances past a claim, and returns whether all due rows have been scanned.
     pub fn saw(&mut self, window: &Window, was_filled: bool, took: Duration, now: Instant) -> bool {
         let had_backlog = self.has_backlog();
+
         if self.from.is_none() || now - self.took_over_at >= MAX_REWIND_INTERVAL {
             self.took_over_at = now;
         }
         if window.expired > 0 {
             self.take_over_until = now + TAKE_OVER_FOR;
         }
+
         let at_end = self.advance(window, was_filled);
         if let Some(catch_up) = &mut self.catching_up {
             catch_up.took += took;
@@ -147,6 +149,7 @@ impl Cursor {
                 self.catching_up = None;
             }
         }
+
         if self.has_backlog() {
             self.backlog_since.get_or_insert(now);
         } else {

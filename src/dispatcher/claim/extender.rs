@@ -70,6 +70,7 @@ impl Extender {
     /// The lanes that run low, shortest first, for up to `room` rows. The others will wake the claimer.
     pub(super) fn plan(&mut self, per_message: Option<Duration>, room: u32) -> Option<ExtensionPlan> {
         let depth = self.depth(per_message);
+
         let mut low = Vec::new();
         self.lanes.retain(|aggregate, lane| {
             let threshold = (depth > 1).then_some(lane.retry_at.min(depth / 2));
@@ -81,6 +82,7 @@ impl Extender {
             is_low || left > 0
         });
         low.sort_unstable();
+
         let mut plan = ExtensionPlan::default();
         let mut room = room as usize;
         for (left, after, aggregate) in low {
@@ -90,6 +92,7 @@ impl Extender {
             if rows == 0 {
                 break;
             }
+
             room -= rows;
             plan.extensions.push(Extension { after, owner: self.lanes[&aggregate].owner.clone(), rows: rows as u32 });
             plan.aggregates.push(aggregate);

@@ -118,10 +118,12 @@ impl Polling {
     pub(super) fn next(&mut self, seen: ClaimObservation) -> NextStep {
         let ClaimObservation { found, is_live_traffic, at_end, from_front, nothing_held } = seen;
         let is_idle = !found && nothing_held && self.excepted.is_empty();
+
         self.was_at_end = at_end;
         self.is_drained = is_idle && (self.is_drained || from_front);
         self.is_notified &= !found;
         self.idle = if found || is_live_traffic { 0 } else { self.idle + u32::from(at_end) };
+
         if !at_end {
             return if found { NextStep::Scan } else { NextStep::Pause };
         }
@@ -132,12 +134,14 @@ impl Polling {
             // Only a scan from the front can prove it.
             return if self.is_drained { NextStep::End } else { NextStep::Rewind };
         }
+
         if std::mem::take(&mut self.is_notified) {
             // Others took the message, or it committed late, behind the cursor. If others take them all,
             // this dispatcher must not make producers notify it again at once.
             self.idle = 0;
             return NextStep::Rewind;
         }
+
         NextStep::Wait {
             idle: self.idle,
             subscribes: self.idle >= SLEEP_AFTER,

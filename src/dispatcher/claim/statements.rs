@@ -130,6 +130,7 @@ pub(crate) async fn extend(
     let (last_ids, owners, max_rows): (Vec<_>, Vec<_>, Vec<_>) =
         lanes.iter().map(|lane| (lane.after, lane.owner.clone(), i64::from(lane.rows))).collect();
     let horizon = session.store.bounds().horizon;
+
     let mut connection = session.connection("claim").await?;
     let query = statement!(
         extend,
@@ -143,10 +144,12 @@ pub(crate) async fn extend(
         horizon = horizon.id,
         horizon_server = horizon.server,
     );
+
     let lag = options.lag.reading();
     let rows = query.fetch_all(session.executor(&mut connection)).await.map_err(failed("claim"))?;
     lag.saw(sighting!(rows));
     session.keep(connection);
+
     complete(session, rows.into_iter().filter_map(|row| message!(row)).collect(), options).await
 }
 
@@ -437,6 +440,7 @@ impl<'c> ClaimInProgress<'c> {
         .fetch_all(self.session.executor(self.connection))
         .await
         .map_err(failed("claim"))?;
+
         // The statement always returns a row.
         let Some(seen) = rows.first() else { return Ok(ScanResult::nothing(from)) };
         let ended = seen.dealt == seen.rows && seen.rows < i64::from(window);
@@ -453,6 +457,7 @@ impl<'c> ClaimInProgress<'c> {
             excepted: count(seen.excepted),
             lost: count(seen.lost),
         };
+
         self.findings.continued.extend(rows.iter().filter(|row| row.has_more == Some(true)).filter_map(|row| row.id));
         self.saw(sighting!(rows));
         self.messages.extend(rows.into_iter().filter_map(|row| message!(row)));

@@ -50,6 +50,7 @@ impl Outages {
         let now = Instant::now();
         let has_ended = |entry: &OutageEntry| now - entry.observed_at >= EXPIRE_AFTER || entry.outage.is_none();
         let name = (kind, name.to_owned());
+
         let mut by_name = self.lock();
         if let Some(entry) = by_name.get_mut(&name).filter(|entry| !has_ended(entry)) {
             let since = entry.outage.as_ref().map_or(outage.since, |outage| outage.since);
@@ -61,12 +62,14 @@ impl Outages {
             }
             return false;
         }
+
         if by_name.len() >= MAX_NAMES {
             by_name.retain(|_, entry| !has_ended(entry));
         }
         if by_name.len() >= MAX_NAMES {
             return false;
         }
+
         by_name.insert(
             name,
             OutageEntry { outage: Some(outage), observed_at: now, is_unreported: true, reported_at: None },

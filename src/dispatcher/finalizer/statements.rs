@@ -67,6 +67,7 @@ pub(crate) async fn finalize(session: &mut Session, tried: &[Settlement]) -> Res
     let errors = column(&rows, |row| row.error);
     let broker_message_ids = column(&rows, |row| row.broker_message_id);
     let broker_sequences = column(&rows, |row| row.broker_sequence);
+
     let ids = column(tried, |it| it.id);
     let lease_versions = column(tried, |it| it.lease_version);
     let queues = column(tried, |it| it.queue.as_deref());
@@ -74,6 +75,7 @@ pub(crate) async fn finalize(session: &mut Session, tried: &[Settlement]) -> Res
     let error_codes = column(tried, |it| it.error_code.map(ErrorCode::as_str));
     let ends_lane = column(tried, |it| it.ends_lane);
     let forced = column(tried, |it| it.is_forced);
+
     let query = statement!(
         finalize,
         ids = &ids,
@@ -89,10 +91,12 @@ pub(crate) async fn finalize(session: &mut Session, tried: &[Settlement]) -> Res
         error_codes = &error_codes as &[Option<&str>],
         servers = &servers as &[Option<ServerStart>],
     );
+
     let mut connection = session.connection("finalize").await?;
     let written = query.map(|row| row.id).fetch_all(session.executor(&mut connection)).await;
     let written = written.map_err(failed("finalize"))?;
     session.keep(connection);
+
     results(session, tried, written).await
 }
 
@@ -169,16 +173,19 @@ async fn results(
     if written.len() == settlements.len() {
         return Ok(vec![Finalized::Finalized; written.len()]);
     }
+
     written.sort_unstable();
     let is_written = |id: MessageId| written.binary_search(&id).is_ok();
     let (ids, lease_versions): (Vec<_>, Vec<_>) =
         settlements.iter().filter(|it| !is_written(it.id)).map(|it| (it.id, it.lease_version)).unzip();
+
     let mut connection = session.connection(STEP).await?;
     let busy = sqlx::query_file_scalar!("src/dispatcher/sql/busy.sql", &ids, &lease_versions)
         .fetch_all(session.executor(&mut connection))
         .await
         .map_err(failed(STEP))?;
     session.keep(connection);
+
     Ok(column(settlements, |it| match it.id {
         id if is_written(id) => Finalized::Finalized,
         id if busy.contains(&id) => Finalized::Busy,

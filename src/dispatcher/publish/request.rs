@@ -150,10 +150,12 @@ pub(super) fn fill(
     if per_lane <= 1 {
         return;
     }
+
     let mut entries = limits.entries.saturating_sub(shares.len());
     let heads = shares.iter().flat_map(|share| &share.messages).map(|claimed| publisher.size(&claimed.message));
     let mut bytes = limits.bytes.saturating_sub(heads.fold(0, usize::saturating_add));
     let longest = shares.iter().map(|share| 1 + share.lane.run_length()).max().unwrap_or(0);
+
     for _ in 1..per_lane.min(longest) {
         for LaneShare { messages, lane } in &mut *shares {
             let Some(next) = lane.head().filter(|_| entries > 0) else { continue };
@@ -161,6 +163,7 @@ pub(super) fn fill(
             if size > bytes || !may_join(next) {
                 continue;
             }
+
             entries -= 1;
             bytes -= size;
             messages.extend(lane.take_head());

@@ -44,11 +44,13 @@ pub(super) fn isolate_failures(
     // The destination has refused the request as a whole.
     let is_refused = outcomes.iter().all(|outcome| *outcome == Outcome::Untried);
     let mut all: Vec<_> = sent.iter_mut().zip(outcomes).collect();
+
     for run in all.chunk_by_mut(|(one, _), (next, _)| one.aggregate_id == next.aggregate_id) {
         let Some(first) = run.iter().position(|(_, outcome)| !outcome.is_published()) else { continue };
         let unsent = &mut run[first..];
         let last_tried = unsent.iter().rposition(|(_, outcome)| **outcome != Outcome::Untried);
         let Some(last_tried) = last_tried.or(is_refused.then_some(0)) else { continue };
+
         if let [(_, Outcome::Untried), .., (message, failure)] = &unsent[..=last_tried] {
             report(message, failure);
         }

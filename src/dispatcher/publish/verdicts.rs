@@ -159,11 +159,13 @@ impl Verdicts {
             },
             outcome => outcome,
         };
+
         let class = outcome.class();
         let code = ErrorCode::of(&outcome, reply == Reply::InvalidPayload);
         if let Outcome::Unclassified { error } = &outcome {
             self.log.unclassified(&message, error);
         }
+
         let verdict = (terms.retry.verdict)(&self.patience, &message, outcome, reply, terms.wait);
         let is_spent = !matches!(verdict, Some(Verdict::Defer { .. }));
         self.counted.message(class, is_spent.then_some(message.attempts));
@@ -171,6 +173,7 @@ impl Verdicts {
             self.summary.unclassified += 1;
             return;
         };
+
         let retried = terms.retry.error_code.filter(|_| code != ErrorCode::Deferred).or(Some(code));
         let (count, error_code) = match &verdict {
             Verdict::Done { .. } => (&mut self.summary.published, None),
@@ -181,10 +184,12 @@ impl Verdicts {
         };
         *count += 1;
         self.log.verdict(&message, class, &verdict, error_code);
+
         let queue = terms.queue.as_ref().filter(|_| error_code.is_none()).cloned();
         let server = queue.as_deref().is_some_and(|name| Kind::Inbox.matches(name)).then_some(permit.server);
         let settlement =
             Settlement { error_code, queue, server, ends_lane, ..Settlement::new(&message, Some(verdict)) };
+
         if let Some(Observer(observe)) = &self.observer {
             observe(&message, &settlement);
         }

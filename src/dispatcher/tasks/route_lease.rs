@@ -208,6 +208,7 @@ impl RouteKeeper {
 
     async fn renew(&self, renewal: &mut Renewal) -> Result<(), StoreError> {
         let reported = renewal.own.conflict.clone();
+
         let mut agreement = self.agree(renewal).await?;
         let mut collisions = 0;
         let sent = loop {
@@ -217,19 +218,23 @@ impl RouteKeeper {
             let source = self.source.as_deref();
             let is_written = registry::renew_route_lease(&self.store, &renewal.own, source, self.duration).await?;
             agreement = self.agree(renewal).await?;
+
             if is_written && agreement.routes == renewal.own.routes {
                 break sent;
             }
             collisions += 1;
             sleep(DATABASE_BACKOFF.full_jitter(collisions)).await;
         };
+
         renewal.held.clone_from(&agreement.routes);
         renewal.renewed_in_conflict = renewal.own.conflict.is_some().then_some(sent);
+
         metrics::route_conflicts(agreement.conflicts.len());
         if reported != renewal.own.conflict {
             log(&agreement.conflicts);
         }
         renewal.report_shared_inbox();
+
         let except = agreement.except();
         let until = sent + self.duration;
         let permit = RoutePermit { except: except.clone(), left_to_others: self.left_to(&renewal.others), until };

@@ -253,6 +253,7 @@ async fn count_contradictions(store: &Store, interval: Duration) -> Result<(), S
 fn export(store: &Store, last: Option<&LastSample>) {
     let pool = store.pool();
     metrics::connections(pool.size() as usize, pool.num_idle(), pool.options().get_max_connections());
+
     let Some(LastSample { sample, backlogs, read_at }) = last else { return };
     let age = |age: Option<Duration>| age.map_or(0.0, |age| age.saturating_add(read_at.elapsed()).as_secs_f64());
     for (gauge, value) in [
@@ -272,6 +273,7 @@ fn export(store: &Store, last: Option<&LastSample>) {
     ] {
         metrics::set(&gauge, value);
     }
+
     let by_status = [sample.pending, sample.processing, sample.done, sample.dead];
     for (status, count) in metrics::STATUSES.iter().zip(by_status) {
         metrics::set_of(&metrics::MESSAGES, status, count as f64);
@@ -279,11 +281,13 @@ fn export(store: &Store, last: Option<&LastSample>) {
     for (attempts, count) in ATTEMPTS_SPENT.iter().zip(&sample.by_attempts) {
         metrics::set_of(&metrics::BY_ATTEMPTS, attempts, *count as f64);
     }
+
     for (inbox, Behind { consumer, owed }) in backlogs {
         let oldest = Duration::try_from_secs_f64(owed.age_seconds).ok().filter(|age| !age.is_zero());
         metrics::owed(inbox, owed.messages, age(oldest));
         let healed_at = consumer.healed_at.map_or(0, |at| at.timestamp());
         metrics::healing(inbox, consumer.healed_messages as u64, healed_at, consumer.waits_for.is_some());
     }
+
     metrics::count_up_to(&metrics::PURGED, sample.purged);
 }

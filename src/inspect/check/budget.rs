@@ -56,6 +56,7 @@ impl Budget {
         let Self { idle, peak, processes } = self;
         let holder = if processes > 1 { "one replica of each service" } else { "one replica" };
         let need = format!("{holder} opens up to {peak} connections to {database}, and keeps {idle} when idle");
+
         let fitting = (room - i64::from(RESERVE)) / i64::from(peak.max(1));
         if fitting >= i64::from(REPLICAS) && has_pooler {
             let finding = format!(
@@ -68,6 +69,7 @@ impl Budget {
         if fitting >= i64::from(REPLICAS) {
             return Check::ok(BUDGET, format!("{need}; the limits leave room for {fitting} replicas"));
         }
+
         let finding = format!(
             "{need}; {REPLICAS} replicas can lock out the application, since they need {} and should leave it \
              {RESERVE}, but the limits have room for {}: raise max_connections or the CONNECTION LIMIT of the \

@@ -134,6 +134,7 @@ fn claims() -> Vec<Probe> {
         max_bytes = 0,
         front = EPOCH
     );
+
     vec![
         essential("claim", claim),
         essential("claim lone messages", claim_lone),
@@ -173,6 +174,7 @@ fn dispatcher() -> Vec<Probe> {
         false,
         None::<&str>
     );
+
     let others = [
         essential("finalize", finalize),
         essential("release", query_file!("src/dispatcher/sql/release.sql", NO_IDS, NO_IDS, NO_FLAGS)),
@@ -282,6 +284,7 @@ fn catch_up() -> Vec<Probe> {
             ),
         ),
     ];
+
     debts().into_iter().chain(own).collect()
 }
 

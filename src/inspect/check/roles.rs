@@ -38,15 +38,18 @@ impl Access {
         let Self { roles, .. } = self;
         let [privileges, relations, functions] =
             [&self.privileges, &self.relations, &self.functions].map(|names| names.join(", "));
+
         let can = [
             (!privileges.is_empty()).then(|| format!("use {privileges} on outbox")),
             (!functions.is_empty()).then(|| format!("call {functions} with the owner's privileges")),
             self.writes_all_data.then(|| "write to every table".to_owned()),
         ];
         let finding = format!("{roles} can {}", can.into_iter().flatten().collect::<Vec<_>>().join(", and "));
+
         if !self.is_dangerous {
             return Check::ok(OTHER_ROLES, finding);
         }
+
         let revokes = [
             (!relations.is_empty()).then(|| format!("REVOKE ALL ON {relations} FROM {roles}")),
             (!functions.is_empty()).then(|| format!("REVOKE ALL ON FUNCTION {functions} FROM {roles}")),

@@ -30,16 +30,20 @@ pub(crate) async fn check_work(store: &Store, wants_to_dispatch: bool) -> Option
     let deadline = Instant::now() + CHECK_TIMEOUT;
     let query = sqlx::query_file!("src/inspect/sql/check_work.sql").fetch_all(store.executor());
     let work = query_by(deadline, query).await.ok()?.into_iter().find(|work| work.is_meant)?;
+
     if work.name == "dispatcher" || ["reader", "receiver", "handler"].contains(&&*work.name) && wants_to_dispatch {
         return None;
     }
+
     let mut checks = check_session(store, deadline).await.ok()?;
     if work.name == "reader" {
         // a standby will do
         checks.retain(|check| check.name != WRITABLE);
     }
+
     let (schema, version) = check_version(store, deadline).await;
     checks.push(schema);
+
     let (role, purpose) = (&work.role, purpose(&work.name));
     checks.push(if work.has_all {
         Check::ok(LOGIN, format!("{role} is for {purpose}"))
@@ -49,6 +53,7 @@ pub(crate) async fn check_work(store: &Store, wants_to_dispatch: bool) -> Option
     } else {
         Check::new(LOGIN, State::Unknown, "fix the schema version first, then check again")
     });
+
     if let Some(version) = version {
         check_objects(store, deadline, version, &mut checks).await;
     }

@@ -63,12 +63,14 @@ struct Later {
 impl Later {
     fn compare(&mut self, message: Passing, found: &mut Candidates) {
         let Passing { id, is_waiting, sequence, queue, first_tried, .. } = message;
+
         if is_waiting {
             if self.first_tried_id > 0 {
                 found.suspects.push(Suspects { earlier: id, later: self.first_tried_id, is_lower: false });
             }
             return;
         }
+
         if queue.is_some() {
             if self.queue.is_some() && self.queue != queue {
                 if !self.has_changed_queue {
@@ -78,12 +80,14 @@ impl Later {
             }
             (self.queue, self.queue_id) = (queue, id);
         }
+
         let is_lower = self.sequence_id > 0 && sequence > Some(self.sequence);
         if is_lower {
             found.suspects.push(Suspects { earlier: id, later: self.sequence_id, is_lower });
         } else if self.first_tried_id > 0 && first_tried > Some(self.first_tried) {
             found.suspects.push(Suspects { earlier: id, later: self.first_tried_id, is_lower });
         }
+
         // where a recorded queue ends, the sequence numbers may be those of another destination
         let is_boundary = queue.is_none() && self.queue.take().is_some();
         if let Some(sequence) = sequence.filter(|_| !is_lower || is_boundary) {

@@ -67,6 +67,7 @@ impl Survey {
         let count: u64 = gaps.iter().map(|gap| gap.counts.missing).sum();
         let types: BTreeSet<_> = gaps.iter().map(|gap| gap.stream.aggregate_type.as_str()).collect();
         let destinations: BTreeSet<_> = gaps.iter().map(|gap| gap.stream.destination.as_str()).collect();
+
         let inbox = self.expectation.inbox_name();
         let is_direct = destinations.iter().all(|name| Kind::Inbox.matches(name));
         let needed = if inbox.is_some() || is_direct {
@@ -79,6 +80,7 @@ impl Survey {
         } else {
             format!("add a {} for each that it has read to {}", syntax.key("destination"), syntax.place())
         };
+
         Some(format!(
             "it lacks {count} of the messages of {}, which were sent only to {}. If it needs them, as after it was \
              off its route, {needed}. If not, add {} to {}, which leaves out all older messages too",

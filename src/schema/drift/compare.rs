@@ -78,6 +78,7 @@ impl Catalog {
         let parents = expected.iter().filter(|it| it.parent.is_empty());
         let missing: Vec<_> = parents.filter(|it| self.definition(it).is_none()).map(|it| it.name).collect();
         let (mut drift, mut public) = (Vec::new(), Vec::new());
+
         // A missing object stands for all that belongs to it.
         for object in expected.iter().filter(|object| !missing.contains(&object.parent)) {
             match (object.kind, self.definition(object)) {
@@ -98,6 +99,7 @@ impl Catalog {
                 _ => {}
             }
         }
+
         drift.extend(public_functions(&public));
         drift
     }
@@ -140,6 +142,7 @@ impl Catalog {
         } else {
             (Severity::Broken, object.title.to_owned())
         };
+
         let create = one_line(definition);
         let (fault, steps) = match found.map(one_line) {
             None => ("is missing".to_owned(), vec![create]),
@@ -160,6 +163,7 @@ impl Catalog {
             }
             Some(_) => return None,
         };
+
         // Never NOT VALID: one old row that violates a constraint would fail every claim that includes it.
         let repair = table.is_small.then(|| steps.join("; "));
         let remedy = steps.join(", then ").replace(" INDEX ", " INDEX CONCURRENTLY ");
@@ -205,6 +209,7 @@ fn difference(expected: &str, found: &str) -> String {
 fn table(expected: &Object<'_>, found: &str) -> Vec<Drift> {
     let table = expected.name;
     let mut drift = Vec::new();
+
     if found.starts_with("CREATE UNLOGGED") && !expected.definition.starts_with("CREATE UNLOGGED") {
         drift.push(Drift::manual(
             format!("table {table} is unlogged, so a crash or a failover empties it"),
@@ -215,6 +220,7 @@ fn table(expected: &Object<'_>, found: &str) -> Vec<Drift> {
         let fault = format!("table {table} is partitioned, so dropping a partition can drop unsent messages");
         drift.push(Drift::manual(fault, "move its rows to a table as in schema.sql"));
     }
+
     let mut others: Vec<_> = columns(found).collect();
     for wanted in columns(expected.definition) {
         match others.iter().position(|other| other.name == wanted.name) {
@@ -225,6 +231,7 @@ fn table(expected: &Object<'_>, found: &str) -> Vec<Drift> {
             )),
         }
     }
+
     for Column { name, .. } in others.iter().filter(|other| other.is_required && other.default.is_empty()) {
         drift.push(Drift::manual(
             format!("column {table}.{name} was added as NOT NULL without a default, so inserts fail"),
@@ -238,15 +245,18 @@ fn column(table: &str, expected: &Column<'_>, found: &Column<'_>) -> Vec<Drift> 
     let fault = |what: &str| format!("column {table}.{} {what}", expected.name);
     let alter = |how: &str| format!("ALTER TABLE {table} ALTER COLUMN {} {how}", expected.name);
     let mut drift = Vec::new();
+
     if found.data_type != expected.data_type {
         let remedy = alter(&format!("TYPE {}; this locks the table and may rewrite it", expected.data_type));
         drift.push(Drift::manual(fault(&format!("has type {}", found.data_type)), remedy));
     }
+
     if expected.is_required && !found.is_required {
         drift.push(Drift::manual(fault("allows NULL"), alter("SET NOT NULL; this locks and scans the table")));
     } else if found.is_required && !expected.is_required {
         drift.push(Drift::repairable(fault("is NOT NULL"), alter("DROP NOT NULL")));
     }
+
     if found.default != expected.default {
         let fault = fault(&format!("has {}", if found.default.is_empty() { "no default" } else { found.default }));
         let both = [expected.default, found.default];

@@ -45,6 +45,7 @@ async fn known_drift(store: &Store) -> Result<Vec<Drift>, sqlx::Error> {
 
 async fn repair_all(store: &Store) -> Result<Repairs, sqlx::Error> {
     let (mut tried, mut errors) = (Vec::new(), HashMap::new());
+
     // One repair can uncover another, as a view does its trigger.
     let remaining = 'rounds: loop {
         let (found, before) = (known_drift(store).await?, tried.len());
@@ -63,10 +64,12 @@ async fn repair_all(store: &Store) -> Result<Repairs, sqlx::Error> {
                 other => other?,
             }
         }
+
         if tried.len() == before {
             break found;
         }
     };
+
     // Only the catalog proves a repair: a GRANT by the wrong role succeeds and grants nothing.
     tried.retain(|fault| remaining.iter().all(|drift| drift.fault != *fault));
     let describe = |drift: &Drift| match errors.get(&drift.fault) {

@@ -90,10 +90,12 @@ impl<S: Service> Batches<S> {
             Ok(limit) => limit,
             Err(unusable) => return vec![unusable.outcome(); messages.len()],
         };
+
         let mut entries = Vec::with_capacity(messages.len());
         let mut sent = Vec::with_capacity(messages.len());
         // Aggregates with an unsendable message, which later messages must not overtake.
         let mut held_back = HashSet::new();
+
         // Outcomes of the messages that are sent are filled in below.
         let mut outcomes: Vec<_> = messages
             .iter()
@@ -111,6 +113,7 @@ impl<S: Service> Batches<S> {
                 }
             })
             .collect();
+
         if !entries.is_empty() {
             let replied = match self.send(destination, entries).await {
                 Ok(replied) => replied,
@@ -132,6 +135,7 @@ impl<S: Service> Batches<S> {
                 outcomes[place] = Some(outcome);
             }
         }
+
         outcomes.into_iter().map(|outcome| outcome.unwrap_or_else(no_outcome)).collect()
     }
 

@@ -84,9 +84,11 @@ pub(crate) async fn permission<S: Service>(
         },
         Ok(Err(failed)) => failed,
     };
+
     if request_fault(&failed.failure) == Fault::Message {
         return Check::ok(PERMISSION, format!("{service} authorized a deliberately invalid test request"));
     }
+
     let code = match &failed.failure {
         Failure::Rejected { code: Some(code), .. } => code,
         _ => "",

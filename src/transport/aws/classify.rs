@@ -60,6 +60,7 @@ pub(crate) fn cause(code: &str) -> Option<Cause> {
     let code = code.rsplit('#').next().unwrap_or(code);
     let code = code.strip_prefix("AWS.SimpleQueueService.").unwrap_or(code);
     let code = code.strip_suffix("Exception").unwrap_or(code);
+
     Some(match code {
         "InvalidMessageContents"
         | "InvalidParameter"

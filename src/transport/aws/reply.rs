@@ -54,9 +54,11 @@ pub(crate) fn outcomes(
             unknown += 1;
         }
     }
+
     if unknown > 0 {
         repeated!(target: LOG, strays, warn, unknown, service, "response contains unknown entry ids");
     }
+
     let judged: Vec<_> = ids.iter().map(|id| judge(service, rejection, by_id.remove(id).unwrap_or_default())).collect();
     let some_accepted = judged.iter().any(|judged| matches!(judged, Ok(Outcome::Published { .. })));
     judged
@@ -82,6 +84,7 @@ fn judge(service: &str, rejection: Rejection, results: Vec<EntryResult>) -> Resu
             ),
         })
     };
+
     let mut results = results.into_iter();
     match (results.next(), results.next()) {
         (None, _) => unconfirmed("returned no result for this message"),

@@ -42,6 +42,7 @@ impl Storing {
         fence: ServerFence<'_>,
     ) -> Result<Option<u64>, StoreError> {
         let lacks_store_until = || self.lacks_store_until.lock().unwrap_or_else(PoisonError::into_inner);
+
         if lacks_store_until().is_none_or(|until| Instant::now() >= until) {
             let error = match store_columns(inbox.executor(), source, messages, fence).await {
                 Ok(gated) => return Ok(gated),
@@ -56,6 +57,7 @@ impl Storing {
                 _ => return Err(failed("store received messages")(error)),
             }
         }
+
         if fence.outbox.is_some() || fence.inbox.is_some() {
             let server = watermark::server(inbox).await?;
             if fence.outbox.is_some_and(|started_at| started_at != server.started_at)
@@ -64,6 +66,7 @@ impl Storing {
                 return Ok(None);
             }
         }
+
         let records: Value = messages.iter().map(|(_, entry)| record(entry)).collect();
         Ok(Some(receive(inbox, &records.to_string()).await?.gated))
     }

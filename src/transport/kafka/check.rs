@@ -47,12 +47,14 @@ pub(crate) async fn check_destinations(cluster: &Cluster, routes: &Routes, store
         Ok(connected) => connected,
         Err(fault) => return vec![Check::problem(CONNECTION, &fault.text)],
     };
+
     let check = async |name: &str| {
         let (asking, client, topic) = (context.clone(), producer.clone(), topic_of(name).to_owned());
         let found = match blocking(move || asking.describe(client.client(), &topic, TIMEOUT)).await {
             Ok(found) => found,
             Err(fault) => return vec![Check::problem(TOPIC, &fault.at(name).text).of(name)],
         };
+
         let mut checks = vec![check_layout(name, &found, store).await];
         checks.push(check_permission(&context, &producer, name).await);
         match settings(&context, cluster, &secrets, topic_of(name)).await {
@@ -64,6 +66,7 @@ pub(crate) async fn check_destinations(cluster: &Cluster, routes: &Routes, store
         }
         checks.into_iter().map(|check| check.of(name)).collect()
     };
+
     let mut checks = join_all(routes.places().into_iter().map(check)).await.concat();
     checks.extend(encryption(cluster));
     blocking(|| drop(producer)).await;
@@ -207,6 +210,7 @@ pub(crate) async fn check_subscription(cluster: &Cluster, subscription: &Subscri
         Ok(secrets) => secrets,
         Err(fault) => return vec![Check::problem(CONNECTION, &fault.text)],
     };
+
     let owned = (context.clone(), secrets.clone(), subscription.clone(), source.to_owned());
     let mut checks = blocking(move || {
         let (context, secrets, subscription, source) = owned;
@@ -217,6 +221,7 @@ pub(crate) async fn check_subscription(cluster: &Cluster, subscription: &Subscri
         }
     })
     .await;
+
     let check_settings = async |name: &str| {
         let checks = match settings(&context, cluster, &secrets, topic_of(name)).await {
             Ok(settings) => vec![skipped_records(&settings), retention(&settings)],
@@ -224,6 +229,7 @@ pub(crate) async fn check_subscription(cluster: &Cluster, subscription: &Subscri
         };
         checks.into_iter().map(|check| check.of(name)).collect::<Vec<_>>()
     };
+
     let found = checks.iter().filter(|check| check.name == TOPIC && check.state == State::Ok);
     let found: Vec<_> = found.filter_map(|check| check.subject.as_deref()).collect();
     let settings = join_all(found.into_iter().map(check_settings)).await.concat();
@@ -238,6 +244,7 @@ fn check_consumer(
     source: &str,
 ) -> Vec<Check> {
     let (mut checks, mut partitions) = (Vec::new(), TopicPartitionList::new());
+
     for topic in &subscription.topics {
         let name = format!("{KAFKA_PREFIX}{topic}");
         let check = match context.polling(consumer, || context.describe(consumer.client(), topic, TIMEOUT)) {
@@ -249,6 +256,7 @@ fn check_consumer(
         };
         checks.push(check.of(&name));
     }
+
     if partitions.count() > 0 {
         let group = Group::new(subscription, source);
         checks.push(match check_group(context, consumer, partitions, &group) {

@@ -79,12 +79,14 @@ impl Context {
             (true, false) => "sasl_plaintext",
             (true, true) => "sasl_ssl",
         };
+
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", brokers).set("client.id", client_id(source)).set("security.protocol", protocol);
         // A topic that a typo has created would take messages that nobody reads.
         config.set("allow.auto.create.topics", "false");
         config.set("enable.metrics.push", "false").set("socket.keepalive.enable", "true");
         config.set("reconnect.backoff.max.ms", "2000").set("socket.connection.setup.timeout.ms", "10000");
+
         if tls.as_ref().is_some_and(|tls| tls.ca_file.is_none()) {
             config.set("ssl.ca.location", "probe");
         }
@@ -95,6 +97,7 @@ impl Context {
             Some(Sasl::MskIam | Sasl::OAuth(_)) => config.set("sasl.mechanism", "OAUTHBEARER"),
             None => &mut config,
         };
+
         for (name, value) in properties.iter().copied().chain(secrets.properties()) {
             config.set(name, value);
         }
@@ -102,6 +105,7 @@ impl Context {
         if config.get("group.id").is_some() {
             config.set("client.id", client_id(source));
         }
+
         config.create_with_context(Self { secrets: secrets.clone(), ..self.clone() }).map_err(|error| {
             // This variant's own text has the property's value.
             let cause = if let KafkaError::ClientConfig(_, cause, ..) = error { cause } else { error.to_string() };

@@ -26,6 +26,7 @@ impl Fault {
             "check --kafka-brokers, the brokers' advertised listeners, and whether they expect TLS or SASL";
         // Depending on timing, librdkafka reports an untrusted certificate as a transport failure.
         let code = if detail.contains("certificate verify failed") { Code::SSL } else { code };
+
         let (trouble, remedy) = match code {
             Code::Authentication
             | Code::SaslAuthenticationFailed

@@ -104,6 +104,7 @@ fn property(line: &str, has_tls: bool) -> Result<Option<(String, String)>, Strin
     let (name, value) = pair
         .filter(|(name, _)| is_name(name))
         .ok_or("has no property that may be set: write NAME=VALUE with a name from docs/guides/kafka.md")?;
+
     if OWN_VALUES.contains(&(name, value)) {
         return Ok(None);
     } else if !ALLOWED.contains(&name) {
@@ -112,6 +113,7 @@ fn property(line: &str, has_tls: bool) -> Result<Option<(String, String)>, Strin
     if name.starts_with("ssl.") && !has_tls {
         return Err(format!("sets {name}, but TLS is off: add --kafka-tls"));
     }
+
     let value = match name.rsplit('.').next() {
         Some("password") => value.to_owned(),
         // The client would read `5s` as 5, and `010` as 8.

@@ -295,6 +295,7 @@ impl KafkaPublisher {
     ) -> Vec<Outcome> {
         let Shared { cluster, source, producers, .. } = &*self.0;
         let producers = lock(producers).clone();
+
         let mut outcomes = Vec::with_capacity(messages.len());
         for message in messages {
             let record = Record::of(message, source, cluster);
@@ -311,6 +312,7 @@ impl KafkaPublisher {
                 break;
             }
         }
+
         outcomes.resize(messages.len(), Outcome::Untried);
         outcomes
     }

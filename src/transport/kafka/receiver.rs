@@ -88,10 +88,12 @@ impl KafkaReceiver {
         is_drain: bool,
     ) -> Result<Received, ReceiverError> {
         self.subscription.topics.iter().for_each(|topic| metrics::records_expired(topic, 0));
+
         let pause = Pause::new(health.enter("receiver"), is_drain, stop.clone());
         let (member, goal, total) = Default::default();
         let mut receiving =
             Receiving { receiver: Arc::new(self), pause, is_drain, member, probe_at: Instant::now(), goal, total };
+
         let (stopping, (progress, total)) = (stop.clone(), tokio::sync::watch::channel(Received::default()));
         let running = tokio::task::spawn_blocking(move || {
             while !stopping.is_cancelled() && receiving.step()? {
@@ -101,6 +103,7 @@ impl KafkaReceiver {
             receiving.member.map(|mut member| member.commit());
             Ok(receiving.total)
         });
+
         let grace = async {
             stop.cancelled().await;
             sleep(GRACE).await;
@@ -125,6 +128,7 @@ impl Receiving {
                 return Ok(false);
             }
         }
+
         let result = self.transfer();
         if result.is_err() || self.member.as_ref().is_some_and(Member::is_stale) {
             self.leave();
@@ -132,6 +136,7 @@ impl Receiving {
         if !self.survive("receive", result)? {
             return Ok(false);
         }
+
         match self.member.as_mut().filter(|member| member.is_commit_due()).map(Member::commit) {
             Some(Ok(())) => self.pause.succeeded("commit"),
             Some(Err(fault)) => return self.survive("commit", Err(fault.into())),
@@ -160,6 +165,7 @@ impl Receiving {
         // An empty call shows that storing works, before a record needs it.
         self.store(&Batch::default())?;
         let mut positions = self.positions()?;
+
         let receiver = Arc::clone(&self.receiver);
         let KafkaReceiver { cluster, subscription, source, .. } = &*receiver;
         let secrets = Secrets::read(cluster);
@@ -171,6 +177,7 @@ impl Receiving {
             Some(member) => member,
             None => self.member.insert(Member::new(cluster, secrets?, subscription, source)?),
         };
+
         let (partitions, missing) = member.topics.partitions(subscription)?;
         let changes = member.prepare(&partitions, &positions, subscription)?;
         if !changes.is_empty() {
@@ -178,11 +185,13 @@ impl Receiving {
             self.store(&Batch { records: Vec::new(), changes })?;
             positions = self.positions()?;
         }
+
         let Some(member) = &mut self.member else { return Ok(false) };
         member.subscribe(&partitions)?;
         if member.must_seek() {
             member.seek(&positions)?;
         }
+
         let logs = member.topics.logs(&partitions)?;
         let next = |partition| positions.get(partition).map_or(0, |position| position.next_offset);
         for topic in &subscription.topics {
@@ -190,11 +199,13 @@ impl Receiving {
             let lag = logs.map(|(partition, log)| (log.end - next(partition).max(log.start)).max(0));
             metrics::receiver_lag(topic, lag.sum());
         }
+
         let is_settled = member.survey(&logs, &positions)?;
         missing.map_or(Ok(()), Err)?;
         if member.is_reading() {
             self.pause.succeeded("receive");
         }
+
         let goal = self.goal.get_or_insert_with(|| logs.clone());
         let mut ends =
             logs.iter().filter_map(|(partition, log)| Some((partition, goal.get(partition)?.end.min(log.end))));

@@ -104,6 +104,7 @@ impl Record {
         let entry = entry(source, 0, message, MAX_BYTES, "outbox").map_err(|unsendable| unsendable.outcome())?;
         let mut headers: Vec<_> = entry.attributes.into_iter().map(|it| (it.name, it.value.into_bytes())).collect();
         let find = |wanted: &str| headers.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone());
+
         let content_type = find(BINARY_HEADER);
         let value =
             match &content_type {
@@ -113,6 +114,7 @@ impl Record {
                     error: format!("{}: {error}", Rejection::Preflight.code()),
                 })?),
             };
+
         let is_debezium = cluster.debezium.contains(&message.aggregate_type);
         let added = [
             content_type.map(|value| (CONTENT_TYPE, value)),
@@ -120,6 +122,7 @@ impl Record {
             cluster.type_header.as_deref().zip(find(EVENT_TYPE)),
         ];
         let added: Vec<_> = added.into_iter().flatten().filter(|(name, _)| find(name).is_none()).collect();
+
         // What follows the source is not the message's own, and an inbox leaves it out.
         headers.push((SOURCE.to_owned(), source.into()));
         headers.extend(added.into_iter().map(|(name, value)| (name.to_owned(), value)));
@@ -135,6 +138,7 @@ impl Record {
     /// An element of the argument of `outbox_receive`. It accepts any record.
     pub(super) fn into_stored(mut self, at: &Location, is_unread: bool, subscription: &Subscription) -> Value {
         let writer = self.take_writer(at);
+
         // Kafka's rule for a repeated name is that the last one counts. Debezium's own headers
         // change when it restarts, which would make its duplicates look like new contents.
         let mut headers: BTreeMap<_, _> = (self.headers.iter())
@@ -142,9 +146,11 @@ impl Record {
             .map(|(name, value)| (name.clone(), text_or_base64(value)))
             .collect();
         let header_id = header_id(&headers, at, subscription);
+
         // Its time tells it from the record at the same position of a recreated topic.
         let position = format!("{}-{}-{}", at.partition, at.offset, at.timestamp.unwrap_or(0));
         let mut kafka = json!({ "source": format!("{KAFKA_PREFIX}{}", at.topic), "isUnread": is_unread });
+
         let (id, own_id) = match writer {
             Writer::Outbox { id, added } => {
                 kafka["added"] = added.into();
@@ -175,12 +181,14 @@ impl Record {
                 (header_id.unwrap_or(position), None)
             }
         };
+
         if let Some(bytes) = at.omitted_bytes {
             let Location { topic, partition, offset, .. } = at;
             kafka["omitted"] =
                 format!("it has {bytes} bytes, and is only at offset {offset} of partition {partition} of {topic}")
                     .into();
         }
+
         let content_type = match (headers.remove(BINARY_HEADER), &self.value) {
             (Some(marked), _) => Some(marked),
             (None, Some(value)) if own_id.is_none() => foreign_content_type(value, &headers, subscription),
@@ -199,12 +207,14 @@ impl Record {
                 }
             },
         };
+
         let named = subscription.type_header.as_deref().filter(|_| own_id.is_none());
         let event_type = named.into_iter().chain(EVENT_TYPES).find_map(|name| headers.get(name).cloned());
         let event_type = event_type.or_else(|| self.value.is_none().then(|| "tombstone".to_owned()));
         headers.extend(event_type.map(|name| (EVENT_TYPE.to_owned(), name)));
         let aggregate_type = at.topic.strip_prefix(DEBEZIUM_TOPIC).unwrap_or(&at.topic);
         headers.entry(AGGREGATE_TYPE.to_owned()).or_insert_with(|| aggregate_type.to_owned());
+
         let group = self.key.map(|key| if key.is_empty() { "base64:".to_owned() } else { text_or_base64(&key) });
         let attributes = headers.into_iter().map(|(name, value)| (name, json!({ "stringValue": value })));
         json!({

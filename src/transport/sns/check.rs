@@ -41,17 +41,20 @@ pub(crate) async fn checks(
     if !has_authorities() {
         return vec![Check::problem(AUTHORITIES, &SqsError::NoAuthorities)];
     }
+
     let region = arns.iter().find_map(|arn| TopicArn::parse(arn).ok()).map(|topic| topic.region);
     let config = aws.load(region).await;
     let checker = check_client(&config);
     let credentials = check::credentials(&config, SqsError::NoCredentials).await;
     let has_credentials = credentials.state == State::Ok;
+
     let targets = Targets::of(routes);
     let topics = arns.iter().map(|arn| async {
         let types = targets.aggregate_types(&Destination::new(arn));
         let checks = topic(&config, has_credentials.then_some(&checker), arn, types.as_deref(), expected_rate).await;
         checks.into_iter().map(|check| check.of(arn)).collect::<Vec<_>>()
     });
+
     let settings = client(&config, publish_timeout);
     let settings = settings.config();
     let mut found =
@@ -75,6 +78,7 @@ async fn topic(
             return vec![Check::problem(if is_about_fifo { FIFO } else { TOPIC }, &error)];
         }
     };
+
     let region = match check_region(config.region().map(AsRef::as_ref), arn, parsed) {
         Ok(region) => Check::ok(REGION, region),
         Err(error) => return vec![Check::problem(REGION, &error)],
@@ -82,6 +86,7 @@ async fn topic(
     let Some(client) = client else {
         return vec![region, check::skipped::<Topics>()];
     };
+
     let attributes = match tokio::time::timeout(CHECK_TIMEOUT, Attributes::read(client, arn)).await {
         Ok(Ok(attributes)) => attributes,
         Ok(Err(failed)) => {
@@ -95,6 +100,7 @@ async fn topic(
         // Skip the permission probe: without FIFO, its message would be accepted.
         return vec![region, exists, Check::problem(FIFO, &SnsError::StandardTopic(arn.to_owned()))];
     }
+
     let mut found = vec![
         region,
         exists,
@@ -104,6 +110,7 @@ async fn topic(
         archive(&attributes),
         check::permission::<Topics>(arn, Box::pin(probe(client, arn))).await,
     ];
+
     match tokio::time::timeout(2 * CHECK_TIMEOUT, Subscription::list(client, arn)).await {
         Ok(Ok(listed)) => {
             found.extend(subscriptions::checks(config, &listed, aggregate_types, attributes.max_bytes()).await);

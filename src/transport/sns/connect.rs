@@ -29,14 +29,17 @@ pub(crate) async fn connect_lazy(
     if !has_authorities() {
         return Err(SqsError::NoAuthorities.into());
     }
+
     let config = aws.load(Some(first.region)).await;
     for (arn, topic) in arns.iter().zip(&topics) {
         check_region(config.region().map(AsRef::as_ref), arn, *topic)?;
     }
+
     let client = Renewing::new(aws, config, move |config| client(config, publish_timeout));
     let batches = Batches::new(Topics::new(client, &arns), source);
     let destinations = arns.iter().copied().map(Destination::new);
     let exposures = destinations.map(|topic| (topic.clone(), Exposure::new(topic, publish_timeout))).collect();
+
     Ok(SnsPublisher {
         shared: Arc::new(Shared { targets: Targets::of(routes), exposures }),
         batches: Arc::new(batches),

@@ -21,12 +21,14 @@ pub(super) fn obstacle(policy: &str, aggregate_types: Option<&[String]>) -> Opti
             return obstacles.collect::<Option<Vec<_>>>()?.into_iter().next();
         }
         let wanted = wanted.as_array()?;
+
         if ![OUTBOX_ID, EVENT_TYPE, AGGREGATE_TYPE, CREATED_AT].contains(&name.as_str()) {
             let may_be_missing = wanted.iter().any(|wanted| wanted["exists"] == Value::Bool(false));
             return (!may_be_missing).then(|| {
                 format!("requires the attribute {name:?}, which only messages with a header of that name have; every message has {EVENT_TYPE} and {AGGREGATE_TYPE}")
             });
         }
+
         let can_pass = |wanted: &Value| match wanted {
             Value::Object(operator) if operator.contains_key("exists") => operator["exists"] == Value::Bool(true),
             Value::Object(operator) if operator.contains_key("numeric") => name == OUTBOX_ID,

@@ -78,6 +78,7 @@ fn judge(subscription: &Subscription, aggregate_types: Option<&[String]>) -> Vec
     let queue = subscription.queue();
     let mut found = Vec::new();
     let mut warn = |name, finding| found.push(Check::new(name, State::Warning, finding));
+
     if subscription.get("RawMessageDelivery") != Some("true") {
         warn(
             RAW,
@@ -100,6 +101,7 @@ fn judge(subscription: &Subscription, aggregate_types: Option<&[String]>) -> Vec
             ),
         );
     }
+
     let Some(policy) = subscription.attribute_filter() else { return found };
     if attribute_names(policy).iter().any(|name| name == OUTBOX_ID) {
         warn(
@@ -113,6 +115,7 @@ fn judge(subscription: &Subscription, aggregate_types: Option<&[String]>) -> Vec
     if let Some(obstacle) = obstacle(policy, aggregate_types) {
         warn(FILTER, format!("{queue} may receive nothing, because its FilterPolicy {obstacle}: correct the policy"));
     }
+
     warn(
         UNSAFE,
         format!(

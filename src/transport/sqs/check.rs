@@ -42,15 +42,18 @@ pub(crate) async fn checks(
     if let Err(error) = check_authorities() {
         return vec![Check::problem(AUTHORITIES, &error)];
     }
+
     let parsed: Vec<_> = urls.iter().filter_map(|url| QueueUrl::parse(url).ok()).collect();
     let config = aws.load(region_of(&parsed)).await;
     let endpoints = Endpoints::of(&config).await;
     let client = client(&config, publish_timeout);
+
     let credentials = check::credentials(&config, SqsError::NoCredentials).await;
     let has_credentials = credentials.state == State::Ok;
     let settings = client.config();
     let tries = check::tries(settings.retry_config(), settings.timeout_config(), publish_timeout);
     let mut found = vec![tries, credentials];
+
     let queues = urls.iter().map(|url| async {
         let checks = queue(&config, &endpoints, has_credentials.then_some(&client), url, expected_rate).await;
         checks.into_iter().map(|check| check.of(&shown(url))).collect::<Vec<_>>()
@@ -102,6 +105,7 @@ async fn queue(
         Ok(parsed) => parsed,
         Err(error) => return vec![Check::problem(if is_about_fifo(&error) { FIFO } else { QUEUE }, &error)],
     };
+
     let endpoint = endpoints.of_queue(&parsed);
     let endpoint = endpoint.as_deref();
     let region = match check_region(config.region().map(AsRef::as_ref), endpoints.is_configured(), url, &parsed) {
@@ -112,6 +116,7 @@ async fn queue(
     let Some(client) = client else {
         return vec![region, check::skipped::<Queues>()];
     };
+
     let attributes = match tokio::time::timeout(CHECK_TIMEOUT, Attributes::read(client, url, check_config(endpoint)))
         .await
     {
@@ -124,12 +129,14 @@ async fn queue(
         // Skip the permission probe: without FIFO, its message would be accepted.
         return vec![region, exists, Check::problem(FIFO, &SqsError::StandardQueue(url.to_owned()))];
     }
+
     let (account, name) = url.rsplit_once('/').unwrap_or_default();
     let account = Account { client: client.clone(), endpoint: endpoint.map(str::to_owned), url: account.to_owned() };
     let (permission, warnings) = futures::join!(
         check::permission::<Queues>(url, Box::pin(probe(client, url, endpoint))),
         account.check_queue(name, &attributes)
     );
+
     let mut found = vec![
         region,
         exists,

@@ -27,9 +27,11 @@ impl QueueUrl {
         if rest.contains('@') {
             return Err("contains a user name or password");
         }
+
         let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
         let host = authority.split_once(':').map_or(authority, |(host, _)| host);
         let (account, name) = path.rsplit_once('/').unwrap_or_default();
+
         if rest.contains(['?', '#']) {
             Err("contains a query or a fragment")
         } else if host.is_empty() {

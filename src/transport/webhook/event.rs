@@ -49,10 +49,12 @@ impl<'m> Event<'m> {
     pub(super) fn new(message: &'m Message, source: &str) -> Result<Self, String> {
         let headers = message.headers().map_err(|_| "the headers are not a JSON object: replace them")?;
         let mut headers = BTreeMap::from_iter(headers);
+
         // The claim removes this header from every body that it can decode.
         if headers.contains_key(BODY_HEADER) {
             return Err("the payload does not match its outbox:body header: replace the message".to_owned());
         }
+
         let created_at = || message.created_at.to_rfc3339_opts(SecondsFormat::Micros, true);
         // An inbox row stores the identity that its producer knows.
         let mut attributes = BTreeMap::from([
@@ -66,12 +68,14 @@ impl<'m> Event<'m> {
             ("idempotencykey", message.idempotency_key(source)),
         ]);
         headers.retain(|name, _| !name.starts_with("outbox:"));
+
         if let Some(Cause { source, id }) = Cause::take(&mut headers, &attributes["id"]) {
             attributes.extend([("causationsource", source), ("causationid", id)]);
         }
         let TraceHeaders { traceparent, tracestate } = TraceHeaders::take(&mut headers);
         attributes.extend(traceparent.map(|parent| ("traceparent", parent)));
         attributes.extend(tracestate.map(|state| ("tracestate", state)));
+
         let bytes = headers.contains_key(BINARY_HEADER).then(|| binary::decode_unless_json(&message.payload));
         let bytes = bytes.transpose().map_err(|error| error.to_string())?.flatten();
         let binary = bytes.and_then(|bytes| Some((headers.remove(BINARY_HEADER)?, bytes)));
@@ -80,6 +84,7 @@ impl<'m> Event<'m> {
             (None, Ok(_)) => ("application/json".to_owned(), Data::Json { data: &message.payload }),
             (None, Err(_)) => ("text/plain; charset=utf-8".to_owned(), Data::Text { data: &message.payload }),
         };
+
         attributes.insert("headers", serde_json::Value::from_iter(headers).to_string());
         Ok(Self { attributes, content_type, data })
     }

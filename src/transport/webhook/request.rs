@@ -50,6 +50,7 @@ impl Request {
     ) -> Result<Self, String> {
         let event = Event::new(message, source)?;
         let mut request = Self { headers: HeaderMap::new(), body: Vec::new() };
+
         match format {
             Format::CloudEvents => {
                 event.write(&mut request.body)?;
@@ -64,6 +65,7 @@ impl Request {
                 }
             }
         }
+
         for (header, attribute) in
             [("idempotency-key", "idempotencykey"), ("traceparent", "traceparent"), ("tracestate", "tracestate")]
         {

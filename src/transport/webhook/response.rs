@@ -64,6 +64,7 @@ pub(super) fn is_throttling(response: &Head) -> bool {
 pub(super) fn failure(endpoint: &Endpoint, response: &Head, excerpt: &str, now: SystemTime) -> Outcome {
     let code = response.status.as_u16();
     let reason = response.status.canonical_reason().map(|reason| format!(" {reason}")).unwrap_or_default();
+
     let remark = match reply(response) {
         Reply::Deferral => {
             let delay = retry_after(response, now).unwrap_or(DEFAULT_DEFER).max(MIN_DEFER);
@@ -78,6 +79,7 @@ pub(super) fn failure(endpoint: &Endpoint, response: &Head, excerpt: &str, now: 
         _ if response.status.is_redirection() => " (not followed: use the final URL)",
         _ => "",
     };
+
     let is_permanent = is_marked(response, "permanent");
     // A proxy can respond in the handler's place, unless it only tunnels TLS.
     let via = if is_permanent || endpoint.is_https() { String::new() } else { endpoint.via() };
@@ -85,6 +87,7 @@ pub(super) fn failure(endpoint: &Endpoint, response: &Head, excerpt: &str, now: 
     if is_permanent {
         return Outcome::Permanent { error };
     }
+
     let trouble = match code {
         300..=399 => Trouble::Endpoint,
         401 => Trouble::Credentials,

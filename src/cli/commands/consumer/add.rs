@@ -87,17 +87,21 @@ pub(super) async fn execute(args: AddArgs, system: &System, output: Output) -> a
 async fn add((args, routed): (&AddArgs, Routed), database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     ensure!(!database.is_inbox().await, "this is an inbox: run the command on the outbox that sends to it");
     let store = database.open_to_write().await?;
+
     let Routed { inbox, aggregate_types } = routed;
     let known = consumers::recorded(&store).await?.into_iter().find(|consumer| consumer.is_named(&inbox));
+
     let history = changes::history(&store, &aggregate_types, args.from).await?;
     let since = if let Start::Since(moment) = args.from { Some(moment.resolve(history.now)) } else { None };
     if since.is_some_and(|since| since > history.now) {
         return Err(BadUsage::new("--from is in the future by the database's clock: correct it, or write `now`").into());
     }
+
     let mut doubts = Vec::from_iter(unknown_types(&store, &aggregate_types).await?);
     if let Some(known) = &known {
         doubts.extend(earlier_start(&store, known, &aggregate_types, since).await?);
     }
+
     let mut added: Vec<String> = Vec::new();
     let mut is_overtaken = false;
     for name in aggregate_types {
@@ -108,6 +112,7 @@ async fn add((args, routed): (&AddArgs, Routed), database: &DatabaseArgs, output
             added.push(name);
         }
     }
+
     let past = owed(Backlog { messages: history.messages, is_capped: history.is_capped, age_seconds: 0.0 });
     let late = is_overtaken.then(|| {
         format!(
@@ -122,6 +127,7 @@ async fn add((args, routed): (&AddArgs, Routed), database: &DatabaseArgs, output
         )
     });
     let warning = repeated.into_iter().chain(late).reduce(|first, second| format!("{first}; {second}"));
+
     if let Some(reason) = args.reason.as_ref().filter(|_| !args.dry_run && !added.is_empty()) {
         // Scripts of 0.6.0 pass --yes only for late messages.
         let must_ask = !args.yes && (is_overtaken || std::io::stdin().is_terminal());
@@ -130,6 +136,7 @@ async fn add((args, routed): (&AddArgs, Routed), database: &DatabaseArgs, output
         }
         added = changes::add(&store, &inbox, &added, args.from, &args.by.clone().name(), reason).await?;
     }
+
     let document = json!({
         "inbox": inbox,
         "added": added,
@@ -139,6 +146,7 @@ async fn add((args, routed): (&AddArgs, Routed), database: &DatabaseArgs, output
         "dry_run": args.dry_run,
         "warnings": warning.iter().chain(&doubts).collect::<Vec<_>>(),
     });
+
     let result = || {
         if added.is_empty() {
             return format!("{inbox} takes those messages already, so nothing changes: see `outbox consumer list`");
@@ -149,6 +157,7 @@ async fn add((args, routed): (&AddArgs, Routed), database: &DatabaseArgs, output
             "It gets them once the dispatchers have it on their route. `outbox consumer list` shows its progress";
         format!("{taken}\n{}", warning.as_deref().unwrap_or(next))
     };
+
     output.write(&document, || doubts.iter().fold(result(), |text, doubt| format!("{text}\nwarning: {doubt}")))
 }
 

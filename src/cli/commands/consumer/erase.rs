@@ -39,6 +39,7 @@ pub(super) struct EraseArgs {
 pub(super) async fn execute(args: EraseArgs, store: &Store, output: Output) -> anyhow::Result<()> {
     let EraseArgs { aggregate, reason, by, dry_run, yes } = args;
     let entries = entries_of(aggregate.typed(), store).await?;
+
     // Erased entries are no longer listed, so a repetition could hit another aggregate if this guessed.
     for spelling in aggregate.spellings().into_iter().skip(1).filter(|_| entries.is_empty()) {
         ensure!(
@@ -47,6 +48,7 @@ pub(super) async fn execute(args: EraseArgs, store: &Store, output: Output) -> a
             aggregate.typed()
         );
     }
+
     let count = messages(entries.len() as u64);
     if !dry_run && !entries.is_empty() {
         if !yes {
@@ -56,6 +58,7 @@ pub(super) async fn execute(args: EraseArgs, store: &Store, output: Output) -> a
             .await?
             .context("nothing was erased")?;
     }
+
     output.write(&json!({ "dismissed": entries, "dry_run": dry_run }), || {
         let would_be = if dry_run { "would be " } else { "" };
         format!(

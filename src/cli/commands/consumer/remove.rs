@@ -49,6 +49,7 @@ pub(super) async fn execute(args: RemoveArgs, system: &System, output: Output) -
 
 async fn remove((args, outbox): (&RemoveArgs, &Part), database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let store = database.open_to_write().await?;
+
     let Some(consumer) = args.inbox.recorded(outbox, consumers::recorded(&store).await?)? else {
         let document = json!({ "inbox": args.inbox.to_string(), "removed": [], "owed": 0, "dry_run": args.dry_run });
         let warning = inbox::is_inbox(&store).await?.then(|| ON_AN_INBOX.to_owned());
@@ -56,18 +57,22 @@ async fn remove((args, outbox): (&RemoveArgs, &Part), database: &DatabaseArgs, o
             format!("{} is not among the consumers, and is owed nothing: see `outbox consumer list`", args.inbox)
         });
     };
+
     let mut removed = selection(args, outbox, &consumer)?;
     let backlog = consumers::backlog(&store, &consumer).await?;
     let inbox = &consumer.inbox;
+
     // A consumer that stays gets its debts all the same, but not what it has missed on no route.
     let extent = if removed.len() == consumer.routes.len() { "" } else { "up to " };
     let loss = (backlog.messages > 0).then(|| format!("{extent}{} that it is owed", owed(backlog)));
+
     if let Some(reason) = args.reason.as_ref().filter(|_| !args.dry_run) {
         if let Some(loss) = loss.as_ref().filter(|_| !args.yes) {
             confirm(&format!("{inbox} will never get {loss}"), backlog.messages as usize, "removed")?;
         }
         removed = changes::remove(&store, inbox, &removed, &args.by.clone().name(), reason).await?;
     }
+
     let document = json!({ "inbox": inbox, "removed": removed, "owed": backlog.messages, "dry_run": args.dry_run });
     output.write(&document, || {
         let verb = if args.dry_run { "would no longer take" } else { "no longer takes" };

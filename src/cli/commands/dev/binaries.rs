@@ -41,6 +41,7 @@ pub(super) fn find(given: Option<&Path>, major: Option<i32>) -> anyhow::Result<P
             Err(error) => rejected.push(format!("; the one in {} does not run: {error:#}", folder.display())),
         }
     }
+
     let rejected = rejected.concat();
     let place = given.map(|folder| format!(" in {}", folder.display())).unwrap_or_default();
     match major {

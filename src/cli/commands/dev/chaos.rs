@@ -93,9 +93,11 @@ impl Chaos {
         if matches!(outcome, Outcome::Unavailable { trouble: Trouble::Network, .. }) {
             return Ok((outcome, None));
         }
+
         let Some(suspected) = suspected else {
             return Ok((again(), Some(if changed.is_empty() { Step::RolledBack } else { Step::Suspected(changed) })));
         };
+
         let kept = &(&suspected & &changed) - &rollback::changing(&self.inbox, QUIET).await?;
         if kept.is_empty() {
             let detail = format!(
@@ -107,6 +109,7 @@ impl Chaos {
         } else {
             self.report.kept_write(message, &list(&kept));
         }
+
         Ok((again(), Some(Step::RolledBack)))
     }
 

@@ -121,14 +121,17 @@ impl Pipeline {
             let part = Part::open(service, None, login, &report).await?;
             outboxes.push((Part { has_embedded_handler: plan.has_embedded_handler, ..part }, plan));
         }
+
         for plan in plan.inboxes {
             let (service, schema) = (plan.service.as_deref(), plan.schema.as_str());
             let part = Part::open(service, Some(schema), login(service).in_schema(schema), &report).await?;
             inboxes.push((Part { has_embedded_handler: plan.has_embedded_handler, ..part }, plan));
         }
+
         let mut pipeline = Self { outboxes, inboxes, publish_timeout, has_chaos, installed: Vec::new(), report };
         pipeline.ensure_unused(began).await?;
         pipeline.migrate().await?;
+
         for (outbox, plan) in pipeline.outboxes.iter().filter(|(_, plan)| plan.service.is_none()) {
             let mut others = registry::known(&outbox.store, HoldKind::Queue, "").await?;
             others.retain(|name| plan.routes.iter().flat_map(Routes::places).all(|own| own != name));
@@ -137,6 +140,7 @@ impl Pipeline {
                 outbox.report.warning(&format!("this outbox has sent to {others}, which will not get these messages"));
             }
         }
+
         Ok(pipeline)
     }
 
@@ -155,6 +159,7 @@ impl Pipeline {
                 );
                 sleep(SESSIONS_END / 20).await;
             }
+
             let is_shared =
                 self.inboxes.iter().any(|(inbox, _)| (&inbox.database, &inbox.schema) == (database, schema));
             ensure!(
@@ -164,6 +169,7 @@ impl Pipeline {
                 inspect::surroundings(store).await?.place()
             );
         }
+
         for part in self.parts() {
             if schema::check_schema(&part.store).await.is_ok() {
                 ensure_alone(&part.foreign_leases().await?)?;
@@ -179,6 +185,7 @@ impl Pipeline {
         for (outbox, _) in &self.outboxes {
             schema::migrate(&outbox.store).await?;
         }
+
         for Part { store, report, .. } in self.parts() {
             for finding in schema::repair(store).await?.remaining {
                 report.warning(&finding);
@@ -188,18 +195,21 @@ impl Pipeline {
                 registry::release_route_lease(store, &lease.key).await?;
             }
         }
+
         for (Part { store, .. }, plan) in self.outboxes.iter().filter(|(_, plan)| plan.service.is_some()) {
             let mut others = inbox::required_types(store).await?;
             others.retain(|name| !plan.required_types.contains(name));
             schema::require_apply_for(store, &others, false).await?;
             schema::require_apply_for(store, &plan.required_types, true).await?;
         }
+
         for (Part { store, .. }, plan) in &self.inboxes {
             schema::require_apply(store, plan.requires_apply).await?;
             if let Some(event_types) = &plan.event_types {
                 inbox::subscription::subscribe(store, &inbox::subscription::Subscription::new(event_types)).await?;
             }
         }
+
         self.installed = self.installations().await?;
         Ok(())
     }
@@ -370,9 +380,11 @@ impl Pipeline {
         let (mut reported, mut last_error) = (BTreeMap::new(), None);
         loop {
             sleep(WATCH_EVERY).await;
+
             if self.is_reset().await {
                 return Ok(());
             }
+
             let read = async {
                 self.report_discards(&mut discarded).await?;
                 let (mut leases, mut gates) = (Vec::new(), BTreeMap::new());
@@ -389,6 +401,7 @@ impl Pipeline {
                 }
                 Ok::<_, StoreError>((leases, gates))
             };
+
             match read.await {
                 Ok((leases, gates)) => {
                     ensure_alone(&leases)?;

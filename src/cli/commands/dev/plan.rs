@@ -72,6 +72,7 @@ impl DevPlan {
     pub(super) fn of_system(system: &System) -> anyhow::Result<Self> {
         let mut plan = Self::default();
         let mut problems = Vec::new();
+
         for check in findings::of_file(system) {
             let list = if check.state == State::Problem { &mut problems } else { &mut plan.warnings };
             list.push(check.finding);
@@ -79,9 +80,11 @@ impl DevPlan {
         if !problems.is_empty() {
             return Err(StartupFailed { problems, cause: Cause::Usage }.into());
         }
+
         plan.services = system.parts().iter().map(|part| part.service.clone()).collect();
         plan.services.sort();
         plan.services.dedup();
+
         for outbox in system.outboxes() {
             let direct = |route: &DeclaredRoute| {
                 let inboxes: Vec<_> =
@@ -98,6 +101,7 @@ impl DevPlan {
                 has_embedded_handler: outbox.has_embedded_handler(),
             });
         }
+
         for part in system.parts() {
             let Some(inbox) = &part.inbox else { continue };
             plan.inboxes.push(InboxPlan {
@@ -109,6 +113,7 @@ impl DevPlan {
                 requires_apply: inbox.requires_apply,
             });
         }
+
         Ok(plan)
     }
 }

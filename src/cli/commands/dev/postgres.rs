@@ -176,10 +176,12 @@ async fn create(binaries: &Path, folder: &Folder, data: &Path, password: &str) -
         (data.with_extension("new"), std::path::absolute(folder.write("password", password)?)?);
     fs::remove_dir_all(&draft).ok();
     fs::create_dir(&draft).with_context(|| format!("create {}", draft.display()))?;
+
     let owner = is_root().then_some(NOBODY);
     for path in [&draft, &password_file] {
         chown(path, owner, owner).with_context(|| format!("give {} to the user nobody", path.display()))?;
     }
+
     let initdb = async |locale| {
         let mut initdb = unprivileged(binaries.join("initdb"));
         initdb.args([
@@ -192,6 +194,7 @@ async fn create(binaries: &Path, folder: &Folder, data: &Path, password: &str) -
         ]);
         initdb.arg("--pwfile").arg(&password_file).arg(&draft).stdin(Stdio::null()).kill_on_drop(true).output().await
     };
+
     let mut output = initdb(LOCALES[0]).await;
     for locale in &LOCALES[1..] {
         if output.as_ref().is_ok_and(|output| String::from_utf8_lossy(&output.stderr).contains("invalid locale")) {
@@ -199,6 +202,7 @@ async fn create(binaries: &Path, folder: &Folder, data: &Path, password: &str) -
         }
     }
     fs::remove_file(password_file).ok();
+
     let cause = match output {
         Ok(output) if output.status.success() => {
             return fs::rename(&draft, data).with_context(|| format!("delete {} to start empty", data.display()));

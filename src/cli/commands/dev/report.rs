@@ -106,14 +106,17 @@ impl Report {
         if !welcome.services.is_empty() {
             return self.welcome_services(welcome);
         }
+
         let Welcome { database_url, database, outbox_schema, inbox_schema, env_file, console_url, .. } = welcome;
         let psql = welcome.psql.as_ref().map_or("psql".to_owned(), |path| shell_word(&path.to_string_lossy()));
+
         let enqueue = if outbox_schema == "public" { String::new() } else { identifier(outbox_schema) + "." };
         let enqueue = format!(
             "SELECT {enqueue}outbox_enqueue('order', 'order-42', 'OrderPaid', jsonb_build_object('cents', 1999))"
         );
         let enqueue: String =
             enqueue.chars().flat_map(|c| "\"$`\\".contains(c).then_some('\\').into_iter().chain([c])).collect();
+
         let mut lines = vec![
             format!("database  {}", database_url.as_ref().unwrap_or(database)),
             format!("schemas   {outbox_schema} (outbox), {inbox_schema} (inbox)"),
@@ -135,16 +138,19 @@ impl Report {
             let line = "chaos     each message is rolled back, then arrives four times; check that it took effect once";
             lines.insert(3, line.to_owned());
         }
+
         self.output.write_verbatim(welcome, || lines.iter().map(|line| one_line(line)).collect::<Vec<_>>().join("\n"))
     }
 
     pub(super) fn verdict(&self, message: &Message, settlement: &Settlement, success: Success) {
         let Some(verdict) = &settlement.verdict else { return };
         let is_deferred = settlement.error_code == Some(ErrorCode::Deferred);
+
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         let is_finished = matches!(verdict, Verdict::Done { .. } | Verdict::Dead { .. });
         let is_full = failures.len() >= MAX_FAILURES;
         failures.retain(|_, first| !(is_full || is_finished && *first == message.id));
+
         let (result, detail) = match verdict {
             Verdict::Done { .. } if success == Success::Silent => return,
             Verdict::Done { .. } if success == Success::Printed => ("printed", message.payload.as_str()),
@@ -154,10 +160,12 @@ impl Report {
             Verdict::Backoff { error, .. } | Verdict::Defer { error, .. } => ("failed", without_verdict(error)),
             Verdict::Dead { error } => ("dead", error.as_str()),
         };
+
         if !is_finished {
             let Entry::Vacant(unseen) = failures.entry(format!("{} {detail}", message.event_type)) else { return };
             unseen.insert(message.id);
         }
+
         let hint = if detail.starts_with("HTTP 401") {
             " (does the handler have WEBHOOK_SECRET of the env file?)"
         } else {

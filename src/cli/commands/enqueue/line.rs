@@ -25,13 +25,16 @@ pub(super) fn message(line: &[u8]) -> Result<NewMessage, String> {
     let line = decoded(line).map_err(|reason| format!("it {reason}"))?;
     let members: Members<'_> = serde_json::from_str(line).map_err(|error| explained(&error))?;
     json::check(line).map_err(|reason| format!("it {reason}"))?;
+
     if let Some(key) = members.keys().find(|key| !KEYS.contains(&key.as_str())) {
         return Err(format!("the key `{}` is unknown: use {}", shortened(key, MAX_KEY_CHARS), KEYS.join(", ")));
     }
+
     let value = |key: &str| members.get(key).copied().ok_or_else(|| format!("the key `{key}` is missing"));
     let name = |key| text(key, value(key)?);
     // null is as good as nothing
     let given = |key| members.get(key).map(|value| value.get()).filter(|value| *value != "null");
+
     let available_at = given("available_at").map(|value| {
         let value: String = serde_json::from_str(value).unwrap_or_default();
         time(&value).map_err(|remedy| format!("`available_at` is not a timestamp: {remedy}"))
@@ -40,6 +43,7 @@ pub(super) fn message(line: &[u8]) -> Result<NewMessage, String> {
         serde_json::from_str(value)
             .map_err(|_| "`ordered` is not a boolean: use true or false, without quotes".to_owned())
     });
+
     let message = NewMessage {
         aggregate_type: name("aggregate_type")?,
         aggregate_id: name("aggregate_id")?,

@@ -78,10 +78,12 @@ enum ChunkError {
 pub(crate) async fn execute(args: &StdinArgs, database: &DatabaseArgs, output: Output) -> anyhow::Result<()> {
     let (input, place) = args.open()?;
     let store = database.open_to_write().await?;
+
     let mut lines = Lines::new(input, args.skip_lines);
     let progress = progress::counter("enqueued");
     let mut done = Written::default();
     let mut committed = args.skip_lines;
+
     let result = loop {
         // a chunk is read to its end before its transaction begins: a slow writer holds no snapshot open
         let chunk = match lines.next_chunk(args.chunk_size as usize) {
@@ -96,14 +98,17 @@ pub(crate) async fn execute(args: &StdinArgs, database: &DatabaseArgs, output: O
         committed = chunk.last_line;
         progress.set_position(done.enqueued);
     };
+
     progress.finish_and_clear();
     result.map_err(|error| stopped(error, args.skip_lines, committed))?;
+
     if done.enqueued == 0 {
         return Err(match args.skip_lines {
             0 => anyhow!("{place} contains no messages: write one JSON object per line"),
             skipped => anyhow!("{place} contains no messages after line {skipped}: use a smaller --skip-lines"),
         });
     }
+
     output.write(&done, || match (done.first_id, done.last_id) {
         (Some(first), Some(last)) => format!("enqueued {}, ids {first} to {last}", messages(done.enqueued)),
         _ => format!("enqueued {}", messages(done.enqueued)),

@@ -123,20 +123,24 @@ async fn repair_inbox(
     if let Some(name) = &name {
         output.heading(name)?;
     }
+
     let (request, schema) = Box::pin(request(jobs, args)).await.map_err(|error| error.context(NoVerdict))?;
     let (mut repair, plan) = Box::pin(Repair::plan(request, &schema, args.reported)).await.map_err(failure)?;
+
     let result = match args.reason.as_deref().filter(|_| !args.dry_run && plan.has_work()) {
         Some(reason) => Some(Box::pin(run(&mut repair, &plan, reason, args, stop, output)).await),
         None => None,
     };
     repair.close().await;
     let result = result.transpose()?;
+
     let report = result.as_ref().unwrap_or(&plan);
     // Only the file can vouch that two sides without a common message belong together.
     let may_be_empty = name.is_some() && (args.reported || jobs[0].pair.scope.since.is_none());
     if !may_be_empty && report.backfills.iter().all(|route| route.compared + route.held == 0) {
         return Err(anyhow!("nothing was compared: check the databases and the filters").context(NoVerdict));
     }
+
     let ok = report.decisions.is_empty() && (result.is_some() || !plan.has_work());
     output.write(&Document { name, ok, dry_run: args.dry_run, report }, || {
         let main = result.as_ref().map_or_else(|| plan_text(&plan), result_text);
@@ -207,16 +211,19 @@ async fn run(
     if !output.is_json() {
         writeln!(io::stderr(), "{}\n", completed(plan_text(plan))).ok();
     }
+
     let count = plan.to_store();
     if !args.yes {
         let question = format!("this stores {} in the inbox", messages(count));
         confirm(&question, count as usize, "changed")?;
     }
+
     let mandate = Mandate { by: &args.by.clone().name(), reason, rate: args.rate.per_second() };
     let stop = match stop {
         Some(stop) => stop,
         None => stop.insert(stop_token()?),
     };
+
     let bar = progress::bar(count, "stored");
     let result = repair.execute(mandate, stop, observer(&bar), |paid| bar.inc(paid)).await;
     bar.finish_and_clear();

@@ -85,12 +85,14 @@ impl<'a> Report<'a> {
 
     fn remedy_for_missing(&self) -> String {
         let Advice { producer, consumer, is_repeatable, has_aggregates } = self.advice;
+
         if self.awaits_restore {
             let advice = restore_advice(consumer);
             return format!(
                 "the inbox's database has lost commits, and its direct route waits.\n  To resume, {advice}"
             );
         }
+
         if !self.parties.inbox {
             return format!(
                 "check that the consumer takes these types, and that its queue has no backlog.\n  \
@@ -98,6 +100,7 @@ impl<'a> Report<'a> {
                 producer.command("resend missing --from report.jsonl --destination URL --reason TEXT")
             );
         }
+
         let repair = if *is_repeatable {
             format!("run {}", producer.reconcile(consumer, " --repair --reason TEXT"))
         } else {
@@ -122,6 +125,7 @@ pub(super) fn line(Difference { kind, aggregate_id, ids, overtaken, .. }: &Diffe
 fn summary(totals: &Totals, is_idle: bool) -> Vec<String> {
     let found = totals.by_kind().into_iter().filter(|(_, count)| *count > 0);
     let found: Vec<_> = found.map(|(kind, count)| format!("{count} {}", kind.as_str())).collect();
+
     let mut lines = vec![match totals.compared {
         0 if is_idle && totals.not_compared.contains_key(&Reason::Owed) => "nothing has arrived yet".to_owned(),
         0 if is_idle => "nothing was sent on this route".to_owned(),
@@ -129,6 +133,7 @@ fn summary(totals: &Totals, is_idle: bool) -> Vec<String> {
         count if found.is_empty() => format!("{} compared: no difference", messages(count)),
         count => format!("{} compared: {}", messages(count), found.join(", ")),
     }];
+
     for (count, state) in [(totals.waiting, "not handled yet"), (totals.dismissed, "dismissed by an operator")] {
         if count > 0 {
             lines.push(format!("received, but {state}: {count}"));
@@ -140,10 +145,12 @@ fn summary(totals: &Totals, is_idle: bool) -> Vec<String> {
         let types = types.collect::<Vec<_>>().join(", ");
         lines.push(format!("left out, because the inbox discards these event types: {types}"));
     }
+
     if let Some(time) = totals.purged_before {
         let time = time.format("%FT%TZ");
         lines.push(format!("not detectable: the loss of a purged message, sent before {time}"));
     }
+
     lines.extend(totals.warnings.iter().map(|warning| format!("warning: {}", one_line(warning))));
     lines
 }
@@ -157,6 +164,7 @@ fn remedies(totals: &Totals, is_inbox: bool, consumer: &Locator) -> Vec<String> 
     } else {
         format!("{} lists them, and says how to admit or dismiss them.", consumer.command("consumer late"))
     };
+
     let unapplied = format!(
         "unapplied: a handler confirmed these without committing outbox_apply, or committed it and failed.\n  \
          Run {} for the remedy.",
@@ -164,6 +172,7 @@ fn remedies(totals: &Totals, is_inbox: bool, consumer: &Locator) -> Vec<String> 
     );
     let overtaken = format!("overtaken: {} will arrive behind a later one.\n  {resolve}", messages(totals.overtaken));
     let blocked = format!("late or gated: these wait for an operator.\n  {resolve}");
+
     let remedies = [
         (totals.overtaken, overtaken.as_str()),
         (totals.late + totals.gated, &blocked),

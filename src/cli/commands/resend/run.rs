@@ -43,23 +43,27 @@ pub(super) async fn execute(
     output: Output,
 ) -> anyhow::Result<()> {
     let (stop, bar) = (stop_token()?, progress::bar(0, "resent"));
+
     let result = Box::pin(async {
         let run = Run::acquire(store, id, rate, stop.clone(), observer(&bar)).await?;
         run.complete(recipient.as_ref()).await
     });
     let result = result.await;
     bar.finish_and_clear();
+
     let report = result.map_err(|error| match error {
         ResendError::Store(_) => anyhow!("resend {id} failed: {error}; {}", next_steps(id)),
         other => other.into(),
     })?;
     output.write(&Document { report: &report, preview: plan.as_ref() }, || resend::result(&report, plan.as_ref()))?;
+
     let resend = report.resend;
     if resend.finished_at.is_none() {
         let cause = if stop.is_cancelled() { "was interrupted" } else { "has messages that failed" };
         let held = if resend.holds { ", and its remaining aggregates stay held" } else { "" };
         bail!("resend {id} {cause}{held}: {}", next_steps(id));
     }
+
     match resend.selected - resend.resent {
         0 => Ok(()),
         left => bail!("{left} of {} could not be resent: see above", messages(resend.selected as u64)),

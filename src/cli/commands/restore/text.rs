@@ -24,8 +24,10 @@ pub(super) fn result(report: &Report) -> String {
         let next_id = schema.next_id.unwrap_or_default();
         format!("{}: ids continue from {next_id}, and source {} is {source}", place(schema), schema.source)
     });
+
     let backfills = report.backfills.iter().map(|it| format!("{}: {} backfilled", route(it), messages(it.resent)));
     let consumers = report.consumers.iter().map(|name| format!("consumer {name}: compared"));
+
     let inboxes = report.schemas.iter().filter_map(|schema| {
         let advice = if schema.is_backfilled? {
             "its receivers and direct routes may resume"
@@ -34,6 +36,7 @@ pub(super) fn result(report: &Report) -> String {
         };
         Some(format!("{}: {advice}", place(schema)))
     });
+
     let closing = decisions("left to do", &report.decisions).unwrap_or_else(|| "nothing needs a decision".to_owned());
     let parts = [
         section("done", schemas.chain(backfills).chain(consumers)),

@@ -27,12 +27,15 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Name>, String> {
     if bytes.len() as u64 > MAX_BYTES {
         return Err(format!("is longer than {} MiB: pass at most {MAX_AGGREGATES} ids at a time", MAX_BYTES >> 20));
     }
+
     let text = decoded(bytes)?;
     // Excel's "Macintosh" formats end lines with CR alone.
     let text = if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") };
+
     let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()).peekable();
     let mut parser = RowParser::new();
     let header = lines.peek().and_then(|(_, line)| Header::of(line, &mut parser));
+
     let (mut ids, mut distinct) = (Vec::new(), HashSet::new());
     for (number, line) in lines {
         let id = match &header {
@@ -48,6 +51,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Vec<Name>, String> {
         }
         ids.push(id);
     }
+
     if ids.is_empty() { Err("is empty: write one aggregate id per line".to_owned()) } else { Ok(ids) }
 }
 

@@ -80,9 +80,11 @@ impl System {
     fn run(&mut self, seconds: u32) -> Figures {
         let end = self.now + seconds * SECOND;
         let mut figures = Figures::default();
+
         while self.now < end {
             self.send();
             self.connect(&mut figures);
+
             let next_end = self.running.keys().next().map(|(at, _)| *at);
             let next_timeout = self.waiting.front().map(|request| request.started + TIMEOUT);
             self.now = [next_end, next_timeout].into_iter().flatten().fold(self.now + 250 * MS, Instant::min);
@@ -92,6 +94,7 @@ impl System {
                 self.waiting.pop_front_if(|_| next_timeout == Some(self.now))
             };
             let Some(Request { dispatcher, started }) = request else { continue };
+
             let ending = if self.now < started + TIMEOUT { RequestEnding::Applied(1) } else { RequestEnding::TimedOut };
             let is_overload = self.limits[dispatcher].request_ends(started, ending, self.now);
             if ending == RequestEnding::TimedOut {

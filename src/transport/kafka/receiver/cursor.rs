@@ -127,6 +127,7 @@ impl Cursor {
                 Trust::Verified | Trust::Lost => self.trust = Trust::Lost,
             }
         }
+
         self.reach(offset, log)?;
         let is_changed = self.position.last_offset == Some(offset) && self.position.last_checksum != Some(checksum);
         if is_changed && !self.is_lost() {
@@ -135,6 +136,7 @@ impl Cursor {
         if self.is_lost() {
             return Ok(false);
         }
+
         let is_new = offset >= self.position.next_offset;
         self.position.next_offset = self.position.next_offset.max(offset + 1);
         (self.position.last_offset, self.position.last_checksum) = (Some(offset), Some(checksum));

@@ -31,9 +31,11 @@ impl Fetched {
             });
             headers.map(|header| (header.key, header.value.unwrap_or_default()))
         };
+
         let size = |(name, value): &(&str, &[u8])| name.len() + value.len();
         let copy = |(name, value): (&str, &[u8])| (name.to_owned(), value.to_vec());
         let bytes = message.key_len() + message.payload_len() + headers().map(|header| size(&header)).sum::<usize>();
+
         let at = Location {
             topic: message.topic().to_owned(),
             partition: message.partition(),
@@ -42,6 +44,7 @@ impl Fetched {
             checksum: checksum(message.key(), message.payload()),
             omitted_bytes: (bytes > MAX_BYTES).then_some(bytes),
         };
+
         let record = if at.omitted_bytes.is_some() {
             Record {
                 key: message.key().map(|key| key[..key.len().min(MAX_PART_BYTES)].to_vec()),

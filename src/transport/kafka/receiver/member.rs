@@ -91,6 +91,7 @@ impl Member {
             ("queued.min.messages", "10000"),
             ("fetch.queue.backoff.ms", "20"),
         ];
+
         Ok(Self {
             consumer: context.create(&secrets, source, &properties)?,
             topics: Topics::new(&context, &secrets, source)?,
@@ -145,8 +146,10 @@ impl Member {
         } else {
             self.fetch_committed(partitions)?
         };
+
         let committed = self.read_committed(&committed);
         let wanted = subscription.start_at.map_or(Ok(Offsets::new()), |time| self.topics.offsets_at(&new, time))?;
+
         let changes = self.topics.logs(&new)?.into_iter().map(|(partition, log)| {
             let stored = || positions.iter().filter(|((topic, _), _)| *topic == partition.0);
             let mut offsets = committed.iter().filter(|((topic, _), _)| *topic == partition.0);
@@ -237,6 +240,7 @@ impl Member {
     /// or after an error.
     pub(super) fn poll(&mut self, subscription: &Subscription) -> Result<Batch, Fault> {
         let fetched = self.fetch().map_err(|error| self.context.explain(&error).at(&subscription.name()))?;
+
         if let Some(is_assigned) = self.context.take_rebalance() {
             // The partitions' next owner reads these records again.
             (self.cursors, self.committed) = Default::default();
@@ -245,6 +249,7 @@ impl Member {
         if !self.is_reading() {
             return Ok(Batch::default());
         }
+
         let (mut batch, mut logs) = (Batch::default(), Logs::new());
         let mut log_of = |partition: &Partition| -> Result<_, Fault> {
             if !logs.contains_key(partition) {
@@ -252,6 +257,7 @@ impl Member {
             }
             Ok(logs[partition].clone())
         };
+
         for fetched in fetched {
             let partition = (fetched.at.topic.clone(), fetched.at.partition);
             let Some(cursor) = self.cursors.get_mut(&partition) else { continue };
@@ -260,6 +266,7 @@ impl Member {
                 batch.records.push(fetched.record.into_stored(&fetched.at, is_unread, subscription));
             }
         }
+
         // The client has also passed the markers of transactions.
         let reached = self.consumer.position().and_then(|list| offsets(&list));
         for (partition, offset) in reached.map_err(|error| self.context.explain(&error))? {
@@ -267,6 +274,7 @@ impl Member {
                 cursor.reach(offset, &mut || log_of(&partition))?;
             }
         }
+
         if self.cursors.values().any(Cursor::has_change) && self.watch_offsets()? {
             batch
                 .changes

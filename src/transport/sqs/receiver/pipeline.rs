@@ -215,6 +215,7 @@ impl ReceivePipeline {
     /// Commits the messages in order, then starts to delete them. Without any, it tests storing.
     async fn store(&mut self, batches: Vec<ReceivedBatch>) -> Result<(), ReceiverError> {
         let mut records: VecDeque<_> = batches.iter().flat_map(|batch| &batch.records).map(String::as_str).collect();
+
         loop {
             let (mut statement, mut bytes) = (Vec::new(), 0);
             while bytes < STATEMENT_BYTES
@@ -224,6 +225,7 @@ impl ReceivePipeline {
                 statement.push(record);
             }
             let statement = format!("[{}]", statement.join(","));
+
             // P10: once a statement is given up, the rest would overtake its messages.
             if !commit(&self.store, &statement, &mut self.pause, &mut self.total).await? {
                 return Ok(());
@@ -232,6 +234,7 @@ impl ReceivePipeline {
                 break;
             }
         }
+
         for ReceivedBatch { receipt_handles, .. } in batches {
             let queue = Arc::clone(&self.queue);
             self.deletes.spawn(async move {

@@ -107,6 +107,7 @@ impl InboundQueue {
         let limit = wait + CHECK_TIMEOUT;
         let limits = timeouts(limit).into_builder().operation_attempt_timeout(limit).build();
         let settings = at(self.endpoint.as_deref()).timeout_config(limits).retry_config(RetryConfig::disabled());
+
         let request = (self.client.get().await.receive_message())
             .queue_url(&self.url)
             .max_number_of_messages(MAX_ENTRIES as i32)
@@ -114,9 +115,11 @@ impl InboundQueue {
             .visibility_timeout(visibility_timeout.as_secs() as i32)
             .message_attribute_names("All")
             .message_system_attribute_names(MessageSystemAttributeName::All);
+
         let share = self.budget.share();
         let reply = Box::pin(request.customize().config_override(settings).interceptor(share.clone()).send()).await;
         let reply = reply.map_err(|error| self.error(Failed::of("ReceiveMessage", &error)))?;
+
         let mut batch = ReceivedBatch::default();
         for message in reply.messages.unwrap_or_default() {
             batch.records.push(record(self.name(), &message));
