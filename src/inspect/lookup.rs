@@ -58,6 +58,17 @@ pub(crate) async fn oldest_waiting(store: &Store, limit: u32) -> Result<Vec<Wait
     Ok(oldest.iter().filter_map(|it| Some(Waiting { row: row(it.id)?, due_at: it.due_at })).collect())
 }
 
+/// The first gates by id. [`oldest_waiting`] leaves dead messages out.
+#[cfg(feature = "console")]
+pub(crate) async fn first_gates(store: &Store, limit: u32) -> Result<Vec<Waiting>, StoreError> {
+    use super::gates::{GateFilter, dead_heads};
+
+    let heads = dead_heads(store, &GateFilter::default(), false, limit, &mut 0).await?.unwrap_or_default();
+    let rows = show::rows(store, &heads.iter().map(|head| head.death.id).collect::<Vec<_>>()).await?;
+    let row = |id| rows.iter().find(|row| row.id == id).cloned();
+    Ok(heads.iter().filter_map(|head| Some(Waiting { row: row(head.death.id)?, due_at: head.due_at })).collect())
+}
+
 /// The newest unordered messages that were written for this key, by ascending id.
 pub(crate) async fn unordered(store: &Store, key: &str, limit: u32) -> Result<Vec<Row>, StoreError> {
     let query = sqlx::query_file_scalar!("src/inspect/sql/unordered.sql", key, i64::from(limit));

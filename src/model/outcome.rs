@@ -19,6 +19,9 @@ pub(crate) const HANDLER_FAILED: &str = "handler failed: ";
 /// Starts the `last_error` of [`ErrorCode::Deferred`].
 const DEFERRED: &str = "deferred: ";
 
+/// How the stored error of a message starts whose destination was down.
+const UNAVAILABLE: &str = "destination unavailable: ";
+
 /// In an error, what follows this came from a handler and may quote the payload.
 pub(crate) const RESPONSE: &str = "; response: ";
 
@@ -284,7 +287,7 @@ impl Patience {
             // a timeout that nobody was blamed for is taken for an outage
             Outcome::Unavailable { error, .. } | Outcome::TimedOut { error } => Some(Verdict::Defer {
                 delay: jitter(wait.min(MAX_OUTAGE_WAIT)),
-                error: clean(&format!("destination unavailable: {error}")),
+                error: clean(&format!("{UNAVAILABLE}{error}")),
             }),
             Outcome::Unclassified { .. } | Outcome::Untried => None,
         }
@@ -333,6 +336,12 @@ pub(crate) fn reads_as_deferral(error: &str) -> bool {
     error.starts_with(DEFERRED)
 }
 
+/// Whether a pending message's stored error is that of its destination's outage.
+#[cfg(feature = "console")]
+pub(crate) fn reads_as_outage(error: &str) -> bool {
+    error.starts_with(UNAVAILABLE)
+}
+
 /// The part of an error that may appear in logs, spans and outage records.
 pub(crate) fn without_response(error: &str) -> &str {
     error.split_once(RESPONSE).map_or(error, |(cause, _)| cause)
@@ -342,7 +351,7 @@ pub(crate) fn without_response(error: &str) -> &str {
 /// after the last attempt.
 pub(crate) fn without_verdict(error: &str) -> &str {
     let exhausted = error.strip_prefix("retries exhausted after ").and_then(|rest| rest.split_once(" attempts: "));
-    let retried = [HANDLER_FAILED, "destination unavailable: "].iter().find_map(|start| error.strip_prefix(start));
+    let retried = [HANDLER_FAILED, UNAVAILABLE].iter().find_map(|start| error.strip_prefix(start));
     exhausted.map(|(_, cause)| cause).or(retried).unwrap_or(error)
 }
 

@@ -29,6 +29,14 @@ async fn the_overview_counts_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_failing_message_has_that_state_also_while_it_is_due() {
+    let it = failing().await;
+    it.client.get(MESSAGE).await.has("Paid Failing");
+    make_due(&it.store).await;
+    it.client.get(MESSAGE).await.has("Paid Failing");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn one_action_retries_a_cause() {
     let it = failing().await;
     it.client.complete(&it.bulk("retry").await, 2).await.has("2 of 2");

@@ -16,6 +16,13 @@ async fn the_overview_follows_new_gates() {
 }
 
 #[tokio::test]
+async fn the_overviews_table_lists_a_dead_message() {
+    let it = Fixture::new(1).await;
+    let states = it.client.until("/", "1 blocked aggregate").await.column(4);
+    assert!(matches!(&states[..], [only] if only.starts_with("Dead")), "{states:?}");
+}
+
+#[tokio::test]
 async fn errors_that_differ_only_in_ids_share_a_cause() {
     let database = gated(1).await;
     let store = database.store().await;
@@ -79,7 +86,7 @@ async fn the_timeline_matches_an_inbox_by_source() {
     receive(&inbox, "warehouse", "order-1", 2, "{}").await;
     die(&inbox, ERROR).await;
     let cells = it.client.until(AGGREGATE, "Blocked in billing").await.column(3);
-    assert!(cells[0].starts_with("Gate") && cells[1] == "No record", "{cells:?}");
+    assert!(cells[0].starts_with("Dead") && cells[1] == "No record", "{cells:?}");
 }
 
 #[tokio::test]

@@ -19,14 +19,13 @@ use crate::console::extract::Params;
 use crate::console::failure::Failure;
 use crate::console::ui::layout::{Page, Tone, empty, notice, table};
 use crate::console::ui::link::{self, aggregate_href, href, message_href, pager};
-use crate::console::ui::state::{owed_to, remark, state_or_owed};
+use crate::console::ui::state::{after_error, owed_to, remark, state_or_owed};
 use crate::console::ui::text::{name, quote, since, time};
 use crate::inbox::Receipt;
 use crate::inspect::behind::OwedMessages;
 use crate::inspect::history::HistoryPart;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
-use crate::model::outcome::reads_as_deferral;
 use crate::model::target::HoldKind;
 use crate::operator::hold::Hold;
 use crate::resend::records::Resent;
@@ -175,8 +174,10 @@ fn obstacle(live: &Live, head: &Row) -> Markup {
             "Held",
             html! { (name(&hold.held_by)) " holds its " (hold.kind) ": " (quote(&hold.reason)) },
         ),
-        (None, Some(error)) if reads_as_deferral(error) => (Tone::Warning, "Deferred", quote(error)),
-        (None, Some(error)) => (Tone::Bad, "Being retried", quote(error)),
+        (None, Some(error)) => {
+            let (tone, state) = after_error(error);
+            (tone, state, quote(error))
+        }
         (None, None) if head.available_at > live.now() => {
             (Tone::Neutral, "Scheduled", html! { "It is due at " (time(head.available_at)) "." })
         }

@@ -29,7 +29,7 @@ const PAGE_SIZE: usize = 50;
 /// Each with its name in addresses, its label, and the time that it is filtered by.
 const SHELVES: [(Shelf, &str, &str, &str); 6] = [
     (Shelf::Delivered, "delivered", "Delivered", "Delivered"),
-    (Shelf::Pending, "pending", "Due or retrying", "Due"),
+    (Shelf::Pending, "pending", "Due or failing", "Due"),
     (Shelf::Processing, "processing", "Sending", "Lease ends"),
     (Shelf::Parked, "waiting", "Waiting behind another", "Created"),
     (Shelf::Dead, "dead", "Dead", "Died"),

@@ -368,10 +368,15 @@ fn capped(count: f64) -> String {
     if count as i64 > EXACT_UP_TO { number(EXACT_UP_TO) + "+" } else { number(count as i64) }
 }
 
+/// The table of the first dead messages, and of the others that have waited longest.
 fn oldest(live: &Live, status: &Status) -> Markup {
     let now = status.read_at;
-    let rows = status.oldest.iter().filter(|it| (now - it.due_at).as_seconds_f64() > LISTED_AFTER_SECONDS);
-    let rows: Vec<_> = rows
+    let delayed = status.oldest.iter().filter(|it| (now - it.due_at).as_seconds_f64() > LISTED_AFTER_SECONDS);
+    let mut listed: Vec<_> = delayed.chain(&status.gates).collect();
+    listed.sort_by_key(|it| (it.due_at, it.row.id));
+
+    let rows: Vec<_> = listed
+        .into_iter()
         .map(|Waiting { row, due_at }| {
             vec![
                 link::message(&live.name, row.id),

@@ -13,7 +13,7 @@ use crate::inspect::behind::OwedMessages;
 use crate::inspect::blocked::HeadState;
 use crate::inspect::show::Row;
 use crate::message::{MessageId, Status};
-use crate::model::outcome::reads_as_deferral;
+use crate::model::outcome::{reads_as_deferral, reads_as_outage};
 
 const BRIEF_CHARS: usize = 160;
 
@@ -27,17 +27,28 @@ pub(crate) fn state(live: &Live, row: &Row, receipt: Option<&Receipt>) -> Markup
         Status::Done if effect == Some(Effect::Resolved) => (Tone::Warning, "Resolved by an operator"),
         Status::Done if live.is_inbox => (Tone::Neutral, "Delivered, not recorded as applied"),
         Status::Done => (Tone::Good, "Sent"),
-        Status::Dead if row.waits_behind.is_some() => (Tone::Bad, "Dead"),
-        Status::Dead => (Tone::Bad, "Gate"),
+        Status::Dead => (Tone::Bad, "Dead"),
         Status::Processing => (Tone::Neutral, "Sending"),
         Status::Pending if row.waits_behind.is_some() => (Tone::Neutral, "Waiting"),
         Status::Pending if row.held.is_some() => (Tone::Warning, "Held"),
-        Status::Pending if row.last_error.as_deref().is_some_and(reads_as_deferral) => (Tone::Warning, "Deferred"),
-        Status::Pending if row.available_at <= live.now() => (Tone::Neutral, "Due"),
-        Status::Pending if row.last_error.is_some() => (Tone::Warning, "Retrying"),
-        Status::Pending => (Tone::Neutral, "Scheduled"),
+        Status::Pending => match row.last_error.as_deref() {
+            Some(error) => after_error(error),
+            None if row.available_at <= live.now() => (Tone::Neutral, "Due"),
+            None => (Tone::Neutral, "Scheduled"),
+        },
     };
     chip(tone, label)
+}
+
+/// The state of a pending head with this stored error, by the words of the page of causes.
+pub(crate) fn after_error(error: &str) -> (Tone, &'static str) {
+    if reads_as_deferral(error) {
+        (tone(HeadState::Deferred), "Deferred")
+    } else if reads_as_outage(error) {
+        (tone(HeadState::Outage), "Outage")
+    } else {
+        (tone(HeadState::Failing), "Failing")
+    }
 }
 
 /// Like [`state`], but a done message is not sent while an inbox is owed it.
