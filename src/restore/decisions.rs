@@ -31,7 +31,7 @@ pub(super) fn of_selection(backfill: &Backfill) -> Vec<Decision> {
         let text = format!(
             "aggregates have moved here from source {sources}, whose messages must arrive first: settle that \
              producer. Once all have arrived, pass it as --ignore-source. If aggregates have moved in both \
-             directions, see \"Backfill from several shards\" in docs/reference/rare-cases.md, and then \
+             directions, see docs/reference/repairing.md#backfill-from-several-shards, and then \
              repeat this command"
         );
         (Topic::Moved, text)

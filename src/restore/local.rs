@@ -80,7 +80,7 @@ pub(super) async fn find(request: &Request) -> Result<(Vec<Local>, Vec<Decision>
     for schema in found.into_iter().filter(|schema| !request.ignored_schemas.contains(&schema.name)) {
         if schema.kind == Kind::Marks {
             let text = "a consumer without an inbox keeps its record here, and only a queue can reach it: keep it \
-                        stopped, and backfill it as docs/reference/rare-cases.md#repair-through-a-queue describes";
+                        stopped, and backfill it as docs/reference/repairing.md#repair-through-a-queue describes";
             decisions.push(Decision::new(Topic::NoInbox, &format!("schema {}", schema.name), text.to_owned()));
         } else {
             let mut local = Local::open(request, schema).await?;

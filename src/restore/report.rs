@@ -113,7 +113,7 @@ impl Action {
     pub(crate) const ALL: [Self; 5] = [Self::Answer, Self::Repair, Self::Review, Self::Run, Self::Wait];
 }
 
-/// What a decision is about. docs/reference/rare-cases.md explains each.
+/// What a decision is about. docs/reference/repairing.md explains each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(into = "&str")]
 pub(crate) enum Topic {

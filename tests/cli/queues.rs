@@ -119,7 +119,7 @@ async fn the_documented_query_lists_unsafe_messages() {
     let (database, topic) = (seeded().await, filtered_topic().await);
     enqueue_unsafe_header(&database).await;
     Outbox::on(&database).with_aws().run(&["run", "--drain", "--topic-arn", topic.arn()]);
-    let manual = include_str!("../../docs/reference/rare-cases.md");
+    let manual = include_str!("../../docs/reference/routes.md");
     let (_, section) = manual.split_once("### Find affected messages").unwrap();
     let query = section.split("```").nth(1).unwrap().strip_prefix("sql").unwrap();
     let listed: Vec<i64> = sqlx::query_scalar(query).fetch_all(database.store().await.pool()).await.unwrap();

@@ -304,7 +304,7 @@ async fn a_reconciliation_names_the_source_whose_queue_the_file_lacks() {
     }
 }
 
-/// The steps of "Separate two services" in the rare cases. Mail has applied `1`, and billing `2`.
+/// The steps of "Separate two services" in the reference. Mail has applied `1`, and billing `2`.
 #[tokio::test]
 async fn two_services_on_one_inbox_can_be_separated_and_then_have_applied_each_event_once() {
     let (producer, consumer) = tokio::join!(App::new(), App::new());

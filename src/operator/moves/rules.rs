@@ -83,7 +83,7 @@ pub enum Obstacle {
     OtherDestination { aggregate_type: String, old: String, new: String },
     #[error(
         "the old shard's ids have passed message {id} on the new one: add --allow lower-ids if every consumer is an \
-         inbox or uses outbox_deduplicate; otherwise see docs/reference/rare-cases.md#a-move-reports-an-obstacle"
+         inbox or uses outbox_deduplicate; otherwise see docs/reference/database.md#a-move-reports-an-obstacle"
     )]
     LowerIds { id: MessageId },
     #[error("an inbox is still owed messages of it on the old shard: see `outbox consumer list` there")]
