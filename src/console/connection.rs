@@ -251,7 +251,8 @@ impl Live {
 
     pub(super) async fn status(&self, wait: Duration) -> Option<Arc<Reading<Status>>> {
         let live = self.clone();
-        self.caches.0.get(wait, bounded(async move { Status::read(&live.store, live.now()).await })).await
+        let read = Box::pin(async move { Status::read(&live.store, live.now()).await });
+        self.caches.0.get(wait, bounded(read)).await
     }
 
     pub(super) async fn blocked(&self, wait: Duration) -> Option<Arc<Reading<Census>>> {
