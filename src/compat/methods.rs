@@ -120,6 +120,6 @@ impl Store {
 #[doc(hidden)]
 impl Session {
     pub async fn sleep(&mut self) -> Result<bool, StoreError> {
-        dispatcher::tasks::listener::sleep(self).await
+        dispatcher::tasks::listener::request_notification(self).await
     }
 }

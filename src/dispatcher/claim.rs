@@ -3,6 +3,9 @@
 //! This file has what keeps a promise. The order itself is kept by the statements, which lease only a
 //! head and the messages right behind it (P2). [`tuning`] decides where a claim looks, how much it
 //! takes and when the next one starts. A mistake there can delay a message, but cannot reorder it.
+//!
+//! To *extend* a lane is to lease its aggregate's next messages while the lane is still being sent.
+//! That saves a hot aggregate the wait for a new claim. It does not renew any lease.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -173,7 +176,8 @@ impl Claimer {
     async fn clearance_or_wait(&mut self, stop: &CancellationToken) -> Result<Option<Clearance>, StoreError> {
         // Dispatchers with different routes must not send one aggregate to two destinations (P2).
         let route = self.shared.routes.permit().await?;
-        let Some(types_in_conflict) = &route.except else {
+        let Some(types_in_conflict) = &route.all_types_except else {
+            // No type may be claimed.
             self.pulse.report(None);
             self.session.rest();
             self.tuning.set_claiming(false);
@@ -286,8 +290,8 @@ impl Claimer {
         reserved: ReservedCapacity,
         route: &RoutePermit,
     ) -> Result<Vec<Lane>, StoreError> {
-        // This is a suffix, which the statement appends to each lane's owner.
-        let request = ClaimRequest { owner: LostClaims::owner(""), ..request };
+        // The statement appends this to each lane's owner.
+        let request = ClaimRequest { owner: LostClaims::unique_suffix(), ..request };
 
         let sent_at = Instant::now();
         let extending = statements::extend(&mut self.session, &request, &plan.extensions, self.tuning.options());
@@ -355,7 +359,7 @@ impl Claimer {
         if !self.shared.wakeup.is_listening() {
             return false;
         }
-        listener::sleep(&mut self.session).await.unwrap_or_else(|error| {
+        listener::request_notification(&mut self.session).await.unwrap_or_else(|error| {
             repeated!(self.subscription_log, warn, %error, "cannot request notifications; falling back to polling");
             false
         })

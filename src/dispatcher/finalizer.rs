@@ -1,8 +1,9 @@
 //! The finalizer: writes verdicts in batches, and releases untried messages.
 //!
-//! It retries a write until it succeeds: the message was sent, and would be sent again once its lease
-//! expires. That is safe, since every write is fenced (P4). After a database outage it also repeats
-//! the writes that a crash may have undone.
+//! It retries a write until it succeeds, or else a sent message would be sent again once its lease
+//! expires. Retrying is safe: each claim increments a message's lease version, and a write applies
+//! only if that is unchanged (P4). After a database outage, it also repeats the writes that a crash
+//! may have undone.
 //!
 //! Successes commit asynchronously. Waiting for the disk costs throughput, and a lost success is only
 //! written or sent again. Results do not share the claim's statement, because a failure of either would
@@ -40,7 +41,9 @@ const BUSY_WAIT: Duration = Duration::from_millis(10);
 /// That delay after [`FORCE_AFTER`], when the lock must be that of an open transaction.
 const LONG_BUSY_WAIT: Duration = Duration::from_millis(100);
 
-/// A verdict is written anyway if its successor has been locked for this long.
+/// A success also makes the aggregate's next message due, so it needs the lock of that row. After
+/// this long, it is written without. The next message then waits for a sweep, which delays it but
+/// cannot reorder it.
 const FORCE_AFTER: Duration = Duration::from_secs(1);
 
 /// Without a result for this long, the connection returns to the pool.
@@ -146,7 +149,8 @@ impl Finalizer {
         self.session.rest();
     }
 
-    /// After an outage, repeats the writes that a crash may have undone. The others are fenced.
+    /// After an outage, repeats all recent successes, since a crash may have undone some. Repeating
+    /// one that has survived changes nothing, because its message is no longer leased.
     async fn replay(&mut self) {
         let mut unflushed = self.unflushed.take();
         let mut lost = 0;
@@ -158,21 +162,21 @@ impl Finalizer {
         }
         if lost > 0 {
             tracing::info!(messages = lost, "rewrote results that the database had lost");
-            self.wakeup.wake(WakeReason::LaneEnded);
+            self.wakeup.wake(WakeReason::LaneEnding);
         }
     }
 
     /// Writes a batch, and moves its locked rows to `busy`. Returns how many leases were lost.
     async fn settle(&mut self, batch: Vec<UnwrittenSettlement>, busy: &mut Vec<UnwrittenSettlement>) -> u64 {
         self.session.store.count_messages(batch.len());
-        let (tried, untried): (Vec<_>, Vec<_>) = batch.into_iter().partition(|it| it.settlement.verdict.is_some());
+        let (untried, tried): (Vec<_>, Vec<_>) = batch.into_iter().partition(|it| it.settlement.is_release());
         let verdicts: Vec<_> = tried.iter().map(|it| it.settlement.clone()).collect();
-        let unsent: Vec<_> = untried.iter().map(|it| it.settlement.clone()).collect();
+        let releases: Vec<_> = untried.iter().map(|it| it.settlement.clone()).collect();
 
         // Each row is written only if its lease version is unchanged (P4).
         let finalized = self.write(&verdicts).await;
-        let released = self.write(&unsent).await;
-        metrics::released(count_written(&released));
+        let release_results = self.write(&releases).await;
+        metrics::released(count_written(&release_results));
 
         // A crash of the database may have undone earlier successes, which commit asynchronously.
         self.had_outage |= self.session.may_have_missed_a_crash();
@@ -184,7 +188,7 @@ impl Finalizer {
         // Dropping a settlement frees its capacity, which must happen before the claimer is woken.
         let mut lost_leases = 0;
         let mut has_lane_ended = false;
-        for (unwritten, result) in tried.into_iter().zip(finalized).chain(untried.into_iter().zip(released)) {
+        for (unwritten, result) in tried.into_iter().zip(finalized).chain(untried.into_iter().zip(release_results)) {
             if result == Some(Finalized::Busy) {
                 busy.push(unwritten.still_busy(Instant::now()));
                 continue;
@@ -197,7 +201,7 @@ impl Finalizer {
         }
 
         if has_lane_ended {
-            self.wakeup.wake(WakeReason::LaneEnded);
+            self.wakeup.wake(WakeReason::LaneEnding);
         }
         lost_leases
     }
@@ -217,7 +221,7 @@ impl Finalizer {
     /// the table rejects that row. Such a message is left to its lease, and blocks no other.
     async fn write(&mut self, batch: &[Settlement]) -> Vec<Option<Finalized>> {
         let Some(first) = batch.first() else { return Vec::new() };
-        let is_release = first.verdict.is_none();
+        let is_release = first.is_release();
 
         let error = match self.write_despite_outages(batch, is_release).await {
             Ok(results) => return results.into_iter().map(Some).collect(),

@@ -1,4 +1,7 @@
 //! A lane: one aggregate's claimed messages, sent strictly in order.
+//!
+//! A *run* is the consecutive messages that one statement has leased. A lane starts with one run.
+//! The claimer can *extend* it with further runs, which arrive through its [`feed`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,7 +14,9 @@ use crate::message::{Message, MessageId};
 
 pub(super) mod feed;
 
-/// Messages of one aggregate, in id order. At most one request has messages of it (P2).
+/// Messages of one aggregate, in id order. A request owns the lane until its response arrives, so
+/// only one is in flight (P2). With group batching, SQS can still accept a later message of that
+/// request and reject an earlier one.
 #[derive(Debug)]
 pub(super) struct Lane {
     /// The current run.
@@ -71,7 +76,8 @@ impl Lane {
         }
     }
 
-    /// Moves on, once everything that was taken has been published. Returns whether a message is left.
+    /// Loads the next run if the current one is empty, and returns whether a message is left. Call
+    /// it only if every message that was taken has been published or put back.
     pub(super) fn advance(&mut self) -> bool {
         self.retry_counter = None;
         if let Some(run) = self.intake.advance(self.waiting.len()) {

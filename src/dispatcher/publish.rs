@@ -319,7 +319,8 @@ impl<P: Publisher> PublishStage<P> {
         let label = target.destination.label();
         metrics::request_ends(label, request::result(&outcomes), took);
 
-        // The messages of a run can fail together, and then only its first unsent one gets a verdict.
+        // A handler can apply a run in one transaction, whose messages then fail together. Only the
+        // first that was not published gets a verdict.
         let has_runs = target.policy.packing.has_runs() && sent.len() > 1;
         if has_runs {
             runs::isolate_failures(&mut sent, &mut outcomes, |message, failure| {
@@ -398,7 +399,7 @@ impl<P: Publisher> PublishStage<P> {
         match step {
             LaneStep::Advance(lane) => {
                 if lane.runs_low() {
-                    self.wakeup.wake(WakeReason::LaneEnded);
+                    self.wakeup.wake(WakeReason::LaneEnding);
                 }
                 self.accept(lane).await;
             }

@@ -17,7 +17,7 @@ pub(super) enum WakeReason {
     /// The poll interval is over.
     Poll,
     /// A lane has ended or is about to, and its aggregate may have more messages.
-    LaneEnded,
+    LaneEnding,
     /// A destination is available again.
     BreakerClosed,
     /// The pause of a breaker is over.
@@ -35,7 +35,7 @@ pub(super) enum WakeReason {
 impl WakeReason {
     const ALL: [Self; 8] = [
         Self::Poll,
-        Self::LaneEnded,
+        Self::LaneEnding,
         Self::BreakerClosed,
         Self::ProbeDue,
         Self::Unparked,
@@ -48,7 +48,7 @@ impl WakeReason {
     pub(super) const fn as_str(self) -> &'static str {
         match self {
             Self::Poll => "poll",
-            Self::LaneEnded => "lane_ended",
+            Self::LaneEnding => "lane_ended",
             Self::BreakerClosed => "breaker_closed",
             Self::ProbeDue => "probe_due",
             Self::Unparked => "unparked",

@@ -40,6 +40,11 @@ impl Settlement {
         let is_first_try = message.first_tried.is_none();
         Self { id, lease_version, verdict, ends_lane: true, is_first_try, ..Self::default() }
     }
+
+    /// Whether it only returns an untried message to `pending`.
+    pub(super) const fn is_release(&self) -> bool {
+        self.verdict.is_none()
+    }
 }
 
 /// Whether a result was written.

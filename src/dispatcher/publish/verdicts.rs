@@ -48,27 +48,28 @@ pub(super) struct SettlementTerms {
 /// The index from which a lane's messages are sent again without a verdict, or their number if none is.
 fn first_to_repeat(tried: &[TriedMessage], terms: &SettlementTerms) -> usize {
     if terms.has_runs {
-        unstarted_end(tried)
+        unstarted_tail_start(tried)
     } else if terms.retry.keeps_throttled {
-        throttled_end(tried)
+        throttled_tail_start(tried)
     } else {
         tried.len()
     }
 }
 
 /// The index from which all messages were throttled or withheld.
-fn throttled_end(tried: &[TriedMessage]) -> usize {
+fn throttled_tail_start(tried: &[TriedMessage]) -> usize {
     let first = tried.iter().position(|tried| !tried.is_published()).unwrap_or(tried.len());
     let is_throttled = |tried: &TriedMessage| {
         matches!(tried.outcome, Outcome::Unavailable { trouble: Trouble::Throttled, .. } | Outcome::Untried)
     };
-    let begins = tried.get(first).is_some_and(|tried| !matches!(tried.outcome, Outcome::Untried));
-    if begins && tried[first..].iter().all(is_throttled) { first } else { tried.len() }
+    let was_first_sent = tried.get(first).is_some_and(|tried| !matches!(tried.outcome, Outcome::Untried));
+    if was_first_sent && tried[first..].iter().all(is_throttled) { first } else { tried.len() }
 }
 
 /// The index from which the destination had no time left for a run.
-fn unstarted_end(tried: &[TriedMessage]) -> usize {
+fn unstarted_tail_start(tried: &[TriedMessage]) -> usize {
     let first = tried.iter().position(|tried| !tried.is_published()).unwrap_or(tried.len());
+    // `Untried` is the outcome of this request, and `first_tried` tells of earlier ones.
     let is_unstarted = |tried: &TriedMessage| tried.outcome == Outcome::Untried && tried.message.first_tried.is_none();
     if tried[first..].iter().all(is_unstarted) { first } else { tried.len() }
 }
@@ -127,7 +128,9 @@ impl Verdicts {
         let repeats = !to_repeat.is_empty();
         lane.put_back(to_repeat.into_iter().map(TriedMessage::into_claimed).collect());
 
-        let continues = tried.iter().all(TriedMessage::is_published) && lane.advance();
+        // This keeps the order: after any failure, the lane sends nothing more (P2).
+        let has_failure = !tried.iter().all(TriedMessage::is_published);
+        let continues = if has_failure { false } else { lane.advance() };
 
         let mut follows_failure = false;
         for message in tried {
@@ -170,6 +173,7 @@ impl Verdicts {
         let is_spent = !matches!(verdict, Some(Verdict::Defer { .. }));
         self.counted.message(class, is_spent.then_some(message.attempts));
         let Some(verdict) = verdict else {
+            // Nothing is written. The message stays leased, and is claimed again once that expires.
             self.summary.unclassified += 1;
             return;
         };
@@ -185,6 +189,8 @@ impl Verdicts {
         *count += 1;
         self.log.verdict(&message, class, &verdict, error_code);
 
+        // A success records its destination. On a direct route, it counts only on the server that
+        // leased the message, since a failover may have lost what its request stored (P12).
         let queue = terms.queue.as_ref().filter(|_| error_code.is_none()).cloned();
         let server = queue.as_deref().is_some_and(|name| Kind::Inbox.matches(name)).then_some(permit.server);
         let settlement =

@@ -262,7 +262,7 @@ impl Listener {
 
 /// Requests a notification of the next message. `false` if the previous request is still open, so
 /// that nothing is new. Otherwise scan once more before waiting: a message may have come in between.
-pub(crate) async fn sleep(session: &mut Session) -> Result<bool, StoreError> {
+pub(crate) async fn request_notification(session: &mut Session) -> Result<bool, StoreError> {
     let mut connection = session.connection("sleep").await?;
     let row = sqlx::query_file!("src/dispatcher/sql/sleep.sql").fetch_optional(session.executor(&mut connection)).await;
     let row = row.map_err(failed("sleep"))?;

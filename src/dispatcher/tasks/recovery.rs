@@ -67,7 +67,12 @@ impl LostClaims {
 
     /// A lease owner that is unique to one claim, and starts with the dispatcher's name.
     pub(in crate::dispatcher) fn owner(dispatcher: &str) -> String {
-        format!("{dispatcher}#{:08x}", rand::random::<u32>())
+        dispatcher.to_owned() + &Self::unique_suffix()
+    }
+
+    /// The part of a lease owner that identifies one statement.
+    pub(in crate::dispatcher) fn unique_suffix() -> String {
+        format!("#{:08x}", rand::random::<u32>())
     }
 
     pub(in crate::dispatcher) fn add(&self, owner: String) {

@@ -57,7 +57,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(crate) struct RoutePermit {
     /// The aggregate types that must not be claimed; `None`: nothing may be claimed.
-    pub(crate) except: Option<Vec<String>>,
+    pub(crate) all_types_except: Option<Vec<String>>,
     /// The aggregate types that are left to other dispatchers. Unlike a conflict, a drain does not wait for them.
     pub(crate) left_to_others: Vec<String>,
     /// Counted from before the renewal was sent (P6).
@@ -139,7 +139,11 @@ impl RouteKeeper {
             source: source.map(str::to_owned),
             duration: config.lease,
             wakeup,
-            permit: watch::Sender::new(RoutePermit { except: None, left_to_others: Vec::new(), until: Instant::now() }),
+            permit: watch::Sender::new(RoutePermit {
+                all_types_except: None,
+                left_to_others: Vec::new(),
+                until: Instant::now(),
+            }),
             renewal: Mutex::new(Renewal { own, ..Renewal::default() }),
         }
     }
@@ -187,7 +191,8 @@ impl RouteKeeper {
 
     /// Whether a claim that was sent under this permit is still covered by the lease.
     pub(crate) fn covers(&self, permit: &RoutePermit) -> bool {
-        !self.has_expired() && self.permit.borrow().except == permit.except || Instant::now() < permit.until
+        !self.has_expired() && self.permit.borrow().all_types_except == permit.all_types_except
+            || Instant::now() < permit.until
     }
 
     /// Lets a waiting dispatcher take over. Call it when nothing is in flight any more.
@@ -237,8 +242,9 @@ impl RouteKeeper {
 
         let except = agreement.except();
         let until = sent + self.duration;
-        let permit = RoutePermit { except: except.clone(), left_to_others: self.left_to(&renewal.others), until };
-        if self.permit.send_replace(permit).except != except && reported.is_some() {
+        let permit =
+            RoutePermit { all_types_except: except.clone(), left_to_others: self.left_to(&renewal.others), until };
+        if self.permit.send_replace(permit).all_types_except != except && reported.is_some() {
             self.wakeup.wake(WakeReason::Poll);
         }
         Ok(())
@@ -328,7 +334,7 @@ pub(in crate::dispatcher) struct InboxRoutes {
 impl InboxRoutes {
     /// Only the holder of their lease knows that no dispatcher still sends without the inbox.
     pub(super) async fn are_leased(&self) -> Result<bool, StoreError> {
-        let in_conflict = self.keeper.permit().await?.except;
+        let in_conflict = self.keeper.permit().await?.all_types_except;
         let is_own = |name: &String| self.aggregate_types.as_ref().is_none_or(|own| own.contains(name));
         Ok(in_conflict.is_some_and(|names| !names.iter().any(is_own)))
     }
