@@ -233,7 +233,7 @@ format: ## Run rustfmt --check, shellcheck, tsc, gofmt, go vet, ruff and mypy, a
 
 .PHONY: code
 code: format ## Run format, then clippy on all targets
-	@cargo clippy --locked --workspace --all-targets --all-features -- -D warnings
+	@cargo clippy --locked --workspace --lib --bins --examples --tests --bench '*' --all-features -- -D warnings
 
 .PHONY: features
 features: ## Run rustdoc, and clippy on each feature separately
