@@ -124,7 +124,7 @@ async fn drain(database: &Database, queue_url: &str, otlp: &str, aws: &str) -> S
 }
 
 async fn drain_with(database: &Database, queue_url: &str, otlp: &str, aws: &str, variables: &[(&str, &str)]) -> String {
-    let run = Command::new(env!("CARGO_BIN_EXE_outbox"))
+    let run = Command::new(test_support::program::path())
         .args(["run", "--drain", "--listen=off", "--backoff-base=1ms", "--queue-url", queue_url])
         .env("DATABASE_URL", database.url())
         .env("AWS_ENDPOINT_URL", aws)

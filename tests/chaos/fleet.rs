@@ -150,7 +150,7 @@ impl<'a> Fleet<'a> {
         let place =
             if goes_by_topics() { "arn:aws:sns:us-east-1:000000000000:" } else { &format!("{endpoint}/000000000000/") };
         let route = |of: &str| format!("{of}={place}{of}s.fifo");
-        let program = env!("CARGO_BIN_EXE_outbox");
+        let program = test_support::program::path();
         let mut command = self.network.map_or_else(|| Command::new(program), |network| network.command(slot, program));
         command
             .args(["--json", "run", "--owner", &name, "--run-length", RUN_LENGTHS[slot % RUN_LENGTHS.len()]])

@@ -10,7 +10,7 @@ use ordered_outbox::{Dispatcher, DispatcherConfig, Store};
 use sqlx::AssertSqlSafe;
 use tokio_util::sync::CancellationToken;
 
-use crate::outbox::Outbox;
+use test_support::program::Outbox;
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, eventually, execute, rows};
 

@@ -1,7 +1,7 @@
 //! `outbox retry` and `outbox skip`: a person's answers to a gate.
 
-use crate::outbox::{Outbox, TempFile, die, filtered, publish_heads};
 use ordered_outbox::internals;
+use test_support::program::{Outbox, TempFile, die, filtered, publish_heads};
 use test_support::queue::Queue;
 use test_support::running::Running;
 use test_support::{Database, execute, ids, request, rows, seed};

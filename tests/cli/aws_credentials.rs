@@ -9,8 +9,8 @@ use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use serde_json::json;
 use tokio::task::JoinHandle;
 
-use crate::outbox::Outbox;
 use test_support::Database;
+use test_support::program::Outbox;
 
 /// What every way gives out in the end.
 const KEY: &str = "ASIAOFTHEROLE";

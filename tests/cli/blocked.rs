@@ -8,9 +8,8 @@ use ordered_outbox::outcome::Verdict;
 use ordered_outbox::store::GateFilter;
 use ordered_outbox::{Message, Store};
 use serde_json::{Value, json};
+use test_support::program::{Outbox, Ran, publish_heads};
 use test_support::{Database, Postgres, execute, fail, kill, make_due, request, rows, seed};
-
-use crate::outbox::{Outbox, Ran, publish_heads};
 
 struct Shop {
     store: Store,

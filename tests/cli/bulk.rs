@@ -3,8 +3,8 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::outbox::{Outbox, TempFile, filtered};
 use ordered_outbox::internals;
+use test_support::program::{Outbox, TempFile, filtered};
 use test_support::{Database, eventually, execute, ids, kill, request, rows, seed};
 
 /// Gates 1, 2, 3 and 4 with a row behind each; two causes, two event types.
@@ -75,7 +75,7 @@ async fn dead_messages_behind_a_gate_are_selected_only_on_request() {
 #[tokio::test]
 async fn an_interrupted_answer_says_how_many_were_answered() {
     let database = four_gates().await;
-    let retry = Command::new(env!("CARGO_BIN_EXE_outbox"))
+    let retry = Command::new(test_support::program::path())
         .args(["retry", "--aggregate-type", "order", "--yes", "--rate", "1/s"])
         .env("DATABASE_URL", database.url())
         .stdout(Stdio::piped())

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::outbox::{Outbox, Ran, filtered, with_newest};
+use test_support::program::{Outbox, Ran, filtered, with_newest};
 use test_support::queue::Queue;
 use test_support::sqs::{Fault, Sqs};
 use test_support::{Database, Postgres, execute, rows, seed};

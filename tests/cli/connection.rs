@@ -1,6 +1,6 @@
 //! The way to the database, and what is refused there. A password is never printed.
 
-use crate::outbox::{Outbox, TempFile, filtered, with_newest};
+use test_support::program::{Outbox, TempFile, filtered, with_newest};
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, execute};
 

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use ordered_outbox::without_inbox::Delivery;
 
-use crate::outbox::{Outbox, filtered};
+use test_support::program::{Outbox, filtered};
 use test_support::queue::Queue;
 use test_support::topic::{Topic, receive};
 use test_support::{Database, Postgres, seed};

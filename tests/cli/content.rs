@@ -7,7 +7,7 @@ use ordered_outbox::{NewMessage, Store};
 use serde_json::{Value, json};
 
 use crate::logins::Logins;
-use crate::outbox::{Outbox, Ran, die};
+use test_support::program::{Outbox, Ran, die};
 use test_support::queue::{Queue, Server};
 use test_support::topic::Topic;
 use test_support::{Database, Postgres, execute, migrate_to};

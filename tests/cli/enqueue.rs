@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::outbox::{Outbox, TempFile};
+use test_support::program::{Outbox, TempFile};
 use test_support::{Database, rows};
 
 /// The options of a good message, with `changes` behind them.

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::outbox::{Outbox, Ran};
 use test_support::Database;
+use test_support::program::{Outbox, Ran};
 use test_support::queue::Queue;
 
 /// A drain with these variables.

@@ -5,11 +5,11 @@ use std::time::Duration;
 use ordered_outbox::operator::{Action, EraseTarget, Erasure, OperatorError};
 use ordered_outbox::{Store, internals};
 use serde_json::json;
+use test_support::program::die;
 use test_support::{Postgres, execute, replacement, request};
 
 use crate::content::{drain, fails, outbox, succeeds, write};
 use crate::logins::Logins;
-use crate::outbox::die;
 
 const SECRET: &str = r#""secret""#;
 

@@ -43,7 +43,7 @@ impl Drop for Example {
 }
 
 fn outbox(database: &Database, args: &[&str]) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
+    let mut command = Command::new(test_support::program::path());
     command.args(args).env("DATABASE_URL", database.url()).env("AWS_ENDPOINT_URL", localstack());
     let ran = command.output().unwrap();
     assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::outbox::{Outbox, filtered};
+use test_support::program::{Outbox, filtered};
 use test_support::{Database, kill, seed};
 
 /// Gates 1, 2 and 5, by two causes.

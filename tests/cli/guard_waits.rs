@@ -3,12 +3,12 @@
 use ordered_outbox::{Store, enqueue, enqueue_many};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
+use test_support::program::Outbox;
 use test_support::queue::Queue;
 use test_support::running::Running;
 use test_support::{Database, Postgres, eventually, message, seed};
 
 use crate::logins::Logins;
-use crate::outbox::Outbox;
 
 /// What released programs run before they insert.
 const RELEASED: &str = "INSERT INTO outbox_guard (aggregate_id) VALUES ('KEY') \

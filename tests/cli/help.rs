@@ -3,7 +3,7 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-use crate::outbox::Outbox;
+use test_support::program::Outbox;
 
 #[test]
 fn the_help_of_every_subcommand_is_as_recorded() {
@@ -84,7 +84,7 @@ fn the_values_of_the_environment_are_not_shown() {
 #[test]
 fn a_renamed_binary_points_to_its_own_help() {
     for subcommand in ["", " status", " consumer late"] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
+        let mut command = Command::new(test_support::program::path());
         command.env_clear().arg0("/opt/bin/relay").args(subcommand.split_whitespace()).arg("--jsno");
         let stderr = String::from_utf8(command.output().unwrap().stderr).unwrap();
         assert!(stderr.ends_with(&format!("; see `relay{subcommand} --help`\n")), "{stderr}");

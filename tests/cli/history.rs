@@ -1,7 +1,7 @@
 //! `outbox history`
 
-use crate::outbox::{Outbox, TempFile, die, filtered, publish_heads};
 use ordered_outbox::internals;
+use test_support::program::{Outbox, TempFile, die, filtered, publish_heads};
 use test_support::{Database, execute, request, seed};
 
 #[tokio::test]

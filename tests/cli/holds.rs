@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::outbox::{Outbox, die, filtered};
+use test_support::program::{Outbox, die, filtered};
 use test_support::sqs::Sqs;
 use test_support::{Database, execute, rows, seed};
 

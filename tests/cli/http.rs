@@ -249,7 +249,7 @@ async fn an_address_that_is_taken_is_refused_before_anything_else_and_off_answer
     let queue = Queue::fifo().await;
     let first = Running::start(&database, queue.url()).await;
     let run = |listen: &str| {
-        Command::new(env!("CARGO_BIN_EXE_outbox"))
+        Command::new(test_support::program::path())
             .args(["run", "--drain", "--queue-url", queue.url()])
             .env("OUTBOX_LISTEN", listen)
             .env("DATABASE_URL", database.url())

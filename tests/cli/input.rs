@@ -3,7 +3,7 @@
 use ordered_outbox::store::{HoldKind, Login};
 use ordered_outbox::{NewMessage, Store};
 
-use crate::outbox::{Outbox, TempFile, die};
+use test_support::program::{Outbox, TempFile, die};
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, execute, rows, seed};
 

@@ -2,7 +2,7 @@
 
 use ordered_outbox::enqueue;
 
-use crate::outbox::{Outbox, TempFile, filtered};
+use test_support::program::{Outbox, TempFile, filtered};
 use test_support::running::Running;
 use test_support::{Database, eventually, execute, message, rows, seed};
 

@@ -3,7 +3,7 @@
 use ordered_outbox::Store;
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 
-use crate::outbox::{Outbox, Ran};
+use test_support::program::{Outbox, Ran};
 use test_support::{Database, Postgres};
 
 /// The roles that every release has, without their prefix.

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use serde_json::{Value, json};
 
-use crate::outbox::{Outbox, Ran};
+use test_support::program::{Outbox, Ran};
 use test_support::queue::Queue;
 use test_support::sqs::{Fault, Request, Sqs};
 use test_support::{Database, seed};

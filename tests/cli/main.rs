@@ -30,7 +30,6 @@ mod moves;
 mod names;
 mod network;
 mod operator;
-mod outbox;
 mod pgbouncer;
 mod pipes;
 mod processes;

@@ -5,7 +5,7 @@ use ordered_outbox::{MessageId, Store, internals};
 use serde_json::{Value, json};
 
 use crate::logins::Logins;
-use crate::outbox::{Outbox, Ran, die, publish_heads};
+use test_support::program::{Outbox, Ran, die, publish_heads};
 use test_support::{Database, Postgres, execute, ids, insert, request, seed};
 
 mod load;

@@ -1,9 +1,8 @@
 //! Every command reads an aggregate id by the same rule.
 
 use serde_json::json;
+use test_support::program::{Outbox, Ran};
 use test_support::{Database, execute};
-
-use crate::outbox::{Outbox, Ran};
 
 /// What is typed, and the message of the aggregate that it means.
 const MEANINGS: [(&str, i64); 5] = [("order-1 ", 1), ("\"order-1\"", 1), ("b ", 3), ("\"b \"", 3), ("'b'", 4)];

@@ -1,10 +1,10 @@
 //! Private CAs and proxies, for webhooks and SQS.
 
 use test_support::handler::{Handler, Reply};
+use test_support::program::{Outbox, Ran, TempFile};
 use test_support::sqs::Sqs;
 use test_support::{Database, seed};
 
-use crate::outbox::{Outbox, Ran, TempFile};
 use crate::tls_server::Authority;
 
 async fn outbox() -> Database {

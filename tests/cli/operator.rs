@@ -9,10 +9,9 @@ use ordered_outbox::operator::{
     Action, Delay, HoldTarget, NotSent, Obstacle, OperatorError, Plan, Risk, wait_until_sent,
 };
 use ordered_outbox::store::{GateFilter, HoldKind, NewContents};
+use test_support::program::{die, publish_heads};
 use test_support::{Database, seed};
 use tokio_util::sync::CancellationToken;
-
-use crate::outbox::{die, publish_heads};
 
 const RETRY: Action<'_> = Action::retry("ann", None);
 

@@ -10,7 +10,7 @@ use sqlx::postgres::PgConnectOptions;
 use sqlx::{Connection as _, Executor as _, PgConnection, Row as _};
 use tokio::net::TcpStream;
 
-use crate::outbox::{Outbox, TempFile};
+use test_support::program::{Outbox, TempFile};
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, eventually, rows, seed};
 
@@ -94,7 +94,7 @@ impl PgBouncer {
 
     fn outbox(&self, args: &[&str], queue: &Queue) -> Output {
         let args = [args, &["--listen=off", "--queue-url", queue.url()]].concat();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
+        let mut command = Command::new(test_support::program::path());
         command.args(args).env("DATABASE_URL", &self.url).env("AWS_ENDPOINT_URL", queue.endpoint()).output().unwrap()
     }
 }
@@ -130,7 +130,7 @@ async fn dispatchers_share_two_connections_of_pgbouncer_and_send_everything_in_o
         assert!(log.matches("client close request").count() >= 6, "{log}");
         assert!(rows(&store).await.iter().all(|(_, status, _)| status == "done"));
         let verify =
-            Command::new(env!("CARGO_BIN_EXE_outbox")).arg("verify").env("DATABASE_URL", database.url()).output();
+            Command::new(test_support::program::path()).arg("verify").env("DATABASE_URL", database.url()).output();
         assert_eq!(
             String::from_utf8_lossy(&verify.unwrap().stdout),
             "200 messages verified: no violation\n",
@@ -158,7 +158,7 @@ async fn a_pooler_in_transaction_mode_is_noticed_and_no_setting_stays_on_its_con
     let left = "SELECT string_agg(name, ' ') FROM pg_settings WHERE source = 'session' AND name <> 'application_name'";
     let left: Option<String> = next.fetch_one(left).await.unwrap().get(0);
     assert_eq!(left.as_deref().unwrap_or_default().replace("DateStyle", "").replace("TimeZone", "").trim(), "");
-    let migrate = Command::new(env!("CARGO_BIN_EXE_outbox")).arg("migrate").env("DATABASE_URL", &bouncer.url).output();
+    let migrate = Command::new(test_support::program::path()).arg("migrate").env("DATABASE_URL", &bouncer.url).output();
     let told = String::from_utf8(migrate.unwrap().stderr).unwrap();
     assert!(told.contains("connect directly to PostgreSQL"), "{told}");
 }

@@ -1,6 +1,6 @@
 //! `outbox purge`
 
-use crate::outbox::{Outbox, publish_heads};
+use test_support::program::{Outbox, publish_heads};
 use test_support::{Database, execute, rows, seed};
 
 /// Five rows done ten days ago, one done just now, one pending.

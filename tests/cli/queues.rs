@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::outbox::Outbox;
+use test_support::program::Outbox;
 use test_support::queue::{Queue, Received};
 use test_support::running::Running;
 use test_support::topic::Topic;

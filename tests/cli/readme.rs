@@ -28,7 +28,7 @@ fn checkout(database: &Database) -> TempDir {
         std::fs::create_dir_all(folder.path().join(name)).unwrap();
     }
     std::fs::write(folder.path().join("localstack/env"), format!("export DATABASE_URL='{}'", database.url())).unwrap();
-    symlink(env!("CARGO_BIN_EXE_outbox"), folder.path().join("target/debug/outbox")).unwrap();
+    symlink(test_support::program::path(), folder.path().join("target/debug/outbox")).unwrap();
     folder
 }
 

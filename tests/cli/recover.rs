@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::logins::Logins;
-use crate::outbox::{Outbox, filtered};
+use test_support::program::{Outbox, filtered};
 use test_support::{Database, Postgres, execute, seed};
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use ordered_outbox::{Dispatcher, DispatcherConfig, MessageId, Store, enqueue_man
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use crate::outbox::Outbox;
+use test_support::program::Outbox;
 use test_support::{Database, eventually, execute, message};
 
 const GATES: usize = 10_000;

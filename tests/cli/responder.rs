@@ -1,10 +1,10 @@
 //! The role that can retry and hold, but cannot replace or skip.
 
 use sqlx::AssertSqlSafe;
+use test_support::program::{Outbox, TempFile, die};
 use test_support::{Database, Postgres, execute, seed};
 
 use crate::logins::{Logins, ROLES};
-use crate::outbox::{Outbox, TempFile, die};
 
 /// Messages 1 and 2 are gates.
 async fn gated(postgres: Postgres) -> Logins {

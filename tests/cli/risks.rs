@@ -1,9 +1,8 @@
 //! Every form of `replace` warns that the original may have arrived.
 
 use serde_json::json;
+use test_support::program::{Outbox, Ran, die};
 use test_support::{Database, kill, seed};
-
-use crate::outbox::{Outbox, Ran, die};
 
 const WARNING: &str = "may have arrived before";
 const REJECTED: &str = "SqsRejected: InvalidMessageContents";

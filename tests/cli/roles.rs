@@ -9,7 +9,7 @@ use serde_json::json;
 use sqlx::Row as _;
 
 use crate::logins::{Logins, ROLES};
-use crate::outbox::{Outbox, TempFile, die, publish_heads, with_newest};
+use test_support::program::{Outbox, TempFile, die, publish_heads, with_newest};
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, execute, ids, message, request, rows, seed, untried};
 

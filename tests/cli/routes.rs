@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::outbox::{Outbox, filtered};
 use test_support::handler::Handler;
+use test_support::program::{Outbox, filtered};
 use test_support::queue::{Queue, Received};
 use test_support::running::Running;
 use test_support::sqs::Sqs;

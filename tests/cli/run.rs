@@ -1,7 +1,7 @@
 //! `outbox run`: what it refuses before it claims anything.
 
-use crate::outbox::Outbox;
 use ordered_outbox::operator::Action;
+use test_support::program::Outbox;
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, execute, seed};
 

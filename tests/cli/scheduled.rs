@@ -2,9 +2,8 @@
 
 use ordered_outbox::internals;
 use serde_json::{Value, json};
+use test_support::program::{Outbox, Ran};
 use test_support::{Database, execute, ids, request};
-
-use crate::outbox::{Outbox, Ran};
 
 /// Message 2 is due behind the reminder 1. Reminder 3 is alone, and 5 is scheduled behind 4.
 async fn reminders() -> Database {

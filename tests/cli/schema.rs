@@ -1,6 +1,6 @@
 //! Which outbox of a database is meant.
 
-use crate::outbox::{Outbox, filtered};
+use test_support::program::{Outbox, filtered};
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, execute};
 

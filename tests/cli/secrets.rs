@@ -1,7 +1,7 @@
 //! Passwords, keys, payloads and headers: whatever goes wrong, and however much is logged, none is shown.
 
 use crate::logins::Logins;
-use crate::outbox::{Outbox, Ran, TempFile, die};
+use test_support::program::{Outbox, Ran, TempFile, die};
 use test_support::queue::Queue;
 use test_support::running::Running;
 use test_support::{Database, Postgres};

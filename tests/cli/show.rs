@@ -2,7 +2,7 @@
 
 use ordered_outbox::{NewMessage, enqueue};
 
-use crate::outbox::{Outbox, die, filtered, publish_heads};
+use test_support::program::{Outbox, die, filtered, publish_heads};
 use test_support::{Database, seed};
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! `outbox source`
 
-use crate::outbox::Outbox;
 use test_support::Database;
+use test_support::program::Outbox;
 
 #[tokio::test]
 async fn check_warns_of_a_copy_until_it_has_its_own_source() {

@@ -1,6 +1,6 @@
 //! The start of `outbox run`: what can heal by itself is waited for, and only what can never work ends it.
 
-use crate::outbox::Outbox;
+use test_support::program::Outbox;
 use test_support::queue::Queue;
 use test_support::running::Running;
 use test_support::{Database, Postgres, eventually, execute, rows, seed};

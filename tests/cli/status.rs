@@ -5,7 +5,7 @@ use std::time::Duration;
 use ordered_outbox::internals::{self, Settlement};
 use ordered_outbox::outcome::Verdict;
 
-use crate::outbox::{Outbox, die, filtered};
+use test_support::program::{Outbox, die, filtered};
 use test_support::{Database, execute, expire_leases, request, seed};
 
 /// A gate with two rows behind it, a deferred head with one, an expired lease, and a row that is free to go.

@@ -1,6 +1,6 @@
 //! `outbox enqueue --stdin`: JSON lines.
 
-use crate::outbox::Outbox;
+use test_support::program::Outbox;
 use test_support::{Database, rows};
 
 /// A line of order-1.

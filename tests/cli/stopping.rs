@@ -23,7 +23,7 @@ struct Process {
 
 impl Process {
     fn start(database_url: &str, sqs: &Sqs, arguments: &[&str]) -> Self {
-        Self::start_by(Command::new(env!("CARGO_BIN_EXE_outbox")), database_url, sqs, arguments)
+        Self::start_by(Command::new(test_support::program::path()), database_url, sqs, arguments)
     }
 
     fn start_by(mut program: Command, database_url: &str, sqs: &Sqs, arguments: &[&str]) -> Self {
@@ -148,7 +148,7 @@ async fn sighup_stops_it_gracefully_however_often_it_comes() {
     let mut door = sqs.hold_next();
     // The tests themselves may run under nohup.
     let mut program = Command::new("perl");
-    program.args(["-e", "$SIG{HUP} = 'DEFAULT'; exec @ARGV", env!("CARGO_BIN_EXE_outbox")]);
+    program.args(["-e", "$SIG{HUP} = 'DEFAULT'; exec @ARGV", test_support::program::path()]);
     let mut process = Process::start_by(program, database.url(), &sqs, &["--publish-timeout", "30s"]);
     door.arrived().await;
     process.signal("-HUP").await;
@@ -163,7 +163,7 @@ async fn sighup_stops_it_gracefully_however_often_it_comes() {
 async fn under_nohup_sighup_stays_ignored() {
     let (database, sqs) = (Database::new().await, Sqs::start());
     let mut nohup = Command::new("nohup");
-    nohup.arg(env!("CARGO_BIN_EXE_outbox")).stdin(Stdio::null());
+    nohup.arg(test_support::program::path()).stdin(Stdio::null());
     let mut process = Process::start_by(nohup, database.url(), &sqs, &[]);
     process.tells("dispatching").await;
     process.signal("-HUP").await;

@@ -1,6 +1,7 @@
 //! TLS to PostgreSQL: who is believed, and what is reported of who is not.
 
-use crate::outbox::{Outbox, TempFile, filtered, with_newest};
+use test_support::program::{Outbox, TempFile, filtered, with_newest};
+
 use crate::tls_server::{Authority, TlsServer};
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use ordered_outbox::store::News;
 use ordered_outbox::{State, Store};
 use sqlx::Executor as _;
 
-use crate::outbox::Outbox;
+use test_support::program::Outbox;
 use test_support::server::{Server, installed};
 use test_support::{eventually, execute, seed};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ordered_outbox::Store;
 
 use crate::logins::{Logins, ROLES};
-use crate::outbox::{Outbox, TempFile, die};
+use test_support::program::{Outbox, TempFile, die};
 use test_support::{Database, Postgres, execute, migrate_to, seed};
 
 const RELEASED: [(i64, &str); 7] = [

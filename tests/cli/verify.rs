@@ -1,7 +1,7 @@
 //! `outbox verify`
 
-use crate::outbox::{Outbox, publish_heads};
 use ordered_outbox::internals;
+use test_support::program::{Outbox, publish_heads};
 use test_support::{Database, execute, request, seed};
 
 /// A finding of each kind in the order of their aggregates, the last two of which are no violations.

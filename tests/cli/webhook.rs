@@ -2,11 +2,11 @@
 
 use ordered_outbox::publisher::webhook::destination;
 use test_support::handler::{Handler, Reply};
+use test_support::program::{Outbox, Ran, TempFile};
 use test_support::queue::Queue;
 use test_support::running::Running;
 use test_support::{Database, eventually, execute, seed};
 
-use crate::outbox::{Outbox, Ran, TempFile};
 use crate::tls_server::Authority;
 
 /// An outbox with one message for each entry. An aggregate's type is the start of its id.

@@ -1,9 +1,9 @@
 //! Heads that are blocked without being dead.
 
+use test_support::program::publish_heads;
 use test_support::{Database, fail, make_due, seed};
 
 use crate::fixture::{ERROR, Fixture, MESSAGE, audited, cause, sql, texts};
-use crate::outbox::publish_heads;
 
 /// The heads 1 and 2 keep failing, and message 3 waits.
 async fn failing() -> Fixture {

@@ -1,10 +1,10 @@
 //! Bulk actions: selected first, confirmed by their count, and stoppable.
 
 use ordered_outbox::operator::Action;
+use test_support::program::die;
 use test_support::{eventually, seed};
 
 use crate::fixture::{ERROR, Fixture, audited, cause, dead, sql, texts};
-use crate::outbox::die;
 use crate::page::Form;
 
 const MANY: usize = 100;

@@ -1,11 +1,11 @@
 //! Links between a message, its cause and its effects, and between a replay and its original.
 
 use ordered_outbox::Store;
+use test_support::program::Outbox;
 use test_support::{Postgres, seed};
 
 use crate::fixture::{AGGREGATE, BOTH, Fixture, MESSAGE, RECEIVED, audited, inbox, sql};
 use crate::logins::Logins;
-use crate::outbox::Outbox;
 use crate::process::Console;
 
 const INVOICE: &str = "/aggregate?outbox=default&id=invoice-1";

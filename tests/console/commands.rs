@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use ordered_outbox::Store;
+use test_support::program::die;
 use test_support::seed;
 
 use crate::fixture::{AGGREGATE, ERROR, Fixture, MESSAGE, RECEIVED, audited, cause, dead, everything, gate};
 use crate::fixture::{receive, sql, texts};
-use crate::outbox::die;
 use crate::page::{Form, href};
 use crate::process::command;
 use crate::resend::{copies, delivered, sent};
@@ -21,7 +21,7 @@ async fn run(it: &Fixture, form: Form, more: &str) -> String {
     assert_eq!(everything(&it.store).await, before, "copying changes nothing");
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("payload.json"), "[2]").unwrap();
-    let programs = Path::new(env!("CARGO_BIN_EXE_outbox")).parent().unwrap();
+    let programs = Path::new(test_support::program::path()).parent().unwrap();
     let mut shell = command("/bin/bash", it.database.url());
     shell.env("PATH", programs).current_dir(folder.path()).args(["-c", &format!("{copied} {more}")]);
     let output = shell.output().await.unwrap();

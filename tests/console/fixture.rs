@@ -5,9 +5,9 @@ use ordered_outbox::fingerprint::Fingerprint;
 use ordered_outbox::store::Login;
 use serde_json::json;
 use sqlx::AssertSqlSafe;
+use test_support::program::die;
 use test_support::{Database, seed};
 
-use crate::outbox::die;
 use crate::page::{Form, Page, href};
 use crate::process::{Client, Console, PROXY};
 

@@ -4,8 +4,9 @@ use ordered_outbox::fingerprint::Fingerprint;
 use ordered_outbox::{NewMessage, enqueue_many};
 use serde_json::json;
 
+use test_support::program::die;
+
 use crate::fixture::{Fixture, MESSAGE, actions, everything};
-use crate::outbox::die;
 use crate::page::href;
 
 /// Also a valid aggregate id.

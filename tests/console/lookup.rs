@@ -1,9 +1,9 @@
 //! The overview, causes, timelines and search.
 
+use test_support::program::{Outbox, die, publish_heads};
 use test_support::seed;
 
 use crate::fixture::{AGGREGATE, ERROR, Fixture, MESSAGE, RECEIVED, cause, gated, receive, sql};
-use crate::outbox::{Outbox, die, publish_heads};
 use crate::page::href;
 
 #[tokio::test]

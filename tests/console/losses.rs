@@ -2,10 +2,10 @@
 
 use ordered_outbox::Store;
 use ordered_outbox::fingerprint::Fingerprint;
+use test_support::program::publish_heads;
 use test_support::seed;
 
 use crate::fixture::{AGGREGATE, Fixture, dead, receive, sql, texts};
-use crate::outbox::publish_heads;
 use crate::page::href;
 
 /// Messages 1 to 4 of `order-1` are sent, and the inbox has received these, in this order.

@@ -17,9 +17,6 @@ mod lookup;
 mod losses;
 mod messages;
 mod outages;
-#[allow(dead_code, reason = "shared with the tests of the command line")]
-#[path = "../cli/outbox.rs"]
-mod outbox;
 mod overview;
 mod page;
 mod prefix;

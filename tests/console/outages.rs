@@ -113,7 +113,7 @@ async fn it_reads_and_acts_through_pgbouncer_in_transaction_mode() {
         url.username(),
         url.password().unwrap()
     );
-    let file = crate::outbox::TempFile::new(settings);
+    let file = test_support::program::TempFile::new(settings);
     let mut pooler = Command::new("pgbouncer");
     if std::os::unix::fs::MetadataExt::uid(&std::fs::metadata(file.path()).unwrap()) == 0 {
         pooler.args(["-u", "nobody"]);

@@ -54,7 +54,7 @@ pub(crate) fn command(program: &str, url: &str) -> Command {
 
 impl Console {
     pub(crate) fn command(url: &str, args: &[&str]) -> Command {
-        let mut command = command(env!("CARGO_BIN_EXE_outbox"), url);
+        let mut command = command(test_support::program::path(), url);
         command.env("OUTBOX_CONSOLE_LISTEN", "127.0.0.1:0").args(["console", "--log=error"]).args(args);
         command
     }

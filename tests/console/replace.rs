@@ -4,8 +4,9 @@ use ordered_outbox::Store;
 use ordered_outbox::operator::view;
 use ordered_outbox::store::HoldKind;
 
+use test_support::program::die;
+
 use crate::fixture::{ERROR, Fixture, MESSAGE, RECEIVED, dead, receive, texts, write};
-use crate::outbox::die;
 
 const JSON: &str = r#"{"fee": 1.10, "cents": 12345678901234567890123, "currency": "EUR"}"#;
 const XML: &str = "\n<a>\r\n\tü &amp; </textarea>\r<b>EUR</b>\n</a> ";

@@ -1,10 +1,10 @@
 //! Resending one aggregate.
 
+use test_support::program::publish_heads;
 use test_support::queue::Queue;
 use test_support::{Database, seed};
 
 use crate::fixture::{AGGREGATE, Fixture, inbox, sql, texts};
-use crate::outbox::publish_heads;
 
 /// Messages 1 and 2 of `order-1` and 3 of `order-2` are sent. The inbox reads from the queue.
 pub(crate) async fn sent() -> (Fixture, Queue) {

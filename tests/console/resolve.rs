@@ -3,12 +3,12 @@
 use ordered_outbox::operator::Action;
 use ordered_outbox::store::HoldKind;
 use test_support::handler::Handler;
+use test_support::program::{Outbox, die};
 use test_support::seed;
 
 use crate::fixture::{
     AGGREGATE, ERROR, Fixture, MESSAGE, RECEIVED, audited, dead, everything, pages, receive, sql, write,
 };
-use crate::outbox::{Outbox, die};
 use crate::page::Form;
 use crate::process::command;
 
@@ -69,7 +69,7 @@ async fn a_view_does_not_change_what_is_sent() {
         Action::retry("bob", None).apply(&inbox, 101).await.unwrap();
         let handler = Handler::start();
         let args = ["run", "--drain", "--schema=billing", "--webhook", &handler.url()];
-        let mut dispatcher = command(env!("CARGO_BIN_EXE_outbox"), it.database.url());
+        let mut dispatcher = command(test_support::program::path(), it.database.url());
         assert!(dispatcher.args(args).arg("--listen=off").output().await.unwrap().status.success());
         sent.push(handler.requests()[0].header("webhook-id").unwrap().to_owned());
     }

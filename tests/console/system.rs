@@ -1,9 +1,9 @@
 //! The console on the services of `outbox.toml`.
 
+use test_support::program::TempFile;
 use test_support::{Database, seed};
 
 use crate::fixture::{inbox, sql};
-use crate::outbox::TempFile;
 use crate::process::Console;
 
 const AGGREGATE: &str = "/aggregate?outbox=shop.public&id=order-1";

@@ -3,10 +3,11 @@
 use ordered_outbox::internals::gate_kinds;
 use serde_json::{Value, json};
 
+use test_support::program::{Outbox, die};
+
 use crate::fixture::service::Service;
 use crate::fixture::{Inbox, assert_has, ours, with};
 use crate::handler::{Act, Ledger};
-use crate::outbox::{Outbox, die};
 
 const LISTS: [&str; 5] = ["blocked --by-cause", "blocked", "gates", "gates --by-fingerprint", "status"];
 const BOOK: &str = "INSERT INTO public.booking VALUES ('BODY')";

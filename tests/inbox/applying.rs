@@ -1,10 +1,10 @@
 //! `outbox_apply`
 
 use sqlx::{Executor as _, Row as _};
+use test_support::program::{die, publish_heads};
 use test_support::{Postgres, eventually};
 
 use crate::fixture::{Inbox, apply, assert_has, ours};
-use crate::outbox::{die, publish_heads};
 
 const WAITS: &str =
     "EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock')";

@@ -4,11 +4,11 @@ use ordered_outbox::without_inbox::Delivery;
 use ordered_outbox::{NewMessage, Store, enqueue};
 use serde_json::{Value, json};
 use test_support::handler::Handler;
+use test_support::program::{Outbox, die};
 use test_support::queue::Queue;
 use test_support::{Database, execute};
 
 use crate::fixture::{Inbox, assert_has};
-use crate::outbox::{Outbox, die};
 
 const TYPE: &str = "application/x-protobuf";
 

@@ -7,12 +7,12 @@ use ordered_outbox::{Dispatcher, DispatcherConfig, NewMessage, enqueue, enqueue_
 use serde_json::json;
 use sqlx::{Connection as _, PgConnection};
 use test_support::handler::Handler as Webhook;
+use test_support::program::{Outbox, TempFile};
 use test_support::{Postgres, kill};
 use tokio_util::sync::CancellationToken;
 
 use crate::fixture::service::{INVOICE, Service};
 use crate::fixture::{STORED, assert_has, of, ours, with};
-use crate::outbox::{Outbox, TempFile};
 
 const HEADER: &str = "/messageAttributes/outbox-cause/stringValue";
 

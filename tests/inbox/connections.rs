@@ -7,10 +7,9 @@ use ordered_outbox::Store;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
 use test_support::handler::Handler;
+use test_support::program::{Outbox, Ran, TempFile};
 use test_support::{Database, eventually, eventually_within};
 use tokio::process::{Child, Command};
-
-use crate::outbox::{Outbox, Ran, TempFile};
 
 const FILE: &str = r#"
 listen = "off"
@@ -63,7 +62,7 @@ impl Service {
 
     /// Returns once all four parts listen.
     async fn start(&self, options: &[&str]) -> Child {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
+        let mut command = Command::new(test_support::program::path());
         command.args(["run", "--service=bank"]).args(options).envs(self.variables());
         let child = command.stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
         eventually("all parts listen", || async { self.count(LISTENING).await == 4 }).await;

@@ -11,13 +11,13 @@ use serde_json::Value;
 use sqlx::{Connection as _, Executor as _, PgConnection, PgPool};
 use tempfile::TempDir;
 use test_support::handler::{Handler, Reply};
+use test_support::program::{Outbox, Ran};
 use test_support::{Database, Postgres, eventually, migrate_to, server};
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
 use crate::fixture::assert_has;
-use crate::outbox::{Outbox, Ran};
 
 struct Dev {
     child: Child,
@@ -28,7 +28,7 @@ struct Dev {
 
 impl Dev {
     async fn start(folder: &Path, url: Option<&str>, options: &[&str]) -> Self {
-        Self::spawn(Path::new(env!("CARGO_BIN_EXE_outbox")), folder, url.map(|url| ("DATABASE_URL", url)), options)
+        Self::spawn(Path::new(test_support::program::path()), folder, url.map(|url| ("DATABASE_URL", url)), options)
             .await
     }
 
@@ -164,7 +164,7 @@ async fn its_own_server_has_a_utf8_locale_and_no_foreign_settings() {
     let (folder, programs) = (project(), programs().await);
     let variables = [("PGSSLMODE", "require"), ("PGOPTIONS", "-c default_transaction_read_only=on")];
     let options = ["--postgres-bin", programs.to_str().unwrap()];
-    let dev = Dev::spawn(Path::new(env!("CARGO_BIN_EXE_outbox")), folder.path(), variables, &options).await;
+    let dev = Dev::spawn(Path::new(test_support::program::path()), folder.path(), variables, &options).await;
     let mut connection = PgConnection::connect(&dev.said("database")).await.unwrap();
     assert_eq!(sqlx::query_scalar::<_, String>("SELECT lower('Ä')").fetch_one(&mut connection).await.unwrap(), "ä");
     assert_eq!(dev.interrupt().await, (Some(0), String::new()));
@@ -180,7 +180,7 @@ async fn it_finds_the_server_that_pnpm_has_installed() {
     for folder in [&own, &server] {
         std::fs::create_dir_all(folder).unwrap();
     }
-    std::fs::hard_link(env!("CARGO_BIN_EXE_outbox"), own.join("outbox")).unwrap();
+    std::fs::hard_link(test_support::program::path(), own.join("outbox")).unwrap();
     for name in ["initdb", "postgres"] {
         std::os::unix::fs::symlink(programs().await.join(name), server.join(name)).unwrap();
     }

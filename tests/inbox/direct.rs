@@ -2,11 +2,11 @@
 
 use ordered_outbox::{NewMessage, Store, enqueue};
 use test_support::handler::Handler;
+use test_support::program::{Outbox, Ran, TempFile};
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, eventually, execute, rows, seed};
 
 use crate::fixture::{Inbox, assert_has};
-use crate::outbox::{Outbox, Ran, TempFile};
 
 const ROUTE: &str = "--route=order=inbox:ledger";
 
@@ -140,7 +140,7 @@ async fn a_failing_inbox_spends_no_attempt() {
     let (outbox, inbox) = pair().await;
     seed(&outbox, &[("a", "Paid")]).await;
     inbox.sql("ALTER TABLE outbox ADD CONSTRAINT broken CHECK (event_type <> 'Paid')").await;
-    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_outbox"));
+    let mut command = tokio::process::Command::new(test_support::program::path());
     command.args(["run", ROUTE, "--max-attempts=1", "--listen=off", "--log=off", "--breaker-cap=1s"]);
     let _running = command.env("DATABASE_URL", inbox.database.url()).kill_on_drop(true).spawn().unwrap();
     let is_retried = "SELECT FROM outbox WHERE lease_version > 2 AND last_error LIKE '%inbox:ledger%broken%'";

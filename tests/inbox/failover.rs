@@ -2,12 +2,12 @@
 
 use ordered_outbox::Store;
 use sqlx::{Connection as _, Executor as _, PgConnection};
+use test_support::program::Outbox;
 use test_support::server::{self, Server};
 use test_support::{eventually, execute, rows, seed};
 use tokio::process::{Child, Command};
 
 use crate::fixture::{Inbox, assert_has};
-use crate::outbox::Outbox;
 
 /// An outbox with the unsent messages Placed and Paid, and the inbox `mail` in the same database.
 struct Producer {
@@ -38,7 +38,7 @@ impl Producer {
 
     /// No lease expires, so only the dispatcher's own results can move its messages.
     fn dispatch(&self, route: &str, bank_url: &str) -> Child {
-        Command::new(env!("CARGO_BIN_EXE_outbox"))
+        Command::new(test_support::program::path())
             .args(["run", "--listen=off", "--log=off", "--breaker-cap=1s", "--lease=1h", "--publish-timeout=10m"])
             .args(["--route", route])
             .envs([("DATABASE_URL", self.url.as_str()), ("BANK_DATABASE_URL", bank_url)])

@@ -1,10 +1,10 @@
 //! A route to several inboxes, and an inbox that takes only some event types.
 
+use test_support::program::Outbox;
 use test_support::{execute, seed};
 
 use crate::fixture::shop::{BOTH, Shop};
 use crate::fixture::{Inbox, assert_has, foreign, ours, with};
-use crate::outbox::Outbox;
 
 #[tokio::test]
 async fn inboxes_of_one_database_share_a_transaction() {

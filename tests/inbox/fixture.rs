@@ -3,9 +3,8 @@
 use ordered_outbox::Store;
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, PgExecutor};
+use test_support::program::{Outbox, Ran};
 use test_support::{Database, Postgres};
-
-use crate::outbox::{Outbox, Ran};
 
 #[path = "fixture/service.rs"]
 pub(crate) mod service;

@@ -4,11 +4,11 @@ use ordered_outbox::Store;
 use ordered_outbox::store::Login;
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Executor as _};
+use test_support::program::Outbox;
 use test_support::queue::Queue;
 use test_support::{Database, Postgres, migrate_to, seed};
 
 use crate::fixture::{Inbox, assert_has, ours, receive};
-use crate::outbox::Outbox;
 
 #[tokio::test]
 async fn an_outbox_is_installed_beside_inboxes() {

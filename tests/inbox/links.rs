@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 
+use test_support::program::{Outbox, Ran};
+
 use crate::fixture::service::{INVOICE, Service};
 use crate::fixture::{DUPLICATE, GATED, assert_has};
-use crate::outbox::{Outbox, Ran};
 
 /// The shop's order 1 is applied in billing, whose invoice 1 waits in the ledger's inbox.
 async fn chain() -> [Service; 3] {

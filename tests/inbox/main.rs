@@ -31,9 +31,6 @@ mod leases;
 mod links;
 mod moved;
 mod optional;
-#[path = "../cli/outbox.rs"]
-#[expect(dead_code, reason = "shared with the tests of the command line")]
-mod outbox;
 mod polling;
 mod process;
 mod properties;

@@ -8,6 +8,7 @@ use futures::future::join_all;
 use ordered_outbox::{Health, Receiver};
 use serde_json::json;
 use test_support::handler::Handler;
+use test_support::program::Outbox;
 use test_support::queue::Queue;
 use test_support::running::Running;
 use test_support::sqs::{Fault, Sqs};
@@ -16,7 +17,6 @@ use test_support::{Database, eventually, seed};
 use tokio_util::sync::CancellationToken;
 
 use crate::fixture::{Inbox, assert_has};
-use crate::outbox::Outbox;
 use crate::process::Receiving;
 
 /// Sends messages of up to 20 aggregates from the outbox beside the inbox.

@@ -1,10 +1,10 @@
 //! `outbox reconcile --repair` for an inbox that is owed messages, with and without a hold.
 
+use test_support::program::{Outbox, Ran, TempFile};
 use test_support::{Database, execute, seed};
 
 use crate::fixture::assert_has;
 use crate::fixture::shop::{BOTH, Shop};
-use crate::outbox::{Outbox, Ran, TempFile};
 
 const REPAIR: &str = "reconcile --consumer-schema=ledger --repair --reason=lost --yes";
 const INBOX: &str = "--queue=inbox:ledger@bank";

@@ -1,13 +1,13 @@
 //! P11: a restored service handles a message again, and the inbox downstream recognizes the result.
 
 use serde_json::{Value, json};
+use test_support::program::{Outbox, Ran};
 use test_support::queue::Queue;
 use test_support::topic::Topic;
 use test_support::{Postgres, eventually};
 
 use crate::fixture::service::{INVOICE, Service};
 use crate::fixture::{DUPLICATE, GATED, STORED, assert_has, ours, receive, redriven};
-use crate::outbox::{Outbox, Ran};
 
 fn enqueue(aggregate_id: &str, event_type: &str, payload: i32) -> String {
     format!("SELECT outbox_enqueue('invoice', '{aggregate_id}', '{event_type}', '{payload}');")

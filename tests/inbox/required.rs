@@ -1,10 +1,10 @@
 //! Careless handlers behind an inbox with `--require-apply`. P10
 
+use test_support::program::publish_heads;
 use test_support::{Postgres, eventually};
 
 use crate::fixture::{Inbox, assert_has, ours};
 use crate::handler::{Act, Ledger};
-use crate::outbox::publish_heads;
 
 async fn ledger() -> Ledger {
     Ledger::start(Inbox::new().await, true, &[]).await

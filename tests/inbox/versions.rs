@@ -1,9 +1,9 @@
 //! Which versions of an event type a command's `--event-type` selects.
 
+use test_support::program::{Outbox, Ran};
 use test_support::{execute, seed};
 
 use crate::fixture::{Inbox, assert_has, ours};
-use crate::outbox::{Outbox, Ran};
 
 /// An inbox beside an outbox that has sent two versions of `Cancelled`. The inbox has lost both.
 async fn after_a_loss() -> Inbox {

@@ -41,7 +41,7 @@ impl Service {
     }
 
     pub(crate) fn command(&self, words: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
+        let mut command = Command::new(test_support::program::path());
         command.args(words.split_whitespace()).stdin(Stdio::null()).kill_on_drop(true).env_clear();
         for name in ["AWS_REGION", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"] {
             command.env(name, std::env::var(name).expect("run the tests with `make test`"));

@@ -2,10 +2,10 @@
 
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use test_support::eventually;
+use test_support::program::Ran;
 
 use crate::fixture::{Pipeline, client, unique};
 use crate::inbox::assert_has;
-use crate::outbox::Ran;
 
 /// The state and the finding of a check.
 #[track_caller]

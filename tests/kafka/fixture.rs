@@ -13,11 +13,11 @@ use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use serde_json::Value;
 use test_support::handler::Handler;
+use test_support::program::{Outbox, Ran};
 use test_support::running::Running;
 use test_support::{eventually, execute};
 
 use crate::inbox::{Inbox, assert_has};
-use crate::outbox::{Outbox, Ran};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 

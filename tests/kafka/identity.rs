@@ -1,12 +1,12 @@
 //! What identifies a record, and what makes two the same.
 
 use ordered_outbox::NewMessage;
+use test_support::program::Outbox;
 use test_support::{execute, seed};
 
 use crate::fixture::{DRAIN, Pipeline, TextRecord, Topic, unique};
 use crate::inbox::assert_has;
 use crate::inbox::service::{INVOICE, Service};
-use crate::outbox::Outbox;
 
 async fn write(topic: &Topic, (key, value, headers): &TextRecord, added: &[(&str, &str)]) {
     let headers: Vec<_> =

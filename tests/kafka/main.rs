@@ -8,9 +8,6 @@ mod identity;
 mod inbox;
 mod library;
 mod oauth;
-#[path = "../cli/outbox.rs"]
-#[expect(dead_code, reason = "shared with the tests of the command line")]
-mod outbox;
 mod positions;
 mod receiving;
 mod security;

@@ -10,12 +10,12 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::json;
 use test_support::eventually;
 use test_support::handler::{Handler, Reply};
+use test_support::program::TempFile;
 use url::Url;
 
 use crate::checking::found;
 use crate::fixture::variable;
 use crate::inbox::assert_has;
-use crate::outbox::TempFile;
 use crate::security::{SEND, login, receive, secure};
 
 /// The broker has one validator for OAUTHBEARER, which takes MSK's tokens. To the program, it is opaque.

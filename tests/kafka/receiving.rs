@@ -7,12 +7,12 @@ use rdkafka::Offset;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
 use serde_json::{Value, json};
 use test_support::handler::Reply;
+use test_support::program::Outbox;
 use test_support::{eventually, execute, seed};
 
 use crate::fixture::{DRAIN, Pipeline, client, unique};
 use crate::inbox::assert_has;
 use crate::inbox::service::{INVOICE, Service};
-use crate::outbox::Outbox;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_reach_the_handler_in_order_with_their_ids() {

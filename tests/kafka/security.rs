@@ -2,12 +2,12 @@
 
 use ordered_outbox::NewMessage;
 use test_support::handler::{Handler, Reply};
+use test_support::program::{Outbox, TempFile};
 use test_support::{eventually, rows, seed};
 
 use crate::checking::found;
 use crate::fixture::{Pipeline, variable};
 use crate::inbox::assert_has;
-use crate::outbox::{Outbox, TempFile};
 
 pub(crate) const SEND: &str = "--queue-url=kafka:TOPIC";
 

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use ordered_outbox::NewMessage;
 use serde_json::json;
+use test_support::program::Outbox;
 use test_support::{eventually, execute, rows, seed};
 
 use crate::fixture::{Pipeline, unique, variable};
 use crate::inbox::assert_has;
-use crate::outbox::Outbox;
 
 async fn statuses(it: &Pipeline) -> Vec<String> {
     rows(&it.outbox).await.into_iter().map(|(_, status, _)| status).collect()

@@ -8,12 +8,12 @@ use rdkafka::mocking::MockCluster;
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use test_support::link::{Link, State};
+use test_support::program::TempFile;
 use test_support::{eventually, eventually_within};
 
 use crate::checking::found;
 use crate::fixture::{DRAIN, Pipeline, Topic, client, unique};
 use crate::inbox::assert_has;
-use crate::outbox::TempFile;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 

@@ -75,7 +75,7 @@ impl Database {
     /// The program `outbox`, on this database. `PROGRAM` names another build of it.
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let program = std::env::var("PROGRAM").ok().filter(|path| !path.is_empty());
-        let mut command = Command::new(program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_outbox")));
+        let mut command = Command::new(program.as_deref().unwrap_or(test_support::program::path()));
         command.args(args).env("OUTBOX_SCHEMA", self.schema);
         command.env("DATABASE_URL", &self.url).env_remove("DATABASE_URL_FILE");
         command

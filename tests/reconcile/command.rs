@@ -1,7 +1,8 @@
 //! Output, exit codes, wrong settings and privileges.
 
+use test_support::program::{Outbox, TempFile};
+
 use crate::fixture::{Pair, assert_exit, lines, sql};
-use crate::outbox::{Outbox, TempFile};
 
 #[tokio::test]
 async fn the_text_ends_with_the_next_steps() {

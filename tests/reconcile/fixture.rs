@@ -4,9 +4,8 @@ use ordered_outbox::Store;
 use ordered_outbox::store::Login;
 use serde_json::{Value, json};
 use sqlx::AssertSqlSafe;
+use test_support::program::{Outbox, Ran};
 use test_support::{Database, Postgres};
-
-use crate::outbox::{Outbox, Ran};
 
 pub(crate) struct Pair {
     pub(crate) producer: Store,

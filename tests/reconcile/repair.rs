@@ -1,7 +1,8 @@
 //! `--repair`
 
+use test_support::program::{Outbox, TempFile};
+
 use crate::fixture::{Pair, assert_exit, sql};
-use crate::outbox::{Outbox, TempFile};
 
 const REPAIR: &str = "--repair --reason lost --yes";
 

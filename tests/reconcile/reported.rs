@@ -1,7 +1,8 @@
 //! `--repair --reported`, which is the command of the alert.
 
+use test_support::program::{Outbox, TempFile};
+
 use crate::fixture::{Pair, assert_exit, sql};
-use crate::outbox::{Outbox, TempFile};
 use crate::running::{OFTEN, Schedule};
 
 const REPAIR: &str = "--repair --reported --reason lost --yes --rate 100000";

@@ -15,7 +15,7 @@ async fn the_metrics_keep_the_last_verdict_through_a_failure() {
     let pair = Pair::marks().await;
     pair.send("a", [1]).await;
     let file = NamedTempFile::new().unwrap();
-    let _process = Command::new(env!("CARGO_BIN_EXE_outbox"))
+    let _process = Command::new(test_support::program::path())
         .args("reconcile --json --consumer-schema ledger --every 200ms --listen 127.0.0.1:0".split(' '))
         .env_clear()
         .envs(["DATABASE_URL", "CONSUMER_DATABASE_URL"].map(|name| (name, pair.database.url())))
@@ -51,7 +51,7 @@ async fn the_metrics_keep_the_last_verdict_through_a_failure() {
 
 /// Returns after its first run.
 async fn hourly(pair: &Pair) -> Child {
-    let process = Command::new(env!("CARGO_BIN_EXE_outbox"))
+    let process = Command::new(test_support::program::path())
         .args("reconcile --consumer-schema ledger --every 1h --older-than 2s --listen off --log error".split(' '))
         .env_clear()
         .envs(["DATABASE_URL", "CONSUMER_DATABASE_URL"].map(|name| (name, pair.database.url())))

@@ -2,10 +2,10 @@
 
 use sqlx::{Executor as _, PgPool};
 use test_support::eventually;
+use test_support::program::Outbox;
 use test_support::server::{self, Server};
 
 use crate::fixture::{Pair, sql};
-use crate::outbox::Outbox;
 use crate::running::{OFTEN, Schedule};
 
 #[tokio::test]

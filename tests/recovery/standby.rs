@@ -9,7 +9,7 @@ use test_support::{eventually, kill, seed};
 
 /// What it says, and its exit code.
 fn run(url: &str, args: &[&str]) -> (String, Option<i32>) {
-    let output = Command::new(env!("CARGO_BIN_EXE_outbox"))
+    let output = Command::new(test_support::program::path())
         .args(args)
         .env_clear()
         .env("DATABASE_URL", url)

@@ -8,10 +8,9 @@ use ordered_outbox::publisher::RecordingPublisher;
 use ordered_outbox::store::Resend;
 use ordered_outbox::{MessageId, Store, internals};
 use sqlx::AssertSqlSafe;
+use test_support::program::{Outbox, Ran};
 use test_support::{Database, execute, ids, request, seed};
 use tokio_util::sync::CancellationToken;
-
-use crate::outbox::{Outbox, Ran};
 
 pub(crate) const AGAIN: &str = "resend again --since=1d --reason=bug --yes";
 pub(crate) const SENT_AN_HOUR_AGO: &str = "UPDATE outbox SET status = 'done', done_at = now() - interval '1 hour'";

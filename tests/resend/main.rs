@@ -11,9 +11,6 @@ mod inbox;
 mod logins;
 mod missing;
 mod moves;
-#[path = "../cli/outbox.rs"]
-#[expect(dead_code, reason = "shared with the tests of the command line")]
-mod outbox;
 mod records;
 mod resuming;
 mod selecting;

@@ -2,11 +2,11 @@
 
 use ordered_outbox::operator::resend::Purpose;
 use ordered_outbox::store::NewSource;
+use test_support::program::{Outbox, Ran};
 use test_support::queue::Queue;
 
 use crate::fixture::{SENT_AN_HOUR_AGO, Shop, to};
 use crate::inbox::{Inbox, assert_has};
-use crate::outbox::{Outbox, Ran};
 
 const NO_ROOM: &str = "no room for the attribute outbox-moved-to";
 

@@ -1,10 +1,10 @@
 //! Filters, reports and confirmation.
 
+use test_support::program::Ran;
 use test_support::queue::{Queue, Received};
 
 use crate::fixture::{AGAIN, Shop};
 use crate::inbox::assert_has;
-use crate::outbox::Ran;
 
 const REPORT: &str = r#"{"kind":"start","source":"shop"}
 {"kind":"missing","aggregate_id":"a","ids":[1,3],"overtaken":true}

@@ -1,11 +1,11 @@
 //! The program beside an application that has the handler.
 
 use test_support::eventually;
+use test_support::program::{Outbox, TempFile};
 use test_support::queue::Queue;
 use test_support::running::Running;
 
 use crate::fixture::{App, BILLED, STEP, assert_has, message, start};
-use crate::outbox::{Outbox, TempFile};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drain_receives_and_leaves_the_messages_to_the_application() {

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use ordered_outbox::service::{ErrorKind, Event, Outbox, Service, Tx};
 use test_support::eventually;
+use test_support::program::{self, TempFile};
 use test_support::queue::Queue;
 use test_support::topic::Topic;
 
 use crate::fixture::{App, BILLED, STEP, assert_has, book, message, start};
 use crate::log::Log;
-use crate::outbox::{self, TempFile};
 
 /// Orders go to the service's own function, and invoices through its inbox.
 const SHOP: &str = "
@@ -36,7 +36,7 @@ async fn the_service_and_the_commands_read_one_file() {
     app.reaches("ledger", &["done"]).await;
     app.reaches("public", &["done"; 2]).await;
 
-    let program = outbox::Outbox::new().env("OUTBOX_CONFIG", file.path()).env("SHOP_DATABASE_URL", app.database.url());
+    let program = program::Outbox::new().env("OUTBOX_CONFIG", file.path()).env("SHOP_DATABASE_URL", app.database.url());
     assert_has(&program.run(&["reconcile", "--older-than=0s"]), "1 message compared: no difference");
     assert_eq!(app.entries().await, ["1", "2"]);
     running.stop().await;
@@ -213,9 +213,9 @@ impl TwoQueues {
         )
     }
 
-    fn run(&self, queues: usize, command: &str) -> outbox::Ran {
+    fn run(&self, queues: usize, command: &str) -> program::Ran {
         let file = TempFile::new(self.file(queues));
-        let program = outbox::Outbox::new().with_aws().env("OUTBOX_CONFIG", file.path());
+        let program = program::Outbox::new().with_aws().env("OUTBOX_CONFIG", file.path());
         let program = program.env("WEB_DATABASE_URL", self.producers[0].database.url());
         let program = program.env("STORE_DATABASE_URL", self.producers[1].database.url());
         program.env("SHOP_DATABASE_URL", self.consumer.database.url()).run(&command.split(' ').collect::<Vec<_>>())
@@ -325,7 +325,7 @@ async fn two_services_on_one_inbox_can_be_separated_and_then_have_applied_each_e
         .join("\n"),
     );
     let command = |command: &str| {
-        let program = outbox::Outbox::new().with_aws().env("OUTBOX_CONFIG", file.path());
+        let program = program::Outbox::new().with_aws().env("OUTBOX_CONFIG", file.path());
         let program = program.env("SHOP_DATABASE_URL", producer.database.url());
         let program = program.env("BILLING_DATABASE_URL", consumer.database.url());
         let ran =

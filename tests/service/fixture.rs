@@ -5,11 +5,10 @@ use std::time::Duration;
 use ordered_outbox::service::{Error, Event, EventType, HandlerError, Outbox, Service, Tx};
 use ordered_outbox::{DispatcherConfig, NewMessage};
 use sqlx::{AssertSqlSafe, Executor as _, PgPool};
+use test_support::program::{self, Ran};
 use test_support::{Database, Postgres, eventually};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-
-use crate::outbox::{self, Ran};
 
 pub(crate) const STEP: EventType<String> = EventType::new("order", "Step");
 pub(crate) const BILLED: EventType<String> = EventType::new("invoice", "Billed");
@@ -97,7 +96,7 @@ impl App {
 
     /// Runs a command of the program, given as words.
     pub(crate) fn run(&self, command: &str) -> Ran {
-        outbox::Outbox::on(&self.database).with_aws().run(&command.split(' ').collect::<Vec<_>>())
+        program::Outbox::on(&self.database).with_aws().run(&command.split(' ').collect::<Vec<_>>())
     }
 }
 

@@ -12,9 +12,6 @@ mod helpers;
 mod log;
 mod migration;
 mod monitoring;
-#[path = "../cli/outbox.rs"]
-#[expect(dead_code, reason = "shared with the tests of the command line")]
-mod outbox;
 mod pipeline;
 mod pool;
 mod protection;

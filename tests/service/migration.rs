@@ -2,11 +2,11 @@
 
 use ordered_outbox::service::Service;
 use sqlx::PgPool;
+use test_support::program::{Outbox, TempFile};
 use test_support::{Database, Postgres};
 
 use crate::fixture::{App, BILLED, STEP, assert_has, book, start};
 use crate::log::Log;
-use crate::outbox::{Outbox, TempFile};
 
 const LEFT: &str = "the migration has left something to an operator";
 

@@ -7,12 +7,12 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use ordered_outbox::service::{ErrorKind, ReconcileSchedule, Service, Warning};
 use sqlx::{Executor as _, PgPool};
 use test_support::eventually;
+use test_support::program::{Outbox, TempFile};
 use test_support::queue::Queue;
 use test_support::server::{self, Server};
 
 use crate::fixture::{App, assert_has, start};
 use crate::log::Log;
-use crate::outbox::{Outbox, TempFile};
 
 const UNSCHEDULED: &str = "a message that is lost there goes unnoticed";
 const ASYNCHRONOUS: &str = "the server has physical standbys, but none is synchronous";

@@ -3,8 +3,9 @@
 use ordered_outbox::service::{ExternalEvent, Service};
 use sqlx::{AssertSqlSafe, Executor as _};
 
+use test_support::program::Outbox;
+
 use crate::fixture::{App, assert_has, start};
-use crate::outbox::Outbox;
 
 const COMMANDS: [&str; 8] = ["status", "show 1", "show 2", "history a", "gates", "blocked", "audit", "verify"];
 

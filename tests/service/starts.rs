@@ -18,7 +18,7 @@ struct Program(Child, NamedTempFile);
 impl Program {
     fn start(app: &App, options: &[String]) -> Self {
         let log = NamedTempFile::new().unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
+        let mut command = Command::new(test_support::program::path());
         command.args(["run", "--listen=off"]).args(options).env("DATABASE_URL", app.database.url());
         Self(command.stderr(log.reopen().unwrap()).spawn().unwrap(), log)
     }

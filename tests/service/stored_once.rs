@@ -2,11 +2,11 @@
 
 use ordered_outbox::service::Service;
 use test_support::handler::Handler;
+use test_support::program::{Outbox, TempFile};
 use test_support::running::Running;
 use test_support::{Database, Postgres, eventually};
 
 use crate::fixture::{App, BILLED, STEP, assert_has, book, message, start};
-use crate::outbox::{Outbox, TempFile};
 
 async fn requiring_orders() -> App {
     let app = App::new().await;

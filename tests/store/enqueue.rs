@@ -297,7 +297,7 @@ async fn the_largest_ids_reach_localstack_intact() {
 /// Returns the warnings.
 fn drain(database: &Database, queue: &Queue) -> String {
     let args = ["run", "--drain", "--listen=off", "--log=warn", "--queue-url", queue.url()];
-    let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
+    let mut command = Command::new(test_support::program::path());
     command.args(args).env("DATABASE_URL", database.url()).env("AWS_ENDPOINT_URL", queue.endpoint());
     let ran = command.output().unwrap();
     assert!(ran.status.success(), "{ran:?}");

@@ -13,6 +13,7 @@ pub mod database;
 pub mod handler;
 pub mod link;
 pub mod mutation;
+pub mod program;
 pub mod prometheus;
 pub mod queue;
 pub mod running;

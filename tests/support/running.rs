@@ -1,6 +1,5 @@
 //! A real `outbox run`, and what it answers over HTTP.
 
-use std::ffi::OsString;
 use std::io::Read as _;
 use std::process::{Child, Command, Stdio};
 
@@ -8,7 +7,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::queue::localstack;
-use super::{Database, eventually};
+use super::{Database, eventually, program};
 
 /// An `outbox run`, and where it answers.
 pub struct Running {
@@ -46,16 +45,11 @@ pub async fn ask(address: &str, request: &str) -> Answer {
     Answer { status, head: head.to_lowercase(), body: body.to_owned() }
 }
 
-/// The program `outbox`. Cargo tells its tests where it is, and not this crate.
-fn program() -> OsString {
-    std::env::var_os("CARGO_BIN_EXE_outbox").expect("`cargo test` starts this")
-}
-
 impl Running {
     /// A dispatcher of this database and queue, once it is ready: before, not all of its metrics are there.
     pub async fn start(database: &Database, queue_url: &str) -> Self {
         let log = std::env::temp_dir().join(format!("outbox-http-{:016x}.log", rand::random::<u64>()));
-        let child = Command::new(program())
+        let child = Command::new(program::path())
             .args(["--json", "run", "--listen", "127.0.0.1:0", "--queue-url", queue_url, "--sample-interval", "100ms"])
             .env("DATABASE_URL", database.url())
             .env("AWS_ENDPOINT_URL", localstack())
@@ -86,7 +80,7 @@ impl Running {
     /// Like [`begin`](Self::begin), for `run` or `receive`.
     pub async fn command(database: &Database, args: &[&str]) -> Self {
         let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
-        let child = Command::new(program())
+        let child = Command::new(program::path())
             .args(args)
             .args(["--listen", &address])
             .env("DATABASE_URL", database.url())

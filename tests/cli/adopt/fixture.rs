@@ -2,9 +2,8 @@
 
 use ordered_outbox::Store;
 use sqlx::AssertSqlSafe;
+use test_support::program::{Outbox, Ran};
 use test_support::{Database, Postgres};
-
-use crate::outbox::{Outbox, Ran};
 
 pub(super) const TIMESTAMP: &str = "payload jsonb DEFAULT '{}', sent_at timestamptz";
 pub(super) const STATUS: &str = "payload jsonb DEFAULT '{}', status text DEFAULT 'ready'";

@@ -1,9 +1,9 @@
 //! Where going on would lose, double or reorder a message, the command stops and names the option.
 
 use test_support::eventually;
+use test_support::program::Outbox;
 
 use super::fixture::{BY_STATUS, STATUS, Shop, TIMESTAMP, table};
-use crate::outbox::Outbox;
 
 #[tokio::test]
 async fn all_questions_come_in_one_run() {

@@ -7,7 +7,7 @@ use ordered_outbox::{Store, without_inbox};
 use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
 
-use crate::outbox::Outbox;
+use test_support::program::Outbox;
 use test_support::queue::{Queue, localstack};
 use test_support::running::Running;
 use test_support::server::{Server, installed};
@@ -30,7 +30,7 @@ impl Shard {
         let url = format!("postgres://outbox@127.0.0.1:{}/postgres", server.port());
         let store = Store::connect(&url, 5).await.unwrap();
         store.migrate().await.unwrap();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
+        let mut command = Command::new(test_support::program::path());
         command.args(["run", "--listen=off", "--queue-url", queue.url()]).stderr(Stdio::null());
         command.env("DATABASE_URL", &url).env("AWS_ENDPOINT_URL", localstack()).kill_on_drop(true);
         Self { _dispatcher: command.spawn().unwrap(), store, url, _server: server }

@@ -3,7 +3,7 @@
 use ordered_outbox::migrate::known_version;
 
 use crate::logins::{Logins, ROLES};
-use crate::outbox::{Outbox, Ran};
+use test_support::program::{Outbox, Ran};
 use test_support::{Database, Postgres, execute, seed};
 
 fn check(database: &Database) -> Ran {

@@ -7,7 +7,7 @@ use ordered_outbox::migrate::known_version;
 use sqlx::Executor as _;
 
 use super::fixture::{RELEASED, assert_clean, assert_fails, deliver, enqueue, run, script, succeed};
-use crate::outbox::Outbox;
+use test_support::program::Outbox;
 use test_support::server::programs_of;
 use test_support::{Database, Postgres, execute, migrate_to};
 

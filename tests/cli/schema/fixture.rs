@@ -3,8 +3,8 @@
 use ordered_outbox::Store;
 use sqlx::AssertSqlSafe;
 
-use crate::outbox::{Outbox, Ran};
 use test_support::Database;
+use test_support::program::{Outbox, Ran};
 
 /// The schema versions of the releases.
 pub(super) const RELEASED: [i64; 7] = [11, 17, 29, 37, 41, 43, 46];

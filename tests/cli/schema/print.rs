@@ -6,7 +6,7 @@ use sqlx::migrate::Migrate as _;
 use sqlx::{AssertSqlSafe, Executor as _};
 
 use super::fixture::{assert_clean, assert_fails, deliver, enqueue, run, script, succeed};
-use crate::outbox::Outbox;
+use test_support::program::Outbox;
 use test_support::{Database, Postgres, execute, migrate_to, migrate_to_9999};
 
 #[tokio::test]

@@ -1,10 +1,10 @@
 //! Servers that enable row level security for every new table.
 
 use ordered_outbox::Store;
+use test_support::program::{Outbox, Ran};
 use test_support::{Database, Postgres, execute, migrate_to};
 
 use super::fixture::{enqueue, run, script, succeed};
-use crate::outbox::{Outbox, Ran};
 
 const AUTOMATIC: &str = "
     CREATE FUNCTION secure() RETURNS event_trigger LANGUAGE plpgsql AS $$

@@ -53,7 +53,7 @@ struct Frozen(Child);
 
 impl Frozen {
     fn start(outbox: &Outbox) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_outbox"));
+        let mut command = Command::new(test_support::program::path());
         command
             .args(["--json", "run", "--queue-url", &outbox.sqs.url(QUEUE), "--source", "test"])
             .args(["--lease", "2s", "--publish-timeout", "1s", "--poll-interval", "50ms", "--run-length", "1"])

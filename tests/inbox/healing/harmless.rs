@@ -69,7 +69,7 @@ async fn what_was_owed_already_is_no_loss() {
 async fn a_skipped_message_is_no_loss() {
     let route = Route::new().await;
     seed(&route.outbox, &[("a", "Broken")]).await;
-    let dead = crate::outbox::die(&route.outbox, "rejected").await;
+    let dead = test_support::program::die(&route.outbox, "rejected").await;
     route.ok(&format!("skip {} --reason=test", dead[0]));
     route.change_key().await;
     route.assert_goes_on("Placed Sent").await;

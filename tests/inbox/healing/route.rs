@@ -4,12 +4,12 @@ use std::process::Stdio;
 
 use ordered_outbox::Store;
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
+use test_support::program::{Outbox, Ran};
 use test_support::running::Running;
 use test_support::{Database, Postgres, eventually, execute, seed};
 use tokio::process::{Child, Command};
 
 use crate::fixture::assert_has;
-use crate::outbox::{Outbox, Ran};
 
 pub(super) const DRAIN: &str = "run --drain --route=order=inbox:ledger@bank";
 pub(super) const HOLD: &str = "hold --queue=inbox:ledger@bank --reason=test";
@@ -126,7 +126,7 @@ impl Route {
 
     /// Runs a dispatcher until it is dropped.
     pub(super) fn start(&self, options: &str) -> Child {
-        Command::new(env!("CARGO_BIN_EXE_outbox"))
+        Command::new(test_support::program::path())
             .args(DRAIN.split(' ').filter(|word| *word != "--drain"))
             .args(["--listen=off", "--log=off", "--breaker-cap=1s"])
             .args(options.split_whitespace())

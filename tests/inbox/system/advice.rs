@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use test_support::program::Ran;
+
 use super::System;
 use crate::fixture::assert_has;
-use crate::outbox::Ran;
 
 /// A terminal of someone on call.
 struct Shell {
@@ -36,7 +37,7 @@ impl Shell {
     }
 
     fn paste(&self, line: &str) -> Ran {
-        let programs = Path::new(env!("CARGO_BIN_EXE_outbox")).parent().unwrap();
+        let programs = Path::new(test_support::program::path()).parent().unwrap();
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", line]).env_clear().env("PATH", programs).envs(self.variables.clone());
         let output = shell.current_dir(self.folder.path()).stdin(Stdio::null()).output().unwrap();

@@ -1,8 +1,9 @@
 //! With `outbox.toml`, a consumer is named by its service, and the file has its aggregate types.
 
+use test_support::program::TempFile;
+
 use super::{FILE, System};
 use crate::fixture::assert_has;
-use crate::outbox::TempFile;
 
 /// The shop's route before the bank joined, or after it left.
 fn without_bank() -> TempFile {

@@ -1,10 +1,10 @@
 //! What `check`, `reconcile` and `restore` say about the event types that an inbox discards.
 
+use test_support::program::{Outbox, Ran};
 use test_support::seed;
 
 use super::System;
 use crate::fixture::assert_has;
-use crate::outbox::{Outbox, Ran};
 
 const RESTORE: &str = "restore --service=bank --reason=test --yes";
 

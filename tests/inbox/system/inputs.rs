@@ -1,8 +1,9 @@
 //! Names, values and files as people type or save them.
 
+use test_support::program::{Outbox, TempFile};
+
 use super::{FILE, System, names};
 use crate::fixture::assert_has;
-use crate::outbox::{Outbox, TempFile};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outbox_is_selected_as_the_file_spells_it() {

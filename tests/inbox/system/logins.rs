@@ -2,10 +2,10 @@
 
 use sqlx::AssertSqlSafe;
 use test_support::handler::Handler;
+use test_support::program::{Outbox, Ran, TempFile};
 use test_support::{Database, Postgres};
 
 use crate::fixture::assert_has;
-use crate::outbox::{Outbox, Ran, TempFile};
 
 /// A shop that sends to a bank. Roles belong to the whole server, so the services have unique names.
 struct Services {

@@ -1,8 +1,9 @@
 //! A key that can have no effect where it stands is a warning, and never a refusal.
 
+use test_support::program::{Outbox, TempFile};
+
 use super::System;
 use crate::fixture::assert_has;
-use crate::outbox::{Outbox, TempFile};
 
 /// The warnings about this file, each from its line number on. `migrate --print` needs no database.
 fn warnings(text: &str, part: &str) -> Vec<String> {

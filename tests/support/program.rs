@@ -1,36 +1,45 @@
-//! Runs the program, and the outboxes it is run on.
+//! Runs the program `outbox`, and prepares the outboxes that it is run on.
 
 use std::fmt;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use ordered_outbox::internals::{self, Settlement};
 use ordered_outbox::outcome::Verdict;
 use ordered_outbox::{MessageId, Store};
 
-use test_support::queue::localstack;
-use test_support::{Database, kill, request};
+use super::queue::localstack;
+use super::{Database, kill, request};
+
+/// Where the program is. Cargo says so only when it runs a test, since this is a crate of its own.
+pub fn path() -> &'static str {
+    static PATH: LazyLock<String> = LazyLock::new(|| {
+        std::env::var("CARGO_BIN_EXE_outbox").expect("CARGO_BIN_EXE_outbox is not set: run this with `cargo test`")
+    });
+    &PATH
+}
 
 /// The program, with nothing of the environment but what a test gives it.
-pub(crate) struct Outbox {
+pub struct Outbox {
     command: assert_cmd::Command,
 }
 
 impl Outbox {
     /// Without a database.
-    pub(crate) fn new() -> Self {
-        let mut command = assert_cmd::cargo::cargo_bin_cmd!("outbox");
+    pub fn new() -> Self {
+        let mut command = assert_cmd::Command::new(path());
         // tests run side by side, and would all want the same port
         command.env_clear().env("OUTBOX_LISTEN", "127.0.0.1:0");
         Self { command }
     }
 
     /// On this database.
-    pub(crate) fn on(database: &Database) -> Self {
+    pub fn on(database: &Database) -> Self {
         Self::new().env("DATABASE_URL", database.url())
     }
 
     /// With the SQS stand-in of the tests.
-    pub(crate) fn with_aws(self) -> Self {
+    pub fn with_aws(self) -> Self {
         let names = ["AWS_REGION", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
         names.iter().fold(self.env("AWS_ENDPOINT_URL", &localstack()), |outbox, name| {
             let value =
@@ -40,19 +49,19 @@ impl Outbox {
     }
 
     /// With a variable.
-    pub(crate) fn env(mut self, name: &str, value: &str) -> Self {
+    pub fn env(mut self, name: &str, value: &str) -> Self {
         self.command.env(name, value);
         self
     }
 
     /// With standard input.
-    pub(crate) fn stdin(mut self, input: impl Into<Vec<u8>>) -> Self {
+    pub fn stdin(mut self, input: impl Into<Vec<u8>>) -> Self {
         self.command.write_stdin(input);
         self
     }
 
     /// Runs to its end.
-    pub(crate) fn run(mut self, args: &[&str]) -> Ran {
+    pub fn run(mut self, args: &[&str]) -> Ran {
         let output = self.command.args(args).output().unwrap();
         Ran {
             code: output.status.code().expect("the program ended by itself"),
@@ -63,23 +72,23 @@ impl Outbox {
 }
 
 /// What a run left behind.
-pub(crate) struct Ran {
+pub struct Ran {
     /// Exit code.
-    pub(crate) code: i32,
+    pub code: i32,
     /// Standard output.
-    pub(crate) stdout: String,
+    pub stdout: String,
     /// Standard error.
-    pub(crate) stderr: String,
+    pub stderr: String,
 }
 
 impl Ran {
     /// Standard output as JSON.
-    pub(crate) fn json(&self) -> serde_json::Value {
+    pub fn json(&self) -> serde_json::Value {
         serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("{error}: {self}"))
     }
 
     /// The error text of `--json`.
-    pub(crate) fn json_error(&self) -> String {
+    pub fn json_error(&self) -> String {
         let error: serde_json::Value = serde_json::from_str(self.stderr.trim()).unwrap();
         error["error"].as_str().unwrap().to_owned()
     }
@@ -96,7 +105,7 @@ impl fmt::Display for Ran {
 }
 
 /// Times and ages, which differ from run to run, and all else that does.
-pub(crate) fn filtered(assert: impl FnOnce()) {
+pub fn filtered(assert: impl FnOnce()) {
     let mut settings = insta::Settings::clone_current();
     settings.add_filter(r"\d{4}-\d\d-\d\dT[\d:.]+(Z|\+00:00)", "TIME");
     settings.add_filter(r#"(seconds":)\d+\.\d+"#, "${1}SECONDS");
@@ -108,7 +117,7 @@ pub(crate) fn filtered(assert: impl FnOnce()) {
 }
 
 /// Writes `NEWEST` for the newest schema version, so that a new migration changes no snapshot.
-pub(crate) fn with_newest(output: &str) -> String {
+pub fn with_newest(output: &str) -> String {
     let newest = ordered_outbox::migrate::known_version();
     let contexts = ["version ", "version       ", " to ", r#""from":"#, r#""to":"#];
     let replace = |text: String, before: &&str| text.replace(&format!("{before}{newest}"), &format!("{before}NEWEST"));
@@ -116,12 +125,12 @@ pub(crate) fn with_newest(output: &str) -> String {
 }
 
 /// A dead message of each aggregate, its head.
-pub(crate) async fn die(store: &Store, error: &str) -> Vec<MessageId> {
+pub async fn die(store: &Store, error: &str) -> Vec<MessageId> {
     kill(store, |_| error.to_owned()).await
 }
 
 /// Publishes the head of each aggregate, as far as the database can know.
-pub(crate) async fn publish_heads(store: &Store) {
+pub async fn publish_heads(store: &Store) {
     let claimed = internals::claim(store, &request("w1", 100)).await.unwrap().messages;
     let done = Verdict::Done { broker_message_id: Some("m-1".into()), broker_sequence: Some("42".into()) };
     let verdicts: Vec<_> = claimed.iter().map(|message| Settlement::tried(message, done.clone())).collect();
@@ -129,11 +138,11 @@ pub(crate) async fn publish_heads(store: &Store) {
 }
 
 /// A file that is removed with this value.
-pub(crate) struct TempFile(std::path::PathBuf);
+pub struct TempFile(std::path::PathBuf);
 
 impl TempFile {
     /// Holds `contents`.
-    pub(crate) fn new(contents: impl AsRef<[u8]>) -> Self {
+    pub fn new(contents: impl AsRef<[u8]>) -> Self {
         let name = format!("outbox-test-{}-{:016x}", std::process::id(), rand::random::<u64>());
         let path = std::env::temp_dir().join(name);
         std::fs::write(&path, contents).unwrap();
@@ -141,7 +150,7 @@ impl TempFile {
     }
 
     /// Where it is.
-    pub(crate) fn path(&self) -> &str {
+    pub fn path(&self) -> &str {
         Path::to_str(&self.0).unwrap()
     }
 }
