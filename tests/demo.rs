@@ -150,6 +150,7 @@ fn a_wrong_ledger_is_found() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Prometheus")]
 async fn a_demo_with_metrics_leaves_a_prometheus_in_which_every_panel_has_data_of_it_and_every_alert_a_result() {
     if !has("prometheus") {
         return;

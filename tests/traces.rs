@@ -17,7 +17,6 @@ use test_support::queue::{Queue, localstack};
 use test_support::sqs::{Fault, Sqs};
 use test_support::{Database, rows, seed};
 use tokio::net::TcpListener;
-use tokio::process::Command;
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT: &str = "00f067aa0ba902b7";
@@ -124,7 +123,7 @@ async fn drain(database: &Database, queue_url: &str, otlp: &str, aws: &str) -> S
 }
 
 async fn drain_with(database: &Database, queue_url: &str, otlp: &str, aws: &str, variables: &[(&str, &str)]) -> String {
-    let run = Command::new(test_support::program::path())
+    let run = test_support::program::async_command()
         .args(["run", "--drain", "--listen=off", "--backoff-base=1ms", "--queue-url", queue_url])
         .env("DATABASE_URL", database.url())
         .env("AWS_ENDPOINT_URL", aws)

@@ -151,6 +151,7 @@ fn selectors(expressions: &str) -> BTreeSet<String> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Prometheus")]
 async fn under_its_own_job_the_alerts_and_panels_have_their_series() {
     if !has("prometheus") {
         return;

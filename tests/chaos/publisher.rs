@@ -224,6 +224,7 @@ async fn survive(random_seed: u64, messages: usize, group_batching: u32) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whatever_a_publisher_does_each_aggregate_is_first_accepted_in_its_order_and_nothing_gets_stuck() {
+    test_support::run_alone();
     let seeds = std::env::var("CHAOS_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1);
     for random_seed in 0..seeds {
         survive(random_seed, 40, 1).await;
@@ -233,6 +234,7 @@ async fn whatever_a_publisher_does_each_aggregate_is_first_accepted_in_its_order
 /// Messages that share a request are in no danger where the publisher sends none behind a failed one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whatever_happens_to_shared_requests_order_holds_if_the_publisher_holds_back_what_is_behind_a_failure() {
+    test_support::run_alone();
     let seeds = std::env::var("CHAOS_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(1);
     for random_seed in 0..seeds {
         survive(random_seed, 40, 3).await;

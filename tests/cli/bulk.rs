@@ -75,7 +75,7 @@ async fn dead_messages_behind_a_gate_are_selected_only_on_request() {
 #[tokio::test]
 async fn an_interrupted_answer_says_how_many_were_answered() {
     let database = four_gates().await;
-    let retry = Command::new(test_support::program::path())
+    let retry = test_support::program::command()
         .args(["retry", "--aggregate-type", "order", "--yes", "--rate", "1/s"])
         .env("DATABASE_URL", database.url())
         .stdout(Stdio::piped())

@@ -36,6 +36,7 @@ fn transcript(database: &Database, lines: &[&str]) -> String {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn both_functions_warn_of_a_late_message() {
     let database = migrated().await;
     let legacy = "SELECT outbox_consume('order-7', id) FROM unnest(ARRAY[1, 3, 1, 2]) AS id";
@@ -43,6 +44,7 @@ async fn both_functions_warn_of_a_late_message() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn an_operator_resolves_late_messages() {
     let database = migrated().await;
     psql(&database, LATE);
@@ -60,6 +62,7 @@ async fn an_operator_resolves_late_messages() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn settings_are_audited() {
     let lines = [
         "assign billing --reason=upgrade",
@@ -76,6 +79,7 @@ async fn settings_are_audited() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn missing_tables_are_not_taken_for_no_late_messages() {
     let database = Database::unmigrated(Postgres::Latest).await;
     for remedy in ["outbox migrate --consumer", "--schema=\"messages\""] {
@@ -86,6 +90,7 @@ async fn missing_tables_are_not_taken_for_no_late_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn the_source_arrives_through_a_topic_raw_or_enveloped() {
     let (database, mut topic) = (Database::new().await, Topic::alone().await);
     for raw in ["true", "false"] {
@@ -106,6 +111,7 @@ async fn the_source_arrives_through_a_topic_raw_or_enveloped() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn drift_is_reported_in_a_database_without_an_outbox() {
     let database = Database::unmigrated(test_support::Postgres::Latest).await;
     assert_eq!(Outbox::on(&database).run(&["migrate", "--consumer"]).stderr, "");
@@ -117,6 +123,7 @@ async fn drift_is_reported_in_a_database_without_an_outbox() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn erase_names_the_spelling_that_has_messages() {
     let database = migrated().await;
     psql(&database, LATE);

@@ -43,7 +43,7 @@ impl Drop for Example {
 }
 
 fn outbox(database: &Database, args: &[&str]) {
-    let mut command = Command::new(test_support::program::path());
+    let mut command = test_support::program::command();
     command.args(args).env("DATABASE_URL", database.url()).env("AWS_ENDPOINT_URL", localstack());
     let ran = command.output().unwrap();
     assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
@@ -55,6 +55,7 @@ fn produce_with_psql(database: &Database) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn an_order_goes_from_the_producer_to_the_ledger_of_the_consumer_once_and_in_order() {
     let (database, queue) = (Database::new().await, Queue::fifo().await);
     produce_with_psql(&database);
@@ -77,6 +78,7 @@ async fn an_order_goes_from_the_producer_to_the_ledger_of_the_consumer_once_and_
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn the_producer_for_psql_writes_both_messages_of_its_order() {
     let database = Database::new().await;
     produce_with_psql(&database);
@@ -84,6 +86,7 @@ async fn the_producer_for_psql_writes_both_messages_of_its_order() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs psycopg")]
 async fn the_producer_in_python_writes_both_messages_of_its_order() {
     let database = Database::new().await;
     // the one that a package manager installs for may not be the first
@@ -101,6 +104,7 @@ async fn the_producer_in_python_writes_both_messages_of_its_order() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn pgbench_writes_a_message_with_each_of_its_transactions() {
     let database = Database::new().await;
     let pgbench = |args: &[&str]| {

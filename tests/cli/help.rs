@@ -1,7 +1,6 @@
 //! `--help`: units, defaults and exit codes, as people read them.
 
 use std::os::unix::process::CommandExt as _;
-use std::process::Command;
 
 use test_support::program::Outbox;
 
@@ -84,7 +83,7 @@ fn the_values_of_the_environment_are_not_shown() {
 #[test]
 fn a_renamed_binary_points_to_its_own_help() {
     for subcommand in ["", " status", " consumer late"] {
-        let mut command = Command::new(test_support::program::path());
+        let mut command = test_support::program::command();
         command.env_clear().arg0("/opt/bin/relay").args(subcommand.split_whitespace()).arg("--jsno");
         let stderr = String::from_utf8(command.output().unwrap().stderr).unwrap();
         assert!(stderr.ends_with(&format!("; see `relay{subcommand} --help`\n")), "{stderr}");

@@ -1,7 +1,6 @@
 //! `/metrics`, `/healthz` and `/readyz` of a running `outbox run`, asked as Prometheus and an orchestrator would.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 use std::time::Duration;
 
 use ordered_outbox::metrics::{CATALOG, Kind, Values};
@@ -249,7 +248,7 @@ async fn an_address_that_is_taken_is_refused_before_anything_else_and_off_answer
     let queue = Queue::fifo().await;
     let first = Running::start(&database, queue.url()).await;
     let run = |listen: &str| {
-        Command::new(test_support::program::path())
+        test_support::program::command()
             .args(["run", "--drain", "--queue-url", queue.url()])
             .env("OUTBOX_LISTEN", listen)
             .env("DATABASE_URL", database.url())

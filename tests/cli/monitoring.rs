@@ -139,6 +139,7 @@ fn every_alert_has_its_section_in_the_runbook_and_a_severity_and_the_runbook_has
 }
 
 #[test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Prometheus")]
 fn the_documented_configurations_are_valid() {
     if !has("promtool") {
         return;
@@ -159,6 +160,7 @@ fn the_documented_configurations_are_valid() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Prometheus")]
 fn promtool_finds_nothing_wrong_with_the_alerts_and_each_fires_and_does_not_fire_as_its_test_says() {
     if !has("promtool") {
         return;
@@ -169,6 +171,7 @@ fn promtool_finds_nothing_wrong_with_the_alerts_and_each_fires_and_does_not_fire
 }
 
 #[test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Prometheus")]
 fn every_alert_fires_for_the_failing_outbox_alone() {
     let cases = read("dashboards/alerts_outboxes_test.yaml");
     for name in read("dashboards/alerts.yaml").lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
@@ -180,6 +183,7 @@ fn every_alert_fires_for_the_failing_outbox_alone() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Prometheus")]
 async fn promtool_finds_nothing_wrong_with_what_is_exported() {
     if !has("promtool") {
         return;
@@ -199,6 +203,7 @@ async fn promtool_finds_nothing_wrong_with_what_is_exported() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Prometheus")]
 async fn the_real_prometheus_scrapes_a_dispatcher_and_every_panel_has_data_and_no_alert_fires() {
     if !has("prometheus") {
         return;

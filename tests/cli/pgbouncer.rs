@@ -94,12 +94,13 @@ impl PgBouncer {
 
     fn outbox(&self, args: &[&str], queue: &Queue) -> Output {
         let args = [args, &["--listen=off", "--queue-url", queue.url()]].concat();
-        let mut command = Command::new(test_support::program::path());
+        let mut command = test_support::program::command();
         command.args(args).env("DATABASE_URL", &self.url).env("AWS_ENDPOINT_URL", queue.endpoint()).output().unwrap()
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PgBouncer")]
 async fn dispatchers_share_two_connections_of_pgbouncer_and_send_everything_in_order() {
     if !is_installed() {
         return;
@@ -129,8 +130,7 @@ async fn dispatchers_share_two_connections_of_pgbouncer_and_send_everything_in_o
         let log = std::fs::read_to_string(&bouncer.log).unwrap();
         assert!(log.matches("client close request").count() >= 6, "{log}");
         assert!(rows(&store).await.iter().all(|(_, status, _)| status == "done"));
-        let verify =
-            Command::new(test_support::program::path()).arg("verify").env("DATABASE_URL", database.url()).output();
+        let verify = test_support::program::command().arg("verify").env("DATABASE_URL", database.url()).output();
         assert_eq!(
             String::from_utf8_lossy(&verify.unwrap().stdout),
             "200 messages verified: no violation\n",
@@ -140,6 +140,7 @@ async fn dispatchers_share_two_connections_of_pgbouncer_and_send_everything_in_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PgBouncer")]
 async fn a_pooler_in_transaction_mode_is_noticed_and_no_setting_stays_on_its_connections() {
     if !is_installed() {
         return;
@@ -158,12 +159,13 @@ async fn a_pooler_in_transaction_mode_is_noticed_and_no_setting_stays_on_its_con
     let left = "SELECT string_agg(name, ' ') FROM pg_settings WHERE source = 'session' AND name <> 'application_name'";
     let left: Option<String> = next.fetch_one(left).await.unwrap().get(0);
     assert_eq!(left.as_deref().unwrap_or_default().replace("DateStyle", "").replace("TimeZone", "").trim(), "");
-    let migrate = Command::new(test_support::program::path()).arg("migrate").env("DATABASE_URL", &bouncer.url).output();
+    let migrate = test_support::program::command().arg("migrate").env("DATABASE_URL", &bouncer.url).output();
     let told = String::from_utf8(migrate.unwrap().stderr).unwrap();
     assert!(told.contains("connect directly to PostgreSQL"), "{told}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PgBouncer")]
 async fn a_pooler_in_session_mode_is_used_like_postgresql_and_one_in_statement_mode_is_refused() {
     if !is_installed() {
         return;
@@ -183,6 +185,7 @@ async fn a_pooler_in_session_mode_is_used_like_postgresql_and_one_in_statement_m
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PgBouncer")]
 async fn check_finds_drift_and_failing_statements_through_a_pooler() {
     if !is_installed() {
         return;
@@ -199,6 +202,7 @@ async fn check_finds_drift_and_failing_statements_through_a_pooler() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PgBouncer")]
 async fn a_round_robin_pooler_keeps_no_session_state() {
     if !is_installed() {
         return;
@@ -216,6 +220,7 @@ async fn a_round_robin_pooler_keeps_no_session_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PgBouncer")]
 async fn the_library_starts_no_session_through_a_pooler() {
     if !is_installed() {
         return;
@@ -231,6 +236,7 @@ async fn the_library_starts_no_session_through_a_pooler() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PgBouncer")]
 async fn commands_use_the_selected_schema_through_a_pooler() {
     if !is_installed() {
         return;
@@ -247,6 +253,7 @@ async fn commands_use_the_selected_schema_through_a_pooler() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PgBouncer")]
 async fn credentials_that_pgbouncer_rejects_are_reread() {
     if !is_installed() {
         return;
@@ -267,6 +274,7 @@ async fn credentials_that_pgbouncer_rejects_are_reread() {
 
 /// Outbox and inbox have tables of the same names, and here they share one server connection.
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PgBouncer")]
 async fn an_inbox_behind_the_same_pooler_gets_its_messages() {
     if !is_installed() {
         return;
@@ -284,6 +292,7 @@ async fn an_inbox_behind_the_same_pooler_gets_its_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PgBouncer")]
 async fn statements_share_the_open_connections_of_a_full_session_pool() {
     if !is_installed() {
         return;
@@ -297,6 +306,7 @@ async fn statements_share_the_open_connections_of_a_full_session_pool() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PgBouncer")]
 async fn a_check_does_not_take_the_servers_room_for_that_of_a_session_pool() {
     if !is_installed() {
         return;

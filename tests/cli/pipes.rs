@@ -8,7 +8,7 @@ use test_support::{Database, eventually, rows, seed};
 fn unread(database_url: &str, args: &[&str]) -> (Option<i32>, String) {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let mut command = Command::new(test_support::program::path());
+    let mut command = test_support::program::command();
     command.env_clear().env("DATABASE_URL", database_url).args(args).stdin(Stdio::null());
     let output = command.stdout(writer).stderr(Stdio::piped()).spawn().unwrap().wait_with_output().unwrap();
     (output.status.code(), String::from_utf8(output.stderr).unwrap())
@@ -59,7 +59,7 @@ async fn a_dispatcher_whose_log_nobody_reads_sends_and_stops() {
     seed(&store, &[("order-1", "a")]).await;
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
-    let mut command = tokio::process::Command::new(test_support::program::path());
+    let mut command = test_support::program::async_command();
     command.env_clear().env("DATABASE_URL", database.url()).args(["run", "--to=/dev/null", "--listen=off"]);
     let mut child = command.stdout(Stdio::null()).stderr(writer).kill_on_drop(true).spawn().unwrap();
     eventually("it is sent", || async { rows(&store).await[0].1 == "done" }).await;

@@ -15,7 +15,7 @@ struct Process(Child);
 impl Process {
     /// `outbox run` on this database and queue.
     fn start(database: &Database, queue: &Queue, arguments: &[&str]) -> Self {
-        let mut command = Command::new(test_support::program::path());
+        let mut command = test_support::program::command();
         command
             .args(["--json", "run", "--queue-url", queue.url(), "--poll-interval", "50ms"])
             .args(arguments)

@@ -39,6 +39,7 @@ async fn a_recovery_says_where_ids_continue_and_which_messages_may_have_a_used_o
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_truncation_that_cannot_restart_ids_says_why_and_how_a_test_can() {
     let database = Database::new().await;
     seed(&database.store().await, &[("order-1", "a"), ("order-1", "b")]).await;

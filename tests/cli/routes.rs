@@ -11,6 +11,7 @@ use test_support::{Database, eventually, execute, rows, seed};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_aggregate_type_without_a_route_is_shown_by_every_command_and_its_messages_can_be_skipped() {
+    test_support::run_alone();
     let (database, sqs) = (Database::new().await, Sqs::start());
     let store = database.store().await;
     seed(&store, &[("payment-1", "a"), ("payment-1", "b"), ("payment-2", "a"), ("refund-1", "a"), ("order-1", "a")])

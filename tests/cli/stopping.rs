@@ -23,7 +23,7 @@ struct Process {
 
 impl Process {
     fn start(database_url: &str, sqs: &Sqs, arguments: &[&str]) -> Self {
-        Self::start_by(Command::new(test_support::program::path()), database_url, sqs, arguments)
+        Self::start_by(test_support::program::async_command(), database_url, sqs, arguments)
     }
 
     fn start_by(mut program: Command, database_url: &str, sqs: &Sqs, arguments: &[&str]) -> Self {
@@ -141,6 +141,7 @@ async fn a_second_signal_ends_it_at_once_whatever_is_in_flight() {
 
 /// A closing terminal sends it twice.
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Perl")]
 async fn sighup_stops_it_gracefully_however_often_it_comes() {
     let (database, sqs) = (Database::new().await, Sqs::start());
     let store = database.store().await;

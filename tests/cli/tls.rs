@@ -5,6 +5,7 @@ use test_support::program::{Outbox, TempFile, filtered, with_newest};
 use crate::tls_server::{Authority, TlsServer};
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_server_is_believed_by_a_certificate_for_its_name_from_a_known_authority_and_by_nothing_else() {
     let authority = Authority::new();
     let Some(server) = TlsServer::start(&authority) else { return };
@@ -46,6 +47,7 @@ async fn a_server_is_believed_by_a_certificate_for_its_name_from_a_known_authori
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_client_shows_a_certificate_where_the_server_wants_one() {
     let authority = Authority::new();
     let Some(server) = TlsServer::start(&authority) else { return };
@@ -93,6 +95,7 @@ async fn a_server_without_tls_gets_nothing_from_who_wants_it_and_a_misspelled_wi
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_token_of_rds_is_sent_through_tls_or_not_at_all() {
     let authority = Authority::new();
     let Some(server) = TlsServer::start(&authority) else { return };
@@ -152,6 +155,7 @@ fn tls_findings(url: &str, authority: &TempFile) -> Vec<String> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn the_systems_authorities_are_trusted_for_the_right_host_only() {
     let authority = Authority::new();
     let Some(server) = TlsServer::start(&authority) else { return };
@@ -167,6 +171,7 @@ async fn the_systems_authorities_are_trusted_for_the_right_host_only() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_url_that_psql_would_refuse_connects_with_a_warning() {
     let authority = Authority::new();
     let Some(server) = TlsServer::start(&authority) else { return };
@@ -185,6 +190,7 @@ async fn a_url_that_psql_would_refuse_connects_with_a_warning() {
 
 /// The name looks remote, and `hostaddr` leads to the test's own server.
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn encryption_is_judged_by_our_own_connection() {
     let authority = Authority::new();
     let Some(server) = TlsServer::start(&authority) else { return };
@@ -197,6 +203,7 @@ async fn encryption_is_judged_by_our_own_connection() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_new_connection_uses_a_renewed_certificate() {
     let authority = Authority::new();
     let Some(server) = TlsServer::start(&authority) else { return };
@@ -223,6 +230,7 @@ async fn a_new_connection_uses_a_renewed_certificate() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_services_new_connections_use_a_renewed_certificate_of_its_pool() {
     let authority = Authority::new();
     let Some(server) = TlsServer::start(&authority) else { return };

@@ -33,6 +33,7 @@ async fn commit_in_two_phases(store: &Store) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn producers_notify_only_while_a_dispatcher_listens() {
     let Some((_server, store)) = start().await else { return };
     commit_in_two_phases(&store).await;
@@ -66,6 +67,7 @@ async fn guard_survives_a_crash(server: &Server, store: &Store) -> bool {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_crash_loses_an_unlogged_guard() {
     let Some((server, store)) = start().await else { return };
     assert!(!guard_survives_a_crash(&server, &store).await);
@@ -73,6 +75,7 @@ async fn a_crash_loses_an_unlogged_guard() {
 
 // P2
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_logged_guard_survives_a_crash() {
     let Some((server, store)) = start().await else { return };
     execute(&store, REMEDY).await;
@@ -82,6 +85,7 @@ async fn a_logged_guard_survives_a_crash() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn check_warns_until_the_guard_is_logged() {
     let Some((_server, store)) = start().await else { return };
     let found = async || store.checks().await.into_iter().filter(|it| it.state != State::Ok).collect::<Vec<_>>();
@@ -92,6 +96,7 @@ async fn check_warns_until_the_guard_is_logged() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_repair_keeps_the_guard_logged() {
     let Some((server, store)) = start().await else { return };
     execute(&store, REMEDY).await;

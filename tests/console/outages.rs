@@ -100,6 +100,7 @@ async fn sigterm_does_not_wait_for_a_silent_database() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PgBouncer")]
 async fn it_reads_and_acts_through_pgbouncer_in_transaction_mode() {
     if Command::new("pgbouncer").arg("--version").output().await.is_err() {
         return assert!(std::env::var_os("CI").is_none(), "pgbouncer is missing (Debian: pgbouncer)");

@@ -319,6 +319,7 @@ async fn while_a_queue_is_down_its_rows_are_claimed_for_probes_only() {
 
 #[tokio::test]
 async fn a_message_that_hangs_spends_its_own_attempts_and_dies_while_the_others_spend_none() {
+    test_support::run_alone();
     let database = Database::new().await;
     let store = database.store().await;
     let queues = Queues::new();
@@ -348,6 +349,7 @@ async fn a_message_that_hangs_spends_its_own_attempts_and_dies_while_the_others_
 /// P7
 #[tokio::test]
 async fn where_everything_hangs_nothing_is_spent_and_all_goes_when_it_ends() {
+    test_support::run_alone();
     let database = Database::new().await;
     let store = database.store().await;
     let queues = Queues::new();
@@ -366,6 +368,7 @@ async fn where_everything_hangs_nothing_is_spent_and_all_goes_when_it_ends() {
 /// A single one cannot keep the breaker open.
 #[tokio::test]
 async fn a_message_that_hangs_among_the_oldest_does_not_keep_its_queue_down() {
+    test_support::run_alone();
     let database = Database::new().await;
     let store = database.store().await;
     let queues = Queues::new();

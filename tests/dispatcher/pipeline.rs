@@ -293,6 +293,7 @@ async fn while_the_broker_hangs_nothing_is_held_in_the_database_and_other_aggreg
 /// P7: when everything times out it is an outage.
 #[tokio::test]
 async fn a_timeout_while_nothing_else_succeeds_spends_no_attempt() {
+    test_support::run_alone();
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "hang")]).await;
@@ -335,6 +336,7 @@ impl Publisher for OneHangs {
 
 #[tokio::test]
 async fn a_message_that_alone_times_out_while_others_succeed_spends_its_attempts_and_dies() {
+    test_support::run_alone();
     let database = Database::new().await;
     let store = database.store().await;
     let names: Vec<_> = (0..400).map(|n| format!("order-{n}")).collect();
@@ -417,6 +419,7 @@ async fn a_stop_finishes_requests_and_refunds_the_rest() {
 
 #[tokio::test]
 async fn a_stuck_stop_fails_within_the_grace_period() {
+    test_support::run_alone();
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "held")]).await;
@@ -686,6 +689,7 @@ impl Publisher for Fragile {
 
 #[tokio::test]
 async fn a_publish_that_panics_when_it_is_given_up_keeps_no_request_slot() {
+    test_support::run_alone();
     let database = Database::new().await;
     let store = database.store().await;
     seed(&store, &[("a", "hang"), ("b", "e")]).await;

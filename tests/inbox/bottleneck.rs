@@ -65,11 +65,10 @@ async fn a_429_lowers_a_fixed_limit_and_status_says_so() {
     inbox.receive(&[ours("a", 1)]).await;
     let handler = Handler::start();
     handler.script(|_| Reply::status(429));
-    let _running = tokio::process::Command::new(test_support::program::path())
+    let _running = test_support::program::async_command()
         .args(["run", "--schema=ledger", "--listen=off", "--log=off", "--lease=4s", "--publish-timeout=2s"])
         .args(["--min-concurrency=64", "--webhook", &handler.url()])
         .env("DATABASE_URL", inbox.database.url())
-        .kill_on_drop(true)
         .spawn()
         .unwrap();
     let cause = "ago, because the handler responded with 429";

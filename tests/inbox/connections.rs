@@ -9,7 +9,7 @@ use sqlx::AssertSqlSafe;
 use test_support::handler::Handler;
 use test_support::program::{Outbox, Ran, TempFile};
 use test_support::{Database, eventually, eventually_within};
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 
 const FILE: &str = r#"
 listen = "off"
@@ -62,9 +62,9 @@ impl Service {
 
     /// Returns once all four parts listen.
     async fn start(&self, options: &[&str]) -> Child {
-        let mut command = Command::new(test_support::program::path());
+        let mut command = test_support::program::async_command();
         command.args(["run", "--service=bank"]).args(options).envs(self.variables());
-        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
         eventually("all parts listen", || async { self.count(LISTENING).await == 4 }).await;
         child
     }

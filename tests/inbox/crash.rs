@@ -21,8 +21,9 @@ wal_writer_flush_after = 1GB
 ";
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_crash_undoes_no_applied_message() {
-    let shared = std::env::var("DATABASE_URL").unwrap();
+    let shared = test_support::Postgres::Latest.url();
     let programs = server::programs_of(&shared).await.or_else(server::installed);
     let server = Server::create(programs.expect("PostgreSQL is not installed: run `make tools`"));
     server.write("postgresql.conf", CONFIGURATION);

@@ -1,4 +1,7 @@
 //! `outbox dev`
+//!
+//! The tests run alone. The server authenticates with SCRAM, which is slow in a debug build, and
+//! beside other tests the first logins can take longer than the publish timeout.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -95,7 +98,7 @@ impl Dev {
 }
 
 async fn programs() -> PathBuf {
-    let programs = server::programs_of(&std::env::var("DATABASE_URL").unwrap()).await.or_else(server::installed);
+    let programs = server::programs_of(&test_support::Postgres::Latest.url()).await.or_else(server::installed);
     programs.expect("PostgreSQL is not installed: run `make tools`")
 }
 
@@ -130,7 +133,9 @@ fn refused(database: &Database, options: &[&str]) -> Ran {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn it_starts_and_stops_a_server_of_its_own() {
+    test_support::run_alone();
     let folder = project();
     let mut dev = Dev::alone(folder.path(), None).await;
     let url = dev.said("database");
@@ -141,7 +146,9 @@ async fn it_starts_and_stops_a_server_of_its_own() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn after_a_kill_it_restarts_with_its_data_and_secrets() {
+    test_support::run_alone();
     let folder = project();
     let mut dev = Dev::alone(folder.path(), None).await;
     let (url, secret) = (dev.said("database"), || std::fs::read(folder.path().join(".outbox/secret")).unwrap());
@@ -160,7 +167,9 @@ async fn after_a_kill_it_restarts_with_its_data_and_secrets() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn its_own_server_has_a_utf8_locale_and_no_foreign_settings() {
+    test_support::run_alone();
     let (folder, programs) = (project(), programs().await);
     let variables = [("PGSSLMODE", "require"), ("PGOPTIONS", "-c default_transaction_read_only=on")];
     let options = ["--postgres-bin", programs.to_str().unwrap()];
@@ -171,7 +180,9 @@ async fn its_own_server_has_a_utf8_locale_and_no_foreign_settings() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn it_finds_the_server_that_pnpm_has_installed() {
+    test_support::run_alone();
     // A hard link needs the program's file system.
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let store = folder.path().join("node_modules/.pnpm");
@@ -194,7 +205,9 @@ async fn it_finds_the_server_that_pnpm_has_installed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn it_survives_a_reset_of_the_schemas() {
+    test_support::run_alone();
     let (folder, database) = (project(), Database::unmigrated(Postgres::Latest).await);
     let (handler, pool) = careful(&database).await;
     let mut dev = Dev::start(folder.path(), Some(database.url()), &["--webhook", &handler.url()]).await;
@@ -209,7 +222,9 @@ async fn it_survives_a_reset_of_the_schemas() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_handler_gets_signed_requests() {
+    test_support::run_alone();
     let (folder, database) = (project(), Database::unmigrated(Postgres::Latest).await);
     let (handler, _) = careful(&database).await;
     let mut dev = Dev::start(folder.path(), Some(database.url()), &["--webhook", &handler.url()]).await;
@@ -220,7 +235,9 @@ async fn a_handler_gets_signed_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn each_failure_is_printed_with_its_cause() {
+    test_support::run_alone();
     let (folder, database, handler) = (project(), Database::new().await, Handler::start());
     let mut dev = Dev::start(folder.path(), Some(database.url()), &["--webhook", &handler.url()]).await;
     handler.script(|_| Reply::status(500).body("KeyError: \u{1b}[2Jcents"));
@@ -232,7 +249,9 @@ async fn each_failure_is_printed_with_its_cause() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_message_behind_a_gate_is_mentioned() {
+    test_support::run_alone();
     let (folder, database, handler) = (project(), Database::new().await, Handler::start());
     let mut dev = Dev::start(folder.path(), Some(database.url()), &["--webhook", &handler.url()]).await;
     handler.script(|_| Reply::status(422).header("outbox-failure", "permanent"));
@@ -243,7 +262,9 @@ async fn a_message_behind_a_gate_is_mentioned() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn chaos_repeats_requests_but_no_effect() {
+    test_support::run_alone();
     let (folder, database) = (project(), Database::new().await);
     let (handler, pool) = careful(&database).await;
     let mut dev = Dev::start(folder.path(), Some(database.url()), &["--chaos", "--webhook", &handler.url()]).await;
@@ -262,7 +283,9 @@ async fn chaos_repeats_requests_but_no_effect() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn chaos_finds_a_write_outside_the_transaction() {
+    test_support::run_alone();
     for (write, table) in [
         ("INSERT INTO ledger (event) VALUES ('Paid')", "public.ledger"),
         ("SELECT outbox_enqueue('mail', 'ann', 'Receipt', '{}')", "public.outbox"),
@@ -290,7 +313,9 @@ async fn chaos_finds_a_write_outside_the_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn chaos_does_not_hide_a_failure_after_the_commit() {
+    test_support::run_alone();
     let (folder, database, handler) = (project(), Database::new().await, Handler::start());
     let (pool, mut statuses) = (PgPool::connect(database.url()).await.unwrap(), [500, 500].into_iter());
     handler.script(move |request| {
@@ -307,7 +332,9 @@ async fn chaos_does_not_hide_a_failure_after_the_commit() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn it_stops_when_its_data_is_deleted() {
+    test_support::run_alone();
     let folder = project();
     let dev = Dev::alone(folder.path(), None).await;
     std::fs::rename(folder.path().join(".outbox"), folder.path().join("trash")).unwrap();
@@ -315,7 +342,9 @@ async fn it_stops_when_its_data_is_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn without_a_handler_it_keeps_what_one_has_failed() {
+    test_support::run_alone();
     let (folder, database, handler) = (project(), Database::new().await, Handler::start());
     let mut dev = Dev::start(folder.path(), Some(database.url()), &["--webhook", &handler.url()]).await;
     handler.script(|_| Reply::status(500));
@@ -326,7 +355,9 @@ async fn without_a_handler_it_keeps_what_one_has_failed() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn it_migrates_nothing_beside_an_older_program() {
+    test_support::run_alone();
     let database = Database::unmigrated(Postgres::Latest).await;
     let older = Store::connect(database.url(), 1).await.unwrap();
     migrate_to(&older, 11).await;
@@ -339,14 +370,18 @@ const OTHER_LEASE: &str = "INSERT INTO outbox_destination (kind, name, reported_
     VALUES ('dispatcher', 'key', 'embedded-1', '{}', now() + interval '1 hour')";
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn it_refuses_to_start_beside_a_dispatcher() {
+    test_support::run_alone();
     let database = Database::new().await;
     PgConnection::connect(database.url()).await.unwrap().execute(OTHER_LEASE).await.unwrap();
     assert_has(&refused(&database, &[]), "such as embedded-1");
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn it_stops_when_a_dispatcher_starts() {
+    test_support::run_alone();
     let (folder, database) = (project(), Database::new().await);
     let dev = Dev::start(folder.path(), Some(database.url()), &[]).await;
     PgConnection::connect(database.url()).await.unwrap().execute(OTHER_LEASE).await.unwrap();
@@ -356,7 +391,9 @@ async fn it_stops_when_a_dispatcher_starts() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn wrong_options_name_their_remedy() {
+    test_support::run_alone();
     let database = Database::new().await;
     for (option, remedy) in [
         ("--listen=0.0.0.0:0", "use 127.0.0.1"),
@@ -369,7 +406,9 @@ async fn wrong_options_name_their_remedy() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 fn a_folder_with_other_files_is_left_alone() {
+    test_support::run_alone();
     let folder = project();
     std::fs::write(folder.path().join(".gitignore"), "mine").unwrap();
     assert_has(&Outbox::new().run(&["dev", "--data-dir", folder.path().to_str().unwrap()]), "has other files");
@@ -377,7 +416,9 @@ fn a_folder_with_other_files_is_left_alone() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_file_runs_without_its_broker() {
+    test_support::run_alone();
     let folder = project();
     let file = "kafka-brokers = '${UNSET}'
                 service.orders.outbox.route.order = 'kafka:orders'
@@ -398,7 +439,9 @@ async fn a_file_runs_without_its_broker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_repeated_failure_is_reported_once() {
+    test_support::run_alone();
     let (database, folder, handler) = (Database::new().await, project(), Handler::start());
     let mut statuses = [500, 500, 500].into_iter();
     handler.script(move |_| Reply::status(statuses.next().unwrap_or(418)));
@@ -410,7 +453,9 @@ async fn a_repeated_failure_is_reported_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn an_application_handles_its_messages_without_its_queue() {
+    test_support::run_alone();
     const QUEUE: &str = "http://127.0.0.1:1/000000000000/orders.fifo";
     const PAID: EventType<Value> = EventType::new("order", "Paid");
     const BILLED: EventType<Value> = EventType::new("invoice", "Billed");
@@ -441,7 +486,9 @@ async fn an_application_handles_its_messages_without_its_queue() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn an_outbox_calls_its_own_handler_and_requires_the_record() {
+    test_support::run_alone();
     let (folder, handler) = (project(), Handler::start());
     let file = format!("[service.shop.outbox]\nrequire-apply-for = 'order'\nroute.order = 'webhook:{}'", handler.url());
     std::fs::write(folder.path().join("outbox.toml"), file).unwrap();

@@ -140,9 +140,9 @@ async fn a_failing_inbox_spends_no_attempt() {
     let (outbox, inbox) = pair().await;
     seed(&outbox, &[("a", "Paid")]).await;
     inbox.sql("ALTER TABLE outbox ADD CONSTRAINT broken CHECK (event_type <> 'Paid')").await;
-    let mut command = tokio::process::Command::new(test_support::program::path());
+    let mut command = test_support::program::async_command();
     command.args(["run", ROUTE, "--max-attempts=1", "--listen=off", "--log=off", "--breaker-cap=1s"]);
-    let _running = command.env("DATABASE_URL", inbox.database.url()).kill_on_drop(true).spawn().unwrap();
+    let _running = command.env("DATABASE_URL", inbox.database.url()).spawn().unwrap();
     let is_retried = "SELECT FROM outbox WHERE lease_version > 2 AND last_error LIKE '%inbox:ledger%broken%'";
     eventually("it is retried", || async { execute(&outbox, is_retried).await == 1 }).await;
     inbox.sql("ALTER TABLE outbox DROP CONSTRAINT broken").await;

@@ -5,7 +5,7 @@ use sqlx::{Connection as _, Executor as _, PgConnection};
 use test_support::program::Outbox;
 use test_support::server::{self, Server};
 use test_support::{eventually, execute, rows, seed};
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 
 use crate::fixture::{Inbox, assert_has};
 
@@ -18,7 +18,7 @@ struct Producer {
 
 impl Producer {
     async fn new() -> Self {
-        let shared = std::env::var("DATABASE_URL").unwrap();
+        let shared = test_support::Postgres::Latest.url();
         let programs = server::programs_of(&shared).await.or_else(server::installed);
         let server = Server::create(programs.expect("PostgreSQL is not installed: run `make tools`"));
         server.write("postgresql.conf", "listen_addresses = '127.0.0.1'\nunix_socket_directories = ''\nfsync = off");
@@ -38,11 +38,10 @@ impl Producer {
 
     /// No lease expires, so only the dispatcher's own results can move its messages.
     fn dispatch(&self, route: &str, bank_url: &str) -> Child {
-        Command::new(test_support::program::path())
+        test_support::program::async_command()
             .args(["run", "--listen=off", "--log=off", "--breaker-cap=1s", "--lease=1h", "--publish-timeout=10m"])
             .args(["--route", route])
             .envs([("DATABASE_URL", self.url.as_str()), ("BANK_DATABASE_URL", bank_url)])
-            .kill_on_drop(true)
             .spawn()
             .unwrap()
     }
@@ -85,6 +84,7 @@ async fn holding(url: &str, lock: &'static str) -> PgConnection {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_message_whose_debt_was_lost_is_owed_again() {
     let (mut producer, bank) = tokio::join!(Producer::new(), Inbox::new());
     producer.ok("hold --queue=inbox:mail --in-advance --reason=test");
@@ -97,6 +97,7 @@ async fn a_message_whose_debt_was_lost_is_owed_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_message_whose_store_was_lost_is_stored_again() {
     let mut producer = Producer::new().await;
     let blocker = holding(&producer.url, "BEGIN; LOCK mail.outbox_received").await;

@@ -23,7 +23,7 @@ impl Receiving {
     }
 
     pub(crate) fn at(endpoint: &str, inbox: &Inbox, options: &str) -> Self {
-        let mut child = Command::new(test_support::program::path())
+        let mut child = test_support::program::async_command()
             .args(["receive", "--schema=ledger", "--listen=off"])
             .args(options.split(' '))
             .env("DATABASE_URL", inbox.database.url())

@@ -206,9 +206,9 @@ async fn a_failing_part_does_not_stop_the_others() {
     let newer = "INSERT INTO public.outbox_migrations VALUES (99, '', now(), true, '', 0);
                  CREATE OR REPLACE FUNCTION public.outbox_oldest_program() RETURNS integer LANGUAGE sql RETURN 99";
     system.bank.sql(newer).await;
-    let mut command = tokio::process::Command::new(test_support::program::path());
+    let mut command = test_support::program::async_command();
     command.args(["run", "--service=bank", "--listen=127.0.0.1:0", "--json"]).envs(system.variables());
-    let mut running = command.stderr(std::process::Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut running = command.stderr(std::process::Stdio::piped()).spawn().unwrap();
     let (mut log, mut address, mut has_failed) = (BufReader::new(running.stderr.take().unwrap()).lines(), None, false);
     while address.is_none() || !has_failed {
         let line: serde_json::Value = serde_json::from_str(&log.next_line().await.unwrap().unwrap()).unwrap();
@@ -353,10 +353,10 @@ async fn a_service_reconciles_on_its_schedule() {
     system.ok("run --service=shop --drain");
     system.bank.sql("DELETE FROM outbox WHERE id = 102; DELETE FROM outbox_received WHERE outbox_id = 2").await;
     system.file = TempFile::new(format!("reconcile-every = '1h'\nreconcile-older-than = '0s'\n{FILE}"));
-    let mut command = tokio::process::Command::new(test_support::program::path());
+    let mut command = test_support::program::async_command();
     command.args(["run", "--service=shop", "--listen=127.0.0.1:0", "--json"]).envs(system.variables());
     command.stdout(std::process::Stdio::null()).stderr(std::process::Stdio::piped());
-    let mut running = command.kill_on_drop(true).spawn().unwrap();
+    let mut running = command.spawn().unwrap();
     let mut log = BufReader::new(running.stderr.take().unwrap()).lines();
     let address = loop {
         let line: serde_json::Value = serde_json::from_str(&log.next_line().await.unwrap().unwrap()).unwrap();

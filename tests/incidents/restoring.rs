@@ -33,14 +33,16 @@ async fn having_lost(orders: i32) -> Chain {
 
 /// Makes two tests of each function, one with webhooks and one with Rust services.
 macro_rules! with_each_handling {
-    ($($name:ident),* $(,)?) => {$(
+    ($($(#[$attribute:meta])* $name:ident),* $(,)?) => {$(
         mod $name {
             #[tokio::test]
+            $(#[$attribute])*
             async fn with_webhooks() {
                 Box::pin(super::$name(super::Handling::Webhook)).await;
             }
 
             #[tokio::test]
+            $(#[$attribute])*
             async fn with_rust_services() {
                 Box::pin(super::$name(super::Handling::RustService)).await;
             }
@@ -49,7 +51,9 @@ macro_rules! with_each_handling {
 }
 
 with_each_handling!(
+    #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
     the_ledger_books_each_invoice_once,
+    #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
     a_changed_replay_needs_a_decision,
     a_loss_without_a_replay_is_unknown,
     a_renewed_source_stops_the_backfill,

@@ -166,6 +166,7 @@ async fn messages_that_a_filter_dropped_are_delivered() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_restored_consumer_catches_up_in_order() {
     let _turn = TURNS.acquire().await;
     let (queue, original) = (Queue::fifo().await, Inbox::new().await);

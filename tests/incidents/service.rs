@@ -41,11 +41,9 @@ impl Service {
     }
 
     pub(crate) fn command(&self, words: &str) -> Command {
-        let mut command = Command::new(test_support::program::path());
-        command.args(words.split_whitespace()).stdin(Stdio::null()).kill_on_drop(true).env_clear();
-        for name in ["AWS_REGION", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"] {
-            command.env(name, std::env::var(name).expect("run the tests with `make test`"));
-        }
+        let mut command = test_support::program::async_command();
+        command.args(words.split_whitespace()).stdin(Stdio::null()).env_clear();
+        command.envs(test_support::program::FAKE_AWS);
         command.env("AWS_ENDPOINT_URL", localstack()).env("AWS_EC2_METADATA_DISABLED", "true");
         command.env("DATABASE_URL", self.database.url()).env("OUTBOX_SCHEMA", self.schema).env("OUTBOX_BY", "oncall");
         command

@@ -68,6 +68,7 @@ async fn restored_from_a_dump() -> Option<Chain> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_restore_under_traffic_needs_no_hold_and_no_backup_time() {
     let Some(chain) = restored_from_a_dump().await else { return };
     let _dispatcher = chain.dispatch_until_it_waits(&chain.orders).await;
@@ -85,6 +86,7 @@ async fn a_restore_under_traffic_needs_no_hold_and_no_backup_time() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_repeated_restore_needs_no_backup_time_either() {
     let Some(chain) = restored_from_a_dump().await else { return };
     let _dispatcher = chain.dispatch_until_it_waits(&chain.orders).await;
@@ -94,6 +96,7 @@ async fn a_repeated_restore_needs_no_backup_time_either() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_plan_counts_the_lost_messages_and_ends_no_wait() {
     let Some(chain) = restored_from_a_dump().await else { return };
     let _dispatcher = chain.dispatch_until_it_waits(&chain.orders).await;
@@ -103,6 +106,7 @@ async fn a_plan_counts_the_lost_messages_and_ends_no_wait() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_held_route_does_not_wait_after_its_restore() {
     let Some(chain) = restored_from_a_dump().await else { return };
     chain.orders.ok(&format!("hold --queue {ROUTE} --reason restore")).await;
@@ -114,6 +118,7 @@ async fn a_held_route_does_not_wait_after_its_restore() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn an_old_list_of_event_types_keeps_the_inbox_waiting() {
     let Some(chain) = restored_from_a_dump().await else { return };
     chain.billing.ok("migrate --inbox --schema ledger --event-type Placed").await;
@@ -125,6 +130,7 @@ async fn an_old_list_of_event_types_keeps_the_inbox_waiting() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_purge_after_the_watermark_is_reported() {
     let Some(chain) = restored_from_a_dump().await else { return };
     sql(&chain.orders, "DELETE FROM outbox WHERE payload IN ('2', '3')").await;
@@ -135,6 +141,7 @@ async fn a_purge_after_the_watermark_is_reported() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn the_old_shard_of_a_waiting_inbox_goes_first() {
     let (mut chain, shard) = tokio::join!(Chain::new(), outbox());
     chain.send_tracked(&shard, "other", 0).await;
@@ -158,6 +165,7 @@ async fn the_old_shard_of_a_waiting_inbox_goes_first() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_reconciliation_reports_the_lost_messages_at_once() {
     let Some(chain) = restored_from_a_dump().await else { return };
     let _dispatcher = chain.dispatch_until_it_waits(&chain.orders).await;
@@ -166,6 +174,7 @@ async fn a_reconciliation_reports_the_lost_messages_at_once() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_repair_is_refused_before_and_during_the_wait() {
     let Some(chain) = restored_from_a_dump().await else { return };
     let unnoticed = chain.reconcile_billing("--repair --reason incident --yes").await;

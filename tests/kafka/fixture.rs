@@ -28,7 +28,7 @@ pub(crate) fn signal(running: &Running, name: &str) {
 }
 
 pub(crate) fn variable(name: &str) -> String {
-    std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set: run the tests with `make test`"))
+    std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set: run `localstack/up --with-kafka`"))
 }
 
 pub(crate) fn client<T: FromClientConfig>(properties: &[(&str, &str)]) -> T {

@@ -30,7 +30,7 @@ pub(crate) fn pool(url: &str) -> PgPool {
 
 impl Database {
     pub(crate) async fn start(schema: &'static str, migrate: &[&str]) -> Self {
-        let shared = std::env::var("DATABASE_URL").expect("DATABASE_URL is not set: run `make chaos-inbox`");
+        let shared = test_support::Postgres::Latest.url();
         let programs = server::programs_of(&shared).await.or_else(server::installed);
         let server = Server::create(programs.expect("PostgreSQL is not installed: run `make tools`"));
         server.write("postgresql.conf", CONFIGURATION);

@@ -190,6 +190,7 @@ impl Services {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_consumer_drops_the_replay_of_a_chain_that_is_stored_once() {
     let services = Box::pin(Services::after_loss("replayed", Handler::Webhook)).await;
     services.restore().await;
@@ -198,6 +199,7 @@ async fn a_consumer_drops_the_replay_of_a_chain_that_is_stored_once() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_consumer_drops_the_replay_of_a_service_that_is_killed_and_frozen_meanwhile() {
     let services = Box::pin(Services::after_loss("replayed", Handler::Service)).await;
     services.restore().await;
@@ -223,6 +225,7 @@ async fn assert_replay_is_dropped(services: &Services) {
 
 /// An operator who took the bookings for lost would reverse them, and their replays would still be dropped.
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn restore_expects_a_replay_while_a_message_that_is_stored_once_is_pending() {
     for handler in [Handler::Webhook, Handler::Service] {
         let services = Box::pin(Services::after_loss("pending", handler)).await;

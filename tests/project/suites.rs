@@ -1,12 +1,12 @@
-//! `tests/suites.txt` agrees with the tests.
+//! `tests/slow.txt` agrees with the tests, and those with short timeouts run alone.
 
 use std::path::Path;
 
 use crate::sources;
 
-/// The rule, the program and the part of a name in each line.
-fn lines() -> Vec<[String; 3]> {
-    let text = std::fs::read_to_string("tests/suites.txt").unwrap();
+/// The program and the part of a name in each line.
+fn lines() -> Vec<[String; 2]> {
+    let text = std::fs::read_to_string("tests/slow.txt").unwrap();
     let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(|line| line.split(' ').map(str::to_owned).collect::<Vec<_>>().try_into().unwrap()).collect()
 }
@@ -29,19 +29,18 @@ fn functions() -> Vec<(String, String)> {
     functions
 }
 
-fn selects([_, program, part]: &[String; 3], function: &str) -> bool {
+fn selects([program, part]: &[String; 2], function: &str) -> bool {
     function.strip_prefix(&format!("{program}::")).is_some_and(|name| name.contains(part))
 }
 
 #[test]
-fn every_line_has_a_known_rule_and_selects_a_test() {
+fn every_line_selects_a_test() {
     let mut names: Vec<_> = functions().into_iter().map(|(name, _)| name).collect();
     // A macro that defines tests has their names at the start of its lines.
     for (module, source) in modules().filter(|(_, source)| source.contains("fn $")) {
         names.extend(source.lines().map(|line| format!("{module}::{}", line.trim())));
     }
     for line in lines() {
-        assert!(["alone", "all"].contains(&line[0].as_str()), "{line:?}");
         assert!(names.iter().any(|name| selects(&line, name)), "{line:?} selects no test");
     }
 }
@@ -59,12 +58,11 @@ fn sets_a_short_timeout(line: &str) -> bool {
 
 #[test]
 fn a_test_with_a_timeout_under_a_second_runs_alone() {
-    let lines = lines();
     let mut short = functions();
     short.retain(|(name, source)| !name.starts_with("project::") && source.lines().any(sets_a_short_timeout));
     assert!(!short.is_empty());
-    for (name, _) in short {
-        let is_alone = lines.iter().any(|line| line[0] == "alone" && selects(line, &name));
-        assert!(is_alone, "{name} can fail on busy cores: give it a longer timeout, or list it in tests/suites.txt");
+    for (name, source) in short {
+        let is_alone = source.contains("run_alone();");
+        assert!(is_alone, "{name} can fail on busy cores: give it a longer timeout, or call `run_alone`");
     }
 }

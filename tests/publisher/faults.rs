@@ -155,6 +155,7 @@ async fn a_connection_that_is_refused_or_ends_without_a_reply_is_an_outage() {
 
 #[tokio::test]
 async fn a_request_without_a_reply_or_with_half_of_one_ends_before_the_publish_timeout_after_two_tries() {
+    test_support::run_alone();
     let timeout = Duration::from_secs(1);
     for fault in [Fault::Hang, Fault::LosesReply(Loss::Hang), Fault::LosesReply(Loss::Trickle)] {
         let sqs = sqs();
@@ -169,6 +170,7 @@ async fn a_request_without_a_reply_or_with_half_of_one_ends_before_the_publish_t
 
 #[tokio::test]
 async fn a_reply_that_asks_to_wait_does_not_hold_a_request_past_the_publish_timeout() {
+    test_support::run_alone();
     let timeout = Duration::from_secs(1);
     let sqs = sqs();
     let publisher = publisher_within(&sqs, timeout).await;

@@ -27,7 +27,7 @@ impl Schedule {
     /// The same, with an outbox in another database.
     pub(crate) async fn between(producer_url: &str, pair: &Pair, options: &str) -> Self {
         let [reports, log] = [(); 2].map(|()| NamedTempFile::new().unwrap());
-        let process = Command::new(test_support::program::path())
+        let process = test_support::program::command()
             .args("reconcile --json --consumer-schema ledger --listen 127.0.0.1:0".split(' '))
             .args(options.split(' '))
             .env_clear()

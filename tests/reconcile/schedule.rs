@@ -6,7 +6,7 @@ use serde_json::Value;
 use tempfile::NamedTempFile;
 use test_support::eventually;
 use test_support::running::ask;
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 
 use crate::fixture::{Pair, sql};
 
@@ -15,13 +15,12 @@ async fn the_metrics_keep_the_last_verdict_through_a_failure() {
     let pair = Pair::marks().await;
     pair.send("a", [1]).await;
     let file = NamedTempFile::new().unwrap();
-    let _process = Command::new(test_support::program::path())
+    let _process = test_support::program::async_command()
         .args("reconcile --json --consumer-schema ledger --every 200ms --listen 127.0.0.1:0".split(' '))
         .env_clear()
         .envs(["DATABASE_URL", "CONSUMER_DATABASE_URL"].map(|name| (name, pair.database.url())))
         .stdout(Stdio::null())
         .stderr(file.reopen().unwrap())
-        .kill_on_drop(true)
         .spawn()
         .unwrap();
     let log = || std::fs::read_to_string(file.path()).unwrap();
@@ -51,12 +50,11 @@ async fn the_metrics_keep_the_last_verdict_through_a_failure() {
 
 /// Returns after its first run.
 async fn hourly(pair: &Pair) -> Child {
-    let process = Command::new(test_support::program::path())
+    let process = test_support::program::async_command()
         .args("reconcile --consumer-schema ledger --every 1h --older-than 2s --listen off --log error".split(' '))
         .env_clear()
         .envs(["DATABASE_URL", "CONSUMER_DATABASE_URL"].map(|name| (name, pair.database.url())))
         .stdout(Stdio::null())
-        .kill_on_drop(true)
         .spawn()
         .unwrap();
     eventually("the first run ends", || async { differences(pair).await.is_some() }).await;

@@ -162,8 +162,9 @@ async fn a_process_that_cannot_write_compares_by_itself() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_message_that_a_lagging_standby_replays_late_is_still_compared() {
-    let shared = std::env::var("DATABASE_URL").unwrap();
+    let shared = test_support::Postgres::Latest.url();
     let programs = server::programs_of(&shared).await.or_else(server::installed);
     let primary = Server::create(programs.expect("PostgreSQL is not installed: run `make tools`"));
     primary.write("postgresql.conf", "listen_addresses = '127.0.0.1'\nunix_socket_directories = ''\nfsync = off");

@@ -27,11 +27,7 @@ pub(crate) fn url(port: u16) -> String {
 
 /// `None` if PostgreSQL runs in a container and is not installed here.
 async fn programs() -> Option<PathBuf> {
-    let of_tests = match std::env::var("DATABASE_URL") {
-        Ok(url) => programs_of(&url).await,
-        Err(_) => None,
-    };
-    let programs = of_tests.or_else(installed);
+    let programs = programs_of(&test_support::Postgres::Latest.url()).await.or_else(installed);
     assert!(
         programs.is_some() || std::env::var_os("CI").is_none(),
         "no PostgreSQL is installed: apt-get install postgresql"

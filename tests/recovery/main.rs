@@ -24,6 +24,7 @@ use trial::Trial;
 const AWAY: Duration = Duration::from_secs(4);
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn delivery_continues_after_each_change_of_the_password_as_soon_as_the_file_has_the_new_url() {
     let Some(database) = Database::start().await else { return };
     let login = Login::new(&database).await;
@@ -38,6 +39,7 @@ async fn delivery_continues_after_each_change_of_the_password_as_soon_as_the_fil
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn delivery_continues_after_the_database_failed_over_to_its_standby() {
     let Some((primary, standby)) = Database::start_with_standby().await else { return };
     let link = Link::new(Ipv4Addr::LOCALHOST, primary.port()).await;
@@ -51,6 +53,7 @@ async fn delivery_continues_after_the_database_failed_over_to_its_standby() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn delivery_continues_after_the_link_to_the_database_lost_everything_for_ten_seconds() {
     let Some(database) = Database::start().await else { return };
     let link = Link::new(Ipv4Addr::LOCALHOST, database.port()).await;
@@ -64,6 +67,7 @@ async fn delivery_continues_after_the_link_to_the_database_lost_everything_for_t
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn who_starts_while_sqs_is_away_waits_for_it_and_delivers() {
     let Some(database) = Database::start().await else { return };
     let url = database.url();
@@ -80,6 +84,7 @@ async fn who_starts_while_sqs_is_away_waits_for_it_and_delivers() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn who_starts_while_the_database_is_away_waits_for_it_and_delivers() {
     let Some(database) = Database::start().await else { return };
     let url = database.url();

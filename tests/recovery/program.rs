@@ -30,7 +30,7 @@ impl Program {
     /// Starts it; the setting says where the database is.
     pub(crate) fn start(name: &str, (variable, database): (&str, &str), sqs: &Sqs, queue_url: &str) -> Self {
         let log = folder().join(format!("{name}.log"));
-        let mut command = Command::new(test_support::program::path());
+        let mut command = test_support::program::command();
         command
             .args(["--json", "run", "--listen", "127.0.0.1:0", "--queue-url", queue_url])
             .env_remove("DATABASE_URL")

@@ -1,7 +1,5 @@
 //! What the commands do on a standby: those that look work, and the others say that it only reads.
 
-use std::process::Command;
-
 use ordered_outbox::{Status, Store};
 
 use crate::database::Database;
@@ -9,7 +7,7 @@ use test_support::{eventually, kill, seed};
 
 /// What it says, and its exit code.
 fn run(url: &str, args: &[&str]) -> (String, Option<i32>) {
-    let output = Command::new(test_support::program::path())
+    let output = test_support::program::command()
         .args(args)
         .env_clear()
         .env("DATABASE_URL", url)
@@ -21,6 +19,7 @@ fn run(url: &str, args: &[&str]) -> (String, Option<i32>) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn on_a_standby_reading_commands_work_and_writing_ones_point_to_the_primary() {
     let Some((primary, standby)) = Database::start_with_standby().await else { return };
     let store = Store::connect(&primary.url(), 2).await.unwrap();

@@ -424,6 +424,8 @@ async fn a_duplicate_counts_no_death() {
 
 #[tokio::test]
 async fn a_death_counts_if_the_restart_has_outlasted_the_lease() {
+    // An event must be enqueued and applied within a new dispatcher's first 5 s.
+    test_support::run_alone();
     let mut supervisor = Supervisor::new().await;
     supervisor.crash_twice().await;
     supervisor.expire_leases().await;

@@ -164,8 +164,9 @@ async fn check_warns_of_a_schedule_that_cannot_reach_its_consumer() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_plain_login_is_warned_of_a_standby_until_it_is_synchronous() {
-    let shared = std::env::var("DATABASE_URL").unwrap();
+    let shared = test_support::Postgres::Latest.url();
     let programs = server::programs_of(&shared).await.or_else(server::installed);
     let primary = Server::create(programs.expect("PostgreSQL is not installed: run `make tools`"));
     primary.write("postgresql.conf", "listen_addresses = '127.0.0.1'\nunix_socket_directories = ''\nfsync = off");

@@ -1,6 +1,6 @@
 //! What the start of the program notices, that of a service notices too.
 
-use std::process::{Child, Command};
+use std::process::Child;
 
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use ordered_outbox::service::Service;
@@ -18,7 +18,7 @@ struct Program(Child, NamedTempFile);
 impl Program {
     fn start(app: &App, options: &[String]) -> Self {
         let log = NamedTempFile::new().unwrap();
-        let mut command = Command::new(test_support::program::path());
+        let mut command = test_support::program::command();
         command.args(["run", "--listen=off"]).args(options).env("DATABASE_URL", app.database.url());
         Self(command.stderr(log.reopen().unwrap()).spawn().unwrap(), log)
     }

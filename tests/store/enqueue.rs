@@ -1,7 +1,5 @@
 //! What producers write: by the library, by `outbox_enqueue` from any language, and by a plain INSERT.
 
-use std::process::Command;
-
 use chrono::{DateTime, TimeDelta, Utc};
 use ordered_outbox::operator::Action;
 use ordered_outbox::{MessageId, NewMessage, Store, enqueue, enqueue_many, internals};
@@ -297,7 +295,7 @@ async fn the_largest_ids_reach_localstack_intact() {
 /// Returns the warnings.
 fn drain(database: &Database, queue: &Queue) -> String {
     let args = ["run", "--drain", "--listen=off", "--log=warn", "--queue-url", queue.url()];
-    let mut command = Command::new(test_support::program::path());
+    let mut command = test_support::program::command();
     command.args(args).env("DATABASE_URL", database.url()).env("AWS_ENDPOINT_URL", queue.endpoint());
     let ran = command.output().unwrap();
     assert!(ran.status.success(), "{ran:?}");

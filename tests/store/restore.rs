@@ -56,6 +56,7 @@ async fn used(postgres: Postgres) -> Database {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn messages_of_a_dump_keep_ids_and_aggregates_with_and_without_the_order_guard() {
     for (postgres, major) in Postgres::all() {
         let from = used(postgres).await;
@@ -78,6 +79,7 @@ async fn messages_of_a_dump_keep_ids_and_aggregates_with_and_without_the_order_g
 
 /// Those that were sent since the dump had the ids behind it.
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_database_that_was_restored_from_a_dump_gives_new_messages_ids_far_ahead() {
     for (postgres, major) in Postgres::all() {
         let from = used(postgres).await;
@@ -91,6 +93,7 @@ async fn a_database_that_was_restored_from_a_dump_gives_new_messages_ids_far_ahe
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_restored_dump_keeps_its_source() {
     for (postgres, major) in Postgres::all() {
         let from = Database::on(postgres).await;
@@ -102,6 +105,7 @@ async fn a_restored_dump_keeps_its_source() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_restore_drifts_only_by_the_privileges_that_it_omits() {
     for (postgres, major) in Postgres::all() {
         let from = used(postgres).await;
@@ -121,6 +125,7 @@ async fn a_restore_drifts_only_by_the_privileges_that_it_omits() {
 
 /// By hand, in a session that has written messages itself.
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_given_id_is_kept_and_an_id_that_was_drawn_is_drawn_under_the_guard_also_of_several_rows_at_once() {
     for (postgres, _) in Postgres::all() {
         let database = Database::on(postgres).await;

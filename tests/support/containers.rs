@@ -98,7 +98,7 @@ impl Service {
             Ok(url) => url.clone(),
             Err(error) => {
                 panic!(
-                    "{variable} is not set, and Docker has no container for it ({error}): run `make test`, or start Docker"
+                    "{variable} is not set, and Docker has no container for it ({error}): run `make up`, or start Docker"
                 )
             }
         }

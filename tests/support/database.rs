@@ -8,6 +8,7 @@ use ordered_outbox::store::Login;
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 use tokio::sync::OnceCell;
 
+use super::alone::share_machine;
 use super::containers::Service;
 
 /// Gives a clone a source of its own, and ids from 1, which are easier to read in assertions.
@@ -48,7 +49,9 @@ impl Postgres {
         oldest.into_iter().chain([(Self::Latest, latest)]).collect()
     }
 
-    fn url(self) -> String {
+    /// The URL of its administrator.
+    pub fn url(self) -> String {
+        share_machine();
         match self {
             Self::Latest => Service::Postgres.url_or_shared("DATABASE_URL"),
             Self::Oldest => Service::Postgres15.url_or_shared("DATABASE_URL_PG15"),
@@ -110,7 +113,7 @@ impl Database {
 
     async fn create(admin_url: String, options: &str) -> Self {
         let name = format!("outbox_test_{}_{:016x}", std::process::id(), rand::random::<u64>());
-        let mut admin = PgConnection::connect(&admin_url).await.unwrap();
+        let mut admin = connect_as_admin(&admin_url).await;
         execute(&mut admin, format!("CREATE DATABASE {name} {options}")).await;
         let url = with_database(&admin_url, &name);
         URLS.with_borrow_mut(|urls| urls.push(url.clone()));
@@ -153,7 +156,7 @@ impl Drop for Database {
 
 /// The name of the migrated template; makes it if it is not there.
 async fn template(admin_url: &str, has_inbox: bool) -> String {
-    let mut admin = PgConnection::connect(admin_url).await.unwrap();
+    let mut admin = connect_as_admin(admin_url).await;
     let checksums =
         sqlx::migrate!("../../migrations").iter().flat_map(|migration| migration.checksum.to_vec()).collect::<Vec<_>>();
     let key = u128::from_be_bytes(Md5::digest(checksums).into());
@@ -184,6 +187,11 @@ async fn template(admin_url: &str, has_inbox: bool) -> String {
     }
     admin.close().await.unwrap();
     name
+}
+
+async fn connect_as_admin(url: &str) -> PgConnection {
+    let connected = PgConnection::connect(url).await;
+    connected.unwrap_or_else(|error| panic!("cannot connect to PostgreSQL ({error}): run `make up`"))
 }
 
 async fn execute(connection: &mut PgConnection, sql: String) {

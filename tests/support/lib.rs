@@ -8,6 +8,7 @@
     reason = "only tests call it"
 )]
 
+mod alone;
 pub mod containers;
 pub mod database;
 pub mod handler;
@@ -23,6 +24,7 @@ pub mod topic;
 pub mod transitions;
 pub mod wait;
 
+pub use alone::run_alone;
 pub use database::{Database, Postgres};
 pub use wait::{eventually, eventually_within};
 

@@ -2,14 +2,20 @@
 
 use std::fmt;
 use std::path::Path;
+use std::process::Command;
 use std::sync::LazyLock;
 
 use ordered_outbox::internals::{self, Settlement};
 use ordered_outbox::outcome::Verdict;
 use ordered_outbox::{MessageId, Store};
 
+use super::alone::share_machine;
 use super::queue::localstack;
 use super::{Database, kill, request};
+
+/// What `tests/support/runner` sets, for a process that inherits no environment.
+pub const FAKE_AWS: [(&str, &str); 3] =
+    [("AWS_REGION", "us-east-1"), ("AWS_ACCESS_KEY_ID", "test"), ("AWS_SECRET_ACCESS_KEY", "test")];
 
 /// Where the program is. Cargo says so only when it runs a test, since this is a crate of its own.
 pub fn path() -> &'static str {
@@ -17,6 +23,27 @@ pub fn path() -> &'static str {
         std::env::var("CARGO_BIN_EXE_outbox").expect("CARGO_BIN_EXE_outbox is not set: run this with `cargo test`")
     });
     &PATH
+}
+
+/// The program, for a test that needs its process or its pipes.
+///
+/// It inherits the environment, except for the developer's own `OUTBOX_` settings.
+pub fn command() -> Command {
+    share_machine();
+    let mut command = Command::new(path());
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("OUTBOX_") {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
+/// Like [`command`], for tokio. The process is killed when its `Child` is dropped.
+pub fn async_command() -> tokio::process::Command {
+    let mut command = tokio::process::Command::from(command());
+    command.kill_on_drop(true);
+    command
 }
 
 /// The program, with nothing of the environment but what a test gives it.
@@ -27,7 +54,7 @@ pub struct Outbox {
 impl Outbox {
     /// Without a database.
     pub fn new() -> Self {
-        let mut command = assert_cmd::Command::new(path());
+        let mut command = assert_cmd::Command::from_std(command());
         // tests run side by side, and would all want the same port
         command.env_clear().env("OUTBOX_LISTEN", "127.0.0.1:0");
         Self { command }
@@ -40,12 +67,9 @@ impl Outbox {
 
     /// With the SQS stand-in of the tests.
     pub fn with_aws(self) -> Self {
-        let names = ["AWS_REGION", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
-        names.iter().fold(self.env("AWS_ENDPOINT_URL", &localstack()), |outbox, name| {
-            let value =
-                std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set: run the tests with `make test`"));
-            outbox.env(name, &value)
-        })
+        FAKE_AWS
+            .iter()
+            .fold(self.env("AWS_ENDPOINT_URL", &localstack()), |outbox, (name, value)| outbox.env(name, value))
     }
 
     /// With a variable.

@@ -206,10 +206,11 @@ fn random_name() -> String {
 
 /// Where LocalStack is. A program that a test starts learns it from `AWS_ENDPOINT_URL`, which may not be set here.
 pub fn localstack() -> String {
-    // the SDK reads these by itself, here and in programs
-    for name in ["AWS_REGION", "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"] {
-        assert!(std::env::var_os(name).is_some(), "{name} is not set: run the tests with `make test`");
-    }
+    // The SDK reads the credentials by itself, here and in programs.
+    let is_fake = std::env::var("AWS_ACCESS_KEY_ID").is_ok_and(|id| id == "test");
+    assert!(is_fake, "the AWS credentials are not those of tests/support/runner: run this with `cargo test`");
+
+    crate::alone::share_machine();
     Service::LocalStack.url_or_shared("AWS_ENDPOINT_URL")
 }
 

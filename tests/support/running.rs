@@ -1,7 +1,7 @@
 //! A real `outbox run`, and what it answers over HTTP.
 
 use std::io::Read as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -49,7 +49,7 @@ impl Running {
     /// A dispatcher of this database and queue, once it is ready: before, not all of its metrics are there.
     pub async fn start(database: &Database, queue_url: &str) -> Self {
         let log = std::env::temp_dir().join(format!("outbox-http-{:016x}.log", rand::random::<u64>()));
-        let child = Command::new(program::path())
+        let child = program::command()
             .args(["--json", "run", "--listen", "127.0.0.1:0", "--queue-url", queue_url, "--sample-interval", "100ms"])
             .env("DATABASE_URL", database.url())
             .env("AWS_ENDPOINT_URL", localstack())
@@ -80,7 +80,7 @@ impl Running {
     /// Like [`begin`](Self::begin), for `run` or `receive`.
     pub async fn command(database: &Database, args: &[&str]) -> Self {
         let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
-        let child = Command::new(program::path())
+        let child = program::command()
             .args(args)
             .args(["--listen", &address])
             .env("DATABASE_URL", database.url())

@@ -115,6 +115,7 @@ pub fn goes_by_topics() -> bool {
 impl Sqs {
     /// A server without queues, in the runtime of the caller.
     pub fn start() -> Self {
+        crate::alone::share_machine();
         let socket = http::bind(0);
         let port = socket.local_addr().unwrap().as_socket().unwrap().port();
         let mut sqs = Self { state: Arc::new(Mutex::new(State::new(port))), port, server: None, _port: socket };

@@ -38,6 +38,7 @@ async fn gated(aggregates: &[(&str, &str)]) -> Database {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Prometheus")]
 async fn panels_count_each_outbox_once_and_inboxes_apart() {
     if !has("prometheus") {
         return;
@@ -85,6 +86,7 @@ async fn panels_count_each_outbox_once_and_inboxes_apart() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Prometheus")]
 async fn an_outbox_without_a_dispatcher_shows_while_another_is_healthy() {
     if !has("prometheus") {
         return;
@@ -102,6 +104,7 @@ async fn an_outbox_without_a_dispatcher_shows_while_another_is_healthy() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Prometheus")]
 async fn a_shard_copied_from_a_template_alerts_with_its_original() {
     if !has("prometheus") {
         return;
@@ -115,6 +118,7 @@ async fn a_shard_copied_from_a_template_alerts_with_its_original() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Prometheus")]
 async fn two_outboxes_under_one_name_alert() {
     if !has("prometheus") {
         return;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::process::Stdio;
 
 use ordered_outbox::{Store, without_inbox};
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::sync::Mutex;
 
 use test_support::program::Outbox;
@@ -30,9 +30,9 @@ impl Shard {
         let url = format!("postgres://outbox@127.0.0.1:{}/postgres", server.port());
         let store = Store::connect(&url, 5).await.unwrap();
         store.migrate().await.unwrap();
-        let mut command = Command::new(test_support::program::path());
+        let mut command = test_support::program::async_command();
         command.args(["run", "--listen=off", "--queue-url", queue.url()]).stderr(Stdio::null());
-        command.env("DATABASE_URL", &url).env("AWS_ENDPOINT_URL", localstack()).kill_on_drop(true);
+        command.env("DATABASE_URL", &url).env("AWS_ENDPOINT_URL", localstack());
         Self { _dispatcher: command.spawn().unwrap(), store, url, _server: server }
     }
 
@@ -60,6 +60,7 @@ async fn write(shards: &[Shard; 2], directory: &Directory, aggregate: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn an_aggregate_that_moves_there_and_back_arrives_whole_and_in_order() {
     assert!(installed().is_some() || std::env::var_os("CI").is_none(), "no PostgreSQL is installed");
     if installed().is_none() {

@@ -34,6 +34,7 @@ async fn assert_recovers(database: &Database, version: i64) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_schema_only_dump_recovers() {
     for (postgres, major) in Postgres::all() {
         let original = Database::unmigrated(postgres).await;

@@ -8,6 +8,7 @@ use crate::outage::log::Log;
 
 #[tokio::test]
 async fn an_outage_in_full_flow_spends_no_attempt() {
+    test_support::run_alone();
     for status in [500, HANG, REFUSED, 401, 404, 409, 502, 503] {
         let mut scene = Scene::new(1).await;
         scene.config.publish_timeout = 100 * MS;

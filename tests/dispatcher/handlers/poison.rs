@@ -16,6 +16,7 @@ async fn light_traffic_until_dead(scene: &Scene, count: i64) {
 
 #[tokio::test]
 async fn each_success_costs_a_poison_message_one_attempt() {
+    test_support::run_alone();
     for status in [500, HANG, 403, 404] {
         let mut scene = Scene::new(3).await;
         scene.config.publish_timeout = 100 * MS;
@@ -68,6 +69,7 @@ async fn attempts_survive_a_restart() {
 
 #[tokio::test]
 async fn a_new_message_passes_5000_failing_ones() {
+    test_support::run_alone();
     for status in [500, HANG, 503] {
         let mut scene = Scene::new(12).await;
         scene.config.publish_timeout = 100 * MS;
@@ -87,6 +89,8 @@ async fn a_new_message_passes_5000_failing_ones() {
 
 #[tokio::test]
 async fn healthy_messages_scattered_among_5000_failing_ones_are_delivered() {
+    // It must send 500 failing messages within the default breaker cap of 10 s.
+    test_support::run_alone();
     let mut scene = Scene::new(12).await;
     scene.config = ordered_outbox::DispatcherConfig::default();
     for _ in 0..10 {

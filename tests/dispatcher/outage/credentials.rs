@@ -64,7 +64,7 @@ echo "{{\"Version\": 1, \"AccessKeyId\": \"$key\", \"SecretAccessKey\": \"{SECRE
     }
 
     fn run(&self, outbox: &Outbox) -> Child {
-        Command::new(test_support::program::path())
+        test_support::program::command()
             .args(["run", "--queue-url", &outbox.sqs.url(QUEUE), "--source", "test", "--poll-interval", "50ms"])
             .args(["--breaker-base", "50ms", "--breaker-cap", "300ms"])
             .env("DATABASE_URL", outbox.database.url())

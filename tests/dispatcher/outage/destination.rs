@@ -161,8 +161,8 @@ fn rate_since(outbox: &Outbox, from: usize) -> (f64, usize) {
 
 /// Neither hammered nor left idle, measured beside what this machine sends without a limit.
 #[tokio::test]
-#[ignore = "measures what the machine can do, which it needs for itself: make test runs it alone"]
 async fn a_queue_that_takes_300_requests_a_second_is_used_and_not_hammered() {
+    test_support::run_alone();
     let outbox = Outbox::new().await;
     let running = outbox.start(quick()).await;
     let mut free = 0.0_f64;

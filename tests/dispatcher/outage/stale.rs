@@ -17,6 +17,7 @@ fn order(outbox: &Outbox) -> Vec<(i64, bool)> {
 
 #[tokio::test]
 async fn a_thawed_workers_duplicate_is_dropped_and_fenced() {
+    test_support::run_alone();
     let outbox = Outbox::new().await;
     let publisher = outbox.publisher(quick().publish_timeout).await;
     outbox.seed(1, 2).await;
@@ -53,7 +54,7 @@ struct Frozen(Child);
 
 impl Frozen {
     fn start(outbox: &Outbox) -> Self {
-        let mut command = Command::new(test_support::program::path());
+        let mut command = test_support::program::command();
         command
             .args(["--json", "run", "--queue-url", &outbox.sqs.url(QUEUE), "--source", "test"])
             .args(["--lease", "2s", "--publish-timeout", "1s", "--poll-interval", "50ms", "--run-length", "1"])

@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 use test_support::program::{Outbox, Ran};
 use test_support::running::Running;
 use test_support::{Database, Postgres, eventually, execute, seed};
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 
 use crate::fixture::assert_has;
 
@@ -126,13 +126,12 @@ impl Route {
 
     /// Runs a dispatcher until it is dropped.
     pub(super) fn start(&self, options: &str) -> Child {
-        Command::new(test_support::program::path())
+        test_support::program::async_command()
             .args(DRAIN.split(' ').filter(|word| *word != "--drain"))
             .args(["--listen=off", "--log=off", "--breaker-cap=1s"])
             .args(options.split_whitespace())
             .envs([("DATABASE_URL", &self.shop), ("BANK_DATABASE_URL", &self.bank)])
             .stdout(Stdio::null())
-            .kill_on_drop(true)
             .spawn()
             .unwrap()
     }

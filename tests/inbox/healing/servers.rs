@@ -21,7 +21,7 @@ struct Bank {
 impl Bank {
     /// The inbox has Placed.
     async fn new(options: &str) -> Self {
-        let shared = std::env::var("DATABASE_URL").unwrap();
+        let shared = test_support::Postgres::Latest.url();
         let programs = server::programs_of(&shared).await.or_else(server::installed);
         let server = Server::create(programs.expect("PostgreSQL is not installed: run `make tools`"));
         server.write("postgresql.conf", "listen_addresses = '127.0.0.1'\nunix_socket_directories = ''\nfsync = off");
@@ -72,6 +72,7 @@ impl Bank {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_promoted_standby_heals() {
     let mut bank = Bank::new("").await;
     let standby = bank.standby();
@@ -82,6 +83,7 @@ async fn a_promoted_standby_heals() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_standby_is_not_compared_before_its_promotion() {
     let mut bank = Bank::new("").await;
     let standby = bank.standby();
@@ -95,6 +97,7 @@ async fn a_standby_is_not_compared_before_its_promotion() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_restored_dump_heals() {
     let mut bank = Bank::new("").await;
     let restored = bank.server.restored_from_dump();
@@ -104,6 +107,7 @@ async fn a_restored_dump_heals() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_copy_of_the_files_heals() {
     let mut bank = Bank::new("").await;
     let copy = bank.copy().await;
@@ -113,6 +117,7 @@ async fn a_copy_of_the_files_heals() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_running_dispatcher_notices_a_loss_without_traffic() {
     let mut bank = Bank::new("").await;
     let copy = bank.copy().await;
@@ -128,6 +133,7 @@ async fn a_running_dispatcher_notices_a_loss_without_traffic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn a_crash_is_no_loss() {
     let bank = Bank::new("--heal-limit=0").await;
     bank.server.stop();

@@ -31,6 +31,7 @@ fn verify(requests: &[Request]) -> Vec<[bool; 2]> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Python")]
 async fn the_reference_library_verifies_a_rotation() {
     let (handler, secrets) = (Handler::start(), file(SECRET));
     let publisher = publisher(config(&handler).with_secret_file(&secrets).unwrap());
@@ -49,6 +50,7 @@ async fn the_reference_library_verifies_a_rotation() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Python")]
 async fn the_guides_snippet_verifies_a_text_body() {
     let handler = Handler::start();
     let publisher = publisher(config(&handler).with_secret_file(file(SECRET)).unwrap().with_format(Format::Payload));

@@ -46,6 +46,7 @@ async fn generate(postgres: Postgres) -> String {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "test-tools"), ignore = "needs Python")]
 async fn the_migrations_install_the_files_of_the_functions() {
     for (postgres, major) in Postgres::all() {
         let database = Database::on(postgres).await;
