@@ -81,39 +81,50 @@ impl DevArgs {
     fn inbox(&self) -> &str {
         self.inbox.as_deref().unwrap_or(DEFAULT_INBOX)
     }
+
+    /// Refuses options that are wrong or contradict the file, and returns the handler's webhook.
+    fn checked_webhook(&self, system: &System) -> Result<Option<WebhookConfig>, BadUsage> {
+        let has_part_options = self.webhook.is_some() || self.inbox.is_some();
+        if system.has_file && (has_part_options || system.selected().len() < system.parts().len()) {
+            let remedy = "remove --service, --schema, --webhook and --inbox";
+            return Err(BadUsage::new(format!("`outbox dev` runs all services of the file: {remedy}")));
+        }
+
+        let webhook = self.webhook.as_deref().map(|url| WebhookConfig::new(bare(url))).transpose();
+        let webhook = webhook.map_err(|error| BadUsage::new(error.to_string()))?;
+
+        if self.publish_timeout.0 > Duration::from_mins(30) {
+            return Err(BadUsage::new("--publish-timeout is too long: choose up to 30m"));
+        }
+        Ok(webhook)
+    }
+
+    /// What to run: the services of the file, or else one outbox with its inbox.
+    fn plan(&self, system: &System, webhook: Option<WebhookConfig>) -> anyhow::Result<DevPlan> {
+        let mut plan = if system.has_file {
+            DevPlan::of_system(system)?
+        } else {
+            DevPlan::single(self.inbox(), webhook.map(|it| it.with_format(self.webhook_format)))
+        };
+
+        if plan.services.is_empty() && Path::new("outbox.toml").exists() {
+            plan.warnings
+                .push("outbox.toml is not used, since a database is given: unset DATABASE_URL to run it".to_owned());
+        }
+        if self.chaos && plan.webhooks().next().is_none() {
+            return Err(BadUsage::new("--chaos tests a handler: add --webhook <URL>").into());
+        }
+        Ok(plan)
+    }
 }
 
 /// Runs until SIGTERM, SIGINT or SIGHUP.
 pub(crate) async fn execute(args: DevArgs, system: &System, output: Output) -> anyhow::Result<()> {
     let database = &system.database;
 
-    let has_part_options = args.webhook.is_some() || args.inbox.is_some();
-    if system.has_file && (has_part_options || system.selected().len() < system.parts().len()) {
-        let remedy = "remove --service, --schema, --webhook and --inbox";
-        return Err(BadUsage::new(format!("`outbox dev` runs all services of the file: {remedy}")).into());
-    }
-
-    let webhook = args.webhook.as_deref().map(|url| WebhookConfig::new(bare(url))).transpose();
-    let webhook = webhook.map_err(|error| BadUsage::new(error.to_string()))?;
-
-    if args.publish_timeout.0 > Duration::from_mins(30) {
-        return Err(BadUsage::new("--publish-timeout is too long: choose up to 30m").into());
-    }
-
+    let webhook = args.checked_webhook(system)?;
     let given_url = if system.has_file { None } else { database.optional_url()? };
-    let mut plan = if system.has_file {
-        DevPlan::of_system(system)?
-    } else {
-        DevPlan::single(args.inbox(), webhook.map(|it| it.with_format(args.webhook_format)))
-    };
-
-    if plan.services.is_empty() && Path::new("outbox.toml").exists() {
-        plan.warnings
-            .push("outbox.toml is not used, since a database is given: unset DATABASE_URL to run it".to_owned());
-    }
-    if args.chaos && plan.webhooks().next().is_none() {
-        return Err(BadUsage::new("--chaos tests a handler: add --webhook <URL>").into());
-    }
+    let mut plan = args.plan(system, webhook)?;
 
     let (stop, listener) = (signals::patient_stop_token()?, listen(args.listen).await?);
     let folder = Folder::open(&args.data_dir)?;

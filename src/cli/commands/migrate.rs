@@ -125,25 +125,7 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
     // First: the order guard and the roles need the functions.
     let (mut repaired, mut remaining) = repair(&store).await;
 
-    if let Some(is_required) = wanted.requires_apply {
-        schema::require_apply(&store, is_required).await?;
-        text += requirement(&store, is_required).await?;
-        document["require_apply"] = json!(is_required);
-    }
-
-    schema::require_apply_for(&store, &wanted.required_types, true).await?;
-    let required_before = inbox::required_types(&store).await?;
-    for name in &wanted.waived_types {
-        let result = if required_before.contains(name) { "is no longer required" } else { "was not required" };
-        text = format!("{text}\noutbox_apply {result} for {}", safe(name));
-    }
-    schema::require_apply_for(&store, &wanted.waived_types, false).await?;
-
-    let required_types = inbox::required_types(&store).await?;
-    if !required_types.is_empty() {
-        text = format!("{text}\noutbox_apply is required for {}", safe(&required_types.join(", ")));
-        document["require_apply_for"] = json!(required_types);
-    }
+    text += &set_apply_requirements(&store, &wanted, &mut document).await?;
 
     if let Some(event_types) = wanted.event_types {
         text += &subscribe(&store, event_types, wanted.keeps_event_types).await?;
@@ -181,6 +163,36 @@ async fn install(wanted: Installation, database: &DatabaseArgs, output: Output) 
     }
 
     output.write(&document, || text)
+}
+
+/// Sets which messages need `outbox_apply`, and returns the lines that say so.
+async fn set_apply_requirements(
+    store: &Store,
+    wanted: &Installation,
+    document: &mut serde_json::Value,
+) -> anyhow::Result<String> {
+    let mut text = String::new();
+    if let Some(is_required) = wanted.requires_apply {
+        schema::require_apply(store, is_required).await?;
+        text += requirement(store, is_required).await?;
+        document["require_apply"] = json!(is_required);
+    }
+
+    schema::require_apply_for(store, &wanted.required_types, true).await?;
+    let required_before = inbox::required_types(store).await?;
+    for name in &wanted.waived_types {
+        let result = if required_before.contains(name) { "is no longer required" } else { "was not required" };
+        text = format!("{text}\noutbox_apply {result} for {}", safe(name));
+    }
+    schema::require_apply_for(store, &wanted.waived_types, false).await?;
+
+    let required_types = inbox::required_types(store).await?;
+    if !required_types.is_empty() {
+        text = format!("{text}\noutbox_apply is required for {}", safe(&required_types.join(", ")));
+        document["require_apply_for"] = json!(required_types);
+    }
+
+    Ok(text)
 }
 
 /// Sets up the roles, and grants them to their logins. Returns lines about that, and adds it to `document`.

@@ -41,7 +41,7 @@ struct Reported {
 }
 
 pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Selection) -> Result<(), String> {
-    let Request { live, by, reason, rate, .. } = &job.request;
+    let Request { live, by, reason, .. } = &job.request;
 
     let action = match &resolution {
         Resolution::Retry => Action::retry(by, Some(reason)),
@@ -65,10 +65,23 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
         return Err(format!("the first messages have no header `{name}`: enter its exact name, without quotes"));
     }
 
+    preview(&job, &plan, &resolution, &selection).await.map_err(|error| error.to_string())?;
+
+    let total = plan.accepted().len() as u64;
+    if total == 0 {
+        return Err("every matching message was rejected, so nothing was changed".to_owned());
+    }
+    if !job.confirmed(total).await {
+        return Ok(());
+    }
+
+    execute(&job, plan, &resolution).await
+}
+
+/// Puts what the operator should know before confirming into the job's state.
+async fn preview(job: &Job, plan: &Plan<'_>, resolution: &Resolution, selection: &Selection) -> Result<(), StoreError> {
     let example = match plan.accepted().next() {
-        Some(id) => {
-            inspect::show(&live.store, id).await.map_err(|error| error.to_string())?.and_then(|row| row.last_error)
-        }
+        Some(id) => inspect::show(&job.request.live.store, id).await?.and_then(|row| row.last_error),
         None => None,
     };
 
@@ -84,26 +97,24 @@ pub(crate) async fn run(job: Arc<Job>, resolution: Resolution, selection: Select
         }
         plan.rejected().iter().for_each(|cause| state.reject(cause.id(), &cause.to_string()));
         plan.unsendable().iter().for_each(|(id, cause)| state.reject(*id, cause));
-        state.notes.push(match &resolution {
+        state.notes.push(match resolution {
             Resolution::Retry if !plan.overrides().is_empty() => "This cannot be undone.".to_owned(),
             Resolution::Retry => "Each is sent again, and the messages behind it follow in order.".to_owned(),
             Resolution::Skip => "Skipped messages are never delivered. This cannot be undone.".to_owned(),
             Resolution::RemoveHeader(name) => format!("Each is sent again without the header `{name}`."),
         });
     });
+    Ok(())
+}
 
-    let total = plan.accepted().len() as u64;
-    if total == 0 {
-        return Err("every matching message was rejected, so nothing was changed".to_owned());
-    }
-    if !job.confirmed(total).await {
-        return Ok(());
-    }
+/// Resolves the confirmed messages, and keeps the job's counts current.
+async fn execute(job: &Arc<Job>, plan: Plan<'_>, resolution: &Resolution) -> Result<(), String> {
+    let Request { live, rate, .. } = &job.request;
 
     let (retried, receiver) = mpsc::unbounded_channel();
     if !matches!(resolution, Resolution::Skip) {
         job.update(|state| state.fate.get_or_insert_default().is_watched = true);
-        tokio::spawn(follow(Arc::clone(&job), receiver));
+        tokio::spawn(follow(Arc::clone(job), receiver));
     }
 
     let mut reported = Reported::default();

@@ -109,9 +109,6 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
     let repeats: i64 = inbox::external::repeats(&live.store, id, false).await?.iter().map(|it| it.deliveries).sum();
     let obstacles = obstacles(live, &row).await?;
 
-    let id_text = id.to_string();
-    let parameters = [("outbox", live.name.as_str()), ("id", &id_text)];
-
     let body = html! {
         p.crumbs { (live.name) " / " (link::aggregate(&live.name, &row.aggregate_id)) " / " span.id { (id) } }
         h1.long { (name(&row.event_type)) " " (state_or_owed(live, &row, receipt.as_ref(), &owed)) }
@@ -142,15 +139,7 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
                         @if live.allows(user) { (resolve::forms(&seen, row.status, effect, blocked, live.allows_all(user))) } @else { (read_only(user)) }
                     }
                 }
-                section.card #payload {
-                    h2 { "Payload" @if blocked.is_some() && live.allows_all(user) { " and replacement" } }
-                    @if let Some(contents) = &contents {
-                        @if blocked.is_some() { (replace::editor(&seen, contents)) } @else { (read_out(contents)) }
-                    } @else if live.allows_all(user) {
-                        p.muted { "It may contain personal data, so the audit log records who views it." }
-                        form method="post" action={ (href("/message/payload", &parameters)) @if original.is_some() { "#replay" } @else { "#payload" } } { (buttons("Show payload", "")) }
-                    } @else if live.allows(user) { (needs_operator()) } @else { (read_only(user)) }
-                }
+                (payload_card(live, user, id, blocked.map(|_| &seen), contents.as_ref(), original.is_some()))
             }
             section.card {
                 h2 { "Details" }
@@ -177,6 +166,31 @@ async fn page(app: &App, user: &User, address: &Address, with_contents: bool) ->
     };
 
     Ok(Page::new("", &format!("Message {id}"), body))
+}
+
+/// The message's contents, or the button that reveals them. `replaceable` is set for a blocked head.
+fn payload_card(
+    live: &Live,
+    user: &User,
+    id: MessageId,
+    replaceable: Option<&Seen>,
+    contents: Option<&Viewed>,
+    is_replay: bool,
+) -> Markup {
+    let id_text = id.to_string();
+    let parameters = [("outbox", live.name.as_str()), ("id", &id_text)];
+
+    html! {
+        section.card #payload {
+            h2 { "Payload" @if replaceable.is_some() && live.allows_all(user) { " and replacement" } }
+            @if let Some(contents) = contents {
+                @if let Some(seen) = replaceable { (replace::editor(seen, contents)) } @else { (read_out(contents)) }
+            } @else if live.allows_all(user) {
+                p.muted { "It may contain personal data, so the audit log records who views it." }
+                form method="post" action={ (href("/message/payload", &parameters)) @if is_replay { "#replay" } @else { "#payload" } } { (buttons("Show payload", "")) }
+            } @else if live.allows(user) { (needs_operator()) } @else { (read_only(user)) }
+        }
+    }
 }
 
 fn debt(consumer: &Consumer) -> Markup {

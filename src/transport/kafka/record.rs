@@ -167,16 +167,7 @@ impl Record {
             }
             Writer::Other => {
                 if let Some(header) = subscription.id_header.as_deref().filter(|_| header_id.is_none()) {
-                    static NO_ID: LogRateLimiter = LogRateLimiter::new();
-                    let topic = at.topic.as_str();
-                    repeated!(
-                        target: LOG,
-                        NO_ID,
-                        warn,
-                        topic,
-                        header,
-                        "a record lacks its id header, so a duplicate would be applied"
-                    );
+                    warn_of_missing_id(&at.topic, header);
                 }
                 (header_id.unwrap_or(position), None)
             }
@@ -189,24 +180,7 @@ impl Record {
                     .into();
         }
 
-        let content_type = match (headers.remove(BINARY_HEADER), &self.value) {
-            (Some(marked), _) => Some(marked),
-            (None, Some(value)) if own_id.is_none() => foreign_content_type(value, &headers, subscription),
-            (None, _) => None,
-        };
-        let body = match (self.value.as_deref(), content_type) {
-            (None, _) => {
-                headers.insert(TOMBSTONE.to_owned(), "true".to_owned());
-                "null".to_owned()
-            }
-            (Some(value), content_type) => match (content_type, str::from_utf8(value)) {
-                (None, Ok(text)) => text.to_owned(),
-                (content_type, _) => {
-                    headers.insert(BINARY_HEADER.to_owned(), content_type.unwrap_or_else(|| binary::ANY.to_owned()));
-                    binary::encode(value)
-                }
-            },
-        };
+        let body = stored_body(self.value.as_deref(), own_id.is_none(), &mut headers, subscription);
 
         let named = subscription.type_header.as_deref().filter(|_| own_id.is_none());
         let event_type = named.into_iter().chain(EVENT_TYPES).find_map(|name| headers.get(name).cloned());
@@ -260,6 +234,39 @@ impl Record {
         let id = format!("{}-{}", text(source)?, text(id)?.parse::<u64>().ok()?);
         (id.len() <= MAX_ID_CHARS).then_some((source, id))
     }
+}
+
+/// The body that stands for a record's value. Marks a tombstone or a binary body in `headers`.
+fn stored_body(
+    value: Option<&[u8]>,
+    is_foreign: bool,
+    headers: &mut BTreeMap<String, String>,
+    subscription: &Subscription,
+) -> String {
+    let content_type = match (headers.remove(BINARY_HEADER), value) {
+        (Some(marked), _) => Some(marked),
+        (None, Some(value)) if is_foreign => foreign_content_type(value, headers, subscription),
+        (None, _) => None,
+    };
+
+    match (value, content_type) {
+        (None, _) => {
+            headers.insert(TOMBSTONE.to_owned(), "true".to_owned());
+            "null".to_owned()
+        }
+        (Some(value), content_type) => match (content_type, str::from_utf8(value)) {
+            (None, Ok(text)) => text.to_owned(),
+            (content_type, _) => {
+                headers.insert(BINARY_HEADER.to_owned(), content_type.unwrap_or_else(|| binary::ANY.to_owned()));
+                binary::encode(value)
+            }
+        },
+    }
+}
+
+fn warn_of_missing_id(topic: &str, header: &str) {
+    static NO_ID: LogRateLimiter = LogRateLimiter::new();
+    repeated!(target: LOG, NO_ID, warn, topic, header, "a record lacks its id header, so a duplicate would be applied");
 }
 
 /// The id that a producer has given the record.
