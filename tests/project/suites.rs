@@ -61,8 +61,15 @@ fn a_test_with_a_timeout_under_a_second_runs_alone() {
     let mut short = functions();
     short.retain(|(name, source)| !name.starts_with("project::") && source.lines().any(sets_a_short_timeout));
     assert!(!short.is_empty());
+
+    // A helper function may set the timeout if every test of its module runs alone.
+    let all_run_alone =
+        |source: &str| source.matches("run_alone();").count() >= source.matches("::test").count().max(1);
+    let modules: Vec<_> = modules().filter(|(_, source)| all_run_alone(source)).map(|(module, _)| module).collect();
+
     for (name, source) in short {
-        let is_alone = source.contains("run_alone();");
+        let (module, _) = name.rsplit_once("::").unwrap();
+        let is_alone = source.contains("run_alone();") || modules.iter().any(|it| it == module);
         assert!(is_alone, "{name} can fail on busy cores: give it a longer timeout, or call `run_alone`");
     }
 }
