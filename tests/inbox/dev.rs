@@ -455,7 +455,6 @@ async fn a_repeated_failure_is_reported_once() {
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(feature = "test-tools"), ignore = "needs PostgreSQL's programs")]
 async fn an_application_handles_its_messages_without_its_queue() {
-    test_support::run_alone();
     const QUEUE: &str = "http://127.0.0.1:1/000000000000/orders.fifo";
     const PAID: EventType<Value> = EventType::new("order", "Paid");
     const BILLED: EventType<Value> = EventType::new("invoice", "Billed");
@@ -469,6 +468,7 @@ async fn an_application_handles_its_messages_without_its_queue() {
         Err(HandlerError::permanent("closed account"))
     }
 
+    test_support::run_alone();
     let folder = project();
     let file = format!(
         "[service.shop]

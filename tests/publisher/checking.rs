@@ -196,8 +196,8 @@ async fn a_queue_that_gives_no_answer_never_passes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_check_waits_for_a_slow_answer_however_short_the_publish_timeout_is() {
-    test_support::run_alone();
     const PUBLISH_TIMEOUT: Duration = Duration::from_millis(100);
+    test_support::run_alone();
     let sqs = Sqs::start();
     let routes = Routes::All(sqs.create("orders.fifo", &[]));
     sqs.script(|_| {

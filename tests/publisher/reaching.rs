@@ -167,8 +167,8 @@ async fn sends_before_and_after_there_are_credentials() {
 /// P7: a dispatcher ends a publish that takes longer, and would not know whose fault it was.
 #[tokio::test]
 async fn a_queue_that_gives_no_answer_is_unavailable_before_the_publish_timeout_ends() {
-    test_support::run_alone();
     const SHORT: Duration = Duration::from_millis(500);
+    test_support::run_alone();
     let sqs = Sqs::start();
     let routes = Routes::All(sqs.create("orders.fifo", &[]));
     sqs.script(|_| Some(Fault::Hang));
