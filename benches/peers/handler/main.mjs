@@ -42,9 +42,9 @@ const SQS_BODY_BYTES = words(process.env.BODIES)?.map(Number) ?? (QUICK ? [BODY_
  * @type {Record<string, { target?: number, recorded?: number }>}
  */
 const LIMITS = {
-  'sqs-hot, 400 bytes, sqs: rate / by-hand': { target: 1.3, recorded: 0.94 },
-  'sqs-backlog, 400 bytes, sqs: rate / by-hand': { target: 0.55, recorded: 0.4 },
-  'sqs-live, 400 bytes, sqs: median latency / by-hand': { target: 1.2, recorded: 1.64 },
+  'sqs-hot, 400 bytes, sqs: rate / by-hand': { target: 1.3, recorded: 0.99 },
+  'sqs-backlog, 400 bytes, sqs: rate / by-hand': { target: 0.55, recorded: 0.46 },
+  'sqs-live, 400 bytes, sqs: median latency / by-hand': { target: 1.2, recorded: 1.46 },
   'sqs-live, 400 bytes, sqs: CPU of PostgreSQL / by-hand': { target: 2.9 },
   'backlog, rust, stored-once: rate / pg-boss': { target: 1, recorded: 0.9 },
   'hot, rust, stored-once: rate / pg-boss': { target: 4 },
@@ -135,10 +135,10 @@ const PEERS = {
   'by-hand': {
     contestant: byHand,
     settings: {
-      'sqs-hot': 'claimers=2&poll=10&receivers=20',
-      'sqs-backlog': 'claimers=2&poll=10&receivers=20',
-      'sqs-deep': 'claimers=2&poll=10&receivers=20',
-      'sqs-live': 'claimers=2&poll=10&receivers=20',
+      'sqs-hot': 'claimers=1&poll=2&receivers=20',
+      'sqs-backlog': 'claimers=4&poll=10&receivers=60',
+      'sqs-deep': 'claimers=4&poll=10&receivers=60',
+      'sqs-live': 'claimers=2&poll=2&receivers=20',
     },
   },
   'pg-boss': {
