@@ -200,11 +200,17 @@ impl<'a> Action<'a> {
     /// # Errors
     /// As for [`apply`](Self::apply).
     pub async fn dry_run(&self, store: &Store, id: MessageId) -> Result<Vec<MessageId>, OperatorError> {
-        let (death, status) = self.settled_target(store, id, Instant::now() + FLIGHT_TIMEOUT).await?;
-        if status == Status::Done {
-            return Ok(Vec::new());
+        let deadline = Instant::now() + FLIGHT_TIMEOUT;
+        loop {
+            let (death, status) = self.settled_target(store, id, deadline).await?;
+            if status == Status::Done {
+                return Ok(Vec::new());
+            }
+            match self.repair_if_needed(store, (&death, status), true).await {
+                Err(error) if was_claimed_meanwhile(&error, status) && Instant::now() < deadline => {}
+                moved => return Ok(moved?.unwrap_or_default()),
+            }
         }
-        Ok(self.repair_if_needed(store, (&death, status), true).await?.unwrap_or_default())
     }
 
     /// Resolves one message that is dead, or a head that has failed, is scheduled and blocks due
@@ -219,9 +225,7 @@ impl<'a> Action<'a> {
         loop {
             let (death, status) = self.settled_target(store, id, deadline).await?;
             match self.apply_to(store, death, status).await {
-                // A dispatcher has claimed it meanwhile.
-                Err(OperatorError::Resolve(AnswerError::Changed(_)))
-                    if status == Status::Pending && Instant::now() < deadline => {}
+                Err(error) if was_claimed_meanwhile(&error, status) && Instant::now() < deadline => {}
                 result => return result,
             }
         }
@@ -380,4 +384,9 @@ impl<'a> Action<'a> {
         let repair = self.repair.unwrap_or_default();
         repair::repair_gate(store, (death, status), contents, repair, audit, self.applies_again).await
     }
+}
+
+/// Whether a dispatcher has begun another try since the message was read with this status.
+fn was_claimed_meanwhile(error: &OperatorError, status: Status) -> bool {
+    status == Status::Pending && matches!(error, OperatorError::Resolve(AnswerError::Changed(_)))
 }

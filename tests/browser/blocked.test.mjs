@@ -97,6 +97,7 @@ test('a poison message without other traffic is found and replaced', async (t) =
   await edit(page, '"total_cents": 1', '"total_cents": 4990')
   const fixedAt = performance.now()
   await submit(page, 'Replace and retry')
+  await see(page, 'It was replaced')
 
   await pipeline.settle()
   t.diagnostic(`applied ${((performance.now() - fixedAt) / 1000).toFixed(1)} s after the fix`)

@@ -3,8 +3,9 @@
 use ordered_outbox::operator::{Action, OperatorError};
 use ordered_outbox::store::{AnswerError, HoldKind, NewContents, Repair};
 use ordered_outbox::{Status, Store};
+use sqlx::{Connection as _, Executor as _, PgConnection};
 
-use test_support::{Database, Postgres, execute, kill, seed};
+use test_support::{Database, Postgres, eventually, execute, kill, seed};
 
 /// Message 1 is dead, with the returned lease version.
 async fn gated(postgres: Postgres) -> (Database, Store, i64) {
@@ -74,4 +75,26 @@ async fn a_held_message_is_skipped_only_if_it_was_seen_as_pending() {
     let skip = Action::skip("ann", "why");
     assert_changed(&skip.expecting(Status::Dead, version).apply(&store, 1).await);
     assert_eq!(skip.expecting(Status::Pending, version).apply(&store, 1).await.unwrap().status, Status::Done);
+}
+
+#[tokio::test]
+async fn a_dry_run_outlasts_another_try_of_a_failing_head() {
+    let database = Database::new().await;
+    let store = database.store().await;
+    seed(&store, &[("a", "e")]).await;
+    test_support::fail(&store, 2, |_| "boom".into()).await;
+    let [_, _, repair, _] = actions();
+
+    // The dry run reads the failures after the lease version, so the try falls between its steps.
+    let mut connection = PgConnection::connect(database.url()).await.unwrap();
+    connection.execute("BEGIN; LOCK outbox_failure").await.unwrap();
+    let another_try = async {
+        let waiters = "SELECT FROM pg_locks WHERE relation = 'outbox_failure'::regclass AND NOT granted
+                       AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+        eventually("the dry run waits", || async { execute(&store, waiters).await > 0 }).await;
+        connection.execute("UPDATE outbox SET lease_version = lease_version + 1; COMMIT").await.unwrap();
+    };
+
+    let (moved, ()) = tokio::join!(repair.dry_run(&store, 1), another_try);
+    assert!(moved.unwrap().is_empty());
 }
