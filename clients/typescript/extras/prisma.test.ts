@@ -12,7 +12,7 @@ import { emptyDatabase, installedSchemas, migratedDatabase, Paid, secrets, versi
 import { connect, newClient } from "./driver.js";
 import { Prisma } from "./generated/client.js";
 
-describeAdapter("prisma", async (url) => connect(url));
+describeAdapter("prisma", async (url, poolSize) => connect(url, poolSize));
 
 test("Prisma reports a write without await", async (t) => {
     const database = await migratedDatabase();

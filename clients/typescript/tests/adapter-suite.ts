@@ -20,8 +20,11 @@ import {
     stopClock,
 } from "./support.js";
 
+/** A pool that always reuses the connection that was released last may ignore `poolSize`. */
+type Connect<Tx> = (url: string, poolSize?: number) => Promise<Driver<Tx>>;
+
 /** What every adapter must do, beyond the conformance suite. */
-export function describeAdapter<Tx>(name: string, connect: (url: string) => Promise<Driver<Tx>>, shared?: Database) {
+export function describeAdapter<Tx>(name: string, connect: Connect<Tx>, shared?: Database) {
     describe(name, () => {
         let database: Database;
         let driver: Driver<Tx>;
@@ -106,7 +109,8 @@ export function describeAdapter<Tx>(name: string, connect: (url: string) => Prom
         });
 
         test("receive closes a read-only connection", async (t) => {
-            const fresh = await connect(database.url);
+            // Prisma's built-in pool takes a connection back in the background, and may open another meanwhile.
+            const fresh = await connect(database.url, 1);
             t.after(() => fresh.close());
             await fresh.transaction(async (tx) => await fresh.execute(tx, "SET default_transaction_read_only = on"));
             const inbox = new Inbox(fresh.adapter, { secrets });
