@@ -111,3 +111,16 @@ fn every_file_that_a_document_names_exists() {
         }
     }
 }
+
+/// `outbox migrate --print` shows their comments, and a released migration is never edited.
+#[test]
+fn every_page_that_a_migration_names_exists() {
+    let paths = std::fs::read_dir("migrations").unwrap().map(|entry| entry.unwrap().path());
+    for migration in paths.filter(|path| path.is_file()) {
+        let text = read(migration.to_str().unwrap());
+        for word in text.split_whitespace().filter(|word| word.starts_with("docs/")) {
+            let page = word.trim_end_matches(['.', ',']);
+            assert!(Path::new(page).exists(), "{}: {page}", migration.display());
+        }
+    }
+}
