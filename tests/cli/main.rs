@@ -55,6 +55,7 @@ mod stopping;
 mod tls;
 mod tls_server;
 mod two_phase;
+mod uninstall;
 mod upgraded_roles;
 mod verify;
 mod webhook;
