@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
+use sqlx::postgres::PgConnectOptions;
+use sqlx::{AssertSqlSafe, ConnectOptions as _, Connection as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::database::urls_of_this_test;
@@ -76,7 +77,8 @@ async fn finished_messages() -> i64 {
 
 /// Counts in every outbox and inbox of a database.
 async fn finished_in(url: &str) -> sqlx::Result<i64> {
-    let mut connection = PgConnection::connect(url).await?;
+    // Tests read the logged statements, and must not take these for the product's.
+    let mut connection = url.parse::<PgConnectOptions>()?.disable_statement_logging().connect().await?;
     // Tests count the sessions that wait for a lock, and this must not remain as one of them.
     sqlx::query("SET lock_timeout = '1ms'").execute(&mut connection).await?;
     let schemas = "SELECT quote_ident(schemaname) FROM pg_tables WHERE tablename = 'outbox_migrations'";
