@@ -50,6 +50,8 @@ async fn log_of(app: &App, service: Service) -> String {
 
 #[tokio::test]
 async fn the_builder_and_the_file_both_find_a_message_until_it_has_arrived() {
+    // Each wait spans several comparisons, which open new connections and do not count as progress.
+    test_support::run_alone();
     for consumer_label in ["bank", "bank.ledger"] {
         let recorder = PrometheusBuilder::new().build_recorder();
         let _local = metrics::set_default_local_recorder(&recorder);
