@@ -1,8 +1,12 @@
 //! The claimer: leases due messages, and passes them on as lanes, within the dispatcher's capacity.
 //!
-//! This file has what keeps a promise. The order itself is kept by the statements, which lease only a
-//! head and the messages right behind it (P2). [`tuning`] decides where a claim looks, how much it
-//! takes and when the next one starts. A mistake there can delay a message, but cannot reorder it.
+//! The order is kept by `is_head` in `sql/rules.sql`: a claim leases only an aggregate's oldest
+//! unfinished message, its *head*, and the messages right behind it (P2). This file checks the routes
+//! first, and gives each lane a deadline within its lease (P6). P2 and P6 are among the promises in
+//! `docs/reference/guarantees.md`.
+//!
+//! [`tuning`] decides where a claim looks, how much it takes and when the next one starts. A mistake
+//! there can delay a message, but cannot reorder it.
 //!
 //! To *extend* a lane is to lease its aggregate's next messages while the lane is still being sent.
 //! That saves a hot aggregate the wait for a new claim. It does not renew any lease.
@@ -26,7 +30,7 @@ use super::destination::{Admission, PROBE_ROWS};
 use super::lane::Lane;
 use super::shared::SharedState;
 use super::tasks::recovery::LostClaims;
-use super::tasks::route_lease::RoutePermit;
+use super::tasks::route_lease::{ClaimableTypes, RoutePermit};
 use super::tasks::{DATABASE_BACKOFF, listener};
 use super::wakeup::WakeReason;
 use crate::message::Message;
@@ -176,8 +180,7 @@ impl Claimer {
     async fn clearance_or_wait(&mut self, stop: &CancellationToken) -> Result<Option<Clearance>, StoreError> {
         // Dispatchers with different routes must not send one aggregate to two destinations (P2).
         let route = self.shared.routes.permit().await?;
-        let Some(types_in_conflict) = &route.all_types_except else {
-            // No type may be claimed.
+        let ClaimableTypes::AllExcept(types_in_conflict) = &route.types else {
             self.pulse.report(None);
             self.session.rest();
             self.tuning.set_claiming(false);
@@ -270,7 +273,8 @@ impl Claimer {
         let claimed = self.pulse.during(claiming).await;
         let (claim, findings) = claimed.inspect_err(|_| self.shared.lost.add(request.owner.clone()))?;
 
-        // A failover may have lost what earlier lanes have stored, so those must not grow (P12).
+        // A failover may have lost messages that a direct route had stored in this database. Earlier
+        // lanes are not extended any more, since their next messages would overtake those (P12).
         if let Some(server) = findings.server.filter(|server| *server != self.server) {
             self.extender.clear();
             self.server = server;
@@ -309,7 +313,8 @@ impl Claimer {
 
     /// The last moment at which a request may start, so that it ends within the lease (P6).
     ///
-    /// If the claim has outlasted the route lease, that moment is over, and its lanes are released untried.
+    /// If the route lease has expired during the claim, it returns a moment in the past, so that the
+    /// lanes are released untried.
     fn start_by(&self, sent_at: Instant, route: &RoutePermit) -> Instant {
         if self.shared.routes.covers(route) { sent_at + self.shared.config.start_within() } else { sent_at }
     }

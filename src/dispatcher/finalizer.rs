@@ -41,9 +41,9 @@ const BUSY_WAIT: Duration = Duration::from_millis(10);
 /// That delay after [`FORCE_AFTER`], when the lock must be that of an open transaction.
 const LONG_BUSY_WAIT: Duration = Duration::from_millis(100);
 
-/// A success also makes the aggregate's next message due, so it needs the lock of that row. After
-/// this long, it is written without. The next message then waits for a sweep, which delays it but
-/// cannot reorder it.
+/// How long a lane's last success waits for the lock of the aggregate's next message, which it makes
+/// due. After that, only the success is written. The next message then waits for a sweep, which
+/// delays it but cannot reorder it.
 const FORCE_AFTER: Duration = Duration::from_secs(1);
 
 /// Without a result for this long, the connection returns to the pool.
@@ -149,19 +149,22 @@ impl Finalizer {
         self.session.rest();
     }
 
-    /// After an outage, repeats all recent successes, since a crash may have undone some. Repeating
-    /// one that has survived changes nothing, because its message is no longer leased.
+    /// Forgets the recent successes. After an outage, it first repeats them, since a crash may have undone
+    /// some. Repeating one that has survived changes nothing, because its message is no longer leased.
     async fn replay(&mut self) {
         let mut unflushed = self.unflushed.take();
-        let mut lost = 0;
+        let mut rewritten = 0;
+
+        // `write` sets the flag again if the database fails meanwhile.
         while std::mem::take(&mut self.had_outage) {
             unflushed = self.records.replayable(unflushed).await;
             for verdicts in unflushed.chunks(MAX_ROWS) {
-                lost += count_written(&self.write(verdicts).await);
+                rewritten += count_written(&self.write(verdicts).await);
             }
         }
-        if lost > 0 {
-            tracing::info!(messages = lost, "rewrote results that the database had lost");
+
+        if rewritten > 0 {
+            tracing::info!(messages = rewritten, "rewrote results that the database had lost");
             self.wakeup.wake(WakeReason::LaneEnding);
         }
     }

@@ -15,8 +15,10 @@ use crate::message::{Message, MessageId};
 pub(super) mod feed;
 
 /// Messages of one aggregate, in id order. A request owns the lane until its response arrives, so
-/// only one is in flight (P2). With group batching, SQS can still accept a later message of that
-/// request and reject an earlier one.
+/// an aggregate has only one request in flight (P2).
+///
+/// By default, a broker gets one message of the lane in each request. The option of group batching
+/// sends several, at the risk of an *order gap*: the broker rejects one, and accepts its successor.
 #[derive(Debug)]
 pub(super) struct Lane {
     /// The current run.

@@ -5,7 +5,12 @@
 -- Parameters: fill_up_to, horizon, horizon_server, excluded_retries
 --
 -- Only the order rule decides what may be claimed. The window, the position and `parked` decide
--- where to look. Claimed messages get a new bound: their head, or the horizon if that is lower.
+-- where to look.
+--
+-- `done_below` lets a later order check skip the aggregate's lower ids, so none of those may be
+-- unfinished or uncommitted. A claimed message gets the id of its head, but at most `horizon`: every
+-- message below that id is visible, or will be listed in outbox_reopened.
+--
 -- Rows are locked by (aggregate_id, id): by id alone, a plan made for an empty table reads all of
 -- outbox_unfinished.
 --

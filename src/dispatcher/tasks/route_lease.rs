@@ -56,12 +56,19 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// What the route lease allows a claim.
 #[derive(Clone, Debug)]
 pub(crate) struct RoutePermit {
-    /// The aggregate types that must not be claimed; `None`: nothing may be claimed.
-    pub(crate) all_types_except: Option<Vec<String>>,
+    pub(crate) types: ClaimableTypes,
     /// The aggregate types that are left to other dispatchers. Unlike a conflict, a drain does not wait for them.
     pub(crate) left_to_others: Vec<String>,
     /// Counted from before the renewal was sent (P6).
     pub(crate) until: Instant,
+}
+
+/// The aggregate types on whose routes the dispatchers agree.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ClaimableTypes {
+    Nothing,
+    /// The exceptions are the types whose routes are in conflict.
+    AllExcept(Vec<String>),
 }
 
 /// Holds and renews the route lease of one dispatcher.
@@ -140,7 +147,7 @@ impl RouteKeeper {
             duration: config.lease,
             wakeup,
             permit: watch::Sender::new(RoutePermit {
-                all_types_except: None,
+                types: ClaimableTypes::Nothing,
                 left_to_others: Vec::new(),
                 until: Instant::now(),
             }),
@@ -191,8 +198,7 @@ impl RouteKeeper {
 
     /// Whether a claim that was sent under this permit is still covered by the lease.
     pub(crate) fn covers(&self, permit: &RoutePermit) -> bool {
-        !self.has_expired() && self.permit.borrow().all_types_except == permit.all_types_except
-            || Instant::now() < permit.until
+        !self.has_expired() && self.permit.borrow().types == permit.types || Instant::now() < permit.until
     }
 
     /// Lets a waiting dispatcher take over. Call it when nothing is in flight any more.
@@ -240,11 +246,10 @@ impl RouteKeeper {
         }
         renewal.report_shared_inbox();
 
-        let except = agreement.except();
+        let types = agreement.except().map_or(ClaimableTypes::Nothing, ClaimableTypes::AllExcept);
         let until = sent + self.duration;
-        let permit =
-            RoutePermit { all_types_except: except.clone(), left_to_others: self.left_to(&renewal.others), until };
-        if self.permit.send_replace(permit).all_types_except != except && reported.is_some() {
+        let permit = RoutePermit { types: types.clone(), left_to_others: self.left_to(&renewal.others), until };
+        if self.permit.send_replace(permit).types != types && reported.is_some() {
             self.wakeup.wake(WakeReason::Poll);
         }
         Ok(())
@@ -334,8 +339,8 @@ pub(in crate::dispatcher) struct InboxRoutes {
 impl InboxRoutes {
     /// Only the holder of their lease knows that no dispatcher still sends without the inbox.
     pub(super) async fn are_leased(&self) -> Result<bool, StoreError> {
-        let in_conflict = self.keeper.permit().await?.all_types_except;
+        let ClaimableTypes::AllExcept(in_conflict) = self.keeper.permit().await?.types else { return Ok(false) };
         let is_own = |name: &String| self.aggregate_types.as_ref().is_none_or(|own| own.contains(name));
-        Ok(in_conflict.is_some_and(|names| !names.iter().any(is_own)))
+        Ok(!in_conflict.iter().any(is_own))
     }
 }
