@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from examples import EXAMPLES, Example, assert_books_a_payment, eventually, post, running
 
-RELEASES = {"0.4.0": "ae9025d8", "0.5.0": "8397888c", "0.6.0": "03df969d", "0.7.0": "c9e76797"}
+RELEASES = {"0.4.0": "ae9025d8", "0.5.0": "8397888c", "0.6.0": "03df969d", "0.7.0": "c9e76797", "0.8.0": "2ea6aa28"}
 
 ROOT = Path(__file__).parents[1]
 SCRIPTS = Path(sys.executable).parent
