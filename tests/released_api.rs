@@ -61,6 +61,8 @@ mod v0_5;
 mod v0_6;
 #[path = "released_api/v0_7.rs"]
 mod v0_7;
+#[path = "released_api/v0_8.rs"]
+mod v0_8;
 
 #[path = "released_api/deprecated.rs"]
 mod deprecated;
