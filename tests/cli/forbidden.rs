@@ -197,41 +197,6 @@ async fn a_reader_sees_every_column_of_every_table_but_those_that_were_decided_o
     ");
 }
 
-/// PostgreSQL lets everybody call a new function. The one that is left has no rights of its own: it calls `outbox_enqueue` with the caller's.
-#[tokio::test]
-async fn no_function_of_the_outbox_that_does_anything_by_itself_is_open_to_everybody() {
-    let logins = Logins::on(Postgres::Latest).await;
-    let open = "SELECT proname::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace AND has_function_privilege('public', oid, 'EXECUTE') ORDER BY 1";
-    let open: Vec<String> = sqlx::query_scalar(open).fetch_all(logins.store("reader").await.pool()).await.unwrap();
-    // Each reads no table, uses or checks the privileges of its caller, or returns what every role may read.
-    assert_eq!(
-        open,
-        [
-            "outbox_audited_source",
-            "outbox_check_row",
-            "outbox_check_transaction",
-            "outbox_dispatcher_without_debts",
-            "outbox_due_at",
-            "outbox_enqueue_bytes",
-            "outbox_enqueue_text",
-            "outbox_held_routes",
-            "outbox_inbox_is_held",
-            "outbox_is_other_server",
-            "outbox_location",
-            "outbox_oldest_program",
-            "outbox_read_effects",
-            "outbox_read_owed",
-            "outbox_read_refused_gates",
-            "outbox_read_unapplied",
-            "outbox_read_unskip_obstacle",
-            "outbox_required_types",
-            "outbox_route_inboxes",
-            "outbox_set_local",
-            "outbox_unpurgeable"
-        ]
-    );
-}
-
 #[tokio::test]
 async fn a_reader_can_write_only_the_progress_and_result_of_a_reconciliation() {
     let logins = Logins::on(Postgres::Latest).await;

@@ -33,6 +33,7 @@ mod operator;
 mod pgbouncer;
 mod pipes;
 mod processes;
+mod public_functions;
 mod purge;
 mod queues;
 mod readme;
