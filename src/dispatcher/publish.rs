@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use self::isolation::Isolation;
 use self::ready::{PackedRequest, ReadyLanes};
@@ -105,9 +106,15 @@ impl<P: Publisher> PublishStage<P> {
         let mut is_claimer_running = true;
         let mut before_stop = self.verdicts.summary;
 
+        // No result waits for this task, which ends with the stage.
+        let (isolation, stopped) = (Arc::clone(&self.isolation), stop.clone().cancelled_owned());
+        let _stopping = AbortOnDropHandle::new(tokio::spawn(scope::inherited(async move {
+            stopped.await;
+            isolation.stop().await;
+        })));
+
         while is_claimer_running || !self.ready.is_empty() || self.requests.len() + self.comparisons.len() > 0 {
             if stop.is_cancelled() {
-                self.isolation.stop();
                 self.verdicts.release_lanes(self.ready.take_all()).await;
             } else {
                 before_stop = self.verdicts.summary;

@@ -17,6 +17,15 @@ pub(crate) const CRASHED: &str = "Crashed: the process died three times while on
 /// Ends the `lease_owner` of a message while the death of its process would count against it.
 pub(crate) const ALONE: &str = "#alone";
 
+/// Follows in the `lease_owner` of a message whose call was in flight when a shutdown began. A death then
+/// counts against nobody, since a platform kills what outlasts its grace period.
+pub(crate) const STOPPING: &str = "#stopping";
+
+/// The error after such a death, unless the message has one of [`expiry_errors`], which it keeps.
+pub(crate) fn interrupted_error() -> String {
+    format!("{HANDLER_FAILED}the call outlasted a shutdown: raise the grace period, or shorten the function")
+}
+
 /// The errors after one and after two expired leases, and then after each death that counts.
 pub(crate) fn expiry_errors() -> Vec<String> {
     let expired = |how| format!("{HANDLER_FAILED}the lease expired {how} a result (dispatcher crash?)");

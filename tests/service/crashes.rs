@@ -15,6 +15,7 @@ use sqlx::postgres::PgPoolOptions;
 use tempfile::TempDir;
 use test_support::eventually;
 use test_support::running::ask;
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::fixture::{App, BILLED, STEP, assert_has, book};
 
@@ -22,6 +23,7 @@ const NOTED: EventType<String> = EventType::new("order", "Noted");
 
 const SIGABRT: i32 = 6;
 const CALLED_ALONE: &str = "calling a function alone";
+const LONG_CALL_BEGINS: &str = "a long call begins";
 const EXPIRED_ONCE: &str = "handler failed: the lease expired without a result (dispatcher crash?)";
 const EXPIRED_TWICE: &str = "handler failed: the lease expired again without a result (dispatcher crash?)";
 
@@ -61,6 +63,10 @@ async fn handle(event: Event<String>, tx: &mut Tx<'_>) -> Result<(), HandlerErro
         ("deferring", "poison") | (_, "defer") => {
             return Err(HandlerError::deferred("not yet", Duration::from_hours(1)));
         }
+        (_, "long") => {
+            eprintln!("{LONG_CALL_BEGINS}");
+            std::future::pending::<()>().await;
+        }
         _ => {}
     }
     book(event, tx).await
@@ -90,7 +96,8 @@ async fn the_crashing_application() {
             config.publish_timeout = config.publish_timeout.min(lease / 2);
             config.sample_interval = Duration::from_secs(1);
         });
-    service.run(std::future::pending::<()>()).await.unwrap();
+    let mut terminate = signal(SignalKind::terminate()).unwrap();
+    service.run(terminate.recv()).await.unwrap();
 }
 
 /// Starts the application, and counts its crashes.
@@ -140,6 +147,20 @@ impl Supervisor {
             child.kill().unwrap();
             child.wait().unwrap();
         }
+    }
+
+    /// Stops the application during the long call of the aggregate `bad`, as a platform does: SIGTERM, and
+    /// later SIGKILL.
+    async fn deploy_during_long_call(&self) {
+        let calls_before = self.log().matches(LONG_CALL_BEGINS).count();
+        self.restart_under_traffic("fixed", OWN).await;
+        eventually("it is called", || async { self.log().matches(LONG_CALL_BEGINS).count() > calls_before }).await;
+
+        let pid = self.child.borrow().as_ref().unwrap().id().to_string();
+        assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
+        let is_marked = || async { self.each(OWN, "bad", "lease_owner ~ '#stopping'").await == ["t"] };
+        eventually("the shutdown has begun", is_marked).await;
+        self.kill();
     }
 
     fn has_crashed(&self) -> bool {
@@ -480,6 +501,34 @@ async fn a_result_clears_the_count() {
     supervisor.start("buggy");
     supervisor.await_crash().await;
     assert_next_error(&supervisor, EXPIRED_ONCE).await;
+}
+
+#[tokio::test]
+async fn a_call_that_outlasts_six_shutdowns_neither_runs_alone_nor_becomes_a_gate() {
+    let supervisor = Supervisor::new().await;
+    supervisor.enqueue(OWN, "bad", "long").await;
+    let leased = "status = 'processing', lease_owner = 'gone#stopping', lease_until = now() + interval '1 hour'";
+    supervisor.app.sql(&format!("UPDATE outbox SET {leased}")).await;
+
+    for _ in 0..6 {
+        supervisor.deploy_during_long_call().await;
+    }
+
+    assert!(!supervisor.log().contains(CALLED_ALONE));
+    let interrupted = "handler failed: the call outlasted a shutdown: raise the grace period, or shorten the function";
+    assert_next_error(&supervisor, interrupted).await;
+}
+
+#[tokio::test]
+async fn a_suspects_death_during_a_shutdown_does_not_count() {
+    let mut supervisor = Supervisor::new().await;
+    supervisor.crash_twice().await;
+    supervisor.app.sql(r#"UPDATE outbox SET payload = '"long"'"#).await;
+
+    supervisor.deploy_during_long_call().await;
+
+    assert_has(&supervisor.log(), CALLED_ALONE);
+    assert_next_error(&supervisor, EXPIRED_TWICE).await;
 }
 
 /// Checks the error that the aggregate `bad` gets when its lease expires. A hold keeps it from running again.

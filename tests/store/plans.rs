@@ -507,7 +507,7 @@ const RECOVERIES: &[Guard] = &[
     Guard {
         name: "release_expired",
         sql: include_str!("../../src/dispatcher/sql/release_expired.sql"),
-        arguments: "'{order}', '0001-01-01', '{expired}', '#alone'",
+        arguments: "'{order}', '0001-01-01', '{expired}', '#alone', '#stopping', 'interrupted'",
         given: LEASED,
         leads: "outbox_leased",
         others: &["outbox_pkey"],

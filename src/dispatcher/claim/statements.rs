@@ -336,10 +336,18 @@ impl<'c> ClaimInProgress<'c> {
     async fn release_expired(&mut self, types: &TypeSet) -> Result<(), StoreError> {
         let errors = crash::expiry_errors();
         let front = self.bounds.fronts.leased;
-        sqlx::query_file!("src/dispatcher/sql/release_expired.sql", types.names(), front, &errors, crash::ALONE)
-            .execute(self.session.executor(self.connection))
-            .await
-            .map_err(failed("claim"))?;
+        sqlx::query_file!(
+            "src/dispatcher/sql/release_expired.sql",
+            types.names(),
+            front,
+            &errors,
+            crash::ALONE,
+            crash::STOPPING,
+            crash::interrupted_error()
+        )
+        .execute(self.session.executor(self.connection))
+        .await
+        .map_err(failed("claim"))?;
         Ok(())
     }
 

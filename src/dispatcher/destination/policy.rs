@@ -156,6 +156,11 @@ impl Policy {
         (round_trip * 2 / 3).clamp(self.min_gather, MAX_GATHER)
     }
 
+    /// Whether a request calls a Rust function in the dispatcher's own process.
+    pub(crate) const fn is_in_process(&self) -> bool {
+        self.attribution.owns_timeouts
+    }
+
     pub(crate) fn of(publisher: &impl Publisher, destination: &Destination) -> Self {
         let mut policy = match (publisher.is_handler(destination), publisher.accepts_runs(destination)) {
             (true, true) => Self { packing: Packing::TimedRuns, ..Self::HANDLER },

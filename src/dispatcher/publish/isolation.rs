@@ -11,10 +11,15 @@
 //! A supervisor's pause can outlast the lease, so a new dispatcher lets other messages go first. Otherwise
 //! the suspect could end every process before its first success.
 //!
+//! A shutdown marks the leases of the calls in flight, and their expiry then counts for nothing. Otherwise
+//! a healthy call that outlasts the grace period would become a gate after five deployments.
+//!
 //! Requests wait here and not in the handler, where the wait would use up their publish timeout. The
-//! ordinary way of a message has one uncontended lock, and no statement.
+//! ordinary way of a message has only uncontended locks, and no statement.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, RwLock, oneshot};
@@ -23,7 +28,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::dispatcher::destination::PublishTarget;
 use crate::dispatcher::shared::SharedState;
-use crate::inbox::handler;
 use crate::message::{Message, MessageId};
 use crate::model::config::{DispatcherConfig, FINALIZE_MARGIN};
 use crate::model::crash;
@@ -59,8 +63,19 @@ pub(super) struct Isolation {
     ignored_types: Vec<String>,
     started: Instant,
     has_applied: AtomicBool,
+    in_flight: LeasesInFlight,
     stopping: CancellationToken,
     failed: LogRateLimiter,
+}
+
+/// The id and the lease version of each message whose request has not ended.
+#[derive(Default)]
+struct LeasesInFlight(std::sync::Mutex<BTreeSet<(MessageId, i64)>>);
+
+impl LeasesInFlight {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<(MessageId, i64)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Isolation {
@@ -71,14 +86,24 @@ impl Isolation {
             ignored_types: shared.application.ignored_types.clone(),
             started: Instant::now(),
             has_applied: AtomicBool::new(false),
+            in_flight: LeasesInFlight::default(),
             stopping: CancellationToken::new(),
             failed: LogRateLimiter::default(),
         }
     }
 
-    /// Withholds the requests that wait for their turn, now or later.
-    pub(super) fn stop(&self) {
+    /// Withholds the requests that wait for their turn, now or later, and marks the leases of those in flight.
+    pub(super) async fn stop(&self) {
         self.stopping.cancel();
+
+        let (ids, lease_versions): (Vec<_>, Vec<_>) = self.in_flight.lock().iter().copied().unzip();
+        if ids.is_empty() {
+            return;
+        }
+        let mark = sqlx::query_file!("src/dispatcher/sql/mark_stopping.sql", &ids, &lease_versions, crash::STOPPING);
+        if let Err(error) = mark.execute(self.store.executor()).await.map_err(failed("mark a shutdown")) {
+            self.report(&error);
+        }
     }
 
     /// Runs `request` in its turn, or withholds its messages if that does not come by `start_by` (P6).
@@ -89,10 +114,33 @@ impl Isolation {
         start_by: Instant,
         request: impl Future<Output = Results>,
     ) -> Results {
-        if !target.destination.is_clone_of(&handler::IN_PROCESS) {
+        if !target.policy.is_in_process() {
             return request.await;
         }
 
+        let leases = || messages.iter().map(|message| (message.id, message.lease_version));
+        self.in_flight.lock().extend(leases());
+        // A shutdown that has just begun may have missed these leases.
+        let results = if self.stopping.is_cancelled() {
+            withheld(messages.len())
+        } else {
+            self.call_in_turn(target, messages, start_by, request).await
+        };
+
+        let mut in_flight = self.in_flight.lock();
+        for lease in leases() {
+            in_flight.remove(&lease);
+        }
+        results
+    }
+
+    async fn call_in_turn(
+        &self,
+        target: &PublishTarget,
+        messages: &[Message],
+        start_by: Instant,
+        request: impl Future<Output = Results>,
+    ) -> Results {
         // A message that was tried before has a request of its own.
         if let [message] = messages
             && message.first_tried.is_some()

@@ -4,7 +4,8 @@
 --
 -- For handlers, the attempt is refunded: a crash allows no comparison with other messages (P7).
 -- The errors $3 keep a message visible that crashes every dispatcher. It gets the next of them, but
--- goes beyond the second only if its lease has the mark $4: see publish/isolation.rs.
+-- goes beyond the second only if its lease has the mark $4: see publish/isolation.rs. With the mark
+-- $5 of a shutdown, it keeps its place among them, or else gets the error $6.
 WITH expired AS MATERIALIZED (
     SELECT o.id
     FROM outbox AS o
@@ -20,7 +21,9 @@ UPDATE outbox AS o
 SET status = 'pending',
     available_at = greatest(o.available_at, now()),
     attempts = greatest(o.attempts - 1, 0),
-    last_error = CASE WHEN (array_position($3::text[], o.last_error) > 1) IS NOT TRUE
+    last_error = CASE WHEN strpos(o.lease_owner, $5::text) > 0
+                      THEN CASE WHEN o.last_error = ANY ($3::text[]) THEN o.last_error ELSE $6::text END
+                      WHEN (array_position($3::text[], o.last_error) > 1) IS NOT TRUE
                            OR right(o.lease_owner, length($4::text)) = $4::text
                       THEN ($3::text[])[least(coalesce(array_position($3::text[], o.last_error), 0) + 1,
                                               cardinality($3::text[]))]

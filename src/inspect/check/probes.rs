@@ -240,10 +240,11 @@ fn handlers() -> Vec<Probe> {
         ),
         run(
             "release expired leases",
-            query_file!("src/dispatcher/sql/release_expired.sql", NO_TEXTS, EPOCH, NO_TEXTS, ""),
+            query_file!("src/dispatcher/sql/release_expired.sql", NO_TEXTS, EPOCH, NO_TEXTS, "", "", ""),
         ),
         run("begin a call alone", query_file!("src/dispatcher/sql/alone_begin.sql", 0, 0, 0.0, NO_TEXTS, "", NO_TEXTS)),
         run("end a call alone", query_file!("src/dispatcher/sql/alone_end.sql", 0, 0, "")),
+        run("mark a shutdown", query_file!("src/dispatcher/sql/mark_stopping.sql", NO_IDS, NO_IDS, "")),
         run("read revisions", query_file!("src/dispatcher/sql/revisions.sql", NO_IDS)),
     ]
 }
